@@ -48,8 +48,7 @@ use crate::membership::{Membership, MembershipTracker};
 use crate::pending_configs::PendingConfigs;
 use crate::per_node::PerNode;
 use crate::prerequisite::Prerequisite;
-use crate::replica::LogEntry;
-use crate::replica::Replica;
+use crate::replica::{LogEntry, Replica};
 use crate::requests::Requests;
 use crate::resources::ResourceUsage;
 use crate::state_digests::{Source, StateDigests};
@@ -64,9 +63,8 @@ pub struct Checker {
     violation_log: ViolationLog,
     pub(crate) replicas: PerNode<Replica>,
     membership: MembershipTracker,
-    /// One pair for each time an operator forced a new set of voters: the sequence number at which
-    /// the change took effect, and the last log index that was certain to survive it.
-    forced: Vec<(u64, u64)>,
+    /// Each time that an operator forced a new set of voters.
+    forced: Vec<ForcedMembership>,
     /// The sequence number of the power failure at the end of the run, after which clients read
     /// every key again. `None` if there was no such power failure.
     final_power_failure: Option<u64>,
@@ -99,6 +97,15 @@ pub struct Checker {
     removed: NodeSet,
     /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
     stopped: bool,
+}
+
+/// A membership change that an operator forced.
+#[derive(Clone, Copy, Debug)]
+struct ForcedMembership {
+    /// The sequence number at which the change took effect.
+    seq: u64,
+    /// The last log index that was certain to survive the change.
+    kept: u64,
 }
 
 impl Checker {
@@ -174,11 +181,16 @@ impl Checker {
         let seq = event.seq;
         let reported = &mut self.violation_log.reported;
         *reported = reported.union(event.kind.reported_raft_events());
+
         self.sut.observe(&event.kind);
         if let Some(formation) = &mut self.formation {
             formation.observe(event);
         }
+
+        // The specification judges a step by the state before it, so it must see the event before
+        // the replicas are updated.
         self.spec.observe(event, &self.replicas, &self.requests, &mut self.violation_log);
+
         match &event.kind {
             EventKind::Raft { node, raft_event } => {
                 self.observe_raft_event(NodeEvent { seq, at: event.at, node: *node, raft_event })
@@ -240,10 +252,10 @@ impl Checker {
             }
             EventKind::Phase { name: Phase::Finished } => self.stopped = true,
             EventKind::Contract { contract } => self.adopt(contract),
-
             EventKind::DiskContents { node, found } => self.durability.observe(seq, *node, found),
             _ => {}
         }
+
         self.resources.observe(event, &mut self.violation_log);
         self.violation_log.annotate(event);
     }
@@ -264,6 +276,7 @@ impl Checker {
         if fault == DiskFault::Quarantined {
             self.replicas[node].stop();
         }
+
         // Wiping a removed node is how an operator prepares its ID for reuse. The node may have been
         // down, and never have learned of its removal.
         let membership = self.membership.membership();
@@ -272,6 +285,7 @@ impl Checker {
             self.term_monotonic.replace(node);
             self.vote_durability.replace(node);
         }
+
         if fault.destroys_durable_data() {
             self.sut.damaged(node);
             self.log_durability.damaged(node);
@@ -315,6 +329,7 @@ impl Checker {
                 seen.mark(comparison);
             }
         }
+
         seen.iter().map(|(check, was_fed)| (check, was_fed && self.is_enabled(check))).collect()
     }
 
@@ -322,8 +337,10 @@ impl Checker {
         if name == CheckId::Spec.name() && self.spec.is_disabled_by_contract() {
             return false;
         }
+
         let available = self.violation_log.available();
         let is_available = |inputs: &RaftEventKinds| available.contains_all(*inputs);
+
         // Lost writes are also detected from the client history alone.
         name == CheckId::Durability.name()
             || CHECKS.iter().any(|(check, _, inputs)| {
@@ -376,29 +393,21 @@ impl Checker {
     pub fn finish(mut self, history: &History, limits: SearchLimits) -> Verdict {
         let surviving = self.has_forced_membership().then(|| self.surviving_history(history));
         let history = surviving.as_ref().unwrap_or(history);
+
         if !self.stopped {
-            self.durability.finish(
-                history,
-                &self.membership,
-                &self.committed,
-                &self.states,
-                &mut self.violation_log,
-            );
-            // Prefer the final reads as evidence to the reads after the power failure.
-            for end in self.final_power_failure.into_iter().chain([u64::MAX]) {
-                lost_writes::find(history, end, &mut self.violation_log);
-            }
-            exactly_once::find(history, &mut self.violation_log);
+            self.check_writes(history);
         }
         self.stale_reads.check(history, &mut self.violation_log);
         let clients_saw = explain(history, limits, &mut |_, _| true);
         if let DetailedVerdict::No(evidence) = &clients_saw {
             self.violation_log.add(Violation::from(&**evidence));
         }
+
         let mut found = self.violation_log.into_sorted();
         if let Some(formation) = &self.formation {
             found.iter_mut().for_each(|violation| formation.qualify(violation));
         }
+
         if !found.is_empty() {
             return Verdict::Fail(found);
         }
@@ -414,6 +423,20 @@ impl Checker {
         Verdict::Pass
     }
 
+    /// Checks that no acknowledged write was lost, and that no write took effect twice.
+    fn check_writes(&mut self, history: &History) {
+        let findings = &mut self.violation_log;
+        self.durability.finish(history, &self.membership, &self.committed, &self.states, findings);
+
+        // Prefer the final reads as evidence to the reads after the power failure.
+        if let Some(power_failure) = self.final_power_failure {
+            lost_writes::find(history, power_failure, findings);
+        }
+        lost_writes::find(history, u64::MAX, findings);
+
+        exactly_once::find(history, findings);
+    }
+
     /// Returns a copy of `history` in which operations that a forced membership change may have
     /// invalidated have an unknown outcome. An affected write may or may not have survived, and an
     /// affected read may have observed a lost write.
@@ -421,8 +444,8 @@ impl Checker {
         let mut history = history.clone();
         for operation in &mut history.operations {
             let Outcome::Ok { index, .. } = operation.outcome else { continue };
-            let may_be_lost = |&(seq, kept): &(u64, u64)| {
-                operation.invoked_seq < seq && (index == 0 || index > kept)
+            let may_be_lost = |forced: &ForcedMembership| {
+                operation.invoked_seq < forced.seq && (index == 0 || index > forced.kept)
             };
             if self.forced.iter().any(may_be_lost) {
                 operation.outcome = Outcome::Unknown("forced membership".into());
@@ -438,9 +461,10 @@ impl Checker {
         let replicas = voters.iter().map(|node| &self.replicas[node]);
         let started = replicas.filter(|replica| replica.since.durable.is_some());
         let kept = started.map(|replica| replica.commit.min(replica.durable)).min().unwrap_or(0);
-        self.forced.push((seq, kept));
-        self.spec.stop();
+        self.forced.push(ForcedMembership { seq, kept });
         self.membership.force(voters, kept);
+
+        self.spec.stop();
         self.committed = Committed::default();
         self.commit_quorum = CommitQuorum::default();
         self.states = StateDigests::default();
@@ -454,10 +478,13 @@ impl Checker {
         if let Some(voters) = self.membership.take_forced(node) {
             self.force_membership(seq, voters);
         }
+
         self.replicas[node].start(seq);
         self.removed.remove(node);
-        let never = self.election_safety.start(node, self.term_monotonic.durable(node));
-        self.leader_completeness.start(node, never);
+
+        let first_unused_term = self.election_safety.start(node, self.term_monotonic.durable(node));
+        self.leader_completeness.start(node, first_unused_term);
+
         self.term_monotonic.start(node);
         self.commit_monotonic.start(node);
         self.vote_durability.start(node);
@@ -468,14 +495,17 @@ impl Checker {
     fn observe_raft_event(&mut self, event: NodeEvent<'_>) {
         let known = self.violation_log.found().len();
         self.event_order.before(event, &self.replicas[event.node], &mut self.violation_log);
+
         self.check_before_update(event);
         self.replicas[event.node].observe(event);
         self.check_after_update(event);
+
         // This must follow the checks, because the event may have ended a forced membership.
         if self.has_forced_membership() {
             let configuration = &mut self.replicas[event.node].configuration;
             configuration.take_if(|reported| self.membership.is_overridden(reported.index));
         }
+
         self.event_order.after(event, known, &mut self.violation_log);
     }
 
@@ -483,11 +513,13 @@ impl Checker {
     fn check_before_update(&mut self, event: NodeEvent<'_>) {
         let findings = &mut self.violation_log;
         let replica = &self.replicas[event.node];
+
         if replica.ends_recovery(event.raft_event) {
             self.log_durability.check_recovered_log(event, replica, findings);
             self.commit_monotonic.recovered(event, replica, findings);
         }
         self.log_durability.observe(event, replica, findings);
+
         match event.raft_event {
             &RaftEvent::Append { index, term, digest, .. } if index > 0 => {
                 self.log_matching.append(event, replica, (index, term, digest), findings)
@@ -565,20 +597,32 @@ impl Checker {
             }
             _ => {}
         }
-        let replica = &self.replicas[event.node];
+
+        // A configuration is checked only once it is committed, which may be in this event.
         if !matches!(event.raft_event, RaftEvent::Conf { .. }) {
-            self.config_safety.observe(event, replica, &mut self.violation_log);
+            self.config_safety.observe(event, &self.replicas[event.node], &mut self.violation_log);
         }
+        self.check_committed_configurations(event);
+    }
+
+    /// Checks the configurations that `event` shows to be committed, and updates the membership.
+    #[inline]
+    fn check_committed_configurations(&mut self, event: NodeEvent<'_>) {
+        let replica = &self.replicas[event.node];
         let reported = self.violation_log.reported;
         let knows_commits =
             reported.contains_all(inputs::COMMIT) || reported.contains_all(inputs::APPLY);
+
         for (seq, raft_event) in self.pending_configs.observe(event, replica, knows_commits) {
             let event = NodeEvent { seq, raft_event: &raft_event, ..event };
-            if self.membership.observe_committed(&raft_event) {
+            let ends_forced_membership = self.membership.observe_committed(&raft_event);
+            if ends_forced_membership {
                 self.config_safety.restart_from(*self.membership.configuration());
             }
+
             self.admin_responses.observe(event, replica, &mut self.violation_log);
-            if matches!(raft_event, RaftEvent::Conf { index, .. } if !self.membership.is_overridden(index))
+            if let RaftEvent::Conf { index, .. } = raft_event
+                && !self.membership.is_overridden(index)
             {
                 self.config_safety.observe(event, replica, &mut self.violation_log);
             }

@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use squall_system::{NodeId, RaftEvent};
 
 use crate::index_table::IndexTable;
-use crate::replica::LogEntry;
-use crate::replica::Replica;
+use crate::replica::{LogEntry, Replica};
 use crate::violation_log::NodeEvent;
 
 /// A committed entry, and the event that first reported it as committed.
@@ -62,6 +61,7 @@ impl Committed {
         if index > replica.log.last_index() {
             return None;
         }
+
         let entry_at = |index| {
             let LogEntry { term, digest, .. } = replica.log.entry(index)?;
             Some(CommittedEntry { index, term, digest, node: event.node, seq: event.seq })
@@ -70,17 +70,22 @@ impl Committed {
             let index = self.last_index() + 1;
             self.entries.push(entry_at(index));
         }
+
         let entry = self.at(index)?;
         let before = self.highest.range(..=replica.term).next_back();
         if before.is_some_and(|(_, known)| known.index >= index) {
             return None;
         }
+
+        // The indexes in `highest` must increase with the term, so this entry displaces those of
+        // later terms that are no higher.
         while let Some((&term, known)) = self.highest.range(replica.term..).next()
             && known.index <= index
         {
             self.highest.remove(&term);
         }
         self.highest.insert(replica.term, entry);
+
         entry_at(index)
     }
 }

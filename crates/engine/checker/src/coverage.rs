@@ -4,7 +4,8 @@
 //! verdict of a run.
 //!
 //! The tracker sees every event of every seed, so it reads the state of each node from the
-//! [`Checker`], and adds only a few integers. It tells log files from snapshot files by the name prefixes that the system declares.
+//! [`Checker`], and adds only a few integers. It tells log files from snapshot files by the name
+//! prefixes that the system declares.
 
 use std::collections::BTreeMap;
 
@@ -150,6 +151,7 @@ impl HitCounts {
         if !self.reported.contains_all(point.raft_events()) {
             return;
         }
+
         self.hits[point as usize] += 1;
         self.total += 1;
         self.fault_masks[point as usize] |= self.faults.mask();
@@ -175,6 +177,7 @@ impl CoverageTracker {
         };
         let cluster =
             ClusterCoverage { configuration: members.into(), ..ClusterCoverage::default() };
+
         CoverageTracker {
             nodes: PerNode::default(),
             cluster,
@@ -200,6 +203,7 @@ impl CoverageTracker {
     pub fn observe(&mut self, event: &Event, checker: &Checker) {
         let replicas = &checker.replicas;
         self.counts.reported = self.counts.reported.union(event.kind.reported_raft_events());
+
         match &event.kind {
             EventKind::Raft { node, raft_event } => {
                 self.observe_raft_event(*node, raft_event, replicas)
@@ -263,6 +267,7 @@ impl CoverageTracker {
         let CoverageTracker { nodes, cluster, counts, last_ops, .. } = self;
         let node = &mut nodes[id];
         let replica = &replicas[id];
+
         match *raft_event {
             RaftEvent::Apply { .. }
             | RaftEvent::Compact { .. }
@@ -388,11 +393,14 @@ fn on_role(
 ) {
     let old = replicas[id].role;
     let old_term = std::mem::replace(&mut node.term, term);
+
     if old == Role::Leader && role != Role::Leader {
         on_step_down(id, term > old_term, cluster, counts);
     }
+
     let gave_up = old == Role::PreCandidate && matches!(role, Role::Follower | Role::Learner);
     counts.hit_if(gave_up && term == old_term, CoveragePoint::PreVoteRefused);
+
     match role {
         _ if (role, term) == (old, old_term) => {}
         Role::Candidate => {
@@ -441,6 +449,7 @@ fn on_elected(id: NodeId, term: u64, cluster: &mut ClusterCoverage, counts: &mut
     cluster.leader_term = cluster.leader_term.max(term);
     let again = std::mem::take(&mut cluster.crashed_leader) == id;
     counts.hit_if(again, CoveragePoint::CrashedLeaderLeadsAgain);
+
     counts.hit_if(counts.faults.is_any_active(&[FaultKind::Pause]), CoveragePoint::ElectedInPause);
     counts.hit_if(
         counts.faults.is_any_active(&FaultKind::CLOCK),
@@ -470,10 +479,12 @@ fn on_commit(node: &NodeCoverage, replica: &Replica, index: u64, counts: &mut Hi
 
 fn on_truncate(node: &mut NodeCoverage, from: u64, counts: &mut HitCounts) {
     let left = from.saturating_sub(1);
+
     counts.hit(CoveragePoint::TailTruncated);
     counts.hit_if(from <= node.recovered, CoveragePoint::RestartedTailTruncated);
     counts.hit_if(from <= node.last_appended_as_leader, CoveragePoint::OwnEntriesTruncated);
     counts.hit_if(from <= node.last_config_index, CoveragePoint::ChangeTruncated);
+
     node.last_appended_as_leader = 0;
     node.recovered = node.recovered.min(left);
     if from <= node.last_config_index {
@@ -490,6 +501,7 @@ fn on_snapshot_installed(
 ) {
     let last = replica.log.last_index();
     node.installs += 1;
+
     counts.hit(CoveragePoint::SnapshotInstalled);
     counts.hit_if(counts.faults.is_partitioned(), CoveragePoint::SnapshotInstalledInPartition);
     counts.hit_if(node.installs > 1, CoveragePoint::SnapshotInstalledTwice);
@@ -517,9 +529,11 @@ fn on_crash(
     counts.hit_if(renames, CoveragePoint::CrashInRename);
     counts.hit_if(node.file == SnapshotSave::Written, CoveragePoint::CrashInSnapshotFile);
     counts.hit_if(node.file == SnapshotSave::Unreferenced, CoveragePoint::CrashBeforeSnapshotMark);
+
     counts.hit_if(node.is_rejoining, CoveragePoint::CrashBeforeRejoining);
     counts.hit_if(replica.role == Role::Candidate, CoveragePoint::CandidateCrashes);
     counts.hit_if(node.has_unpersisted_vote, CoveragePoint::CrashBetweenVoteAndSync);
+
     if replica.role == Role::Leader {
         counts.hit_if(node.is_unsynced, CoveragePoint::LeaderCrashesBeforeSync);
         counts
@@ -531,14 +545,16 @@ fn on_crash(
             cluster.crashed_leader = id;
         }
     }
+
     on_stop(replica, cluster);
-    let live: NodeSet =
-        replicas.iter().filter(|(n, other)| *n != id && other.live).map(|(n, _)| n).collect();
-    let is_voter = cluster.configuration.all_voters().contains(id);
-    let has_quorum = cluster.configuration.has_quorum(live);
-    counts.hit_if(is_voter && !has_quorum, CoveragePoint::QuorumDown);
-    let somebody = !cluster.configuration.all_voters().intersection(live).is_empty();
-    counts.hit_if(is_voter && !somebody, CoveragePoint::AllDown);
+
+    let voters = cluster.configuration.all_voters();
+    if voters.contains(id) {
+        let live: NodeSet =
+            replicas.iter().filter(|(n, other)| *n != id && other.live).map(|(n, _)| n).collect();
+        counts.hit_if(!cluster.configuration.has_quorum(live), CoveragePoint::QuorumDown);
+        counts.hit_if(voters.intersection(live).is_empty(), CoveragePoint::AllDown);
+    }
 }
 
 /// Handles a node that has crashed, halted or panicked.
@@ -599,6 +615,7 @@ fn on_request(
     let Some(last) = current_op(op, last_ops) else { return };
     last.node = id;
     last.term = node.term;
+
     let waits = replica.role == Role::Leader && replica.commit < node.first_of_term;
     counts.hit_if(last.is_read && waits, CoveragePoint::ReadBeforeFirstCommit);
 }
@@ -614,6 +631,7 @@ fn on_read(
 ) {
     counts.hit_if(path == ReadPath::Lease, CoveragePoint::LeaseRead);
     counts.hit_if(path == ReadPath::FollowerReadIndex, CoveragePoint::FollowerRead);
+
     if !matches!(path, ReadPath::ReadIndex | ReadPath::FollowerReadIndex) {
         return;
     }
@@ -640,9 +658,11 @@ fn on_configuration(
     if conf.index == 0 {
         return;
     }
+
     let leads = replicas[id].role == Role::Leader;
     let is_voter = conf.all_voters().contains(id);
     counts.hit_if(leads && !is_voter, CoveragePoint::LeaderRemoved);
+
     if conf.index > cluster.configuration.index {
         on_new_configuration(conf, replicas, cluster, counts);
     }
@@ -656,6 +676,7 @@ fn on_new_configuration(
     counts: &mut HitCounts,
 ) {
     counts.hit_if(counts.faults.is_partitioned(), CoveragePoint::ChangeInPartition);
+
     let was_joint = !cluster.configuration.outgoing.is_empty();
     if conf.outgoing.is_empty() {
         counts.hit_if(was_joint, CoveragePoint::JointLeft);
@@ -667,11 +688,13 @@ fn on_new_configuration(
     } else {
         counts.hit_if(!was_joint, CoveragePoint::JointEntered);
     }
+
     for promoted in cluster.configuration.learners.intersection(conf.voters).iter() {
         counts.hit(CoveragePoint::LearnerPromoted);
         let lags = replicas[promoted].log.last_index() + MIN_LEARNER_LAG <= conf.index;
         counts.hit_if(lags, CoveragePoint::LaggingLearnerPromoted);
     }
+
     cluster.configuration = conf;
 }
 

@@ -117,7 +117,7 @@ impl ExercisedChecks {
             EventKind::DiskContents { found, .. } if found.refused.is_none() => {
                 self.mark(Prerequisite::ReadBack);
             }
-            // The power failure of the final durability check is the only crash without a fault.
+            // The power failure of the final durability check has no fault.
             EventKind::Crash { fault: None, .. } => self.final_power_failure = Some(event.seq),
             _ => {}
         }
@@ -171,6 +171,7 @@ impl ExercisedChecks {
             Prerequisite::Observation,
             Write,
         ];
+
         let compared = mask(&[Write, Prerequisite::Observation]);
         self.seen & compared != compared && self.seen & !mask(&idle) == 0
     }

@@ -94,6 +94,7 @@ impl Formation {
             ("first-start", self.interrupted_at),
             ("damage", self.damaged_at.filter(|_| self.has_read_damage)),
         ];
+
         for (name, since) in circumstances {
             if since.is_some_and(|since| since <= violation.at) {
                 let separator = if violation.kind.contains('#') { '+' } else { '#' };

@@ -134,14 +134,15 @@ impl fmt::Display for LivenessNote {
                 let duration = format_time(outage.duration);
                 write!(f, "slow recovery: an outage that began at {start} lasted at least ")?;
                 write!(f, "{duration}, but ends if ")?;
+
                 if !restarted.is_empty() {
                     return write!(f, "{restarted}, which had been removed, is restarted");
                 }
                 f.write_str("a quorum gets ideal conditions")?;
-                match relaxed.is_empty() {
-                    true => Ok(()),
-                    false => write!(f, " instead of {}", relaxed.join(", ")),
+                if !relaxed.is_empty() {
+                    write!(f, " instead of {}", relaxed.join(", "))?;
                 }
+                Ok(())
             }
             LivenessNote::LongOutage(outage) => write!(
                 f,
@@ -344,6 +345,7 @@ impl AvailabilityMeter {
                     let added = changes.iter().filter(|one| !matches!(one, ConfChange::Remove(_)));
                     added.for_each(|change| self.removed.remove(change.node()));
                 }
+
                 let wait = Outage { start: event.at, duration: 0, first_event: event.seq };
                 self.admin_requests.push((*id, wait));
             }
@@ -375,6 +377,7 @@ impl AvailabilityMeter {
         self.advance(event.at);
         self.end(JOINT, false);
         self.waits[JOINT].pending = u64::from(!membership.outgoing.is_empty());
+
         let members = |of: Membership| of.possible_voters().union(of.learners);
         self.removed = self.removed.union(members(self.membership)).difference(members(membership));
         self.membership = membership;
@@ -400,8 +403,13 @@ impl AvailabilityMeter {
     /// Returns the longest wait in progress, whether for reads, writes or an administrative request.
     pub fn current_outage(&mut self, now: Nanos) -> Option<Outage> {
         self.advance(now);
-        let request = self.admin_requests.first().filter(|_| self.has_quorum);
-        let request = request.map(|(_, wait)| Outage { duration: now - wait.start, ..*wait });
+
+        let request = match self.admin_requests.first() {
+            Some((_, wait)) if self.has_quorum => {
+                Some(Outage { duration: now - wait.start, ..*wait })
+            }
+            _ => None,
+        };
         let waits = self.waits.iter().filter_map(|wait| wait.current);
         waits.chain(request).max_by_key(|outage| outage.duration)
     }
@@ -437,12 +445,14 @@ impl AvailabilityMeter {
     pub fn finish(&mut self, now: Nanos) -> Availability {
         self.advance(now);
         (0..self.waits.len()).for_each(|class| self.end(class, false));
+
         let longest = |class: usize| Some(longer(self.longest[class]?, self.longest[ANY]));
         let longest_read_outage = longest(READ);
         let longest_write_outage = longest(WRITE);
         if let Some(outage) = self.long_outage {
             self.note_long_outage(outage);
         }
+
         Availability {
             longest_read_outage,
             longest_write_outage,
@@ -465,6 +475,7 @@ impl AvailabilityMeter {
     /// Adds the time since the previous call to the outages in progress.
     fn advance(&mut self, now: Nanos) {
         let elapsed = now - std::mem::replace(&mut self.now, now);
+
         if !self.outsiders.is_empty() {
             for class in [READ, WRITE, ANY] {
                 if self.waits[class].current.is_some() && self.is_stranded(class) {
@@ -472,6 +483,7 @@ impl AvailabilityMeter {
                 }
             }
         }
+
         for wait in &mut self.waits {
             match &mut wait.current {
                 Some(outage) if wait.pending > 0 => outage.duration += elapsed,
@@ -513,6 +525,7 @@ impl AvailabilityMeter {
         self.last_event = event.seq;
         let classes = [class, ANY, RECOVERY];
         classes.into_iter().for_each(|class| self.waits[class].pending -= 1);
+
         // If the cluster responded at all, whether that needed a quorum.
         let needed_quorum = match outcome {
             Outcome::Ok { path, .. } => {
@@ -521,18 +534,21 @@ impl AvailabilityMeter {
             Outcome::Failed(reason) if is_permanent_refusal(reason) => Some(false),
             Outcome::Failed(_) | Outcome::Unknown(_) => None,
         };
+
         for class in [class, ANY] {
             match outcome {
                 Outcome::Ok { .. } => self.end(class, true),
                 Outcome::Failed(_) | Outcome::Unknown(_) => self.waits[class].fail(),
             }
         }
+
         match needed_quorum {
             None => self.waits[RECOVERY].fail(),
             // A node can serve local reads on its own, so they must not hide a stalled write.
             Some(false) if self.waits[WRITE].pending > 0 => {}
             Some(is_served) => self.end(RECOVERY, is_served),
         }
+
         classes.into_iter().for_each(|class| self.begin(class));
     }
 
@@ -541,10 +557,12 @@ impl AvailabilityMeter {
         let Wait { pending, current: Some(outage), stranded, .. } = self.waits[class] else {
             return;
         };
+
         let long = self.election_timeout.saturating_mul(LONG_OUTAGE_TIMEOUTS).max(MIN_LONG_OUTAGE);
         if [READ, WRITE, ANY].contains(&class) && outage.duration.saturating_sub(stranded) >= long {
             self.long_outage = Some(longer(outage, self.long_outage));
         }
+
         self.waits[class] = Wait { pending, ..Wait::default() };
         for note in &mut self.measured.notes {
             if let LivenessNote::SlowRecovery { outage: noted, .. } = note
@@ -553,6 +571,7 @@ impl AvailabilityMeter {
                 *noted = longer(outage, Some(*noted));
             }
         }
+
         match class {
             RECOVERY => self.record_recovery(outage, is_served),
             _ => self.longest[class] = Some(longer(outage, self.longest[class])),
@@ -565,6 +584,7 @@ impl AvailabilityMeter {
         if has_recovered || exceeded.is_some() || outage.duration >= self.election_timeout {
             self.measured.recoveries.add(outage.duration);
         }
+
         if let Some(max) = exceeded {
             let message = format!(
                 "clients waited {} for a response, starting at {}, although a quorum was running; \
@@ -580,9 +600,10 @@ impl AvailabilityMeter {
     }
 
     fn set_running(&mut self, event: &Event, node: NodeId, is_running: bool) {
-        match is_running {
-            true => self.up.insert(node),
-            false => self.up.remove(node),
+        if is_running {
+            self.up.insert(node);
+        } else {
+            self.up.remove(node);
         }
         self.last_event = event.seq;
         self.update_quorum(event.at);
@@ -591,14 +612,17 @@ impl AvailabilityMeter {
     /// Starts timing the waits when a quorum becomes available, and stops when the quorum is lost.
     fn update_quorum(&mut self, now: Nanos) {
         self.advance(now);
+
         let peers = |node: NodeId| self.peers.get(node as usize - 1);
         let is_open = |from, to| peers(from).is_none_or(|peers| peers.contains(to));
         let voters = self.up.intersection(self.membership.possible_voters());
         let connected = largest_connected_set(voters, self.membership, is_open);
+
         let has_quorum = self.membership.is_quorum(connected) && !self.is_probing;
         self.is_recovering |= has_quorum && !self.has_quorum;
         self.has_quorum = has_quorum;
         self.outsiders = voters.difference(connected);
+
         for class in 0..self.waits.len() {
             if !has_quorum {
                 self.end(class, false);
@@ -610,7 +634,10 @@ impl AvailabilityMeter {
 
 /// Returns the longer of two outages, or `other` if they are equally long.
 fn longer(outage: Outage, other: Option<Outage>) -> Outage {
-    other.filter(|other| other.duration >= outage.duration).unwrap_or(outage)
+    match other {
+        Some(other) if other.duration >= outage.duration => other,
+        _ => outage,
+    }
 }
 
 /// Returns a large subset of `nodes` in which `is_open` holds for every pair, including each node
@@ -632,6 +659,7 @@ pub fn largest_connected_set(
         }
         set
     };
+
     let rank = |set: &NodeSet| Reverse((membership.is_quorum(*set), set.len()));
     nodes.iter().map(grow).min_by_key(rank).unwrap_or_default()
 }

@@ -104,6 +104,7 @@ impl MembershipTracker {
         let RaftEvent::Conf { index, voters, outgoing, learners } = *raft_event else {
             return false;
         };
+
         let ends_override = self.forced_after.is_some_and(|kept| {
             index > kept && voters == self.configuration.voters && outgoing.is_empty()
         });
@@ -113,6 +114,7 @@ impl MembershipTracker {
         } else if self.forced_after.is_some() {
             return false;
         }
+
         if !self.is_reported || index > self.configuration.index {
             self.configuration = Configuration { index, voters, outgoing, learners };
             self.is_reported = true;
@@ -123,9 +125,11 @@ impl MembershipTracker {
 
     /// Records that an operator has requested a membership change or a leadership transfer.
     pub(crate) fn request(&mut self, id: OpId, request: &AdminRequest) {
-        let (AdminRequest::Reconfigure { changes, .. }, false) = (request, self.is_reported) else {
+        let AdminRequest::Reconfigure { changes, .. } = request else { return };
+        if self.is_reported {
             return;
-        };
+        }
+
         for change in changes {
             let node = change.node();
             let voters = &mut self.configuration.voters;
@@ -146,6 +150,7 @@ impl MembershipTracker {
         if self.is_reported {
             return;
         }
+
         let Configuration { index, voters, learners, .. } = &mut self.configuration;
         // The true index is unknown. It only matters that this is not the initial configuration.
         *index = 1.max(*index);

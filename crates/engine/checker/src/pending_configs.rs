@@ -35,7 +35,11 @@ impl PendingConfigs {
         knows_commits: bool,
     ) -> Vec<(u64, RaftEvent)> {
         let waiting = &mut self.0[event.node];
-        let precedes = |(_, conf): &(u64, RaftEvent), end| matches!(conf, RaftEvent::Conf { index, .. } if *index < end);
+        let precedes = |(_, conf): &(u64, RaftEvent), end: u64| match *conf {
+            RaftEvent::Conf { index, .. } => index < end,
+            _ => false,
+        };
+
         match *event.raft_event {
             RaftEvent::Conf { index, .. } => {
                 let is_open = knows_commits
@@ -45,6 +49,7 @@ impl PendingConfigs {
                     waiting.push((event.seq, *event.raft_event));
                     return Vec::new();
                 }
+
                 // This configuration is committed, so all earlier ones are too.
                 let before = waiting.extract_if(.., |conf| precedes(conf, index));
                 return before.chain([(event.seq, *event.raft_event)]).collect();

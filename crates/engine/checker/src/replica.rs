@@ -114,6 +114,7 @@ impl Replica {
         let is_whole = !self.is_recovering && !self.log.is_blank();
         let old = if is_whole { &mut self.log } else { &mut self.previous_log };
         let durable = self.since.durable.or(Some(seq));
+
         *self = Replica {
             live: true,
             since: LastChanged {
@@ -191,8 +192,10 @@ impl Replica {
         if self.ends_recovery(event.raft_event) {
             self.previous_log = LogView::default();
         }
+
         let recovers = std::mem::take(&mut self.is_recovering);
         self.since.observe(event, recovers);
+
         match *event.raft_event {
             RaftEvent::Recovered {
                 term,
@@ -203,7 +206,8 @@ impl Replica {
                 snapshot_digest,
                 ..
             } => {
-                (self.term, self.vote) = term.map_or((0, 0), |term| (term, vote));
+                self.term = term.unwrap_or(0);
+                self.vote = if term.is_some() { vote } else { 0 };
                 self.commit = commit;
                 self.applied = snapshot_index;
                 self.state = snapshot_digest;
@@ -335,6 +339,9 @@ impl LogView {
             if runs[runs.len() - 1].1 != term {
                 runs.push((self.base_index + 1 + offset as u64, term));
             }
+
+            // Terms never decrease in a correct log, so a binary search finds the end of the run.
+            // The `max` ensures progress in any other log.
             offset = self.entries.partition_point(|entry| entry.term <= term).max(offset + 1);
         }
         runs
@@ -369,6 +376,7 @@ impl LogView {
             // The log matching check reports the gap. Continue with a log that starts after it.
             self.restart_at(index - 1, 0, entry.seq);
         }
+
         self.truncate(index);
         self.entries.push_back(entry);
     }

@@ -70,11 +70,13 @@ impl Requests {
         if self.clients.len() <= client {
             self.clients.resize(client + 1, ClientRequests::default());
         }
+
         let last = &mut self.clients[client];
         if id.number > last.number {
             last.number = id.number;
             last.requests.clear();
         }
+
         if id.number == last.number && !last.requests.iter().any(|request| request.node == node) {
             last.requests.push(ReceivedRequest {
                 node,
@@ -91,7 +93,9 @@ impl Requests {
     /// there was none or the client has moved on to a later operation.
     pub(crate) fn find(&self, node: NodeId, id: OpId) -> Option<ReceivedRequest> {
         let last = self.clients.get(usize::try_from(id.client).ok()?)?;
-        let at = last.requests.iter().find(|request| request.node == node).copied();
-        at.filter(|_| last.number == id.number)
+        if last.number != id.number {
+            return None;
+        }
+        last.requests.iter().find(|request| request.node == node).copied()
     }
 }

@@ -107,6 +107,7 @@ impl ResourceUsage {
         self.idle.observe(event, findings);
         self.segments.observe(event);
         self.transfers.observe(event);
+
         // The next phase ends the idle period.
         if matches!(event.kind, EventKind::Phase { .. }) && !self.idle.nodes.is_empty() {
             let nodes = std::mem::take(&mut self.idle.nodes);
@@ -165,8 +166,10 @@ impl IdleUsage {
         if position >= WINDOWS || !self.nodes.contains(node) {
             return;
         }
+
         let windows = self.used.entry(key).or_default();
         windows[position] = (windows[position].0.saturating_add(amount), event.seq);
+
         if windows.iter().all(|(used, _)| *used >= usage.limit()) {
             let total = windows.iter().map(|(used, _)| *used).fold(0, u64::saturating_add);
             let (kind, what) = usage.describe(total);

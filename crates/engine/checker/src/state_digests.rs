@@ -101,24 +101,34 @@ impl StateDigests {
             }
             _ => return None,
         };
+
         let new = ReportedState { term, digest, source, node: event.node, seq: event.seq };
         let old = self.reports.slot(index)?.get_or_insert(new);
         let mismatch = Mismatch { index, old: *old, new };
+
         if old.seq != new.seq {
-            let has_digests = old.digest.and(digest).is_some();
+            let has_digests = old.digest.is_some() && digest.is_some();
             match (old.source, source) {
                 (Source::Applied, Source::Applied) => {
-                    self.has_compared_entries |= has_digests || old.term.and(term).is_some();
+                    let has_terms = old.term.is_some() && term.is_some();
+                    self.has_compared_entries |= has_digests || has_terms;
                 }
                 _ => self.has_compared_snapshot |= has_digests,
             }
         }
+
+        // A later report may supply a term or digest that the first one lacked.
         old.term = old.term.or(term);
         old.digest = old.digest.or(digest);
+
         let digests_differ = mismatch.old.digest.zip(digest).is_some_and(|(old, new)| old != new);
-        if digests_differ && mismatch.different_terms().is_none() {
+        if mismatch.different_terms().is_some() {
+            Some(mismatch)
+        } else if digests_differ {
             self.diverged_at = Some(self.diverged_at.map_or(index, |known| known.min(index)));
+            Some(mismatch)
+        } else {
+            None
         }
-        (digests_differ || mismatch.different_terms().is_some()).then_some(mismatch)
     }
 }

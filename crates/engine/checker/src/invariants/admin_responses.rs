@@ -121,9 +121,11 @@ impl AdminAnswers {
     ) {
         let Some(place) = self.open.iter().position(|open| open.id == id) else { return };
         let open = self.open.swap_remove(place);
+
         if !done {
             return;
         }
+
         match open.goal {
             Goal::Change { met: false, newest, .. } => {
                 report_change_not_applied(&open, newest, seq, findings);
@@ -170,7 +172,7 @@ impl AdminAnswers {
             RaftEvent::Transfer { to } => self.on_transfer_started(event, to, replica.term),
             RaftEvent::TransferEnded { to, moved } => {
                 let begun = self.transfers_in_progress[event.node].take();
-                if let (true, Some(begun)) = (moved, begun) {
+                if moved && let Some(begun) = begun {
                     self.check_transfer_completed(event, to, begun, findings);
                 }
             }
@@ -246,14 +248,17 @@ fn report_change_not_applied(
     let requested = (0, open.seq);
     let done = (0, seq);
     let prefix = "a membership change was reported as successful";
+
     let Some((configuration, adopted)) = newest else {
         let message =
             format!("{prefix}, but no node had adopted a committed configuration that includes it");
         return findings.report_for_op(open.id, Kind::NotApplied, &[requested, done], message);
     };
-    let (kind, problem) = match configuration.outgoing.is_empty() {
-        true => (Kind::NotApplied, "doesn't include it"),
-        false => (Kind::StillJoint, "is still joint"),
+
+    let (kind, problem) = if configuration.outgoing.is_empty() {
+        (Kind::NotApplied, "doesn't include it")
+    } else {
+        (Kind::StillJoint, "is still joint")
     };
     let message = format!(
         "{prefix}, but the newest committed configuration {problem} (index {}; {configuration})",

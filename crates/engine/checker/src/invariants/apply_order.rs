@@ -25,10 +25,12 @@ pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut Vi
     let last = replica.applied;
     // A node that doesn't report its recovery may resume at any index.
     let knows_last = last > 0 || findings.available().contains(RaftEventKind::Recovered);
+
     let mut report = |kind, since, message| {
         findings.report(kind, &[(node, since), (node, event.seq)], message);
     };
     let since = &replica.since;
+
     if index <= last {
         report(
             Kind::Again,
@@ -44,6 +46,7 @@ pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut Vi
             ),
         );
     }
+
     if index > replica.commit {
         let commit = replica.commit;
         report(

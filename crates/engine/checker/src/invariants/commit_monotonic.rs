@@ -58,6 +58,7 @@ impl CommitMonotonic {
         let known = &mut self.commit[event.node];
         let (bound, bound_seq) = *known;
         let evidence = [(event.node, bound_seq), (event.node, event.seq)];
+
         match *event.raft_event {
             RaftEvent::Recovered { commit, .. } => *known = (commit, event.seq),
             RaftEvent::Commit { index } => {

@@ -16,7 +16,7 @@
 
 use squall_system::{NodeId, NodeSet, RaftEvent, Role};
 
-use crate::configuration::voter_list;
+use crate::configuration::{Configuration, voter_list};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 use crate::violation_log::{NodeEvent, ViolationLog};
@@ -64,51 +64,81 @@ impl CommitQuorum {
             }
             _ => return,
         };
+
         let is_learned =
             |(node, announced): (NodeId, &u64)| node != event.node && index <= *announced;
         if index <= self.committed || self.announced.iter().any(is_learned) {
             return;
         }
         self.committed = index;
-        let Some(configuration) = reporter.configuration else { return };
-        let term = reporter.log.term_at(index);
-        if let Some(term) =
-            term.filter(|&term| reporter.role == Role::Leader && term < reporter.term)
-        {
-            findings.report(
-                Kind::EarlierTerm,
-                &[reporter.since.role, reporter.log.seq_at(index), event.seq]
-                    .map(|seq| (event.node, seq)),
-                format!(
-                    "n{}, the leader of term {}, committed index {index} from term {term} \
-                     without committing an entry from its own term",
-                    event.node, reporter.term
-                ),
-            );
-        }
-        let holds = |node: &NodeId| {
-            let other = &replicas[*node];
-            let there = other.log_on_disk().term_at(index);
-            let same = term.is_none() || there.is_none() || there == term;
-            same && other.durable >= index
-        };
-        let voters = configuration.all_voters();
-        let holders: NodeSet = voters.iter().filter(holds).collect();
-        if !configuration.has_quorum(holders) {
-            let others = voters.difference(holders);
-            let others = others.iter().filter_map(|id| Some((id, replicas[id].since.durable?)));
-            let mut evidence: Vec<(NodeId, u64)> = others.collect();
-            evidence.extend([reporter.since.configuration, event.seq].map(|seq| (event.node, seq)));
-            findings.report(
-                Kind::NotDurable,
-                &evidence,
-                format!(
-                    "n{} committed index {index} without a quorum: the entry is durable on {} \
-                     ({configuration})",
-                    event.node,
-                    voter_list(holders)
-                ),
-            );
+
+        if let Some(configuration) = reporter.configuration {
+            check_own_term(event, index, reporter, findings);
+            check_durable_on_quorum(event, index, configuration, replicas, findings);
         }
     }
+}
+
+/// Checks that the entry up to which a leader commits is from the leader's own term.
+fn check_own_term(
+    event: NodeEvent<'_>,
+    index: u64,
+    reporter: &Replica,
+    findings: &mut ViolationLog,
+) {
+    if let Some(term) = reporter.log.term_at(index)
+        && reporter.role == Role::Leader
+        && term < reporter.term
+    {
+        findings.report(
+            Kind::EarlierTerm,
+            &[reporter.since.role, reporter.log.seq_at(index), event.seq]
+                .map(|seq| (event.node, seq)),
+            format!(
+                "n{}, the leader of term {}, committed index {index} from term {term} \
+                 without committing an entry from its own term",
+                event.node, reporter.term
+            ),
+        );
+    }
+}
+
+/// Checks that a quorum of `configuration` has persisted the entry that `event` commits.
+fn check_durable_on_quorum(
+    event: NodeEvent<'_>,
+    index: u64,
+    configuration: Configuration,
+    replicas: &PerNode<Replica>,
+    findings: &mut ViolationLog,
+) {
+    let reporter = &replicas[event.node];
+    let term = reporter.log.term_at(index);
+
+    // The term of a compacted entry is unknown, which is no evidence that the entries differ.
+    let holds = |node: &NodeId| {
+        let other = &replicas[*node];
+        let other_term = other.log_on_disk().term_at(index);
+        let may_match = term.is_none() || other_term.is_none() || other_term == term;
+        may_match && other.durable >= index
+    };
+    let voters = configuration.all_voters();
+    let holders: NodeSet = voters.iter().filter(holds).collect();
+    if configuration.has_quorum(holders) {
+        return;
+    }
+
+    let others = voters.difference(holders);
+    let others = others.iter().filter_map(|id| Some((id, replicas[id].since.durable?)));
+    let mut evidence: Vec<(NodeId, u64)> = others.collect();
+    evidence.extend([reporter.since.configuration, event.seq].map(|seq| (event.node, seq)));
+    findings.report(
+        Kind::NotDurable,
+        &evidence,
+        format!(
+            "n{} committed index {index} without a quorum: the entry is durable on {} \
+             ({configuration})",
+            event.node,
+            voter_list(holders)
+        ),
+    );
 }

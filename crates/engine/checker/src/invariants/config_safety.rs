@@ -66,13 +66,15 @@ impl ConfigSafety {
     ) {
         match *event.raft_event {
             RaftEvent::Append { index, term, kind: EntryKind::Conf, .. }
-                if index > replica.commit =>
+                if index > replica.commit
+                    && replica.role == Role::Leader
+                    && replica.term == term =>
             {
-                let leads = replica.role == Role::Leader && replica.term == term;
-                check_one_change_at_a_time(event, (index, leads), replica, findings);
+                check_one_change_at_a_time(event, index, replica, findings);
             }
             RaftEvent::Conf { index, voters, outgoing, learners } => {
                 let new = Configuration { index, voters, outgoing, learners };
+
                 // A snapshot may not record the index of the entry that introduced its members.
                 let in_effect = self.known.range(..index).next_back().map(|(_, (old, _))| *old);
                 let is_restored = index == replica.snapshot
@@ -110,6 +112,7 @@ impl ConfigSafety {
             }
             return;
         }
+
         let last =
             self.known.last_key_value().expect("the initial configuration is always present");
         let (_, (old, first)) = last;
@@ -127,6 +130,7 @@ impl ConfigSafety {
             let evidence: Vec<_> = first.iter().copied().chain([new_event]).collect();
             findings.report(kind, &evidence, message);
         }
+
         self.known.insert(new.index, (new, Some(new_event)));
     }
 }
@@ -135,12 +139,15 @@ impl ConfigSafety {
 /// membership change.
 fn check_one_change_at_a_time(
     event: NodeEvent<'_>,
-    (index, leads): (u64, bool),
+    index: u64,
     replica: &Replica,
     findings: &mut ViolationLog,
 ) {
-    let first = replica.log.first_change_after(replica.commit).filter(|_| leads);
-    let Some((other, seq)) = first.filter(|(other, _)| *other < index) else { return };
+    let Some((other, seq)) = replica.log.first_change_after(replica.commit) else { return };
+    if other >= index {
+        return;
+    }
+
     let message = format!(
         "n{} appended a membership change at index {index} while the change at index {other} was \
          still uncommitted",
@@ -152,7 +159,6 @@ fn check_one_change_at_a_time(
 
 /// Returns the kind of violation if going directly from `old` to `new` is unsafe.
 fn unsafe_transition(old: &Configuration, new: &Configuration) -> Option<Kind> {
-    let differ = old.voters.difference(new.voters).union(new.voters.difference(old.voters));
     match (old.outgoing.is_empty(), new.outgoing.is_empty()) {
         // A change of one voter always keeps the majorities overlapping, and so do some larger ones,
         // such as replacing one of four voters.
@@ -162,7 +168,7 @@ fn unsafe_transition(old: &Configuration, new: &Configuration) -> Option<Kind> {
             may_be_disjoint.then_some(Kind::Jumped)
         }
         (true, false) => (new.outgoing != old.voters).then_some(Kind::JointFromElsewhere),
-        (false, true) => (!differ.is_empty()).then_some(Kind::LeftToElsewhere),
+        (false, true) => (new.voters != old.voters).then_some(Kind::LeftToElsewhere),
         (false, false) => Some(Kind::JointFromJoint),
     }
 }

@@ -37,6 +37,7 @@ pub(crate) fn compare(
         .filter_map(|(node, replica)| Some((replica.applied, replica.state?, node)))
         .collect();
     reported.sort_unstable();
+
     let since = |node| replicas[node].since.applied;
     for pair in reported.windows(2) {
         let [(index, state, node), (other_index, other_state, other)] = *pair else { continue };
@@ -51,5 +52,6 @@ pub(crate) fn compare(
             );
         }
     }
+
     reported.windows(2).any(|pair| pair[0].0 == pair[1].0)
 }

@@ -63,10 +63,11 @@ pub(crate) struct Durability {
 impl Durability {
     /// Records the start of a client operation.
     pub(crate) fn invoke(&mut self, id: OpId, op: &Op) {
-        match op.is_read() {
-            true => self.writers.remove(&id.client),
-            false => self.writers.insert(id.client),
-        };
+        if op.is_read() {
+            self.writers.remove(&id.client);
+        } else {
+            self.writers.insert(id.client);
+        }
     }
 
     /// Records the outcome of a client operation.
@@ -108,6 +109,7 @@ impl Durability {
         if !self.can_check(membership, committed, states) {
             return;
         }
+
         let configuration = membership.configuration();
         let mut lost: BTreeMap<Kind, (Vec<&Operation>, String)> = BTreeMap::new();
         for operation in &history.operations {
@@ -122,6 +124,7 @@ impl Durability {
             let entry = lost.entry(kind).or_insert_with(|| (Vec::new(), message));
             entry.0.push(operation);
         }
+
         for (kind, (operations, message)) in lost {
             if findings.is_enabled(kind) {
                 findings.add(self.violation(kind, &operations, &message));
@@ -168,12 +171,16 @@ impl Durability {
             let unknown = index > committed.last_index() && states.reported_at(index).is_none();
             return unknown.then(|| (Kind::AckedNotCommitted, never_committed(index)));
         };
+
         let voters = configuration.all_voters();
         let holders: NodeSet =
             voters.iter().filter(|&node| self.holds(node, entry, states)).collect();
         if configuration.is_durable_on(holders) {
             return None;
         }
+
+        // The module documentation explains why a corrupted voter may count as a holder after a
+        // membership change.
         let refused: NodeSet = voters.iter().filter(|&node| self.failed_recovery(node)).collect();
         let is_excused = configuration.index > 0
             && configuration.is_durable_on(holders.union(refused.intersection(self.damaged)))
@@ -181,6 +188,7 @@ impl Durability {
         if is_excused {
             return None;
         }
+
         let place = format!("index {index} (term {})", entry.term);
         if configuration.is_durable_on(holders.union(refused)) {
             let message = format!(
@@ -191,6 +199,7 @@ impl Durability {
             );
             return Some((Kind::Unreadable, message));
         }
+
         let holders = voter_list(holders);
         let message =
             format!("{place}, but at the end it is durable on {holders} ({configuration})");
@@ -206,14 +215,15 @@ impl Durability {
         if found.refused.is_some() {
             return false;
         }
+
         let place = entry.index.checked_sub(found.first_index);
         let held = place
             .and_then(|place| usize::try_from(place).ok())
             .and_then(|place| found.entries.get(place));
-        if held == Some(&(entry.term, entry.digest)) {
-            return true;
+        match held {
+            Some(held) => *held == (entry.term, entry.digest),
+            None => is_in_snapshot(found, entry.index, states),
         }
-        held.is_none() && is_in_snapshot(found, entry.index, states)
     }
 
     /// Builds a violation whose evidence is the first of `operations` and the contents of every
@@ -226,6 +236,7 @@ impl Durability {
         };
         let name = first.op.name();
         let message = format!("op {} ({name}) was acknowledged at {message}{more}", first.id);
+
         let disks: Vec<_> = self.disks.iter().map(|(node, (seq, _))| (*node, *seq)).collect();
         let found = Violation::new(kind, message).with_operations(&[first]).with_events(&disks);
         let ops = operations.iter().take(MAX_LISTED_OPS).map(|operation| operation.id);
@@ -236,11 +247,8 @@ impl Durability {
 /// Returns `true` if the disk has a snapshot that covers `index` and whose digest is consistent
 /// with the state digests that nodes reported.
 fn is_in_snapshot(found: &DiskContents, index: u64, states: &StateDigests) -> bool {
-    found.snapshot_index >= index
-        && states
-            .digest_at(found.snapshot_index)
-            .zip(found.snapshot_digest)
-            .is_none_or(|(expected, found)| expected == found)
+    let digests = states.digest_at(found.snapshot_index).zip(found.snapshot_digest);
+    found.snapshot_index >= index && digests.is_none_or(|(expected, found)| expected == found)
 }
 
 fn never_committed(index: u64) -> String {

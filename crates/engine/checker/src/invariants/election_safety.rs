@@ -42,12 +42,10 @@ impl ElectionSafety {
     /// Returns the highest term that has had a leader, and the event in which that leader was
     /// elected.
     pub(crate) fn highest_leader_term(&self) -> HighWaterMark {
-        let highest = self.leaders.last_key_value();
-        highest.map_or(HighWaterMark::default(), |(&value, &(node, seq))| HighWaterMark {
-            value,
-            node,
-            seq,
-        })
+        match self.leaders.last_key_value() {
+            Some((&term, &(node, seq))) => HighWaterMark { value: term, node, seq },
+            None => HighWaterMark::default(),
+        }
     }
 
     /// Records the term of an outgoing message.
@@ -66,10 +64,11 @@ impl ElectionSafety {
     /// learned of it.
     pub(crate) fn start(&mut self, node: NodeId, durable: u64) -> u64 {
         self.leads[node] = 0;
-        let never = self.sent[node].max(durable).saturating_add(1);
-        let later = self.leaders.split_off(&never);
+
+        let first_unused_term = self.sent[node].max(durable).saturating_add(1);
+        let later = self.leaders.split_off(&first_unused_term);
         self.leaders.extend(later.into_iter().filter(|(_, (leader, _))| *leader != node));
-        never
+        first_unused_term
     }
 
     /// Checks that a node that has just become leader is the first leader of its term.
@@ -80,6 +79,7 @@ impl ElectionSafety {
         if leads == 0 || leads == led {
             return;
         }
+
         let Some((first, seq)) = self.leaders.insert(term, (event.node, event.seq)) else { return };
         let evidence = [(first, seq), (event.node, event.seq)];
         if first == event.node {

@@ -85,6 +85,7 @@ fn violated_rule(late: &RaftEvent, early: &RaftEvent) -> Option<(&'static str, &
         }
         _ => return None,
     };
+
     assert!(RAFT_EVENT_ORDER.contains(&pair), "{pair:?} is not a declared ordering rule");
     Some(pair)
 }
@@ -123,6 +124,7 @@ impl EventOrder {
         if let Some(suspect) = self.suspect {
             self.explain(suspect, event, findings);
         }
+
         match event.raft_event {
             RaftEvent::Recovered { .. } if replica.recovered || replica.has_progress() => {
                 self.report(
@@ -170,6 +172,7 @@ impl EventOrder {
         if let RaftEvent::Role { role: Role::Leader, .. } = raft_event {
             self.led[node] = Some((at, seq));
         }
+
         if findings.found().len() == known {
             return;
         }
@@ -178,6 +181,7 @@ impl EventOrder {
                 !found.is_from(Kind::CHECK.id) && found.core.contains(&seq)
             });
         }
+
         match (raft_event, self.led[node]) {
             (RaftEvent::Truncate { .. }, Some((led_at, led))) if led_at == at => {
                 findings.remove_matching(|found| found.core.contains(&seq));
@@ -218,6 +222,7 @@ impl EventOrder {
             return;
         }
         self.disordered.insert(node);
+
         let then = if then == ANY_OTHER { "its other events".into() } else { format!("`{then}`") };
         let message = format!(
             "n{node} did not report `{first}` before {then}; this is a bug in the adapter, so \

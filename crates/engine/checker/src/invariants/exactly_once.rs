@@ -58,12 +58,14 @@ pub(crate) fn find(history: &History, findings: &mut ViolationLog) {
             writers.puts.insert(initial, None);
         }
     }
+
     // Only the first violation of each kind is kept. Check the reads in the order in which they
     // returned, so that the verdict doesn't depend on key names.
     let reads =
         keys.values().flat_map(|writers| writers.reads.iter().map(move |read| (writers, *read)));
     let mut reads: Vec<_> = reads.collect();
     reads.sort_by_key(|(_, (read, ..))| read.returned_seq);
+
     for (writers, (read, value, index)) in reads {
         writers.check_read(read, value, index, findings);
     }
@@ -103,6 +105,7 @@ impl<'a> Writers<'a> {
                     "appears in the value twice",
                 ));
             }
+
             if let Outcome::Ok { index: later, .. } = write.outcome
                 && later > index
             {
@@ -123,12 +126,14 @@ impl<'a> Writers<'a> {
             if rest.is_empty() {
                 return Some(seen);
             }
+
             let put = self.puts.get(rest).copied();
             let mut appends = self
                 .lengths
                 .iter()
                 .filter(|&&length| length > 0 && length <= rest.len())
                 .filter_map(|length| self.appends.get(&rest[rest.len() - length..]).copied());
+
             match (put, appends.next(), appends.next()) {
                 (Some(Some(put)), None, _) => {
                     seen.push(put);
@@ -150,6 +155,7 @@ fn violation(kind: Kind, write: &Operation, read: &Operation, what: &str) -> Vio
         Outcome::Ok { index, .. } => index,
         _ => 0,
     };
+
     let message = format!(
         "the read of {} at index {index} (op {}) saw op {} ({}), which {what}",
         display_bytes(write.op.key()),

@@ -49,11 +49,11 @@ pub(crate) struct LeaderCompleteness {
 }
 
 impl LeaderCompleteness {
-    /// Discards the elections that a restarting node won in the term `never` or later. The node
+    /// Discards the elections that a restarting node won in `first_unused_term` or later. The node
     /// neither persisted those terms nor sent messages in them, so no other node can know about
     /// those elections.
-    pub(crate) fn start(&mut self, node: NodeId, never: u64) {
-        let later = self.elections.split_off(&(never, 0));
+    pub(crate) fn start(&mut self, node: NodeId, first_unused_term: u64) {
+        let later = self.elections.split_off(&(first_unused_term, 0));
         self.elections.extend(later.into_iter().filter(|((_, leader), _)| *leader != node));
     }
 
@@ -67,6 +67,7 @@ impl LeaderCompleteness {
         findings: &mut ViolationLog,
     ) {
         let RaftEvent::Role { role: Role::Leader, term, .. } = *event.raft_event else { return };
+
         let log = &replica.log;
         let last_index = log.last_index();
         let election = Election {
@@ -77,6 +78,7 @@ impl LeaderCompleteness {
             last_seq: log.seq_at(last_index),
         };
         self.elections.entry((term, event.node)).or_insert(election);
+
         let Some(entry) = committed.highest_before(term) else { return };
         let held = log.term_at(entry.index);
         if held.is_none() && entry.index <= log.base_index() {
@@ -101,7 +103,11 @@ impl LeaderCompleteness {
         let term = term.max(entry.term);
         for (&(later, node), election) in self.elections.range((term + 1, 0)..) {
             let &Election { base_index, last_index, last_term, .. } = election;
-            let (Some(last_term), false) = (last_term, entry.index <= base_index) else { continue };
+            let Some(last_term) = last_term else { continue };
+            if entry.index <= base_index {
+                continue; // The entry is covered by the snapshot.
+            }
+
             let held = logs.term_in_log((last_index, last_term), entry.index);
             let lacks = entry.index > last_index || held.is_some_and(|held| held != entry.term);
             if lacks {

@@ -84,10 +84,12 @@ impl LogKept {
         if index > kept || is_replaced || self.damaged.contains(event.node) {
             return;
         }
+
         let old = &replica.previous_log;
         let Some(old_term) = old.term_at(index) else { return };
         let old_digest = old.entry(index).map(|entry| entry.digest);
         let is_other = old_digest.zip(digest).is_some_and(|(old, new)| old != new);
+
         if old_term != term || is_other {
             findings.report(
                 Kind::Changed,

@@ -102,6 +102,7 @@ impl LogMatching {
             findings.report(Kind::Gap, &[(event.node, end), (event.node, event.seq)], message);
             return;
         }
+
         let previous_term = log.term_at(index - 1);
         if previous_term.is_some_and(|previous| previous > term) {
             let message = format!(
@@ -111,12 +112,14 @@ impl LogMatching {
             let evidence = [(event.node, log.seq_at(index - 1)), (event.node, event.seq)];
             findings.report(Kind::TermDecreased, &evidence, message);
         }
+
         let node = event.node;
         let seq = event.seq;
         let new = SeenEntry { term, digest, previous_term, node, seq, is_shared: false };
         self.compare(index, new, findings);
     }
 
+    /// Compares an appended entry with the first one that had the same index and term.
     fn compare(&mut self, index: u64, new: SeenEntry, findings: &mut ViolationLog) {
         let Some(known) = self.entries.slot(index) else { return };
         let Some(old) = known.iter_mut().find(|old| old.term == new.term) else {
@@ -124,42 +127,56 @@ impl LogMatching {
             known.push(new);
             return;
         };
+
+        // An entry that a crash has erased from its only log may be replaced, as the module
+        // documentation explains.
         let kept = self.recovered[old.node];
         let was_lost = !old.is_shared && old.seq < kept.seq && index > kept.durable;
         if was_lost && (old.node == new.node || old.term > kept.term) {
             *old = new;
             return;
         }
+
         old.is_shared |= old.node != new.node;
         let predecessor_differs = match (old.previous_term, new.previous_term) {
             (Some(old), Some(new)) => old != new,
             _ => false,
         };
         old.previous_term = old.previous_term.or(new.previous_term);
+
         if old.digest != new.digest || predecessor_differs {
             let old = *old;
-            let mut evidence = vec![(old.node, old.seq), (new.node, new.seq)];
-            if predecessor_differs {
-                let terms = [old.previous_term, new.previous_term];
-                let predecessors = self.entries.get(index - 1).into_iter().flatten();
-                let predecessors =
-                    predecessors.filter(|predecessor| terms.contains(&Some(predecessor.term)));
-                evidence
-                    .extend(predecessors.map(|predecessor| (predecessor.node, predecessor.seq)));
-            }
-            let what = if predecessor_differs {
-                "the preceding entries differ"
-            } else {
-                "its contents differ"
-            };
-            findings.report(
-                Kind::Diverged,
-                &evidence,
-                format!(
-                    "n{} and n{} both have entry {index} (term {}), but {what}",
-                    old.node, new.node, new.term
-                ),
-            );
+            self.report_divergence(index, [old, new], predecessor_differs, findings);
         }
+    }
+
+    /// Reports that two entries with the same index and term differ.
+    fn report_divergence(
+        &self,
+        index: u64,
+        [old, new]: [SeenEntry; 2],
+        predecessor_differs: bool,
+        findings: &mut ViolationLog,
+    ) {
+        let mut evidence = vec![(old.node, old.seq), (new.node, new.seq)];
+        if predecessor_differs {
+            let terms = [old.previous_term, new.previous_term];
+            for predecessor in self.entries.get(index - 1).into_iter().flatten() {
+                if terms.contains(&Some(predecessor.term)) {
+                    evidence.push((predecessor.node, predecessor.seq));
+                }
+            }
+        }
+
+        let what = if predecessor_differs {
+            "the preceding entries differ"
+        } else {
+            "its contents differ"
+        };
+        let message = format!(
+            "n{} and n{} both have entry {index} (term {}), but {what}",
+            old.node, new.node, new.term
+        );
+        findings.report(Kind::Diverged, &evidence, message);
     }
 }

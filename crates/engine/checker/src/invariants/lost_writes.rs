@@ -32,6 +32,7 @@ pub(crate) fn find(history: &History, end: u64, findings: &mut ViolationLog) {
             keys.entry(operation.op.key()).or_default().push(operation);
         }
     }
+
     // Report the loss that was visible first, so that the verdict doesn't depend on key names.
     let losses = keys.values().filter_map(|operations| find_lost_write(operations));
     if let Some(violation) = losses.min_by_key(|violation| violation.core.last().copied()) {
@@ -49,24 +50,27 @@ fn find_lost_write(operations: &KeyOperations<'_>) -> Option<Violation> {
     if read.invoked_seq < write.returned_seq {
         return None;
     }
+
     // A concurrent or later write may legitimately have replaced the value.
-    let others = operations.iter().filter(|o| !o.op.is_read() && o.id != write.id);
+    let mut others = operations.iter().filter(|o| !o.op.is_read() && o.id != write.id);
     let is_earlier = |o: &Operation| o.returned_seq < write.invoked_seq;
     let (held, writer) = match value {
         None => {
-            let mut others = others;
-            let removed =
-                others.any(|o| o.op.value_change() == ValueChange::Set(None) && !is_earlier(o));
-            (!removed).then(|| ("no value".to_owned(), None))
+            if others.any(|o| o.op.value_change() == ValueChange::Set(None) && !is_earlier(o)) {
+                return None;
+            }
+            ("no value".to_owned(), None)
         }
         Some(value) => {
             let writers: Vec<_> = others.filter(|o| may_produce(&o.op, value)).collect();
-            let made_here = written_value(&write.op) == Some(value);
-            let one = writers.len() == 1 && is_earlier(writers[0]) && !made_here;
-            let held = || format!("the older value \"{}\"", display_bytes(value));
-            one.then(|| (held(), Some(*writers[0])))
+            let [writer] = writers[..] else { return None };
+            if !is_earlier(writer) || written_value(&write.op) == Some(value) {
+                return None;
+            }
+            (format!("the older value \"{}\"", display_bytes(value)), Some(*writer))
         }
-    }?;
+    };
+
     let message = format!(
         "the {} to key {key} (op {id}) was acknowledged, but the final read of {key} \
              returned {held}",

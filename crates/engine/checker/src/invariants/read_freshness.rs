@@ -28,6 +28,7 @@ pub(crate) fn observe(event: NodeEvent<'_>, request: ReceivedRequest, findings: 
         ReadPath::Log | ReadPath::ReadIndex | ReadPath::FollowerReadIndex | ReadPath::Lease => true,
         ReadPath::Session | ReadPath::Local | ReadPath::Stale => false,
     };
+
     let committed = request.committed;
     if promises && index < committed.value {
         findings.report_for_op(

@@ -31,6 +31,7 @@ pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
         Source::Snapshot => "the snapshot",
         Source::Recovered => "the recovered state",
     };
+
     let message = format!(
         "{} at index {index} on n{} differs from {} at that index on n{}",
         name(holder.source),
@@ -65,5 +66,6 @@ pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut Vi
         }
         _ => return,
     };
+
     findings.report(kind, &[(event.node, since), (event.node, event.seq)], message);
 }

@@ -31,6 +31,7 @@ impl StaleReads {
             let Some(read) = history.operations.iter().find(|read| read.id == *id) else {
                 continue;
             };
+
             let is_source = |write: &Operation| {
                 let is_ineffective = matches!(
                     write.outcome,
@@ -41,6 +42,7 @@ impl StaleReads {
                     && !is_ineffective
                     && may_produce(&write.op, value)
             };
+
             if !history.operations.iter().any(is_source) {
                 let message = format!(
                     "op {id} read \"{}\" from {}, which no successful or unfinished write had stored \

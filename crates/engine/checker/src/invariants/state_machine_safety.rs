@@ -30,6 +30,7 @@ pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
             old.node, new.node
         )
     };
+
     findings.report(
         Kind::ApplyMismatch,
         &mismatch.evidence(),

@@ -102,6 +102,7 @@ impl HaltCheck {
         } else if kind == FaultKind::CrashLoop || detail.is_graceful_stop() {
             self.asked_to_stop = self.asked_to_stop.union(detail.nodes);
         }
+
         if let Some(forced) = detail.forced_members() {
             self.permanent_members = self.permanent_members.intersection(forced);
         }
@@ -141,36 +142,37 @@ impl HaltCheck {
         detail: &str,
         findings: &mut ViolationLog,
     ) {
-        let objection = match reason {
-            HaltReason::Corrupt | HaltReason::Inconsistent => {
-                (!self.damaged.contains(node)).then_some("")
-            }
-            HaltReason::Unsupported => None,
-            HaltReason::Library => Some(""),
+        let (is_expected, objection) = match reason {
             HaltReason::ProtocolError => {
                 let message = format!("n{node} violated the protocol: {detail}");
                 return findings.report(Kind::ProtocolError, &[(node, seq)], message);
             }
             HaltReason::Hung => {
-                return findings.report(
-                    Kind::Hung,
-                    &[(node, seq)],
-                    format!("n{node} hung: {detail}"),
-                );
+                let message = format!("n{node} hung: {detail}");
+                return findings.report(Kind::Hung, &[(node, seq)], message);
             }
+            HaltReason::Unsupported => (true, ""),
+            HaltReason::Library => (false, ""),
+            HaltReason::Corrupt | HaltReason::Inconsistent => (self.damaged.contains(node), ""),
             HaltReason::Stopped => {
-                (!self.asked_to_stop.contains(node)).then_some(", although it was not asked to")
+                (self.asked_to_stop.contains(node), ", although it was not asked to")
             }
-            HaltReason::Removed => (self.permanent_members.contains(node))
-                .then_some(", although its removal was never requested"),
-            HaltReason::DiskFailed => (!self.faulty_disks.union(self.damaged).contains(node))
-                .then_some(", although its disk never failed"),
+            HaltReason::Removed => (
+                !self.permanent_members.contains(node),
+                ", although its removal was never requested",
+            ),
+            HaltReason::DiskFailed => (
+                self.faulty_disks.union(self.damaged).contains(node),
+                ", although its disk never failed",
+            ),
         };
-        if let Some(objection) = objection {
-            let message = format!("n{node} halted ({}){objection}: {detail}", reason.name());
-            let location = self.exits.get(&node).map_or(reason.name(), |exit| &exit.summary);
-            let found = Violation::new(Kind::Halt, message).with_location(location);
-            findings.add(found.with_events(&[(node, seq)]));
+        if is_expected {
+            return;
         }
+
+        let message = format!("n{node} halted ({}){objection}: {detail}", reason.name());
+        let location = self.exits.get(&node).map_or(reason.name(), |exit| &exit.summary);
+        let found = Violation::new(Kind::Halt, message).with_location(location);
+        findings.add(found.with_events(&[(node, seq)]));
     }
 }

@@ -58,6 +58,7 @@ impl TermMonotonic {
             }
             _ => return,
         };
+
         if term < bound.0 {
             findings.report(
                 Kind::Decreased,
@@ -68,6 +69,7 @@ impl TermMonotonic {
                 ),
             );
         }
+
         self.current[node] = (term, event.seq);
         if matches!(event.raft_event, RaftEvent::Recovered { .. }) {
             self.durable[node] = (term, event.seq);

@@ -54,10 +54,10 @@ impl VoteKept {
             MessageKind::VoteResponse => summary.reject == Some(false),
             _ => false,
         };
-        let place = node;
-        let decided = self.decided[place];
-        if shows && Some(decided.term) == summary.term && decided.term > self.binding[place].term {
-            self.binding[place] = VoteRecord { seq, ..decided };
+
+        let decided = self.decided[node];
+        if shows && Some(decided.term) == summary.term && decided.term > self.binding[node].term {
+            self.binding[node] = VoteRecord { seq, ..decided };
         }
     }
 
@@ -112,23 +112,21 @@ impl VoteKept {
         let old = self.binding[event.node];
         let forgotten = term < old.term || term == old.term && vote != old.candidate;
         if old.candidate != 0 && forgotten {
-            findings.report(
-                Kind::Forgotten,
-                &[(event.node, old.seq), (event.node, event.seq)],
-                format!(
-                    "n{} voted for {} in term {}, but after a restart it recovered term {term} \
-                     with {}",
-                    event.node,
-                    candidate_name(event.node, old.candidate),
-                    old.term,
-                    if vote == 0 {
-                        "no vote".to_owned()
-                    } else {
-                        format!("a vote for {}", candidate_name(event.node, vote))
-                    }
-                ),
+            let recovered = match vote {
+                0 => "no vote".to_owned(),
+                _ => format!("a vote for {}", candidate_name(event.node, vote)),
+            };
+            let message = format!(
+                "n{} voted for {} in term {}, but after a restart it recovered term {term} with \
+                 {recovered}",
+                event.node,
+                candidate_name(event.node, old.candidate),
+                old.term
             );
+            let evidence = [(event.node, old.seq), (event.node, event.seq)];
+            findings.report(Kind::Forgotten, &evidence, message);
         }
+
         if vote != 0 && term > old.term {
             self.binding[event.node] = VoteRecord { term, candidate: vote, seq: event.seq };
         }

@@ -117,6 +117,10 @@ impl LogSegments {
         let compaction = files.previous_compaction?;
         let obsolete = files.segments.iter().filter(|(_, last)| last.index < compaction.index);
         let count = obsolete.clone().count();
+        if count < MAX_OBSOLETE {
+            return None;
+        }
+
         let (oldest, synced) = obsolete.min_by_key(|(_, last)| last.seq)?;
         let message = format!(
             "n{node} still has {count} log segments whose entries it compacted long ago; the \
@@ -125,7 +129,6 @@ impl LogSegments {
             compaction.index - 1
         );
         let evidence = [(node, synced.seq), (node, compaction.seq)];
-        let violation = Violation::new(Resources::SegmentsKept, message).with_events(&evidence);
-        (count >= MAX_OBSOLETE).then_some(violation)
+        Some(Violation::new(Resources::SegmentsKept, message).with_events(&evidence))
     }
 }

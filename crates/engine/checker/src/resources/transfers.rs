@@ -76,11 +76,13 @@ impl SnapshotTransfers {
         if self.violation.is_some() || self.retimed.contains(from) {
             return;
         }
+
         let starts = self.starts.entry((from, to)).or_default();
         if starts.last().is_some_and(|last| event.at.saturating_sub(last.at) > max_interval) {
             starts.clear();
         }
         starts.push(Start { at: event.at, seq: event.seq });
+
         if starts.len() == MAX_STARTS {
             let elapsed = format_duration(event.at.saturating_sub(starts[0].at));
             let message = format!(

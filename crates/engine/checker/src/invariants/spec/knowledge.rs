@@ -135,7 +135,10 @@ impl Message {
     /// Converts a heartbeat to an empty append, and a heartbeat response to an append response.
     pub(super) fn treat_heartbeat_as_append(&mut self) {
         match self.kind {
-            Heartbeat => (self.kind, self.entries) = (Append, Some(0)),
+            Heartbeat => {
+                self.kind = Append;
+                self.entries = Some(0);
+            }
             HeartbeatResponse => self.kind = AppendResponse,
             _ => {}
         }
@@ -539,23 +542,20 @@ impl Knowledge {
     ) {
         let Message { kind, term, .. } = *message;
         let from = id.from;
-        let round = self.leadership.rounds;
-        let is_granted = message.reject != Some(true);
         self.has_received = true;
-        // Granting a vote resets the timer too, but merely receiving the request doesn't.
-        let is_request = matches!(kind, Vote | PreVote | Propose | ReadIndex);
-        let is_stale = (1..state.term).contains(&term);
-        self.election_timer.input(now, message.is_opaque || !(is_request || is_stale));
-        if is_stale || matches!(kind, Vote | PreVote) {
-            self.election_timer.last_disturbance = now.seq;
-        }
+        self.notify_election_timer(now, message, state);
         if !message.is_opaque && self.must_respond(id, message, state, settings) {
             let open = &mut self.peer(from).open_requests[request_slot(kind)];
             open.get_or_insert(OpenRequest { kind, term, seq: now.seq });
         }
+
+        let round = self.leadership.rounds;
         let peer = element(&mut self.peers, from);
+        let is_new_round = peer.last_heard.0 < round;
+        peer.last_heard = (round, now.seq);
         peer.last_sent = peer.last_sent.max(message.sent);
-        let is_new_round = std::mem::replace(&mut peer.last_heard, (round, now.seq)).0 < round;
+
+        // An opaque message may be a response to anything that its sender had received.
         if message.is_opaque {
             peer.is_opaque = true;
             self.has_opaque = true;
@@ -563,6 +563,7 @@ impl Knowledge {
             self.read_confirmed = self.read_confirmed.max(message.responds_to.seq);
             return;
         }
+
         self.has_snapshot |= kind == Snapshot;
         let is_current = term == state.term || term > state.term && state.role != Role::Leader;
         if is_current && matches!(kind, AppendResponse | HeartbeatResponse | VoteResponse) {
@@ -573,6 +574,8 @@ impl Knowledge {
             // do.
             self.committable = self.committable.max(message.commit.unwrap_or(0));
         }
+
+        let is_granted = message.reject != Some(true);
         match kind {
             // A pre-vote carries a proposed term, and must not change the recipient's state.
             PreVote => return self.receive_vote_request(now, from, message, state, settings),
@@ -608,9 +611,23 @@ impl Knowledge {
             TimeoutNow => self.timeout_now_term = self.timeout_now_term.max(Some(term)),
             _ => {}
         }
+
         self.term = self.term.max(term);
         if term > state.term || state.role == Role::Candidate {
             self.require_step_down((now, id), message, state);
+        }
+    }
+
+    /// Tells the election timer about a delivered message, and whether the message may reset it.
+    #[inline]
+    fn notify_election_timer(&mut self, now: Moment, message: &Message, state: &Replica) {
+        // Granting a vote resets the timer too, but merely receiving the request doesn't.
+        let is_request = matches!(message.kind, Vote | PreVote | Propose | ReadIndex);
+        let is_stale = (1..state.term).contains(&message.term);
+        self.election_timer.input(now, message.is_opaque || !(is_request || is_stale));
+
+        if is_stale || matches!(message.kind, Vote | PreVote) {
+            self.election_timer.last_disturbance = now.seq;
         }
     }
 
@@ -644,6 +661,7 @@ impl Knowledge {
             let is_free = settings.has_no_leases && (is_leaderless || !defers_to_leader);
             configuration.all_voters().contains(id.from) && (is_free || request.is_known_transfer)
         };
+
         let is_required = match request.kind {
             Append | Heartbeat => settings.pre_vote || settings.check_quorum,
             Vote => request.term >= self.term.max(state.term) && may_vote(),
@@ -670,6 +688,7 @@ impl Knowledge {
         if kind == Snapshot {
             self.snapshot_end = self.snapshot_end.max(message.index.unwrap_or(u64::MAX));
         }
+
         if term > self.received_end.term {
             let is_acknowledged = self.acknowledged.0 >= self.received_end;
             self.earlier_leaders_end = if is_acknowledged {
@@ -679,8 +698,10 @@ impl Knowledge {
             };
             self.received_end = Position { term, index: 0 };
         }
+
         let peer = element(&mut self.peers, from);
         let verified = peer.verified.index_in(term);
+
         // An append shows that the logs match unless its consistency check is certain to fail. That
         // is only certain if the node has finished recovering its log.
         let has_recovered = self.has_sent || state.recovered && !state.is_recovering;
@@ -694,6 +715,7 @@ impl Knowledge {
                 && previous.term != self.leadership.term
                 && state.log.term_at(previous.index) != Some(previous.term)
         };
+
         if kind == Snapshot
             || kind == Append && !(is_log_known && message.position().is_some_and(is_mismatch))
         {
@@ -701,15 +723,18 @@ impl Knowledge {
             peer.verified = peer.verified.max(end);
             self.received_end = self.received_end.max(end);
         }
+
         if kind == Heartbeat {
             peer.last_heartbeat = peer.last_heartbeat.max(message.sent.seq);
         }
         if kind != Snapshot {
             peer.contact = Some(Contact { from, term, is_leader: true, delivered: now });
         }
+
         let commit = if kind == Snapshot { message.index } else { message.commit };
         let commit = commit.unwrap_or(u64::MAX);
         self.declared_commit = self.declared_commit.max(commit);
+        // A heartbeat has no consistency check, so its commit index counts as verified.
         let verified = peer.verified.index.max(if kind == Heartbeat { commit } else { 0 });
         self.committable = self.committable.max(self.declared_commit.min(verified));
     }
@@ -726,11 +751,13 @@ impl Knowledge {
         // A leader may drop an outdated request, and any request before it has committed an entry
         // in its term. The response to a forwarded request goes to the original requester.
         let can_answer = state.role == Role::Leader && state.commit > self.leadership.inherited;
+
         let peer = self.peer(from);
         if can_answer && request.sent == peer.last_sent && request.origins.is_empty() {
             peer.unanswered_reads.first.get_or_insert(now.seq);
             peer.unanswered_reads.waiting.get_or_insert(now.seq);
         }
+
         let mut origins = request.origins;
         origins.insert(from);
         self.read_requesters = self.read_requesters.union(origins);
@@ -751,34 +778,9 @@ impl Knowledge {
         settings: &Settings,
     ) {
         let term = request.term;
-        let stale_log = request.position().zip(Position::last_of(state));
-        let stale_log = stale_log.filter(|(theirs, ours)| theirs < ours).map(|(theirs, ours)| {
-            Objection::StaleLog { theirs, ours, seq: state.log.seq_at(ours.index) }
-        });
-        let followed = self.timer_reset.filter(|contact| {
-            settings.check_quorum && contact.is_leader && contact.term >= self.term.max(state.term)
-        });
-        let leased = self.lease_contact.filter(|_| settings.has_leases);
-        let live_leader = followed.or(leased).and_then(|contact| {
-            let is_released = request.is_transfer
-                || self.timeout_now_term >= Some(contact.term)
-                || self.has_opaque;
-            let age = now.at - contact.delivered.at;
-            let uptime = now.at - self.started.at;
-            if is_released || term <= contact.term {
-                None
-            } else if age < settings.shortest_timeout() {
-                Some(Objection::LiveLeader { contact, age })
-            } else {
-                let started = self.started.seq;
-                (uptime < settings.shortest_timeout()).then_some(Objection::RecentRestart {
-                    contact,
-                    started,
-                    age: uptime,
-                })
-            }
-        });
-        let objection = stale_log.or(live_leader);
+        let objection = stale_log_objection(request, state)
+            .or_else(|| self.live_leader_objection(now, request, state, settings));
+
         let peer = element(&mut self.peers, from);
         peer.pre_vote_terms |= u64::from(request.kind == PreVote) << (term % 64);
         let latest =
@@ -787,6 +789,7 @@ impl Knowledge {
             latest.last = None;
             return;
         }
+
         // A response can't be matched to a particular copy of a repeated request, so the node may
         // grant the vote if any copy was acceptable.
         if term > latest.term {
@@ -794,8 +797,45 @@ impl Knowledge {
         } else if objection.is_none() {
             latest.objection = None;
         }
+
         if request.kind == Vote {
             peer.contact = Some(Contact { from, term, is_leader: false, delivered: now });
+        }
+    }
+
+    /// Returns the reason, if any, why the node must refuse a vote or pre-vote request because its
+    /// leader may still be alive (thesis §4.2.3, §6.4.1).
+    fn live_leader_objection(
+        &self,
+        now: Moment,
+        request: &Message,
+        state: &Replica,
+        settings: &Settings,
+    ) -> Option<Objection> {
+        let is_current_leader =
+            |contact: Contact| contact.is_leader && contact.term >= self.term.max(state.term);
+        let contact = match self.timer_reset {
+            Some(contact) if settings.check_quorum && is_current_leader(contact) => contact,
+            _ if settings.has_leases => self.lease_contact?,
+            _ => return None,
+        };
+
+        // A leadership transfer releases the node from its leader, and an opaque message may have
+        // been part of one.
+        let is_released =
+            request.is_transfer || self.timeout_now_term >= Some(contact.term) || self.has_opaque;
+        if is_released || request.term <= contact.term {
+            return None;
+        }
+
+        let age = now.at - contact.delivered.at;
+        let uptime = now.at - self.started.at;
+        if age < settings.shortest_timeout() {
+            Some(Objection::LiveLeader { contact, age })
+        } else if uptime < settings.shortest_timeout() {
+            Some(Objection::RecentRestart { contact, started: self.started.seq, age: uptime })
+        } else {
+            None
         }
     }
 
@@ -817,6 +857,7 @@ impl Knowledge {
             }
             _ => false,
         };
+
         let members = state.configuration.unwrap_or_default().members();
         if must_step_down && members.contains(id.from) && members.contains(id.to) {
             let from = id.from;
@@ -829,6 +870,17 @@ impl Knowledge {
             });
         }
     }
+}
+
+/// Returns an objection if the candidate's log is known to be less up to date than the voter's
+/// (Raft §5.4.1).
+fn stale_log_objection(request: &Message, voter: &Replica) -> Option<Objection> {
+    let theirs = request.position()?;
+    let ours = Position::last_of(voter)?;
+    if theirs >= ours {
+        return None;
+    }
+    Some(Objection::StaleLog { theirs, ours, seq: voter.log.seq_at(ours.index) })
 }
 
 impl Peer {

@@ -238,6 +238,7 @@ impl Settings {
         if overrides.target_release().is_some() {
             return Settings::default();
         }
+
         let keeps = |key, value| overrides.get(key).is_none_or(|changed| changed == value);
         let ticks = |timeout: Nanos| timeout.div_ceil(contract.tick.max(1));
         let pre_vote = contract.pre_vote.filter(|on| keeps("pre-vote", OptionValue::Flag(*on)));
@@ -246,6 +247,7 @@ impl Settings {
         let timeout = contract.election_timeout;
         let timeout =
             timeout.filter(|time| keeps("election-ticks", OptionValue::Int(ticks(*time))));
+
         Settings {
             pre_vote: pre_vote == Some(true),
             check_quorum: check_quorum == Some(true),
@@ -263,15 +265,19 @@ impl Settings {
 impl SystemProfile {
     /// Determines the rules that apply to a system with this contract.
     fn new(contract: &SystemContract) -> SystemProfile {
+        /// The CPU bandwidth, in bytes per second, above which a node never counts as busy.
         const NEGLIGIBLE_CPU_TIME_ABOVE: u64 = 100_000_000_000;
+
         let mut profile = SystemProfile::with(&contract.variations);
         if contract.is_volatile {
             profile.disable(&DURABILITY_RULES);
         }
+
         // A busy node misses ticks, which the trace doesn't show.
         if contract.cpu_bandwidth.is_some_and(|bandwidth| bandwidth <= NEGLIGIBLE_CPU_TIME_ABOVE) {
             profile.disable(&[Kind::CampaignOverdue]);
         }
+
         for (position, (rule, _)) in Kind::CHECK.kinds.iter().enumerate() {
             let is_rule = |signature: &String| {
                 signature.strip_prefix("spec/").is_some_and(|name| name == *rule || name == "*")
@@ -397,10 +403,12 @@ impl Specification {
     /// far.
     fn classify(&mut self, number: u64, sent: Moment, summary: &MessageSummary) -> Message {
         let mut message = Message::new(number, sent, summary);
+
         self.has_message_types |= summary.kind != MessageKind::Other;
         message.is_opaque |= summary.kind == MessageKind::Other
             && (!self.has_message_types
                 || self.profile.allows(RaftVariation::UnclassifiedMessages));
+
         self.heartbeats_are_appends |=
             summary.kind == MessageKind::Heartbeat && summary.log_term > Some(0);
         if self.heartbeats_are_appends {
@@ -426,15 +434,7 @@ impl Specification {
             EventKind::Send { message: id, summary, .. } => {
                 let mut message = self.classify(id.number, Moment::of(event), summary);
                 self.step(event, id.from, replicas, violations).send(id.to, &mut message);
-                let link = element(&mut self.links[id.from], id.to);
-                match link.get_mut((id.number % LINK_CAPACITY) as usize) {
-                    Some(slot) => *slot = message,
-                    None => {
-                        // Reserving the whole buffer avoids copying it as it grows.
-                        link.reserve_exact(LINK_CAPACITY as usize - link.len());
-                        link.resize((id.number % LINK_CAPACITY) as usize + 1, message);
-                    }
-                }
+                remember_sent(&mut self.links, *id, message);
             }
             EventKind::Receive { message: id, .. } => {
                 let settings = &self.settings[id.to];
@@ -479,6 +479,7 @@ impl Specification {
                 knowledge.election_timer.input(Moment::of(event), false);
             }
             EventKind::Request { node, id } => {
+                // Client 0 is the nemesis, whose requests include leadership transfers.
                 if id.client == 0 {
                     self.knowledge[*node].transfer_requested = Some(event.at);
                 }
@@ -538,6 +539,7 @@ impl Specification {
     fn start_node(&mut self, node: NodeId, now: Moment) {
         self.knowledge[node].restart(now);
         self.settings[node] = Settings::new(&self.contract, &self.overrides[node]);
+
         // A node's clock keeps running across a restart, but its timers don't.
         if self.clock_faults[node].occurred_since(now.at) {
             self.settings[node].election_timeout = None;
@@ -599,6 +601,21 @@ impl Specification {
             clock_faults: &self.clock_faults,
             profile: &self.profile,
             violations,
+        }
+    }
+}
+
+/// Records a sent message in the ring buffer of its link.
+#[inline(always)]
+fn remember_sent(links: &mut PerNode<Vec<Vec<Message>>>, id: MessageId, message: Message) {
+    let link = element(&mut links[id.from], id.to);
+    let position = (id.number % LINK_CAPACITY) as usize;
+    match link.get_mut(position) {
+        Some(slot) => *slot = message,
+        None => {
+            // Reserving the whole buffer avoids copying it as it grows.
+            link.reserve_exact(LINK_CAPACITY as usize - link.len());
+            link.resize(position + 1, message);
         }
     }
 }

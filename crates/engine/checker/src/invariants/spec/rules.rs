@@ -82,18 +82,24 @@ impl Step<'_> {
         message.last_heartbeat = peer.last_heartbeat;
         message.is_own_term = message.term <= self.state.term;
         self.knowledge.has_sent = true;
+
+        // An opaque message can't be checked, and it may be a granted vote, which resets the
+        // election timer.
         if message.is_opaque {
             return self.knowledge.election_timer.forget();
         }
+
         if self.state.role == Role::Follower {
             self.check_election_timer();
             self.track_election_timer(message);
         }
+
         self.check_step_down();
         self.check_open_requests(to, message.kind);
         self.check_removed_entries();
         self.check_removed_change();
         self.check_declared_commit(to, message);
+
         let term = message.term;
         let is_accepted = message.reject == Some(false);
         match message.kind {
@@ -125,6 +131,7 @@ impl Step<'_> {
             self.check_election_timer();
             self.knowledge.election_timer.forget();
         }
+
         match *event {
             RaftEvent::Role { role, term, leader } => {
                 self.recognize_leader(leader, term);
@@ -177,19 +184,20 @@ impl Step<'_> {
     // Terms and persistent state (Raft §5.1, figure 2)
 
     fn change_role(&mut self, role: Role, term: u64) {
-        self.knowledge
-            .pending_step_down
-            .take_if(|pending_step_down| pending_step_down.term <= term);
+        self.knowledge.pending_step_down.take_if(|pending| pending.term <= term);
         if term > self.state.term {
             self.knowledge.vote_changed = self.now.seq;
         }
+
         if (role, term) == (self.state.role, self.state.term) {
             return;
         }
+
         self.knowledge.ineligible = None;
         if matches!(role, Role::Candidate | Role::Leader) {
             self.forget_vote_requests();
         }
+
         match role {
             Role::Follower | Role::Learner => self.follow(term),
             Role::PreCandidate | Role::Candidate => self.campaign(role, term),
@@ -226,9 +234,11 @@ impl Step<'_> {
     /// that was only proposed in a pre-vote doesn't count.
     fn follow(&mut self, term: u64) {
         let Knowledge { term: received, has_opaque, has_received, .. } = *self.knowledge;
+
         // The nodes of a cluster that is bootstrapped from a snapshot start in the snapshot's term.
         let logged = Position::last_of(self.state).unwrap_or_default().term;
         let known = received.max(self.state.term).max(logged);
+
         if term > known && has_received && !has_opaque {
             violation!(
                 self,
@@ -249,26 +259,28 @@ impl Step<'_> {
     fn check_step_down(&mut self) {
         let is_input = self.is_caused_by_input();
         let is_timer = self.knowledge.last_timer == Some(self.turn);
-        let Some(pending_step_down) = &mut self.knowledge.pending_step_down else { return };
-        if !is_input
-            || is_timer && pending_step_down.handled_by.is_none()
-            || self.turn < pending_step_down.seq
-            || *pending_step_down.handled_by.get_or_insert(self.turn) == self.turn
-        {
+        let Some(pending) = &mut self.knowledge.pending_step_down else { return };
+        if !is_input || is_timer && pending.handled_by.is_none() || self.turn < pending.seq {
             return;
         }
-        let pending_step_down = *pending_step_down;
+
+        let handled_by = *pending.handled_by.get_or_insert(self.turn);
+        if handled_by == self.turn {
+            return;
+        }
+
+        let pending = *pending;
         let state = self.state;
         self.knowledge.pending_step_down = None;
         violation!(
             self,
             TermIgnored,
-            [state.since.role, pending_step_down.seq],
+            [state.since.role, pending.seq],
             "remained a {} in term {} after it received a message from n{} in term {}",
             state.role.name(),
             state.term,
-            pending_step_down.from,
-            pending_step_down.term
+            pending.from,
+            pending.term
         );
     }
 
@@ -293,11 +305,13 @@ impl Step<'_> {
             Vote | PreVote => {}
             _ => return,
         }
+
         let is_new_turn =
             self.is_caused_by_input() && self.turn > self.knowledge.turns_without_disk_io.last;
         if !is_new_turn || self.state.role == Role::Leader {
             return;
         }
+
         let TurnsWithoutDiskIo { first, count, .. } = self.knowledge.turns_without_disk_io;
         let first = if count == 0 { self.turn } else { first };
         self.knowledge.turns_without_disk_io =
@@ -305,11 +319,8 @@ impl Step<'_> {
         if count + 1 < QUIET_TURNS {
             return;
         }
-        let overdue = (0..).zip(&mut self.knowledge.peers).find_map(|(id, peer): (NodeId, _)| {
-            let mut open = peer.open_requests.iter_mut();
-            Some(id).zip(open.find_map(|open| open.take_if(|request| request.seq <= first)))
-        });
-        if let Some((from, OpenRequest { kind, term, seq })) = overdue {
+
+        if let Some((from, OpenRequest { kind, term, seq })) = self.take_open_request(first) {
             violation!(
                 self,
                 RequestIgnored,
@@ -318,6 +329,19 @@ impl Step<'_> {
                 describe(kind)
             );
         }
+    }
+
+    /// Removes an unanswered request that was delivered no later than the event `seq`, and returns
+    /// it with its sender.
+    fn take_open_request(&mut self, seq: u64) -> Option<(NodeId, OpenRequest)> {
+        for (from, peer) in (0..).zip(&mut self.knowledge.peers) {
+            for open in &mut peer.open_requests {
+                if let Some(request) = open.take_if(|request| request.seq <= seq) {
+                    return Some((from, request));
+                }
+            }
+        }
+        None
     }
 
     /// Checks that `term` is durable before the node acts as its leader or accepts an append in it.
@@ -338,11 +362,12 @@ impl Step<'_> {
     /// reports as durable, and that the node keeps its vote until the term ends.
     fn persist(&mut self, term: u64, vote: NodeId, last_index: u64) {
         let state = self.state;
-        let Knowledge { synced, vote_changed, .. } = &*self.knowledge;
-        let synced = *synced;
-        let vote_changed = *vote_changed;
-        let entry = state.log.entry(last_index).filter(|_| last_index > state.durable);
-        if let Some(entry) = entry.filter(|entry| entry.seq > synced) {
+        let Knowledge { synced, vote_changed, .. } = *self.knowledge;
+
+        if last_index > state.durable
+            && let Some(entry) = state.log.entry(last_index)
+            && entry.seq > synced
+        {
             violation!(
                 self,
                 SyncSkipped,
@@ -351,6 +376,7 @@ impl Step<'_> {
                  it"
             );
         }
+
         let Some((old_term, old_vote, old_seq)) = self.knowledge.durable_vote else { return };
         self.knowledge.durable_vote = Some((term, vote, self.now.seq));
         if term == old_term && old_vote != 0 && vote == 0 {
@@ -361,6 +387,7 @@ impl Step<'_> {
                 "cleared its durable vote for n{old_vote} while it was still in term {term}"
             );
         }
+
         let is_new =
             (term, vote) != (old_term, old_vote) && (term, vote) == (state.term, state.vote);
         if is_new && vote_changed > synced {
@@ -380,15 +407,26 @@ impl Step<'_> {
     /// `TimeoutNow`. With pre-vote, also checks that it increments its term only after a quorum has
     /// granted pre-votes.
     fn campaign(&mut self, role: Role, term: u64) {
-        let state = self.state;
-        let was_follower = matches!(state.role, Role::Follower | Role::Learner);
+        let was_follower = matches!(self.state.role, Role::Follower | Role::Learner);
         if was_follower {
             self.knowledge.ineligible = self.ineligibility();
         }
-        let Knowledge { timeout_now_term, timer_reset, has_opaque, .. } = *self.knowledge;
-        if has_opaque {
+
+        // An opaque message may have been `TimeoutNow` or a granted pre-vote.
+        if self.knowledge.has_opaque {
             return;
         }
+
+        self.check_timer_expired();
+        if role == Role::Candidate {
+            self.check_pre_vote_won(term, was_follower);
+        }
+    }
+
+    /// Checks that a node doesn't campaign soon after a message has reset its election timer,
+    /// unless it has received `TimeoutNow`.
+    fn check_timer_expired(&mut self) {
+        let Knowledge { timeout_now_term, timer_reset, .. } = *self.knowledge;
         if let Some(contact) = timer_reset
             && contact.delivered.seq != self.turn
             && timeout_now_term < Some(contact.term)
@@ -405,28 +443,32 @@ impl Step<'_> {
                 contact.from
             );
         }
-        let previous = term.saturating_sub(1);
-        let needs_pre_vote = state.role == Role::PreCandidate
-            || self.settings.pre_vote && !self.profile.allows(RaftVariation::EarlyElections);
-        let previous = if self.profile.allows(RaftVariation::EarlyElections) {
-            previous.min(state.term)
-        } else {
-            previous
-        };
+    }
+
+    /// Checks that a node that uses pre-vote has won it before it starts an election for `term`.
+    fn check_pre_vote_won(&mut self, term: u64, was_follower: bool) {
+        let state = self.state;
+        let allows_early_elections = self.profile.allows(RaftVariation::EarlyElections);
+        let needs_pre_vote =
+            state.role == Role::PreCandidate || self.settings.pre_vote && !allows_early_elections;
+        if !needs_pre_vote {
+            return;
+        }
+
+        let mut previous = term.saturating_sub(1);
+        if allows_early_elections {
+            previous = previous.min(state.term);
+        }
+        let has_granted = |_, peer: &Peer| peer.pre_vote_granted >= Some(previous);
+
         // Only a leadership transfer lets a follower skip the pre-vote.
-        if role == Role::Candidate
-            && was_follower
-            && needs_pre_vote
-            && timeout_now_term == Some(previous)
-            && !self.has_quorum(|_, peer| peer.pre_vote_granted >= Some(previous))
-        {
+        let timeout_now_term = self.knowledge.timeout_now_term;
+        if was_follower && timeout_now_term == Some(previous) && !self.has_quorum(has_granted) {
             self.knowledge.transfer_campaign = Some(term);
         }
-        if role == Role::Candidate
-            && needs_pre_vote
-            && timeout_now_term < Some(previous)
-            && let Some(missing) =
-                self.missing_voters(|_, peer| peer.pre_vote_granted >= Some(previous))
+
+        if timeout_now_term < Some(previous)
+            && let Some(missing) = self.missing_voters(has_granted)
         {
             violation!(
                 self,
@@ -445,6 +487,7 @@ impl Step<'_> {
         if matches!(message.kind, VoteResponse | PreVoteResponse) && message.reject != Some(true) {
             self.knowledge.election_timer.forget();
         }
+
         // A node may wait until it has applied the committed entries, in case one of them changes
         // the membership.
         if state.applied >= state.commit
@@ -490,6 +533,7 @@ impl Step<'_> {
         if configuration.index <= state.commit && !configuration.all_voters().contains(self.node) {
             return Some(Ineligible::NotVoter);
         }
+
         let adopted = state.applied.max(configuration.index);
         let mut changes = self
             .knowledge
@@ -519,7 +563,7 @@ impl Step<'_> {
                     CampaignOutdated,
                     [seq, since.commit, since.role],
                     "campaigned before it had adopted the committed membership change at index \
-                 {index}"
+                     {index}"
                 )
             }
             _ => {}
@@ -530,11 +574,13 @@ impl Step<'_> {
     /// vote for itself is durable.
     fn request_vote(&mut self, request: &mut Message) {
         self.check_eligibility();
+
         let term = request.term;
         let state = self.state;
         request.is_known_transfer = self.knowledge.transfer_campaign == Some(term);
         request.is_transfer = self.knowledge.has_opaque
             || self.knowledge.timeout_now_term.is_some_and(|told| told.saturating_add(1) >= term);
+
         if (state.role, state.term) == (Role::Candidate, term)
             && let Some((claimed, last)) = request.position().zip(Position::last_of(state))
             && claimed != last
@@ -546,6 +592,7 @@ impl Step<'_> {
                 "requested votes with a last entry of {claimed}, but its log ends with {last}"
             );
         }
+
         if let Some(seq) = self.state_lacking_vote(term, self.node) {
             violation!(
                 self,
@@ -560,6 +607,7 @@ impl Step<'_> {
     fn grant_pre_vote(&mut self, to: NodeId, term: u64) {
         let Peer { pre_vote_request: request, pre_vote_terms, is_opaque, .. } =
             *self.knowledge.peer(to);
+
         // The response must repeat the proposed term. Otherwise, the pre-candidate could discard it
         // as stale.
         if pre_vote_terms >> (term % 64) & 1 == 0
@@ -589,6 +637,7 @@ impl Step<'_> {
             request.objection = None;
         }
         self.grant(to, term, "vote", request);
+
         if let Some(seq) = self.state_lacking_vote(term, to) {
             violation!(
                 self,
@@ -597,6 +646,7 @@ impl Step<'_> {
                 "sent n{to} its vote for term {term} before the vote was durable"
             );
         }
+
         if self.knowledge.leader_term < term {
             self.reset_election_timer(to, term);
         }
@@ -612,6 +662,7 @@ impl Step<'_> {
         if self.knowledge.peer(to).is_opaque {
             return;
         }
+
         if request.term < term {
             violation!(
                 self,
@@ -621,6 +672,7 @@ impl Step<'_> {
                  it arrived"
             );
         }
+
         match request.objection.filter(|_| request.term == term) {
             Some(Objection::StaleLog { theirs, ours, seq }) => violation!(
                 self,
@@ -663,6 +715,7 @@ impl Step<'_> {
             && [0, to].contains(&state.vote)
             && self.knowledge.leader_term < term
             && !self.knowledge.has_opaque;
+
         if let Some((theirs, ours)) = request.last.zip(Position::last_of(state))
             && could_vote
             && theirs >= ours
@@ -713,6 +766,7 @@ impl Step<'_> {
         let state = self.state;
         let node = self.node;
         let votes = self.votes;
+
         let Leadership { term: led, rounds, .. } = self.knowledge.leadership;
         self.knowledge.leadership = Leadership {
             term,
@@ -727,6 +781,7 @@ impl Step<'_> {
             peer.awaited_index = 0;
             peer.unanswered_reads = UnansweredReads::default();
         }
+
         // If a peer's messages are opaque, fall back on the vote that it reported in its Raft
         // events.
         let knows_votes = self.violations.available().contains_all(inputs::VOTE);
@@ -745,6 +800,7 @@ impl Step<'_> {
                  for that term from {missing}"
             );
         }
+
         self.knowledge.old_configuration = None;
     }
 
@@ -767,6 +823,7 @@ impl Step<'_> {
                 describe(message.kind)
             );
         }
+
         self.check_term_durable(to, term);
         (state.role, state.term) == (Role::Leader, term)
     }
@@ -775,6 +832,7 @@ impl Step<'_> {
     fn replicate(&mut self, to: NodeId, message: &Message) {
         let log = &self.state.log;
         let what = describe(message.kind);
+
         let peer = self.knowledge.peer(to);
         peer.idle_rounds = 0;
         if message.kind == Snapshot {
@@ -784,7 +842,10 @@ impl Step<'_> {
             peer.awaited_index =
                 peer.awaited_index.max(message.index.unwrap_or(u64::MAX).max(next));
         }
-        if let Some(end) = message.end().filter(|end| *end > log.last_index()) {
+
+        if let Some(end) = message.end()
+            && end > log.last_index()
+        {
             violation!(
                 self,
                 ReplicationWrong,
@@ -793,7 +854,8 @@ impl Step<'_> {
                 log.last_index()
             );
         } else if let Some(claimed) = message.position()
-            && let Some(actual) = log.term_at(claimed.index).filter(|term| *term != claimed.term)
+            && let Some(actual) = log.term_at(claimed.index)
+            && actual != claimed.term
         {
             violation!(
                 self,
@@ -816,13 +878,17 @@ impl Step<'_> {
             self.check_quorum();
             self.check_unanswered_reads();
         }
+
         let Peer { matched, is_opaque, idle_rounds, awaited_index, last_heard, .. } =
             *self.knowledge.peer(to);
         let matched = matched.index_in(state.term);
         if is_opaque {
             return;
         }
-        if let Some(commit) = message.commit.filter(|commit| *commit > matched) {
+
+        if let Some(commit) = message.commit
+            && commit > matched
+        {
             violation!(
                 self,
                 HeartbeatOvercommits,
@@ -832,6 +898,7 @@ impl Step<'_> {
                 state.term
             );
         }
+
         // A follower that needs a snapshot is exempt, because the snapshot may take arbitrarily
         // long.
         let lacks_entries =
@@ -859,6 +926,7 @@ impl Step<'_> {
         else {
             return;
         };
+
         let Leadership { rounds, quorum_round, .. } = self.knowledge.leadership;
         let limit = 2 * ticks + 2;
         if rounds > quorum_round + limit
@@ -883,23 +951,35 @@ impl Step<'_> {
             self.check_term_durable(to, term);
             self.reset_election_timer(to, term);
         }
+
+        // Once there is a later term, a new leader may have overwritten the entries.
         let Some(index @ 1..) = index else { return };
-        let state = self.state;
-        let log = &self.state.log;
-        let leader = &self.replicas[to];
-        if state.term > term || self.knowledge.leader_term > term {
+        if self.state.term > term || self.knowledge.leader_term > term {
             return;
         }
+
         let acknowledged = (Position { term, index }, self.now.seq);
         self.knowledge.acknowledged = self.knowledge.acknowledged.max(acknowledged);
-        self.knowledge.has_acknowledged_beyond_log |= index > log.last_index();
+        self.knowledge.has_acknowledged_beyond_log |= index > self.state.log.last_index();
+        self.check_acknowledged_prefix(to, term, index);
+    }
+
+    /// Checks the prefix of the log up to `index`, which the node acknowledges to the leader of
+    /// `term`.
+    #[inline]
+    fn check_acknowledged_prefix(&mut self, to: NodeId, term: u64, index: u64) {
+        let state = self.state;
+        let log = &state.log;
+        let leader = &self.replicas[to];
         let leads = (leader.role, leader.term) == (Role::Leader, term);
         let ours = log.term_at(index);
-        let theirs = leader.log.term_at(index).filter(|_| leads);
-        let Peer { verified, is_opaque, .. } = *self.knowledge.peer(to);
+        let theirs = if leads { leader.log.term_at(index) } else { None };
+
         // Committed entries always match the leader's. By the Log Matching Property, so does a
         // prefix that ends with an entry from the leader's term.
+        let Peer { verified, is_opaque, .. } = *self.knowledge.peer(to);
         let verified = verified.index_in(term).max(state.commit).max(self.knowledge.committable);
+
         if index > log.last_index() {
             violation!(
                 self,
@@ -909,8 +989,8 @@ impl Step<'_> {
                  not store the entries, or n{to}'s request misstated their indexes",
                 log.last_index()
             );
-        } else if let Some((ours, theirs)) =
-            ours.zip(theirs).filter(|(ours, theirs)| ours != theirs)
+        } else if let Some((ours, theirs)) = ours.zip(theirs)
+            && ours != theirs
         {
             violation!(
                 self,
@@ -947,13 +1027,13 @@ impl Step<'_> {
     /// a delivered snapshot covers.
     fn truncate(&mut self, from: u64) {
         self.forget_log_comparisons();
-        if self
-            .state
-            .configuration
-            .is_some_and(|current| from <= current.index && self.has_change_at(current.index))
+        if let Some(current) = self.state.configuration
+            && from <= current.index
+            && self.has_change_at(current.index)
         {
             self.knowledge.change_removed = Some(self.now.seq);
         }
+
         let Knowledge { leader_term, previous_leader_term, snapshot_end, has_opaque, .. } =
             *self.knowledge;
         let log = &self.state.log;
@@ -965,6 +1045,7 @@ impl Step<'_> {
         if has_opaque || snapshot_end >= from || last_term < previous_leader_term {
             return;
         }
+
         let matches = (from..=self.state.durable).map_while(|index| {
             let term = log.term_at(index).filter(|term| theirs.term_at(index) == Some(*term))?;
             Some(Position { term, index })
@@ -986,6 +1067,7 @@ impl Step<'_> {
         let truncation = self.knowledge.truncation.take();
         let (acknowledged, seq) = self.knowledge.acknowledged;
         let last = self.state.log.last_index();
+
         if last < acknowledged.index
             && !self.knowledge.has_acknowledged_beyond_log
             && self.state.term.max(self.knowledge.leader_term) == acknowledged.term
@@ -1019,6 +1101,7 @@ impl Step<'_> {
         self.forget_log_comparisons();
         let state = self.state;
         let log = &self.state.log;
+
         if index < state.commit {
             violation!(
                 self,
@@ -1056,30 +1139,59 @@ impl Step<'_> {
     /// that leader's log.
     fn commit(&mut self, index: u64) {
         let state = self.state;
-        let knowledge = &mut *self.knowledge;
-        if let Some(change) = state.log.first_change_after(0).filter(|change| change.0 <= index) {
-            knowledge.committed_change = Some(change);
+        if let Some(change @ (change_index, _)) = state.log.first_change_after(0)
+            && change_index <= index
+        {
+            self.knowledge.committed_change = Some(change);
         }
+
+        if !self.may_have_learned_commit(index) {
+            let term = self.knowledge.leadership.term;
+            let has_matched = |_, peer: &Peer| peer.matched.index_in(term) >= index;
+            match self.missing_voters(has_matched) {
+                Some(missing) => self.report_unjustified_commit(index, &missing),
+                None if index > state.durable => self.check_follower_quorum(index, has_matched),
+                None => {}
+            }
+        }
+
+        self.knowledge.old_configuration.take_if(|(_, turn)| *turn != self.turn);
+    }
+
+    /// Returns whether the node may know that `index` is committed without counting a quorum.
+    #[inline]
+    fn may_have_learned_commit(&self, index: u64) -> bool {
+        let state = self.state;
+        let knowledge = &*self.knowledge;
         let Knowledge { declared_commit, committable, leader_term, .. } = *knowledge;
-        let is_justified = index <= committable
-            || index <= declared_commit && state.log.term_at(index) == Some(leader_term)
+        if index <= committable || knowledge.has_opaque {
+            return true;
+        }
+
+        // An entry from the leader's term shows that the logs match up to that entry.
+        if index <= declared_commit && state.log.term_at(index) == Some(leader_term) {
+            return true;
+        }
+
+        if state.role == Role::Leader {
             // A leader has all the entries that earlier leaders committed.
-            || (state.role, knowledge.leadership.term) == (Role::Leader, state.term)
+            knowledge.leadership.term == state.term
                 && leader_term < state.term
                 && index <= declared_commit.min(knowledge.leadership.inherited)
+        } else {
             // A node that hasn't exchanged messages yet may be restoring its commit index from
             // disk.
-            || !(knowledge.has_received && knowledge.has_sent) && state.role != Role::Leader
-            || knowledge.has_opaque;
-        let term = knowledge.leadership.term;
-        let has_matched = |_, peer: &Peer| peer.matched.index_in(term) >= index;
-        let missing = if is_justified { None } else { self.missing_voters(has_matched) };
-        if !is_justified && missing.is_none() && index > state.durable {
-            self.check_follower_quorum(index, has_matched);
+            !(knowledge.has_received && knowledge.has_sent)
         }
-        self.knowledge.old_configuration.take_if(|(_, turn)| *turn != self.turn);
-        let Some(missing) = missing else { return };
+    }
+
+    /// Reports that nothing allowed the node to commit `index`. `missing` describes the voters that
+    /// have not acknowledged it.
+    fn report_unjustified_commit(&mut self, index: u64, missing: &str) {
+        let state = self.state;
+        let Knowledge { declared_commit, committable, .. } = *self.knowledge;
         let entry = state.log.seq_at(index);
+
         if state.role == Role::Leader {
             violation!(
                 self,
@@ -1130,7 +1242,9 @@ impl Step<'_> {
     /// sender's commit index.
     fn check_declared_commit(&mut self, to: NodeId, message: &Message) {
         let declared = if message.kind == Snapshot { message.index } else { message.commit };
-        if let Some(index) = declared.filter(|index| *index > self.state.commit) {
+        if let Some(index) = declared
+            && index > self.state.commit
+        {
             violation!(
                 self,
                 CommitOverstated,
@@ -1155,6 +1269,7 @@ impl Step<'_> {
         knowledge.change_removed = None;
         knowledge.reconfigured_at = self.now.at;
         knowledge.leadership.quorum_round = knowledge.leadership.rounds;
+
         for (id, peer) in (0..).zip(&mut knowledge.peers) {
             peer.unanswered_reads = UnansweredReads::default();
             // If a removed node is added again, it may come back with an empty log.
@@ -1167,10 +1282,12 @@ impl Step<'_> {
                 peer.open_requests[..request_slot(Append)].fill(None);
             }
         }
+
         let Some(old) = state.configuration else { return };
         if knowledge.old_configuration.is_none_or(|(_, turn)| turn != self.turn) {
             knowledge.old_configuration = Some((old, self.turn));
         }
+
         let is_single = old.outgoing.union(new.outgoing).is_empty() && old.voters != new.voters;
         if is_single
             && state.role == Role::Leader
@@ -1230,6 +1347,7 @@ impl Step<'_> {
                  in progress"
             );
         }
+
         let Peer { matched, is_opaque, .. } = *self.knowledge.peer(to);
         if let Some((target, end, Moment { seq, .. })) = self.knowledge.leadership.transfer
             && target == to
@@ -1274,6 +1392,7 @@ impl Step<'_> {
         if !configuration.voters.contains(self.node) {
             return;
         }
+
         for member in configuration.members().iter() {
             let Some(request) = self.knowledge.peer(member).unanswered_reads.waiting else {
                 continue;
@@ -1281,10 +1400,12 @@ impl Step<'_> {
             if !self.has_quorum(|_, peer| peer.answered_heartbeat > request) {
                 continue;
             }
+
             let reads = &mut self.knowledge.peer(member).unanswered_reads;
             reads.waiting = None;
             reads.confirmed += 1;
             let UnansweredReads { first, confirmed, .. } = *reads;
+
             if confirmed > UNANSWERED_READS_MAX {
                 violation!(
                     self,
@@ -1306,10 +1427,14 @@ impl Step<'_> {
     fn issue_read_index(&mut self, to: NodeId, response: &mut Message) {
         let state = self.state;
         let leads = (state.role, state.term) == (Role::Leader, response.term);
-        if let Some(index) = response.index.filter(|_| leads) {
+        if leads && let Some(index) = response.index {
             self.check_inherited_entries(index, self.knowledge.leadership.elected);
         }
+
         let is_checked = leads && !self.profile.allows(RaftVariation::ExtendedLeases);
+
+        // The peer is taken out while `has_quorum` borrows the others, so `confirms` needs a copy
+        // of its latest response.
         let mut peer = std::mem::take(self.knowledge.peer(to));
         peer.unanswered_reads = UnansweredReads::default();
         let responded_to = peer.responded_to.seq;
@@ -1319,6 +1444,7 @@ impl Step<'_> {
             };
             !is_checked || state.since.configuration > delivered || self.has_quorum(confirms)
         });
+
         // Any opaque message may have been a request, sent by the follower or forwarded for it.
         response.responds_to.seq =
             if self.knowledge.has_opaque { self.now.seq } else { peer.read_confirmed };
@@ -1331,6 +1457,7 @@ impl Step<'_> {
         let state = self.state;
         let is_forwarded = self.knowledge.read_confirmed > request.seq;
         let leads = state.role == Role::Leader && state.since.configuration < request.seq;
+
         match path {
             ReadPath::ReadIndex if leads && (!is_forwarded || self.knowledge.has_opaque) => {
                 if let Some(shortfall) =
@@ -1362,6 +1489,7 @@ impl Step<'_> {
             ReadPath::Lease if leads => self.check_lease(request),
             _ => return,
         }
+
         if leads && request.seq > self.knowledge.leadership.elected {
             self.check_inherited_entries(index, request.seq);
         }
@@ -1392,8 +1520,8 @@ impl Step<'_> {
     /// timeout with their own clocks. If a follower's clock was also faulty, however, the two clocks
     /// may agree, so that follower still counts toward the quorum.
     fn check_lease(&mut self, request: ReceivedRequest) {
-        if let Some(seq) =
-            self.knowledge.leadership.timeout_now_sent.filter(|seq| *seq < request.seq)
+        if let Some(seq) = self.knowledge.leadership.timeout_now_sent
+            && seq < request.seq
         {
             violation!(
                 self,
@@ -1402,6 +1530,7 @@ impl Step<'_> {
                 "served a lease read after it had told another node to take over as leader"
             );
         }
+
         let Some(timeout) = self.settings.lease_max else { return };
         let earliest = request.at.saturating_sub(timeout);
         let supports = |id, peer: &Peer| {
@@ -1409,6 +1538,7 @@ impl Step<'_> {
             renewed >= earliest
                 || [self.node, id].iter().all(|id| self.clock_faults[*id].occurred_since(renewed))
         };
+
         if self.knowledge.reconfigured_at < earliest
             && let Some(shortfall) = self.missing_quorum(supports)
         {
@@ -1474,29 +1604,35 @@ impl Step<'_> {
     /// Returns whether `supporters` is a quorum in the node's configuration, or in one that it has
     /// only just replaced. Returns `true` if the configuration is unknown.
     fn is_quorum(&self, supporters: NodeSet) -> bool {
-        let is_recent = |(_, turn): &(_, u64)| {
-            *turn == self.turn || self.profile.allows(RaftVariation::DeferredSteps)
-        };
-        self.state.configuration.is_none_or(|current| current.has_quorum(supporters))
-            || self
-                .knowledge
-                .old_configuration
-                .filter(is_recent)
-                .is_some_and(|(old, _)| old.has_quorum(supporters))
+        if self.state.configuration.is_none_or(|current| current.has_quorum(supporters)) {
+            return true;
+        }
+
+        let Some((old, turn)) = self.knowledge.old_configuration else { return false };
+        let is_recent = turn == self.turn || self.profile.allows(RaftVariation::DeferredSteps);
+        is_recent && old.has_quorum(supporters)
     }
 
     /// Returns `None` if this node and the peers that satisfy `supports` may have formed a quorum.
     /// Otherwise, returns a description of those nodes and the configuration for a violation
     /// message.
     fn missing_quorum(&self, supports: impl Fn(NodeId, &Peer) -> bool) -> Option<String> {
-        let configuration = self.state.configuration.filter(|_| !self.has_quorum(&supports))?;
+        let configuration = self.state.configuration?;
+        if self.has_quorum(&supports) {
+            return None;
+        }
+
         Some(format!("{} ({configuration})", node_list(self.supporters(supports))))
     }
 
     /// Like [`Self::missing_quorum`], but describes the voters that don't satisfy `supports`. Use
     /// this if `supports` may also hold for a peer that isn't a supporter.
     fn missing_voters(&self, supports: impl Fn(NodeId, &Peer) -> bool) -> Option<String> {
-        let configuration = self.state.configuration.filter(|_| !self.has_quorum(&supports))?;
+        let configuration = self.state.configuration?;
+        if self.has_quorum(&supports) {
+            return None;
+        }
+
         let missing = configuration.all_voters().difference(self.supporters(supports));
         Some(format!("{} ({configuration})", node_list(missing)))
     }
