@@ -56,6 +56,7 @@ fn history_from_trace(
         let column = error.column.map_or(String::new(), |column| format!("column {column}: "));
         HistoryFileError::new(error.line, format!("{column}{}", error.message))
     };
+
     let mut reader = open_trace(bytes).map_err(wrong)?;
     let mut builder = HistoryBuilder::new();
     let mut lines = 1;
@@ -66,6 +67,7 @@ fn history_from_trace(
         if let Some(event) = line.event
             && matches!(event.kind, EventKind::Invoke { .. } | EventKind::Return { .. })
         {
+            // An operation has two events, so each is charged half of the fixed cost.
             memory += formats::OPERATION_BYTES / 2 + VALUE_COPIES * line.text.len() as u64;
             if memory > memory_max {
                 return Ok(None);
@@ -73,10 +75,12 @@ fn history_from_trace(
             add_to_history(&mut builder, &event);
         }
     }
+
     if reader.is_truncated() {
         let missing = "the trace is truncated after this line: the footer is missing";
         return Err(HistoryFileError::new(lines, missing.to_owned()));
     }
+
     ImportedHistory::from_recorded(builder.finish(), HistoryFormat::Trace)
         .resolve_initial_value(hints)
         .map(Some)

@@ -78,11 +78,14 @@ pub(crate) struct KindName {
 
 impl KindName {
     pub(crate) const fn new(text: &'static str) -> Self {
+        const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+        const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
+
         let bytes = text.as_bytes();
-        let mut hash = 0xcbf2_9ce4_8422_2325_u64;
+        let mut hash = FNV_OFFSET_BASIS;
         let mut at = 0;
         while at < bytes.len() {
-            hash = (hash ^ bytes[at] as u64).wrapping_mul(0x0000_0100_0000_01b3);
+            hash = (hash ^ bytes[at] as u64).wrapping_mul(FNV_PRIME);
             at += 1;
         }
         KindName { text, hash }
@@ -750,11 +753,13 @@ impl AdminWire {
         if let Some(NodeText(to)) = self.to {
             return Ok(AdminRequest::Transfer { to });
         }
+
         let changes = self.changes.into_iter().flatten().map(|(action, NodeText(node))| {
             let all = [ConfChange::AddVoter, ConfChange::AddLearner, ConfChange::Remove];
             let found = all.map(|of| of(node)).into_iter().find(|one| action_name(*one) == action);
             found.ok_or(format!("unknown membership change `{action}`"))
         });
+
         let is_joint = self.transition.is_some_and(|how| how == "joint");
         let transition = if is_joint { ConfTransition::Joint } else { ConfTransition::Auto };
         Ok(AdminRequest::Reconfigure { changes: changes.collect::<Result<_, _>>()?, transition })

@@ -165,6 +165,7 @@ impl TraceHeader {
             overrides,
             build,
         };
+
         match header.run_id() {
             found if found == run => Ok(header),
             found => Err(format!(

@@ -70,8 +70,10 @@ impl Histogram {
     /// Panics if `per_mille` is greater than 1000.
     #[must_use]
     pub fn quantile_lower_bound(&self, per_mille: u64) -> Option<Nanos> {
-        self.bucket_at(per_mille)
-            .map(|bucket| bucket.checked_sub(1).map_or(0, |b| bucket_max(b) + 1))
+        match self.bucket_at(per_mille)? {
+            0 => Some(0),
+            bucket => Some(bucket_max(bucket - 1) + 1),
+        }
     }
 
     /// Returns an upper bound for a quantile, or `None` if the histogram is empty.
@@ -89,11 +91,15 @@ impl Histogram {
     fn bucket_at(&self, per_mille: u64) -> Option<u32> {
         assert!(per_mille <= 1_000, "the quantile must be at most 1000 per mille, got {per_mille}");
         let wanted = (u128::from(self.count()) * u128::from(per_mille)).div_ceil(1_000).max(1);
+
         let mut seen = 0;
-        self.buckets.iter().find_map(|(bucket, count)| {
+        for (bucket, count) in &self.buckets {
             seen += u128::from(*count);
-            (seen >= wanted).then_some(*bucket)
-        })
+            if seen >= wanted {
+                return Some(*bucket);
+            }
+        }
+        None
     }
 }
 
@@ -104,6 +110,7 @@ fn bucket(duration: Nanos) -> u32 {
     if duration < low {
         return duration as u32;
     }
+
     let shift = 63 - duration.leading_zeros() - SUB_BUCKET_BITS;
     (shift << SUB_BUCKET_BITS) + (duration >> shift) as u32
 }
@@ -113,6 +120,7 @@ fn bucket_max(bucket: u32) -> Nanos {
     if bucket < 1 << (SUB_BUCKET_BITS + 1) {
         return u64::from(bucket);
     }
+
     let shift = (bucket >> SUB_BUCKET_BITS) - 1;
     let start = u128::from(bucket - (shift << SUB_BUCKET_BITS)) << shift;
     Nanos::try_from(start + (1 << shift) - 1).unwrap_or(Nanos::MAX)

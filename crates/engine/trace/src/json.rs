@@ -30,6 +30,7 @@ impl Line {
     pub(crate) fn write(out: &mut String, fields: impl FnOnce(&mut Line)) {
         let mut line = Line(Vec::with_capacity(256));
         fields(&mut line);
+
         // Every field starts with a comma.
         line.0[0] = b'{';
         line.0.push(b'}');
@@ -42,6 +43,8 @@ impl Line {
             [",\"", key, "\":"].iter().for_each(|part| self.0.extend_from_slice(part.as_bytes()));
         }
         serde_json::to_writer(&mut self.0, value).expect("trace fields are plain data");
+
+        // Turn the struct's own object into a list of fields by replacing its braces.
         if key == FLAT {
             self.0[start] = b',';
             self.0.pop();
@@ -235,8 +238,13 @@ pub(crate) struct Data(pub(crate) Bytes);
 
 impl From<Data> for Value {
     fn from(Data(bytes): Data) -> Value {
-        let hex = || bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-        str::from_utf8(&bytes).map_or_else(|_| json!({"hex": hex()}), Value::from)
+        match str::from_utf8(&bytes) {
+            Ok(text) => text.into(),
+            Err(_) => {
+                let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+                json!({"hex": hex})
+            }
+        }
     }
 }
 

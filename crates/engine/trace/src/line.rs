@@ -50,8 +50,10 @@ pub(crate) fn parse_fields(line: &Value) -> Result<Option<Event>, String> {
 /// Parses the fields that depend on the kind of a line. Returns `None` if `T` has no such kind.
 pub(crate) fn parse_kind<T: KindTable>(line: &Value) -> Result<Option<T>, String> {
     let name: String = read("k", line)?;
-    let parse = || T::parse(&name, line).map_err(|error| format!("{name}: {error}"));
-    T::has_kind(&name).then(parse).transpose()
+    if !T::has_kind(&name) {
+        return Ok(None);
+    }
+    T::parse(&name, line).map(Some).map_err(|error| format!("{name}: {error}"))
 }
 
 #[cfg(test)]

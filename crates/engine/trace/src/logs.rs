@@ -23,8 +23,10 @@ pub fn interleave<'a>(
     let mut logs = logs.iter().peekable();
     std::iter::from_fn(move || {
         let next = events.peek();
-        let log = logs.next_if(|record| next.is_none_or(|event| precedes(record, event)));
-        log.map(EventOrLog::Log).or_else(|| events.next().map(EventOrLog::Event))
+        match logs.next_if(|record| next.is_none_or(|event| precedes(record, event))) {
+            Some(record) => Some(EventOrLog::Log(record)),
+            None => events.next().map(EventOrLog::Event),
+        }
     })
 }
 

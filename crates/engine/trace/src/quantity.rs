@@ -39,17 +39,22 @@ pub fn scale_decimal(digits: &str, scale: u128) -> Option<u64> {
     if whole.is_empty() || mantissa.ends_with('.') || !plain(whole) || !plain(fraction) {
         return None;
     }
+
+    // Read all digits as one integer, and move the decimal point into the exponent.
     let fraction = fraction.trim_end_matches('0');
     let append =
         |number: u128, digit: u8| number.checked_mul(10)?.checked_add((digit - b'0').into());
     let number = whole.bytes().chain(fraction.bytes()).try_fold(0, append)?;
     let exponent = exponent.checked_sub(i32::try_from(fraction.len()).ok()?)?;
+
     let power = 10_u128.checked_pow(exponent.unsigned_abs())?;
     let product = number.checked_mul(scale)?;
     let product = if exponent >= 0 {
         product.checked_mul(power)?
+    } else if product.is_multiple_of(power) {
+        product / power
     } else {
-        product.is_multiple_of(power).then(|| product / power)?
+        return None;
     };
     u64::try_from(product).ok()
 }

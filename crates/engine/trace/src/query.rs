@@ -124,6 +124,7 @@ impl Query {
             let start = at + start;
             let (word, end) = next_term(text, start)?;
             at = end;
+
             let (wanted, word) = match word.strip_prefix('-') {
                 Some(rest) if !rest.is_empty() => (false, rest),
                 _ => (true, word),
@@ -183,6 +184,7 @@ fn next_term(text: &str, start: usize) -> Result<(&str, usize), QueryError> {
             return Ok((&text[start..start + offset], start + offset));
         }
     }
+
     if quoted {
         return Err(QueryError { offset: start, message: "unterminated quote".into() });
     }
@@ -192,10 +194,10 @@ fn next_term(text: &str, start: usize) -> Result<(&str, usize), QueryError> {
 /// Parses the value of a `k:` condition, which is an event kind such as `raft.role` or a family of
 /// kinds such as `raft`.
 fn parse_kind(value: &str) -> Result<Predicate, String> {
-    match value == LOG_KIND || KIND_NAMES.iter().any(|name| is_in_family(name, value)) {
-        true => Ok(Predicate::Kind(value.into())),
-        false => Err(unknown_name_error("event kind", value, &KIND_NAMES)),
+    if value != LOG_KIND && !KIND_NAMES.iter().any(|name| is_in_family(name, value)) {
+        return Err(unknown_name_error("event kind", value, &KIND_NAMES));
     }
+    Ok(Predicate::Kind(value.into()))
 }
 
 /// Formats the error for an unknown name, with a suggestion if there is a similar one.
@@ -206,11 +208,12 @@ fn unknown_name_error(what: &str, word: &str, known: &[&str]) -> String {
 }
 
 fn parse_predicate(word: &str) -> Result<Predicate, String> {
-    let expected = |what: &str| format!("invalid condition `{word}`: expected {what}");
-    let Some((key, value)) = word.split_once(':').filter(|_| !word.starts_with('"')) else {
-        let text = word.replace('"', "");
-        return Ok(Predicate::Text(text.to_lowercase()));
+    let (key, value) = match word.split_once(':') {
+        Some(condition) if !word.starts_with('"') => condition,
+        _ => return Ok(Predicate::Text(word.replace('"', "").to_lowercase())),
     };
+
+    let expected = |what: &str| format!("invalid condition `{word}`: expected {what}");
     let range = |scale: fn(&str) -> Option<u64>| Range::parse(value, scale);
     match key {
         "node" => parse_prefixed_number(value, 'n')
@@ -307,6 +310,7 @@ impl Range {
             let to = if high.is_empty() { u64::MAX } else { value(high)? };
             return Some(Range { from, to });
         }
+
         let exact = value(text)?;
         Some(Range { from: exact, to: exact })
     }
@@ -334,10 +338,11 @@ impl Predicate {
             Predicate::Kind(family) => is_in_family(kind.name(), family),
             Predicate::Type(kind) => about().message_kind == Some(*kind),
             Predicate::Name(name) => kind.message_label() == Some(name),
-            Predicate::Role(wanted) => matches!(
-                kind,
-                EventKind::Raft { raft_event: RaftEvent::Role { role, .. }, .. } | EventKind::Role { role, .. } if role == wanted
-            ),
+            Predicate::Role(wanted) => match kind {
+                EventKind::Raft { raft_event: RaftEvent::Role { role, .. }, .. }
+                | EventKind::Role { role, .. } => role == wanted,
+                _ => false,
+            },
             Predicate::Entry(wanted) => matches!(
                 kind,
                 EventKind::Raft { raft_event: RaftEvent::Append { kind, .. }, .. } if kind == wanted
@@ -400,6 +405,7 @@ impl KindPrefilter {
             Predicate::Type(kind) if term.expected => types & 1 << kind as u32,
             _ => types,
         });
+
         for name in query.allowed_kinds() {
             match name {
                 "msg.send" => self.sent |= types,

@@ -6,10 +6,9 @@
 //! * Lines are streamed and limited to [`MAX_LINE_BYTES`], so memory use doesn't depend on the
 //!   length of the trace.
 //! * Corruption is reported close to where it occurs. Each line must be byte for byte what this
-//!   build would write, and the hash of the events
-//!   must match every checkpoint and the footer. The hash doesn't cover annotations such as message
-//!   names and contents, so corruption in them is detected only in a compressed trace, which has a
-//!   checksum.
+//!   build would write, and the hash of the events must match every checkpoint and the footer. The
+//!   hash doesn't cover annotations such as message names and contents, so corruption in them is
+//!   detected only in a compressed trace, which has a checksum.
 //! * A truncated trace can be read up to the point where it ends; see
 //!   [`TraceReader::is_truncated`].
 
@@ -90,6 +89,7 @@ impl<R: BufRead> TraceReader<R> {
             let cut = error.kind() == io::ErrorKind::UnexpectedEof;
             return Err(if cut { error_at(1, TRUNCATED_HEADER) } else { io_error(1, &error) });
         }
+
         let header = parse_header(&line)?;
         Ok(TraceReader {
             input,
@@ -150,6 +150,7 @@ impl<R: BufRead> TraceReader<R> {
             let message = format!("expected a JSON object: {}", json_error_message(&error));
             self.error(Some(error.column() as u64), message)
         })?;
+
         let line = &Value::Object(fields);
         let event = match parse_kind(line) {
             Ok(Some(checkpoint)) => self.checkpoint(checkpoint, &text).map(|()| None),
@@ -167,9 +168,11 @@ impl<R: BufRead> TraceReader<R> {
         let Some(event) = parse_fields(line)? else {
             return Err(format!("unknown event kind `{}`", line["k"].as_str().unwrap_or_default()));
         };
+
         let mut expected = String::with_capacity(text.len());
         write_line(&event, &mut expected);
         check_canonical(text, &expected, event.kind.name())?;
+
         if let Some(hash) = &mut self.hash {
             hash.update(&event);
         }
@@ -180,6 +183,7 @@ impl<R: BufRead> TraceReader<R> {
         let mut expected = String::with_capacity(text.len());
         checkpoint.write_line(&mut expected);
         check_canonical(text, &expected, checkpoint.kind())?;
+
         match checkpoint {
             Checkpoint::Mark { events, hash } => self.verify(events, hash),
             Checkpoint::Log { events, at, node, level, target, message } => {
@@ -198,6 +202,7 @@ impl<R: BufRead> TraceReader<R> {
     fn verify(&mut self, events: u64, hash: u64) -> Result<(), String> {
         let Some(found) = self.hash else { return Ok(()) };
         let from = std::mem::replace(&mut self.verified, self.number);
+
         if events != self.events {
             return Err(format!(
                 "expected {events} events before this line, found {}",
@@ -236,6 +241,7 @@ impl<R: BufRead> Iterator for TraceReader<R> {
         if self.done {
             return None;
         }
+
         let mut bytes = Vec::new();
         self.number += 1;
         match read_bounded_line(&mut self.input, &mut bytes) {
@@ -247,16 +253,20 @@ impl<R: BufRead> Iterator for TraceReader<R> {
                 return Some(Err(self.stop(None, format!("cannot read the trace: {error}"))));
             }
         }
+
         if bytes.is_empty() {
             return self.end_of_input();
         }
         if self.footer.is_some() {
             return Some(Err(self.stop(None, "unexpected data after the footer")));
         }
+
+        // A last line without a newline is truncated, unless it is complete JSON.
         let whole = bytes.pop_if(|last| *last == b'\n').is_some();
         if !whole && serde_json::from_slice::<Value>(&bytes).is_err() {
             return self.end_of_input();
         }
+
         match String::from_utf8(bytes) {
             Ok(text) => Some(self.parse_and_verify(text)),
             Err(error) => {
@@ -333,12 +343,14 @@ fn parse_header(bytes: &[u8]) -> Result<TraceHeader, TraceError> {
         "this file is not a trace: expected it to start with {\"squall\":\"trace\"";
     const GZIP: &str =
         "the file is compressed with gzip, but only zstd is supported; decompress it first";
+
     let text = match std::str::from_utf8(bytes) {
         Ok("") => return Err(error_at(1, "expected a trace, but the file is empty")),
         Ok(text) if !text.contains('\0') => text,
         _ if bytes.starts_with(&[0x1f, 0x8b]) => return Err(error_at(1, GZIP)),
         _ => return Err(error_at(1, "this is a binary file, not a trace")),
     };
+
     let fields: Map<String, Value> = serde_json::from_str(text.trim_end()).map_err(|error| {
         if !text.starts_with("{\"squall\":\"trace\"") {
             return error_at(1, NOT_A_TRACE);
@@ -350,6 +362,7 @@ fn parse_header(bytes: &[u8]) -> Result<TraceHeader, TraceError> {
     if fields.get("squall").and_then(Value::as_str) != Some("trace") {
         return Err(error_at(1, NOT_A_TRACE));
     }
+
     let line = &Value::Object(fields);
     let version: String = crate::json::read("v", line).map_err(|message| error_at(1, message))?;
     if version != TRACE_VERSION {
@@ -360,6 +373,7 @@ fn parse_header(bytes: &[u8]) -> Result<TraceHeader, TraceError> {
         );
         return Err(error_at(1, message));
     }
+
     TraceHeader::parse(line).map_err(|message| error_at(1, message))
 }
 
@@ -372,10 +386,12 @@ fn parse_header(bytes: &[u8]) -> Result<TraceHeader, TraceError> {
 pub fn open_trace<'a, R: Read + 'a>(
     mut input: R,
 ) -> Result<TraceReader<Box<dyn BufRead + 'a>>, TraceError> {
-    const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+    const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
     let mut first = Vec::with_capacity(4);
     input.by_ref().take(4).read_to_end(&mut first).map_err(|error| io_error(1, &error))?;
-    let compressed = first == ZSTD;
+    let compressed = first == ZSTD_MAGIC;
+
+    // The input can't be rewound, so put the bytes that were read back in front of it.
     let input = Cursor::new(first).chain(input);
     TraceReader::new(if compressed { decompress(input)? } else { Box::new(BufReader::new(input)) })
 }

@@ -9,6 +9,7 @@ pub fn closest_match<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
         4..=8 => 2,
         _ => 3,
     };
+
     let distances =
         known.iter().map(|candidate| (strsim::levenshtein(word, candidate), *candidate));
     distances.filter(|(distance, _)| *distance <= limit).min().map(|(_, candidate)| candidate)

@@ -25,10 +25,13 @@ const SECOND: Nanos = 1_000_000_000;
 #[must_use]
 pub fn format_bytes(bytes: &[u8]) -> String {
     let bytes = &*squall_history::display::strip_padding(bytes);
-    let printable = |text: &&str| !text.is_empty() && !text.chars().any(char::is_control);
-    if let Some(text) = std::str::from_utf8(bytes).ok().filter(printable) {
+    if let Ok(text) = std::str::from_utf8(bytes)
+        && !text.is_empty()
+        && !text.chars().any(char::is_control)
+    {
         return shorten_padding(text);
     }
+
     let mut text = String::from(if bytes.is_empty() { "\"\"" } else { "0x" });
     for byte in bytes {
         write!(text, "{byte:02x}").expect("writing to a String cannot fail");
@@ -77,9 +80,10 @@ pub fn format_log_line(record: &LogRecord) -> String {
 pub fn escape_controls(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
-        match character.is_control() && character != '\t' {
-            true => escaped.extend(character.escape_default()),
-            false => escaped.push(character),
+        if character.is_control() && character != '\t' {
+            escaped.extend(character.escape_default());
+        } else {
+            escaped.push(character);
         }
     }
     escaped
@@ -322,6 +326,7 @@ fn crash(
         CrashKind::Power => "power failure",
         CrashKind::Kill => "killed",
     };
+
     let mut text = format!("crashes: {how}{}", fault.map(fault_suffix).unwrap_or_default());
     if let Some(effect) = during {
         text += &format!(" during {}", effect.name());
@@ -427,6 +432,7 @@ fn message_fields(summary: &MessageSummary) -> String {
     let [index, log_term, entries, commit] =
         [summary.index, summary.log_term, summary.entries.map(u64::from), summary.commit]
             .map(|value| value.filter(|value| *value > 0));
+
     let outcome = match (summary.kind, summary.reject) {
         (_, Some(true)) => Some("rejected"),
         (MessageKind::VoteResponse | MessageKind::PreVoteResponse, Some(false)) => Some("granted"),
@@ -436,11 +442,13 @@ fn message_fields(summary: &MessageSummary) -> String {
         ) => Some("outcome not reported"),
         _ => None,
     };
+
     // In a rejection, raft-rs and etcd send the term of their hint, not of the rejected index.
     let log_term = match (summary.kind, log_term) {
         (MessageKind::AppendResponse, Some(term)) => format!(", log term {term}"),
         _ => term_suffix(log_term),
     };
+
     let fields = [
         summary.term.map(|term| format!("term {term}")),
         index.map(|index| format!("index {index}{log_term}")),
@@ -558,6 +566,8 @@ impl fmt::Display for FaultDetail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let groups: Vec<String> = self.groups.iter().map(ToString::to_string).collect();
         let links: Vec<String> = self.links.iter().map(|(a, b)| format!("n{a}>n{b}")).collect();
+
+        // Leave out the nodes or the variant if the parameters already name them.
         let is_named = |node| self.settings.iter().any(|(name, _)| applies_to_node(name, node));
         let affected = match (self.nodes.is_empty(), self.how.is_empty()) {
             (false, true) if self.nodes.iter().all(is_named) => String::new(),
@@ -571,6 +581,7 @@ impl fmt::Display for FaultDetail {
             (true, true) if groups.is_empty() => links.join(" "),
             (true, true) => String::new(),
         };
+
         let settings = self.settings.iter().map(|(name, value)| format_parameter(name, value));
         let parts = [affected, groups.join("|")].into_iter().chain(settings);
         let parts: Vec<String> = parts.filter(|part| !part.is_empty()).collect();

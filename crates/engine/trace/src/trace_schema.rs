@@ -17,7 +17,7 @@ pub fn trace_schema() -> Value {
     all.extend(lines::<Checkpoint>(generator, |_| {}));
     all.extend(lines::<EventKind>(generator, |line| {
         line.field::<u64>("cause", "The `seq` number of the event that caused this event.");
-        line.required.pop();
+        line.required.pop(); // Only `cause` is optional.
         line.field::<u64>("seq", "The zero-based position of the event in the run.");
         line.field::<u64>("t", "The virtual time since the start of the run, in nanoseconds.");
     }));
@@ -41,6 +41,7 @@ fn lines<T: KindTable>(
         let mut line = LineSchema { generator, kind, properties, required };
         common(&mut line);
         T::add_schema(&mut line);
+
         let LineSchema { properties, required, .. } = line;
         let about = description(about);
         json!({"type": "object", "properties": properties, "required": required, "description": about})

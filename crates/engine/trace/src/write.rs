@@ -8,8 +8,7 @@ use std::io::{self, Write};
 
 use squall_system::diagnostics::LogRecord;
 
-use crate::checkpoint::Checkpoint;
-use crate::checkpoint::TraceFooter;
+use crate::checkpoint::{Checkpoint, TraceFooter};
 use crate::event::Event;
 use crate::hash::RunHash;
 use crate::header::TraceHeader;
@@ -60,11 +59,13 @@ impl<W: Write> TraceWriter<W> {
         self.event_count += 1;
         write_line(event, &mut self.buffer);
         self.buffer.push('\n');
+
         if self.event_count.is_multiple_of(CHECKPOINT_INTERVAL) {
             let mark = Checkpoint::Mark { events: self.event_count, hash: self.hash.value() };
             mark.write_line(&mut self.buffer);
             self.buffer.push('\n');
         }
+
         if self.buffer.len() >= BUFFER_BYTES { self.flush() } else { Ok(()) }
     }
 
@@ -117,6 +118,7 @@ impl<W: Write> TraceWriter<W> {
             "the footer's event count does not match the trace"
         );
         assert_eq!(footer.hash, self.hash(), "the footer's hash does not match the trace");
+
         Checkpoint::End { footer: Box::new(footer.clone()) }.write_line(&mut self.buffer);
         self.buffer.push('\n');
         self.flush()?;

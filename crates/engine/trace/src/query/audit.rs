@@ -36,10 +36,11 @@ impl Query {
     /// Returns an error that points to the first condition that can't hold together with the
     /// earlier ones.
     pub fn check_satisfiable(&self) -> Result<(), QueryError> {
-        let mut kinds = KIND_NAMES.clone();
         let error = |offset, why: &str| {
             Err(QueryError { offset, message: format!("the filter can never match: {why}") })
         };
+
+        let mut kinds = KIND_NAMES.clone();
         for (index, term) in self.terms.iter().enumerate() {
             kinds.retain(|kind| term.allows_kind(kind));
             if kinds.is_empty() {
@@ -52,14 +53,16 @@ impl Query {
                 );
             }
         }
+
+        // The words that an event can contain depend on its kind, so text is checked only after all
+        // conditions have narrowed the kinds.
         for term in self.terms.iter().filter(|term| term.expected) {
             let Predicate::Text(text) = &term.test else { continue };
             if text.contains('.') && KIND_NAMES.contains(&text.as_str()) {
                 return error(term.offset, &format!("to select a kind of event, write `k:{text}`"));
             }
-            let known = vocabulary(&kinds);
-            if let Some(word) =
-                known.and_then(|known| words(text).find(|word| !known.contains(word)))
+            if let Some(known) = vocabulary(&kinds)
+                && let Some(word) = words(text).find(|word| !known.contains(word))
             {
                 return error(
                     term.offset,
@@ -142,6 +145,7 @@ impl FilterAudit {
         if self.doubts.is_empty() {
             return;
         }
+
         self.end = event.at;
         if let EventKind::Send { summary, .. } = &event.kind {
             self.classifies_messages |= summary.kind != MessageKind::Other;
@@ -149,6 +153,7 @@ impl FilterAudit {
                 self.message_names.insert(summary.label().to_owned());
             }
         }
+
         if self.kinds.contains(&event.kind.name()) {
             self.has_candidate = true;
             self.doubts.retain(|test| !is_satisfiable(test, event));
@@ -207,11 +212,15 @@ fn is_satisfiable(test: &Predicate, event: &Event) -> bool {
 /// Returns `true` if `name` looks like a misspelling or an abbreviation of the message name
 /// `known`. For example, `MsgVote` resembles `MsgRequestVote`.
 fn resembles(name: &str, known: &str) -> bool {
+    let mut spaced = String::new();
+    for character in name.chars() {
+        if character.is_uppercase() {
+            spaced.push(' ');
+        }
+        spaced.extend(character.to_lowercase());
+    }
+
     let known_lowercase = known.to_lowercase();
-    let spaced: String = name
-        .chars()
-        .flat_map(|c| c.is_uppercase().then_some(' ').into_iter().chain(c.to_lowercase()))
-        .collect();
     strsim::damerau_levenshtein(name, known) == 1
         || spaced.split([' ', '_', '-']).all(|word| known_lowercase.contains(word))
 }
@@ -224,6 +233,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 /// `None` if one of them can contain arbitrary text.
 fn vocabulary(kinds: &[&str]) -> Option<String> {
     let examples = fixed_vocabulary_examples();
+
     // The time and the node precede each description, as in `1.5s n1`.
     let mut text = "s n".to_owned();
     for kind in kinds {
@@ -239,9 +249,11 @@ fn fixed_vocabulary_examples() -> Vec<EventKind> {
     let node = 1;
     let mut all: Vec<_> =
         examples().into_iter().map(|raft_event| EventKind::Raft { node, raft_event }).collect();
+
     all.extend(Phase::ALL.map(|name| EventKind::Phase { name }));
     let reports = RaftEventKinds::NONE;
     all.extend([0, 1].map(|incarnation| EventKind::Start { node, incarnation, reports }));
+
     for how in CrashKind::ALL {
         all.extend(EffectKind::ALL.map(Some).map(|during| EventKind::Crash {
             node,
@@ -261,6 +273,7 @@ fn examples() -> Vec<RaftEvent> {
     let term = Some(1);
     let digest = None;
     let nodes = NodeSet::first_n(1);
+
     let mut all = vec![
         RaftEvent::TornTail { bytes: 2 },
         RaftEvent::Vote { term: 1, candidate: 1 },
@@ -275,9 +288,12 @@ fn examples() -> Vec<RaftEvent> {
         RaftEvent::Transfer { to: 1 },
         RaftEvent::LeaseRefused { request: 0 },
     ];
+
     all.extend(Role::ALL.map(|role| RaftEvent::Role { role, term: 1, leader: 1 }));
     all.extend(EntryKind::ALL.map(|kind| RaftEvent::Append { index, term: 1, kind, digest: 0 }));
     all.extend(ReadPath::ALL.map(|path| RaftEvent::Read { request: 0, path, index }));
+
+    // These events are worded differently if a flag is unset or a number is 0.
     for (flag, number) in [(false, 0), (true, 1)] {
         all.extend([
             RaftEvent::Proposed { request: 0, forwarded: flag },
