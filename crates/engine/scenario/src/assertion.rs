@@ -109,6 +109,7 @@ impl Assertion {
         let known = [&FORMS[..], &["name", "at-least", "at-most", "after", "before"]].concat();
         let entry = reader.table(node, "[[assert]]", &known);
         let name = reader.optional(entry, "name", name);
+
         let after = reader.optional(entry, "after", Reader::duration).unwrap_or(0);
         let before = reader.optional(entry, "before", Reader::duration);
         if let Some(node) = entry.get("before")
@@ -117,6 +118,7 @@ impl Assertion {
             let label = format!("expected a time later than {}", format_duration(after));
             reader.error("S019", "the time window of this assertion is empty", node.span, label);
         }
+
         let form = reader.exactly_one(entry, &FORMS)?;
         let filter = reader.optional(entry, form, event_filter);
         let (at_least, at_most) = bounds(reader, entry, form);
@@ -133,6 +135,7 @@ impl Assertion {
             (0, Some(max)) => json!({ "count": filter, "at-most": max }),
             (min, Some(max)) => json!({ "count": filter, "at-least": min, "at-most": max }),
         };
+
         if let Some(name) = &self.name {
             entry["name"] = name.as_str().into();
         }
@@ -183,14 +186,18 @@ fn bounds(reader: &mut Reader, entry: Table<'_>, form: &str) -> (u64, Option<u64
         }
         return if form == "never" { (0, Some(0)) } else { (1, None) };
     }
+
     let errors = reader.diagnostics.len();
     let mut bound = |key| reader.optional(entry, key, |r, n| r.int(n, 0..=MAX_INT_OPTION));
     let at_least = bound("at-least").unwrap_or(0);
     let at_most = bound("at-most");
+
+    // An invalid bound counts as absent here, which must not cause a second error.
+    let has_valid_bounds = reader.diagnostics.len() == errors;
     if at_most.is_some_and(|max| max < at_least) {
         let label = "`at-least` exceeds `at-most`";
         reader.error("S019", "this assertion can never hold", entry.span(), label);
-    } else if at_least == 0 && at_most.is_none() && reader.diagnostics.len() == errors {
+    } else if at_least == 0 && at_most.is_none() && has_valid_bounds {
         let label = "set `at-most`, or set `at-least` to a positive number";
         reader.error("S014", "this assertion can never fail", entry.span(), label);
     }

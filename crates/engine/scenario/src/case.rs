@@ -30,11 +30,10 @@
 use std::fmt::Write as _;
 
 use serde_json::{Map, Value};
-
 use squall_trace::CheckId;
 
 use crate::expect::SweepExpectation;
-use crate::faults::{ScriptedFault, fault_to_json};
+use crate::faults::ScriptedFault;
 use crate::parse::quantity::{format_duration, write_seed};
 use crate::scenario::Scenario;
 
@@ -134,6 +133,7 @@ impl Case {
             let optional = fault.optional || fault.at >= scenario.limits.duration;
             ScriptedFault { optional, ..fault.clone() }
         };
+
         let mut scenario = Scenario {
             description: title.clone(),
             draws: Vec::new(),
@@ -144,8 +144,10 @@ impl Case {
             recovery: scenario.recovery.for_single_run(),
             ..scenario.clone()
         };
+
         scenario.workload.script.iter_mut().for_each(|op| op.optional = true);
         apply_expectation(&mut scenario, &expect);
+
         Case {
             title,
             expect,
@@ -161,12 +163,6 @@ impl Case {
     /// Options that have their default value are omitted.
     #[must_use]
     pub fn to_toml(&self) -> String {
-        let mut scenario = self.scenario.clone();
-        if self.expect.signature().is_some() {
-            scenario.exempt.retain(|check, reason| (&**check, &**reason) != IMPLIED_EXEMPTION);
-        }
-        let document = scenario.to_json_document();
-        let defaults = Scenario::default().to_json_document();
         let mut out = String::new();
         write_key(&mut out, "squall-case", &CASE_VERSION.into());
         write_key(&mut out, "title", &self.title.as_str().into());
@@ -175,50 +171,71 @@ impl Case {
         if let Some(recorded) = &self.recorded {
             write_key(&mut out, "recorded", &recorded_document(recorded));
         }
+
         out.push('\n');
         write_key(&mut out, "name", &self.scenario.name.as_str().into());
         if self.scenario.description != self.title {
             write_key(&mut out, "about", &self.scenario.description.as_str().into());
         }
+
+        let document = self.scenario_document();
+        self.write_options(&mut out, &document);
+        self.write_entries(&mut out, &document);
+        out
+    }
+
+    /// Serializes the scenario without the exemption that the expected verdict implies.
+    fn scenario_document(&self) -> Value {
+        let mut scenario = self.scenario.clone();
+        if self.expect.signature().is_some() {
+            scenario.exempt.retain(|check, reason| (&**check, &**reason) != IMPLIED_EXEMPTION);
+        }
+        scenario.to_json_document()
+    }
+
+    /// Writes the top-level values and the tables of `document` that differ from their defaults.
+    fn write_options(&self, out: &mut String, document: &Value) {
+        const WRITTEN_SEPARATELY: [&str; 8] =
+            ["name", "about", "expect", "op", "draw", "swarm", "fault", "assert"];
+
+        let defaults = Scenario::default().to_json_document();
         let document = document.as_object().expect("a scenario serializes to a table");
-        let own = |key: &str| {
-            !["name", "about", "expect", "op", "draw", "swarm", "fault", "assert"].contains(&key)
-        };
-        let changed =
-            |(key, value): &(&String, &Value)| own(key) && defaults.get(key) != Some(value);
+        let changed = document.iter().filter(|(key, value)| {
+            !WRITTEN_SEPARATELY.contains(&key.as_str()) && defaults.get(key) != Some(value)
+        });
+
         // TOML requires top-level values to precede the first table.
-        for (key, value) in document.iter().filter(changed).filter(|(_, value)| !value.is_object())
-        {
-            write_key(&mut out, key, value);
-        }
-        let pinned = self.scenario.swarm.is_empty();
-        if pinned && self.scenario.faults.is_empty() {
-            out.push_str("fault = []\n");
-        }
-        for (key, value) in document.iter().filter(changed) {
-            if let Value::Object(fields) = value {
-                write_table(&mut out, key, fields, &defaults[key]);
+        for (key, value) in changed.clone() {
+            if !value.is_object() {
+                write_key(out, key, value);
             }
         }
+        if self.scenario.swarm.is_empty() && self.scenario.faults.is_empty() {
+            out.push_str("fault = []\n");
+        }
+
+        for (key, value) in changed {
+            if let Value::Object(fields) = value {
+                write_table(out, key, fields, &defaults[key]);
+            }
+        }
+    }
+
+    /// Writes the arrays of tables in `document`, such as `[[op]]` and `[[fault]]`.
+    fn write_entries(&self, out: &mut String, document: &Value) {
         let mut operations = document["op"].clone();
         if self.recorded.is_some() {
             // The operations of a recorded case are implicitly optional.
             let entries = operations.as_array_mut().into_iter().flatten();
             entries.filter_map(Value::as_object_mut).for_each(|op| drop(op.remove("optional")));
         }
-        write_table_array(&mut out, "op", &operations);
-        if let Some(draws) = document.get("draw") {
-            write_table_array(&mut out, "draw", draws);
+        write_table_array(out, "op", &operations);
+
+        for name in ["draw", "swarm", "fault", "assert"] {
+            if let Some(entries) = document.get(name) {
+                write_table_array(out, name, entries);
+            }
         }
-        if !pinned {
-            write_table_array(&mut out, "swarm", &document["swarm"]);
-        }
-        let faults = self.scenario.faults.iter().map(fault_to_json).collect();
-        write_table_array(&mut out, "fault", &faults);
-        if let Some(assertions) = document.get("assert") {
-            write_table_array(&mut out, "assert", assertions);
-        }
-        out
     }
 }
 
@@ -232,6 +249,7 @@ pub(crate) fn apply_expectation(scenario: &mut Scenario, expect: &ExpectedCaseVe
             within: 1,
         },
     };
+
     if expect.signature().is_some() {
         let (check, reason) = IMPLIED_EXEMPTION;
         scenario.exempt.entry(check.to_owned()).or_insert_with(|| reason.to_owned());
@@ -242,6 +260,7 @@ fn expect_document(case: &Case) -> Value {
     let expect = &case.expect;
     let mut fields = Map::new();
     fields.insert("verdict".to_owned(), expect.name().into());
+
     if let Some(signature) = expect.signature() {
         fields.insert("sig".to_owned(), signature.into());
     }
@@ -250,6 +269,7 @@ fn expect_document(case: &Case) -> Value {
     {
         fields.insert("also".to_owned(), also.clone().into());
     }
+
     if !case.required_checks.is_empty() {
         fields.insert("checks".to_owned(), case.required_checks.clone().into());
     }

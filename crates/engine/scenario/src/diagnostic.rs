@@ -200,21 +200,22 @@ impl Diagnostics {
     #[must_use]
     pub fn render(&self, color: bool) -> String {
         let renderer = if color { Renderer::styled() } else { Renderer::plain() };
+        let shown = &self.list[..self.list.len().min(MAX_RENDERED)];
         let mut out = String::new();
-        for diagnostic in self.list.iter().take(MAX_RENDERED) {
+        for diagnostic in shown {
             out.push_str(&renderer.render(&[self.group(diagnostic, "--set")]));
             out.push('\n');
         }
-        let code = self.list[..self.list.len().min(MAX_RENDERED)]
-            .last()
-            .map_or("S010", |diagnostic| diagnostic.code);
+
+        let code = shown.last().map_or("S010", |diagnostic| diagnostic.code);
         let count = self.list.len();
         let plural = if count == 1 { "" } else { "s" };
-        let end = format!("{count} error{plural} in {}; see `squall explain {code}`", self.file);
-        let end = match count {
-            0..=MAX_RENDERED => end,
-            _ => format!("{end}; only the first {MAX_RENDERED} are shown"),
-        };
+        let mut end =
+            format!("{count} error{plural} in {}; see `squall explain {code}`", self.file);
+        if count > MAX_RENDERED {
+            end += &format!("; only the first {MAX_RENDERED} are shown");
+        }
+
         let end = Level::ERROR.primary_title(end.as_str());
         out.push_str(&renderer.render(&[Group::with_title(end)]));
         out
@@ -242,11 +243,12 @@ impl Diagnostics {
             0 => (self.text.as_str(), self.file.as_str()),
             n => (self.flags.get(n - 1).map_or("", String::as_str), overrides),
         };
-        let help_below = diagnostic.help.as_deref().filter(|_| !diagnostic.label.is_empty());
-        let label = match &diagnostic.help {
-            Some(help) if diagnostic.label.is_empty() => format!("help: {help}"),
-            _ => diagnostic.label.clone(),
+
+        let (label, help_below) = match &diagnostic.help {
+            Some(help) if diagnostic.label.is_empty() => (format!("help: {help}"), None),
+            help => (diagnostic.label.clone(), help.as_deref()),
         };
+
         let mut group = if text.is_empty() {
             let note = if label.is_empty() { path.into() } else { format!("{path}: {label}") };
             title.element(Level::NOTE.message(note))
@@ -261,6 +263,7 @@ impl Diagnostics {
             }
             title.element(snippet)
         };
+
         if let Some(help) = help_below {
             group = group.element(Level::HELP.message(help));
         }

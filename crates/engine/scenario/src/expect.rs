@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
-use squall_system::options::MAX_INT_OPTION;
+use squall_system::options::{MAX_INT_OPTION, MILLISECOND};
 
 use crate::parse::quantity::format_duration;
 use crate::parse::reader::{Reader, Table};
@@ -10,6 +10,9 @@ use crate::parse::source::{Node, Value};
 use crate::schema::build::{
     self, described, int, one_of, one_or_more, properties, reference, table as table_of,
 };
+
+/// The default of `expect.within`, in seeds.
+const DEFAULT_WITHIN: u64 = 50;
 
 /// The result that a scenario expects when it is run with many seeds: either all of them pass, or
 /// specific failures are found.
@@ -82,6 +85,8 @@ pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (SweepExpectation, 
     let table =
         reader.table(node, "[expect]", &["verdict", "signatures", "also", "within", "recovery"]);
     let bounds = reader.optional(table, "recovery", recovery);
+
+    // A section that only bounds the recovery time may omit the verdict.
     let verdict =
         |r: &mut Reader, n: &_| r.keyword(n, "verdict", &[("pass", false), ("fail", true)]);
     let fails = match bounds {
@@ -89,24 +94,31 @@ pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (SweepExpectation, 
         Some(_) => reader.optional(table, "verdict", verdict).or(Some(false)),
     };
     let bounds = bounds.unwrap_or_default();
+
     if fails != Some(true) {
         for key in ["signatures", "also", "within"] {
-            if let (Some(span), Some(false)) = (table.key_span(key), fails) {
+            if let Some(span) = table.key_span(key)
+                && fails == Some(false)
+            {
                 let message = format!("`{key}` requires `verdict = \"fail\"`");
                 reader.error("S014", message, span, "the verdict is \"pass\"");
             }
         }
         return (SweepExpectation::Pass, bounds);
     }
+
     let list = |r: &mut Reader, n: &_| r.nonempty_list(n, signature);
     let also = reader.optional(table, "also", list).unwrap_or_default();
-    let signatures = match also.is_empty() {
-        true => reader.required(table, "signatures", list),
-        false => reader.optional(table, "signatures", list),
+    let signatures = if also.is_empty() {
+        reader.required(table, "signatures", list)
+    } else {
+        reader.optional(table, "signatures", list)
     };
-    let within = reader.optional(table, "within", |r, n| r.int(n, 1..=MAX_INT_OPTION));
     let signatures = signatures.unwrap_or_default();
-    (SweepExpectation::Fail { signatures, also, within: within.unwrap_or(50) }, bounds)
+
+    let within = reader.optional(table, "within", |r, n| r.int(n, 1..=MAX_INT_OPTION));
+    let within = within.unwrap_or(DEFAULT_WITHIN);
+    (SweepExpectation::Fail { signatures, also, within }, bounds)
 }
 
 /// Parses `expect.recovery`, which must set at least one bound.
@@ -122,7 +134,8 @@ fn recovery(reader: &mut Reader, node: &Node) -> Option<RecoveryBounds> {
             "set at least one of the keys `p50`, `p99` and `max`",
         );
     }
-    let mut bound = |key| reader.optional(table, key, |r, n| r.duration_at_least(n, 1_000_000));
+
+    let mut bound = |key| reader.optional(table, key, |r, n| r.duration_at_least(n, MILLISECOND));
     Some(RecoveryBounds { p50: bound("p50"), p99: bound("p99"), max: bound("max") })
 }
 
@@ -137,6 +150,7 @@ pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<String> {
         Some((kind, index)) => word(kind) && index.bytes().all(|b| b.is_ascii_graphic()),
         None => kind == "*" || word(kind),
     };
+
     let good = text.split_once('/').is_some_and(|(check, rest)| word(check) && kind(rest));
     if !good {
         let message = format!("invalid failure signature `{text}`");
@@ -159,6 +173,7 @@ pub(crate) fn expect_document(expect: &SweepExpectation, recovery: RecoveryBound
             document
         }
     };
+
     for (name, _, bound) in recovery.iter() {
         document["recovery"][name] = format_duration(bound).into();
     }

@@ -88,8 +88,11 @@ pub fn parse_scenario(
     let mut reader = Reader::new();
     overrides::apply_all(&mut reader, &mut root, overrides);
     draw::restrict_to_overrides(&mut root, overrides);
+
     let mut scenario = sections::scenario(&mut reader, &root, stem(file_name));
-    if let (Some(scenario), true) = (&mut scenario, reader.diagnostics.is_empty()) {
+    if let Some(scenario) = &mut scenario
+        && reader.diagnostics.is_empty()
+    {
         scenario.draws = draw::draws(&mut reader, &root, stem(file_name), overrides);
     }
     finish(reader, scenario, file_name, text, overrides)
@@ -145,6 +148,7 @@ fn parse_tree(file_name: &str, text: &str) -> Result<Node, Diagnostics> {
     if text.len() > MAX_SCENARIO_BYTES {
         return Err(too_large(file_name, text.len()));
     }
+
     let origin = Origin { source: 0, shift: 0 };
     if text.trim_start().starts_with('{') {
         json::parse(text, origin).map_err(|error| {
@@ -207,12 +211,14 @@ impl Scenario {
             "limits": self.limits.document(),
             "expect": expect_document(&self.expect, self.recovery),
         });
+
         for (key, value) in self.system_options.iter() {
             fields["node"][key] = write_option(value).into();
         }
         if !self.links.is_empty() {
             fields["net"]["link"] = self.links.iter().map(LinkOptions::document).collect();
         }
+
         if let Some(theme) = &self.theme {
             fields["theme"] = theme.as_str().into();
         }
@@ -225,6 +231,7 @@ impl Scenario {
         if !self.assertions.is_empty() {
             fields["assert"] = self.assertions.iter().map(Assertion::document).collect();
         }
+
         if !self.exempt.is_empty() {
             fields["exempt"] = json!(self.exempt);
         }
@@ -234,6 +241,7 @@ impl Scenario {
         if let Some(sut) = &self.sut {
             fields["sut"] = sut.as_str().into();
         }
+
         fields
     }
 }

@@ -34,6 +34,7 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
         "coverage": list(one_of(&points)),
     };
     let reason = json!({ "type": "string", "minLength": 1 });
+
     let keys = properties! {
         /// The scenario's name. Default: the file name without its extension.
         "name": text(),
@@ -80,6 +81,7 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
         /// the reason. Violations of these checks still fail the run.
         "exempt": json!({ "type": "object", "additionalProperties": reason }),
     };
+
     let mut top = table(&["about"], keys);
     top["$schema"] = "http://json-schema.org/draft-07/schema#".into();
     top["title"] = "Squall scenario".into();
@@ -97,6 +99,7 @@ fn add_options(top: &mut Value, options: &[OptionSpec]) {
         schema["default"] = write_option(option.default).into();
         node["properties"][option.key] = schema;
     }
+
     for list in ["fault", "swarm"] {
         let path = format!("/properties/{list}/items/properties/restart/properties/setup");
         let setup = top.pointer_mut(&path).expect("the schema of a restart has a setup");
@@ -124,6 +127,7 @@ fn draw() -> Value {
 #[must_use]
 pub fn case_schema(options: &[OptionSpec]) -> Value {
     let mut schema = scenario_schema(options);
+
     let expect = properties! {
         "verdict": one_of(&["pass", "fail"]),
         /// The expected failure signature (check/kind). For a case that must pass, the signature
@@ -158,6 +162,7 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         /// Metadata about the run that the case was saved from.
         "recorded": table(&["squall", "system", "hash", "events"], recorded),
     };
+
     for (key, value) in own {
         schema["properties"][key] = value;
     }
@@ -187,6 +192,7 @@ fn definitions() -> Value {
         matching(&format!("^(isolate|mute|deaf)-({targets}|n[1-9][0-9]*)$")),
         table(&[], endpoint_schemas()),
     ]);
+
     object(properties! {
         /// A duration, such as "100ns", "5us", "10ms", "1.5s" or "2m".
         "duration": matching("^[0-9]+(\\.[0-9]+)? ?(ns|us|µs|ms|s|m|h)$"),

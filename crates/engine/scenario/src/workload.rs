@@ -271,9 +271,8 @@ impl ValueCodec<Option<LargeValueOptions>> for LargeValuesCodec {
     }
 
     fn write(&self, large: &Option<LargeValueOptions>) -> Option<Json> {
-        large.map(
-            |LargeValueOptions { probability, bytes }| json!({ "chance": format_ppm(probability), "bytes": bytes }),
-        )
+        let LargeValueOptions { probability, bytes } = (*large)?;
+        Some(json!({ "chance": format_ppm(probability), "bytes": bytes }))
     }
 
     fn schema(&self) -> Json {
@@ -368,6 +367,7 @@ pub(crate) fn scripted_op(reader: &mut Reader, node: &Node) -> Option<ScriptedOp
     let known = [&["client", "at", "when", "to", "optional"], OP_KINDS].concat();
     let entry = reader.table(node, "[[op]]", &known);
     let client = reader.required(entry, "client", Reader::client);
+
     let when = reader.optional(entry, "when", |r, n| TriggerCondition::read_once(r, n, "`when`"));
     let at = match entry.get("when") {
         Some(_) => reader.optional(entry, "at", Reader::duration).or(Some(0)),
@@ -375,15 +375,18 @@ pub(crate) fn scripted_op(reader: &mut Reader, node: &Node) -> Option<ScriptedOp
     };
     let optional = reader.optional(entry, "optional", Reader::flag).unwrap_or(false);
     let to = reader.optional(entry, "to", Reader::node_id);
+
     let name = reader.exactly_one(entry, OP_KINDS)?;
     let kind = OpKind::from_name(name)?;
     let table = reader.table(entry.get(name)?, "this operation", accepted_keys(kind));
     let key = reader.required(table, "key", bytes);
-    let value = match kind.takes_value() {
-        true => reader.required(table, "value", bytes),
-        false => Some(Bytes::new()),
+    let value = if kind.takes_value() {
+        reader.required(table, "value", bytes)
+    } else {
+        Some(Bytes::new())
     };
     let expect = reader.optional(table, "expect", bytes);
+
     let op = kind.to_op(key?, expect, value?);
     Some(ScriptedOp { client: client?, at: at?, when, optional, to, op })
 }
@@ -396,15 +399,18 @@ fn bytes(reader: &mut Reader, node: &Node) -> Option<Bytes> {
     if !matches!(node.value, Value::Table(_)) {
         return reader.wrong_type(node, "a string, or { hex = \"...\" }");
     }
+
     let table = reader.table(node, "this byte string", &["hex"]);
     let text = reader.required(table, "hex", Reader::text)?;
     decode_hex(&text).or_else(|| reader.wrong_type(node, "pairs of hexadecimal digits"))
 }
 
 fn decode_hex(text: &str) -> Option<Bytes> {
-    let digits: Option<Vec<u8>> =
-        text.chars().map(|c| c.to_digit(16).and_then(|digit| u8::try_from(digit).ok())).collect();
-    let digits = digits.filter(|digits| digits.len().is_multiple_of(2))?;
+    let digit = |c: char| u8::try_from(c.to_digit(16)?).ok();
+    let digits: Vec<u8> = text.chars().map(digit).collect::<Option<_>>()?;
+    if !digits.len().is_multiple_of(2) {
+        return None;
+    }
     Some(digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect())
 }
 
@@ -417,11 +423,13 @@ pub(crate) fn op_document(scripted: &ScriptedOp) -> Json {
     if let Some(expect) = scripted.op.expected_value().flatten() {
         fields["expect"] = bytes_document(expect);
     }
+
     let mut document = json!({
         "client": scripted.client,
         "at": format_duration(scripted.at),
         scripted.op.name(): fields,
     });
+
     if let Some(to) = scripted.to {
         document["to"] = format!("n{to}").into();
     }
@@ -468,6 +476,7 @@ pub(crate) fn op_schema() -> Json {
         let fields = keys.iter().map(|key| (*key, reference("bytes")));
         (kind.name(), described(table(&needs, fields), description))
     });
+
     let common = properties! {
         /// The client that sends the operation, such as 1 or "c1".
         "client": client,
@@ -480,6 +489,7 @@ pub(crate) fn op_schema() -> Json {
         /// default, such a run is inconclusive.
         "optional": flag(),
     };
+
     let mut schema = one_kind(&common, &["client"], &kinds);
     schema["allOf"] = json!([{ "anyOf": [{ "required": ["at"] }, { "required": ["when"] }] }]);
     schema

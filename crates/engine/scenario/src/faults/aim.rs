@@ -83,12 +83,7 @@ impl Aim {
         let is_hold = matches!(fault, Fault::Hold(_));
         let count = 1 + stream.uniform_below(MAX_TRIGGERS);
         let condition = |_| {
-            let trigger = match if is_hold { 0 } else { stream.uniform_below(8) } {
-                0 => stream.choose(&SENDS).clone(),
-                1 => stream.choose(&RECEIPTS).clone(),
-                2 | 3 => Trigger::Coverage(*stream.choose(CoveragePoint::ALL)),
-                _ => stream.choose(&TRANSITIONS).clone(),
-            };
+            let trigger = if is_hold { stream.choose(&SENDS).clone() } else { any_trigger(stream) };
             let after = if is_hold { 0 } else { delay(stream) };
             // The cooldown makes faults that wait for the same event fire one at a time.
             TriggerCondition { trigger, nth: 1, after, times: 1, cooldown: MILLISECOND }
@@ -101,6 +96,7 @@ impl Aim {
     /// early.
     pub fn apply(&self, planned: &mut ScriptedFault, stream: &mut RngStream) {
         planned.when = Some(stream.choose(&self.conditions).clone());
+
         let fault = &mut planned.fault;
         let until = if matches!(fault, Fault::Hold(_)) {
             HOLD_UNTIL_PROBABILITY
@@ -113,33 +109,50 @@ impl Aim {
             planned.until =
                 Some(TriggerCondition { trigger, nth: 1, after, times: 1, cooldown: 0 });
         }
-        let (near, far) = match stream.uniform_below(6) {
-            0 => return,
-            1 | 2 => (FaultTarget::Peer, FaultTarget::Subject),
-            _ => (FaultTarget::Subject, FaultTarget::Peer),
-        };
-        for target in fault.targets_mut() {
-            if !matches!(target, FaultTarget::All | FaultTarget::Node(_)) {
-                *target = near;
-            }
+
+        match stream.uniform_below(6) {
+            0 => {}
+            1 | 2 => retarget(fault, FaultTarget::Peer, FaultTarget::Subject, stream),
+            _ => retarget(fault, FaultTarget::Subject, FaultTarget::Peer, stream),
         }
-        let (from, to) = (Endpoint::Nodes(near), Endpoint::Nodes(far));
-        if let Fault::Links(links) = fault {
-            let sides = [LinkSelector::Isolate, LinkSelector::Mute, LinkSelector::Deaf];
-            links.shape.get_or_insert(stream.choose(&sides)(near));
-            // A fault that affects only one type of message can make one protocol step fail while
-            // related steps succeed.
-            if links.kinds.is_empty() && stream.uniform_below(4) > 0 {
-                links.kinds = vec![MessageSelector::Kind(*stream.choose(&MessageKind::ALL))];
-            }
+    }
+}
+
+/// Chooses a state transition in half of the cases, and otherwise a coverage point or a message.
+fn any_trigger(stream: &mut RngStream) -> Trigger {
+    match stream.uniform_below(8) {
+        0 => stream.choose(&SENDS).clone(),
+        1 => stream.choose(&RECEIPTS).clone(),
+        2 | 3 => Trigger::Coverage(*stream.choose(CoveragePoint::ALL)),
+        _ => stream.choose(&TRANSITIONS).clone(),
+    }
+}
+
+/// Directs a fault at `near`, one of the two nodes of the triggering event. A fault that affects a
+/// single link gets the one from `near` to `far`.
+fn retarget(fault: &mut Fault, near: FaultTarget, far: FaultTarget, stream: &mut RngStream) {
+    for target in fault.targets_mut() {
+        if !matches!(target, FaultTarget::All | FaultTarget::Node(_)) {
+            *target = near;
         }
-        match fault.link_selector_mut() {
-            Some(shape @ LinkSelector::Pair) => *shape = LinkSelector::Pairs(vec![(from, to)]),
-            Some(shape @ LinkSelector::OneWay) => {
-                *shape = LinkSelector::FromTo(vec![from], vec![to])
-            }
-            _ => {}
+    }
+
+    if let Fault::Links(links) = fault {
+        let sides = [LinkSelector::Isolate, LinkSelector::Mute, LinkSelector::Deaf];
+        links.shape.get_or_insert(stream.choose(&sides)(near));
+        // A fault that affects only one type of message can make one protocol step fail while
+        // related steps succeed.
+        if links.kinds.is_empty() && stream.uniform_below(4) > 0 {
+            links.kinds = vec![MessageSelector::Kind(*stream.choose(&MessageKind::ALL))];
         }
+    }
+
+    let from = Endpoint::Nodes(near);
+    let to = Endpoint::Nodes(far);
+    match fault.link_selector_mut() {
+        Some(shape @ LinkSelector::Pair) => *shape = LinkSelector::Pairs(vec![(from, to)]),
+        Some(shape @ LinkSelector::OneWay) => *shape = LinkSelector::FromTo(vec![from], vec![to]),
+        _ => {}
     }
 }
 

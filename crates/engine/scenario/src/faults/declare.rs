@@ -38,9 +38,8 @@ impl DurationSemantics {
         match self {
             DurationSemantics::Lasting | DurationSemantics::Downtime => None,
             DurationSemantics::Instant => Some(0),
-            DurationSemantics::Deadline => {
-                (!is_swarm).then_some(3 * squall_system::options::SECOND)
-            }
+            DurationSemantics::Deadline if is_swarm => None,
+            DurationSemantics::Deadline => Some(3 * squall_system::options::SECOND),
         }
     }
 }

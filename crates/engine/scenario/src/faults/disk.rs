@@ -235,12 +235,16 @@ impl FaultField for DiskFaultOptions {
 /// Serializes the parameters that apply to at least one of `faults`.
 fn write_options(faults: &[DiskFaultOptions], table: &mut Json) {
     let fault_using = |key| faults.iter().find(|fault| applies_to(key, fault.kind));
+
     // The default probability differs between kinds, so writing a default explicitly would change
     // the meaning of a mixed list.
     let default = faults.iter().all(|fault| fault.chance == fault.kind.default_probability());
-    if let (Some(fault), false) = (fault_using("chance"), default) {
+    if let Some(fault) = fault_using("chance")
+        && !default
+    {
         table["chance"] = format_ppm(fault.chance).into();
     }
+
     if let Some(fault) = fault_using("room") {
         table["room"] = fault.room.into();
     }
@@ -250,19 +254,27 @@ fn write_options(faults: &[DiskFaultOptions], table: &mut Json) {
     if let Some(fault) = fault_using("unnoticed") {
         table["unnoticed"] = fault.unnoticed.into();
     }
-    if let Some(fault) = fault_using("times").filter(|fault| fault.times > 1) {
+
+    if let Some(fault) = fault_using("times")
+        && fault.times > 1
+    {
         table["times"] = fault.times.into();
     }
-    for (key, time) in
-        [("sync", fault_using("sync").map(|f| f.sync)), ("age", fault_using("age").map(|f| f.age))]
+    if let Some(fault) = fault_using("sync")
+        && fault.sync > 0
     {
-        if let Some(time) = time.filter(|time| *time > 0) {
-            table[key] = format_duration(time).into();
-        }
+        table["sync"] = format_duration(fault.sync).into();
+    }
+
+    if let Some(fault) = fault_using("age")
+        && fault.age > 0
+    {
+        table["age"] = format_duration(fault.age).into();
     }
     if let Some(from) = fault_using("from").and_then(|fault| fault.from) {
         table["from"] = format!("n{from}").into();
     }
+
     if let Some(files) = fault_using("files").and_then(|fault| fault.files.as_ref()) {
         table["files"] = files.as_str().into();
     }
@@ -272,9 +284,11 @@ fn write_options(faults: &[DiskFaultOptions], table: &mut Json) {
 fn read_options(reader: &mut Reader, table: Table<'_>, kind: DiskFaultKind) -> DiskFaultOptions {
     let default = DiskFaultOptions::new(kind);
     let get = |key| table.get(key).filter(|_| applies_to(key, kind));
+
     let sync = get("sync").and_then(|n| reader.duration_at_least(n, 1));
     // A minimum sync time replaces the default slowdown.
     let times = if sync.is_some() { 1 } else { default.times };
+
     DiskFaultOptions {
         kind,
         chance: get("chance").and_then(|n| reader.ppm(n)).unwrap_or(default.chance),
@@ -293,13 +307,14 @@ fn read_options(reader: &mut Reader, table: Table<'_>, kind: DiskFaultKind) -> D
 fn check_options(reader: &mut Reader, table: Table<'_>, kinds: &[DiskFaultKind]) {
     for key in OPTIONS {
         let fits = kinds.iter().any(|&kind| applies_to(key, kind));
-        if let (Some(span), false) = (table.key_span(key), fits) {
+        if !fits && let Some(span) = table.key_span(key) {
             let owners = DiskFaultKind::ALL.into_iter().filter(|&kind| applies_to(key, kind));
             let names: Vec<&str> = owners.map(DiskFaultKind::name).collect();
             let message = format!("`{key}` does not apply to this kind of disk fault");
             reader.error("S014", message, span, format!("only applies to {}", names.join(", ")));
         }
     }
+
     let is_given = |key| table.get(key).is_some();
     if kinds.contains(&DiskFaultKind::Restore) && !is_given("age") && !is_given("from") {
         let message = "`restore` does not specify which backup to use";

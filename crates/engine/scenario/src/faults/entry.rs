@@ -121,8 +121,10 @@ pub(crate) fn swarm(
         "this swarm entry",
         &["on", "themes", "every", "limit", "when", "aimed", "for"],
     );
-    let on = reader.optional(table, "on", Reader::ppm).unwrap_or(1_000_000);
+
+    let on = reader.optional(table, "on", Reader::ppm).unwrap_or(MILLION);
     let themes = reader.optional(table, "themes", |r, n| r.nonempty_list(n, Reader::nonempty));
+
     let every = |r: &mut Reader, n: &_| r.range(n, |r, n| r.duration_at_least(n, MILLISECOND));
     let every = if table.get("limit").is_some() && table.get("when").is_some() {
         Some(reader.optional(table, "every", every))
@@ -130,15 +132,18 @@ pub(crate) fn swarm(
         reader.required(table, "every", every).map(Some)
     };
     let limit = reader.optional(table, "limit", |r, n| r.int(n, 1..=MAX_LIMIT));
+
     let duration = |r: &mut Reader, n: &_| r.range(n, Reader::duration);
     let duration = match spec.timing.default_duration(true) {
         Some(default) => reader.optional(table, "for", duration).or(Some((default, default))),
         None => reader.required(table, "for", duration),
     };
+
     let when = reader
         .optional(table, "when", |r, n| r.nonempty_list(n, TriggerCondition::read))
         .unwrap_or_default();
     let aimed = reader.optional(table, "aimed", Reader::ppm).unwrap_or(0);
+
     // An entry for another theme may name the nodes of that theme's cluster.
     let nodes = reader.nodes;
     if themes.as_ref().is_some_and(|themes| !themes.iter().any(|own| Some(&**own) == theme)) {
@@ -146,6 +151,29 @@ pub(crate) fn swarm(
     }
     let fault = (spec.read_range)(reader, table);
     reader.nodes = nodes;
+
+    check_swarm_trigger(reader, table, fault.as_ref(), &when, aimed);
+    Some(RandomFaultGenerator {
+        probability: on,
+        themes: themes.unwrap_or_default(),
+        every: every?,
+        limit,
+        duration: duration?,
+        when,
+        aimed,
+        fault: fault?,
+    })
+}
+
+/// Reports a `[[swarm]]` entry whose `when` is useless, or whose faults lack a trigger that they
+/// need.
+fn check_swarm_trigger(
+    reader: &mut Reader,
+    table: Table<'_>,
+    fault: Option<&FaultDistribution>,
+    when: &[TriggerCondition],
+    aimed: Ppm,
+) {
     let is_hold = matches!(fault, Some(FaultDistribution::Hold { .. }));
     match table.get("when") {
         Some(node) if aimed == MILLION => {
@@ -161,22 +189,12 @@ pub(crate) fn swarm(
             let message = "a `hold` needs a trigger that selects its message";
             reader.error("S014", message, table.span(), "add `when`, or set `aimed = 1`");
         }
-        None if aimed < MILLION && fault.as_ref().is_some_and(|f| f.may_need_trigger()) => {
+        None if aimed < MILLION && fault.is_some_and(FaultDistribution::may_need_trigger) => {
             let message = "the targets `subject` and `peer` need a triggering event";
             reader.error("S014", message, table.span(), "add `when`, or set `aimed = 1`");
         }
         _ => {}
     }
-    Some(RandomFaultGenerator {
-        probability: on,
-        themes: themes.unwrap_or_default(),
-        every: every?,
-        limit,
-        duration: duration?,
-        when,
-        aimed,
-        fault: fault?,
-    })
 }
 
 /// Parses one `[[fault]]` table. `number` is the table's 1-based position in the file, which
@@ -187,14 +205,17 @@ pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Optio
     let entry = reader.table_of(node, "[[fault]]", &known, ("S012", "fault"));
     let id = reader.optional(entry, "id", Reader::nonempty);
     let optional = reader.optional(entry, "optional", Reader::flag).unwrap_or(false);
+
     let spec = FaultSpec::from_name(reader.exactly_one(entry, &kinds)?);
     let table = kind_table(reader, entry, spec, "this fault", &["at", "when", "for", "until"]);
+
     let when = reader.optional(table, "when", TriggerCondition::read);
     // A triggered fault starts waiting at time 0 by default.
     let at = match table.get("when") {
         Some(_) => reader.optional(table, "at", Reader::duration).or(Some(0)),
         None => reader.required(table, "at", Reader::duration),
     };
+
     let until =
         reader.optional(table, "until", |r, n| TriggerCondition::read_once(r, n, "`until`"));
     let unlimited = table.get("until").map(|_| MAX_DURATION);
@@ -202,12 +223,14 @@ pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Optio
         Some(default) => reader.optional(table, "for", Reader::duration).or(Some(default)),
         None => reader.required(table, "for", Reader::duration),
     };
+
     let fault = (spec.read)(reader, table);
     if let Some(span) = table.key_span("until")
         && let Some(reason) = fault.as_ref().and_then(Fault::why_until_is_invalid)
     {
         reader.error("S014", "this fault cannot be ended by `until`", span, reason);
     }
+
     let id = id.unwrap_or_else(|| format!("f{number}"));
     Some(ScriptedFault { id, at: at?, when, duration: duration?, until, optional, fault: fault? })
 }
@@ -228,6 +251,7 @@ fn kind_table<'a>(
         let names = |keys: Vec<(_, Json)>| keys.into_iter().map(|(key, _)| key).collect();
         FAULTS.iter().map(|spec| (spec.kind, [false, true].map(spec.keys).map(names))).collect()
     });
+
     let own = &KEYS[&spec.kind][usize::from(times.contains(&"every"))];
     let node = entry.get(spec.kind.name()).expect("the entry contains the key of its kind");
     reader.table(node, what, &[times, own].concat())
@@ -241,12 +265,14 @@ pub fn fault_to_json(fault: &ScriptedFault) -> Json {
     if fault.until.is_none() || fault.duration != MAX_DURATION {
         fields["for"] = format_duration(fault.duration).into();
     }
+
     if let Some(until) = &fault.until {
         fields["until"] = until.document_once();
     }
     if let Some(when) = &fault.when {
         fields["when"] = when.document();
     }
+
     let mut entry = json!({ "id": fault.id, fault.fault.kind().name(): fields });
     if fault.optional {
         entry["optional"] = true.into();
@@ -258,24 +284,28 @@ pub fn fault_to_json(fault: &ScriptedFault) -> Json {
 pub(crate) fn swarm_document(swarm: &RandomFaultGenerator) -> Json {
     let durations =
         |range: (Nanos, Nanos)| json!([format_duration(range.0), format_duration(range.1)]);
+
     let mut fields = swarm.fault.write();
     fields["on"] = format_ppm(swarm.probability).into();
     if let Some(every) = swarm.every {
         fields["every"] = durations(every);
     }
     fields["for"] = durations(swarm.duration);
+
     if !swarm.themes.is_empty() {
         fields["themes"] = json!(swarm.themes);
     }
     if let Some(limit) = swarm.limit {
         fields["limit"] = limit.into();
     }
+
     if !swarm.when.is_empty() {
         fields["when"] = swarm.when.iter().map(TriggerCondition::document).collect();
     }
     if swarm.aimed > 0 {
         fields["aimed"] = format_ppm(swarm.aimed).into();
     }
+
     json!({ swarm.fault.kind().name(): fields })
 }
 
@@ -329,15 +359,20 @@ fn kinds(
     let kinds = FAULTS.iter().filter(|spec| spec.supports_swarm || !is_swarm);
     let kinds = kinds.map(|spec| {
         let needs_end = spec.timing.default_duration(is_swarm).is_none();
-        let own = spec.required_keys[usize::from(!is_swarm)].concat();
-        let needed = (is_swarm && needs_end).then_some("for").into_iter();
-        let needs: Vec<&str> = needed.chain(own).collect();
-        let lasts = ("for", described(reference(duration), spec.timing.description()));
+        let mut needs = spec.required_keys[usize::from(!is_swarm)].concat();
+        if is_swarm && needs_end {
+            needs.insert(0, "for");
+        }
+
+        let mut fields = times.to_vec();
+        fields.push(("for", described(reference(duration), spec.timing.description())));
         let can_end_early =
             matches!(spec.timing, DurationSemantics::Lasting | DurationSemantics::Downtime);
-        let until = (!is_swarm && can_end_early)
-            .then(|| ("until", described(TriggerCondition::schema_once(), UNTIL)));
-        let fields = times.iter().cloned().chain([lasts]).chain(until).chain((spec.keys)(is_swarm));
+        if !is_swarm && can_end_early {
+            fields.push(("until", described(TriggerCondition::schema_once(), UNTIL)));
+        }
+        fields.extend((spec.keys)(is_swarm));
+
         let mut schema = described(table(&needs, fields), spec.description);
         if is_swarm {
             schema["anyOf"] = json!([{ "required": ["every"] }, { "required": ["limit", "when"] }]);

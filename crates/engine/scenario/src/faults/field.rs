@@ -251,16 +251,16 @@ impl<P: Parameter> FaultField for P {
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<P::Range> {
-        match P::DEFAULT.filter(|_| table.get(P::KEY).is_none()) {
-            Some(default) => Some(default().0),
-            None => reader.required(table, P::KEY, |reader, node| P::RANGE.read(reader, node)),
+        match P::DEFAULT {
+            Some(default) if table.get(P::KEY).is_none() => Some(default().0),
+            _ => reader.required(table, P::KEY, |reader, node| P::RANGE.read(reader, node)),
         }
     }
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<P::One> {
-        match P::DEFAULT.filter(|_| table.get(P::KEY).is_none()) {
-            Some(default) => Some(default().1),
-            None => reader.required(table, P::KEY, |reader, node| P::ONE.read(reader, node)),
+        match P::DEFAULT {
+            Some(default) if table.get(P::KEY).is_none() => Some(default().1),
+            _ => reader.required(table, P::KEY, |reader, node| P::ONE.read(reader, node)),
         }
     }
 
@@ -270,9 +270,9 @@ impl<P: Parameter> FaultField for P {
 
     /// Omits a flag that has its default value.
     fn write(one: &P::One, table: &mut Json) {
-        let default =
-            P::DEFAULT.and_then(|default| P::ONE.write(&default().1)).filter(Json::is_boolean);
-        if let Some(value) = P::ONE.write(one).filter(|value| Some(value) != default.as_ref()) {
+        let Some(value) = P::ONE.write(one) else { return };
+        let default = P::DEFAULT.and_then(|default| P::ONE.write(&default().1));
+        if !value.is_boolean() || default.as_ref() != Some(&value) {
             table[P::KEY] = value;
         }
     }
@@ -282,7 +282,8 @@ impl<P: Parameter> FaultField for P {
     }
 
     fn sample_knobs(range: &mut P::Range, knobs: &mut RngStream, values: &mut KnobValues) {
-        if let Some(max) = range.bounds().map(|(min, max)| knobs.uniform_between(min, max)) {
+        if let Some((min, max)) = range.bounds() {
+            let max = knobs.uniform_between(min, max);
             values.push((P::KEY, max));
             range.narrow(max);
         }

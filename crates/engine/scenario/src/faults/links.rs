@@ -56,6 +56,7 @@ impl LinkConditionsDistribution {
         };
         let [loss, duplicate, reorder, corrupt] =
             ["loss", "duplicate", "reorder", "corrupt"].map(&mut chance);
+
         let bytes = |r: &mut Reader, n: &_| r.int(n, 1..=MAX_BANDWIDTH);
         LinkConditionsDistribution {
             delay: reader.optional(table, "delay", Reader::delay),
@@ -150,6 +151,7 @@ impl FaultField for LinkConditions {
         if let Some(delay) = links.delay {
             table["delay"] = write_delay(delay);
         }
+
         for (key, chance) in links.chances() {
             match chance {
                 Some((min, max)) if min == max => table[key] = format_ppm(min).into(),
@@ -157,11 +159,13 @@ impl FaultField for LinkConditions {
                 None => {}
             }
         }
+
         match links.bandwidth {
             Some((min, max)) if min == max => table["bandwidth"] = min.into(),
             Some((min, max)) => table["bandwidth"] = json!([min, max]),
             None => {}
         }
+
         if let Some(in_order) = links.in_order {
             table["in-order"] = in_order.into();
         }
@@ -197,6 +201,7 @@ impl FaultField for LinkConditions {
                 knob_values.push((name, value));
             }
         }
+
         let (min, max) = bandwidth.unwrap_or_default();
         let value = knobs.uniform_between(min, max);
         if let Some(range) = bandwidth {
@@ -319,6 +324,7 @@ impl FaultField for Vec<MessageSelector> {
         let name = |reader: &mut Reader, node: &Node| {
             MessageName::new(&reader.nonempty(node)?).map(MessageSelector::Name)
         };
+
         let kinds =
             table.get("kind").map_or(Some(Vec::new()), |node| reader.nonempty_list(node, kind));
         let names = table
@@ -381,12 +387,14 @@ impl LinkOptions {
         let table = reader.table(node, "[[net.link]]", &known);
         let kinds = Vec::<MessageSelector>::read(reader, table);
         let conditions = LinkConditions::read(reader, table);
+
         let key = exclusive_selector_key(reader, table, &[])?;
         let shape = read_endpoints(reader, table, key)?;
         if shape.endpoints().iter().any(|end| end.is_role()) {
             let message = "[[net.link]] cannot select nodes by role";
             reader.error("S023", message, node.span, "expected node or client names, or \"all\"");
         }
+
         if KEYS.iter().all(|key| table.get(key).is_none()) {
             let message = "this [[net.link]] entry changes nothing";
             reader.error(
@@ -396,6 +404,7 @@ impl LinkOptions {
                 "expected `delay`, `loss` or another link condition",
             );
         }
+
         let optional = reader.optional(table, "optional", Reader::flag).unwrap_or(false);
         Some(LinkOptions { shape, kinds: kinds?, quality: conditions?, optional })
     }

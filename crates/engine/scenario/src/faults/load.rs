@@ -57,10 +57,12 @@ impl FaultField for LoadChange {
         let clients = reader.optional(table, "clients", |r, n| r.nonempty_list(n, Reader::client));
         let pace = reader.optional(table, "pace", pace_override);
         let to = reader.optional(table, "to", Reader::node_id);
+
         if table.get("pace").is_none() && table.get("to").is_none() {
             let message = "this `load` fault changes nothing";
             reader.error("S014", message, table.span(), "expected `pace` or `to`");
         }
+
         Some(LoadChange {
             clients: clients.unwrap_or_default(),
             pace: pace.unwrap_or(PacingOverride::Unchanged),

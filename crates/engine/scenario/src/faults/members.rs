@@ -212,12 +212,14 @@ impl FaultField for Vec<ConfChange> {
             changes.extend(nodes.unwrap_or_default().into_iter().map(make));
         }
         let listed = reader.optional(table, "changes", |r, n| r.list(n, change));
-        let unread = ["add", "learner", "remove", "changes"].iter().any(|key| {
+        changes.extend(listed.unwrap_or_default());
+
+        // A key whose items are invalid has already caused an error.
+        let has_items = ["add", "learner", "remove", "changes"].iter().any(|key| {
             let node = table.get(key);
             node.is_some_and(|node| !matches!(&node.value, Value::List(l) if l.is_empty()))
         });
-        changes.extend(listed.unwrap_or_default());
-        if changes.is_empty() && !unread {
+        if changes.is_empty() && !has_items {
             let message = "this `reconfigure` fault lists no changes";
             let label = "list at least one node under `add`, `learner` or `remove`";
             reader.error("S024", message, table.span(), label);
@@ -233,6 +235,7 @@ impl FaultField for Vec<ConfChange> {
             table["changes"] = lines.collect();
             return;
         }
+
         for (nth, (key, _)) in LISTS.iter().enumerate() {
             let own = changes.iter().filter(|change| list_of(change) == nth);
             let names: Vec<String> = own.map(|change| format!("n{}", change.node())).collect();
@@ -265,6 +268,7 @@ fn change(reader: &mut Reader, node: &Node) -> Option<ConfChange> {
             label,
         );
     };
+
     let name = Node { span: node.span, value: Value::String(name.to_owned()) };
     reader.node_id(&name).map(make)
 }

@@ -179,36 +179,11 @@ impl FaultField for CrashPoint {
         let effect = reader.optional(table, "effect", |r, n| r.int32(n, 1..=u32::MAX));
         let class = reader.optional(table, "of", |r, n| EFFECT.read(r, n)).unwrap_or_default();
         let outcome = reader.optional(table, "outcome", |r, n| r.int(n, 0..=MAX_OUTCOME));
-        for key in ["place", "of", "outcome"] {
-            if let (Some(span), None) = (table.key_span(key), table.get("effect")) {
-                let message = format!("`{key}` requires `effect`");
-                reader.error(
-                    "S014",
-                    message,
-                    span,
-                    "add the `effect` key to choose the I/O operation at which the node crashes",
-                );
-            }
-        }
-        let is_stop = |node: &Node| matches!(&node.value, Value::String(how) if how == CrashMode::Stop.name());
-        if let (Some(span), Some(true)) = (table.key_span("effect"), table.get("how").map(is_stop))
-        {
-            let message = "`effect` cannot be combined with `how = \"stop\"`".to_owned();
-            reader.error(
-                "S014",
-                message,
-                span,
-                "a graceful stop never interrupts an I/O operation; remove the `effect` key or \
-                 change `how`",
-            );
-        }
-        Some(match effect {
-            Some(n) => {
-                let stage = stage.unwrap_or(EffectStage::Inside);
-                CrashPoint::Effect { n, class, stage, outcome }
-            }
-            None => CrashPoint::Now,
-        })
+        check_effect_keys(reader, table);
+
+        let Some(n) = effect else { return Some(CrashPoint::Now) };
+        let stage = stage.unwrap_or(EffectStage::Inside);
+        Some(CrashPoint::Effect { n, class, stage, outcome })
     }
 
     fn write_range(range: &CrashPointDistribution, table: &mut Json) {
@@ -236,6 +211,7 @@ impl FaultField for CrashPoint {
         if !stream.with_probability(*chance) {
             return CrashPoint::Now;
         }
+
         let among = if classes.is_empty() {
             CRASH_POINT_CANDIDATES
         } else {
@@ -245,5 +221,28 @@ impl FaultField for CrashPoint {
         let stage = *stream.choose(&EffectStage::ALL);
         let class = if classes.is_empty() { EffectClass::Any } else { *stream.choose(classes) };
         CrashPoint::Effect { n, class, stage, outcome: None }
+    }
+}
+
+/// Reports the keys of a crash that need `effect` if it is missing, and `effect` itself if the crash
+/// is a graceful stop.
+fn check_effect_keys(reader: &mut Reader, table: Table<'_>) {
+    let Some(effect) = table.key_span("effect") else {
+        for key in ["place", "of", "outcome"] {
+            if let Some(span) = table.key_span(key) {
+                let label =
+                    "add the `effect` key to choose the I/O operation at which the node crashes";
+                reader.error("S014", format!("`{key}` requires `effect`"), span, label);
+            }
+        }
+        return;
+    };
+
+    if let Some(Node { value: Value::String(how), .. }) = table.get("how")
+        && CrashMode::named(how) == Some(CrashMode::Stop)
+    {
+        let label = "a graceful stop never interrupts an I/O operation; remove the `effect` key or \
+                     change `how`";
+        reader.error("S014", "`effect` cannot be combined with `how = \"stop\"`", effect, label);
     }
 }

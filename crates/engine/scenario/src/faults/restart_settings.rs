@@ -87,6 +87,7 @@ impl RestartSettingChoices {
             let values: Vec<u64> = values.collect();
             if values.is_empty() { vec![default.into()] } else { values }
         };
+
         let elections = ticks("election-ticks", scenario.node.election_ticks).into_iter().min();
         let heartbeats = ticks("heartbeat-ticks", scenario.node.heartbeat_ticks).into_iter().max();
         // If the restart changes neither setting, a conflict is reported for the [node] table.
@@ -95,6 +96,7 @@ impl RestartSettingChoices {
         if changes_ticks && let (Some(election), Some(heartbeat)) = (elections, heartbeats) {
             check_ticks(reader, election, heartbeat, span);
         }
+
         if scenario.workload.read == ReadMode::Lease
             && choices_for("election-ticks").next().is_some()
         {
@@ -135,6 +137,7 @@ impl FaultField for ConfigOverrides {
             (ConfigOverrides::RELEASE_KEY, described(int(1, 2), release)),
             (ConfigOverrides::MEMBERS_KEY, members),
         ]);
+
         properties! {
             /// The node settings that apply after the restart. If a setting has a list of values,
             /// one is chosen at random.
@@ -148,6 +151,7 @@ impl FaultField for ConfigOverrides {
             .map(|field| field.key)
             .chain([ConfigOverrides::RELEASE_KEY, ConfigOverrides::MEMBERS_KEY]);
         let (table, others) = open_table(reader, &node, "`setup`", &known.collect::<Vec<_>>());
+
         let choices = fields().filter_map(|field| {
             let values = |r: &mut Reader, n: &_| r.nonempty_list(n, |r, n| field.kind.read(r, n));
             Some((Cow::from(field.key), reader.optional(table, field.key, values)?))
@@ -161,43 +165,40 @@ impl FaultField for ConfigOverrides {
             }
         }
         choices.sort_by_key(|(key, _)| sampling_position(key));
-        if let Some(release) =
-            reader.optional(table, ConfigOverrides::RELEASE_KEY, |r, n| r.int(n, 1..=2))
-        {
+
+        let release = reader.optional(table, ConfigOverrides::RELEASE_KEY, |r, n| r.int(n, 1..=2));
+        if let Some(release) = release {
             choices.push((ConfigOverrides::RELEASE_KEY.into(), vec![OptionValue::Int(release)]));
         }
-        if let Some(ids) = reader.optional(table, ConfigOverrides::MEMBERS_KEY, |r, n| {
-            r.nonempty_list(n, Reader::node_id)
-        }) {
-            let members: NodeSet = ids.into_iter().collect();
-            choices.push((
-                ConfigOverrides::MEMBERS_KEY.into(),
-                vec![OptionValue::Int(members.bits())],
-            ));
+
+        let node_ids = |r: &mut Reader, n: &_| r.nonempty_list(n, Reader::node_id);
+        if let Some(ids) = reader.optional(table, ConfigOverrides::MEMBERS_KEY, node_ids) {
+            let members = OptionValue::Int(NodeSet::from_iter(ids).bits());
+            choices.push((ConfigOverrides::MEMBERS_KEY.into(), vec![members]));
         }
+
         Some(RestartSettingChoices(choices))
     }
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<ConfigOverrides> {
         let choices = ConfigOverrides::read_range(reader, table)?;
-        choices.0.iter().all(|(_, values)| !values.is_empty()).then(|| choices.choose(|_| 0))
+        if choices.0.iter().any(|(_, values)| values.is_empty()) {
+            return None;
+        }
+        Some(choices.choose(|_| 0))
     }
 
     fn write_range(setup: &RestartSettingChoices, table: &mut Json) {
         table["setup"] = json!({});
         for (key, values) in &setup.0 {
             let key = key.as_ref();
-            if let (ConfigOverrides::MEMBERS_KEY, [OptionValue::Int(bits)]) = (key, &values[..]) {
-                let members = NodeSet::from_bits(*bits);
-                table["setup"][key] = members.iter().map(|id| format!("n{id}")).collect();
-                continue;
-            }
-            if let (ConfigOverrides::RELEASE_KEY, [OptionValue::Int(release)]) = (key, &values[..])
-            {
-                table["setup"][key] = (*release).into();
-                continue;
-            }
-            table["setup"][key] = values.iter().copied().filter_map(write_option).collect();
+            table["setup"][key] = match (key, &values[..]) {
+                (ConfigOverrides::MEMBERS_KEY, [OptionValue::Int(bits)]) => {
+                    NodeSet::from_bits(*bits).iter().map(|id| format!("n{id}")).collect()
+                }
+                (ConfigOverrides::RELEASE_KEY, [OptionValue::Int(release)]) => (*release).into(),
+                _ => values.iter().copied().filter_map(write_option).collect(),
+            };
         }
     }
 

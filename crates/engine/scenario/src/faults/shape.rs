@@ -195,6 +195,7 @@ impl LinkSelector {
             let key = exclusive_selector_key(reader, table, &[])?;
             return read_endpoints(reader, table, key);
         }
+
         let text = reader.text(node)?;
         if let Some(shape) = PLAIN.into_iter().find(|shape| shape.name() == text) {
             return Some(shape);
@@ -205,6 +206,7 @@ impl LinkSelector {
                 return FaultTarget::parse(reader, target, node.span).map(targeted);
             }
         }
+
         let names = PLAIN.iter().map(LinkSelector::name).chain(["isolate-leader", "isolate-any"]);
         let help = match suggestion("shape", &text, &names.collect::<Vec<_>>()) {
             Some(help) => help,
@@ -257,6 +259,7 @@ impl LinkSelector {
             LinkSelector::FromTo(from, to) => from.iter_mut().chain(to).collect(),
             _ => Vec::new(),
         };
+
         let targets = ends.into_iter().filter_map(|end| match end {
             Endpoint::Nodes(target) => Some(target),
             Endpoint::Client(_) => None,
@@ -288,6 +291,10 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
     /// Returns the names of all shapes for partitions, and nothing for other faults. Sweeps report
     /// the coverage of each shape only for partitions.
     fn variants() -> Vec<&'static str> {
+        if !HAS_DEFAULTS {
+            return Vec::new();
+        }
+
         let targeted = TARGETED.map(|targeted| targeted(FaultTarget::Any));
         let named = [
             LinkSelector::Groups(vec![]),
@@ -295,7 +302,7 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
             LinkSelector::FromTo(vec![], vec![]),
         ];
         let all = [&named[..], &PLAIN, &targeted].concat();
-        all.iter().filter(|_| HAS_DEFAULTS).map(LinkSelector::name).collect()
+        all.iter().map(LinkSelector::name).collect()
     }
 
     fn variants_of(shape: &LinkSelector) -> Vec<&'static str> {
@@ -303,22 +310,19 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
     }
 
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
-        match is_swarm {
-            true => {
-                let mut description =
-                    "The links to affect. Each generated fault picks one of these \
-                     shapes. See `squall explain fault.partition.shape`."
-                        .to_owned();
-                if HAS_DEFAULTS {
-                    let shapes = LinkSelector::defaults();
-                    let names: Vec<_> =
-                        shapes.iter().map(|shape| shape.write_one().to_string()).collect();
-                    description += &format!(" Default: {}.", names.join(", "));
-                }
-                vec![("shape", described(one_or_more(reference("shape")), &description))]
-            }
-            false => [endpoint_schemas(), vec![("shape", reference("shape"))]].concat(),
+        if !is_swarm {
+            return [endpoint_schemas(), vec![("shape", reference("shape"))]].concat();
         }
+
+        let mut description = "The links to affect. Each generated fault picks one of these \
+                               shapes. See `squall explain fault.partition.shape`."
+            .to_owned();
+        if HAS_DEFAULTS {
+            let shapes = LinkSelector::defaults();
+            let names: Vec<_> = shapes.iter().map(|shape| shape.write_one().to_string()).collect();
+            description += &format!(" Default: {}.", names.join(", "));
+        }
+        vec![("shape", described(one_or_more(reference("shape")), &description))]
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<LinkSelector>> {
@@ -397,7 +401,8 @@ pub(super) fn read_endpoints(
                 Some(node) => reader.nonempty_list(node, Endpoint::read),
                 None => Some(vec![Endpoint::Nodes(FaultTarget::All)]),
             };
-            let (from, to) = (ends("from"), ends("to"));
+            let from = ends("from");
+            let to = ends("to");
             Some(LinkSelector::FromTo(from?, to?))
         }
     }
@@ -442,52 +447,59 @@ fn groups(reader: &mut Reader, node: &Node) -> Option<LinkSelector> {
     if lists.is_empty() {
         reader.error("S024", "`groups` is empty", node.span, "expected at least one group");
     }
+
     let mut seen = BTreeSet::new();
     let mut groups = Vec::new();
     for list in lists {
         let mut group = LinkGroup::default();
-        reader.nonempty_list(list, |reader, node| {
-            let name = if is_client_name(node) {
-                let id = reader.client(node)?;
-                group.clients.push(id);
-                format!("client `c{id}`")
-            } else if matches!(&node.value, Value::String(text) if text == REST) {
-                group.roles.push(FaultTarget::All);
-                format!("`{REST}`")
-            } else {
-                match FaultTarget::read_one(reader, node)? {
-                    FaultTarget::Node(id) => {
-                        group.nodes.insert(id);
-                        format!("node `n{id}`")
-                    }
-                    FaultTarget::All => {
-                        let label =
-                            format!("use \"{REST}\" for the nodes that no other entry selects");
-                        return reader.reject(
-                            "S023",
-                            "a group can't contain `all`",
-                            node.span,
-                            label,
-                        );
-                    }
-                    role => {
-                        group.roles.push(role);
-                        if role.is_random() {
-                            return Some(());
-                        }
-                        format!("`{role}`")
-                    }
-                }
-            };
-            let message = format!("{name} appears more than once in `groups`");
-            if !seen.insert(name) {
-                reader.error("S027", message, node.span, "again");
-            }
-            Some(())
-        })?;
+        reader
+            .nonempty_list(list, |reader, node| add_member(reader, node, &mut group, &mut seen))?;
         groups.push(group);
     }
     Some(LinkSelector::Groups(groups))
+}
+
+/// Parses a node, role or client and adds it to `group`. `seen` describes the members of all groups
+/// so far, which must not be repeated.
+fn add_member(
+    reader: &mut Reader,
+    node: &Node,
+    group: &mut LinkGroup,
+    seen: &mut BTreeSet<String>,
+) -> Option<()> {
+    let name = if is_client_name(node) {
+        let id = reader.client(node)?;
+        group.clients.push(id);
+        format!("client `c{id}`")
+    } else if matches!(&node.value, Value::String(text) if text == REST) {
+        group.roles.push(FaultTarget::All);
+        format!("`{REST}`")
+    } else {
+        match FaultTarget::read_one(reader, node)? {
+            FaultTarget::Node(id) => {
+                group.nodes.insert(id);
+                format!("node `n{id}`")
+            }
+            FaultTarget::All => {
+                let label = format!("use \"{REST}\" for the nodes that no other entry selects");
+                return reader.reject("S023", "a group can't contain `all`", node.span, label);
+            }
+            role => {
+                group.roles.push(role);
+                // A random role may be repeated, because it selects another node each time.
+                if role.is_random() {
+                    return Some(());
+                }
+                format!("`{role}`")
+            }
+        }
+    };
+
+    let message = format!("{name} appears more than once in `groups`");
+    if !seen.insert(name) {
+        reader.error("S027", message, node.span, "again");
+    }
+    Some(())
 }
 
 /// Parses a list of pairs of endpoints.
@@ -498,6 +510,7 @@ fn pairs(reader: &mut Reader, node: &Node) -> Option<LinkSelector> {
     if lists.is_empty() {
         reader.error("S024", "`pairs` is empty", node.span, "expected at least one pair");
     }
+
     let pair = |reader: &mut Reader, list: &Node| {
         let Value::List(ends) = &list.value else {
             return reader.wrong_type(list, "a pair of nodes, such as [\"n1\", \"n2\"]");
@@ -579,6 +592,7 @@ impl FaultTarget {
         if let Some(id) = parse_node_name(text) {
             return reader.known_node(id, span).map(FaultTarget::Node);
         }
+
         let found = FaultTarget::ROLES.into_iter().find(|role| role.to_string() == text);
         if found.is_none() {
             let roles = FaultTarget::ROLES.map(|role| format!("\"{role}\"")).join(", ");

@@ -93,19 +93,18 @@ impl TriggerCondition {
             let trigger = event_filter(reader, node).map(Trigger::Event)?;
             return Some(TriggerCondition { trigger, nth: 1, after: 0, times: 1, cooldown: 0 });
         }
+
         let table = reader.table(node, what, known);
         let trigger = match reader.exactly_one(table, &["event", "coverage"])? {
             "event" => reader.optional(table, "event", event_filter).map(Trigger::Event),
             _ => reader.optional(table, "coverage", coverage_point).map(Trigger::Coverage),
         };
-        let nth = reader.optional(table, "nth", |r, n| r.int32(n, 1..=u32::MAX));
-        let after = reader.optional(table, "after", Reader::duration);
-        let times = reader.optional(table, "times", |r, n| r.int32(n, 1..=MAX_TIMES));
-        let every = reader.optional(table, "every", Reader::duration).unwrap_or(0);
-        let nth = nth.unwrap_or(1);
-        let after = after.unwrap_or(0);
-        let times = times.unwrap_or(1);
-        Some(TriggerCondition { trigger: trigger?, nth, after, times, cooldown: every })
+
+        let nth = reader.optional(table, "nth", |r, n| r.int32(n, 1..=u32::MAX)).unwrap_or(1);
+        let after = reader.optional(table, "after", Reader::duration).unwrap_or(0);
+        let times = reader.optional(table, "times", |r, n| r.int32(n, 1..=MAX_TIMES)).unwrap_or(1);
+        let cooldown = reader.optional(table, "every", Reader::duration).unwrap_or(0);
+        Some(TriggerCondition { trigger: trigger?, nth, after, times, cooldown })
     }
 
     /// Serializes the condition in scenario syntax.

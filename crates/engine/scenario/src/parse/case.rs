@@ -4,7 +4,7 @@ use squall_system::Nanos;
 use squall_system::options::MILLISECOND;
 
 use super::draw::{draws, restrict_to_overrides};
-use super::reader::Reader;
+use super::reader::{Reader, Table};
 use super::sections::{TOP_KEYS, scenario};
 use super::source::{Field, Node, Value};
 use super::{decode_text, finish, overrides, parse_tree};
@@ -23,6 +23,7 @@ pub fn is_case_file(file_name: &str, bytes: &[u8]) -> bool {
     if file_name.ends_with(".case.toml") || file_name.ends_with(".case.json") {
         return true;
     }
+
     let head = String::from_utf8_lossy(&bytes[..bytes.len().min(4096)]);
     head.lines().any(|line| {
         let line = line.trim_start().trim_start_matches(['{', '"', ' ']);
@@ -81,36 +82,43 @@ fn case(
     let seed = reader.required(top, "seed", Reader::seed);
     let recorded = reader.optional(top, "recorded", recorded);
 
-    let Value::Table(fields) = &root.value else { return None };
-    // Pinned faults disable all sampling.
-    let pinned = top.get("fault").is_some();
-    let is_scenario_key = |key: &str| TOP_KEYS.contains(&key) && !CASE_KEYS.contains(&key);
-    let mut own: Vec<_> =
-        fields.iter().filter(|field| is_scenario_key(&field.name)).cloned().collect();
-    if let (None, Some(title)) =
-        (top.get("about"), fields.iter().find(|field| field.name == "title"))
-    {
-        own.push(Field { name: "about".to_owned(), ..title.clone() });
-    }
-    let mut tree = Node { span: top.span(), value: Value::Table(own) };
-    if top.get("recorded").is_some() {
-        make_operations_optional(&mut tree);
-    }
+    let mut tree = scenario_tree(root, top)?;
     overrides::apply_all(reader, &mut tree, overrides);
     restrict_to_overrides(&mut tree, overrides);
-    let mut scenario = scenario(reader, &tree, stem);
-    if let (Some(scenario), true) = (&mut scenario, reader.diagnostics.is_empty() && !pinned) {
+    let mut scenario = scenario(reader, &tree, stem)?;
+
+    // Pinned faults disable all sampling.
+    if top.get("fault").is_some() {
+        scenario.swarm = Vec::new();
+    } else if reader.diagnostics.is_empty() {
         scenario.draws = draws(reader, &tree, stem, overrides);
     }
-    let mut scenario = scenario?;
+
     let ExpectTable { verdict: expect, required_checks, recovery_max } = expect?;
-    if pinned {
-        scenario.swarm = Vec::new();
-    }
     apply_expectation(&mut scenario, &expect);
     // A bound that is already set comes from `--set`.
     scenario.recovery.max = scenario.recovery.max.or(recovery_max);
     Some(Case { title: title?, expect, required_checks, scenario, seed: seed?, recorded })
+}
+
+/// Returns the part of a case file that describes its scenario, with the defaults that the case
+/// implies. Returns `None` if the file is not a table.
+fn scenario_tree(root: &Node, top: Table<'_>) -> Option<Node> {
+    let Value::Table(fields) = &root.value else { return None };
+    let is_scenario_key = |key: &str| TOP_KEYS.contains(&key) && !CASE_KEYS.contains(&key);
+    let mut own: Vec<_> =
+        fields.iter().filter(|field| is_scenario_key(&field.name)).cloned().collect();
+    if top.get("about").is_none()
+        && let Some(title) = fields.iter().find(|field| field.name == "title")
+    {
+        own.push(Field { name: "about".to_owned(), ..title.clone() });
+    }
+
+    let mut tree = Node { span: top.span(), value: Value::Table(own) };
+    if top.get("recorded").is_some() {
+        make_operations_optional(&mut tree);
+    }
+    Some(tree)
 }
 
 /// Adds `optional = true` to every `[[op]]` entry that doesn't have that key.
@@ -153,23 +161,23 @@ fn expect(reader: &mut Reader, node: &Node) -> Option<ExpectTable> {
         let bounds = reader.table(node, "a case's `recovery`", &["max"]);
         reader.required(bounds, "max", |r, n| r.duration_at_least(n, MILLISECOND))
     });
+
     let verdicts = [("pass", false), ("fail", true)];
     let fails = reader.required(table, "verdict", |r, n| r.keyword(n, "verdict", &verdicts))?;
+
     let (key, needed, actual) =
         if fails { ("checks", "pass", "fail") } else { ("also", "fail", "pass") };
     if let Some(span) = table.key_span(key) {
         let message = format!("`{key}` requires `verdict = \"{needed}\"`");
         reader.error("S014", message, span, format!("the verdict is \"{actual}\""));
     }
+
     let also = reader.optional(table, "also", |r, n| r.nonempty_list(n, signature));
-    let verdict = match fails {
-        true => ExpectedCaseVerdict::Fail {
-            signature: reader.required(table, "sig", signature)?,
-            also: also.unwrap_or_default(),
-        },
-        false => {
-            ExpectedCaseVerdict::Pass { former_signature: reader.optional(table, "sig", signature) }
-        }
+    let verdict = if fails {
+        let signature = reader.required(table, "sig", signature)?;
+        ExpectedCaseVerdict::Fail { signature, also: also.unwrap_or_default() }
+    } else {
+        ExpectedCaseVerdict::Pass { former_signature: reader.optional(table, "sig", signature) }
     };
     Some(ExpectTable { verdict, required_checks: checks.unwrap_or_default(), recovery_max })
 }

@@ -39,6 +39,7 @@ pub(super) fn restrict_to_overrides(root: &mut Node, flags: &[(String, String)])
     if flags.is_empty() {
         return;
     }
+
     let overridden: Vec<_> = flags.iter().map(|(key, _)| key).collect();
     // Invalid tables are reported later, by `draws`.
     let reader = &mut Reader::new();
@@ -54,6 +55,7 @@ pub(super) fn restrict_to_overrides(root: &mut Node, flags: &[(String, String)])
         if fixed.is_empty() || free.is_empty() || is_partly_overridden && !has_theme {
             continue;
         }
+
         fixed.sort_by_key(|(key, _)| key.name != "theme");
         let mut choices: Vec<usize> = (0..fixed[0].1.len()).collect();
         for (key, values) in &fixed {
@@ -66,6 +68,7 @@ pub(super) fn restrict_to_overrides(root: &mut Node, flags: &[(String, String)])
             }
         }
         let Some(&first) = choices.first() else { continue };
+
         let mut fields = Vec::new();
         for (key, values) in free {
             overrides::put(reader, root, &key.name, key.span, values[first].clone());
@@ -94,6 +97,7 @@ pub(super) fn draws(
         let choices: Vec<_> =
             (0..lines[0].1.len()).map(|nth| choice(reader, &lines, nth)).collect();
         let draw = SampledOptions { keys, choices: choices.into_iter().collect::<Option<_>>()? };
+
         if flags.iter().any(|(key, _)| draw.affects_key(key)) {
             reject_unknown_theme(reader, root, &lines);
             return None;
@@ -101,6 +105,7 @@ pub(super) fn draws(
         validate_choices(reader, root, stem, &lines);
         Some(draw)
     });
+
     if reader.diagnostics.is_empty() {
         let tables = root.get("draw").map_or(&[][..], Node::items).iter();
         let mut smallest: ValueLists<'_> = tables.flat_map(smallest_cluster).collect();
@@ -120,6 +125,7 @@ fn reject_unknown_theme(reader: &mut Reader, root: &Node, lines: &ValueLists<'_>
         drawn.iter().filter_map(|theme| Some(json(&theme.value)?.to_string())).collect();
     names.sort();
     names.dedup();
+
     if json(&given.value).is_some_and(|given| !names.contains(&given.to_string())) {
         let label = format!("expected one of {}", names.join(", "));
         reader.error("S031", "the scenario has no such theme", given.span, label);
@@ -140,19 +146,22 @@ fn smallest_cluster(entry: &Node) -> ValueLists<'_> {
     keys.map(|key| (key, &key.node.items()[nth..=nth])).collect()
 }
 
+/// Returns `true` if `path` is a key path that a `[[draw]]` table may contain.
+fn can_be_drawn(path: &str) -> bool {
+    let Some((section, _)) = path.split_once('.') else { return path == "theme" };
+    DRAW_SECTIONS.contains(&section) && !path.ends_with('.') && !key_paths_overlap(path, "net.link")
+}
+
 /// Checks that a `[[draw]]` table has valid keys and value lists of equal length, and returns the
 /// lists sorted by key.
 fn value_lists<'a>(reader: &mut Reader, entry: &'a Node) -> Option<ValueLists<'a>> {
     let Value::Table(fields) = &entry.value else {
         return reader.wrong_type(entry, "a table");
     };
+
     let mut lines = ValueLists::new();
     for field in fields {
-        let section = field.name.split_once('.').map(|(section, _)| section);
-        if !section.map_or(field.name == "theme", |section| DRAW_SECTIONS.contains(&section))
-            || field.name.ends_with('.')
-            || key_paths_overlap(&field.name, "net.link")
-        {
+        if !can_be_drawn(&field.name) {
             let message = format!("`{}` cannot be used in [[draw]]", field.name);
             let help = format!(
                 "expected `theme`, or a quoted key path such as \"cluster.nodes\" in one of the \
@@ -162,6 +171,7 @@ fn value_lists<'a>(reader: &mut Reader, entry: &'a Node) -> Option<ValueLists<'a
             reader.error("S031", message, field.span, "").help = Some(help);
             return None;
         }
+
         match &field.node.value {
             Value::List(values) if !values.is_empty() => lines.push((field, values)),
             Value::List(_) => {
@@ -171,11 +181,13 @@ fn value_lists<'a>(reader: &mut Reader, entry: &'a Node) -> Option<ValueLists<'a
             _ => return reader.wrong_type(&field.node, "a list of values"),
         }
     }
+
     // Sort, because the order of keys in a table is not significant.
     lines.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
     let Some(((first, values), rest)) = lines.split_first() else {
         return reader.reject("S031", "this [[draw]] entry has no keys", entry.span, "");
     };
+
     if let Some((other, other_values)) =
         rest.iter().find(|(_, other_values)| other_values.len() != values.len())
     {
@@ -203,6 +215,7 @@ fn choice(reader: &mut Reader, lines: &ValueLists<'_>, nth: usize) -> Option<Vec
 fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &ValueLists<'_>) {
     const HELP: &str = "each [[draw]] entry is checked on its own, so keys that depend on each other \
         belong in the same entry";
+
     let has_other_tables = root.get("draw").is_some_and(|tables| tables.items().len() > 1);
     let affected = affected_by(lines, root);
     for nth in 0..lines[0].1.len() {
@@ -212,25 +225,29 @@ fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &ValueL
             overrides::put(&mut trial, &mut tree, &key.name, key.span, values[nth].clone());
         }
         let _ = scenario(&mut trial, &tree, stem);
-        if let Some(diagnostic) = trial.diagnostics.first() {
-            let is_culprit = |span: &Span| {
-                span.source == diagnostic.source
-                    && (span.start..span.end).contains(&diagnostic.span.start)
-            };
-            let mut spans = lines.iter().map(|(_, values)| values[nth].span);
-            let span = spans.find(is_culprit).unwrap_or(lines[0].1[nth].span);
-            let message =
-                format!("drawing this value makes the scenario invalid: {}", diagnostic.message);
-            reader.error(diagnostic.code, message, span, diagnostic.label.clone()).help =
-                diagnostic.help.clone().or_else(|| has_other_tables.then(|| HELP.to_owned()));
+        let Some(diagnostic) = trial.diagnostics.first() else { continue };
+
+        let is_culprit = |span: &Span| {
+            span.source == diagnostic.source
+                && (span.start..span.end).contains(&diagnostic.span.start)
+        };
+        let mut spans = lines.iter().map(|(_, values)| values[nth].span);
+        let span = spans.find(is_culprit).unwrap_or(lines[0].1[nth].span);
+
+        let message =
+            format!("drawing this value makes the scenario invalid: {}", diagnostic.message);
+        let error = reader.error(diagnostic.code, message, span, diagnostic.label.clone());
+        error.help.clone_from(&diagnostic.help);
+        if error.help.is_none() && has_other_tables {
+            error.help = Some(HELP.to_owned());
         }
     }
 }
 
 /// Returns a copy of a valid scenario without the parts that drawing `lines` cannot invalidate.
 ///
-/// A `[[swarm]]` entry depends on the cluster and the theme, because it may name nodes and clients. A random
-/// restart also depends on the settings that it changes.
+/// A `[[swarm]]` entry depends on the cluster and the theme, because it may name nodes and clients.
+/// A random restart also depends on the settings that it changes.
 fn affected_by(lines: &ValueLists<'_>, root: &Node) -> Node {
     let changes_cluster =
         lines.iter().any(|(key, _)| key.name.starts_with("cluster.") || key.name == "theme");
@@ -242,6 +259,7 @@ fn affected_by(lines: &ValueLists<'_>, root: &Node) -> Node {
         let node = Node { span: field.node.span, value: Value::List(restarts.cloned().collect()) };
         Field { name: field.name.clone(), span: field.span, node }
     };
+
     let fields = root.fields().iter().filter(|field| field.name != "draw").map(copy);
     Node { span: root.span, value: Value::Table(fields.collect()) }
 }
@@ -274,6 +292,7 @@ impl Scenario {
         if !std::mem::take(&mut self.sample_options) {
             return;
         }
+
         let mut per_node: Vec<(String, Vec<OptionValue>)> = Vec::new();
         for draw in &self.draws {
             let [path] = &draw.keys[..] else { continue };
@@ -287,6 +306,7 @@ impl Scenario {
                 per_node.push((key.to_owned(), draw.choices.iter().filter_map(plain).collect()));
             }
         }
+
         for option in support.options {
             let path = format!("node.{}", option.key);
             let is_given = self.system_options.get(option.key).is_some()
@@ -295,6 +315,7 @@ impl Scenario {
             if is_given || values.len() == 1 {
                 continue;
             }
+
             if values.len() > 2 {
                 values.insert(0, option.default);
             }
@@ -302,6 +323,7 @@ impl Scenario {
             self.draws.push(SampledOptions { keys: vec![path], choices: choices.collect() });
             per_node.push((option.key.to_owned(), values));
         }
+
         per_node.retain(|(key, values)| {
             !values.is_empty() && values.iter().all(|value| support.can_change(key, *value))
         });
@@ -335,38 +357,41 @@ impl Scenario {
         if self.draws.is_empty() {
             return (self.clone(), Vec::new());
         }
+
         let picked: Vec<(&SampledOptions, usize)> = (self.draws.iter().enumerate())
             .map(|(entry, draw)| (draw, pick(entry, draw.choices.len())))
             .collect();
-        let with = |picked: &[(&SampledOptions, usize)]| {
-            let mut scenario = Scenario { draws: Vec::new(), ..self.clone() };
-            for (draw, choice) in picked {
-                for (key, value) in draw.keys.iter().zip(&draw.choices[*choice]) {
-                    scenario.set_option(key, value)?;
-                }
-            }
-            let mut reader = Reader::new();
-            check_setups(&mut reader, Table::absent("the scenario"), &scenario);
-            let is_valid = reader.diagnostics.is_empty()
-                && scenario.cluster.total_nodes() <= NodeSet::MAX
-                && scenario.node.heartbeat_ticks < scenario.node.election_ticks;
-            is_valid.then_some(scenario)
-        };
-        if let Some(scenario) = with(&picked) {
-            return (
-                scenario,
-                picked.iter().flat_map(|(draw, n)| draw.describe_choice(*n)).collect(),
-            );
+        if let Some(scenario) = self.with_choices(&picked) {
+            return (scenario, describe_choices(&picked));
         }
-        let mut applied: Vec<(&SampledOptions, usize)> = Vec::new();
+
+        let mut applied = Vec::new();
         for choice in picked {
             applied.push(choice);
-            if with(&applied).is_none() {
+            if self.with_choices(&applied).is_none() {
                 applied.pop();
             }
         }
-        let scenario = with(&applied).expect("only valid choices were applied");
-        (scenario, applied.iter().flat_map(|(draw, n)| draw.describe_choice(*n)).collect())
+        let scenario = self.with_choices(&applied).expect("only valid choices were applied");
+        (scenario, describe_choices(&applied))
+    }
+
+    /// Returns this scenario with one choice of each given `[[draw]]` entry applied, or `None` if
+    /// the choices conflict.
+    fn with_choices(&self, choices: &[(&SampledOptions, usize)]) -> Option<Scenario> {
+        let mut scenario = Scenario { draws: Vec::new(), ..self.clone() };
+        for (draw, choice) in choices {
+            for (key, value) in draw.keys.iter().zip(&draw.choices[*choice]) {
+                scenario.set_option(key, value)?;
+            }
+        }
+
+        let mut reader = Reader::new();
+        check_setups(&mut reader, Table::absent("the scenario"), &scenario);
+        let is_valid = reader.diagnostics.is_empty()
+            && scenario.cluster.total_nodes() <= NodeSet::MAX
+            && scenario.node.heartbeat_ticks < scenario.node.election_ticks;
+        is_valid.then_some(scenario)
     }
 
     /// Sets the option at `path`, such as `net.loss`. Returns `None` if the value is invalid.
@@ -375,6 +400,7 @@ impl Scenario {
             self.theme = Some(value.as_str()?.to_owned());
             return Some(());
         }
+
         match path.split_once('.')? {
             ("cluster", key) => set_key(&mut self.cluster, key, value),
             ("workload", key) => set_key(&mut self.workload, key, value),
@@ -391,15 +417,28 @@ impl Scenario {
     }
 }
 
+/// Formats one choice of each given `[[draw]]` entry as `key=value` strings.
+fn describe_choices(choices: &[(&SampledOptions, usize)]) -> Vec<String> {
+    choices.iter().flat_map(|(draw, choice)| draw.describe_choice(*choice)).collect()
+}
+
 /// Sets the key of `section` at `path`, or a part of that key's value if the path continues.
 fn set_key<S: Section>(section: &mut S, path: &str, value: &Json) -> Option<()> {
     let mut keys = path.split('.');
     let key = keys.next()?;
     let entry = S::entries().into_iter().find(|entry| entry.key() == key)?;
+
+    // An entry can only parse a whole value, so replace the part in its serialized form.
     let mut whole = if key == path { Json::Null } else { entry.write(section).unwrap_or_default() };
-    *keys.try_fold(&mut whole, |part, key| {
-        (part.is_object() || part.is_null()).then(|| &mut part[key])
-    })? = value.clone();
+    let mut part = &mut whole;
+    for key in keys {
+        if !part.is_object() && !part.is_null() {
+            return None;
+        }
+        part = &mut part[key];
+    }
+    *part = value.clone();
+
     let mut reader = Reader::new();
     entry.read(&mut reader, &node(&whole), section);
     reader.diagnostics.is_empty().then_some(())

@@ -71,6 +71,14 @@ type FaultError = (&'static str, String, &'static str);
 /// Returns an error if the fault can never have an effect, regardless of the scenario's other
 /// faults.
 fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<FaultError> {
+    check_schedule(fault, context)
+        .or_else(|| check_budget(&fault.fault, context.budget))
+        .or_else(|| check_parameters(fault))
+        .or_else(|| check_links(fault, context))
+}
+
+/// Returns an error if the fault never starts, or ends at once.
+fn check_schedule(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<FaultError> {
     if fault.at >= context.fault_phase {
         let at = format_duration(fault.at);
         let fault_phase = format_duration(context.fault_phase);
@@ -82,6 +90,7 @@ fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<Faul
         let message = "this fault has a duration of zero".to_owned();
         return Some(("for", message, "expected a positive duration"));
     }
+
     if fault.when.is_none() && fault.fault.needs_trigger() {
         let message = "this fault acts on a triggering event, but has no trigger".to_owned();
         return Some(("at", message, "expected a `when` condition"));
@@ -92,57 +101,60 @@ fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<Faul
         let (message, label) = HOLD_WITHOUT_SEND;
         return Some(("when", message.to_owned(), label));
     }
-    if matches!(fault.fault, Fault::Drift(_) | Fault::Jump(_)) && !context.budget.clock_errors {
+    None
+}
+
+/// Returns an error if the budget rules out every fault of this kind.
+fn check_budget(fault: &Fault, budget: &FaultBudget) -> Option<FaultError> {
+    const LABEL: &str = "the [budget] table does not allow this fault";
+
+    if matches!(fault, Fault::Drift(_) | Fault::Jump(_)) && !budget.clock_errors {
         let message = "this fault changes a clock, but `budget.clock-errors` is false".to_owned();
-        return Some(("at", message, "the [budget] table does not allow this fault"));
+        return Some(("at", message, LABEL));
     }
-    if let Fault::Disk(Disk { fault, .. }) = &fault.fault
+
+    if let Fault::Disk(Disk { fault, .. }) = fault
         && fault.data_loss() != DataLoss::Nothing
-        && context.budget.data_loss == 0
+        && budget.data_loss == 0
     {
         let message = format!("`{}` can lose data, but `budget.data-loss` is 0", fault.kind.name());
-        return Some(("what", message, "the [budget] table does not allow this fault"));
+        return Some(("what", message, LABEL));
     }
-    if makes_unavailable(&fault.fault) && context.budget.unavailable == Some(0) {
+
+    if makes_unavailable(fault) && budget.unavailable == Some(0) {
         let message =
             "this fault makes a node unavailable, but `budget.unavailable` is 0".to_owned();
-        return Some(("at", message, "the [budget] table does not allow this fault"));
+        return Some(("at", message, LABEL));
     }
-    if let Fault::Links(Links { quality: conditions, .. }) = &fault.fault
-        && *conditions == LinkFault::default()
-    {
-        let message = "this `links` fault changes nothing".to_owned();
-        return Some(("at", message, "expected `delay`, `loss` or another link condition"));
-    }
+    None
+}
+
+/// Returns an error if the fault, or one of its parameters, changes nothing.
+fn check_parameters(fault: &ScriptedFault) -> Option<FaultError> {
     match &fault.fault {
+        Fault::Links(Links { quality, .. }) if *quality == LinkFault::default() => {
+            let message = "this `links` fault changes nothing".to_owned();
+            Some(("at", message, "expected `delay`, `loss` or another link condition"))
+        }
         Fault::Jump(_) | Fault::Destroy(_) if fault.duration > 0 => {
             let message =
                 format!("`for` has no effect, because a `{}` is permanent", fault.fault.kind());
-            return Some(("for", message, "remove this key"));
+            Some(("for", message, "remove this key"))
         }
         Fault::Load(Load { orders })
             if orders.pace == PacingOverride::Paused && orders.to.is_some() =>
         {
             let message = "`to` has no effect, because the clients are paused".to_owned();
-            return Some(("to", message, "remove this key"));
+            Some(("to", message, "remove this key"))
         }
         Fault::Drift(Drift { rate: (_, 0), .. }) => {
-            return Some((
-                "rate",
-                "this clock drift has no effect".to_owned(),
-                "expected a positive rate",
-            ));
+            Some(("rate", "this clock drift has no effect".to_owned(), "expected a positive rate"))
         }
         Fault::Jump(Jump { by: (_, 0), .. }) => {
-            return Some((
-                "by",
-                "this clock jump has no effect".to_owned(),
-                "expected a positive duration",
-            ));
+            Some(("by", "this clock jump has no effect".to_owned(), "expected a positive duration"))
         }
-        _ => {}
+        _ => None,
     }
-    check_links(fault, context)
 }
 
 /// Returns an error if the fault blocks links, but selects none.
@@ -153,6 +165,7 @@ fn check_links(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<Faul
     else {
         return None;
     };
+
     let cuts_nothing = match shape {
         LinkSelector::Groups(groups) => {
             matches!(&groups[..], [group] if group.nodes == NodeSet::first_n(context.nodes))
@@ -162,11 +175,15 @@ fn check_links(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<Faul
         }
         _ => context.nodes == 1 && shape.clients().is_empty(),
     };
+    if !cuts_nothing {
+        return None;
+    }
+
     let (key, label) = match shape {
         LinkSelector::FromTo(..) => ("to", "the sender and the receiver are the same node"),
         _ => ("groups", "all nodes are in one group"),
     };
-    cuts_nothing.then(|| (key, "this fault affects no links".to_owned(), label))
+    Some((key, "this fault affects no links".to_owned(), label))
 }
 
 /// Returns an error if another scripted fault keeps this fault's target node down at the time when
@@ -181,6 +198,7 @@ fn check_target_down(
     if context.budget.unavailable.is_some() || fault.when.is_some() {
         return None;
     }
+
     let keeps_down = |other: &&ScriptedFault| {
         let is_on = other.at < fault.at && fault.at < other.at + other.duration;
         other.when.is_none()
@@ -189,7 +207,9 @@ fn check_target_down(
             && is_on
     };
     let other = faults.iter().find(keeps_down)?;
-    let (from, to) = (format_duration(other.at), format_duration(other.at + other.duration));
+
+    let from = format_duration(other.at);
+    let to = format_duration(other.at + other.duration);
     let message = format!(
         "n{node} is down at this time: fault {} keeps it down from {from} to {to}",
         other.id

@@ -22,6 +22,7 @@ pub(crate) fn parse(text: &str, origin: Origin) -> Result<Node, JsonError> {
         let at = (line_start + error.column().max(1) - 1).min(text.len());
         return Err(JsonError { message: error.to_string(), at });
     }
+
     let mut scanner = Scanner { text, at: 0, origin };
     Ok(scanner.value())
 }
@@ -65,6 +66,7 @@ impl Scanner<'_> {
             };
             assert_eq!(self.peek(), b':', "checked by serde_json");
             self.at += 1;
+
             let node = self.value();
             if !matches!(node.value, Value::Other("null")) {
                 fields.push(Field { name, span, node });
@@ -94,6 +96,7 @@ impl Scanner<'_> {
         let value = values.next().and_then(Result::ok).expect("checked by serde_json");
         let digits = &rest[..values.byte_offset()];
         self.at += digits.len();
+
         match value {
             Json::String(text) => Value::String(text),
             Json::Bool(flag) => Value::Bool(flag),

@@ -23,6 +23,7 @@ pub(crate) fn apply_all(reader: &mut Reader, root: &mut Node, flags: &[(String, 
 fn apply(reader: &mut Reader, root: &mut Node, source: usize, flag: &(String, String)) {
     let (key, text) = flag;
     let whole = Span { source, start: 0, end: key.len() };
+
     let mut at = 0;
     let mut segments = Vec::new();
     for name in key.split('.') {
@@ -33,6 +34,7 @@ fn apply(reader: &mut Reader, root: &mut Node, source: usize, flag: &(String, St
         reader.error("S026", format!("invalid key path `{key}`"), whole, "");
         return;
     }
+
     let value = value_of(text, Origin { source, shift: key.len() + 1 });
     walk(reader, root, key, segments, whole, value);
 }

@@ -35,10 +35,12 @@ pub fn format_duration(nanos: Nanos) -> String {
     if nanos == 0 {
         return "0s".to_owned();
     }
+
     let (exact_unit, exact_size) = UNITS
         .iter()
         .find(|(_, size)| nanos.is_multiple_of(*size))
         .expect("every duration is a multiple of 1ns");
+
     let smaller_than_minute = UNITS.iter().skip(1).find(|(_, size)| nanos >= *size);
     match smaller_than_minute {
         Some((unit, size)) if nanos / exact_size > 9_999 && !nanos.is_multiple_of(*size) => {
@@ -62,6 +64,7 @@ pub fn parse_ppm(text: &str) -> Option<Ppm> {
     } else {
         (text, PPM_ONE.into())
     };
+
     let parts = scale_decimal(digits.trim_end(), whole)?;
     Ppm::try_from(parts).ok().filter(|parts| *parts <= PPM_ONE)
 }

@@ -123,6 +123,7 @@ impl Reader {
             self.wrong_type::<()>(node, "a table");
             return Table { span: node.span, ..Table::absent(what) };
         };
+
         let mut has_unknown_key = false;
         let mut seen = BTreeSet::new();
         for field in fields {
@@ -138,6 +139,7 @@ impl Reader {
                 self.error("S013", format!("duplicate key `{name}`"), field.span, "again");
             }
         }
+
         Table { fields, name: what, span: node.span, is_invalid: false, has_unknown_key }
     }
 
@@ -263,6 +265,7 @@ impl Reader {
         if matches!(node.value, Value::String(_)) {
             return self.duration(node).map(Delay::Fixed);
         }
+
         let table = self.table(node, "this delay", &["dist", "value", "min", "median", "max"]);
         let distributions: [(&str, &[&str]); 3] = [
             ("fixed", &["value"]),
@@ -271,13 +274,17 @@ impl Reader {
         ];
         let keys =
             self.required(table, "dist", |r, n| r.keyword(n, "distribution", &distributions))?;
+
         // The valid keys depend on `dist`, so they can only be checked now.
         for key in ["value", "min", "median", "max"] {
-            if let (Some(span), false) = (table.key_span(key), keys.contains(&key)) {
+            if let Some(span) = table.key_span(key)
+                && !keys.contains(&key)
+            {
                 let message = format!("`{key}` does not apply to this distribution");
                 self.error("S010", message, span, "remove this key");
             }
         }
+
         let values: Vec<Option<Nanos>> =
             keys.iter().map(|key| self.required(table, key, Reader::duration)).collect();
         let values: Vec<Nanos> = values.into_iter().collect::<Option<_>>()?;
@@ -290,6 +297,7 @@ impl Reader {
             let label = format!("expected {}", keys.join(" <= "));
             return self.reject("S019", message, node.span, label);
         }
+
         Some(match values[..] {
             [value] => Delay::Fixed(value),
             [min, max] => Delay::Uniform { min, max },
@@ -318,6 +326,7 @@ impl Reader {
             Value::Decimal(digits) => (digits.clone(), None),
             _ => return self.wrong_type(node, "a duration"),
         };
+
         if nanos.is_none() {
             let label = "expected a number with a unit, such as \"100ns\", \"5us\", \"10ms\", \
                      \"1.5s\", \"2m\"";
@@ -353,7 +362,10 @@ impl Reader {
         let [first, second] = &items[..] else {
             return self.wrong_type(node, "a single value or a range [min, max]");
         };
-        let (first, second) = (read(self, first), read(self, second));
+
+        // Read both ends before giving up, so that both of their errors are reported.
+        let first = read(self, first);
+        let second = read(self, second);
         let (first, second) = (first?, second?);
         if first > second {
             let message = "the minimum of this range exceeds its maximum";
@@ -372,6 +384,7 @@ impl Reader {
             }
             _ => return self.wrong_type(node, "a probability"),
         };
+
         if parts.is_none() {
             let label = "expected a value from 0 to 1 with at most six decimals, such as 0.02, \
                 \"2%\" or \"20000ppm\"";
@@ -392,6 +405,7 @@ impl Reader {
         if let Some((_, value)) = words.iter().find(|(word, _)| *word == text) {
             return Some(value.clone());
         }
+
         let names: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
         let help = suggestion(noun, &text, &names)
             .unwrap_or_else(|| format!("expected one of {}", quoted(&names)));
@@ -405,6 +419,7 @@ impl Reader {
         node: &Node,
         mut read: impl FnMut(&mut Reader, &Node) -> Option<T>,
     ) -> Option<Vec<T>> {
+        // Collecting straight into an `Option` would stop at the first error and miss the others.
         let values: Vec<Option<T>> = node.items().iter().map(|item| read(self, item)).collect();
         values.into_iter().collect()
     }
@@ -449,11 +464,13 @@ impl Reader {
         if (1..=self.nodes.min(NodeSet::MAX)).contains(&id) {
             return Some(id);
         }
+
         let cluster = format!("the cluster has n1..n{}", self.nodes);
         let joins = match id {
             0 => "node names start at n1",
             _ => "to add a node during the run, increase `cluster.spares`",
         };
+
         let known = self.nodes_span;
         let diagnostic =
             self.error("S021", format!("node `n{id}` does not exist"), span, "unknown node");
@@ -484,8 +501,12 @@ pub(crate) fn quoted(names: &[&str]) -> String {
 /// Parses a node name such as `n2` into its ID, without checking that the node exists.
 pub(crate) fn parse_node_name(text: &str) -> Option<NodeId> {
     let digits = text.strip_prefix('n')?;
-    let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-    digits.parse().ok().filter(|_| plain && !digits.starts_with('0') || digits == "0")
+    let is_plain = digits.bytes().all(|byte| byte.is_ascii_digit());
+    let has_leading_zero = digits.starts_with('0') && digits != "0";
+    if !is_plain || has_leading_zero {
+        return None;
+    }
+    digits.parse().ok()
 }
 
 #[cfg(test)]

@@ -50,34 +50,32 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     let top = reader.table(root, "the scenario", TOP_KEYS);
     // Parse the cluster first, because node and client names are validated against it.
     let cluster = cluster(reader, top);
-    let name = match top.get("name") {
-        Some(node) => reader.nonempty(node)?,
-        None if stem.is_empty() => {
-            let label = "add a `name` key, or load the scenario from a named file";
-            reader.error("S020", "this scenario has no name", top.span(), label);
-            String::new()
-        }
-        None => stem.to_owned(),
-    };
+
+    let name = name(reader, top, stem)?;
     let description = reader.required(top, "about", Reader::nonempty);
     let theme = reader.optional(top, "theme", Reader::nonempty);
     let profile = reader.optional(top, "profile", Reader::nonempty);
     let injected_bug = reader.optional(top, "inject-bug", Reader::nonempty);
     let sut = reader.optional(top, "sut", Reader::nonempty);
+
     let (node, system_options) = node_options(reader, top);
     let (mut workload, _) = section::<Workload>(reader, top, "workload", "[workload]");
     workload.script = entries(reader, top, "op", |r, n, _| scripted_op(r, n));
     let (net, links) = network(reader, top);
     let (disk, _) = section(reader, top, "disk", "[disk]");
     let (budget, _) = section(reader, top, "budget", "[budget]");
+
     let swarm = entries(reader, top, "swarm", |r, n, _| swarm(r, n, theme.as_deref()));
     let faults = entries(reader, top, "fault", scripted);
     check_ids(reader, top, &faults);
+
     let require = reader.optional(top, "require", |reader, node| {
         let table = reader.table(node, "[require]", &["coverage"]);
         reader.optional(table, "coverage", |r, n| r.list(n, coverage_point))
     });
     let limits = limits(reader, top);
+
+    // These checks pair each parsed entry with its source, so no entry may have been skipped.
     if reader.diagnostics.is_empty() {
         let nodes = cluster.total_nodes();
         let context =
@@ -85,8 +83,10 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         ineffective::check(reader, top, &faults, &context);
         ineffective::check_operations(reader, top, &workload.script, limits.duration);
     }
+
     let (expect, recovery) = expect(reader, top);
     let exempt = reader.optional(top, "exempt", exemptions).unwrap_or_default();
+
     let scenario = Scenario {
         name,
         description: description?,
@@ -117,12 +117,26 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     Some(scenario)
 }
 
+/// Parses the scenario's name, which defaults to `stem`.
+fn name(reader: &mut Reader, top: Table<'_>, stem: &str) -> Option<String> {
+    if let Some(node) = top.get("name") {
+        return reader.nonempty(node);
+    }
+
+    if stem.is_empty() {
+        let label = "add a `name` key, or load the scenario from a named file";
+        reader.error("S020", "this scenario has no name", top.span(), label);
+    }
+    Some(stem.to_owned())
+}
+
 /// Checks that every `restart` fault leaves its node with valid settings.
 pub(super) fn check_setups(reader: &mut Reader, top: Table<'_>, scenario: &Scenario) {
     let span_of = |key, entry| match top.get(key).map(|node| &node.value) {
         Some(Value::List(items)) => items.get(entry).map_or(top.span(), |item: &Node| item.span),
         _ => top.span(),
     };
+
     for (entry, fault) in scenario.faults.iter().enumerate() {
         if let Fault::Restart(Restart { setup, .. }) = &fault.fault {
             RestartSettingChoices::from(setup).check(reader, scenario, span_of("fault", entry));
@@ -173,9 +187,11 @@ pub(super) fn entries<T>(
 fn cluster(reader: &mut Reader, top: Table<'_>) -> ClusterOptions {
     let before = reader.diagnostics.len();
     let (cluster, table) = section::<ClusterOptions>(reader, top, "cluster", "[cluster]");
+
     let total = cluster.nodes.saturating_add(cluster.learners).saturating_add(cluster.spares);
     let key = ["nodes", "learners", "spares"].into_iter().find(|key| table.get(key).is_some());
     let span = key.and_then(|key| table.get(key)).map_or(table.span(), |node| node.span);
+
     if cluster.nodes == 0 {
         let message = "invalid cluster size 0";
         reader.error("S022", message, span, "expected 1 to 63 nodes");
@@ -187,6 +203,7 @@ fn cluster(reader: &mut Reader, top: Table<'_>) -> ClusterOptions {
         );
         reader.error("S022", message, span, label);
     }
+
     // If the counts are invalid, validating names against them would only cause follow-up errors.
     if reader.diagnostics.len() == before {
         reader.nodes = total;

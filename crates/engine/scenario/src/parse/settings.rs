@@ -58,6 +58,7 @@ pub(super) fn node_table<'a>(
         Some(node) => open_table(reader, node, "[node]", &PortableSettings::keys()),
         None => (Table::absent("[node]"), Vec::new()),
     };
+
     let mut options = OptionValues::default();
     for field in others {
         if let Some(value) = read_option(reader, &field.node) {
@@ -121,25 +122,25 @@ pub fn check_settings(
     let mut root = parse_tree(file_name, text)?;
     // The parser has already reported flags that cannot be applied.
     overrides::apply_all(&mut Reader::new(), &mut root, overrides);
+
     let unsupported = contract.settings.unsupported_settings(&scenario.node_settings());
     let is_foreign = |key: &str| is_generated(file_name, &root) || is_option_elsewhere(key);
     let mut check =
         SettingsCheck { reader: Reader::new(), contract, unsupported, is_foreign: &is_foreign };
+
     for field in root.get("node").map_or(&[][..], Node::fields) {
         check.setting(&field.name, field.span, &field.node, SettingsTable::Node);
     }
     for field in entries(&root, "draw").flat_map(Node::fields) {
-        if let Some(key) = field.name.strip_prefix("node.") {
-            field
-                .node
-                .items()
-                .iter()
-                .for_each(|v| check.setting(key, field.span, v, SettingsTable::Node));
+        let Some(key) = field.name.strip_prefix("node.") else { continue };
+        for value in field.node.items() {
+            check.setting(key, field.span, value, SettingsTable::Node);
         }
     }
     let faults = entries(&root, "fault").chain(entries(&root, "swarm"));
     let setups = faults.filter_map(|fault| fault.get("restart")?.get("setup"));
     setups.flat_map(Node::fields).for_each(|field| check.restart(field));
+
     check.read_mode_and_profile(&root, scenario);
     check.ignored_workload_keys(file_name, &root, scenario);
     check.ignored_overrides(overrides, scenario, effective);
@@ -177,6 +178,7 @@ impl SettingsCheck<'_> {
             let _: Option<Plain> = option.kind.read(&mut self.reader, value);
             return;
         }
+
         let mut known = PortableSettings::keys();
         if known.contains(&key) {
             let path = format!("node.{key}");
@@ -188,6 +190,7 @@ impl SettingsCheck<'_> {
             }
             return;
         }
+
         known.extend(support.options.iter().map(|option| option.key));
         let help = match suggestion("key", key, &known) {
             Some(help) => help,
@@ -201,13 +204,15 @@ impl SettingsCheck<'_> {
                         "a restart of this system can change"
                     }
                 };
-                match known.is_empty() {
-                    true => format!("{subject} no node settings"),
-                    false => format!("{subject} {}", quoted(&known)),
+                if known.is_empty() {
+                    format!("{subject} no node settings")
+                } else {
+                    format!("{subject} {}", quoted(&known))
                 }
             }
             None => return,
         };
+
         // If a flag overrides a key of the file, the flag is the mistake.
         let span = if key_span.source == value.span.source { key_span } else { value.span };
         let message = match table {
@@ -226,6 +231,7 @@ impl SettingsCheck<'_> {
         if self.contract.settings.option(key).is_some_and(|option| !option.per_node) {
             return cannot_change(&mut self.reader, field);
         }
+
         for value in field.node.items() {
             self.setting(key, field.span, value, SettingsTable::Setup);
         }
@@ -246,6 +252,7 @@ impl SettingsCheck<'_> {
                 _ => {}
             }
         }
+
         if let Some(value) = root.get("profile")
             && let Some(name) = &scenario.profile
             && self.unsupported.iter().any(|key| key == "profile")
@@ -269,16 +276,14 @@ impl SettingsCheck<'_> {
         if is_generated(file_name, root) || root.get("op").is_some_and(is_from_flag) {
             return;
         }
+
         for field in root.get("workload").map_or(&[][..], Node::fields) {
             let key = format!("workload.{}", field.name);
-            if let Some(reason) = why_unused(&key, scenario).filter(|_| !is_from_flag(&field.node))
+            if let Some(reason) = why_unused(&key, scenario)
+                && !is_from_flag(&field.node)
             {
-                self.reader.error(
-                    "S033",
-                    format!("`{key}` would have no effect"),
-                    field.span,
-                    reason,
-                );
+                let message = format!("`{key}` would have no effect");
+                self.reader.error("S033", message, field.span, reason);
             }
         }
     }
@@ -293,15 +298,18 @@ impl SettingsCheck<'_> {
         if overrides.is_empty() {
             return;
         }
+
         let [requested, actual] = [scenario, effective].map(Scenario::to_json_document);
         for (source, flag) in (1..).zip(overrides) {
             if self.reader.diagnostics.iter().any(|diagnostic| diagnostic.source == source) {
                 continue;
             }
+
             let key = &flag.0;
             let span = Span { source, start: 0, end: overrides::flag_text(flag).len() };
             let pointer = format!("/{}", key.replace('.', "/"));
             let used = actual.pointer(&pointer);
+
             // Unsupported scripted operations make the run inconclusive instead.
             if requested.pointer(&pointer) != used && key.split('.').next() != Some("op") {
                 let message =
@@ -339,8 +347,11 @@ fn why_unused(key: &str, scenario: &Scenario) -> Option<&'static str> {
         key.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
     };
     let is_scripted = !scenario.workload.script.is_empty();
-    (is_scripted && GENERATOR_KEYS.iter().any(is_within))
-        .then_some("the scenario's [[op]] entries replace the random workload")
+    if is_scripted && GENERATOR_KEYS.iter().any(is_within) {
+        Some("the scenario's [[op]] entries replace the random workload")
+    } else {
+        None
+    }
 }
 
 /// Reports an error for a `restart` fault that changes a setting that must be the same on all
