@@ -7,9 +7,15 @@ use std::collections::BTreeSet;
 
 use squall_history::OpId;
 use squall_system::{Nanos, NodeId, RaftEvent, RaftEventKinds};
+use squall_trace::violation::ViolationKind;
 use squall_trace::{Event, Violation};
 
-use crate::invariants::Invariant;
+/// A kind of violation that is inferred from Raft events.
+pub(crate) trait Invariant: ViolationKind {
+    /// Returns the kinds of Raft event that a system must report for this kind of violation to be
+    /// detected reliably.
+    fn inputs(self) -> RaftEventKinds;
+}
 
 /// A Raft event together with the node that reported it and its position in the run.
 #[derive(Clone, Copy, Debug)]

@@ -27,7 +27,7 @@ macro_rules! invariant {
             $(squall_system::RaftEventKinds::NONE$(.union(crate::invariants::inputs::$input))*,)+
         ];
 
-        impl crate::invariants::Invariant for Kind {
+        impl crate::violation_log::Invariant for Kind {
             fn inputs(self) -> squall_system::RaftEventKinds {
                 INPUTS[self as usize]
             }
@@ -61,18 +61,10 @@ pub(crate) mod term_monotonic;
 pub(crate) mod vote_durability;
 
 use squall_history::linearizability;
+use squall_system::RaftEventKinds;
 use squall_trace::violation::{Check, ViolationKind};
 
-use squall_system::RaftEventKinds;
-
 use crate::prerequisite::Prerequisite;
-
-/// A kind of violation that is inferred from Raft events.
-pub(crate) trait Invariant: ViolationKind {
-    /// Returns the kinds of Raft event that a system must report for this kind of violation to be
-    /// detected reliably.
-    fn inputs(self) -> RaftEventKinds;
-}
 
 /// The kinds of Raft event needed to reconstruct each part of a node's state.
 pub(crate) mod inputs {
