@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::hash::Hash;
+use std::hash::{Hash, Hasher};
 use std::marker::PhantomData;
 
 #[cfg(feature = "schema")]
@@ -19,7 +19,6 @@ use squall_system::{
     ReadPath, RequestId,
 };
 
-use crate::hash::RunHash;
 #[cfg(feature = "schema")]
 use crate::json::LineSchema;
 use crate::json::{
@@ -35,7 +34,7 @@ pub(crate) trait Codec<T> {
 
     fn parse(key: &str, line: &Value) -> Result<T, String>;
 
-    fn hash(value: &T, hash: &mut RunHash);
+    fn hash(value: &T, hash: &mut impl Hasher);
 
     /// Adds the node, message or other entity that the field names to the subject of its event.
     fn add_subject(_value: &T, _subject: &mut EventSubject) {}
@@ -58,7 +57,7 @@ pub(crate) trait KindTable: Sized {
 
     fn write(&self, _line: &mut Line) {}
 
-    fn hash(&self, _hash: &mut RunHash) {}
+    fn hash(&self, _hash: &mut impl Hasher) {}
 
     fn add_subject(&self, _subject: &mut EventSubject) {}
 
@@ -111,7 +110,7 @@ macro_rules! codecs {
             }
 
             #[inline(always)]
-            fn hash($value: &$Type, hash: &mut $crate::hash::RunHash) {
+            fn hash($value: &$Type, hash: &mut impl std::hash::Hasher) {
                 std::hash::Hash::hash(&$crate::codec::first!($($hashed,)? $encode), hash);
             }
 
@@ -281,7 +280,7 @@ impl<T, F: Codec<T>> Codec<Option<T>> for Maybe<F> {
     }
 
     #[inline(always)]
-    fn hash(value: &Option<T>, hash: &mut RunHash) {
+    fn hash(value: &Option<T>, hash: &mut impl Hasher) {
         value.is_some().hash(hash);
         value.iter().for_each(|value| F::hash(value, hash));
     }
@@ -308,7 +307,7 @@ impl Codec<Option<FaultId>> for MaybeFault {
     }
 
     #[inline(always)]
-    fn hash(value: &Option<FaultId>, hash: &mut RunHash) {
+    fn hash(value: &Option<FaultId>, hash: &mut impl Hasher) {
         Fault::hash(&value.unwrap_or(0), hash);
     }
 
@@ -334,7 +333,7 @@ impl<T: Default + PartialEq, F: Codec<T>> Codec<T> for NonDefault<F> {
     }
 
     #[inline(always)]
-    fn hash(value: &T, hash: &mut RunHash) {
+    fn hash(value: &T, hash: &mut impl Hasher) {
         F::hash(value, hash);
     }
 
@@ -359,7 +358,7 @@ impl<T, F: Codec<T>> Codec<T> for Unhashed<F> {
         F::parse(key, line)
     }
 
-    fn hash(_: &T, _: &mut RunHash) {}
+    fn hash(_: &T, _: &mut impl Hasher) {}
 
     #[cfg(feature = "schema")]
     fn add_schema(key: &str, about: &str, schema: &mut LineSchema<'_>) {
@@ -378,7 +377,7 @@ impl<T: KindTable> Codec<T> for Nested {
     }
 
     #[inline(always)]
-    fn hash(value: &T, hash: &mut RunHash) {
+    fn hash(value: &T, hash: &mut impl Hasher) {
         KindTable::hash(value, hash);
     }
 
@@ -415,7 +414,7 @@ macro_rules! fields {
                     Ok(Box::new($Type { $($field),* }))
                 }
 
-                fn hash(value: &Box<$Type>, hash: &mut $crate::hash::RunHash) {
+                fn hash(value: &Box<$Type>, hash: &mut impl std::hash::Hasher) {
                     $(<$Codec as Codec<$Value>>::hash(&value.$field, hash);)*
                 }
 
@@ -525,7 +524,7 @@ impl KindTable for Box<Outcome> {
         }
     }
 
-    fn hash(&self, hash: &mut RunHash) {
+    fn hash(&self, hash: &mut impl Hasher) {
         match &**self {
             Outcome::Ok { output, path, index } => {
                 SuccessWire::new(output, *path, *index).hash(hash)

@@ -53,7 +53,7 @@ macro_rules! lines {
             }
 
             #[inline(always)]
-            fn hash(&self, hash: &mut $crate::hash::RunHash) {
+            fn hash(&self, hash: &mut impl std::hash::Hasher) {
                 match self {
                     $($Type::$Kind { $($field),* } => { $($Codec::hash($field, hash);)* })*
                 }
