@@ -431,7 +431,7 @@ macro_rules! fields {
         };
 
         #[cfg(test)]
-        $crate::line::arbitrary::any_fields!($Type { $($field),* });
+        $crate::any_value::any_fields!($Type { $($field),* });
     };
 }
 

@@ -45,14 +45,6 @@ pub struct Event {
 impl Event {
     /// The value of `cause` for an event that was not caused by another event.
     pub const NO_CAUSE: u64 = u64::MAX;
-
-    /// Returns the event's line in a trace, without the newline.
-    #[must_use]
-    pub fn to_json(&self) -> String {
-        let mut line = String::new();
-        crate::write_line(self, &mut line);
-        line
-    }
 }
 
 impl EventKind {

@@ -75,10 +75,10 @@ macro_rules! lines {
         }
 
         #[cfg(test)]
-        impl $crate::line::arbitrary::AnyValue for $Type {
+        impl $crate::any_value::AnyValue for $Type {
             #[allow(unused_variables)]
-            fn generate(source: &mut $crate::line::arbitrary::Source) -> Self {
-                let kinds: &[fn(&mut $crate::line::arbitrary::Source) -> Self] =
+            fn generate(source: &mut $crate::any_value::Source) -> Self {
+                let kinds: &[fn(&mut $crate::any_value::Source) -> Self] =
                     &[$(|source| $Type::$Kind { $($field: source.any()),* }),*];
                 source.choose(kinds)(source)
             }

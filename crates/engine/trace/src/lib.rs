@@ -41,6 +41,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+#[cfg(test)]
+mod any_value;
 mod check_id;
 pub mod checkpoint;
 pub mod client_history;

@@ -14,6 +14,16 @@ use crate::codec::KindTable;
 use crate::event::Event;
 use crate::json::{Line, read};
 
+impl Event {
+    /// Returns the event's line in a trace, without the newline.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        let mut line = String::new();
+        write_line(self, &mut line);
+        line
+    }
+}
+
 /// Appends `event` to `out` as JSON, without a trailing newline.
 pub fn write_line(event: &Event, out: &mut String) {
     Line::write(out, |line| {

@@ -57,10 +57,11 @@ mod tests {
     use serde_json::Value;
 
     use super::trace_schema;
+    use crate::any_value::AnyValue as _;
     use crate::checkpoint::Checkpoint;
     use crate::codec::{KindName, KindTable as _};
     use crate::event::EventKind;
-    use crate::line::arbitrary::{AnyValue as _, event};
+    use crate::line::arbitrary::event;
     use crate::line::write_line;
 
     /// Validates `value` against the subset of JSON Schema that the trace schema uses, ignoring

@@ -5,11 +5,9 @@
 //! generic strategies for each kind would take longer to compile than the rest of the crate.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use proptest::test_runner::TestRng;
 use squall_history::{CowStr, OpId, Outcome};
 use squall_system::diagnostics::Level;
 use squall_system::{
@@ -18,63 +16,13 @@ use squall_system::{
     RaftEventKind, RaftEventKinds, RaftVariation, ReadPath, Role,
 };
 
+use crate::any_value::{AnyValue, Source, any_fields};
 use crate::codec::DISK_KINDS;
 use crate::event::{CrashKind, DropReason, Event, EventKind, Phase, ReplyKind};
 use crate::fault::{FaultKind, FaultParameter};
 use crate::subject::MessageId;
 use crate::verdict::UnknownCause;
 use crate::violation::Violation;
-
-/// A source of arbitrary values.
-pub(crate) struct Source(TestRng);
-
-impl Source {
-    pub(crate) fn any<T: AnyValue>(&mut self) -> T {
-        T::generate(self)
-    }
-
-    pub(crate) fn choose<T: Copy>(&mut self, values: &[T]) -> T {
-        values[self.below(values.len() as u64) as usize]
-    }
-
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0.next_u64() % bound
-    }
-
-    fn list<T>(&mut self, max: u64, item: fn(&mut Source) -> T) -> Vec<T> {
-        (0..self.below(max + 1)).map(|_| item(self)).collect()
-    }
-
-    fn node(&mut self) -> u64 {
-        1 + self.below(NodeSet::MAX)
-    }
-}
-
-/// A type whose values can be generated.
-pub(crate) trait AnyValue: Sized {
-    fn generate(source: &mut Source) -> Self;
-
-    /// Returns a strategy that generates arbitrary values of this type.
-    fn any() -> impl Strategy<Value = Self>
-    where
-        Self: Debug,
-    {
-        Just(()).prop_perturb(|(), rng| Source(rng).any())
-    }
-}
-
-/// Implements [`AnyValue`] for a struct with the given fields.
-macro_rules! any_fields {
-    ($Type:ident { $($field:ident),* }) => {
-        impl $crate::line::arbitrary::AnyValue for $Type {
-            fn generate(source: &mut $crate::line::arbitrary::Source) -> Self {
-                $Type { $($field: source.any()),* }
-            }
-        }
-    };
-}
-
-pub(crate) use any_fields;
 
 any_fields!(OpId { client, number });
 any_fields!(Violation { check, kind, message, at, ops, nodes, indexes, core });
