@@ -5,11 +5,11 @@ use squall_system::Nanos;
 use squall_system::options::MAX_INT_OPTION;
 use squall_trace::{Query, QueryError};
 
-use crate::faults::event_filter;
-use crate::parse::quantity::format_duration;
-use crate::parse::reader::{Reader, Table};
-use crate::parse::source::Node;
-use crate::schema::build::{int, matching, properties, reference, table, text};
+use crate::syntax::quantity::format_duration;
+use crate::syntax::reader::{Reader, Table};
+use crate::syntax::schema::{int, matching, properties, reference, table, text};
+use crate::syntax::source::Node;
+use crate::trigger::event_filter;
 
 /// The keys that hold an assertion's event filter. An entry has exactly one of them.
 const FORMS: [&str; 3] = ["never", "eventually", "count"];

@@ -34,8 +34,8 @@ use squall_trace::CheckId;
 
 use crate::expect::SweepExpectation;
 use crate::faults::ScriptedFault;
-use crate::parse::quantity::{format_duration, write_seed};
 use crate::scenario::Scenario;
+use crate::syntax::quantity::{format_duration, write_seed};
 
 /// The version of the case format that is written. The parser accepts any version with the same
 /// major number.

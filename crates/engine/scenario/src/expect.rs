@@ -4,12 +4,12 @@ use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_system::options::{MAX_INT_OPTION, MILLISECOND};
 
-use crate::parse::quantity::format_duration;
-use crate::parse::reader::{Reader, Table};
-use crate::parse::source::{Node, Value};
-use crate::schema::build::{
+use crate::syntax::quantity::format_duration;
+use crate::syntax::reader::{Reader, Table};
+use crate::syntax::schema::{
     self, described, int, one_of, one_or_more, properties, reference, table as table_of,
 };
+use crate::syntax::source::{Node, Value};
 
 /// The default of `expect.within`, in seeds.
 const DEFAULT_WITHIN: u64 = 50;
@@ -197,9 +197,9 @@ pub(crate) fn expect_schema() -> Json {
         /// failover or after a lost quorum is restored.
         "recovery": table_of(&[], recovery),
         /// The failure signatures that the sweep must find, each as check/kind or check/*.
-        "signatures": one_or_more(build::signature()),
+        "signatures": one_or_more(schema::signature()),
         /// Further signatures that may occur. Any other violation fails the sweep.
-        "also": one_or_more(build::signature()),
+        "also": one_or_more(schema::signature()),
         /// How many seeds the sweep may run, starting from seed 0, to find all of the expected
         /// failures. Default: 50.
         "within": int(1, MAX_INT_OPTION),

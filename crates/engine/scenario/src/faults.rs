@@ -24,7 +24,6 @@ mod process;
 mod restart_settings;
 mod shape;
 mod task;
-mod trigger;
 
 use std::convert::Infallible;
 
@@ -34,7 +33,9 @@ use squall_system::options::Ppm;
 use squall_system::{ClientId, ConfChange, ConfTransition, ConfigOverrides, Nanos, NodeId};
 pub use squall_trace::FaultKind;
 
-use crate::parse::reader::{Reader, Table};
+use crate::syntax::reader::{Reader, Table};
+pub(crate) use crate::trigger::HOLD_WITHOUT_SEND;
+pub use crate::trigger::{Trigger, TriggerCondition};
 pub use aim::Aim;
 pub use clock::ClockSkewDirection;
 pub use declare::DurationSemantics;
@@ -54,8 +55,6 @@ pub use restart_settings::RestartSettingChoices;
 pub(crate) use restart_settings::TICK;
 pub(crate) use shape::endpoint_schemas;
 pub use shape::{Endpoint, FaultTarget, LinkGroup, LinkSelector};
-pub(crate) use trigger::{HOLD_WITHOUT_SEND, event_filter};
-pub use trigger::{Trigger, TriggerCondition};
 
 faults! { $
     /// Cuts the network links selected by a shape or by explicit nodes.

@@ -46,6 +46,8 @@ pub mod plan;
 pub mod preconditions;
 pub mod scenario;
 pub mod schema;
+mod syntax;
+mod trigger;
 pub mod workload;
 
 pub use assertion::Assertion;

@@ -12,16 +12,12 @@
 //! embed the complete scenario that it was recorded with.
 
 pub mod case;
-pub(crate) mod codec;
 pub(crate) mod draw;
 mod ineffective;
 mod json;
 mod overrides;
-pub mod quantity;
-pub(crate) mod reader;
 pub(crate) mod sections;
 pub(crate) mod settings;
-pub(crate) mod source;
 
 use std::ops::Range;
 
@@ -33,11 +29,12 @@ use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::expect::expect_document;
 use crate::faults::{LinkOptions, ScriptedFault, fault_to_json, scripted, swarm_document};
 use crate::scenario::Scenario;
+use crate::syntax::codec::Section as _;
+pub use crate::syntax::quantity;
+use crate::syntax::reader::Reader;
+use crate::syntax::settings::write_option;
+use crate::syntax::source::{Node, Origin};
 use crate::workload::op_document;
-use codec::Section as _;
-use reader::Reader;
-use settings::write_option;
-use source::{Node, Origin};
 
 /// The maximum size of a scenario file, in bytes.
 pub const MAX_SCENARIO_BYTES: usize = 1 << 20;

@@ -12,7 +12,7 @@ use squall_trace::CoveragePoint;
 use crate::assertion::Assertion;
 use crate::expect::{RecoveryBounds, SweepExpectation};
 use crate::faults::{LinkOptions, RandomFaultGenerator, ScriptedFault};
-use crate::parse::codec::{Choice, Nodes, section};
+use crate::syntax::codec::{Choice, Nodes, section};
 use crate::workload::Workload;
 
 pub use squall_environment::{DiskOptions, LinkConditions as LinkFault, NetworkOptions};

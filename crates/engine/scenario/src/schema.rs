@@ -3,8 +3,6 @@
 //! The schemas use draft-07, which TOML language servers support. They are weaker than the parser:
 //! for example, they don't check that a node exists or that a range is ordered.
 
-pub(crate) mod build;
-
 use serde_json::{Value, json};
 use squall_system::options::{MAX_INT_OPTION, OptionValue as Plain};
 use squall_system::{OptionSpec, PortableSettings};
@@ -13,15 +11,15 @@ use squall_trace::CoveragePoint;
 use crate::assertion::Assertion;
 use crate::expect::expect_schema;
 use crate::faults::{LinkOptions, endpoint_schemas, fault_schema, swarm_schema};
-use crate::parse::codec::{Section as _, ValueCodec};
 use crate::parse::draw::DRAW_SECTIONS;
-use crate::parse::settings::write_option;
 use crate::scenario::{ClusterOptions, DiskOptions, FaultBudget, Limits};
-use crate::workload::{Workload, op_schema};
-use build::{
+use crate::syntax::codec::{Section as _, ValueCodec};
+use crate::syntax::schema::{
     any_of, described, flag, int, list, matching, object, one_of, one_or_more, one_or_range, pair,
     properties, reference, seed, signature, table, text,
 };
+use crate::syntax::settings::write_option;
+use crate::workload::{Workload, op_schema};
 
 /// Returns the JSON Schema of scenario files for a system with the given system-specific `options`.
 ///

@@ -5,14 +5,14 @@ use serde_json::{Value as Json, json};
 use squall_system::options::{MILLISECOND, OptionKind, Ppm, SECOND};
 use squall_system::{Model, Nanos, NodeId, Op, OpKind, ReadMode, model, options};
 
-use crate::faults::TriggerCondition;
-use crate::parse::codec::{Choice, Section as _, ValueCodec, section};
-use crate::parse::quantity::{format_duration, format_ppm};
-use crate::parse::reader::Reader;
-use crate::parse::source::{Node, Value};
-use crate::schema::build::{
+use crate::syntax::codec::{Choice, Section as _, ValueCodec, section};
+use crate::syntax::quantity::{format_duration, format_ppm};
+use crate::syntax::reader::Reader;
+use crate::syntax::schema::{
     any_of, described, flag, int, matching, one_kind, one_of, properties, reference, table,
 };
+use crate::syntax::source::{Node, Value};
+use crate::trigger::TriggerCondition;
 
 /// The value of `model` that selects the plain key-value store.
 const STORE: &str = "kv";

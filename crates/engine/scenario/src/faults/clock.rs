@@ -4,7 +4,7 @@ use squall_system::Nanos;
 use squall_system::options::{OptionKind, Ppm, SECOND};
 
 use super::field::parameters;
-use crate::parse::codec::{Between, Choice, OneOrMore};
+use crate::syntax::codec::{Between, Choice, OneOrMore};
 
 squall_system::named! {
     /// The direction in which a clock deviates from the true time.

@@ -6,10 +6,10 @@ use squall_system::options::Ppm;
 use squall_system::{Nanos, NodeId};
 
 use super::field::FaultField;
-use crate::parse::codec::{Choice, ValueCodec};
-use crate::parse::quantity::{format_duration, format_ppm};
-use crate::parse::reader::{Reader, Table};
-use crate::schema::build::{flag, int, one_or_more, properties, reference};
+use crate::syntax::codec::{Choice, ValueCodec};
+use crate::syntax::quantity::{format_duration, format_ppm};
+use crate::syntax::reader::{Reader, Table};
+use crate::syntax::schema::{flag, int, one_or_more, properties, reference};
 
 squall_system::named! {
     /// A kind of disk fault.

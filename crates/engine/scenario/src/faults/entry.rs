@@ -16,12 +16,12 @@ use super::{
     DurationSemantics, FAULTS, Fault, FaultDistribution, FaultKind, FaultSpec, HOLD_WITHOUT_SEND,
     TriggerCondition,
 };
-use crate::parse::quantity::{MAX_DURATION, format_duration, format_ppm};
-use crate::parse::reader::{Reader, Table};
-use crate::parse::source::Node;
-use crate::schema::build::{
+use crate::syntax::quantity::{MAX_DURATION, format_duration, format_ppm};
+use crate::syntax::reader::{Reader, Table};
+use crate::syntax::schema::{
     described, flag, int, one_kind, one_or_more, properties, reference, table, text,
 };
+use crate::syntax::source::Node;
 
 const UNTIL: &str = "The condition that ends the fault or restarts a crashed node, given as an event filter or \
      a table. If `until` is set, the `for` key is optional and acts as a timeout.";

@@ -6,9 +6,9 @@ use squall_system::options::Ppm;
 use squall_system::{Named, NodeId};
 
 use super::FaultTarget;
-use crate::parse::codec::ValueCodec;
-use crate::parse::reader::{Reader, Table};
-use crate::schema::build::described;
+use crate::syntax::codec::ValueCodec;
+use crate::syntax::reader::{Reader, Table};
+use crate::syntax::schema::described;
 
 /// The fault parameters that were sampled once per seed for one `[[swarm]]` table, as
 /// `(name, value)` pairs.
@@ -223,8 +223,8 @@ macro_rules! parameters {
             type One = $one;
             const KEY: &'static str = $key;
             const ABOUT: &'static str = concat!($($about),+).trim_ascii();
-            const RANGE: &'static dyn crate::parse::codec::ValueCodec<$range> = &$range_codec;
-            const ONE: &'static dyn crate::parse::codec::ValueCodec<$one> = &$codec;
+            const RANGE: &'static dyn crate::syntax::codec::ValueCodec<$range> = &$range_codec;
+            const ONE: &'static dyn crate::syntax::codec::ValueCodec<$one> = &$codec;
             $(const DEFAULT: Option<super::field::Defaults<$range, $one>> = Some(|| $default);)?
         }
     )+};

@@ -12,13 +12,13 @@ use super::shape::{
 };
 use super::{FaultTarget, LinkSelector};
 use crate::faults::field::{FaultField, KnobValues, parameters};
-use crate::parse::codec::{Between, Choice, ValueCodec};
-use crate::parse::quantity::{format_ppm, write_delay};
-use crate::parse::reader::{Reader, Table};
-use crate::parse::source::Node;
-use crate::schema::build::{
+use crate::syntax::codec::{Between, Choice, ValueCodec};
+use crate::syntax::quantity::{format_ppm, write_delay};
+use crate::syntax::reader::{Reader, Table};
+use crate::syntax::schema::{
     described, flag, list, one_or_more, one_or_range, properties, table, text,
 };
+use crate::syntax::source::Node;
 
 const KIND: Choice<MessageKind> = Choice::new("message type");
 
@@ -425,7 +425,7 @@ impl LinkOptions {
     pub(crate) fn network_schema() -> Json {
         let description = "Conditions for specific links that apply for the whole run, such as \
             the latency between regions.";
-        let mut schema = <NetworkOptions as crate::parse::codec::Section>::schema();
+        let mut schema = <NetworkOptions as crate::syntax::codec::Section>::schema();
         schema["properties"]["link"] = described(list(table(&[], keys())), description);
         schema
     }

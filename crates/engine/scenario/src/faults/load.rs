@@ -5,10 +5,10 @@ use squall_environment::RngStream;
 use squall_system::{ClientId, NodeId};
 
 use super::field::{FaultField, never_drawn};
-use crate::parse::codec::ValueCodec;
-use crate::parse::reader::{Reader, Table};
-use crate::parse::source::{Node, Value};
-use crate::schema::build::{any_of, one_of, one_or_more, properties, reference, text};
+use crate::syntax::codec::ValueCodec;
+use crate::syntax::reader::{Reader, Table};
+use crate::syntax::schema::{any_of, one_of, one_or_more, properties, reference, text};
+use crate::syntax::source::{Node, Value};
 use crate::workload::{PaceCodec, Pacing};
 
 /// The rate at which clients start operations while a `load` fault is active.

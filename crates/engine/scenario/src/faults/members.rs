@@ -10,13 +10,13 @@ use squall_system::options::Ppm;
 use squall_system::{ConfChange, ConfTransition, NodeId};
 
 use crate::faults::field::{FaultField, never_drawn};
-use crate::parse::codec::{Choice, ValueCodec};
-use crate::parse::quantity::{format_ppm, write_seed};
-use crate::parse::reader::{Reader, Table};
-use crate::parse::source::{Node, Value};
-use crate::schema::build::{
+use crate::syntax::codec::{Choice, ValueCodec};
+use crate::syntax::quantity::{format_ppm, write_seed};
+use crate::syntax::reader::{Reader, Table};
+use crate::syntax::schema::{
     described, flag, int, matching, one_or_more, pair, properties, reference, seed,
 };
+use crate::syntax::source::{Node, Value};
 
 pub(super) const JOINT: &str = "Use joint consensus even for a single-node change.";
 

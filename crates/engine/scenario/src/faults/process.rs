@@ -6,11 +6,11 @@ use squall_system::Nanos;
 use squall_system::options::{MILLISECOND, OptionKind, Ppm};
 
 use super::field::{FaultField, parameters};
-use crate::parse::codec::{Between, Choice, OneOrMore, ValueCodec};
-use crate::parse::quantity::format_ppm;
-use crate::parse::reader::{Reader, Table};
-use crate::parse::source::{Node, Value};
-use crate::schema::build::{described, int, one_or_more, properties, reference};
+use crate::syntax::codec::{Between, Choice, OneOrMore, ValueCodec};
+use crate::syntax::quantity::format_ppm;
+use crate::syntax::reader::{Reader, Table};
+use crate::syntax::schema::{described, int, one_or_more, properties, reference};
+use crate::syntax::source::{Node, Value};
 
 /// The number of upcoming effects (writes, syncs, sends and so on) from which a randomly timed
 /// crash picks the one to interrupt.

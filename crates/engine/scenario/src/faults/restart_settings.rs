@@ -8,12 +8,14 @@ use squall_system::options::{OptionField, OptionValue, Options as _};
 use squall_system::{ConfigOverrides, NodeSet, PortableSettings, ReadMode};
 
 use super::field::FaultField;
-use crate::parse::codec::ValueCodec;
-use crate::parse::reader::{Reader, Table};
-use crate::parse::settings::{cannot_change, check_ticks, open_table, read_option, write_option};
-use crate::parse::source::Span;
 use crate::scenario::Scenario;
-use crate::schema::build::{described, int, one_or_more, properties, reference, table as table_of};
+use crate::syntax::codec::ValueCodec;
+use crate::syntax::reader::{Reader, Table};
+use crate::syntax::schema::{
+    described, int, one_or_more, properties, reference, table as table_of,
+};
+use crate::syntax::settings::{cannot_change, check_ticks, open_table, read_option, write_option};
+use crate::syntax::source::Span;
 
 /// The candidate values for each node setting that a `restart` fault changes. Each restart picks
 /// one value per setting.

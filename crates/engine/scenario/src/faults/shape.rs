@@ -8,9 +8,9 @@ use squall_environment::RngStream;
 use squall_system::{ClientId, NodeId, NodeSet};
 
 use crate::faults::field::FaultField;
-use crate::parse::reader::{Reader, Table, parse_node_name, suggestion};
-use crate::parse::source::{Node, Span, Value};
-use crate::schema::build::{described, one_or_more, properties, reference};
+use crate::syntax::reader::{Reader, Table, parse_node_name, suggestion};
+use crate::syntax::schema::{described, one_or_more, properties, reference};
+use crate::syntax::source::{Node, Span, Value};
 
 /// The TOML keys that select links by naming the nodes at their ends. The keys are mutually
 /// exclusive, except that `from` and `to` can be combined.

@@ -1,7 +1,7 @@
 //! Parameters of the `task` fault.
 
 use super::field::parameters;
-use crate::parse::codec::Name;
+use crate::syntax::codec::Name;
 
 parameters! {
     /// The name of one of the `tasks` in the server's description.

@@ -4,13 +4,13 @@ use squall_system::Nanos;
 use squall_system::options::MILLISECOND;
 
 use super::draw::{draws, restrict_to_overrides};
-use super::reader::{Reader, Table};
 use super::sections::{TOP_KEYS, scenario};
-use super::source::{Field, Node, Value};
 use super::{decode_text, finish, overrides, parse_tree};
 use crate::case::{CASE_VERSION, Case, CaseOrigin, ExpectedCaseVerdict, apply_expectation};
 use crate::diagnostic::Diagnostics;
 use crate::expect::signature;
+use crate::syntax::reader::{Reader, Table};
+use crate::syntax::source::{Field, Node, Value};
 
 /// The top-level keys that a case file has in addition to those of a scenario. `expect` also exists
 /// in scenarios, but with a different syntax.

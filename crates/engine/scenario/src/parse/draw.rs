@@ -11,14 +11,14 @@ use serde_json::{Map, Number, Value as Json};
 use squall_system::options::OptionValue;
 use squall_system::{NodeSet, SettingsSupport};
 
-use super::codec::Section;
 use super::overrides;
-use super::reader::{Reader, Table, quoted};
 use super::sections::{TOP_KEYS, check_setups, entries, scenario};
-use super::settings::{read_option, write_option};
-use super::source::{Field, Node, Span, Value};
 use crate::faults::FaultDistribution;
 use crate::scenario::{SampledOptions, Scenario, key_paths_overlap};
+use crate::syntax::codec::Section;
+use crate::syntax::reader::{Reader, Table, quoted};
+use crate::syntax::settings::{read_option, write_option};
+use crate::syntax::source::{Field, Node, Span, Value};
 
 /// The scenario sections whose keys a `[[draw]]` table may randomize.
 pub(crate) const DRAW_SECTIONS: &[&str] =

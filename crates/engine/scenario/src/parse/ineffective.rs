@@ -5,15 +5,15 @@
 
 use squall_system::NodeSet;
 
-use super::quantity::format_duration;
-use super::reader::{Reader, Table};
-use super::source::{Node, Span, Value};
 use crate::faults::{
     Clog, Crash, CrashLoop, CrashMode, CrashPoint, DataLoss, Disk, Drift, Endpoint, Fault,
     FaultTarget, Flap, HOLD_WITHOUT_SEND, Jump, LinkSelector, Links, Load, PacingOverride,
     Partition, Pause, Restart, ScriptedFault, TickStall,
 };
 use crate::scenario::{FaultBudget, LinkFault};
+use crate::syntax::quantity::format_duration;
+use crate::syntax::reader::{Reader, Table};
+use crate::syntax::source::{Node, Span, Value};
 use crate::workload::ScriptedOp;
 
 /// The scenario settings that determine whether a fault can have an effect.

@@ -6,7 +6,7 @@
 
 use serde_json::Value as Json;
 
-use super::source::{Field, Node, Origin, Value};
+use crate::syntax::source::{Field, Node, Origin, Value};
 
 /// A JSON syntax error and its byte offset.
 pub(crate) struct JsonError {

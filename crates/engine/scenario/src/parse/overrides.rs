@@ -5,8 +5,8 @@
 
 use toml::de::DeValue;
 
-use super::reader::Reader;
-use super::source::{Field, Node, Origin, Span, Value};
+use crate::syntax::reader::Reader;
+use crate::syntax::source::{Field, Node, Origin, Span, Value};
 
 /// Formats an override as `key=value`.
 pub(crate) fn flag_text((key, value): &(String, String)) -> String {

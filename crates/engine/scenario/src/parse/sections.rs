@@ -3,13 +3,9 @@
 use std::collections::BTreeMap;
 
 use squall_system::{NodeSet, OptionValues, PortableSettings};
-use squall_trace::CoveragePoint;
 
-use super::codec::Section;
 use super::ineffective;
-use super::reader::{Reader, Table, suggestion};
-use super::settings::{check_ticks, node_table};
-use super::source::{Node, Value};
+use super::settings::node_table;
 use crate::assertion::Assertion;
 use crate::expect::expect;
 use crate::faults::{
@@ -17,6 +13,11 @@ use crate::faults::{
     swarm,
 };
 use crate::scenario::{ClusterOptions, DEFAULT_PROFILE, Limits, NetworkOptions, Scenario};
+use crate::syntax::codec::Section;
+use crate::syntax::reader::{Reader, Table};
+use crate::syntax::settings::check_ticks;
+use crate::syntax::source::{Node, Value};
+use crate::trigger::coverage_point;
 use crate::workload::{Workload, scripted_op};
 
 /// The valid top-level keys of a scenario.
@@ -254,20 +255,6 @@ fn exemptions(reader: &mut Reader, node: &Node) -> Option<BTreeMap<String, Strin
         }
     }
     Some(exemptions)
-}
-
-/// Parses the name of a coverage point.
-pub(crate) fn coverage_point(reader: &mut Reader, node: &Node) -> Option<CoveragePoint> {
-    let text = reader.nonempty(node)?;
-    let found = CoveragePoint::from_name(&text);
-    if found.is_none() {
-        let names: Vec<&str> = CoveragePoint::ALL.iter().map(|known| known.name()).collect();
-        let help = suggestion("coverage point", &text, &names)
-            .unwrap_or_else(|| "run `squall list coverage` to see all coverage points".to_owned());
-        reader.error("S030", format!("unknown coverage point `{text}`"), node.span, "").help =
-            Some(help);
-    }
-    found
 }
 
 /// Reports an error if two faults have the same ID.

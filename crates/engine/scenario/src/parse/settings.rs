@@ -5,18 +5,18 @@
 //! the portable settings, and accepts any other key with a boolean, integer or duration value. Once
 //! the system is known, [`check_settings`] validates those other keys.
 
-use serde_json::Value as Json;
-use squall_system::options::{MAX_INT_OPTION, OptionKind, OptionValue as Plain};
+use squall_system::options::OptionValue as Plain;
 use squall_system::{ConfigOverrides, Contract, OptionValues, PortableSettings, ReadMode, Support};
 
-use super::codec::{Section as _, ValueCodec};
-use super::quantity::{format_duration, parse_duration};
-use super::reader::{Reader, Table, quoted, suggestion};
-use super::source::{Field, Node, Span, Value};
 use super::{decode_text, finish, overrides, parse_tree};
 use crate::diagnostic::Diagnostics;
 use crate::faults::TICK;
 use crate::scenario::{DEFAULT_PROFILE, Scenario};
+use crate::syntax::codec::{Section as _, ValueCodec};
+use crate::syntax::quantity::format_duration;
+use crate::syntax::reader::{Reader, Table, quoted, suggestion};
+use crate::syntax::settings::{cannot_change, open_table, read_option, write_option};
+use crate::syntax::source::{Field, Node, Span};
 
 const UNSUPPORTED_HELP: &str = "remove this override, or test a system that supports the setting";
 
@@ -32,21 +32,6 @@ const GENERATOR_KEYS: [&str; 9] = [
     "workload.key-bytes",
     "workload.roam",
 ];
-
-/// Validates a table that may contain system-specific keys in addition to the `known` ones. Returns
-/// the table and the system-specific fields, in alphabetical order.
-pub(crate) fn open_table<'a>(
-    reader: &mut Reader,
-    node: &'a Node,
-    what: &'static str,
-    known: &[&str],
-) -> (Table<'a>, Vec<&'a Field>) {
-    let mut others: Vec<_> = node.fields().iter().filter(|f| !known.contains(&&*f.name)).collect();
-    others.sort_by_key(|field| &field.name);
-    let mut keys = known.to_vec();
-    keys.extend(others.iter().map(|field| field.name.as_str()));
-    (reader.table(node, what, &keys), others)
-}
 
 /// Parses the `[node]` table into portable settings and system-specific options. Also returns the
 /// raw table, so that the caller can report errors in it.
@@ -66,25 +51,6 @@ pub(super) fn node_table<'a>(
         }
     }
     (PortableSettings::read(reader, table), options, table)
-}
-
-/// Reads the value of a system-specific option, inferring its type from the syntax.
-pub(crate) fn read_option(reader: &mut Reader, node: &Node) -> Option<Plain> {
-    match &node.value {
-        Value::Bool(flag) => Some(Plain::Flag(*flag)),
-        Value::Int(_) => reader.int(node, 0..=MAX_INT_OPTION).map(Plain::Int),
-        Value::String(text) if parse_duration(text).is_some() => {
-            reader.duration(node).map(Plain::Duration)
-        }
-        _ => {
-            reader.wrong_type(node, "a boolean, an integer or a duration, depending on the option")
-        }
-    }
-}
-
-/// Serializes the value of a system-specific option in the form that [`read_option`] parses.
-pub(crate) fn write_option(value: Plain) -> Option<Json> {
-    OptionKind::Int(0, MAX_INT_OPTION).write(&value)
 }
 
 /// Validates the node settings of a scenario or case file against the contract of the system under
@@ -354,14 +320,6 @@ fn why_unused(key: &str, scenario: &Scenario) -> Option<&'static str> {
     }
 }
 
-/// Reports an error for a `restart` fault that changes a setting that must be the same on all
-/// nodes.
-pub(crate) fn cannot_change(reader: &mut Reader, field: &Field) {
-    let message = format!("a restart cannot change `{}`", field.name);
-    reader.error("S010", message, field.span, "this setting must be the same on all nodes").help =
-        Some("set it in the [node] table instead".to_owned());
-}
-
 fn describe(value: Plain) -> String {
     match value {
         Plain::Duration(nanos) => format_duration(nanos),
@@ -375,16 +333,4 @@ fn is_from_flag(node: &Node) -> bool {
 
 fn entries<'a>(root: &'a Node, key: &str) -> impl Iterator<Item = &'a Node> {
     root.get(key).into_iter().flat_map(Node::items)
-}
-
-/// Reports an error unless the election timeout is longer than the heartbeat interval.
-pub(crate) fn check_ticks(reader: &mut Reader, election: u64, heartbeat: u64, span: Span) {
-    if heartbeat >= election {
-        let message = format!(
-            "the election timeout ({election} ticks) is not longer than the heartbeat interval \
-             ({heartbeat} ticks)"
-        );
-        let label = "the election timeout must be longer than the heartbeat interval";
-        reader.error("S018", message, span, label);
-    }
 }

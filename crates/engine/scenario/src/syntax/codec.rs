@@ -15,7 +15,7 @@ use squall_system::options::{
 use super::quantity::{format_duration, format_ppm, write_delay};
 use super::reader::{Reader, Table};
 use super::source::Node;
-use crate::schema::build::{
+use crate::syntax::schema::{
     described, object, one_of, one_or_more, one_or_range, reference, table, text,
 };
 
@@ -291,10 +291,10 @@ macro_rules! section {
             }
         }
 
-        impl $crate::parse::codec::Section for $name {
+        impl $crate::syntax::codec::Section for $name {
             const ABOUT: &'static str = concat!($($about),+).trim_ascii();
 
-            fn entries() -> Vec<&'static dyn $crate::parse::codec::Entry<Self>> {
+            fn entries() -> Vec<&'static dyn $crate::syntax::codec::Entry<Self>> {
                 const { &[$(&squall_system::options::OptionField::<$name, $type, _> {
                     key: squall_system::key!($field),
                     description: concat!($($doc),+).trim_ascii(),
@@ -302,7 +302,7 @@ macro_rules! section {
                     omit_if_default: !stringify!($($changed)?).is_empty(),
                     get: |options| Clone::clone(&options.$field),
                     set: |options, value| options.$field = value,
-                } as &dyn $crate::parse::codec::Entry<$name>),+] }.to_vec()
+                } as &dyn $crate::syntax::codec::Entry<$name>),+] }.to_vec()
             }
         }
     };

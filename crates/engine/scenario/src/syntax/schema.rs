@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 /// with `#[derive(JsonSchema)]`.
 macro_rules! properties {
     ($($(#[doc = $line:literal])* $key:literal: $schema:expr,)*) => {
-        vec![$(($key, crate::schema::build::described($schema, concat!($($line),*).trim()))),*]
+        vec![$(($key, crate::syntax::schema::described($schema, concat!($($line),*).trim()))),*]
     };
 }
 pub(crate) use properties;

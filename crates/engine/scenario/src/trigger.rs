@@ -5,11 +5,10 @@ use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_trace::{CoveragePoint, Query};
 
-use crate::parse::quantity::format_duration;
-use crate::parse::reader::Reader;
-use crate::parse::sections::coverage_point;
-use crate::parse::source::{Node, Value};
-use crate::schema::build::{any_of, described, int, properties, reference, table, text};
+use crate::syntax::quantity::format_duration;
+use crate::syntax::reader::{Reader, suggestion};
+use crate::syntax::schema::{any_of, described, int, properties, reference, table, text};
+use crate::syntax::source::{Node, Value};
 
 /// The error message and label for a `hold` fault whose trigger never selects a message.
 pub(crate) const HOLD_WITHOUT_SEND: (&str, &str) = (
@@ -69,7 +68,7 @@ impl TriggerCondition {
     }
 
     /// Parses a condition, given either as an event filter or as a table.
-    pub(super) fn read(reader: &mut Reader, node: &Node) -> Option<TriggerCondition> {
+    pub(crate) fn read(reader: &mut Reader, node: &Node) -> Option<TriggerCondition> {
         TriggerCondition::read_keys(reader, node, "`when`", &KEYS)
     }
 
@@ -108,7 +107,7 @@ impl TriggerCondition {
     }
 
     /// Serializes the condition in scenario syntax.
-    pub(super) fn document(&self) -> Json {
+    pub(crate) fn document(&self) -> Json {
         let mut table = self.document_once();
         table["times"] = self.times.into();
         if self.cooldown > 0 {
@@ -129,7 +128,7 @@ impl TriggerCondition {
     }
 
     /// Returns the JSON schema of a fault's `when` key.
-    pub(super) fn schema() -> Json {
+    pub(crate) fn schema() -> Json {
         let description = "The condition that triggers the fault, given as an event filter or a table. Events \
              before the `at` time are ignored.";
         described(TriggerCondition::schema_with_keys(KEYS.len()), description)
@@ -172,4 +171,18 @@ pub(crate) fn event_filter(reader: &mut Reader, node: &Node) -> Option<Query> {
             reader.reject("S032", diagnostic.to_string(), node.span, label)
         }
     }
+}
+
+/// Parses the name of a coverage point.
+pub(crate) fn coverage_point(reader: &mut Reader, node: &Node) -> Option<CoveragePoint> {
+    let text = reader.nonempty(node)?;
+    let found = CoveragePoint::from_name(&text);
+    if found.is_none() {
+        let names: Vec<&str> = CoveragePoint::ALL.iter().map(|known| known.name()).collect();
+        let help = suggestion("coverage point", &text, &names)
+            .unwrap_or_else(|| "run `squall list coverage` to see all coverage points".to_owned());
+        reader.error("S030", format!("unknown coverage point `{text}`"), node.span, "").help =
+            Some(help);
+    }
+    found
 }

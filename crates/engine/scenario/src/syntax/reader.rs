@@ -11,8 +11,8 @@ use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::closest_match;
 
 use crate::diagnostic::Diagnostic;
-use crate::parse::quantity::{PPM_ONE, format_duration, parse_duration, parse_ppm};
-use crate::parse::source::{Field, Node, Span, Value};
+use crate::syntax::quantity::{PPM_ONE, format_duration, parse_duration, parse_ppm};
+use crate::syntax::source::{Field, Node, Span, Value};
 
 /// The parser state: the diagnostics so far, and the cluster size for validating node and client
 /// names.
