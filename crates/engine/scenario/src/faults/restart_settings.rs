@@ -8,7 +8,6 @@ use squall_system::options::{OptionField, OptionValue, Options as _};
 use squall_system::{ConfigOverrides, NodeSet, PortableSettings, ReadMode};
 
 use super::field::FaultField;
-use crate::scenario::Scenario;
 use crate::syntax::codec::ValueCodec;
 use crate::syntax::reader::{Reader, Table};
 use crate::syntax::schema::{
@@ -78,8 +77,15 @@ impl RestartSettingChoices {
         self.0.sort_by_key(|(key, _)| (sampling_position(key), key.clone()));
     }
 
-    /// Reports an error if some combination of the candidate values is invalid.
-    pub(crate) fn check(&self, reader: &mut Reader, scenario: &Scenario, span: Span) {
+    /// Reports an error if some combination of the candidate values is invalid in a scenario with
+    /// the settings `node` and the read mode `read`.
+    pub(crate) fn check(
+        &self,
+        reader: &mut Reader,
+        node: &PortableSettings,
+        read: ReadMode,
+        span: Span,
+    ) {
         let choices_for = |key: &'static str| self.0.iter().filter(move |(known, _)| known == key);
         let ticks = |key, default: u32| {
             let values = choices_for(key).flat_map(|(_, values)| values).map(|value| match value {
@@ -90,8 +96,8 @@ impl RestartSettingChoices {
             if values.is_empty() { vec![default.into()] } else { values }
         };
 
-        let elections = ticks("election-ticks", scenario.node.election_ticks).into_iter().min();
-        let heartbeats = ticks("heartbeat-ticks", scenario.node.heartbeat_ticks).into_iter().max();
+        let elections = ticks("election-ticks", node.election_ticks).into_iter().min();
+        let heartbeats = ticks("heartbeat-ticks", node.heartbeat_ticks).into_iter().max();
         // If the restart changes neither setting, a conflict is reported for the [node] table.
         let changes_ticks =
             choices_for("election-ticks").chain(choices_for("heartbeat-ticks")).next().is_some();
@@ -99,9 +105,7 @@ impl RestartSettingChoices {
             check_ticks(reader, election, heartbeat, span);
         }
 
-        if scenario.workload.read == ReadMode::Lease
-            && choices_for("election-ticks").next().is_some()
-        {
+        if read == ReadMode::Lease && choices_for("election-ticks").next().is_some() {
             let message = "lease reads require the same `election-ticks` on all nodes";
             reader.error(
                 "S018",

@@ -140,12 +140,17 @@ pub(super) fn check_setups(reader: &mut Reader, top: Table<'_>, scenario: &Scena
 
     for (entry, fault) in scenario.faults.iter().enumerate() {
         if let Fault::Restart(Restart { setup, .. }) = &fault.fault {
-            RestartSettingChoices::from(setup).check(reader, scenario, span_of("fault", entry));
+            RestartSettingChoices::from(setup).check(
+                reader,
+                &scenario.node,
+                scenario.workload.read,
+                span_of("fault", entry),
+            );
         }
     }
     for (entry, swarm) in scenario.swarm.iter().enumerate() {
         if let FaultDistribution::Restart { setup, .. } = &swarm.fault {
-            setup.check(reader, scenario, span_of("swarm", entry));
+            setup.check(reader, &scenario.node, scenario.workload.read, span_of("swarm", entry));
         }
     }
 }
