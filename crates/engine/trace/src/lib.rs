@@ -82,7 +82,7 @@ pub use hash::{RunHash, format_hash};
 pub use header::{BuildInfo, TRACE_VERSION, TraceHeader};
 pub use histogram::Histogram;
 pub use json::Word;
-pub use line::{parse_line, write_line};
+pub use line::{LineError, parse_line, write_line};
 pub use query::{Query, QueryError};
 pub use read::{LoadedTrace, MAX_LINE_BYTES, TraceError, TraceLine, TraceReader, open_trace};
 

@@ -37,17 +37,28 @@ pub fn write_line(event: &Event, out: &mut String) {
     });
 }
 
+/// The reason why a line is not a valid event.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LineError {
+    /// The line is not valid JSON. The variant holds the JSON parser's message.
+    #[error("invalid JSON: {0}")]
+    Json(String),
+    /// A field is missing or invalid. The message names the field.
+    #[error("{0}")]
+    Field(String),
+}
+
 /// Parses one line of a trace as an event. Returns `None` if the line is a checkpoint or has an
 /// event kind that this build doesn't know.
 ///
 /// # Errors
 ///
-/// Returns a description of the problem if the line is not a JSON object, or if a field is missing
-/// or invalid.
-pub fn parse_line(text: &str) -> Result<Option<Event>, String> {
+/// Returns an error if the line is not a JSON object, or if a field is missing or invalid.
+pub fn parse_line(text: &str) -> Result<Option<Event>, LineError> {
     let value: Value =
-        serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
-    parse_fields(&value)
+        serde_json::from_str(text).map_err(|error| LineError::Json(error.to_string()))?;
+    parse_fields(&value).map_err(LineError::Field)
 }
 
 /// Parses an event from a JSON object, or returns `None` if its kind is unknown.
@@ -199,8 +210,10 @@ mod tests {
     #[test]
     fn parse_error_names_field_and_expected_value() {
         let line = r#"{"seq":1,"t":2,"k":"timer.fire","node":"node1","timer":"tick"}"#;
-        let error = parse_line(line).expect_err("`node1` is not a valid node name");
+        let error = parse_line(line).expect_err("`node1` is not a valid node name").to_string();
         assert_eq!(error, r#"timer.fire: field `node`: expected a node like "n1", found "node1""#);
-        assert!(parse_line(r#"{"seq":1"#).expect_err("cut").starts_with("invalid JSON"));
+        assert!(
+            parse_line(r#"{"seq":1"#).expect_err("cut").to_string().starts_with("invalid JSON")
+        );
     }
 }
