@@ -59,7 +59,9 @@ pub use judge::{Evidence, Expectations, Judgement, Requirement};
 pub use parse::case::{is_case_file, parse_case, parse_case_bytes};
 pub use parse::quantity::format_duration;
 pub use parse::settings::check_settings;
-pub use parse::{MAX_SCENARIO_BYTES, parse_fault, parse_scenario, parse_scenario_bytes};
+pub use parse::{
+    InvalidFault, MAX_SCENARIO_BYTES, parse_fault, parse_scenario, parse_scenario_bytes,
+};
 pub use plan::*;
 pub use scenario::*;
 pub use schema::{case_schema, scenario_schema};

@@ -119,23 +119,32 @@ fn finish<T>(
     }
 }
 
+/// The errors in a serialized fault, which are displayed on one line.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", messages.join("; "))]
+pub struct InvalidFault {
+    messages: Vec<String>,
+}
+
 /// Parses one fault, as serialized by [`crate::fault_to_json`].
 ///
 /// Node names are not checked against a cluster size, because no scenario is available here.
 ///
 /// # Errors
 ///
-/// Returns the error messages, joined into one line.
-pub fn parse_fault(document: &serde_json::Value) -> Result<ScriptedFault, String> {
+/// Returns an error if `document` is not a valid `[[fault]]` entry.
+pub fn parse_fault(document: &serde_json::Value) -> Result<ScriptedFault, InvalidFault> {
     let text = document.to_string();
-    let node = json::parse(&text, Origin { source: 0, shift: 0 }).map_err(|error| error.message)?;
+    let node = json::parse(&text, Origin { source: 0, shift: 0 })
+        .map_err(|error| InvalidFault { messages: vec![error.message] })?;
+
     let mut reader = Reader::new();
     let fault = scripted(&mut reader, &node, 1);
     match fault {
         Some(fault) if reader.diagnostics.is_empty() => Ok(fault),
         _ => {
             let messages = reader.diagnostics.into_iter().map(|diagnostic| diagnostic.message);
-            Err(messages.collect::<Vec<_>>().join("; "))
+            Err(InvalidFault { messages: messages.collect() })
         }
     }
 }

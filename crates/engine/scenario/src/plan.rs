@@ -2,8 +2,9 @@
 
 use squall_trace::{BuildInfo, TraceHeader};
 
+use crate::diagnostic::Diagnostics;
 use crate::faults::{ScriptedFault, fault_to_json};
-use crate::parse::{parse_fault, parse_scenario};
+use crate::parse::{InvalidFault, parse_fault, parse_scenario};
 use crate::scenario::Scenario;
 
 /// The complete input of a run. The same plan and the same build always produce the same trace.
@@ -23,6 +24,24 @@ pub struct Plan {
     /// (`crash.every`). Probabilities are in parts per million and durations in nanoseconds. A
     /// `[[draw]]` choice appears as a name such as `cluster.nodes=3` with the value 1.
     pub knobs: Vec<(String, u64)>,
+}
+
+/// The reason why the plan in a trace header can't be reconstructed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RecordedPlanError {
+    /// The recorded scenario is invalid.
+    #[error("scenario: {}", messages(.0))]
+    Scenario(Diagnostics),
+    /// One of the recorded faults is invalid.
+    #[error("plan.faults: {0}")]
+    Fault(InvalidFault),
+}
+
+/// Joins the messages of all errors into one line.
+fn messages(diagnostics: &Diagnostics) -> String {
+    let messages: Vec<&str> = diagnostics.list.iter().map(|error| &*error.message).collect();
+    messages.join("; ")
 }
 
 impl Plan {
@@ -48,20 +67,15 @@ impl Plan {
     ///
     /// # Errors
     ///
-    /// Returns a message if this build cannot parse the recorded scenario or one of the faults.
-    pub fn from_trace_header(header: &TraceHeader) -> Result<Plan, String> {
+    /// Returns an error if this build cannot parse the recorded scenario or one of the faults.
+    pub fn from_trace_header(header: &TraceHeader) -> Result<Plan, RecordedPlanError> {
         let scenario = parse_scenario(&header.name, &header.scenario.to_string(), &[]);
-        let scenario = scenario.map_err(|diagnostics| {
-            let messages = diagnostics.list.iter().map(|diagnostic| &*diagnostic.message);
-            format!("scenario: {}", messages.collect::<Vec<_>>().join("; "))
-        })?;
-        let faults = header.faults.iter().map(|fault| {
-            parse_fault(fault).map_err(|diagnostic| format!("plan.faults: {diagnostic}"))
-        });
+        let scenario = scenario.map_err(RecordedPlanError::Scenario)?;
+        let faults = header.faults.iter().map(parse_fault).collect::<Result<_, _>>();
         Ok(Plan {
             scenario,
             seed: header.seed,
-            faults: faults.collect::<Result<_, _>>()?,
+            faults: faults.map_err(RecordedPlanError::Fault)?,
             knobs: header.knobs.clone(),
         })
     }

@@ -205,7 +205,7 @@ pub(crate) fn recorded_run(
     context: &Context,
 ) -> Result<PlannedRun, CommandError> {
     let bad = |problem| CommandError::bad_input(format!("{}: line 1: {problem}", file.display()));
-    let mut plan = Plan::from_trace_header(header).map_err(bad)?;
+    let mut plan = Plan::from_trace_header(header).map_err(|error| bad(error.to_string()))?;
 
     locate_description(&mut plan.scenario, file);
     context.systems.name_recorded_system(&mut plan.scenario, &header.build.system).map_err(bad)?;
