@@ -7,8 +7,7 @@ mod trial;
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpListener;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::path::{Path, PathBuf};
 
 use squall_simulator::{RunReport, build_plan};
 use squall_system::{DiskError, HaltReason, Nanos, Role};
@@ -26,30 +25,21 @@ put = { request = "PUT /{key}/{value}", ok = "204" }
 "#;
 
 /// A temporary directory, which is removed when it is dropped.
-struct Directory(PathBuf);
+struct Directory(tempfile::TempDir);
 
 impl Directory {
     fn new() -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let name = format!(
-            "squall-server-{}-{}",
-            std::process::id(),
-            COUNT.fetch_add(1, Ordering::Relaxed)
-        );
-        let directory = Directory(std::env::temp_dir().join(name));
-        fs::create_dir_all(&directory.0).unwrap();
-        directory
+        Directory(tempfile::tempdir().unwrap())
+    }
+
+    fn path(&self) -> &Path {
+        self.0.path()
     }
 
     fn write(&self, name: &str, text: &str) -> PathBuf {
-        fs::write(self.0.join(name), text).unwrap();
-        self.0.join(name)
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        let path = self.path().join(name);
+        fs::write(&path, text).unwrap();
+        path
     }
 }
 
@@ -446,7 +436,7 @@ fn core_file_shows_a_server_that_has_aborted() {
         halts.extend(matches!(event.kind, EventKind::Halt { .. }).then_some(event.seq));
     });
     let directory = Directory::new();
-    let cores = server.write_cores(&plan, halts[0], &directory.0).unwrap();
+    let cores = server.write_cores(&plan, halts[0], directory.path()).unwrap();
     let core = fs::read(&cores[0].path).unwrap();
     let message = b"fatal: out of luck\n";
     assert!(core.windows(message.len()).any(|bytes| bytes == message));

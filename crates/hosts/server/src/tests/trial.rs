@@ -193,7 +193,7 @@ fn scenarios_allow_for_a_slow_start() {
 fn result_is_cached_until_a_script_changes_and_the_version_covers_it() {
     let directory = Directory::new();
     let path = directory.write("cached.toml", &single_node(". {here}/start.sh"));
-    let cache = directory.0.join("cache");
+    let cache = directory.path().join("cache");
     let try_out = || Server::load(&path).unwrap().try_out(Some(&cache)).unwrap();
     let script = format!("exec {} rename\n", fixture_path());
     directory.write("start.sh", &script);
