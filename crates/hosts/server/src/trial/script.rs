@@ -39,7 +39,7 @@ struct Step {
     to: Option<NodeId>,
     wait: Wait,
     /// The correct result and the meaning of any other, or `None` if the step may fail.
-    expected: Option<(Output, &'static str)>,
+    expected: Option<(Output, Mistake)>,
 }
 
 pub(super) struct Script<'a> {
@@ -52,26 +52,66 @@ pub(super) struct Script<'a> {
     wait: Wait,
 }
 
-const NOT_ABSENT: &str = "a key that has never been written does not count as absent; check \
-                          `absent` and `ok` in [get]";
-const NOT_READ: &str = "a written value is not read back exactly; check the requests of [put] and \
-                        [get], and that `ok` captures the value and nothing else";
-const NOT_SHARED: &str = "the nodes did not form one cluster";
-const NOT_SEPARATE: &str =
-    "an operation has affected another key; check how the requests use {key}";
-const NOT_REPLACED: &str = "[put] does not replace an existing value";
-const NOT_DELETED: &str =
-    "a deleted key does not count as absent; check [delete], and `absent` in [get]";
-const NOT_APPENDED: &str = "[append] does not append";
-const NOT_SWAPPED: &str = "a comparison that must succeed counts as a mismatch; check the request, and \
-                           that `ok` matches this response";
-const NOT_COMPARED: &str = "a comparison that must fail counts as a success; check the request, and \
-                            that `mismatch` matches this response";
-const NOT_STORED: &str = "a compare-and-swap has not had the effect that its result implies; check \
-                          the requests of [cas] and [create]";
-const NOT_PRESERVED: &str = "one of the `tasks` has changed a key, which a task must not do";
 const RECREATED: Text = "t8";
-const FAILED: &str = "";
+
+/// The conclusion from a step that has had the wrong result.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mistake {
+    PhantomKey,
+    WrongValue,
+    SplitCluster,
+    OverlappingKeys,
+    IgnoredOverwrite,
+    IgnoredDelete,
+    WrongAppend,
+    FalseMismatch,
+    FalseSwap,
+    WrongSwapEffect,
+    DestructiveTask,
+    /// A write has failed. It has no other wrong result.
+    FailedWrite,
+}
+
+impl Mistake {
+    /// Returns the explanation for the user, with any advice after a semicolon.
+    fn text(self) -> &'static str {
+        match self {
+            Mistake::PhantomKey => {
+                "a key that has never been written does not count as absent; check \
+                 `absent` and `ok` in [get]"
+            }
+            Mistake::WrongValue => {
+                "a written value is not read back exactly; check the requests of [put] and \
+                 [get], and that `ok` captures the value and nothing else"
+            }
+            Mistake::SplitCluster => "the nodes did not form one cluster",
+            Mistake::OverlappingKeys => {
+                "an operation has affected another key; check how the requests use {key}"
+            }
+            Mistake::IgnoredOverwrite => "[put] does not replace an existing value",
+            Mistake::IgnoredDelete => {
+                "a deleted key does not count as absent; check [delete], and `absent` in [get]"
+            }
+            Mistake::WrongAppend => "[append] does not append",
+            Mistake::FalseMismatch => {
+                "a comparison that must succeed counts as a mismatch; check the request, and \
+                 that `ok` matches this response"
+            }
+            Mistake::FalseSwap => {
+                "a comparison that must fail counts as a success; check the request, and \
+                 that `mismatch` matches this response"
+            }
+            Mistake::WrongSwapEffect => {
+                "a compare-and-swap has not had the effect that its result implies; check \
+                 the requests of [cas] and [create]"
+            }
+            Mistake::DestructiveTask => {
+                "one of the `tasks` has changed a key, which a task must not do"
+            }
+            Mistake::FailedWrite => "",
+        }
+    }
+}
 
 impl<'a> Script<'a> {
     pub(super) fn new(description: &'a Description, timescale: Nanos, rest: Nanos) -> Self {
@@ -93,14 +133,14 @@ impl<'a> Script<'a> {
 
             if !description.actions.tasks.is_empty() {
                 script.wait = Wait::Tasks;
-                script.get("t3", Some("1.5"), NOT_PRESERVED);
-                script.get("t12", Some("1.2_;"), NOT_PRESERVED);
+                script.get("t3", Some("1.5"), Mistake::DestructiveTask);
+                script.get("t12", Some("1.2_;"), Mistake::DestructiveTask);
             }
         }
         script
     }
 
-    fn push(&mut self, op: Op, to: Option<NodeId>, expected: Option<(Output, &'static str)>) {
+    fn push(&mut self, op: Op, to: Option<NodeId>, expected: Option<(Output, Mistake)>) {
         let wait = std::mem::replace(&mut self.wait, Wait::Nothing);
         self.steps.push(Step { op, to, wait, expected });
     }
@@ -118,33 +158,33 @@ impl<'a> Script<'a> {
     }
 
     fn write(&mut self, op: Op) {
-        self.push(op, None, Some((Output::Done, FAILED)));
+        self.push(op, None, Some((Output::Done, Mistake::FailedWrite)));
     }
 
     fn put(&mut self, key: Text, value: Text) {
         self.write(Op::Put { key: key.into(), value: value.into() });
     }
 
-    fn get(&mut self, key: Text, value: Option<Text>, otherwise: &'static str) {
+    fn get(&mut self, key: Text, value: Option<Text>, otherwise: Mistake) {
         let expected = Output::Value(value.map(Value::from));
         self.push(Op::Get { key: key.into() }, None, Some((expected, otherwise)));
     }
 
     fn cas(&mut self, key: Text, expect: Option<Text>, value: Text, swaps: bool) {
         let op = Op::Cas { key: key.into(), expect: expect.map(Value::from), value: value.into() };
-        let otherwise = if swaps { NOT_SWAPPED } else { NOT_COMPARED };
+        let otherwise = if swaps { Mistake::FalseMismatch } else { Mistake::FalseSwap };
         self.push(op, None, Some((Output::Swapped(swaps), otherwise)));
     }
 
     fn add_basics(&mut self) {
         self.find_writer();
-        self.get("t1", None, NOT_ABSENT);
+        self.get("t1", None, Mistake::PhantomKey);
         self.put("t1", "1.1");
 
         self.wait = Wait::Replication;
-        self.get("t1", Some("1.1"), NOT_READ);
+        self.get("t1", Some("1.1"), Mistake::WrongValue);
         for node in 1..=self.description.usual_nodes() {
-            let expected = (Output::Value(Some("1.1".into())), NOT_SHARED);
+            let expected = (Output::Value(Some("1.1".into())), Mistake::SplitCluster);
             self.push(Op::Get { key: "t1".into() }, Some(node), Some(expected));
         }
 
@@ -157,15 +197,15 @@ impl<'a> Script<'a> {
         self.push(
             Op::Put { key: "t2".into(), value: "1.4".into() },
             None,
-            Some((Output::Done, NOT_REPLACED)),
+            Some((Output::Done, Mistake::IgnoredOverwrite)),
         );
         self.put("t3", "1.5");
 
         self.wait = Wait::Replication;
-        self.get("t", None, NOT_SEPARATE);
-        self.get("t1", Some("1.1"), NOT_SEPARATE);
-        self.get("t12", Some("1.2_;"), NOT_READ);
-        self.get("t2", Some("1.4"), NOT_REPLACED);
+        self.get("t", None, Mistake::OverlappingKeys);
+        self.get("t1", Some("1.1"), Mistake::OverlappingKeys);
+        self.get("t12", Some("1.2_;"), Mistake::WrongValue);
+        self.get("t2", Some("1.4"), Mistake::IgnoredOverwrite);
     }
 
     fn add_optional_operations(&mut self) {
@@ -182,13 +222,13 @@ impl<'a> Script<'a> {
 
             let results =
                 [("t2", Some("1.6")), ("t3", Some("1.5")), ("t4", None), ("t5", Some("1.9"))];
-            reads.extend(results.map(|(key, value)| (key, value, NOT_STORED)));
+            reads.extend(results.map(|(key, value)| (key, value, Mistake::WrongSwapEffect)));
         }
 
         if capabilities.append {
             self.write(Op::Append { key: "t6".into(), value: "1.11;".into() });
             self.write(Op::Append { key: "t6".into(), value: "1.12;".into() });
-            reads.push(("t6", Some("1.11;1.12;"), NOT_APPENDED));
+            reads.push(("t6", Some("1.11;1.12;"), Mistake::WrongAppend));
         }
 
         if capabilities.delete {
@@ -197,7 +237,10 @@ impl<'a> Script<'a> {
             }
             self.write(Op::Delete { key: "t1".into() });
             self.write(Op::Delete { key: "t7".into() });
-            reads.extend([("t1", None, NOT_DELETED), ("t12", Some("1.2_;"), NOT_SEPARATE)]);
+            reads.extend([
+                ("t1", None, Mistake::IgnoredDelete),
+                ("t12", Some("1.2_;"), Mistake::OverlappingKeys),
+            ]);
         }
 
         self.wait = Wait::Replication;
@@ -218,7 +261,7 @@ impl<'a> Script<'a> {
         for value in ["1.13", "1.14"] {
             self.put(RECREATED, value);
             self.wait = Wait::Replication;
-            self.get(RECREATED, Some(value), NOT_READ);
+            self.get(RECREATED, Some(value), Mistake::WrongValue);
             self.write(Op::Delete { key: RECREATED.into() });
         }
     }
@@ -352,15 +395,20 @@ impl<'a> Script<'a> {
                     }
                     continue;
                 }
-                Outcome::Ok { output: Output::Value(None), .. } if *otherwise == NOT_SHARED => {
+                Outcome::Ok { output: Output::Value(None), .. }
+                    if *otherwise == Mistake::SplitCluster =>
+                {
                     format!(
-                        "a write at n{writer} is not visible at n{node}; {NOT_SHARED}\nif the \
-                         server doesn't replicate, set `single-node = true`"
+                        "a write at n{writer} is not visible at n{node}; {}\nif the \
+                         server doesn't replicate, set `single-node = true`",
+                        otherwise.text()
                     )
                 }
-                Outcome::Ok { output, .. } => self.describe_mismatch(expected, output, otherwise),
+                Outcome::Ok { output, .. } => {
+                    self.describe_mismatch(expected, output, otherwise.text())
+                }
                 // The tasks may still disturb the cluster.
-                _ if *otherwise == NOT_PRESERVED => continue,
+                _ if *otherwise == Mistake::DestructiveTask => continue,
                 Outcome::Failed(_) | Outcome::Unknown(_) => self.describe_failure(step, expected),
             };
             let exchange = run.last_exchange(|own| own == id);
@@ -402,7 +450,9 @@ impl<'a> Script<'a> {
             (Output::Value(None), _) => (" of a missing key", "absent"),
             (Output::Swapped(false), _) => (" whose comparison fails", "mismatch"),
             (_, Op::Delete { key }) if &**key == b"t7" => (" of a missing key", "ok"),
-            _ if matches!(step.expected, Some((_, NOT_REPLACED))) => (" of an existing key", "ok"),
+            _ if matches!(step.expected, Some((_, Mistake::IgnoredOverwrite))) => {
+                (" of an existing key", "ok")
+            }
             _ => ("", "ok"),
         };
 
