@@ -5,6 +5,7 @@
 use std::fmt;
 use std::net::SocketAddrV4;
 
+use httparse::{EMPTY_HEADER, ParserConfig, Status, parse_chunk_size};
 use squall_posix::net::{End, Error, Network, address_of};
 use squall_system::{Nanos, NodeId};
 
@@ -13,6 +14,9 @@ use crate::operations::HttpRequest;
 
 /// The size at which a response is abandoned.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
+
+/// The largest number of headers in a valid response.
+const MAX_HEADERS: usize = 128;
 
 /// The reason why a request has no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -160,22 +164,27 @@ struct Response {
 
 /// Parses an HTTP/1 response. Returns `None` if it is incomplete or invalid.
 fn parse(bytes: &[u8], is_at_end: bool) -> Option<Response> {
-    let (head, rest) = split(bytes, b"\r\n\r\n")?;
-    let head = str::from_utf8(head).ok()?.to_ascii_lowercase();
-    let status = head.strip_prefix("http/1.")?.get(2..5)?;
-    let header = |name: &str| {
-        let mut headers = head.lines().filter_map(|line| line.split_once(':'));
-        headers.find(|(key, _)| *key == name).map(|(_, value)| value.trim())
-    };
+    let mut headers = [EMPTY_HEADER; MAX_HEADERS];
+    let mut head = httparse::Response::new(&mut headers);
 
-    let body = if status.starts_with('1') {
+    // Only three headers matter, so a flaw in another one must not hide the result.
+    let mut parser = ParserConfig::default();
+    parser.ignore_invalid_headers_in_responses(true);
+    let Ok(Status::Complete(len)) = parser.parse_response(&mut head, bytes) else { return None };
+
+    let rest = &bytes[len..];
+    let status = head.code?;
+    let header = |name| head.headers.iter().find(|own| own.name.eq_ignore_ascii_case(name));
+    let has = |name, value| header(name).is_some_and(|own| own.value.eq_ignore_ascii_case(value));
+
+    let body = if (100..200).contains(&status) {
         return parse(rest, is_at_end);
-    } else if matches!(status, "204" | "304") {
+    } else if matches!(status, 204 | 304) {
         Vec::new()
-    } else if header("transfer-encoding") == Some("chunked") {
+    } else if has("transfer-encoding", b"chunked") {
         join_chunks(rest)?
     } else if let Some(len) = header("content-length") {
-        rest.get(..len.parse().ok()?)?.to_vec()
+        rest.get(..str::from_utf8(len.value).ok()?.parse().ok()?)?.to_vec()
     } else {
         // Without a length, the body ends with the connection.
         if !is_at_end {
@@ -184,28 +193,25 @@ fn parse(bytes: &[u8], is_at_end: bool) -> Option<Response> {
         rest.to_vec()
     };
 
-    let is_reusable = head.starts_with("http/1.1") && header("connection") != Some("close");
+    let is_reusable = head.version == Some(1) && !has("connection", b"close");
     Some(Response { text: format!("{status} {}", String::from_utf8_lossy(&body)), is_reusable })
 }
 
 fn join_chunks(mut bytes: &[u8]) -> Option<Vec<u8>> {
     let mut body = Vec::new();
     loop {
-        let (size, rest) = split(bytes, b"\r\n")?;
-        let size = usize::from_str_radix(str::from_utf8(size).ok()?.split(';').next()?, 16).ok()?;
+        let Ok(Status::Complete((len, size))) = parse_chunk_size(bytes) else {
+            return None;
+        };
         if size == 0 {
             // Any trailers end with an empty line.
             return bytes.ends_with(b"\r\n\r\n").then_some(body);
         }
 
-        body.extend(rest.get(..size)?);
-        bytes = rest.get(size + 2..)?;
+        let (chunk, rest) = bytes[len..].split_at_checked(size as usize)?;
+        body.extend(chunk);
+        bytes = rest.get(b"\r\n".len()..)?;
     }
-}
-
-fn split<'a>(bytes: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
-    let at = bytes.windows(separator.len()).position(|window| window == separator)?;
-    Some((&bytes[..at], &bytes[at + separator.len()..]))
 }
 
 #[cfg(test)]
@@ -216,6 +222,7 @@ mod tests {
     fn response_is_parsed_only_once_it_is_complete() {
         for (response, text) in [
             ("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello", "200 hello"),
+            ("HTTP/1.1 200\r\nnot a header\r\nCONTENT-LENGTH:2 \r\n\r\nhi", "200 hi"),
             ("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 204 No Content\r\n\r\n", "204 "),
             (
                 "HTTP/1.1 503 No\r\nTransfer-Encoding: chunked\r\n\r\n\
