@@ -9,6 +9,8 @@ use std::time::UNIX_EPOCH;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
+use der::{Decode as _, SliceReader, Tag, Tagged as _};
 use squall_system::Nanos;
 use squall_system::options::SECOND;
 
@@ -69,6 +71,8 @@ fn validities(bytes: &[u8]) -> Vec<Range<u64>> {
         let encoded: String = block.split("-----").next()?.split_whitespace().collect();
         BASE64.decode(encoded).ok()
     });
+
+    // Key stores embed certificates in formats of their own, so every offset is tried.
     let find =
         |der: &[u8]| (0..der.len()).filter_map(|at| validity(&der[at..])).collect::<Vec<_>>();
     blocks.flat_map(|der| find(&der)).chain(find(bytes)).collect()
@@ -77,36 +81,23 @@ fn validities(bytes: &[u8]) -> Vec<Range<u64>> {
 /// Parses the `Validity` sequence of RFC 5280, section 4.1.2.5, at the start of `der`.
 fn validity(der: &[u8]) -> Option<Range<u64>> {
     let [0x30, 30 | 32 | 34, rest @ ..] = der else { return None };
-    let (start, rest) = time(rest)?;
-    Some(start..time(rest)?.0)
+    let mut reader = SliceReader::new(rest).ok()?;
+    Some(time(&mut reader)?..time(&mut reader)?)
 }
 
-/// Parses a `UTCTime` or a `GeneralizedTime`, and returns it with the bytes that follow.
-fn time(der: &[u8]) -> Option<(u64, &[u8])> {
-    let (year, rest) = match der {
-        [0x17, 13, rest @ ..] => (1950 + (number(rest.get(..2)?)? + 50) % 100, &rest[2..]),
-        [0x18, 15, rest @ ..] => (number(rest.get(..4)?)?, &rest[4..]),
+/// Reads a `UTCTime` or a `GeneralizedTime`, and returns it in seconds since 1970.
+fn time(reader: &mut SliceReader<'_>) -> Option<u64> {
+    let value = AnyRef::decode(reader).ok()?;
+    let time = match value.tag() {
+        Tag::UtcTime => value.decode_as().map(|time: UtcTime| time.to_unix_duration()),
+        Tag::GeneralizedTime => {
+            value.decode_as().map(|time: GeneralizedTime| time.to_unix_duration())
+        }
         _ => return None,
     };
-    let field = |position: usize| number(rest.get(2 * position..2 * position + 2)?);
-    let day = days_since_1970(year, field(0)?, field(1)?);
-    let seconds = day * DAY + field(2)? * HOUR + field(3)? * MINUTE + field(4)?;
-    Some((seconds, rest.get(10..)?.strip_prefix(b"Z")?))
-}
 
-fn number(digits: &[u8]) -> Option<u64> {
-    str::from_utf8(digits).ok()?.parse().ok()
-}
-
-fn days_since_1970(year: u64, month: u64, day: u64) -> u64 {
-    let is_leap = |year: u64| {
-        year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-    };
-    let february = 28 + u64::from(is_leap(year));
-    let months = [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-    let years: u64 = (1970..year).map(|year| 365 + u64::from(is_leap(year))).sum();
-    let months: u64 = months.iter().take(month.saturating_sub(1) as usize).sum();
-    years + months + day.saturating_sub(1)
+    // `der` rejects dates before 1970, which some certificates have as their start.
+    Some(time.map_or(0, |time| time.as_secs()))
 }
 
 #[cfg(test)]
@@ -126,5 +117,11 @@ mod tests {
         // These are 2028-03-02T00:00:00Z and 2026-06-01T10:21:00Z.
         assert_eq!(date(&pem("280301102030Z", "290301102030Z")), 1_835_568_000);
         assert_eq!(date(&pem("260601102030Z", "260601122030Z")), 1_780_309_260);
+    }
+
+    #[test]
+    fn validity_may_start_before_1970_and_end_after_2049() {
+        let der = b"\x30\x20\x17\x0d500101000000Z\x18\x0f21000101000000Z";
+        assert_eq!(validity(der), Some(0..4_102_444_800));
     }
 }
