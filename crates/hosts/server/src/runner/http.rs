@@ -200,9 +200,7 @@ fn parse(bytes: &[u8], is_at_end: bool) -> Option<Response> {
 fn join_chunks(mut bytes: &[u8]) -> Option<Vec<u8>> {
     let mut body = Vec::new();
     loop {
-        let Ok(Status::Complete((len, size))) = parse_chunk_size(bytes) else {
-            return None;
-        };
+        let Ok(Status::Complete((len, size))) = parse_chunk_size(bytes) else { return None };
         if size == 0 {
             // Any trailers end with an empty line.
             return bytes.ends_with(b"\r\n\r\n").then_some(body);
