@@ -1,11 +1,14 @@
 //! Safe wrappers for the system calls that control a traced process. This is the only module with
 //! unsafe code.
+//!
+//! `nix` provides some of the calls. Those that take or return a signal use `libc`, because `nix`
+//! cannot represent the real-time signals, which programs use too.
 
 #![allow(unsafe_code)]
 
 use std::fs::File;
-use std::io;
-use std::os::fd::{AsRawFd, FromRawFd};
+use std::io::{self, IoSlice, IoSliceMut};
+use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::ptr::{self, NonNull};
@@ -13,6 +16,13 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use libc::{c_long, c_void};
+use nix::sched::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
+use nix::sys::memfd::{MFdFlags, memfd_create};
+use nix::sys::ptrace::{self, Options};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::uio::{RemoteIoVec, process_vm_readv, process_vm_writev};
+use nix::time::ClockId;
+use nix::unistd::Pid as NixPid;
 
 /// The host's ID for a process or thread.
 pub(crate) type Pid = libc::pid_t;
@@ -20,6 +30,9 @@ pub(crate) type Pid = libc::pid_t;
 pub(crate) type Registers = libc::user_regs_struct;
 
 pub(crate) const PAGE_BYTES: usize = 4096;
+
+/// The ID that stands for the calling thread in the calls for affinity.
+const CALLING_THREAD: NixPid = NixPid::from_raw(0);
 
 fn check(result: impl Into<c_long>) -> io::Result<c_long> {
     match result.into() {
@@ -82,7 +95,7 @@ pub(crate) fn spawn(command: &mut Command) -> io::Result<Pid> {
 /// # Safety
 ///
 /// If the request treats `data` as a pointer, it must be valid for that request.
-unsafe fn ptrace(request: u32, thread: Pid, address: u64, data: *mut c_void) -> io::Result<()> {
+unsafe fn raw_ptrace(request: u32, thread: Pid, address: u64, data: *mut c_void) -> io::Result<()> {
     let request = c_long::from(request);
     let thread = c_long::from(thread);
     // SAFETY: The caller vouches for `data`. `address` is never dereferenced in this process.
@@ -92,49 +105,39 @@ unsafe fn ptrace(request: u32, thread: Pid, address: u64, data: *mut c_void) -> 
 /// Makes the kernel report all events that the tracer needs, and kill the process if the tracer
 /// dies.
 pub(crate) fn set_trace_options(process: Pid) -> io::Result<()> {
-    let options = libc::PTRACE_O_TRACESECCOMP
-        | libc::PTRACE_O_TRACECLONE
-        | libc::PTRACE_O_TRACEEXEC
-        | libc::PTRACE_O_TRACEEXIT
-        | libc::PTRACE_O_TRACESYSGOOD
-        | libc::PTRACE_O_EXITKILL;
-    // SAFETY: The data is an integer.
-    unsafe { ptrace(libc::PTRACE_SETOPTIONS as _, process, 0, options as usize as _) }
+    let options = Options::PTRACE_O_TRACESECCOMP
+        | Options::PTRACE_O_TRACECLONE
+        | Options::PTRACE_O_TRACEEXEC
+        | Options::PTRACE_O_TRACEEXIT
+        | Options::PTRACE_O_TRACESYSGOOD
+        | Options::PTRACE_O_EXITKILL;
+    Ok(ptrace::setoptions(NixPid::from_raw(process), options)?)
 }
 
 /// Resumes a stopped thread, and delivers `signal` unless it is 0.
 pub(crate) fn resume(thread: Pid, signal: i32) -> io::Result<()> {
     // SAFETY: The data is an integer.
-    unsafe { ptrace(libc::PTRACE_CONT as _, thread, 0, signal as usize as _) }
+    unsafe { raw_ptrace(libc::PTRACE_CONT as _, thread, 0, signal as usize as _) }
 }
 
 /// Like [`resume`], but the thread also stops when it enters or leaves any system call.
 pub(crate) fn resume_until_call(thread: Pid, signal: i32) -> io::Result<()> {
     // SAFETY: The data is an integer.
-    unsafe { ptrace(libc::PTRACE_SYSCALL as _, thread, 0, signal as usize as _) }
+    unsafe { raw_ptrace(libc::PTRACE_SYSCALL as _, thread, 0, signal as usize as _) }
 }
 
 pub(crate) fn registers(thread: Pid) -> io::Result<Registers> {
-    // SAFETY: The struct consists of integers, and is the one that the request fills in.
-    unsafe {
-        let mut registers: Registers = std::mem::zeroed();
-        ptrace(libc::PTRACE_GETREGS as _, thread, 0, (&raw mut registers).cast())?;
-        Ok(registers)
-    }
+    Ok(ptrace::getregs(NixPid::from_raw(thread))?)
 }
 
 pub(crate) fn set_registers(thread: Pid, registers: &Registers) -> io::Result<()> {
-    // SAFETY: The request only reads the struct.
-    unsafe { ptrace(libc::PTRACE_SETREGS as _, thread, 0, ptr::from_ref(registers) as _) }
+    Ok(ptrace::setregs(NixPid::from_raw(thread), *registers)?)
 }
 
 /// Returns the detail of the event at which a thread is stopped: the ID of a new thread, or an exit
 /// status.
 pub(crate) fn event_detail(thread: Pid) -> io::Result<u64> {
-    let mut detail = 0_u64;
-    // SAFETY: The request writes one word.
-    unsafe { ptrace(libc::PTRACE_GETEVENTMSG as _, thread, 0, (&raw mut detail).cast()) }?;
-    Ok(detail)
+    Ok(ptrace::getevent(NixPid::from_raw(thread))?.cast_unsigned())
 }
 
 /// Returns the signals that a stopped thread blocks. Bit 0 stands for signal 1.
@@ -142,21 +145,21 @@ pub(crate) fn signal_mask(thread: Pid) -> io::Result<u64> {
     const PTRACE_GETSIGMASK: u32 = 0x420a;
     let mut mask = 0_u64;
     // SAFETY: The request writes as many bytes as the address argument specifies.
-    unsafe { ptrace(PTRACE_GETSIGMASK, thread, 8, (&raw mut mask).cast()) }?;
+    unsafe { raw_ptrace(PTRACE_GETSIGMASK, thread, 8, (&raw mut mask).cast()) }?;
     Ok(mask)
 }
 
 pub(crate) fn set_signal_mask(thread: Pid, mut mask: u64) -> io::Result<()> {
     const PTRACE_SETSIGMASK: u32 = 0x420b;
     // SAFETY: The request reads as many bytes as the address argument specifies.
-    unsafe { ptrace(PTRACE_SETSIGMASK, thread, 8, (&raw mut mask).cast()) }
+    unsafe { raw_ptrace(PTRACE_SETSIGMASK, thread, 8, (&raw mut mask).cast()) }
 }
 
 /// Replaces the `siginfo_t` of the signal at which a thread is stopped.
 pub(crate) fn set_signal_info(thread: Pid, info: &[u8]) -> io::Result<()> {
     assert_eq!(info.len(), size_of::<libc::siginfo_t>());
     // SAFETY: The request only reads a `siginfo_t`.
-    unsafe { ptrace(libc::PTRACE_SETSIGINFO as _, thread, 0, info.as_ptr() as _) }
+    unsafe { raw_ptrace(libc::PTRACE_SETSIGINFO as _, thread, 0, info.as_ptr() as _) }
 }
 
 /// Returns the contents of a stopped thread's floating-point and vector registers.
@@ -166,7 +169,7 @@ pub(crate) fn vector_registers(thread: Pid) -> io::Result<Vec<u8>> {
     let mut buffer = libc::iovec { iov_base: state.as_mut_ptr().cast(), iov_len: state.len() };
     // SAFETY: The request updates `buffer`, and writes only to the memory that it describes.
     unsafe {
-        ptrace(libc::PTRACE_GETREGSET as _, thread, NT_X86_XSTATE, (&raw mut buffer).cast())
+        raw_ptrace(libc::PTRACE_GETREGSET as _, thread, NT_X86_XSTATE, (&raw mut buffer).cast())
     }?;
     Ok(state)
 }
@@ -199,74 +202,47 @@ pub(crate) fn send_signal(process: Pid, thread: Pid, signal: i32) -> io::Result<
 
 /// Copies another process's memory into `buffer`. Returns the number of bytes copied.
 pub(crate) fn read_memory(process: Pid, address: u64, buffer: &mut [u8]) -> io::Result<usize> {
-    let local = libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };
-    let remote = libc::iovec { iov_base: address as _, iov_len: buffer.len() };
-    // SAFETY: `local` describes `buffer`, and the kernel validates `remote`.
-    let len = unsafe { libc::process_vm_readv(process, &local, 1, &remote, 1, 0) };
-    check(len as c_long).map(|len| len as usize)
+    let remote = RemoteIoVec { base: address as usize, len: buffer.len() };
+    Ok(process_vm_readv(NixPid::from_raw(process), &mut [IoSliceMut::new(buffer)], &[remote])?)
 }
 
 /// Copies `bytes` into another process's memory. Returns the number of bytes copied.
 pub(crate) fn write_memory(process: Pid, address: u64, bytes: &[u8]) -> io::Result<usize> {
-    let local = libc::iovec { iov_base: bytes.as_ptr() as _, iov_len: bytes.len() };
-    let remote = libc::iovec { iov_base: address as _, iov_len: bytes.len() };
-    // SAFETY: `local` describes `bytes`, which is only read, and the kernel validates `remote`.
-    let len = unsafe { libc::process_vm_writev(process, &local, 1, &remote, 1, 0) };
-    check(len as c_long).map(|len| len as usize)
+    let remote = RemoteIoVec { base: address as usize, len: bytes.len() };
+    Ok(process_vm_writev(NixPid::from_raw(process), &[IoSlice::new(bytes)], &[remote])?)
 }
 
 /// Returns the CPU time that a process has used.
 pub(crate) fn cpu_time(process: Pid) -> Option<Duration> {
-    let mut clock = 0;
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: Both pointers are valid for writes.
-    let is_known = unsafe {
-        libc::clock_getcpuclockid(process, &mut clock) == 0
-            && libc::clock_gettime(clock, &mut time) == 0
-    };
-    is_known.then(|| Duration::new(time.tv_sec as u64, time.tv_nsec as u32))
+    let clock = ClockId::pid_cpu_clock_id(NixPid::from_raw(process)).ok()?;
+    Some(clock.now().ok()?.into())
 }
 
 /// Raises this process's limit on open files as far as it is allowed to.
 pub(crate) fn raise_file_limit() {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: `limit` is valid for reads and writes.
-    unsafe {
-        if libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) == 0 {
-            limit.rlim_cur = limit.rlim_max;
-            libc::setrlimit(libc::RLIMIT_NOFILE, &limit);
-        }
+    if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
+        let _ = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
     }
 }
 
 /// Returns the processor that the calling thread runs on, and all that it may run on.
 pub(crate) fn processors() -> Option<(usize, Vec<usize>)> {
-    // SAFETY: The set consists of integers, and the indexes are within it.
-    unsafe {
-        let mut set: libc::cpu_set_t = std::mem::zeroed();
-        check(libc::sched_getaffinity(0, size_of_val(&set), &mut set)).ok()?;
-        let allowed = (0..8 * size_of_val(&set)).filter(|index| libc::CPU_ISSET(*index, &set));
-        Some((libc::sched_getcpu().try_into().ok()?, allowed.collect()))
-    }
+    let set = sched_getaffinity(CALLING_THREAD).ok()?;
+    let allowed = (0..CpuSet::count()).filter(|index| set.is_set(*index) == Ok(true));
+    Some((sched_getcpu().ok()?, allowed.collect()))
 }
 
 /// Restricts the calling thread to some of the [`processors`], if that is possible.
 pub(crate) fn set_processors(processors: &[usize]) {
-    // SAFETY: The set consists of integers, and `CPU_SET` checks its bounds.
-    unsafe {
-        let mut set: libc::cpu_set_t = std::mem::zeroed();
-        processors.iter().for_each(|index| libc::CPU_SET(*index, &mut set));
-        libc::sched_setaffinity(0, size_of_val(&set), &set);
+    let mut set = CpuSet::new();
+    if processors.iter().try_for_each(|index| set.set(*index)).is_ok() {
+        let _ = sched_setaffinity(CALLING_THREAD, &set);
     }
 }
 
 /// Creates an empty file that exists only in memory.
 pub(crate) fn memory_file() -> io::Result<File> {
-    // SAFETY: The name is a C string, and nothing else owns the new descriptor.
-    unsafe {
-        let fd = check(libc::memfd_create(c"squall".as_ptr(), libc::MFD_CLOEXEC))?;
-        Ok(File::from_raw_fd(fd as i32))
-    }
+    Ok(memfd_create(c"squall", MFdFlags::MFD_CLOEXEC)?.into())
 }
 
 /// The first page of a file, mapped into this process.
