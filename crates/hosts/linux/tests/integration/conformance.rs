@@ -61,19 +61,10 @@ fn program() -> PathBuf {
     path.canonicalize().expect("`cargo test` builds the example")
 }
 
-/// Calls `action` with a new, empty directory.
-fn in_directory<T>(action: impl FnOnce(&Path) -> T) -> T {
-    let directory = std::env::temp_dir().join(format!("squall-linux-{}", std::process::id()));
-    fs::create_dir_all(&directory).unwrap();
-    let result = action(&directory);
-    let _ = fs::remove_dir_all(directory);
-    result
-}
-
 fn observe_natively() -> Observations {
-    let output = in_directory(|directory| {
-        Command::new(program()).current_dir(directory).env("LC_ALL", "C").output().unwrap()
-    });
+    let directory = tempfile::tempdir().unwrap();
+    let output =
+        Command::new(program()).current_dir(&directory).env("LC_ALL", "C").output().unwrap();
     parse(String::from_utf8(output.stdout).unwrap().lines())
 }
 
@@ -82,12 +73,10 @@ struct Run {
     log: Vec<String>,
 }
 
-fn simulate(seed: u64) -> Run {
-    let server = in_directory(|directory| {
-        let path = directory.join("conformance.toml");
-        fs::write(&path, format!("command = [{:?}]{INTERFACE}", program())).unwrap();
-        Server::load(&path).unwrap()
-    });
+fn simulate(directory: &Path, seed: u64) -> Run {
+    let path = directory.join("conformance.toml");
+    fs::write(&path, format!("command = [{:?}]{INTERFACE}", program())).unwrap();
+    let server = Server::load(&path).unwrap();
     let scenario = squall_scenario::parse_scenario("test.toml", SCENARIO, &[])
         .unwrap_or_else(|error| panic!("{}", error.render(false)));
 
@@ -113,10 +102,11 @@ fn simulator_is_deterministic_and_differs_from_linux_only_as_listed() {
         assert!(native.contains_key(*case), "differences.md lists the unknown case `{case}`");
     }
     let mut problems = String::new();
-    let first = simulate(1);
-    let repeated = simulate(1);
+    let directory = tempfile::tempdir().unwrap();
+    let first = simulate(directory.path(), 1);
+    let repeated = simulate(directory.path(), 1);
     assert_eq!((&first.log, first.report.hash), (&repeated.log, repeated.report.hash));
-    for (seed, run) in [(1, first), (2, simulate(2))] {
+    for (seed, run) in [(1, first), (2, simulate(directory.path(), 2))] {
         let simulated = parse(run.log.iter().map(String::as_str));
         for (case, expected) in &native {
             let actual = &simulated[case];
