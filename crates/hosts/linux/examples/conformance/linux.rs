@@ -13,7 +13,6 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use libc::*;
-use tokio::net::{TcpListener, TcpStream};
 
 /// Reports the value of an expression. For an integer, -1 is replaced by the error.
 macro_rules! show {
@@ -34,13 +33,16 @@ mod descriptors;
 mod files;
 mod machine;
 mod paths;
-mod portable;
 mod processes;
 mod signals;
 mod sockets;
 mod threads;
 mod timers;
 mod unix_sockets;
+
+mod portable {
+    squall_portable::cases!(tokio::net);
+}
 
 /// The name and the body of a case.
 type Case = (&'static str, unsafe fn());
@@ -80,9 +82,9 @@ pub(super) fn main() {
     println!("done");
 }
 
-unsafe fn run_portable(body: portable::Body) {
+unsafe fn run_portable(body: squall_portable::Body) {
     signal(SIGPIPE, SIG_IGN);
-    let host = portable::Host { directory: ".".into(), report: Box::new(report) };
+    let host = squall_portable::Host { directory: ".".into(), report: Box::new(report) };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(body(host)).unwrap();
 }

@@ -6,7 +6,7 @@
 //! process and an empty directory of its own, so it needs no cleanup. Its observations must not
 //! depend on timing, on the user or on the host's configuration.
 //!
-//! The cases in `portable.rs` also run under `squall-tokio`, in that crate's tests.
+//! The cases of `squall-portable` also run under `squall-tokio`, in that crate's tests.
 //!
 //! If there are arguments, only the cases whose names contain one of them are run.
 

@@ -6,6 +6,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use squall_portable::{Host, Report};
+
 use crate::script::script;
 
 /// The accepted differences. The cases that concern this crate have the suffix `(tokio)`.
@@ -16,12 +18,10 @@ const DIFFERENCES: &str =
 macro_rules! cases_on {
     ($module:ident, $($net:ident)::+) => {
         mod $module {
-            use $($net)::+::{TcpListener, TcpStream};
-
             use super::*;
 
             pub(super) mod cases {
-                include!("../../../../hosts/linux/examples/conformance/linux/portable.rs");
+                squall_portable::cases!($($net)::+);
             }
 
             /// Runs the case at `index` in a new directory, and returns the values that it observes.
@@ -29,10 +29,10 @@ macro_rules! cases_on {
                 fs::create_dir_all(&directory).unwrap();
                 let values = Rc::new(RefCell::new(Vec::new()));
                 let sink = Rc::clone(&values);
-                let report: Box<cases::Report> =
+                let report: Box<Report> =
                     Box::new(move |_, value| sink.borrow_mut().push(format!("{value:?}")));
                 let (_, body) = cases::CASES[index];
-                body(cases::Host { directory, report }).await.unwrap();
+                body(Host { directory, report }).await.unwrap();
                 values.take().join(" ").replace('"', "")
             }
         }
