@@ -39,7 +39,7 @@ pub use explanation::{Explanation, ExplanationSection};
 pub use fact::{Claim, DisplayTime, Fact};
 use index::{Trace, actor_of, is_process_event, node_of, node_set, raft};
 use stall::Stall;
-pub use target::ExplainTarget;
+pub use target::{ExplainTarget, ParseTargetError};
 
 /// The maximum number of events in a section of an explanation. The same limit applies to the
 /// number of operations examined.
@@ -52,21 +52,44 @@ const TIMELINE_ROWS: usize = 10;
 /// The maximum number of findings in an explanation.
 const MAX_FINDINGS: usize = 2;
 
+/// The error returned if the item to explain doesn't occur in the trace.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ExplainError {
+    /// The trace has no violation at all.
+    #[error("the trace contains no violation")]
+    NoViolation,
+    /// No violation has the requested signature.
+    #[error("the trace has no violation `{signature}`; it contains: {}", found.join(", "))]
+    UnknownSignature {
+        /// The requested signature.
+        signature: String,
+        /// The signatures that do occur, in alphabetical order.
+        found: Vec<String>,
+    },
+    /// No event involves the item, which is not a violation.
+    #[error("`{0}` does not occur in the trace")]
+    NotInTrace(ExplainTarget),
+}
+
 /// Explains `target` using the events of a run.
 ///
 /// # Errors
 ///
-/// Returns an error message if `target` doesn't occur in `events`.
-pub fn explain_failure(events: &[Event], target: &ExplainTarget) -> Result<Explanation, String> {
+/// Fails if `target` doesn't occur in `events`.
+pub fn explain_failure(
+    events: &[Event],
+    target: &ExplainTarget,
+) -> Result<Explanation, ExplainError> {
     let mut builder = Builder { trace: Trace(events), explanation: Explanation::default() };
     match target {
         ExplainTarget::Violation(signature) => {
             let (event, violation) = find_violation(events, signature.as_deref())?;
             builder.explain_violation(event, violation);
         }
-        _ => builder
-            .explain_item(target)
-            .ok_or_else(|| format!("`{target}` does not occur in the trace"))?,
+        _ => {
+            builder.explain_item(target).ok_or_else(|| ExplainError::NotInTrace(target.clone()))?
+        }
     }
     Ok(builder.finish())
 }
@@ -77,7 +100,7 @@ pub fn explain_failure(events: &[Event], target: &ExplainTarget) -> Result<Expla
 fn find_violation<'a>(
     events: &'a [Event],
     signature: Option<&str>,
-) -> Result<(&'a Event, &'a Violation), String> {
+) -> Result<(&'a Event, &'a Violation), ExplainError> {
     let all = || events.iter().filter_map(|event| Some((event, event.kind.violation()?)));
     let Some(signature) = signature else {
         // The evidence for a stall is from its start, so use the time of the report instead.
@@ -85,14 +108,17 @@ fn find_violation<'a>(
             Some(last) if !is_stall(found) => *last,
             _ => event.seq,
         });
-        return first.ok_or_else(|| "the trace contains no violation".to_owned());
+        return first.ok_or(ExplainError::NoViolation);
     };
+
     let is_wanted =
         |whole: String| whole == signature || strip_signature_location(&whole) == signature;
     all().find(|(_, found)| is_wanted(found.signature())).ok_or_else(|| {
         let names: BTreeSet<String> = all().map(|(_, found)| found.signature()).collect();
-        let names: Vec<String> = names.into_iter().collect();
-        format!("the trace has no violation `{signature}`; it contains: {}", names.join(", "))
+        ExplainError::UnknownSignature {
+            signature: signature.to_owned(),
+            found: names.into_iter().collect(),
+        }
     })
 }
 

@@ -27,6 +27,12 @@ pub enum ExplainTarget {
     Operation(OpId),
 }
 
+/// The error returned for text that is not an [`ExplainTarget`]. Its message lists the accepted
+/// forms.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cannot explain `{0}`; expected {syntax}", syntax = ExplainTarget::TARGET_SYNTAX_HELP)]
+pub struct ParseTargetError(String);
+
 impl ExplainTarget {
     /// A description of the syntax that [`parse`](Self::parse) accepts, for help and error
     /// messages.
@@ -37,30 +43,33 @@ impl ExplainTarget {
     ///
     /// # Errors
     ///
-    /// Returns a message that lists the accepted forms if `text` matches none of them.
-    pub fn parse(text: &str) -> Result<ExplainTarget, String> {
-        let entry = |(node, index)| {
-            Some(ExplainTarget::Entry(
-                parse_prefixed_number(node, 'n')?,
-                parse_canonical_number(index)?,
-            ))
+    /// Fails if `text` has none of the accepted forms.
+    pub fn parse(text: &str) -> Result<ExplainTarget, ParseTargetError> {
+        let target = if text == "violation" {
+            ExplainTarget::Violation(None)
+        } else if text.contains('/') {
+            ExplainTarget::Violation(Some(text.to_owned()))
+        } else if let Some(seq) = parse_canonical_number(text) {
+            ExplainTarget::Event(seq)
+        } else if let Some(number) = parse_prefixed_number(text, 'f')
+            && let Ok(fault) = FaultId::try_from(number)
+        {
+            ExplainTarget::Fault(fault)
+        } else if let Some(node) = parse_prefixed_number(text, 'n') {
+            ExplainTarget::Node(node)
+        } else if let Some(message) = MessageId::parse(text) {
+            ExplainTarget::Message(message)
+        } else if let Some((node, index)) = text.split_once('@')
+            && let Some(node) = parse_prefixed_number(node, 'n')
+            && let Some(index) = parse_canonical_number(index)
+        {
+            ExplainTarget::Entry(node, index)
+        } else if let Some(op) = parse_op_id(text) {
+            ExplainTarget::Operation(op)
+        } else {
+            return Err(ParseTargetError(text.to_owned()));
         };
-        let fault = |text| FaultId::try_from(parse_prefixed_number(text, 'f')?).ok();
-        let found = match text {
-            "violation" => Some(ExplainTarget::Violation(None)),
-            _ if text.contains('/') => Some(ExplainTarget::Violation(Some(text.to_owned()))),
-            _ => None,
-        };
-        found
-            .or_else(|| parse_canonical_number(text).map(ExplainTarget::Event))
-            .or_else(|| fault(text).map(ExplainTarget::Fault))
-            .or_else(|| parse_prefixed_number(text, 'n').map(ExplainTarget::Node))
-            .or_else(|| MessageId::parse(text).map(ExplainTarget::Message))
-            .or_else(|| text.split_once('@').and_then(entry))
-            .or_else(|| parse_op_id(text).map(ExplainTarget::Operation))
-            .ok_or_else(|| {
-                format!("cannot explain `{text}`; expected {}", ExplainTarget::TARGET_SYNTAX_HELP)
-            })
+        Ok(target)
     }
 }
 

@@ -406,7 +406,7 @@ fn targets_round_trip_through_text() {
         );
     }
     for text in ["", "x", "n", "n1>n3", "n1@x", "f99999999999", "c2", "-1"] {
-        let problem = ExplainTarget::parse(text).expect_err(text);
+        let problem = ExplainTarget::parse(text).expect_err(text).to_string();
         assert!(problem.contains("n1>n3#42"), "{problem}");
     }
 }

@@ -38,7 +38,8 @@ pub fn verify_violations(events: &[Event]) -> Result<Vec<Explanation>, String> {
     violations.sort_by_key(|(_, violation)| violation.core.last().copied());
     let mut explanations = Vec::new();
     for (event, violation) in violations {
-        let explanation = explain_failure(events, &ExplainTarget::Event(event.seq))?;
+        let explanation = explain_failure(events, &ExplainTarget::Event(event.seq))
+            .map_err(|error| error.to_string())?;
         let end = events[..event.seq as usize].partition_point(|event| event.at <= violation.at);
         if let Some(fact) = explanation.facts().find(|fact| !fact_holds(events, end as u64, fact)) {
             return Err(format!("{}: false fact \"{fact}\": {fact:?}", violation.signature()));
