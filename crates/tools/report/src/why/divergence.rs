@@ -1,6 +1,7 @@
 //! Finds the first log index at which replicas diverge, and identifies the replica that disagrees
 //! with the majority.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use squall_system::{NodeSet, RaftEvent};
@@ -8,6 +9,9 @@ use squall_trace::Event;
 
 use super::fact::{Claim, Fact};
 use super::index::{Trace, node_of, node_set, raft};
+
+/// The events that report a state, by its index and then by its digest.
+type Reports<'a> = BTreeMap<u64, BTreeMap<u64, Vec<&'a Event>>>;
 
 /// Returns the applied index and state digest that `event` reports, if any.
 fn reported_state(event: &Event) -> Option<(u64, u64)> {
@@ -32,24 +36,41 @@ fn nodes(events: &[&Event]) -> NodeSet {
 ///
 /// Reports after `step` are counted too, because they may show which state the majority has.
 pub(super) fn explain_state_divergence(trace: Trace<'_>, step: u64) -> Option<Vec<Fact>> {
-    let mut reports: BTreeMap<u64, BTreeMap<u64, Vec<&Event>>> = BTreeMap::new();
+    let mut reports = Reports::new();
     for event in trace.0 {
         if let Some((index, digest)) = reported_state(event) {
             reports.entry(index).or_default().entry(digest).or_default().push(event);
         }
     }
     let (&index, groups) = reports.iter().find(|(_, groups)| groups.len() > 1)?;
+
     // The state with the fewest nodes is the suspect. In a tie, suspect a snapshot rather than an
     // applied entry, and then the state that was reported later.
-    let is_applied = |event| matches!(raft(event), Some(RaftEvent::Apply { .. }));
     let mut groups: Vec<(&u64, &Vec<&Event>)> = groups.iter().collect();
-    groups.sort_by_key(|(_, events)| (nodes(events).len(), is_applied(events[0]), !events[0].seq));
-    let (digest, suspect) = *groups.first()?;
+    groups.sort_by_key(|(_, events)| {
+        (nodes(events).len(), is_applied(events[0]), Reverse(events[0].seq))
+    });
+    let (&digest, suspect) = *groups.first()?;
     let (_, reference) = *groups.last()?;
     let first = suspect[0];
+    if first.seq > step {
+        return None;
+    }
+
+    let conflict = conflict(index, suspect, reference)?;
+    let snapshot = diverged_after_snapshot(trace, first, index);
+    let other_index = state_of_other_index(&reports, first, index, digest);
+    Some(snapshot.into_iter().chain([conflict]).chain(other_index).collect())
+}
+
+/// Returns a fact about the first of the `suspect` reports for `index`, which contradict the
+/// `reference` reports.
+fn conflict(index: u64, suspect: &[&Event], reference: &[&Event]) -> Option<Fact> {
+    let first = suspect[0];
+    let node = node_of(first)?;
     let minority = nodes(suspect);
-    let node = node_of(first).filter(|_| first.seq <= step)?;
     let majority = nodes(reference).difference(minority);
+
     let own =
         reference.iter().copied().rfind(|own| node_of(own) == Some(node) && own.seq < first.seq);
     let claim = match own {
@@ -60,28 +81,41 @@ pub(super) fn explain_state_divergence(trace: Trace<'_>, step: u64) -> Option<Ve
         }
         None => Claim::StatesTied { index, others: majority },
     };
-    let mut facts = vec![Fact::new(first, claim).citing([own.unwrap_or(reference[0])])];
+    Some(Fact::new(first, claim).citing([own.unwrap_or(reference[0])]))
+}
 
-    let others = reports.iter().filter(|(other, _)| **other != index);
-    let same_states = others.filter_map(|(other, groups)| Some((*other, groups.get(digest)?[0])));
-    let same_states = same_states.filter(|(_, same_state)| same_state.seq < first.seq);
-    if let Some((other, same_state)) = same_states.min_by_key(|(other, _)| other.abs_diff(index)) {
-        facts
-            .push(Fact::new(first, Claim::StateOfOtherIndex { index, other }).citing([same_state]));
+/// Returns a fact if the `digest` that `report` has for `index` had been reported for another index
+/// before. If there are several, the fact names the nearest.
+fn state_of_other_index(
+    reports: &Reports<'_>,
+    report: &Event,
+    index: u64,
+    digest: u64,
+) -> Option<Fact> {
+    let (other, same_state) = reports
+        .iter()
+        .filter_map(|(other, groups)| Some((*other, groups.get(&digest)?[0])))
+        .filter(|(other, same_state)| *other != index && same_state.seq < report.seq)
+        .min_by_key(|(other, _)| other.abs_diff(index))?;
+    Some(Fact::new(report, Claim::StateOfOtherIndex { index, other }).citing([same_state]))
+}
+
+/// Returns a fact if the diverging `report` for `index` is the node's first since it restored a
+/// snapshot without a digest. That snapshot may be where the states parted.
+fn diverged_after_snapshot(trace: Trace<'_>, report: &Event, index: u64) -> Option<Fact> {
+    let base = trace
+        .at(node_of(report)?, 0..report.seq)
+        .rfind(|event| restored_index(event).is_some() || reported_state(event).is_some())?;
+    let snapshot = restored_index(base)?;
+    if snapshot == 0 || reported_state(base).is_some() || !is_applied(report) {
+        return None;
     }
-    // A snapshot without a digest may be where the states parted.
-    let previous = trace
-        .at(node, 0..first.seq)
-        .rfind(|event| restored_index(event).is_some() || reported_state(event).is_some());
-    let base = previous.filter(|base| is_applied(first) && reported_state(base).is_none());
-    if let Some((base, snapshot @ 1..)) = base.and_then(|base| Some((base, restored_index(base)?)))
-    {
-        facts.insert(
-            0,
-            Fact::new(base, Claim::DivergedAfterSnapshot { snapshot, index }).citing([first]),
-        );
-    }
-    Some(facts)
+
+    Some(Fact::new(base, Claim::DivergedAfterSnapshot { snapshot, index }).citing([report]))
+}
+
+fn is_applied(event: &Event) -> bool {
+    matches!(raft(event), Some(RaftEvent::Apply { .. }))
 }
 
 /// Returns the index of the snapshot from which a node restores its state in `event`.

@@ -42,6 +42,11 @@ pub(super) fn node_set(nodes: impl IntoIterator<Item = NodeId>) -> NodeSet {
     nodes.into_iter().filter(|node| (1..=NodeSet::MAX).contains(node)).collect()
 }
 
+/// Returns the set of all valid node IDs.
+pub(super) fn all_nodes() -> NodeSet {
+    NodeSet::first_n(NodeSet::MAX)
+}
+
 /// The events of a run, in order.
 #[derive(Clone, Copy)]
 pub(super) struct Trace<'a>(pub(super) &'a [Event]);
@@ -75,6 +80,11 @@ impl<'a> Trace<'a> {
         range: Range<u64>,
     ) -> impl DoubleEndedIterator<Item = &'a Event> + Clone {
         self.between(range).iter().filter(move |event| node_of(event) == Some(node))
+    }
+
+    /// Returns the last event before `end` in which `node` started.
+    pub(super) fn last_start(self, node: NodeId, end: u64) -> Option<&'a Event> {
+        self.at(node, 0..end).rfind(|event| matches!(event.kind, EventKind::Start { .. }))
     }
 
     /// Returns the events that belong to an operation.

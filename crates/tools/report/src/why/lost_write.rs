@@ -84,6 +84,7 @@ fn plain_files<'a>(trace: Trace<'a>, write: &Completed<'_>) -> PlainFiles<'a> {
         _ => None,
     });
     let comparable: BTreeSet<OpId> = comparable.collect();
+
     let writes =
         trace.0.iter().filter(|event| values(event).iter().any(|op| comparable.contains(op)));
     writes.filter_map(disk_operation).map(|(_, path)| path).collect()
@@ -100,6 +101,7 @@ pub(super) fn explain(
     let later = trace.between(write.replied.seq..read.replied.seq);
     let crashes = later.iter().filter(|event| matches!(event.kind, EventKind::Crash { .. }));
     let crashes: Vec<&Event> = crashes.collect();
+
     let nodes = node_set(trace.state_before(write.replied.seq).nodes().map(|(id, _)| id));
     let plain = plain_files(trace, write);
     let windows: BTreeMap<NodeId, Window<'_>> =
@@ -107,18 +109,24 @@ pub(super) fn explain(
     let may_have_stored = |node: &NodeId| !windows[node].synced.is_empty();
     let copies: NodeSet = nodes.iter().filter(may_have_stored).collect();
 
+    // Syncing a file doesn't protect it if its directory entry can still be lost.
     let lost_name = crashes.iter().filter(|crash| is_power_failure(crash)).find_map(|crash| {
         let mut files = windows.get(&node_of(crash)?)?.synced.keys();
         files.find_map(|path| unsynced_name(trace, path, write.replied, crash))
     });
     if nodes.has_majority_in(copies) {
-        return lost_name.or_else(|| stored(write, &windows).filter(|_| !crashes.is_empty()));
+        if lost_name.is_some() || crashes.is_empty() {
+            return lost_name;
+        }
+        return stored(write, &windows);
     }
+
     if windows.values().all(Window::is_empty) {
         let crash = crashes.iter().find(|crash| node_of(crash) == Some(responder))?;
         let fact = Fact::new(write.replied, Claim::AnsweredBeforeWriting { op: write.id });
         return Some(fact.citing([write.invoked, *crash]));
     }
+
     // The responder comes first, because it has made the promise.
     let suspects = [responder].into_iter().chain(nodes.iter());
     let mut suspects = suspects.filter(|node| nodes.difference(copies).contains(*node));
@@ -138,8 +146,12 @@ pub(super) fn explain(
 fn stored(write: &Completed<'_>, windows: &BTreeMap<NodeId, Window<'_>>) -> Option<Fact> {
     let copies = windows.values().filter_map(|window| window.copy(write.id));
     let copies: Vec<_> = copies.collect();
+    if 2 * copies.len() <= windows.len() {
+        return None;
+    }
+
     let nodes = node_set(copies.iter().filter_map(|(_, change, _)| node_of(change)));
-    let (path, change, sync) = *copies.first().filter(|_| 2 * copies.len() > windows.len())?;
+    let (path, change, sync) = copies[0];
     let claim = Claim::StoredInTime { op: write.id, nodes, path: path.to_owned() };
     Some(Fact { node: None, ..Fact::new(sync, claim).citing([change, write.replied]) })
 }
@@ -155,11 +167,13 @@ fn unreplicated(
         node_set(earlier.iter().filter(|one| !values(one).is_empty()).filter_map(node_of));
     let may_be_smaller =
         earlier.iter().any(|one| matches!(one.kind, EventKind::AdminInvoke { .. }));
+
     let mut writers = windows.iter().filter(|(_, window)| !window.is_empty());
     let (&writer, _) = writers.next()?;
     if writers.next().is_some() || replicas.iter().count() < 3 || may_be_smaller {
         return None;
     }
+
     let change = earlier.iter().find(|event| values(event).contains(&write.id))?;
     let claim = Claim::AnsweredBeforeReplicating { op: write.id, writer };
     Some(Fact::new(write.replied, claim).citing([change]))
@@ -170,6 +184,7 @@ fn is_lost(trace: Trace<'_>, path: &str, change: &Event, crash: &Event) -> bool 
     let EventKind::Crash { node, how: CrashKind::Power, lost_bytes: 1.., .. } = crash.kind else {
         return false;
     };
+
     let settles = |event: &Event| match (&event.kind, disk_operation(event)) {
         (EventKind::WriteBack { path: file, .. }, _) => &**file == path,
         (EventKind::Disk { source: Some(source), .. }, _) if &**source == path => true,
@@ -199,9 +214,12 @@ fn unsynced_write(
         Some(_) => Claim::AnsweredDuringSync { op, writer, path },
         None => Claim::AnsweredWithoutSync { op, writer, path },
     };
+    let fact = Fact::new(write.replied, claim).citing([change, crash]).citing(sync);
+    if node_of(write.replied) == Some(writer) {
+        return fact;
+    }
+
     // The first message after the write is usually the premature acknowledgment of a follower.
     let mut later = trace.at(writer, change.seq..write.replied.seq);
-    let message = later.find(|event| matches!(event.kind, EventKind::Send { .. }));
-    let message = message.filter(|_| node_of(write.replied) != Some(writer));
-    Fact::new(write.replied, claim).citing([change, crash]).citing(sync).citing(message)
+    fact.citing(later.find(|event| matches!(event.kind, EventKind::Send { .. })))
 }

@@ -37,7 +37,7 @@ use squall_trace::{
 
 pub use explanation::{Explanation, ExplanationSection};
 pub use fact::{Claim, DisplayTime, Fact};
-use index::{Trace, actor_of, is_process_event, node_of, node_set, raft};
+use index::{Trace, actor_of, all_nodes, is_process_event, node_of, node_set, raft};
 use stall::Stall;
 pub use target::{ExplainTarget, ParseTargetError};
 
@@ -48,6 +48,25 @@ const MAX_EVENTS: usize = 40;
 /// The number of events up to which the timeline is filled with context. It always has room for the
 /// evidence.
 const TIMELINE_ROWS: usize = 10;
+
+/// The number of rows by which context may extend a timeline beyond the violation's cited events,
+/// even if that exceeds [`TIMELINE_ROWS`].
+const EXTRA_ROWS: usize = 2;
+
+/// The number of operations whose retries are offered as context.
+const CONTEXT_OPERATIONS: usize = 3;
+
+/// The number of starts and stops that are offered as context, which is enough for one restart.
+const CONTEXT_STARTS_AND_STOPS: usize = 2;
+
+/// The number of faults that are offered as context if the cause is unknown.
+const CONTEXT_FAULTS: usize = 4;
+
+/// The number of events from the end of a causal chain that are offered as context.
+const CONTEXT_CAUSES: usize = 3;
+
+/// The number of a node's notable events that are offered as context.
+const CONTEXT_CHANGES: usize = 3;
 
 /// The maximum number of findings in an explanation.
 const MAX_FINDINGS: usize = 2;
@@ -144,14 +163,17 @@ impl<'a> Builder<'a> {
         self.explanation.needs_cause =
             !matches!(violation.check_id(), Some(CheckId::Spec | CheckId::Resources));
         self.explanation.property = check.map(|check| check.about);
+
         let cited: Vec<&Event> =
             violation.core.iter().filter_map(|seq| trace.event(*seq)).collect();
         let ops = &violation.ops[violation.ops.len().saturating_sub(MAX_EVENTS)..];
         let nodes = node_set(violation.nodes.iter().copied());
+        let mut findings = Vec::from_iter(earlier_violation(trace, violation, &cited));
+
         // Treat a violation of an unknown check as a stall if time passed after its last cited
         // event, because the check was then waiting for something to happen.
         let is_overdue = check.is_none() && cited.last().is_none_or(|last| last.at < violation.at);
-        let mut findings = Vec::from_iter(earlier_violation(trace, violation, &cited));
+
         if violation.is(Liveness::Backlog) {
             // The trace doesn't record a node's internal queues and tables, so no event can explain
             // why one of them exceeded its limit.
@@ -160,65 +182,84 @@ impl<'a> Builder<'a> {
             let reached = trace.between(0..event.seq).iter().find(|later| later.at > violation.at);
             let start = cited.first().map_or(0, |event| event.at);
             let end = reached.unwrap_or(event);
-            if violation.is(Liveness::NotReady) {
-                findings.extend(server::damage(trace, nodes, end.seq));
-                // The message is about the first node. The others may only be waiting for it.
-                let first = violation.nodes.first();
-                findings
-                    .extend(first.and_then(|node| server::failed_restart(trace, *node, end.seq)));
-            } else {
-                // A damaged leader fails the requests of every node.
-                findings.extend(server::damage(trace, NodeSet::first_n(NodeSet::MAX), end.seq));
-            }
+            findings.extend(server_stall_causes(trace, violation, nodes, end.seq));
             self.explain_stall(findings, start, ops.first(), nodes, end);
         } else if let Some(last) = last_step(&cited, violation) {
             // A comparison of replicas cites no node. Even the majority may be wrong, because a
             // snapshot passes a wrong state on.
             let actors = node_set(cited.iter().copied().filter_map(actor_of));
-            let actors = if actors.is_empty() { NodeSet::first_n(NodeSet::MAX) } else { actors };
+            let actors = if actors.is_empty() { all_nodes() } else { actors };
             if self.explanation.needs_cause {
-                findings.extend(
-                    divergence::explain_state_divergence(trace, last.seq).into_iter().flatten(),
-                );
-                findings.extend(server::damage(trace, actors, last.seq));
-                findings.extend(operations::examine(trace, ops));
-                if !trace.reports_persistence()
-                    && let Some((write, read)) = operations::write_and_read(trace, ops)
-                {
-                    findings.extend(lost_write::explain(trace, &write, &read));
-                }
-                findings.extend(self.explain_recovery(&cited, violation));
-                findings.extend(self.explain_exit(last));
-                if !findings.iter().any(Fact::is_cause)
-                    && let Some((write, read)) = operations::write_and_read(trace, ops)
-                    && let Some(repeated) = operations::repeated_put(trace, &write, &read)
-                {
-                    findings = vec![repeated];
-                }
-                // A node may pass on wrong data, or serve a request that another node has received.
-                if !findings.iter().any(Fact::is_cause) {
-                    let all = NodeSet::first_n(NodeSet::MAX);
-                    findings.splice(..0, server::damage(trace, all, last.seq));
-                }
+                findings = self.find_causes(findings, violation, &cited, ops, actors, last);
             }
             self.explain_steps(findings, &cited, ops, actors, last);
         }
+
         self.list(ExplanationSection::EXCHANGES, server::exchanges(trace, ops));
+    }
+
+    /// Extends `findings` with the likely causes of a violation that is not a stall, and which
+    /// happened at the event `last`.
+    fn find_causes(
+        &mut self,
+        mut findings: Vec<Fact>,
+        violation: &Violation,
+        cited: &[&'a Event],
+        ops: &[OpId],
+        actors: NodeSet,
+        last: &'a Event,
+    ) -> Vec<Fact> {
+        let trace = self.trace;
+        let write_and_read = operations::write_and_read(trace, ops);
+
+        // Only the first few causes are shown, so their order matters.
+        findings.extend(divergence::explain_state_divergence(trace, last.seq).unwrap_or_default());
+        findings.extend(server::damage(trace, actors, last.seq));
+        findings.extend(operations::examine(trace, ops));
+        if !trace.reports_persistence()
+            && let Some((write, read)) = &write_and_read
+        {
+            findings.extend(lost_write::explain(trace, write, read));
+        }
+        findings.extend(self.explain_recovery(cited, violation));
+        findings.extend(self.explain_exit(last));
+        if findings.iter().any(Fact::is_cause) {
+            return findings;
+        }
+
+        // If a put took effect twice, no write was lost, so the other findings would mislead.
+        if let Some((write, read)) = &write_and_read
+            && let Some(repeated) = operations::repeated_put(trace, write, read)
+        {
+            return vec![repeated];
+        }
+
+        // A node may pass on wrong data, or serve a request that another node has received.
+        if let Some(damage) = server::damage(trace, all_nodes(), last.seq) {
+            findings.insert(0, damage);
+        }
+        findings
     }
 
     /// If `last` is the exit of a server, adds a section with the end of its log. Returns facts if
     /// the server was still recovering from a crash.
     fn explain_exit(&mut self, last: &'a Event) -> Vec<Fact> {
         let trace = self.trace;
-        let is_exit = trace.has_servers() && last.kind.terminates_node();
-        let Some(node) = node_of(last).filter(|_| is_exit) else { return Vec::new() };
+        let Some(node) = node_of(last) else { return Vec::new() };
+        if !trace.has_servers() || !last.kind.terminates_node() {
+            return Vec::new();
+        }
+
         let lines = server::log_lines(trace, node, last.seq).take(MAX_EVENTS);
         self.list("Last lines of the log", sorted(lines));
-        let restart = server::failed_restart(trace, node, last.seq);
-        let crash = restart.as_ref().and_then(|fact| trace.event(fact.step));
-        let damage = crash.and_then(|crash| storage::only_damaged_file(trace, crash));
-        let gap = crash.and_then(|crash| storage::appended_after_error(trace, crash));
-        gap.into_iter().chain(restart).chain(damage).collect()
+
+        let Some(restart) = server::failed_restart(trace, node, last.seq) else {
+            return Vec::new();
+        };
+        let Some(crash) = trace.event(restart.step) else { return vec![restart] };
+        let gap = storage::appended_after_error(trace, crash);
+        let damage = storage::only_damaged_file(trace, crash);
+        gap.into_iter().chain([restart]).chain(damage).collect()
     }
 
     /// Explains an item other than a violation. Returns `None` if it doesn't occur in the trace.
@@ -227,6 +268,7 @@ impl<'a> Builder<'a> {
         let matching = |is_wanted: &dyn Fn(&Event) -> bool| -> Vec<&'a Event> {
             trace.0.iter().filter(|event| is_wanted(event)).collect()
         };
+
         self.explanation.about = format!("The events that involve {target}");
         let mut events = match *target {
             ExplainTarget::Violation(_) => return None,
@@ -257,6 +299,7 @@ impl<'a> Builder<'a> {
             ExplainTarget::Entry(node, index) => entry_events(trace, node, index),
             ExplainTarget::Operation(op) => trace.of_operation(op),
         };
+
         let last = *events.last()?;
         events.extend(matching(&|effect| effect.cause == last.seq).iter().take(TIMELINE_ROWS));
         self.explain_steps(Vec::new(), &events, &[], NodeSet::EMPTY, last);
@@ -276,45 +319,67 @@ impl<'a> Builder<'a> {
         let trace = self.trace;
         findings.sort_by_key(|fact| !fact.is_cause());
         findings.truncate(MAX_FINDINGS);
-        let evidence =
-            findings.iter().flat_map(|fact| &fact.evidence).filter_map(|seq| trace.event(*seq));
-        let mut shown = sorted(cited.iter().rev().take(MAX_EVENTS).copied().chain(evidence));
+
+        let latest_cited = cited.iter().rev().take(MAX_EVENTS).copied();
+        let mut shown = sorted(latest_cited.chain(evidence(trace, &findings)));
         let nodes = node_set(shown.iter().copied().filter_map(actor_of)).union(suspects);
-        let span = trace.between(shown.first().map_or(last.seq, |first| first.seq)..last.seq);
-        let restarts = span.iter().rev().filter(|event| {
-            is_process_event(event) && node_of(event).is_some_and(|node| nodes.contains(node))
-        });
-        // Without a known cause, any fault that hit the nodes involved may be the cause.
-        let is_unexplained = self.explanation.needs_cause && !findings.iter().any(Fact::is_cause);
-        let faults = recent_faults(trace, nodes, last.seq).take(if is_unexplained { 4 } else { 0 });
-        let own = trace.at(actor_of(last).unwrap_or(0), 0..last.seq).rev();
-        let changes: Vec<&Event> =
-            own.clone().filter(|event| is_notable(event)).take(MAX_EVENTS).collect();
-        let causes =
-            trace.causes(last).filter(|event| !matches!(event.kind, EventKind::Attempt { .. }));
-        // Several cited events delimit the time that matters. A single one, such as a panic, doesn't.
-        let since = if let [first, _, ..] = cited { first.seq } else { 0 };
-        let recent = changes.iter().copied().filter(|event| event.seq > since);
-        // The context, in order of importance.
-        let context = (ops.iter().rev().take(3).flat_map(|op| retries(trace, *op)))
-            .chain(restarts.take(2))
-            .chain(faults)
-            .chain(causes.take(3))
-            .chain(recent.take(if findings.is_empty() { 3 } else { 0 }));
-        for event in context {
-            if shown.len() < TIMELINE_ROWS.max(cited.len() + 2) && !shown.contains(&event) {
+
+        let start = shown.first().map_or(last.seq, |first| first.seq);
+        let rows = TIMELINE_ROWS.max(cited.len() + EXTRA_ROWS);
+        for event in self.context(&findings, cited, ops, nodes, start, last) {
+            if shown.len() < rows && !shown.contains(&event) {
                 shown.push(event);
             }
         }
+
+        let own = preceding_events(trace, last);
+        let notable = own.clone().filter(|event| is_notable(event));
         self.list("Causal chain", sorted(trace.causes(last).take(MAX_EVENTS)));
         self.list("Preceding events at the same node", sorted(own.take(TIMELINE_ROWS)));
-        self.list("Last notable events at the node", sorted(changes.into_iter()));
-        self.conclude(
-            findings,
-            sorted(shown.into_iter()).into_iter().map(Fact::event).collect(),
-            nodes,
-            last,
-        );
+        self.list("Last notable events at the node", sorted(notable.take(MAX_EVENTS)));
+
+        let timeline = sorted(shown.into_iter()).into_iter().map(Fact::event).collect();
+        self.conclude(findings, timeline, nodes, last);
+    }
+
+    /// Returns the events that may fill a timeline about `nodes`, in order of importance. So far,
+    /// the timeline starts at the sequence number `start`, and its decisive event is `last`.
+    fn context(
+        &self,
+        findings: &[Fact],
+        cited: &[&'a Event],
+        ops: &[OpId],
+        nodes: NodeSet,
+        start: u64,
+        last: &'a Event,
+    ) -> Vec<&'a Event> {
+        let trace = self.trace;
+        let last_ops = ops.iter().rev().take(CONTEXT_OPERATIONS);
+        let mut context: Vec<&Event> = last_ops.flat_map(|op| retries(trace, *op)).collect();
+
+        let restarts = trace.between(start..last.seq).iter().rev().filter(|event| {
+            is_process_event(event) && node_of(event).is_some_and(|node| nodes.contains(node))
+        });
+        context.extend(restarts.take(CONTEXT_STARTS_AND_STOPS));
+
+        // Without a known cause, any fault that hit the nodes involved may be the cause.
+        if self.explanation.needs_cause && !findings.iter().any(Fact::is_cause) {
+            context.extend(recent_faults(trace, nodes, last.seq).take(CONTEXT_FAULTS));
+        }
+
+        let causes =
+            trace.causes(last).filter(|event| !matches!(event.kind, EventKind::Attempt { .. }));
+        context.extend(causes.take(CONTEXT_CAUSES));
+
+        if findings.is_empty() {
+            // Several cited events delimit the time that matters. A single one, such as a panic,
+            // doesn't.
+            let since = if let [first, _, ..] = cited { first.seq } else { 0 };
+            let changes = preceding_events(trace, last)
+                .filter(|event| event.seq > since && is_notable(event));
+            context.extend(changes.take(CONTEXT_CHANGES));
+        }
+        context
     }
 
     /// Looks for a cited node that failed to recover or recovered incompletely. Returns the storage
@@ -327,28 +392,19 @@ impl<'a> Builder<'a> {
                 violation.check_id(),
                 Some(CheckId::TermMonotonic | CheckId::VotePersistence | CheckId::LogPersistence)
             );
+
         let recovery = cited.iter().rev().copied().find_map(|event| {
             let node = actor_of(event)?;
-            let mut earlier = trace.at(node, 0..event.seq);
-            let start = earlier.clone().rfind(|own| matches!(own.kind, EventKind::Start { .. }))?;
-            let has_failed = match &event.kind {
-                EventKind::DiskContents { found, .. } => {
-                    let end = found
-                        .first_index
-                        .saturating_add(found.entries.len() as u64)
-                        .saturating_sub(1);
-                    let synced = trace.state_before(event.seq).node(node)?.synced;
-                    found.refused.is_some() || synced > Some(end.max(found.snapshot_index))
-                }
-                kind => {
-                    let has_sent =
-                        earlier.any(|own| own.seq > start.seq && index::sent(own).is_some());
-                    kind.terminates_node() && !has_sent
-                }
-            };
-            let has_restarted = is_about_loss && start.seq > cited[0].seq;
-            has_failed.then_some((node, event)).or(has_restarted.then_some((node, start)))
+            let start = trace.last_start(node, event.seq)?;
+            if has_failed_to_recover(trace, node, start, event)? {
+                Some((node, event))
+            } else if is_about_loss && start.seq > cited[0].seq {
+                Some((node, start))
+            } else {
+                None
+            }
         });
+
         let mut facts = Vec::new();
         if let Some((node, recovery)) = recovery {
             // Data that an earlier crash lost is still missing after a harmless one.
@@ -359,24 +415,25 @@ impl<'a> Builder<'a> {
                 let found = storage::explain_data_loss(trace, node, recovery);
                 (!found.is_empty()).then_some((recovery, found))
             });
+
             let (recovery, found) = explained.unwrap_or((recovery, Vec::new()));
             facts = found;
             let title = "Storage events (at most two appends or syncs are shown)";
             self.list(title, storage::storage_events(trace, node, recovery.seq));
         }
-        if facts.is_empty() && is_about_loss {
-            facts.extend(
-                cited.last().and_then(|last| storage::persisted_without_write(trace, last)),
-            );
+
+        if facts.is_empty()
+            && is_about_loss
+            && let Some(last) = cited.last()
+        {
+            facts.extend(storage::persisted_without_write(trace, last));
         }
+
         let is_final =
             |event: &&Event| event.kind == EventKind::Phase { name: Phase::DurabilityCheck };
-        let phase = trace.between(0..last).iter().rfind(is_final);
-        facts.extend(
-            phase.map(|phase| {
-                Fact::new(phase, Claim::FinalPowerFailure { at: DisplayTime(phase.at) })
-            }),
-        );
+        if let Some(phase) = trace.between(0..last).iter().rfind(is_final) {
+            facts.push(Fact::new(phase, Claim::FinalPowerFailure { at: DisplayTime(phase.at) }));
+        }
         facts
     }
 
@@ -392,36 +449,33 @@ impl<'a> Builder<'a> {
         let trace = self.trace;
         let stall = Stall::new(trace, start, end);
         findings.extend(stall.findings(affected));
+
         // Several nodes often show the same symptom.
         let mut seen = BTreeSet::new();
         findings.retain(|fact| seen.insert(fact.claim.name()));
         findings.truncate(MAX_FINDINGS);
-        let evidence =
-            findings.iter().flat_map(|fact| &fact.evidence).filter_map(|seq| trace.event(*seq));
+
         let waiting = op.map(|op| trace.of_operation(*op)).unwrap_or_default();
-        // Show what happened to a node after it had accepted a request that it never answered.
-        let accepted = waiting.iter().copied().rfind(|event| {
-            event.kind.name() == "op.request"
-                && node_of(event).is_some_and(|node| affected.contains(node))
-        });
-        let changes = accepted.into_iter().flat_map(|event| {
-            let later = trace.at(node_of(event).unwrap_or(0), event.seq..end.seq);
-            later.filter(|event| is_notable(event)).take(3).chain([event])
-        });
-        let mut timeline: Vec<Fact> =
-            sorted(evidence.chain(changes)).into_iter().map(Fact::event).collect();
-        let repeats = stall.repeats(affected);
+        let changes = changes_since_request(trace, &waiting, affected, end.seq);
+        let mut timeline: Vec<Fact> = sorted(evidence(trace, &findings).chain(changes))
+            .into_iter()
+            .map(Fact::event)
+            .collect();
+
         // The packets of a server say less than its log.
+        let repeats = stall.repeats(affected);
         if timeline.is_empty() && !trace.has_servers() {
             timeline.extend(repeats.iter().rev().take(TIMELINE_ROWS / 2).cloned());
         }
         if findings.is_empty() {
-            let faults = recent_faults(trace, NodeSet::first_n(NodeSet::MAX), end.seq);
+            let faults = recent_faults(trace, all_nodes(), end.seq);
             timeline.extend(faults.take(TIMELINE_ROWS / 2).map(Fact::event));
         }
+
         timeline.sort_by_key(|fact| fact.step);
         timeline.dedup();
         timeline.extend(states(trace, end));
+
         let errors = server::repeated_errors(trace, stall.reachable(), start, end.seq);
         self.section(ExplanationSection::ERRORS, errors);
         self.section("Repeating events", repeats);
@@ -433,7 +487,8 @@ impl<'a> Builder<'a> {
             "Last changes of role or commit index",
             sorted(changes.rev().take(TIMELINE_ROWS)),
         );
-        let nodes = if affected.is_empty() { NodeSet::first_n(NodeSet::MAX) } else { affected };
+
+        let nodes = if affected.is_empty() { all_nodes() } else { affected };
         self.conclude(findings, timeline, nodes, end);
     }
 
@@ -443,22 +498,14 @@ impl<'a> Builder<'a> {
         let step = findings.iter().find(|fact| fact.is_cause());
         self.explanation.marked = Some(step.map_or(last.seq, |fact| fact.step));
         self.explanation.findings = findings;
+
         if !timeline.is_empty() {
             let timeline =
                 ExplanationSection { title: ExplanationSection::TIMELINE, facts: timeline };
             self.explanation.sections.insert(0, timeline);
         }
-        let earlier = self.trace.between(0..last.seq).iter().rev();
-        let starts = earlier.clone().filter(|event| {
-            let EventKind::FaultStart { detail, .. } = &event.kind else { return false };
-            detail.nodes.is_empty() || !detail.nodes.intersection(nodes).is_empty()
-        });
-        let starts: Vec<&Event> = starts.take(TIMELINE_ROWS / 2).collect();
-        let ends = earlier.filter(|event| {
-            let EventKind::FaultEnd { fault, .. } = event.kind else { return false };
-            starts.iter().any(|start| start.kind.subject().fault == Some(fault))
-        });
-        self.list("Recent faults", sorted(ends.chain(starts.iter().copied())));
+
+        self.list("Recent faults", fault_periods(self.trace, nodes, last.seq));
         self.section("Last reported states", states(self.trace, last));
     }
 
@@ -478,14 +525,99 @@ impl<'a> Builder<'a> {
     /// Returns the explanation, with a copy of every event that it cites.
     fn finish(mut self) -> Explanation {
         self.explanation.sections.sort_by_key(ExplanationSection::position);
+
         let cited = self.explanation.facts().flat_map(|fact| &fact.evidence);
         let cited: Vec<&Event> = cited.filter_map(|seq| self.trace.event(*seq)).collect();
         let recovered = cited.iter().filter(|event| self.trace.is_recovered_entry(event));
         let recovered_entries = recovered.map(|event| event.seq).collect();
         let events = cited.into_iter().map(|event| (event.seq, event.clone())).collect();
+
         let about = explanation::abbreviate(&self.explanation.about);
         Explanation { about, events, recovered_entries, ..self.explanation }
     }
+}
+
+/// Returns the events that prove `facts`.
+fn evidence<'a>(trace: Trace<'a>, facts: &[Fact]) -> impl Iterator<Item = &'a Event> {
+    facts.iter().flat_map(|fact| &fact.evidence).filter_map(move |seq| trace.event(*seq))
+}
+
+/// Returns the events before `last` at the same node, latest first.
+fn preceding_events<'a>(trace: Trace<'a>, last: &Event) -> impl Iterator<Item = &'a Event> + Clone {
+    trace.at(actor_of(last).unwrap_or(0), 0..last.seq).rev()
+}
+
+/// Returns the causes of a stall that only servers have: damage that they have read, and a restart
+/// that failed. `nodes` are the nodes that `violation` names.
+fn server_stall_causes(
+    trace: Trace<'_>,
+    violation: &Violation,
+    nodes: NodeSet,
+    end: u64,
+) -> Vec<Fact> {
+    if !violation.is(Liveness::NotReady) {
+        // A damaged leader fails the requests of every node.
+        return Vec::from_iter(server::damage(trace, all_nodes(), end));
+    }
+
+    // The message is about the first node. The others may only be waiting for it.
+    let restart =
+        violation.nodes.first().and_then(|node| server::failed_restart(trace, *node, end));
+    server::damage(trace, nodes, end).into_iter().chain(restart).collect()
+}
+
+/// Returns whether `event` shows that `node`, which last started in the event `start`, can't recover
+/// what it has stored. Returns `None` if the node's state is needed, but unknown.
+fn has_failed_to_recover(
+    trace: Trace<'_>,
+    node: NodeId,
+    start: &Event,
+    event: &Event,
+) -> Option<bool> {
+    if let EventKind::DiskContents { found, .. } = &event.kind {
+        let end = found.first_index.saturating_add(found.entries.len() as u64).saturating_sub(1);
+        let synced = trace.state_before(event.seq).node(node)?.synced;
+        return Some(found.refused.is_some() || synced > Some(end.max(found.snapshot_index)));
+    }
+
+    // A node that has sent a message is taken to have completed its recovery.
+    let mut earlier = trace.at(node, 0..event.seq);
+    let has_sent = earlier.any(|own| own.seq > start.seq && index::sent(own).is_some());
+    Some(event.kind.terminates_node() && !has_sent)
+}
+
+/// Returns the last event in which one of the `affected` nodes received the request of a waiting
+/// operation, and that node's next few notable events before `end`.
+fn changes_since_request<'a>(
+    trace: Trace<'a>,
+    operation: &[&'a Event],
+    affected: NodeSet,
+    end: u64,
+) -> Vec<&'a Event> {
+    let request = operation.iter().rev().find_map(|event| match event.kind {
+        EventKind::Request { node, .. } if affected.contains(node) => Some((node, *event)),
+        _ => None,
+    });
+    let Some((node, request)) = request else { return Vec::new() };
+
+    let changes = trace.at(node, request.seq..end).filter(|event| is_notable(event));
+    changes.take(CONTEXT_CHANGES).chain([request]).collect()
+}
+
+/// Returns the starts and ends of the last few faults that involve `nodes` before the event `end`.
+fn fault_periods(trace: Trace<'_>, nodes: NodeSet, end: u64) -> Vec<&Event> {
+    let earlier = trace.between(0..end).iter().rev();
+    let starts = earlier.clone().filter(|event| {
+        let EventKind::FaultStart { detail, .. } = &event.kind else { return false };
+        detail.nodes.is_empty() || !detail.nodes.intersection(nodes).is_empty()
+    });
+    let starts: Vec<&Event> = starts.take(TIMELINE_ROWS / 2).collect();
+
+    let ends = earlier.filter(|event| {
+        let EventKind::FaultEnd { fault, .. } = event.kind else { return false };
+        starts.iter().any(|start| start.kind.subject().fault == Some(fault))
+    });
+    sorted(ends.chain(starts.iter().copied()))
 }
 
 /// Returns the cited event at which a violation happened.
@@ -507,12 +639,20 @@ fn last_step<'a>(cited: &[&'a Event], violation: &Violation) -> Option<&'a Event
 
 /// Returns a fact about the run's first violation, if it preceded `violation`.
 fn earlier_violation(trace: Trace<'_>, violation: &Violation, cited: &[&Event]) -> Option<Fact> {
-    let (_, first) = find_violation(trace.0, None).ok().filter(|(_, first)| !is_stall(first))?;
+    let (_, first) = find_violation(trace.0, None).ok()?;
+    if is_stall(first) {
+        return None;
+    }
+
     let step = trace.event(*first.core.last()?)?;
+    let is_earlier = step.seq < cited.last()?.seq || is_stall(violation) && step.at < violation.at;
+    if !is_earlier {
+        return None;
+    }
+
     let claim =
         Claim::EarlierViolation { signature: first.signature(), message: first.message.clone() };
-    let is_earlier = step.seq < cited.last()?.seq || is_stall(violation) && step.at < violation.at;
-    is_earlier.then(|| Fact { node: None, ..Fact::new(step, claim) })
+    Some(Fact { node: None, ..Fact::new(step, claim) })
 }
 
 /// Returns the faults, crashes and restarts that hit `nodes` before the event `end`, latest first.
@@ -574,12 +714,15 @@ fn retries(trace: Trace<'_>, op: OpId) -> Vec<&Event> {
 /// Returns the state of each node after the event `last`, unless all that is known is that they run.
 fn states(trace: Trace<'_>, last: &Event) -> Vec<Fact> {
     let table = trace.state_before(last.seq.saturating_add(1));
+    if table.nodes().all(|(_, state)| state.to_string() == "running") {
+        return Vec::new();
+    }
+
     let fact = |(node, state)| {
         let claim = Claim::State { state: Box::new(state) };
         Fact { node: Some(node), ..Fact::new(last, claim) }
     };
-    let is_informative = table.nodes().any(|(_, state)| state.to_string() != "running");
-    table.nodes().filter(|_| is_informative).map(fact).collect()
+    table.nodes().map(fact).collect()
 }
 
 /// Returns the events that appended, removed and applied the entries at `index` in a node's log.

@@ -29,6 +29,7 @@ fn completed(trace: Trace<'_>, id: OpId) -> Option<Completed<'_>> {
     else {
         return None;
     };
+
     let Outcome::Ok { index, path, .. } = **outcome else { return None };
     let replied =
         trace.cause(returned).filter(|reply| matches!(reply.kind, EventKind::Reply { .. }))?;
@@ -48,11 +49,13 @@ fn completed(trace: Trace<'_>, id: OpId) -> Option<Completed<'_>> {
 pub(super) fn examine(trace: Trace<'_>, ops: &[OpId]) -> Vec<Fact> {
     let done: Vec<Completed<'_>> = ops.iter().filter_map(|op| completed(trace, *op)).collect();
     let (reads, mut writes): (Vec<_>, Vec<_>) = done.iter().partition(|done| done.op.is_read());
+
     // If a read returned an overwritten value, the later write is the one that went missing.
     writes.sort_by_key(|write| std::cmp::Reverse(write.invoked.seq));
     let early = writes.first().and_then(|write| {
         answered_immediately(trace, write).or_else(|| answered_before_commit(trace, write))
     });
+
     let stale = reads.iter().rev().find_map(|read| {
         let mut earlier = writes.iter().filter(|write| write.returned.seq < read.invoked.seq);
         let lagging = earlier.find_map(|write| {
@@ -90,18 +93,25 @@ pub(super) fn repeated_put(
         let EventKind::Invoke { id, op } = &event.kind else { return None };
         matches!(&**op, Op::Put { value: own, .. } if own == value).then_some((*id, event))
     });
-    let (put, invoked) = puts.next().filter(|_| puts.next().is_none())?;
+    let (Some((put, invoked)), None) = (puts.next(), puts.next()) else { return None };
+
+    // A put that arrived several times may have been repeated by its client, and not by the node.
     let events = trace.of_operation(put);
     let requests = events.iter().filter(|event| matches!(event.kind, EventKind::Request { .. }));
+    if requests.count() != 1 {
+        return None;
+    }
+
     let replied = events.iter().find(|event| {
         matches!(event.kind, EventKind::Reply { result: ReplyKind::Ok, .. })
             && event.seq > write.invoked.seq
     })?;
     let earlier = trace.between(invoked.seq..write.invoked.seq.max(invoked.seq));
     let seen = earlier.iter().find(|event| value_of(event) == Some(value))?;
+
     let claim =
         Claim::AnsweredAfterOverwrite { op: put, read: seen.kind.subject().op?, write: write.id };
-    (requests.count() == 1).then(|| Fact::new(replied, claim).citing([seen, write.invoked]))
+    Some(Fact::new(replied, claim).citing([seen, write.invoked]))
 }
 
 /// Returns the value that a read has returned, if `event` is the end of one.
@@ -113,10 +123,14 @@ fn value_of(event: &Event) -> Option<&Value> {
 
 /// Returns a fact if `read` has no index, but came from a node that had not applied `write`.
 fn unapplied_write(trace: Trace<'_>, read: &Completed<'_>, write: &Completed<'_>) -> Option<Fact> {
-    let written = write.index.filter(|_| read.index.is_none())?;
+    let (None, Some(written)) = (read.index, write.index) else { return None };
     let applied = trace.state_before(read.replied.seq).node(node_of(read.replied)?)?.applied?;
+    if applied >= written {
+        return None;
+    }
+
     let claim = Claim::ReadBeforeApplying { op: read.id, applied, write: write.id, written };
-    (applied < written).then(|| Fact::new(read.replied, claim).citing([write.returned]))
+    Some(Fact::new(read.replied, claim).citing([write.returned]))
 }
 
 /// Returns a fact if the node that served `read` received it as a leader that had been replaced.
@@ -130,6 +144,7 @@ fn served_as_old_leader(trace: Trace<'_>, read: &Completed<'_>) -> Option<Fact> 
     if state.role != Some(Role::Leader.name()) {
         return None;
     }
+
     let Some(term) = state.term else { return served_after_election(trace, read, received) };
     trace.between(0..read.invoked.seq).iter().rev().find_map(|elected| {
         let leader_term = match (&elected.kind, raft(elected)) {
@@ -137,7 +152,11 @@ fn served_as_old_leader(trace: Trace<'_>, read: &Completed<'_>) -> Option<Fact> 
             (_, Some(RaftEvent::Role { role: Role::Leader, term, .. })) => term,
             _ => return None,
         };
-        let leader = node_of(elected).filter(|other| *other != node && leader_term > term)?;
+        let leader = node_of(elected)?;
+        if leader == node || leader_term <= term {
+            return None;
+        }
+
         let claim = Claim::ServedAsOldLeader { op: read.id, term, leader, leader_term };
         Some(Fact::new(received, claim).citing([elected]))
     })
@@ -146,34 +165,49 @@ fn served_as_old_leader(trace: Trace<'_>, read: &Completed<'_>) -> Option<Fact> 
 /// Returns a fact if another node became the leader after the one that `received` the `read`. Without
 /// terms, this needs a system that also reports when a leader steps down.
 fn served_after_election(trace: Trace<'_>, read: &Completed<'_>, received: &Event) -> Option<Fact> {
-    let has_role = |event: &Event, wanted| matches!(event.kind, EventKind::Role { role, .. } if role == wanted);
+    if !trace.0.iter().any(|event| has_role(event, Role::Follower)) {
+        return None;
+    }
+
     let node = node_of(received)?;
     let own = trace.at(node, 0..received.seq).rfind(|event| has_role(event, Role::Leader))?;
     let later = trace.between(own.seq..read.invoked.seq);
     let elected = later.iter().rfind(|event| has_role(event, Role::Leader))?;
-    let leader = node_of(elected).filter(|other| *other != node)?;
-    let reports_followers = trace.0.iter().any(|event| has_role(event, Role::Follower));
+    let leader = node_of(elected)?;
+    if leader == node {
+        return None;
+    }
+
     let claim = Claim::ServedAfterElection { op: read.id, leader, at: DisplayTime(elected.at) };
-    reports_followers.then(|| Fact::new(received, claim).citing([elected]))
+    Some(Fact::new(received, claim).citing([elected]))
+}
+
+/// Returns `true` if `event` says that the status of a node now has the role `wanted`.
+fn has_role(event: &Event, wanted: Role) -> bool {
+    matches!(event.kind, EventKind::Role { role, .. } if role == wanted)
 }
 
 /// Returns a fact if the system reports its leaders, and had none while `read` was in flight.
 fn served_without_leader(trace: Trace<'_>, read: &Completed<'_>) -> Option<Fact> {
     let is_election = |event: &Event| {
-        matches!(event.kind, EventKind::Role { role: Role::Leader, .. })
+        has_role(event, Role::Leader)
             || matches!(raft(event), Some(RaftEvent::Role { role: Role::Leader, .. }))
     };
     let elected = trace.between(0..read.replied.seq).iter().rfind(|event| is_election(event))?;
     let states = trace.state_before(read.invoked.seq);
     let has_leader = states.nodes().any(|(_, state)| state.role == Some(Role::Leader.name()));
-    let fact = Fact::new(read.replied, Claim::ServedWithoutLeader { op: read.id });
-    (!has_leader && elected.seq < read.invoked.seq).then(|| fact.citing([read.invoked]))
+    if has_leader || elected.seq >= read.invoked.seq {
+        return None;
+    }
+
+    Some(Fact::new(read.replied, Claim::ServedWithoutLeader { op: read.id }).citing([read.invoked]))
 }
 
 /// Returns a fact if a node acknowledged a write in the same step in which it received it, which
 /// leaves no time for replication.
 fn answered_immediately(trace: Trace<'_>, write: &Completed<'_>) -> Option<Fact> {
     let attempt = trace.cause(write.replied).filter(|cause| write.events.contains(cause))?;
+
     let count = |is_counted: fn(&EventKind) -> bool| {
         write
             .events
@@ -181,12 +215,14 @@ fn answered_immediately(trace: Trace<'_>, write: &Completed<'_>) -> Option<Fact>
             .filter(|event| event.seq <= write.replied.seq && is_counted(&event.kind))
             .count()
     };
+
     // A retry may be answered at once if an earlier attempt was accepted. Such an attempt has no
     // reply, because the client would not have retried after a successful one.
     let is_first = count(|kind| matches!(kind, EventKind::Request { .. }))
         == count(|kind| {
             matches!(kind, EventKind::Reply { result: ReplyKind::Ok | ReplyKind::Refused, .. })
         });
+
     let state = trace.state_before(write.replied.seq);
     let node = node_of(write.replied)?;
     let is_replicated = match state.node(node)?.members {
@@ -200,9 +236,12 @@ fn answered_immediately(trace: Trace<'_>, write: &Completed<'_>) -> Option<Fact>
                     .any(|event| matches!(event.kind, EventKind::AdminInvoke { .. }))
         }
     };
-    let fact = Fact::new(write.replied, Claim::AnsweredImmediately { op: write.id });
+    if !is_first || !is_replicated || write.path == ReadPath::Session {
+        return None;
+    }
+
     let received = write.events.iter().copied().find(|event| event.cause == attempt.seq);
-    (is_first && is_replicated && write.path != ReadPath::Session).then(|| fact.citing(received))
+    Some(Fact::new(write.replied, Claim::AnsweredImmediately { op: write.id }).citing(received))
 }
 
 /// Returns a fact if a client learned of a write's success before any node had committed it.
@@ -214,14 +253,22 @@ fn answered_before_commit(trace: Trace<'_>, write: &Completed<'_>) -> Option<Fac
             _ => None,
         });
     let (commit, committed) = commits.max_by_key(|(commit, _)| *commit)?;
+    if commit >= index {
+        return None;
+    }
+
     let claim = Claim::AnsweredBeforeCommit { op: write.id, index };
-    (commit < index).then(|| Fact::new(write.replied, claim).citing([committed]))
+    Some(Fact::new(write.replied, claim).citing([committed]))
 }
 
 /// Returns a fact if `read` was served at a lower index than the earlier `write`.
 fn missed_write(read: &Completed<'_>, write: &Completed<'_>) -> Option<Fact> {
-    let (index, written) =
-        read.index.zip(write.index).filter(|(index, written)| index < written)?;
+    let index = read.index?;
+    let written = write.index?;
+    if index >= written {
+        return None;
+    }
+
     let claim = Claim::ReadMissedWrite { op: read.id, index, write: write.id, written };
     let served = read.events.iter().copied().rfind(|event| {
         matches!(raft(event), Some(RaftEvent::Read { .. }))

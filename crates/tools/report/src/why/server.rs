@@ -75,6 +75,7 @@ pub(super) fn repeated_errors(
             groups.entry((*node, constant_words(text))).or_default().push(event);
         }
     }
+
     let severity = |words: &[String]| {
         PROBLEM_WORDS.iter().position(|marks| words.iter().any(|word| marks.contains(&&**word)))
     };
@@ -83,8 +84,11 @@ pub(super) fn repeated_errors(
         .filter_map(|((node, words), lines)| Some((severity(words)?, *node, words, lines)))
         .collect();
     problems.sort_by_key(|(severity, _, _, lines)| (*severity, Reverse(lines.len())));
+
+    // Nodes often log the same problem, which is worth quoting only once.
     let mut messages = BTreeSet::new();
     problems.retain(|(_, _, words, _)| messages.insert(*words));
+
     let mut quoted = BTreeSet::new();
     let (first, others): (Vec<_>, Vec<_>) =
         problems.into_iter().partition(|(_, node, ..)| quoted.insert(*node));
@@ -103,12 +107,16 @@ pub(super) fn damage(trace: Trace<'_>, nodes: NodeSet, end: u64) -> Option<Fact>
         let EventKind::DamageRead { node: node @ 1..=NodeSet::MAX, path } = &read.kind else {
             return None;
         };
+        if !nodes.contains(*node) {
+            return None;
+        }
+
         let rot = trace.at(*node, 0..read.seq).rfind(|event| {
             matches!(&event.kind,
                 EventKind::DiskFault { what: DiskFault::BitRot, path: file, .. } if file == path)
-        });
-        let rot = rot.filter(|_| nodes.contains(*node))?;
+        })?;
         let claim = Claim::ReadDamage { path: path.to_string(), at: DisplayTime(rot.at) };
+
         // Later reads may be of a file that has replaced the damaged one.
         let first = trace.at(*node, rot.seq..read.seq).find(|earlier| earlier.kind == read.kind);
         Some(Fact::new(first.unwrap_or(read), claim).citing([rot]))
@@ -125,12 +133,15 @@ pub(super) fn failed_restart(trace: Trace<'_>, node: NodeId, end: u64) -> Option
     let own = trace.at(node, 0..end.saturating_add(1));
     let ready = own.clone().rfind(|event| matches!(event.kind, EventKind::Ready { .. }));
     let later = own.filter(|event| ready.is_none_or(|ready| event.seq > ready.seq));
+
+    // Find the first restart that failed, or else the last one.
     let first_stop = later.clone().find(|event| event.kind.terminates_node())?;
     let is_start = |event: &&Event| matches!(event.kind, EventKind::Start { .. });
     let first_start = later.clone().filter(is_start).find(|start| start.seq > first_stop.seq)?;
     let failure = later.clone().filter(|event| event.seq > first_start.seq).find(is_failure);
     let limit = failure.map_or(end, |failure| failure.seq);
     let start = later.clone().filter(is_start).rfind(|start| start.seq < limit)?;
+
     let stops = later.filter(|event| event.kind.terminates_node() && event.seq < start.seq);
     let stops: Vec<&Event> = stops.collect();
     let stop = *stops.last()?;
@@ -139,6 +150,7 @@ pub(super) fn failed_restart(trace: Trace<'_>, node: NodeId, end: u64) -> Option
         let fact = Fact::new(stop, Claim::InterruptedRepeatedly { count: stops.len(), at });
         return Some(fact.citing(stops.into_iter().rev().take(MAX_STOPS)).citing([start]));
     }
+
     let claim = match ready {
         Some(_) => Claim::NeverRecovered { at },
         None => Claim::FirstStartInterrupted { at },

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use squall_checker::Replica;
 use squall_history::Outcome;
+use squall_system::options::MILLISECOND;
 use squall_system::{EntryKind, HaltReason, MessageKind, Nanos, NodeId, NodeSet, RaftEvent, Role};
 use squall_trace::{DropReason, Event, EventKind, ReplyKind};
 
@@ -19,6 +20,9 @@ use crate::state::{NodeState, StateTable};
 
 /// The minimum number of occurrences for an event to count as repeating.
 const MIN_REPEATS: usize = 3;
+
+/// The number of events from the end of a causal chain that a fact about a loop cites.
+const LOOP_EVIDENCE: usize = 3;
 
 /// Groups events that have the same kind, node, peer and outcome, in order of first occurrence.
 pub(super) fn group<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<Vec<&'a Event>> {
@@ -36,6 +40,7 @@ pub(super) fn group<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<Vec<&'a 
         let kind = (event.kind.name(), event.kind.message_label());
         groups.entry((subject.node, link, kind, outcome)).or_default().push(event);
     }
+
     let mut groups: Vec<_> = groups.into_values().collect();
     groups.sort_by_key(|events| events[0].seq);
     groups
@@ -89,25 +94,28 @@ pub(super) struct Stall<'a> {
 impl<'a> Stall<'a> {
     /// Examines a stall that lasted from the time `start` until the event `end`.
     pub(super) fn new(trace: Trace<'a>, start: Nanos, end: &Event) -> Self {
-        let since = DisplayTime(start.midpoint(end.at) / 1_000_000 * 1_000_000);
+        // The window starts at a whole millisecond, so that the displayed time is exact.
+        let since = DisplayTime(start.midpoint(end.at) / MILLISECOND * MILLISECOND);
         let events = trace.between(0..end.seq);
         let (earlier, window) = events.split_at(events.partition_point(|event| event.at < since.0));
+
         let mut groups = group(window.iter().filter(|event| is_activity(event)));
         groups.retain(|events| {
             events.len() >= MIN_REPEATS && events[0].at < events[events.len() - 1].at
         });
-        let endpoints = |name| {
-            let events = window.iter().filter(|event| event.kind.name() == name);
-            node_set(
-                events
-                    .filter_map(|event| event.kind.subject().message)
-                    .flat_map(|id| [id.from, id.to]),
-            )
-        };
+
         let before = StateTable::after(earlier);
         let now = StateTable::after(events);
+
+        let endpoints = |name| {
+            let events = window.iter().filter(|event| event.kind.name() == name);
+            let messages = events.filter_map(|event| event.kind.subject().message);
+            node_set(messages.flat_map(|id| [id.from, id.to]))
+        };
+        let cut_off = endpoints("msg.send").difference(endpoints("msg.recv"));
         let running = node_set(now.nodes().filter(|(_, state)| state.up).map(|(id, _)| id));
-        let reachable = running.difference(endpoints("msg.send").difference(endpoints("msg.recv")));
+        let reachable = running.difference(cut_off);
+
         Stall { trace, window, since, before, now, groups, reachable, end: end.seq }
     }
 
@@ -134,6 +142,7 @@ impl<'a> Stall<'a> {
     pub(super) fn findings(&self, affected: NodeSet) -> Vec<Fact> {
         let mut facts: Vec<Fact> =
             self.groups.iter().filter_map(|events| self.message_loop(events)).collect();
+
         let running = self.reachable.iter().filter_map(|id| Some((id, self.now.replica(id)?)));
         let leaders = running.filter(|(_, replica)| replica.role == Role::Leader);
         let mut members =
@@ -150,6 +159,7 @@ impl<'a> Stall<'a> {
             facts.extend(self.nobody_campaigns());
         }
         facts.extend(self.reachable.iter().filter_map(|node| self.not_applying(node)));
+
         // Blame a stopped member only if nothing else explains why the running nodes are stuck.
         let suspects = if facts.is_empty() { members.union(affected) } else { affected };
         facts.extend(suspects.iter().filter_map(|node| self.stayed_down(node)));
@@ -185,6 +195,7 @@ impl<'a> Stall<'a> {
         let count = events.len();
         let since = self.since;
         let link = last.kind.subject().message.filter(|link| self.reachable.contains(link.to))?;
+
         let is_stuck = |node| {
             self.states(node)
                 .is_some_and(|(old, new, _)| (old.last, old.applied) == (new.last, new.applied))
@@ -201,7 +212,7 @@ impl<'a> Stall<'a> {
             }
             _ => return None,
         };
-        Some(Fact::new(last, claim).citing(self.trace.causes(last).take(3)))
+        Some(Fact::new(last, claim).citing(self.trace.causes(last).take(LOOP_EVIDENCE)))
     }
 
     /// Returns a fact if a node kept receiving messages from the node `from` but sent it none.
@@ -213,10 +224,13 @@ impl<'a> Stall<'a> {
             })
         };
         let received: Vec<&Event> = on_link("msg.recv", (from, node)).collect();
-        let last = received.last().filter(|_| received.len() >= MIN_REPEATS)?;
+        if received.len() < MIN_REPEATS || on_link("msg.send", (node, from)).next().is_some() {
+            return None;
+        }
+
+        let last = received.last()?;
         let claim = Claim::Ignored { from, count: received.len(), since: self.since };
-        let fact = self.fact(last.seq, claim, &[last.cause, self.now.replica(node)?.since.role]);
-        fact.filter(|_| on_link("msg.send", (node, from)).next().is_none())
+        self.fact(last.seq, claim, &[last.cause, self.now.replica(node)?.since.role])
     }
 
     /// Returns a fact if a node is in a later term than the leader, is sent none of the entries that
@@ -228,7 +242,13 @@ impl<'a> Stall<'a> {
             let claim = Claim::InLaterTerm { term: own.term, leader, leader_term: theirs.term };
             return self.fact(own.since.role, claim, &[theirs.since.role]);
         }
-        let (last, _) = new.last.filter(|_| old.last == new.last)?;
+
+        // A node whose log is still changing is not stuck.
+        if old.last != new.last {
+            return None;
+        }
+
+        let (last, _) = new.last?;
         let carries_entries = |event: &&Event| {
             sent(event).is_some_and(|(to, summary)| {
                 to == node
@@ -248,13 +268,16 @@ impl<'a> Stall<'a> {
             let claim = Claim::NotReplicating { to: node, own: end, theirs: last, since };
             return Some(self.fact(step, claim, &[own.log.seq_at(last)])?.citing(outcome));
         }
+
         let index = led.commit?.min(last);
         let commit = new.commit?;
         let is_held =
             own.log.term_at(index).is_some_and(|term| theirs.log.term_at(index) == Some(term));
+        if !is_held || commit >= index {
+            return None;
+        }
         let claim = Claim::CommitNotLearned { leader, index, commit };
         self.fact(own.since.commit, claim, &[theirs.since.commit])
-            .filter(|_| is_held && commit < index)
     }
 
     /// Returns a fact if the leader has not stepped down after its removal, has not committed an
@@ -264,6 +287,7 @@ impl<'a> Stall<'a> {
         let used = new.members?;
         let commit = new.commit?;
         let (index, term) = old.last?;
+
         let is_voter = used.voters.union(used.outgoing).contains(leader);
         if !is_voter && old.members == new.members && old.commit >= Some(used.index) {
             let claim = Claim::LeadsAfterRemoval { index: used.index };
@@ -273,25 +297,31 @@ impl<'a> Stall<'a> {
                 &[replica.since.role, replica.since.commit],
             );
         }
+
         if commit >= index {
-            let is_stuck = !used.outgoing.is_empty() && old.members == new.members;
+            if used.outgoing.is_empty() || old.members != new.members {
+                return None;
+            }
             let since = replica.since;
             let claim = Claim::StayedJoint { index: used.index };
-            return self
-                .fact(since.configuration, claim, &[since.role, since.commit])
-                .filter(|_| is_stuck);
+            return self.fact(since.configuration, claim, &[since.role, since.commit]);
         }
-        let copies = node_set(self.reachable.iter().filter(|node| {
-            let holds =
-                |other: &Replica| other.log.term_at(index) == Some(term) && other.durable >= index;
-            self.before.replica(*node).is_some_and(holds)
-        }));
-        let fact = self.fact(
-            replica.log.seq_at(index),
-            Claim::NotCommitting { index, commit, copies },
-            &[replica.since.commit],
+
+        // A leader commits only entries of its own term by counting their copies (Raft §5.4.2).
+        if term != replica.term || new.synced.is_none() {
+            return None;
+        }
+        let holds =
+            |other: &Replica| other.log.term_at(index) == Some(term) && other.durable >= index;
+        let copies = node_set(
+            self.reachable.iter().filter(|node| self.before.replica(*node).is_some_and(holds)),
         );
-        fact.filter(|_| term == replica.term && new.synced.is_some() && used.has_quorum(copies))
+        if !used.has_quorum(copies) {
+            return None;
+        }
+
+        let claim = Claim::NotCommitting { index, commit, copies };
+        self.fact(replica.log.seq_at(index), claim, &[replica.since.commit])
     }
 
     /// Returns a fact if the system labels its vote requests, and none was sent during the window.
@@ -301,19 +331,16 @@ impl<'a> Stall<'a> {
                 matches!(summary.kind, MessageKind::Vote | MessageKind::PreVote)
             })
         };
-        let last = self
-            .trace
-            .between(0..self.end)
-            .iter()
-            .rfind(is_request)
-            .filter(|last| last.at < self.since.0)?;
-        let changes = self.trace.between(last.seq..self.end).iter().rev();
-        let mut changes =
-            changes.filter(|event| matches!(raft(event), Some(RaftEvent::Role { .. })));
-        let fact =
-            Fact::new(changes.next().unwrap_or(last), Claim::NobodyCampaigns { since: self.since });
+        let last = self.trace.between(0..self.end).iter().rfind(is_request)?;
         let has_roles = self.now.node(node_of(last)?)?.term.is_some();
-        has_roles.then_some(Fact { node: None, ..fact })
+        if last.at >= self.since.0 || !has_roles {
+            return None;
+        }
+
+        let mut later = self.trace.between(last.seq..self.end).iter();
+        let change = later.rfind(|event| matches!(raft(event), Some(RaftEvent::Role { .. })));
+        let fact = Fact::new(change.unwrap_or(last), Claim::NobodyCampaigns { since: self.since });
+        Some(Fact { node: None, ..fact })
     }
 
     /// Returns a fact if a node applied nothing during the window, although it had committed
@@ -322,9 +349,11 @@ impl<'a> Stall<'a> {
         let (old, new, replica) = self.states(node)?;
         let commit = old.commit?;
         let applied = new.applied?;
+        if old.applied != new.applied || applied >= commit {
+            return None;
+        }
+
         let claim = Claim::NotApplying { commit, applied };
-        let fact =
-            self.fact(self.before.replica(node)?.since.commit, claim, &[replica.since.applied]);
-        fact.filter(|_| old.applied == new.applied && applied < commit)
+        self.fact(self.before.replica(node)?.since.commit, claim, &[replica.since.applied])
     }
 }

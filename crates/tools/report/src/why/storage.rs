@@ -14,19 +14,22 @@ use squall_trace::{CrashKind, Event, EventKind, PanicInfo};
 use super::fact::{Claim, DisplayTime, Fact};
 use super::index::{Trace, is_process_event, node_of, raft};
 
-/// Returns the name and event of the last disk fault before `before` that may have destroyed data
+/// The number of appends and syncs that a list of storage events shows.
+const MAX_ROUTINE_EVENTS: usize = 2;
+
+/// Returns the kind and event of the last disk fault before `before` that may have destroyed data
 /// that the node had synced.
 pub(super) fn last_data_loss_fault<'a>(
     trace: Trace<'a>,
     node: NodeId,
     before: u64,
-) -> Option<(&'static str, &'a Event)> {
+) -> Option<(DiskFault, &'a Event)> {
     use DiskFault::{BitRot, LyingSync, Misdirect, Restore, Unreadable, Wipe};
     trace.at(node, 0..before).rev().find_map(|event| match event.kind {
         EventKind::DiskFault {
             what: what @ (BitRot | LyingSync | Misdirect | Restore | Unreadable | Wipe),
             ..
-        } => Some((what.name(), event)),
+        } => Some((what, event)),
         _ => None,
     })
 }
@@ -61,15 +64,24 @@ struct UnsyncedChanges<'a> {
 }
 
 impl<'a> UnsyncedChanges<'a> {
+    /// Returns the changes of `node` that are unsynced just before the event `end`.
+    fn before(trace: Trace<'a>, node: NodeId, end: u64) -> Self {
+        let mut unsynced = UnsyncedChanges::default();
+        trace.at(node, 0..end).for_each(|event| unsynced.observe(event));
+        unsynced
+    }
+
     /// Updates the set of unsynced changes with the node's next event.
     fn observe(&mut self, event: &'a Event) {
         if is_power_failure(event) {
-            (self.writes, self.directory_changes) = Default::default();
+            self.writes.clear();
+            self.directory_changes.clear();
         }
         if let EventKind::WriteBack { path, .. } = &event.kind {
             self.writes.remove(&**path);
             self.directory_changes.retain(|file, _| parent_directory(file) != &**path);
         }
+
         let Some((act, path)) = disk_operation(event) else { return };
         match act {
             EffectKind::Create | EffectKind::Link => {
@@ -88,10 +100,12 @@ impl<'a> UnsyncedChanges<'a> {
                 let EventKind::Disk { source: Some(source), .. } = &event.kind else { return };
                 let source = &**source;
                 self.move_directory(source, path);
+
                 self.directory_changes.remove(source);
                 self.files.remove(source);
                 self.files.insert(path.to_owned(), true);
                 self.directory_changes.insert(path, event);
+
                 self.writes.remove(path);
                 if let Some((write, _)) = self.writes.remove(source) {
                     self.writes.insert(path, (write, Some(event)));
@@ -120,6 +134,7 @@ impl<'a> UnsyncedChanges<'a> {
             _ => (path, is_synced),
         };
         self.files = std::mem::take(&mut self.files).into_iter().map(moved).collect();
+
         let is_outside =
             |path: &str| !path.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'));
         self.writes.retain(|path, _| is_outside(path));
@@ -135,9 +150,12 @@ pub(super) fn unsynced_name(
     reply: &Event,
     crash: &Event,
 ) -> Option<Fact> {
-    let node = node_of(crash).filter(|node| node_of(reply) == Some(*node))?;
-    let mut unsynced = UnsyncedChanges::default();
-    trace.at(node, 0..crash.seq).for_each(|event| unsynced.observe(event));
+    let node = node_of(crash)?;
+    if node_of(reply) != Some(node) {
+        return None;
+    }
+
+    let unsynced = UnsyncedChanges::before(trace, node, crash.seq);
     let change = unsynced.directory_changes.get(path).filter(|change| change.seq < reply.seq)?;
     Some(Fact::new(reply, Claim::UnsyncedName { path: path.to_owned() }).citing([change, crash]))
 }
@@ -147,8 +165,7 @@ pub(super) fn lost_writes<'a>(trace: Trace<'a>, crash: &Event) -> Vec<&'a Event>
     let EventKind::Crash { node, how: CrashKind::Power, lost_bytes: 1.., .. } = crash.kind else {
         return Vec::new();
     };
-    let mut unsynced = UnsyncedChanges::default();
-    trace.at(node, 0..crash.seq).for_each(|event| unsynced.observe(event));
+    let unsynced = UnsyncedChanges::before(trace, node, crash.seq);
     unsynced.writes.into_values().map(|(write, _)| write).collect()
 }
 
@@ -158,12 +175,16 @@ pub(super) fn only_damaged_file(trace: Trace<'_>, crash: &Event) -> Option<Fact>
     else {
         return None;
     };
-    let mut unsynced = UnsyncedChanges::default();
-    trace.at(node, 0..crash.seq).for_each(|event| unsynced.observe(event));
+    if lost_bytes == 0 && torn_writes == 0 {
+        return None;
+    }
+
+    let mut unsynced = UnsyncedChanges::before(trace, node, crash.seq);
     let (path, (write, _)) = unsynced.writes.pop_first()?;
-    let is_certain = unsynced.writes.is_empty() && (lost_bytes > 0 || torn_writes > 0);
-    let fact = Fact::new(crash, Claim::OnlyDamagedFile { path: path.to_owned() });
-    is_certain.then(|| fact.citing([write]))
+    if !unsynced.writes.is_empty() {
+        return None;
+    }
+    Some(Fact::new(crash, Claim::OnlyDamagedFile { path: path.to_owned() }).citing([write]))
 }
 
 /// Returns the first event between `change` and `stop` in which the node acts as if its change to
@@ -200,88 +221,166 @@ fn first_dependent_step<'a>(
 /// If an injected disk fault accounts for the loss, it is the only fact. Otherwise, the facts
 /// describe ignored I/O errors, unsynced writes and unsynced directory changes.
 pub(super) fn explain_data_loss(trace: Trace<'_>, node: NodeId, recovery: &Event) -> Vec<Fact> {
-    let mut process = trace.at(node, 0..recovery.seq);
-    let stop = Some(recovery).filter(|event| is_power_failure(event));
-    let Some(stop) = stop.or_else(|| process.rfind(|event| event.kind.terminates_node())) else {
-        return Vec::new();
-    };
     if repeats_earlier_panic(trace, recovery) {
         return Vec::new();
     }
-    let node_events = trace.at(node, 0..stop.seq);
-    let mut unsynced = UnsyncedChanges::default();
-    node_events.clone().for_each(|event| unsynced.observe(event));
-    let error_message = match &recovery.kind {
-        EventKind::Raft { .. } => String::new(),
-        kind => squall_trace::text::describe_event(kind),
-    };
-    let words: BTreeSet<&str> = error_message.split([' ', ':', ',', ';', '`', '"', '\'']).collect();
-    let is_named =
-        |(act, path)| (act != EffectKind::SyncDir && words.contains(path)).then_some(path);
-    let named_files: BTreeSet<&str> =
-        node_events.clone().filter_map(disk_operation).filter_map(is_named).collect();
-    let is_relevant =
-        |path: &str| named_files.is_empty() || path.is_empty() || named_files.contains(path);
+    let Some(loss) = DataLoss::new(trace, node, recovery) else { return Vec::new() };
+    if let Some(fact) = loss.disk_fault(recovery) {
+        return vec![fact];
+    }
 
-    let started = node_events
-        .clone()
-        .rfind(|event| matches!(event.kind, EventKind::Start { .. }))
-        .map_or(0, |start| start.seq);
-    // A lying sync during the recovery can't explain what the preceding crash lost.
-    let fault = last_data_loss_fault(trace, node, recovery.seq)
-        .filter(|(fault, event)| event.seq < stop.seq || *fault != DiskFault::LyingSync.name());
-    if let Some((fault, event)) = fault.or_else(|| last_data_loss_fault(trace, node, stop.seq))
-        && let EventKind::DiskFault { what, path, .. } = &event.kind
-        && (is_relevant(path) && event.seq > started || *what == DiskFault::LyingSync)
-        // The trace of a server shows whether it has read the damage.
-        && !(*what == DiskFault::BitRot && trace.has_servers())
-    {
-        return vec![Fact::new(recovery, Claim::DiskDamaged { fault }).citing([event])];
-    }
-    let failures = node_events.filter_map(|event| match &event.kind {
-        EventKind::Disk { path, error: Some(_), .. } if is_relevant(path) => Some((&**path, event)),
-        _ => None,
-    });
-    let failures: Vec<(&str, &Event)> = failures.collect();
-    let ignored =
-        |(path, failed): &(&str, &Event)| persisted_after_error(trace, path, failed, stop.seq);
-    // Recovery stops at the first corrupt record, so if the error names a file, report the first
-    // ignored failure on that file.
-    let mut ignored = failures.iter().filter_map(ignored);
-    let mut facts =
-        Vec::from_iter(if named_files.is_empty() { ignored.next_back() } else { ignored.next() });
-    let lost_data = !matches!(stop.kind, EventKind::Crash { lost_bytes: 0, .. });
-    for (&path, &(write, rename)) in unsynced.writes.iter().filter(|(path, _)| is_relevant(path)) {
-        // A failed sync discards unsynced data, just like a power failure.
-        let failure = failures.iter().find(|(file, event)| *file == path && event.seq > write.seq);
-        let power_failure = (is_power_failure(stop) && lost_data).then_some(stop);
-        let Some(loss) = power_failure.or(failure.map(|(_, event)| *event)) else { continue };
-        let is_new = unsynced.files.get(path) == Some(&false);
-        let Some(step) =
-            rename.or_else(|| first_dependent_step(trace, (path, write), stop, is_new))
-        else {
-            continue;
-        };
-        let path = path.to_owned();
-        let claim = match raft(step) {
-            Some(RaftEvent::Recovered { .. }) => Claim::RecoveredWithoutSync { path },
-            _ if rename.is_some() => Claim::RenamedBeforeSync { path },
-            _ => Claim::UnsyncedWrite { path },
-        };
-        facts.push(Fact::new(step, claim).citing([write, loss, stop]));
-    }
-    for (&path, &change) in unsynced.directory_changes.iter().filter(|_| is_power_failure(stop)) {
-        let step =
-            first_dependent_step(trace, (path, change), stop, true).filter(|_| is_relevant(path));
-        let claim = Claim::UnsyncedName { path: path.to_owned() };
-        facts.extend(step.map(|step| Fact::new(step, claim).citing([change, stop])));
-    }
+    let unsynced = UnsyncedChanges::before(trace, node, loss.stop.seq);
+    let mut facts = Vec::from_iter(loss.ignored_error());
+    facts.extend(loss.unsynced_writes(&unsynced));
+    facts.extend(loss.unsynced_names(&unsynced));
+
     // Without reports of what is durable, only an error message shows that a file had to be.
-    if !trace.reports_persistence() && named_files.is_empty() {
+    if !trace.reports_persistence() && loss.named_files.is_empty() {
         facts.retain(|fact| matches!(fact.claim, Claim::RenamedBeforeSync { .. }));
     }
+
     // A step can be a client's event, which belongs to no node.
     facts.into_iter().map(|fact| Fact { node: Some(node), ..fact }).collect()
+}
+
+/// A stop of a node, after which data may be missing from its disk.
+struct DataLoss<'a> {
+    trace: Trace<'a>,
+    node: NodeId,
+    stop: &'a Event,
+    /// The node's files that the error message of its recovery names.
+    named_files: BTreeSet<&'a str>,
+}
+
+impl<'a> DataLoss<'a> {
+    /// Examines the last stop of `node` up to the event `recovery`, if it has had one.
+    fn new(trace: Trace<'a>, node: NodeId, recovery: &'a Event) -> Option<Self> {
+        let stop = if is_power_failure(recovery) {
+            recovery
+        } else {
+            trace.at(node, 0..recovery.seq).rfind(|event| event.kind.terminates_node())?
+        };
+
+        let error_message = match &recovery.kind {
+            EventKind::Raft { .. } => String::new(),
+            kind => squall_trace::text::describe_event(kind),
+        };
+        let words: BTreeSet<&str> =
+            error_message.split([' ', ':', ',', ';', '`', '"', '\'']).collect();
+        let named_files = trace
+            .at(node, 0..stop.seq)
+            .filter_map(disk_operation)
+            .filter(|(act, path)| *act != EffectKind::SyncDir && words.contains(path))
+            .map(|(_, path)| path)
+            .collect();
+
+        Some(DataLoss { trace, node, stop, named_files })
+    }
+
+    /// Returns `false` if the error message rules out `path`, because it names only other files.
+    fn is_relevant(&self, path: &str) -> bool {
+        self.named_files.is_empty() || path.is_empty() || self.named_files.contains(path)
+    }
+
+    /// Returns a fact if an injected disk fault accounts for the loss that `recovery` shows.
+    fn disk_fault(&self, recovery: &Event) -> Option<Fact> {
+        let DataLoss { trace, node, stop, .. } = *self;
+
+        // A lying sync during the recovery can't explain what the preceding crash lost.
+        let (fault, event) = match last_data_loss_fault(trace, node, recovery.seq)? {
+            (DiskFault::LyingSync, event) if event.seq >= stop.seq => {
+                last_data_loss_fault(trace, node, stop.seq)?
+            }
+            last => last,
+        };
+
+        // The trace of a server shows whether it has read the damage.
+        if fault == DiskFault::BitRot && trace.has_servers() {
+            return None;
+        }
+
+        let EventKind::DiskFault { path, .. } = &event.kind else { return None };
+        let started = trace.last_start(node, stop.seq).map_or(0, |start| start.seq);
+        let is_to_blame =
+            fault == DiskFault::LyingSync || self.is_relevant(path) && event.seq > started;
+        if !is_to_blame {
+            return None;
+        }
+        Some(Fact::new(recovery, Claim::DiskDamaged { fault: fault.name() }).citing([event]))
+    }
+
+    /// Returns the node's failed operations on relevant files, each with its path.
+    fn failures(&self) -> impl DoubleEndedIterator<Item = (&'a str, &'a Event)> {
+        self.trace.at(self.node, 0..self.stop.seq).filter_map(|event| match &event.kind {
+            EventKind::Disk { path, error: Some(_), .. } if self.is_relevant(path) => {
+                Some((&**path, event))
+            }
+            _ => None,
+        })
+    }
+
+    /// Returns a fact if the node has ignored a failed disk operation.
+    fn ignored_error(&self) -> Option<Fact> {
+        let mut ignored = self.failures().filter_map(|(path, failed)| {
+            persisted_after_error(self.trace, path, failed, self.stop.seq)
+        });
+
+        // Recovery stops at the first corrupt record, so if the error names a file, report the first
+        // ignored failure on that file.
+        if self.named_files.is_empty() { ignored.next_back() } else { ignored.next() }
+    }
+
+    /// Returns a fact for each relevant file with a write that the node relied on, and that may have
+    /// been lost.
+    fn unsynced_writes(&self, unsynced: &UnsyncedChanges<'a>) -> Vec<Fact> {
+        let DataLoss { trace, stop, .. } = *self;
+        let stop_lost_data =
+            is_power_failure(stop) && !matches!(stop.kind, EventKind::Crash { lost_bytes: 0, .. });
+
+        let explain = |path: &str, write: &'a Event, rename: Option<&'a Event>| {
+            let loss = if stop_lost_data {
+                stop
+            } else {
+                // A failed sync discards unsynced data, just like a power failure.
+                self.failures().find(|(file, event)| *file == path && event.seq > write.seq)?.1
+            };
+
+            let is_new = unsynced.files.get(path) == Some(&false);
+            let step =
+                rename.or_else(|| first_dependent_step(trace, (path, write), stop, is_new))?;
+
+            let path = path.to_owned();
+            let claim = match raft(step) {
+                Some(RaftEvent::Recovered { .. }) => Claim::RecoveredWithoutSync { path },
+                _ if rename.is_some() => Claim::RenamedBeforeSync { path },
+                _ => Claim::UnsyncedWrite { path },
+            };
+            Some(Fact::new(step, claim).citing([write, loss, stop]))
+        };
+
+        let relevant = unsynced.writes.iter().filter(|(path, _)| self.is_relevant(path));
+        relevant.filter_map(|(path, &(write, rename))| explain(path, write, rename)).collect()
+    }
+
+    /// Returns a fact for each relevant file with a name that the node relied on, and that may have
+    /// been lost.
+    fn unsynced_names(&self, unsynced: &UnsyncedChanges<'a>) -> Vec<Fact> {
+        let DataLoss { trace, stop, .. } = *self;
+        if !is_power_failure(stop) {
+            return Vec::new();
+        }
+
+        let mut facts = Vec::new();
+        for (&path, &change) in &unsynced.directory_changes {
+            if self.is_relevant(path)
+                && let Some(step) = first_dependent_step(trace, (path, change), stop, true)
+            {
+                let claim = Claim::UnsyncedName { path: path.to_owned() };
+                facts.push(Fact::new(step, claim).citing([change, stop]));
+            }
+        }
+        facts
+    }
 }
 
 /// Returns `true` if `recovery` failed with the same message as an earlier panic during normal
@@ -307,14 +406,19 @@ fn persisted_after_error(trace: Trace<'_>, path: &str, failed: &Event, stop: u64
     let persisted = trace
         .at(node, failed.seq..stop)
         .find(|event| matches!(raft(event), Some(RaftEvent::Persisted { .. })))?;
+
     let between = trace.at(node, failed.seq..persisted.seq);
     let is_repaired = between.clone().filter_map(disk_operation).any(|(act, file)| {
         file == path && [EffectKind::Write, EffectKind::Truncate, EffectKind::Rename].contains(&act)
     });
+    if is_repaired {
+        return None;
+    }
+
+    // The node may have stopped and started again in between.
+    let restart = between.filter(|event| is_process_event(event)).take(2);
     let fact = Fact::new(persisted, Claim::PersistedAfterError { path: path.to_owned() });
-    (!is_repaired).then(|| {
-        fact.citing([failed]).citing(between.filter(|event| is_process_event(event)).take(2))
-    })
+    Some(fact.citing([failed]).citing(restart))
 }
 
 /// Returns a fact if the node recovered an older term in the event `recovery` than it had reported as
@@ -328,24 +432,28 @@ pub(super) fn persisted_without_write(trace: Trace<'_>, recovery: &Event) -> Opt
         RaftEvent::Persisted { term, .. } if term > recovered => Some((event, term)),
         _ => None,
     })?;
+
     let enters = |event: &&Event| match raft(event) {
         Some(RaftEvent::Role { term: entered, .. }) => entered == term,
         _ => false,
     };
     let entered = trace.at(node, 0..report.seq).find(enters)?;
+
     // A node may report its role only after it has written the term.
     let since = trace.cause(entered)?.seq;
     let uses_disk = |range| trace.at(node, range).any(|event| disk_operation(event).is_some());
-    let is_certain = uses_disk(0..since) && !uses_disk(since..report.seq);
-    is_certain.then(|| Fact::new(report, Claim::PersistedWithoutWrite { term }).citing([entered]))
+    if !uses_disk(0..since) || uses_disk(since..report.seq) {
+        return None;
+    }
+    Some(Fact::new(report, Claim::PersistedWithoutWrite { term }).citing([entered]))
 }
 
 /// Returns a fact if the process that ended in `stop` failed to append to a file, and then appended
 /// to it without a truncation in between, which can leave a gap or half a record in a log.
 pub(super) fn appended_after_error(trace: Trace<'_>, stop: &Event) -> Option<Fact> {
     let node = node_of(stop)?;
-    let is_start = |event: &&Event| matches!(event.kind, EventKind::Start { .. });
-    let started = trace.at(node, 0..stop.seq).rfind(is_start).map_or(0, |start| start.seq);
+    let started = trace.last_start(node, stop.seq).map_or(0, |start| start.seq);
+
     let mut failures = BTreeMap::new();
     trace.at(node, started..stop.seq).find_map(|event| {
         let EventKind::Disk { act, path, error, .. } = &event.kind else { return None };
@@ -371,7 +479,7 @@ pub(super) fn appended_after_error(trace: Trace<'_>, stop: &Event) -> Option<Fac
 /// Returns the events before `end` that changed a node's storage or stopped the node, oldest first.
 /// Includes only the last two appends or syncs, because they are routine.
 pub(super) fn storage_events<'a>(trace: Trace<'a>, node: NodeId, end: u64) -> Vec<&'a Event> {
-    let mut routine_budget = 0..2;
+    let mut routine_budget = 0..MAX_ROUTINE_EVENTS;
     let is_shown = |event: &&Event| match (&event.kind, disk_operation(event)) {
         _ if node_of(event) != Some(node) => false,
         (_, Some((EffectKind::Append | EffectKind::Sync, _))) => routine_budget.next().is_some(),
