@@ -194,22 +194,12 @@ claims! {
         "has rejected {count} appends from n{leader} since {since}, and its log has not grown.",
     SnapshotLoop { to: NodeId, count: usize, since: DisplayTime }
         "has sent n{to} {count} snapshot messages since {since}, but n{to} has applied nothing.",
-    MessagesTooLarge { to: NodeId, count: usize, since: DisplayTime }
-        "has sent n{to} {count} messages since {since} that were dropped because of their size.",
     NotReplicating { to: NodeId, own: u64, theirs: u64, since: DisplayTime }
         "has sent n{to} neither entries nor a snapshot since at least {since}, although it is the \
          leader and n{to}'s log ends at index {theirs}, while its own ends at index {own}.",
     NotCommitting { index: u64, commit: u64, copies: NodeSet }
         "left its commit index at {commit}, although it is the leader and its entry {index} is \
          durable on a quorum, {copies}.",
-    CommitNotLearned { leader: NodeId, index: u64, commit: u64 }
-        "left its commit index at {commit}, although it has the entries that n{leader} committed \
-         up to index {index}.",
-    NotApplying { commit: u64, applied: u64 }
-        "committed index {commit}, but applied only up to index {applied}.",
-    LeadsAfterRemoval { index: u64 }
-        "is still the leader, although it has committed the configuration at index {index}, in \
-         which it is not a voter.",
     StayedJoint { index: u64 }
         "is the leader and is able to commit entries, but has not left the joint configuration at \
          index {index}.",

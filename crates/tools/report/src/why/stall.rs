@@ -1,9 +1,9 @@
 //! Explains why a cluster stopped making progress.
 //!
-//! Each entry passes through a pipeline: a leader is elected, the leader replicates and commits the
-//! entry, and every node learns of the commit and applies the entry. This module looks for the
-//! stage whose input is ready but which produces no output. It examines only the second half of the
-//! stall, called the *window*, by which time the transient effects of the last fault are over.
+//! Each entry passes through a pipeline: a leader is elected, which replicates the entry and then
+//! commits it. This module looks for the stage whose input is ready but which produces no output.
+//! It examines only the second half of the stall, called the *window*, by which time the transient
+//! effects of the last fault are over.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use squall_checker::Replica;
 use squall_history::Outcome;
 use squall_system::options::MILLISECOND;
 use squall_system::{EntryKind, HaltReason, MessageKind, Nanos, NodeId, NodeSet, RaftEvent, Role};
-use squall_trace::{DropReason, Event, EventKind, ReplyKind};
+use squall_trace::{Event, EventKind, ReplyKind};
 
 use super::fact::{Claim, DisplayTime, Fact};
 use super::index::{Trace, is_process_event, node_of, node_set, raft, sent};
@@ -138,7 +138,7 @@ impl<'a> Stall<'a> {
         groups.into_iter().filter_map(|events| repeated(events)).collect()
     }
 
-    /// Returns facts about the stages (election, replication, commit or apply) that are stuck.
+    /// Returns facts about the stages (election, replication or commit) that are stuck.
     pub(super) fn findings(&self, affected: NodeSet) -> Vec<Fact> {
         let mut facts: Vec<Fact> =
             self.groups.iter().filter_map(|events| self.message_loop(events)).collect();
@@ -158,7 +158,6 @@ impl<'a> Stall<'a> {
         } else {
             facts.extend(self.nobody_campaigns());
         }
-        facts.extend(self.reachable.iter().filter_map(|node| self.not_applying(node)));
 
         // Blame a stopped member only if nothing else explains why the running nodes are stuck.
         let suspects = if facts.is_empty() { members.union(affected) } else { affected };
@@ -188,8 +187,7 @@ impl<'a> Stall<'a> {
         is_unexpected.then(|| Fact::new(stop, Claim::StayedDown {}))
     }
 
-    /// Returns a fact if a group of repeating events consists of snapshots, rejected appends, or
-    /// messages that were dropped because of their size.
+    /// Returns a fact if a group of repeating events consists of snapshots or rejected appends.
     fn message_loop(&self, events: &[&Event]) -> Option<Fact> {
         let last = *events.last()?;
         let count = events.len();
@@ -200,15 +198,13 @@ impl<'a> Stall<'a> {
             self.states(node)
                 .is_some_and(|(old, new, _)| (old.last, old.applied) == (new.last, new.applied))
         };
-        let claim = match sent(last).map(|(_, summary)| (summary.kind, summary.reject)) {
-            Some((MessageKind::Snapshot, _)) if is_stuck(link.to) => {
+        let (_, summary) = sent(last)?;
+        let claim = match (summary.kind, summary.reject) {
+            (MessageKind::Snapshot, _) if is_stuck(link.to) => {
                 Claim::SnapshotLoop { to: link.to, count, since }
             }
-            Some((MessageKind::AppendResponse, Some(true))) if is_stuck(link.from) => {
+            (MessageKind::AppendResponse, Some(true)) if is_stuck(link.from) => {
                 Claim::RejectionLoop { leader: link.to, count, since }
-            }
-            _ if matches!(last.kind, EventKind::Drop { why: DropReason::Size, .. }) => {
-                Claim::MessagesTooLarge { to: link.to, count, since }
             }
             _ => return None,
         };
@@ -233,8 +229,8 @@ impl<'a> Stall<'a> {
         self.fact(last.seq, claim, &[last.cause, self.now.replica(node)?.since.role])
     }
 
-    /// Returns a fact if a node is in a later term than the leader, is sent none of the entries that
-    /// it lacks, or doesn't commit the entries that it has.
+    /// Returns a fact if a node is in a later term than the leader, or is sent none of the entries
+    /// that it lacks.
     fn stuck_follower(&self, node: NodeId, leader: NodeId) -> Option<Fact> {
         let (old, new, own) = self.states(node)?;
         let (led, _, theirs) = self.states(leader)?;
@@ -243,12 +239,12 @@ impl<'a> Stall<'a> {
             return self.fact(own.since.role, claim, &[theirs.since.role]);
         }
 
-        // A node whose log is still changing is not stuck.
-        if old.last != new.last {
+        let (last, _) = new.last?;
+        let is_left_behind = old.last == new.last && led.last?.0 > last;
+        if !is_left_behind {
             return None;
         }
 
-        let (last, _) = new.last?;
         let carries_entries = |event: &&Event| {
             sent(event).is_some_and(|(to, summary)| {
                 to == node
@@ -259,44 +255,24 @@ impl<'a> Stall<'a> {
             })
         };
         let previous = self.trace.at(leader, 0..self.end).rfind(carries_entries);
-        if led.last?.0 > last && previous.is_none_or(|event| event.at < self.since.0) {
-            let end = theirs.log.last_index();
-            let since = self.since;
-            let step = previous.map_or(theirs.log.seq_at(end), |event| event.seq);
-            let outcome =
-                self.trace.between(step..self.end).iter().find(|event| event.cause == step);
-            let claim = Claim::NotReplicating { to: node, own: end, theirs: last, since };
-            return Some(self.fact(step, claim, &[own.log.seq_at(last)])?.citing(outcome));
-        }
-
-        let index = led.commit?.min(last);
-        let commit = new.commit?;
-        let is_held =
-            own.log.term_at(index).is_some_and(|term| theirs.log.term_at(index) == Some(term));
-        if !is_held || commit >= index {
+        if previous.is_some_and(|event| event.at >= self.since.0) {
             return None;
         }
-        let claim = Claim::CommitNotLearned { leader, index, commit };
-        self.fact(own.since.commit, claim, &[theirs.since.commit])
+
+        let end = theirs.log.last_index();
+        let step = previous.map_or(theirs.log.seq_at(end), |event| event.seq);
+        let outcome = self.trace.between(step..self.end).iter().find(|event| event.cause == step);
+        let claim = Claim::NotReplicating { to: node, own: end, theirs: last, since: self.since };
+        Some(self.fact(step, claim, &[own.log.seq_at(last)])?.citing(outcome))
     }
 
-    /// Returns a fact if the leader has not stepped down after its removal, has not committed an
-    /// entry that a quorum stores, or has not left a joint configuration.
+    /// Returns a fact if the leader has not committed an entry that a quorum stores, or has not left
+    /// a joint configuration.
     fn stuck_leader(&self, leader: NodeId) -> Option<Fact> {
         let (old, new, replica) = self.states(leader)?;
         let used = new.members?;
         let commit = new.commit?;
         let (index, term) = old.last?;
-
-        let is_voter = used.voters.union(used.outgoing).contains(leader);
-        if !is_voter && old.members == new.members && old.commit >= Some(used.index) {
-            let claim = Claim::LeadsAfterRemoval { index: used.index };
-            return self.fact(
-                replica.since.configuration,
-                claim,
-                &[replica.since.role, replica.since.commit],
-            );
-        }
 
         if commit >= index {
             if used.outgoing.is_empty() || old.members != new.members {
@@ -341,19 +317,5 @@ impl<'a> Stall<'a> {
         let change = later.rfind(|event| matches!(raft(event), Some(RaftEvent::Role { .. })));
         let fact = Fact::new(change.unwrap_or(last), Claim::NobodyCampaigns { since: self.since });
         Some(Fact { node: None, ..fact })
-    }
-
-    /// Returns a fact if a node applied nothing during the window, although it had committed
-    /// entries that it had not applied.
-    fn not_applying(&self, node: NodeId) -> Option<Fact> {
-        let (old, new, replica) = self.states(node)?;
-        let commit = old.commit?;
-        let applied = new.applied?;
-        if old.applied != new.applied || applied >= commit {
-            return None;
-        }
-
-        let claim = Claim::NotApplying { commit, applied };
-        self.fact(self.before.replica(node)?.since.commit, claim, &[replica.since.applied])
     }
 }

@@ -6,7 +6,7 @@ use squall_system::{
     DiskFault, EffectKind, HaltReason, MessageKind, MessageSummary, NodeSet, Op, RaftEvent,
     ReadPath, Role,
 };
-use squall_trace::{CrashKind, DropReason, EventKind, MessageId, PanicInfo, Phase, ReplyKind};
+use squall_trace::{CrashKind, EventKind, MessageId, PanicInfo, Phase, ReplyKind};
 
 use crate::why::builder::{TraceBuilder, request};
 
@@ -527,8 +527,6 @@ fn stall_is_blamed_on_the_stage_that_produces_no_output() {
         ([done, behind], Snapshot, alive, &["SnapshotLoop"]),
         ([[2, 1, 1]; 2], Heartbeat, alive, &["NotCommitting"]),
         ([[2, 1, 1], behind], Append, alive, &[]),
-        ([done, [2, 1, 1]], Heartbeat, alive, &["CommitNotLearned"]),
-        ([done, [2, 2, 1]], Heartbeat, alive, &["NotApplying"]),
     ] {
         assert_eq!(stall(pair(progress), request, response), expected, "{progress:?} {request:?}");
     }
@@ -553,32 +551,5 @@ fn missing_election_is_reported_only_if_the_system_labels_its_vote_requests() {
         let mut trace = TraceBuilder::cluster(2);
         trace.deliver((1, 2), kind, 1, 0);
         assert_eq!(stall(trace, MessageKind::Other, None), expected);
-    }
-}
-
-#[test]
-fn oversized_messages_explain_a_stall() {
-    let mut trace = pair([[2, 2, 2], [1, 1, 1]]);
-    let kind = MessageKind::Append;
-    for _ in 0..30 {
-        trace.deliver((2, 1), MessageKind::HeartbeatResponse, 1, 0);
-        let message = trace.send((1, 2), kind, 1, 1);
-        trace.add(EventKind::Drop { message, kind, name: None, why: DropReason::Size, fault: 0 });
-    }
-    assert_eq!(
-        claims(&explain_as(trace, ("liveness", "not-converged"), &[])),
-        ["MessagesTooLarge"]
-    );
-}
-
-#[test]
-fn removed_leader_must_step_down_once_its_removal_is_committed() {
-    for (commit, expected) in [(2, &["LeadsAfterRemoval"][..]), (1, &[])] {
-        let mut trace = pair([[2, commit, commit], [commit; 3]]);
-        let voters = [2].into_iter().collect();
-        let none = NodeSet::EMPTY;
-        trace.raft_event(1, RaftEvent::Conf { index: 2, voters, outgoing: none, learners: none });
-        let response = MessageSummary::new(MessageKind::AppendResponse);
-        assert_eq!(stall(trace, MessageKind::Append, Some(response)), expected);
     }
 }

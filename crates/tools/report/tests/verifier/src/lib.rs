@@ -10,7 +10,7 @@ use std::path::Path;
 use squall_history::{OpId, Outcome};
 use squall_report::why::{Claim, DisplayTime, ExplainTarget, Explanation, Fact, explain_failure};
 use squall_system::{EffectKind, MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent, Role};
-use squall_trace::{CrashKind, DropReason, Event, EventKind, Phase, ReplyKind};
+use squall_trace::{CrashKind, Event, EventKind, Phase, ReplyKind};
 
 /// Reads a trace file and calls [`verify_violations`].
 ///
@@ -685,15 +685,6 @@ impl<'a> Check<'a> {
                 sent(to, since).filter(|message| message.kind == Snapshot).count() == count
                     && earlier(to, since).applied == self.model(to, end).applied
             }
-            Claim::MessagesTooLarge { to, count, since } => {
-                let drops = self.before(end).filter(|event| {
-                    let EventKind::Drop { message, why: DropReason::Size, .. } = event.kind else {
-                        return false;
-                    };
-                    (message.from, message.to) == (node, to) && event.at >= since.0
-                });
-                drops.count() >= count
-            }
             Claim::NotReplicating { to, own, theirs, since } => {
                 let has_data = |sent: MessageSummary| {
                     sent.kind == Snapshot || sent.kind == Append && sent.entries != Some(0)
@@ -727,22 +718,6 @@ impl<'a> Check<'a> {
                 (own.is_leader() && own.commit? == commit && commit < index)
                     && (is_majority(voters) && is_majority(outgoing))
                     && copies.iter().all(|other| holds(self.model(other, end)))
-            }
-            Claim::CommitNotLearned { leader, index, commit } => {
-                let own = own();
-                let theirs = self.model(leader, end);
-                (own.commit? == commit && commit < index && index <= theirs.commit?)
-                    && own.log.get(&index)? == theirs.log.get(&index)?
-            }
-            Claim::NotApplying { commit, applied } => {
-                let own = own();
-                own.commit? >= commit && own.applied? == applied && applied < commit
-            }
-            Claim::LeadsAfterRemoval { index } => {
-                let (at, [voters, outgoing, _]) = own().configuration?;
-                own().is_leader()
-                    && (at == index && own().commit? >= index)
-                    && !voters.union(outgoing).contains(node)
             }
             Claim::StayedJoint { index } => {
                 let (at, [_, outgoing, _]) = own().configuration?;
