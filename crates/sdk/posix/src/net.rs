@@ -350,8 +350,8 @@ impl Connection {
             return;
         }
 
-        // The end of the stream counts as a byte, but is not in the buffer.
         let was_writable = self.is_writable();
+        // The end of the stream counts as a byte, but is not in the buffer.
         let len = self.unacknowledged.len().min((count - self.acknowledged) as usize);
         self.unacknowledged.drain(..len);
         self.acknowledged = count;
@@ -387,7 +387,8 @@ impl Connection {
 
     /// Returns the segments for the unacknowledged bytes from position `start` on.
     fn segments(&mut self, start: usize) -> Vec<Segment> {
-        // Each segment carries an acknowledgment, so no separate one is needed.
+        // Each segment carries an acknowledgment, which replaces the delayed one. That one is
+        // canceled even if there is no segment to send, so the peer may have to retransmit.
         self.ack_at = None;
         let ack = self.received;
 

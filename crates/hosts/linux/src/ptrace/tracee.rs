@@ -197,7 +197,9 @@ impl HostProcess {
                 sys::set_signal_info(thread.id, &info.encode())?;
                 delivered = signal;
             } else if signal == CALL_BOUNDARY {
-                // On x86-64, Linux sets `rax` to `-ENOSYS` before it runs a call.
+                // On x86-64, Linux sets `rax` to `-ENOSYS` before it runs a call. The return from a
+                // call that fails with `ENOSYS` looks the same, so a signal then waits for a later
+                // stop.
                 let is_entry = thread.registers.rax as i64 == -i64::from(libc::ENOSYS);
                 let may_deliver = !is_entry && thread.signal.is_none();
                 if may_deliver && !pending.without(thread.signal_mask()).is_empty() {

@@ -180,11 +180,14 @@ fn interrupt_runaways(observed: &Observed, stop: &Receiver<()>) {
         if current != Running::NONE
             && let Some(total) = sys::cpu_time(current.process())
         {
+            // The host reports a process's total, so add only the time since its last sample.
             let known = used.insert(current.process(), total).unwrap_or_default();
             let new = total.as_millis().saturating_sub(known.as_millis());
             observed.cpu_milliseconds.fetch_add(new as u64, Relaxed);
         }
 
+        // The value includes a sequence number, so it repeats only if the thread has not stopped
+        // for the kernel since the last look. A process over the memory limit is stopped at once.
         let is_suspect =
             current != Running::NONE && (current == previous || is_too_large(current.process()));
         if is_suspect {

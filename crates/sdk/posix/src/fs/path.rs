@@ -128,9 +128,10 @@ impl FileSystem {
                 symlinks += 1;
                 require(symlinks <= MAX_SYMLINKS, ELOOP)?;
 
-                // A relative target starts in the link's directory, which is still `place`.
                 has_trailing_slash |= names.is_empty() && target.ends_with('/');
                 names.extend(components(target));
+
+                // A relative target starts in the link's directory, which is still `place`.
                 if target.starts_with('/') {
                     place = Place::Host(String::new());
                 }

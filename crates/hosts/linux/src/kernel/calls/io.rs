@@ -245,7 +245,8 @@ impl Kernel {
             Object::Random => Ok(random_bytes(&mut self.random, len as usize)),
             Object::ThreadName(id) => {
                 // This object has no offset, so it turns into `/dev/null` to make the next read
-                // return the end of the file.
+                // return the end of the file. Unlike on Linux, a short read loses the rest of the
+                // name, and later writes to this description don't rename the thread.
                 let line = self.threads.get(id).map(|thread| format!("{}\n", thread.name));
                 *object = Object::Null;
                 Ok(line.unwrap_or_default().into_bytes())
@@ -259,7 +260,9 @@ impl Kernel {
             Object::Counter(_) | Object::Timer(_) if len < u64::BYTES as u64 => errno(EINVAL),
             Object::Counter(Counter { count: 0, .. }) => errno(EAGAIN),
             Object::Counter(counter) => {
-                // Only a full counter is reported as unwritable.
+                // `poll` reports only a full counter as unwritable. Unlike on Linux, this read
+                // doesn't wake a writer that is blocked because its amount doesn't fit in a lower
+                // count.
                 if counter.count >= Counter::MAX {
                     self.scheduler.notify();
                 }
@@ -417,7 +420,8 @@ impl Kernel {
             }
         };
 
-        // As on Linux, a partial write returns its length instead of the error.
+        // A partial write returns its length instead of the error. Linux's TCP keeps a reset for
+        // the next call, but here it has already been taken from the socket, and is lost.
         match failure {
             Err(Break::Errno(_)) if written > 0 => Ok(written),
             failure => failure,

@@ -446,7 +446,8 @@ impl Kernel {
                 result => result,
             };
 
-            // As on Linux, a partial read returns its length instead of the error.
+            // A partial read returns its length instead of the error. Linux's TCP keeps a reset for
+            // the next call, but here it has already been taken from the socket, and is lost.
             let message = match result {
                 Err(Break::Errno(_)) if filled > 0 => Message::new(Vec::new()),
                 result => result?,

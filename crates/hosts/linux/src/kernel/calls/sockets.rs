@@ -193,8 +193,8 @@ impl Kernel {
             (Family::Unix(_) | Family::Netlink(_), _) => errno(EINVAL),
         });
 
-        // A blocking socket waits for the outcome. Any other call returns the original error
-        // instead of `EAGAIN`.
+        // A blocking socket waits for the outcome. If the socket is nonblocking or its timeout has
+        // passed, `block` fails with `EAGAIN`, but `connect` must return its own error.
         match result {
             Err(Break::Errno(error @ (EINPROGRESS | EALREADY | EAGAIN))) => {
                 match self.block(call, &open, timeout) {

@@ -82,7 +82,7 @@ impl Kernel {
                 let deadline = timeout()?.map(|time| self.to_monotonic(clock, time));
                 wait(call, futex, value, extra, deadline)
             }
-            // As on Linux, a limit of 0 still wakes one waiter.
+            // As on Linux, these two commands wake one waiter even if the limit is 0.
             FUTEX_WAKE => Ok(self.wake_futex(futex, u32::MAX, value.max(1))),
             FUTEX_WAKE_BITSET => Ok(self.wake_futex(futex, extra, value.max(1))),
             FUTEX_CMP_REQUEUE if call.memory.read(word)? != extra => errno(EAGAIN),
