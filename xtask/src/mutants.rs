@@ -337,7 +337,7 @@ fn sweep(
             Err(RecvTimeoutError::Timeout) => Value::Null,
             Err(RecvTimeoutError::Disconnected) => break,
         };
-        // Keep reading until the sweep exits, but stop measuring it.
+        // The result is settled, so the time that the sweep needs to exit must not count.
         if is_spent || search.finding.is_some() {
             continue;
         }

@@ -29,17 +29,20 @@ impl Model for Bank {
         let mut accounts: BTreeMap<&str, i64> = pairs
             .map(|(name, sum)| (name, sum.parse().expect("the balance is an integer")))
             .collect();
+
         let mut words = argument.split(' ');
         let mut next =
             || words.next().expect("a transfer has a source, a destination and an amount");
         let from = next();
         let to = next();
         let amount = next().parse::<i64>().expect("the amount is an integer");
+
         let is_enough = *accounts.entry(from).or_insert(OPENING_BALANCE) >= amount;
         if is_enough {
             *accounts.entry(from).or_insert(OPENING_BALANCE) -= amount;
             *accounts.entry(to).or_insert(OPENING_BALANCE) += amount;
         }
+
         let state: Vec<String> =
             accounts.iter().map(|(name, sum)| format!("{name}={sum}")).collect();
         (state.join(" "), is_enough.to_string())

@@ -117,7 +117,8 @@ impl ExercisedChecks {
             EventKind::DiskContents { found, .. } if found.refused.is_none() => {
                 self.mark(Prerequisite::ReadBack);
             }
-            // The power failure of the final durability check has no fault.
+            // The power failure of the final durability check has no fault. Neither has the kill
+            // that restarts a server after a disk error, which this arm mistakes for it.
             EventKind::Crash { fault: None, .. } => self.final_power_failure = Some(event.seq),
             _ => {}
         }

@@ -23,7 +23,6 @@ impl RecordFile {
         file.sync_all()?;
 
         // The rename is durable only once the directory has been synced.
-        // The rename is durable only once the directory has been synced.
         fs::rename(&temporary, path)?;
         File::open(path.parent().expect("a file has a parent directory"))?.sync_all()?;
 
@@ -53,7 +52,6 @@ impl RecordFile {
             rest = tail;
         }
 
-        // `create` writes the first record atomically, so that one can't be torn.
         // `create` writes the first record atomically, so that one can't be torn.
         if records.is_empty() || (0..rest.len()).any(|start| decode(&rest[start..]).is_some()) {
             let name = path.file_name().unwrap_or_default().display();

@@ -120,7 +120,8 @@ impl<'a> Datum<'a> {
             Json::Bool(value) => Datum::Bool(*value),
             Json::Number(number) if !number.is_f64() => Datum::Integer(number.to_string().into()),
             Json::Number(number) => match number.as_f64() {
-                // The parser may have rounded larger numbers, so they can't be compared.
+                // From this magnitude on, the parser may have rounded distinct integers to the same
+                // float, so such numbers can't be compared.
                 Some(float) if float.abs() < INEXACT_FLOATS_START => {
                     if float.fract() == 0.0 {
                         Datum::Integer((float as i64).to_string().into())

@@ -423,8 +423,8 @@ impl FrontierSearch<'_> {
                 *exhausted |= slots & !from.done == 0;
             }
 
-            // The operations in a group are interchangeable, so try only the most urgent one of
-            // each status.
+            // The operations in a group are interchangeable, except that those in `either` need not
+            // be linearized. Try the earliest deadline among those, and among the others.
             let in_slots = groups.iter().flat_map(|&group| {
                 let left = group & !from.done;
                 [left & from.either, left & !from.either]

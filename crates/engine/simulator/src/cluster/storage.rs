@@ -82,7 +82,8 @@ impl Storage {
 
         let mut stalled = 0;
         if let Some(Stall { fault, until, is_permanent }) = self.stall {
-            // A permanent stall holds up operations even after its planned end.
+            // A permanent stall outlasts its planned end. One nanosecond is enough to make the
+            // operation block, because the node postpones its completion while `is_hung` holds.
             stalled = until.saturating_sub(world.now() + delay).max(is_permanent.into());
             if stalled > 0 {
                 let path = effect.path().clone();

@@ -317,6 +317,7 @@ fn lighten_workload(scenario: &mut Scenario, rng: &mut RngStream) {
         let first = rng.uniform_between(0, len - count);
         workload.script.drain(first as usize..(first + count) as usize);
     } else if cluster.clients > 0 && rng.uniform_below(2) == 0 {
+        // Taking the larger of two draws favors removing only a few clients.
         cluster.clients =
             rng.uniform_below(cluster.clients).max(rng.uniform_below(cluster.clients));
         workload.readers = rng.uniform_between(0, workload.readers.min(cluster.clients));

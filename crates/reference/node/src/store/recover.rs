@@ -322,6 +322,9 @@ impl WalReplay {
             let applied = items.and_then(|items| self.record(sequence, offset, items));
             applied.map_err(|reason| corrupt(&location(sequence, offset), reason))?;
             offset = frame.end;
+
+            // The link is written after the next segment's header, so that header's chain checksum
+            // refers to the record before the link.
             if !self.has_next {
                 self.chain = frame.crc;
                 watermark = frame.watermark;
@@ -329,6 +332,8 @@ impl WalReplay {
             }
         }
 
+        // A record's watermark is the length that had been synced when it was written. Nothing
+        // shows that the bytes beyond the last watermark are durable, so recovery rewrites them.
         let durable = usize::try_from(watermark).unwrap_or(usize::MAX);
         self.unsynced = bytes.get(durable..self.position as usize).unwrap_or_default().to_vec();
         Ok(())

@@ -201,12 +201,16 @@ fn first_dependent_step<'a>(
     let reports_persistence = trace.reports_persistence();
     let mut later = trace.between(change.seq.saturating_add(1)..stop.seq).iter();
     later.find(|event| match (&event.kind, raft(event), disk_operation(event)) {
+        // A successful response is only indirect evidence that the node considers the change
+        // durable, so it counts only if the system has no `Persisted` events to say so.
         (EventKind::Return { node, outcome, .. }, ..) => {
             let is_success = matches!(**outcome, Outcome::Ok { .. });
             is_success && Some(*node) == node_of(change) && !reports_persistence
         }
         _ if node_of(event) != node_of(change) => false,
         (_, Some(RaftEvent::Persisted { .. }), _) => true,
+        // The cause of a recovery is the node's start. If that follows the change, the node has
+        // recovered data that an earlier process left unsynced.
         (_, Some(RaftEvent::Recovered { .. }), _) => needs_ordering || event.cause > change.seq,
         (_, Some(RaftEvent::SnapshotTaken { .. } | RaftEvent::Compact { .. }), _) => needs_ordering,
         (.., Some((EffectKind::Append | EffectKind::Write | EffectKind::Remove, other))) => {

@@ -734,7 +734,8 @@ impl Knowledge {
         let commit = if kind == Snapshot { message.index } else { message.commit };
         let commit = commit.unwrap_or(u64::MAX);
         self.declared_commit = self.declared_commit.max(commit);
-        // A heartbeat has no consistency check, so its commit index counts as verified.
+        // A heartbeat has no consistency check, so the follower has to trust that the leader has
+        // limited the commit index to the entries that match.
         let verified = peer.verified.index.max(if kind == Heartbeat { commit } else { 0 });
         self.committable = self.committable.max(self.declared_commit.min(verified));
     }

@@ -147,7 +147,9 @@ impl<R: Rules> Search<'_, R> {
             let position = open.iter().fold(0, |hash, call| hash ^ mix(*call as u64 | 1 << 63));
             if self.visited.insert(position ^ self.rules.fingerprint(open), &[]) {
                 let mut moves = self.rules.moves(open, meter)?;
-                // Moves are popped from the end, so dead ends go first and the best move last.
+                // Moves are popped from the end, so the one whose dead end is latest is tried
+                // first. The sort is stable, so reversing makes ties go to the move that the rules
+                // list first.
                 moves.reverse();
                 moves.sort_by_key(|(_, dead_end_at)| *dead_end_at);
                 let bytes = below

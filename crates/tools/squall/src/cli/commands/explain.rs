@@ -36,7 +36,6 @@ fn explanation(word: &str, context: &Context) -> Result<String, CommandError> {
         _ => {}
     }
 
-    // The first kind of term that knows the word wins.
     let fixed_terms = [error_code, exit_code, check, signature, variation, event];
     fixed_terms
         .into_iter()
