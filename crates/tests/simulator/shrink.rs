@@ -94,7 +94,7 @@ fn generic_failure_shrinks_to_named_anomaly() {
     let plan = squall_simulator::build_plan(&scenario, seed);
     let small = shrunk(&plan, unnamed, 400_000);
     assert_ne!(small.signature, unnamed);
-    assert!(small.signature.starts_with("linearizable/"), "{}", small.signature);
+    assert!(squall_scenario::is_same_failure(unnamed, &small.signature), "{}", small.signature);
     assert!(small.size[1].operations <= 6, "{:?}", small.size);
 }
 

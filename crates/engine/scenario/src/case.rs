@@ -75,7 +75,7 @@ pub enum ExpectedCaseVerdict {
     /// The case must fail.
     Fail {
         /// The expected signature: `check/kind`, or `check/*` to accept any violation of that
-        /// check.
+        /// check. It is compared with [`is_same_failure`](crate::is_same_failure).
         signature: String,
         /// The signatures of the other violations that the run may have.
         also: Vec<String>,

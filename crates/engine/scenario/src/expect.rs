@@ -3,6 +3,7 @@
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_system::options::{MAX_INT_OPTION, MILLISECOND};
+use squall_trace::CheckCategory;
 
 use crate::syntax::quantity::format_duration;
 use crate::syntax::reader::{Reader, Table};
@@ -42,6 +43,25 @@ pub fn signature_matches(pattern: &str, signature: &str) -> bool {
         Some(check) => signature.starts_with(check),
         None => pattern == signature,
     }
+}
+
+/// Returns `true` if the signature `found` counts as the failure `expected`, which may be a
+/// [pattern](signature_matches).
+///
+/// All anomalies of linearizability and durability count as one failure. A lost write can show as a
+/// stale read, a lost update or a missing entry, depending only on which operation comes next.
+///
+/// ```
+/// use squall_scenario::is_same_failure;
+///
+/// assert!(is_same_failure("linearizable/stale-read", "linearizable/value-reappeared"));
+/// assert!(!is_same_failure("liveness/no-leader", "liveness/no-commit"));
+/// ```
+#[must_use]
+pub fn is_same_failure(expected: &str, found: &str) -> bool {
+    let is_anomaly =
+        |signature| CheckCategory::of_signature(signature) == Some(CheckCategory::DataSafety);
+    signature_matches(expected, found) || (is_anomaly(expected) && is_anomaly(found))
 }
 
 /// Upper bounds on the distribution of recovery times, in nanoseconds of virtual time.

@@ -10,7 +10,7 @@ use std::fmt;
 use squall_trace::{CheckId, CoveragePoint};
 
 use crate::case::{Case, ExpectedCaseVerdict};
-use crate::expect::{SweepExpectation, signature_matches};
+use crate::expect::{SweepExpectation, is_same_failure, signature_matches};
 use crate::scenario::Scenario;
 
 /// The results of one or more runs, as far as expectations refer to them.
@@ -62,21 +62,6 @@ pub enum Requirement {
     TimedRecovery,
 }
 
-impl Requirement {
-    fn is_met_by(&self, evidence: &Evidence) -> bool {
-        match self {
-            Requirement::Failure(pattern) => {
-                evidence.signatures.iter().any(|found| signature_matches(pattern, found))
-            }
-            Requirement::Coverage(point) => evidence.coverage.contains(point),
-            Requirement::Check(name) => evidence.checks.get(name) == Some(&true),
-            Requirement::TimedRecovery => {
-                evidence.checks.get(CheckId::Recovery.name()) != Some(&false)
-            }
-        }
-    }
-}
-
 /// Completes a sentence whose subject is the scenario.
 impl fmt::Display for Requirement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -103,6 +88,8 @@ pub struct Expectations {
     /// The patterns of the allowed signatures.
     allowed: Vec<String>,
     required: Vec<Requirement>,
+    /// Whether signatures are compared with [`is_same_failure`], as they are for a case.
+    merges_anomalies: bool,
 }
 
 /// The differences between [`Expectations`] and [`Evidence`].
@@ -122,6 +109,7 @@ impl Expectations {
         Expectations {
             allowed: [required_failures, also].concat(),
             required: failures.chain(points).chain(recovery).collect(),
+            merges_anomalies: false,
         }
     }
 
@@ -134,10 +122,31 @@ impl Expectations {
     #[must_use]
     pub fn judge(&self, evidence: &Evidence) -> Judgement {
         let is_allowed =
-            |found: &str| self.allowed.iter().any(|pattern| signature_matches(pattern, found));
+            |found: &str| self.allowed.iter().any(|pattern| self.matches(pattern, found));
         let unexpected = evidence.signatures.iter().filter(|found| !is_allowed(found));
-        let unmet = self.required.iter().filter(|required| !required.is_met_by(evidence));
+        let unmet = self.required.iter().filter(|required| !self.is_met(required, evidence));
         Judgement { unexpected: unexpected.cloned().collect(), unmet: unmet.cloned().collect() }
+    }
+
+    fn is_met(&self, requirement: &Requirement, evidence: &Evidence) -> bool {
+        match requirement {
+            Requirement::Failure(pattern) => {
+                evidence.signatures.iter().any(|found| self.matches(pattern, found))
+            }
+            Requirement::Coverage(point) => evidence.coverage.contains(point),
+            Requirement::Check(name) => evidence.checks.get(name) == Some(&true),
+            Requirement::TimedRecovery => {
+                evidence.checks.get(CheckId::Recovery.name()) != Some(&false)
+            }
+        }
+    }
+
+    fn matches(&self, pattern: &str, signature: &str) -> bool {
+        if self.merges_anomalies {
+            is_same_failure(pattern, signature)
+        } else {
+            signature_matches(pattern, signature)
+        }
     }
 }
 
@@ -175,6 +184,7 @@ impl Case {
             }
         };
         expectations.required.extend(self.required_checks.iter().cloned().map(Requirement::Check));
+        expectations.merges_anomalies = true;
         expectations
     }
 }

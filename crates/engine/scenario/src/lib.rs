@@ -53,7 +53,7 @@ pub mod workload;
 pub use assertion::Assertion;
 pub use case::{CASE_VERSION, Case, CaseOrigin, ExpectedCaseVerdict};
 pub use diagnostic::{Diagnostic, Diagnostics};
-pub use expect::{RecoveryBounds, SweepExpectation, signature_matches};
+pub use expect::{RecoveryBounds, SweepExpectation, is_same_failure, signature_matches};
 pub use faults::*;
 pub use judge::{Evidence, Expectations, Judgement, Requirement};
 pub use parse::case::{is_case_file, parse_case, parse_case_bytes};

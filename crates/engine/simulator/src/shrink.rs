@@ -2,7 +2,7 @@
 //!
 //! A failing run typically has dozens of faults and thousands of operations, of which only a few
 //! matter. The shrinker repeatedly proposes a simpler [`ShrinkCandidate`] and runs it. The candidate
-//! replaces the current best run only if it fails with the same signature, so the best run is a
+//! replaces the current best run only if it has the [same failure](is_same_failure), so the best run is a
 //! valid reproduction at all times.
 //!
 //! # Algorithm
@@ -25,10 +25,8 @@
 //!
 //! # Other failures
 //!
-//! A candidate that fails with a different signature may have found a different bug. It is never
-//! adopted, but is returned in [`ShrinkResult::other_failures`]. There are two exceptions. A generic
-//! `not-linearizable` failure may turn into a named anomaly such as a stale read, which is easier
-//! to understand. And if a run is merely cut short, another check may find the same lost operation.
+//! A candidate with a different failure may have found a different bug. It is never adopted, but is
+//! returned in [`ShrinkResult::other_failures`].
 //!
 //! The shrinker is deterministic and reads no clock. Its budget only determines where it stops, so
 //! a larger budget continues the same search.
@@ -47,10 +45,9 @@ mod times;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_history::OpId;
-use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario};
+use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario, is_same_failure};
 use squall_system::{Digest, Nanos};
-use squall_trace::{CheckCategory, CheckId, Event};
+use squall_trace::{CheckId, Event};
 
 use crate::RunReport;
 use constraints::{ShrinkConstraints, could_stall_correct_system, is_stall};
@@ -85,9 +82,6 @@ const EXTRA_EVENTS: u64 = 100;
 /// The steps that a candidate is granted in addition to twice those of the best run.
 const EXTRA_STEPS: u64 = 5_000;
 
-/// The signature of a non-linearizable history that matches no named anomaly.
-const GENERIC_SIGNATURE: &str = "linearizable/not-linearizable";
-
 /// A callback that runs a plan and passes every event to the given observer.
 pub type RunFn<'a> = dyn FnMut(&Plan, &mut dyn FnMut(&Event)) -> RunReport + 'a;
 
@@ -97,8 +91,8 @@ pub struct ShrinkResult {
     /// The smallest failing run that was found. If the violation can be detected while the run is
     /// in progress, the run is set to stop there.
     pub best: ShrinkCandidate,
-    /// The failure signature of `best`. It equals the original one, unless a generic
-    /// linearizability failure became a named anomaly, or another check found the same lost operation.
+    /// The failure signature of `best`. It equals the original one, unless both are anomalies of
+    /// linearizability or durability.
     pub signature: String,
     /// The size of the run before and after shrinking.
     pub size: [RunSize; 2],
@@ -343,8 +337,6 @@ pub struct ShrinkProgress<'a> {
 struct Reproduction {
     candidate: ShrinkCandidate,
     signature: String,
-    /// The operations that prove the violation.
-    operations: Vec<OpId>,
     size: RunSize,
     steps: u64,
     /// The virtual time at which the run ended.
@@ -360,7 +352,6 @@ impl Reproduction {
         Reproduction {
             candidate,
             signature,
-            operations: violating_operations(report).to_vec(),
             size,
             steps: report.steps,
             end: report.end_time,
@@ -369,21 +360,9 @@ impl Reproduction {
     }
 }
 
-fn violating_operations(report: &RunReport) -> &[OpId] {
-    report.verdict.violations().first().map_or(&[], |violation| &violation.ops)
-}
-
 /// Returns the highest weight that is not significantly more than `weight`.
 fn with_tolerance(weight: u64) -> u64 {
     weight + weight / 32
-}
-
-/// Returns `true` if the signature `found` counts as the failure `target`. A generic
-/// linearizability failure also matches any named anomaly.
-fn is_same_failure(target: &str, found: &str) -> bool {
-    found == target
-        || (target == GENERIC_SIGNATURE
-            && CheckId::of_signature(found) == Some(CheckId::Linearizable))
 }
 
 struct Search<'a> {
@@ -405,8 +384,6 @@ struct Search<'a> {
     other_failures: BTreeMap<String, ShrinkCandidate>,
     /// The fingerprints of the candidates that the systematic passes have tried.
     tried: BTreeSet<u64>,
-    /// Whether candidates begin exactly like the best run, so that their operations are the same.
-    keeps_history: bool,
     /// Whether the budget has run out or the progress callback has cancelled the search.
     is_stopped: bool,
 }
@@ -460,7 +437,6 @@ impl<'a> Search<'a> {
             best,
             other_failures: BTreeMap::new(),
             tried: BTreeSet::new(),
-            keeps_history: false,
             is_stopped: events >= budget,
         })
     }
@@ -612,15 +588,7 @@ impl<'a> Search<'a> {
         let patient = deadlines::restored(&candidate.scenario, &self.original);
         let patient = patient.filter(|_| is_stall(&found));
 
-        let is_data_loss = |signature: &str| {
-            CheckCategory::of_signature(signature) == Some(CheckCategory::DataSafety)
-        };
-        let is_same_loss = self.keeps_history
-            && is_data_loss(&self.best.signature)
-            && is_data_loss(&found)
-            && found != GENERIC_SIGNATURE
-            && violating_operations(&report).iter().any(|op| self.best.operations.contains(op));
-        if !is_same_failure(&self.best.signature, &found) && !is_same_loss {
+        if !is_same_failure(&self.best.signature, &found) {
             if patient.is_none() {
                 self.other_failures.entry(found).or_insert(candidate);
             }
@@ -628,7 +596,7 @@ impl<'a> Search<'a> {
         }
 
         self.failing_runs += 1;
-        let failure = Reproduction::new(candidate, found, &plan, &report);
+        let mut failure = Reproduction::new(candidate, found, &plan, &report);
         if failure.size.weight() > weight_max {
             return None;
         }
@@ -638,7 +606,11 @@ impl<'a> Search<'a> {
             let ShrinkCandidate { scenario, seed } = &failure.candidate;
             let plan = crate::build_plan(patient.as_ref().unwrap_or(scenario), *seed);
             let verdict = self.simulate(&plan, &mut |_| {}).verdict;
-            verdict.signature().filter(|confirmed| *confirmed == failure.signature)?;
+            let confirmed = verdict.signature()?;
+            if !is_same_failure(&failure.signature, &confirmed) {
+                return None;
+            }
+            failure.signature = confirmed;
         }
         Some(failure)
     }

@@ -28,13 +28,10 @@ pub(super) fn truncate(search: &mut Search<'_>) {
             return;
         }
 
-        search.keeps_history = true;
         let is_shorter = search.attempt_change(|scenario| {
             scenario.limits.duration = end;
             scenario.faults.retain(|fault| fault.at < end);
         });
-        search.keeps_history = false;
-
         if !is_shorter {
             passes = end;
         }

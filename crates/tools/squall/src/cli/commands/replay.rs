@@ -269,10 +269,9 @@ fn render_text(
         (CaseOutcome::AsExpected | CaseOutcome::Drifted, ExpectedCaseVerdict::Pass { .. }) => {
             ("PASS", Style::Success, format!("as expected, {same}"))
         }
-        (
-            CaseOutcome::AsExpected | CaseOutcome::Drifted,
-            ExpectedCaseVerdict::Fail { signature, .. },
-        ) => ("FAIL", Style::Failure, format!("{signature}  as expected, {same}")),
+        (CaseOutcome::AsExpected | CaseOutcome::Drifted, ExpectedCaseVerdict::Fail { .. }) => {
+            ("FAIL", Style::Failure, format!("{now}  as expected, {same}"))
+        }
         (CaseOutcome::NotReproduced, _) => {
             let text =
                 format!("does not reproduce: expected {expect}, but the verdict is now {now}");

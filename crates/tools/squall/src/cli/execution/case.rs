@@ -208,13 +208,12 @@ mod tests {
 
     use super::*;
 
-    fn failure(kinds: &[&str]) -> Verdict {
-        let violation = |kind: &&str| Violation {
-            check: "linearizable".into(),
-            kind: (*kind).to_owned(),
-            ..Violation::default()
+    fn failure(signatures: &[&str]) -> Verdict {
+        let violation = |signature: &&str| {
+            let (check, kind) = signature.split_once('/').unwrap();
+            Violation { check: check.to_owned().into(), kind: kind.into(), ..Violation::default() }
         };
-        Verdict::Fail(kinds.iter().map(violation).collect())
+        Verdict::Fail(signatures.iter().map(violation).collect())
     }
 
     #[test]
@@ -234,18 +233,23 @@ mod tests {
         };
         let fail = |signature: &str| ExpectedCaseVerdict::Fail {
             signature: signature.to_owned(),
-            also: vec!["linearizable/lost-update".to_owned()],
+            also: vec!["sut/halted".to_owned()],
         };
         let pass = ExpectedCaseVerdict::Pass { former_signature: None };
-        let stale = fail("linearizable/stale-read");
+        let stale_read = "linearizable/stale-read";
+        let stale = fail(stale_read);
+        let stall = fail("liveness/no-leader");
         for (expect, verdict, expected) in [
-            (&stale, failure(&["lost-update", "stale-read"]), CaseOutcome::AsExpected),
-            (&fail("linearizable/*"), failure(&["lost-update"]), CaseOutcome::AsExpected),
-            (&stale, failure(&["lost-update"]), CaseOutcome::NotReproduced),
-            (&stale, failure(&["stale-read", "new"]), CaseOutcome::Failed),
+            (&stale, failure(&["sut/halted", stale_read]), CaseOutcome::AsExpected),
+            (&stale, failure(&["linearizable/lost-update"]), CaseOutcome::AsExpected),
+            (&stale, failure(&["durability/lost", stale_read]), CaseOutcome::AsExpected),
+            (&fail("liveness/*"), failure(&["liveness/no-commit"]), CaseOutcome::AsExpected),
+            (&stall, failure(&["liveness/no-commit"]), CaseOutcome::NotReproduced),
+            (&stale, failure(&["sut/halted"]), CaseOutcome::NotReproduced),
+            (&stale, failure(&[stale_read, "sut/panic"]), CaseOutcome::Failed),
             (&stale, Verdict::Pass, CaseOutcome::NotReproduced),
             (&pass, Verdict::Pass, CaseOutcome::AsExpected),
-            (&pass, failure(&["stale-read"]), CaseOutcome::Failed),
+            (&pass, failure(&[stale_read]), CaseOutcome::Failed),
             (&pass, Verdict::unknown(UnknownCause::RunLimit, ""), CaseOutcome::Unknown),
         ] {
             assert_eq!(compare(expect, verdict.clone()), expected, "{expect:?}, {verdict:?}");

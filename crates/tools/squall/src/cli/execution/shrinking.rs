@@ -280,7 +280,7 @@ fn failure_of_case(source: &Path, context: &Context) -> Result<FailingRun, Comma
 
     // A case can expect a pattern, such as `linearizable/*`, so prefer the run's own signature.
     let signature = match run.report().verdict.signature() {
-        Some(actual) if squall_scenario::signature_matches(&expected, &actual) => actual,
+        Some(actual) if squall_scenario::is_same_failure(&expected, &actual) => actual,
         _ => expected,
     };
 

@@ -118,8 +118,10 @@ pub(crate) fn compare<'a>(
             exit::FAIL
         }
         Some(_) => {
-            let was = &recorded.footer.signature;
-            let is_gone = was.is_some() && *was != report.verdict.signature();
+            let is_gone = match (&recorded.footer.signature, report.verdict.signature()) {
+                (Some(was), Some(now)) => !squall_scenario::is_same_failure(was, &now),
+                (was, _) => was.is_some(),
+            };
             let agrees = rerun::hash_in_child(&recorded.run, context)? == report.hash;
             if is_gone && agrees { exit::NOT_REPRODUCED } else { exit::NONDETERMINISM }
         }
