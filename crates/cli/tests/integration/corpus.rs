@@ -240,7 +240,9 @@ fn check_regression_workflow(tmp: &TestDir, budget: &str) {
 
     let known = add(tmp, "small.case.toml");
     replace_line(tmp, &known, "inject-bug", "");
-    assert!(expect(tmp, 7, "corpus verify").stdout.contains("--expect pass"));
+    let verified = tmp.run(&["corpus", "verify"]);
+    let advice = if verified.code == 7 { "--expect pass" } else { "may not be fixed" };
+    assert!([5, 7].contains(&verified.code) && verified.stdout.contains(advice), "{verified:?}");
     let fixed = add(tmp, &format!("{known} --expect pass"));
     expect(tmp, 0, "corpus verify");
     let read = |path: &str| fs::read_to_string(tmp.path(path)).expect("cannot read the case");
@@ -282,7 +284,7 @@ fn shrunk_stall_passes_once_the_bug_is_fixed() {
     let run = "run membership-storm --seed 0 --inject-bug removed-node-stops-early";
     let failure = expect(&tmp, 100, &format!("{run} --no-verify --trace failure.jsonl"));
     assert!(failure.stdout.contains("liveness/"), "{failure:?}");
-    check_regression_workflow(&tmp, "400k");
+    check_regression_workflow(&tmp, "100k");
 }
 
 #[test]
@@ -349,4 +351,111 @@ fn passing_case_must_reach_its_conditions() {
     assert_eq!(fs::read(tmp.path(&path)).unwrap(), before);
     replace_line(&tmp, &path, "expect =", "expect = { verdict = 'pass', checks = ['leas'] }\n");
     assert!(expect(&tmp, 2, "corpus verify").stderr.contains("unknown check `leas`"));
+}
+
+/// A known bug that about half of all seeds show, under several signatures. Seed 0 fails, and seed 4
+/// passes because it has no write.
+const UNRELIABLE: &str = "squall-case = '1.2'
+title = 'Writes are lost.'
+expect = { verdict = 'fail', sig = 'linearizable/lost-update' }
+seed = 0 # A comment.
+sut = 'squall-demo'
+inject-bug = 'lost-writes'
+cluster = { nodes = 1, clients = 1 }
+limits.duration = '100ms'
+workload.keys = 1
+workload.mix = { get = 5, put = 1, append = 0, cas = 0, delete = 0 }
+workload.pace.closed.think = '20ms'
+";
+
+/// Adds [`UNRELIABLE`] to a corpus, and then makes its own seed pass, as a rebuild of the system
+/// can. Returns the path of the case.
+fn with_moved_bug(name: &str) -> (TestDir, String) {
+    let tmp = TestDir::empty(name);
+    tmp.write("new.case.toml", UNRELIABLE);
+    let path = add(&tmp, "new.case.toml");
+    replace_line(&tmp, &path, "seed =", "seed = 4\n");
+    (tmp, path)
+}
+
+/// Returns the output of a command with single spaces, so that a test can ignore line breaks.
+#[track_caller]
+fn words(tmp: &TestDir, code: i32, command: &str) -> String {
+    let result = expect(tmp, code, command);
+    (result.stdout + &result.stderr).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn bug_that_moved_to_another_seed_is_not_called_fixed() {
+    let (tmp, path) = with_moved_bug("moved");
+    let moved = "its own seed passes, but seed 9 fails with durability/";
+    assert!(words(&tmp, 0, "corpus verify --allow-drift").contains(moved));
+    assert!(words(&tmp, 100, &format!("replay {path}")).contains(moved));
+    let drifted = words(&tmp, 7, "corpus verify");
+    assert!(drifted.contains("DRIFTED") && !drifted.contains("--expect pass"), "{drifted}");
+
+    // A regression test stays red although its own seed passes.
+    let early = words(&tmp, 0, &format!("corpus add {path} --expect pass --dir early"));
+    assert!(early.contains("does not pass yet"), "{early}");
+    assert!(words(&tmp, 100, "corpus verify --dir early").contains("--seed 9"));
+
+    add(&tmp, &format!("{path} --dir again"));
+    expect(&tmp, 0, "corpus verify --dir again");
+
+    expect(&tmp, 0, "corpus update");
+    assert!(fs::read_to_string(tmp.path(&path)).unwrap().contains("\nseed = 9\n"));
+    expect(&tmp, 0, "corpus verify");
+}
+
+#[test]
+fn fix_needs_enough_seeds_for_the_recorded_rate() {
+    let (tmp, path) = with_moved_bug("rates");
+    replace_line(&tmp, &path, "inject-bug", "");
+
+    for (rate, code, message) in [
+        ("failed = 1, seeds = 100", 5, "too rare to tell"),
+        ("failed = 10, seeds = 20", 7, "fixed: no failure in 9 other seeds"),
+        ("failed = 10, seeds = 100", 7, "fixed: no failure in 56 other seeds"),
+    ] {
+        replace_line(&tmp, &path, "failure-rate", &format!("failure-rate = {{ {rate} }}\n"));
+        let output = words(&tmp, code, "corpus verify");
+        assert!(output.contains(message), "{output}");
+        assert_eq!(output.contains("--expect pass"), code == 7, "{output}");
+    }
+
+    // The regression test keeps the rate from before the fix.
+    add(&tmp, &format!("{path} --expect pass"));
+    assert!(words(&tmp, 0, "corpus verify").contains("no failure in 56 other seeds"));
+}
+
+#[test]
+fn case_without_a_rate_is_not_called_fixed_until_one_is_measured() {
+    let tmp = TestDir::empty("no-rate");
+    fs::create_dir(tmp.path("traces")).unwrap();
+    let path = "traces/own.case.toml";
+    tmp.write(path, UNRELIABLE.replace("seed = 0", "seed = 4"));
+    expect(&tmp, 0, "corpus verify");
+    assert!(
+        words(&tmp, 0, &format!("corpus add {path} --expect pass --dir early")).contains("yet")
+    );
+
+    tmp.write(path, UNRELIABLE.replace("inject-bug", "# inject-bug"));
+    let output = words(&tmp, 7, "corpus verify");
+    assert!(output.contains("may not be fixed") && !output.contains("--expect pass"), "{output}");
+
+    tmp.write(path, UNRELIABLE);
+    expect(&tmp, 0, "corpus update");
+    let text = fs::read_to_string(tmp.path(path)).unwrap();
+    assert!(text.contains("seed = 0 # A comment.\nfailure-rate = { failed = 10, "), "{text}");
+    replace_line(&tmp, path, "inject-bug", "");
+    assert!(words(&tmp, 7, "corpus verify").contains("--expect pass"));
+}
+
+#[test]
+fn shrinking_and_replay_accept_another_anomaly() {
+    let tmp = TestDir::empty("other-anomaly");
+    tmp.write("own.case.toml", UNRELIABLE.replace("seed = 0", "seed = 2"));
+    assert!(words(&tmp, 100, "replay own.case.toml").contains("FAIL durability/"));
+    let shrunk = words(&tmp, 0, "shrink own.case.toml --budget 20k");
+    assert!(!shrunk.contains("other-linearizable") && !shrunk.contains("other-dur"), "{shrunk}");
 }

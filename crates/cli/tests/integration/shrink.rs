@@ -46,7 +46,8 @@ fn option_given_on_the_command_line_is_kept() {
     assert!(result.stdout.contains("inflight-appends-max = 77"), "{result:?}");
 }
 
-/// A search that runs out of events must not report ranges that it didn't test.
+/// A search that runs out of events must not report ranges that it didn't test, but it still
+/// measures the failure rate.
 #[test]
 fn stopped_search_omits_untested_ranges() {
     let tmp = TestDir::with_scenarios("shrink-stopped");
@@ -54,10 +55,11 @@ fn stopped_search_omits_untested_ranges() {
     let result = tmp.run(&["shrink", "latest", "--budget", "1k"]);
     assert!(result.code == 0 && result.stdout.contains("a larger --budget"), "{result:?}");
     assert!(result.stdout.contains(" stopped  "), "{result:?}");
-    assert!(
-        !result.stdout.contains("timing") && !result.stdout.contains("other seeds"),
-        "{result:?}"
-    );
+    assert!(!result.stdout.contains("timing"), "{result:?}");
+
+    assert!(result.stdout.contains("other seeds"), "{result:?}");
+    let case = tmp.run(&["shrink", "latest", "--budget", "1k", "-o", "-"]).stdout;
+    assert!(case.contains("\nfailure-rate = { failed = "), "{case}");
 }
 
 #[test]

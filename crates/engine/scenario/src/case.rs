@@ -5,10 +5,11 @@
 //! failing run is saved, its random faults are replaced by an explicit list.
 //!
 //! ```toml
-//! squall-case = "1.1"
+//! squall-case = "1.2"
 //! title = "A partitioned follower serves a stale read"
 //! expect = { verdict = "fail", sig = "linearizable/stale-read" }
 //! seed = 3
+//! failure-rate = { failed = 10, seeds = 23 }
 //! recorded = { squall = "0.1.0", system = "raft-rs 0.7.0", hash = "d90420086854", events = 65957 }
 //!
 //! name = "stale-read"
@@ -23,11 +24,13 @@
 //! * `[[op]]` pins the client operations, as it does in a scenario. In a case with a `recorded`
 //!   key, they are optional by default, because the saved run may have failed before all of them
 //!   started.
+//! * `failure-rate` says how many other seeds failed while the bug was present. It determines how
+//!   many must pass before the bug counts as fixed.
 //! * A case that must pass can also state the conditions that it guards: the coverage points in
 //!   `[require]`, and the checks in `expect.checks`. If its run stops reaching them, passing no
 //!   longer shows that the bug is absent.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 
 use serde_json::{Map, Value};
 use squall_trace::CheckId;
@@ -39,7 +42,7 @@ use crate::syntax::quantity::{format_duration, write_seed};
 
 /// The version of the case format that is written. The parser accepts any version with the same
 /// major number.
-pub const CASE_VERSION: &str = "1.1";
+pub const CASE_VERSION: &str = "1.2";
 
 /// The `[exempt]` entry that is implied for every case with a failure signature. Shrinking removes
 /// all client operations that the failure doesn't need, so once the bug is fixed, the case may have
@@ -60,6 +63,8 @@ pub struct Case {
     pub scenario: Scenario,
     /// The seed to run the scenario with.
     pub seed: u64,
+    /// The share of other seeds that had the case's failure, if it has been measured.
+    pub failure_rate: Option<FailureRate>,
     /// Metadata about the run that the case was saved from.
     pub recorded: Option<CaseOrigin>,
 }
@@ -100,6 +105,21 @@ impl ExpectedCaseVerdict {
             ExpectedCaseVerdict::Pass { .. } => "pass",
             ExpectedCaseVerdict::Fail { .. } => "fail",
         }
+    }
+}
+
+/// The result of running a case with other seeds while its bug was present.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FailureRate {
+    /// The number of seeds that had the case's failure. It is at most `seeds`.
+    pub failed: u64,
+    /// The number of seeds that were run.
+    pub seeds: u64,
+}
+
+impl fmt::Display for FailureRate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {} other seeds", self.failed, self.seeds)
     }
 }
 
@@ -154,6 +174,7 @@ impl Case {
             required_checks: Vec::new(),
             scenario,
             seed,
+            failure_rate: None,
             recorded: Some(recorded),
         }
     }
@@ -168,6 +189,10 @@ impl Case {
         write_key(&mut out, "title", &self.title.as_str().into());
         write_key(&mut out, "expect", &expect_document(self));
         write_key(&mut out, "seed", &write_seed(self.seed));
+        if let Some(FailureRate { failed, seeds }) = self.failure_rate {
+            let rate = serde_json::json!({ "failed": failed, "seeds": seeds });
+            write_key(&mut out, "failure-rate", &rate);
+        }
         if let Some(recorded) = &self.recorded {
             write_key(&mut out, "recorded", &recorded_document(recorded));
         }

@@ -138,6 +138,12 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         /// The upper bound on every recovery time. A run that exceeds it fails.
         "recovery": table(&["max"], [("max", reference("duration"))]),
     };
+    let failure_rate = properties! {
+        /// The number of seeds that had the case's failure.
+        "failed": int(0, MAX_INT_OPTION),
+        /// The number of seeds that were run.
+        "seeds": int(1, MAX_INT_OPTION),
+    };
     let recorded = properties! {
         /// The version of Squall that performed the run.
         "squall": text(),
@@ -149,7 +155,7 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         "events": int(0, MAX_INT_OPTION),
     };
     let own = properties! {
-        /// The version of the case format: "1.1".
+        /// The version of the case format: "1.2".
         "squall-case": matching("^1\\.[0-9]+$"),
         /// A one-sentence summary of the behavior that the case demonstrates.
         "title": text(),
@@ -157,6 +163,9 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         "expect": table(&["verdict"], expect),
         /// The seed to run the scenario with.
         "seed": seed(),
+        /// The share of other seeds that failed while the bug was present. It determines how many
+        /// seeds must pass before the bug counts as fixed.
+        "failure-rate": table(&["failed", "seeds"], failure_rate),
         /// Metadata about the run that the case was saved from.
         "recorded": table(&["squall", "system", "hash", "events"], recorded),
     };

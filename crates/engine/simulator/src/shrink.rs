@@ -96,8 +96,8 @@ pub struct ShrinkResult {
     pub signature: String,
     /// The size of the run before and after shrinking.
     pub size: [RunSize; 2],
-    /// Human-readable notes on how much the fault timings and the seed can change while still
-    /// reproducing the failure.
+    /// Human-readable notes on how much the fault timings can change while still reproducing the
+    /// failure.
     pub timing_notes: Vec<String>,
     /// A message that explains why parts of the scenario were not simplified, if that is the case.
     pub restriction: Option<&'static str>,

@@ -6,10 +6,12 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use squall_scenario::{Evidence, Requirement, SweepExpectation};
+use squall_scenario::{Case, Evidence, ExpectedCaseVerdict, Requirement, SweepExpectation};
 use squall_simulator::RunDivergence;
 use squall_trace::text::{format_log_line, shell_quote};
 
+use crate::other_seeds::{self, OtherSeeds};
+use crate::planned_run::PlannedRun;
 use crate::recording::{self, Recording, TRACE_FILE};
 use crate::scenario::ScenarioSource;
 
@@ -44,7 +46,9 @@ impl Simulation {
     ///
     /// Unsupported settings, and kinds of fault that never had an effect, are printed to stderr.
     ///
-    /// A case file is a single saved run, so only its own seed runs, whatever seeds are requested.
+    /// A case file chooses its seeds itself, whatever seeds are requested. Its own seed runs first.
+    /// If that doesn't have the case's bug, further seeds run, as many as its recorded failure rate
+    /// requires to miss the bug less than once in 100 times.
     ///
     /// Environment variables override the test:
     ///
@@ -96,8 +100,13 @@ impl Simulation {
         }
         untested.report(&scenario, self.sut.name())?;
 
-        // Skip the requirements when reproducing a single seed.
-        if selection.is_reproduction && case.is_none() {
+        let mut note = String::new();
+        if let Some(case) = case {
+            let case = Case { scenario: scenario.clone(), ..case };
+            let own = simulation.plan(&scenario, case.seed);
+            note = self.check_other_seeds(&case, &own, &mut evidence, selection)?;
+        } else if selection.is_reproduction {
+            // Skip the requirements when reproducing a single seed.
             return Ok(());
         }
 
@@ -109,12 +118,44 @@ impl Simulation {
             let name = &scenario.name;
             let message = format!("scenario `{name}` {requirement}, which did not occur in {runs}");
             if requirement != Requirement::TimedRecovery {
-                return Err(message);
+                return Err(message + &note);
             }
             eprintln!("warning: {message}");
         }
 
         Ok(())
+    }
+
+    /// Runs a case with other seeds, unless the `evidence` of its `own` run already has its bug.
+    /// Prints the result, and returns it as a suffix for a message.
+    ///
+    /// A seed that has the expected failure is added to the evidence.
+    fn check_other_seeds(
+        &self,
+        case: &Case,
+        own: &PlannedRun,
+        evidence: &mut Evidence,
+        selection: &Selection,
+    ) -> Result<String, String> {
+        let expectations = case.expectations();
+        let is_reproduced = matches!(case.expect, ExpectedCaseVerdict::Fail { .. })
+            && expectations.judge(evidence).missed_failures().next().is_none();
+        let others = if is_reproduced { None } else { other_seeds::search(case, own) };
+        let Some(others) = others else { return Ok(String::new()) };
+
+        let summary = others.to_string();
+        eprintln!("case `{}`: {summary}", case.scenario.name);
+
+        match others {
+            OtherSeeds::Reproduced(failed) => evidence.merge(failed.report.evidence()),
+            OtherSeeds::Unexpected(failed) => {
+                let unexpected = expectations.judge(&failed.report.evidence()).unexpected;
+                let report = SimulationReport::from_parts(failed.run, failed.report);
+                self.check_run(&report, &unexpected, selection)?;
+            }
+            OtherSeeds::RuledOut { .. } | OtherSeeds::Unproven { .. } => {}
+        }
+        Ok(format!("\n{summary}"))
     }
 
     /// Returns the failure message of a run that is inconclusive, or has one of the `unexpected`

@@ -189,6 +189,7 @@ mod logging;
 mod lookup;
 #[cfg(any(feature = "openraft-storage-v1", feature = "openraft-0-10"))]
 mod openraft_modules;
+mod other_seeds;
 mod planned_run;
 #[cfg(feature = "raft-rs")]
 pub mod raft_rs;

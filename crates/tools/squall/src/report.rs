@@ -28,7 +28,13 @@ pub struct SimulationReport {
 
 impl SimulationReport {
     pub(crate) fn new(run: PlannedRun) -> Self {
-        SimulationReport { report: run.report(), run, events: OnceLock::new() }
+        let report = run.report();
+        SimulationReport::from_parts(run, report)
+    }
+
+    /// Creates the result of a `run` that has already been simulated.
+    pub(crate) fn from_parts(run: PlannedRun, report: RunReport) -> Self {
+        SimulationReport { run, report, events: OnceLock::new() }
     }
 
     /// Returns this report, or an error if the system can't be simulated.

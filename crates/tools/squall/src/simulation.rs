@@ -135,6 +135,10 @@ impl Simulation {
     }
 
     pub(crate) fn run_scenario(&self, scenario: &Scenario, seed: u64) -> SimulationReport {
-        SimulationReport::new(PlannedRun::new(&self.sut, scenario, seed, &self.overrides))
+        SimulationReport::new(self.plan(scenario, seed))
+    }
+
+    pub(crate) fn plan(&self, scenario: &Scenario, seed: u64) -> PlannedRun {
+        PlannedRun::new(&self.sut, scenario, seed, &self.overrides)
     }
 }

@@ -241,6 +241,31 @@ fn case_file_runs_its_own_seed_and_must_exercise_its_checks() {
 }
 
 #[test]
+fn case_file_finds_a_bug_that_moved_to_another_seed() {
+    // Seed 4 has no write, so it passes even if writes are lost.
+    let case = |verdict: &str| {
+        let text = format!(
+            "squall-case = '1.2'\ntitle = 'Writes are lost.'\nseed = 4\n\
+             expect = {{ verdict = '{verdict}', sig = 'linearizable/lost-update' }}\n\
+             failure-rate = {{ failed = 10, seeds = 20 }}\n\
+             cluster = {{ nodes = 1, clients = 1 }}\nlimits.duration = '100ms'\n\
+             [workload]\nkeys = 1\npace.closed.think = '20ms'\n\
+             mix = {{ get = 5, put = 1, append = 0, cas = 0, delete = 0 }}"
+        );
+        Simulation::new(demo::sut(), ScenarioSource::toml("moved.case", &text))
+            .artifact_dir(Path::new(env!("CARGO_TARGET_TMPDIR")).join("moved"))
+    };
+
+    let message = panic_message(&case("pass").inject_bug("lost-writes"));
+    assert!(message.contains("seed 9: failed with durability/"), "{message}");
+    case("fail").inject_bug("lost-writes").check(0..1);
+
+    case("pass").check(0..1);
+    let message = panic_message(&case("fail"));
+    assert!(message.contains("fixed: no failure in 9 other seeds"), "{message}");
+}
+
+#[test]
 fn scenario_for_another_system_is_an_error() {
     assert!(short(demo::sut()).set("sut", demo::sut().name()).run(0).is_ok());
     let result = short(demo::sut()).set("sut", "other").run(0);

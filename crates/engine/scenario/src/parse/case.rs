@@ -1,12 +1,14 @@
 //! The parser for case files, which combine a few case-specific keys with a scenario.
 
 use squall_system::Nanos;
-use squall_system::options::MILLISECOND;
+use squall_system::options::{MAX_INT_OPTION, MILLISECOND};
 
 use super::draw::{draws, restrict_to_overrides};
 use super::sections::{TOP_KEYS, scenario};
 use super::{decode_text, finish, overrides, parse_tree};
-use crate::case::{CASE_VERSION, Case, CaseOrigin, ExpectedCaseVerdict, apply_expectation};
+use crate::case::{
+    CASE_VERSION, Case, CaseOrigin, ExpectedCaseVerdict, FailureRate, apply_expectation,
+};
 use crate::diagnostic::Diagnostics;
 use crate::expect::signature;
 use crate::syntax::reader::{Reader, Table};
@@ -14,7 +16,8 @@ use crate::syntax::source::{Field, Node, Value};
 
 /// The top-level keys that a case file has in addition to those of a scenario. `expect` also exists
 /// in scenarios, but with a different syntax.
-pub(crate) const CASE_KEYS: &[&str] = &["squall-case", "title", "expect", "seed", "recorded"];
+pub(crate) const CASE_KEYS: &[&str] =
+    &["squall-case", "title", "expect", "seed", "failure-rate", "recorded"];
 
 /// Returns `true` if a file looks like a case: its name ends in `.case.toml` or `.case.json`, or
 /// its first 4 KiB contain a `squall-case` key.
@@ -80,6 +83,7 @@ fn case(
     let title = reader.required(top, "title", Reader::nonempty);
     let expect = reader.required(top, "expect", expect);
     let seed = reader.required(top, "seed", Reader::seed);
+    let failure_rate = reader.optional(top, "failure-rate", failure_rate);
     let recorded = reader.optional(top, "recorded", recorded);
 
     let mut tree = scenario_tree(root, top)?;
@@ -98,7 +102,15 @@ fn case(
     apply_expectation(&mut scenario, &expect);
     // A bound that is already set comes from `--set`.
     scenario.recovery.max = scenario.recovery.max.or(recovery_max);
-    Some(Case { title: title?, expect, required_checks, scenario, seed: seed?, recorded })
+    Some(Case {
+        title: title?,
+        expect,
+        required_checks,
+        scenario,
+        seed: seed?,
+        failure_rate,
+        recorded,
+    })
 }
 
 /// Returns the part of a case file that describes its scenario, with the defaults that the case
@@ -180,6 +192,13 @@ fn expect(reader: &mut Reader, node: &Node) -> Option<ExpectTable> {
         ExpectedCaseVerdict::Pass { former_signature: reader.optional(table, "sig", signature) }
     };
     Some(ExpectTable { verdict, required_checks: checks.unwrap_or_default(), recovery_max })
+}
+
+fn failure_rate(reader: &mut Reader, node: &Node) -> Option<FailureRate> {
+    let table = reader.table(node, "`failure-rate`", &["failed", "seeds"]);
+    let seeds = reader.required(table, "seeds", |r, n| r.int(n, 1..=MAX_INT_OPTION))?;
+    let failed = reader.required(table, "failed", |r, n| r.int(n, 0..=seeds))?;
+    Some(FailureRate { failed, seeds })
 }
 
 fn recorded(reader: &mut Reader, node: &Node) -> Option<CaseOrigin> {

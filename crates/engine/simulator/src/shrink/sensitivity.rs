@@ -8,17 +8,13 @@ use squall_system::Nanos;
 use squall_system::options::MILLISECOND;
 use squall_trace::text::format_exact_time;
 
-use super::{Search, ShrinkCandidate};
-
-/// The number of other seeds to try.
-const SEEDS: u64 = 20;
+use super::Search;
 
 /// The largest start time or duration to try for a fault, as a multiple of its original value.
 const MAX_FACTOR: Nanos = 8;
 
 /// Varies each fault's start time and duration, one at a time, and returns sentences that describe
-/// the ranges in which the run still fails. The last sentence says how many other seeds also fail.
-/// If shrinking is cancelled, the list is incomplete.
+/// the ranges in which the run still fails. If shrinking is cancelled, the list is incomplete.
 pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
     search.pass = "timing ranges";
     let best = search.best.candidate.clone();
@@ -42,15 +38,6 @@ pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
         if let Some(durations) = durations {
             sentences.push(sentence(&name, "last", durations));
         }
-    }
-
-    let mut seeds = 0;
-    for offset in 1..=SEEDS {
-        let seed = best.seed.wrapping_add(offset);
-        seeds += u64::from(search.reproduces(ShrinkCandidate { seed, ..best.clone() }));
-    }
-    if !search.is_stopped {
-        sentences.push(format!("{seeds} of {SEEDS} other seeds fail with the same signature"));
     }
 
     sentences

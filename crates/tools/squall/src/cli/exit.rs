@@ -25,7 +25,7 @@ pub(crate) const UNKNOWN: u8 = 5;
 /// For a regression case, it means that the run no
 /// longer reaches the required coverage points or checks.
 pub(crate) const VACUOUS: u8 = 6;
-/// A recorded failure no longer reproduces with the same signature, or a case's trace has changed.
+/// A recorded failure no longer reproduces, or a case's trace has changed.
 pub(crate) const NOT_REPRODUCED: u8 = 7;
 /// Two runs with the same scenario and seed produced different events.
 pub(crate) const NONDETERMINISM: u8 = 8;

@@ -14,6 +14,9 @@
 //! mechanisms expose that. A passing case states the conditions that it guards, which `add` derives
 //! from its run. Every case also records its trace hash, and `verify` fails if the hash has drifted
 //! until `update` has confirmed the verdict and the conditions, and recorded the new hash.
+//!
+//! One seed that passes doesn't show that a bug is fixed, so a case also runs with
+//! [other seeds](crate::other_seeds).
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,20 +26,21 @@ use std::time::Instant;
 use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 use serde::Deserialize;
 use serde_json::json;
-use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict};
+use squall_scenario::{Case, ExpectedCaseVerdict};
 use squall_simulator::{RunReport, shrink};
 use squall_trace::{CheckId, Verdict};
 use toml::Spanned;
 
 use crate::cli::args::OutputArgs;
 use crate::cli::context::Context;
-use crate::cli::execution::case::{self, CaseOutcome};
+use crate::cli::execution::case::{self, CaseOutcome, CaseResult};
 use crate::cli::exit;
 use crate::cli::input::find;
 use crate::cli::input::traces::{self, RecordedRun};
 use crate::cli::printing::output::{self, CommandError, Format, Style};
 use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::saved_runs;
+use crate::other_seeds::{self, OtherSeeds};
 use crate::planned_run::PlannedRun;
 use crate::{Sut, recording};
 
@@ -158,25 +162,19 @@ pub(crate) fn add(
         false => case_from_trace(args, &source, context)?,
     };
 
-    let (outcome, report) = round_trip(&case, context)?;
-    if let (ExpectedCaseVerdict::Fail { signature, .. }, CaseOutcome::NotReproduced) =
-        (&case.expect, outcome)
-    {
-        let now = case::verdict_label(&report);
-        let message = format!(
-            "{name} does not reproduce: expected {signature}, but the verdict is now \
-                 {now}; if the bug has been fixed, use --expect pass"
-        );
-        return Err(CommandError::new(exit::NOT_REPRODUCED, message));
-    }
-    if !matches!(outcome, CaseOutcome::AsExpected | CaseOutcome::Failed) {
-        let message =
-            format!("cannot add {name} to the corpus: {}", describe(&case, outcome, &report));
+    let result = try_out(&mut case, context)?;
+    let CaseResult { outcome, report, .. } = &result;
+    let awaits_fix =
+        *outcome == CaseOutcome::Failed && matches!(case.expect, ExpectedCaseVerdict::Pass { .. });
+    if *outcome != CaseOutcome::AsExpected && !awaits_fix {
+        let reason = describe(&case, &result) + &result.other_seeds_note();
+        let hint = if result.is_fixed() { "; use --expect pass" } else { "" };
+        let message = format!("cannot add {name} to the corpus: {reason}{hint}");
         return Err(CommandError::new(outcome.exit_code(), message));
     }
 
-    record_run(&mut case, &sut, outcome, &report);
-    let path = directory.join(case_path(&case, &report));
+    record_run(&mut case, &sut, *outcome, report);
+    let path = directory.join(case_path(&case, report));
     write_new_case(&case, &path, directory)?;
     saved_runs::protect(&source);
 
@@ -191,15 +189,50 @@ pub(crate) fn add(
             .map_err(|error| CommandError::environment(format!("cannot remove {name}: {error}")))?;
         text.push_str(&format!("          replaces {name}\n"));
     }
-    if outcome == CaseOutcome::Failed {
-        let now = case::verdict_label(&report);
-        text.push_str(&format!("          this case does not pass yet: it fails with {now}\n"));
-        let update = corpus_command("update", directory);
-        text.push_str(&format!("          once the bug is fixed, run `{update}`\n"));
-    }
+    text.push_str(&format::wrap_lines(&describe_addition(&case, &result, directory)));
 
     output::print_result(&text)?;
     Ok(exit::PASS)
+}
+
+/// Verifies a new case, and records its failure rate if its bug is present. If the bug has moved to
+/// another seed, the case takes that seed.
+fn try_out(case: &mut Case, context: &Context) -> Result<CaseResult, CommandError> {
+    let (run, outcome, report) = round_trip(case, context)?;
+
+    // A rate from before the fix must survive, so only a sample with the bug replaces it.
+    let has_bug = case.expect.signature().is_some_and(|sig| other_seeds::has_failure(&report, sig));
+    if (has_bug || case.failure_rate.is_none())
+        && let Some(rate) = other_seeds::measure(case, &run, &|| true)
+        && (has_bug || rate.failed > 0)
+    {
+        case.failure_rate = Some(rate);
+    }
+
+    let result = CaseResult::new(case, &run, outcome, report);
+    let Some(OtherSeeds::Reproduced(failed)) = &result.others else { return Ok(result) };
+    case.seed = failed.seed();
+    case.recorded = None;
+    let (_, outcome, report) = round_trip(case, context)?;
+    Ok(CaseResult { outcome, report, others: None })
+}
+
+/// Returns the lines that say what a newly added case shows.
+fn describe_addition(case: &Case, result: &CaseResult, directory: &Path) -> String {
+    let mut lines = Vec::new();
+    if let Some(others) = &result.others {
+        lines.push(others.to_string());
+    } else if let Some(rate) = case.failure_rate {
+        lines.push(case::describe_rate(rate));
+    }
+
+    if result.outcome == CaseOutcome::Failed {
+        let now = case::verdict_label(result.decisive_report());
+        lines.push(format!("this case does not pass yet: it fails with {now}"));
+        lines.push(format!("once the bug is fixed, run `{}`", corpus_command("update", directory)));
+    }
+
+    lines.iter().map(|line| format!("          {line}\n")).collect()
 }
 
 /// Writes a case to `path` in the corpus `directory`. Fails if the file already exists.
@@ -226,7 +259,7 @@ fn record_run(case: &mut Case, sut: &Sut, outcome: CaseOutcome, report: &RunRepo
     if matches!(case.expect, ExpectedCaseVerdict::Pass { .. }) && case.scenario.sut.is_none() {
         case.scenario.sut = Some(sut.name().to_owned());
     }
-    if report.verdict == Verdict::Pass {
+    if outcome == CaseOutcome::AsExpected && report.verdict == Verdict::Pass {
         case::add_guard(case, report);
     }
 }
@@ -327,7 +360,10 @@ fn expectation(
 
 /// Checks that a case survives serialization, by writing it as TOML, parsing the TOML and running
 /// the result. Fails if the trace hash differs from that of the original run.
-fn round_trip(case: &Case, context: &Context) -> Result<(CaseOutcome, RunReport), CommandError> {
+fn round_trip(
+    case: &Case,
+    context: &Context,
+) -> Result<(PlannedRun, CaseOutcome, RunReport), CommandError> {
     let (read, run) = find::parse_case("the new case", case.to_toml().as_bytes(), &[], context)?;
     let (outcome, report) = case::run(&read, &run, context)?;
 
@@ -339,7 +375,7 @@ fn round_trip(case: &Case, context: &Context) -> Result<(CaseOutcome, RunReport)
         ));
     }
 
-    Ok((outcome, report))
+    Ok((run, outcome, report))
 }
 
 /// Returns the case's path within the corpus, such as
@@ -406,6 +442,8 @@ struct VerifiedFile {
     message: String,
     /// The coverage points and checks that the case requires but the run did not reach.
     unreached: Vec<String>,
+    /// The result of the other seeds, as JSON.
+    other_seeds: serde_json::Value,
     /// Whether the file was rewritten.
     is_updated: bool,
     /// A suggested follow-up command, if there is one for this outcome.
@@ -470,48 +508,65 @@ fn verify_case(
     context: &Context,
 ) -> Result<VerifiedFile, CommandError> {
     let (mut case, run) = find::load_case(path, context)?;
-    let (mut outcome, report) = case::run(&case, &run, context)?;
+    let (outcome, report) = case::run(&case, &run, context)?;
+    let mut result = CaseResult::new(&case, &run, outcome, report);
 
-    let is_valid = outcome == CaseOutcome::AsExpected;
-    let is_updated =
-        is_valid && on_drift == OnDrift::Record && update_case(path, &mut case, &run.sut, &report)?;
-    if is_valid && on_drift == OnDrift::Fail && case::has_drifted(&case, &report) {
-        outcome = CaseOutcome::Drifted;
+    let is_valid = result.outcome == CaseOutcome::AsExpected;
+    let is_updated = is_valid
+        && on_drift == OnDrift::Record
+        && update_case(path, &mut case, run.clone(), &mut result, context)?;
+    if is_valid && on_drift == OnDrift::Fail && case::has_drifted(&case, &result.report) {
+        result.outcome = CaseOutcome::Drifted;
     }
 
-    let has_passed = report.verdict == Verdict::Pass;
-    let quoted = format::quote_path(path);
-    let next = match outcome {
-        CaseOutcome::AsExpected => None,
-        CaseOutcome::Drifted => Some(corpus_command("update", directory)),
-        CaseOutcome::NotReproduced if has_passed => {
-            Some(format!("{} {quoted} --expect pass", corpus_command("add", directory)))
-        }
-        _ => Some(format!("{} replay {quoted}", invocation::command_name())),
-    };
-
-    let mut message =
-        describe(&case, outcome, &report) + &case::hash_change_note(&case, &run.sut, &report);
-    if is_valid && has_passed && !case::has_guard(&case) {
+    let CaseResult { outcome, report, .. } = &result;
+    let mut message = describe(&case, &result);
+    if is_valid && report.verdict == Verdict::Pass && is_unguarded_regression(&case) {
         message.push_str("  (no required coverage or checks)");
     }
+    message += &case::hash_change_note(&case, &run.sut, report);
+    message += &result.other_seeds_note();
 
     Ok(VerifiedFile {
         path: path.display().to_string(),
         expect: case::format_expectation(&case.expect),
-        outcome,
-        actual: case::verdict_label(&report),
+        outcome: *outcome,
+        actual: case::verdict_label(report),
         message,
-        unreached: case::unreached_guards(&case, &report),
+        unreached: case::unreached_guards(&case, report),
+        other_seeds: result.other_seeds_json(),
         is_updated,
-        next,
+        next: next_command(path, directory, &result),
     })
 }
 
-/// Describes the outcome of running a case.
-fn describe(case: &Case, outcome: CaseOutcome, report: &RunReport) -> String {
+fn is_unguarded_regression(case: &Case) -> bool {
+    matches!(case.expect, ExpectedCaseVerdict::Pass { .. }) && !case::has_guard(case)
+}
+
+/// Suggests the command to run after verifying the case at `path`, if it needs attention.
+fn next_command(path: &Path, directory: &Path, result: &CaseResult) -> Option<String> {
+    let quoted = format::quote_path(path);
+    let program = invocation::command_name();
+    Some(match (result.outcome, &result.others) {
+        (CaseOutcome::AsExpected, _) => return None,
+        (CaseOutcome::Drifted, _) => corpus_command("update", directory),
+        (_, Some(OtherSeeds::RuledOut { .. })) => {
+            format!("{} {quoted} --expect pass", corpus_command("add", directory))
+        }
+        (_, Some(OtherSeeds::Unexpected(failed))) => {
+            invocation::reproduce_command(&path.to_string_lossy(), failed.seed(), &[])
+        }
+        (_, Some(OtherSeeds::Unproven { .. })) => format!("{program} sweep {quoted}"),
+        _ => format!("{program} replay {quoted}"),
+    })
+}
+
+/// Describes the outcome of verifying a case.
+fn describe(case: &Case, result: &CaseResult) -> String {
     let expect = case::format_expectation(&case.expect);
-    match (outcome, &report.verdict) {
+    let report = result.decisive_report();
+    match (result.outcome, &report.verdict) {
         (CaseOutcome::AsExpected | CaseOutcome::Drifted, _) => expect,
         (CaseOutcome::Nondeterministic, _) => {
             format!("expected {expect}, but the events differ between runs")
@@ -528,60 +583,96 @@ fn describe(case: &Case, outcome: CaseOutcome, report: &RunReport) -> String {
     }
 }
 
-/// Updates the recorded trace hash in the file of a valid case. Returns `true` if the file was
-/// changed.
+/// Updates the file of a valid case, and returns `true` if it was changed.
+///
+/// A known bug that has moved gets the seed that now fails, and `result` becomes that of the new
+/// seed. Its failure rate is measured if the bug has moved, or if the case has no rate.
 ///
 /// If the case has no recorded hash, one is only added if `corpus add` created the case before its
-/// bug was fixed. Handwritten cases are left unchanged, because they don't pin a trace.
+/// bug was fixed. Handwritten cases don't get one, because they don't pin a trace.
 fn update_case(
     path: &Path,
     case: &mut Case,
-    sut: &Sut,
-    report: &RunReport,
+    mut run: PlannedRun,
+    result: &mut CaseResult,
+    context: &Context,
 ) -> Result<bool, CommandError> {
+    let old = case.clone();
+    if let Some(seed) = result.failing_seed() {
+        case.seed = seed;
+        case.failure_rate = None;
+        run = PlannedRun::new(&run.sut, &case.scenario, seed, &[]);
+
+        let (outcome, report) = case::run(case, &run, context)?;
+        *result = CaseResult { outcome, report, others: None };
+        if outcome != CaseOutcome::AsExpected {
+            return Ok(false);
+        }
+    }
+    if matches!(case.expect, ExpectedCaseVerdict::Fail { .. }) && case.failure_rate.is_none() {
+        case.failure_rate = other_seeds::measure(case, &run, &|| true);
+    }
+
+    let report = &result.report;
+    if case::has_drifted(case, report) {
+        case.recorded = Some(case::origin(&run.sut, report.hash, report.events));
+    }
+
     let text = String::from_utf8_lossy(&crate::lookup::read(path)?).into_owned();
-    let updated = if case::has_drifted(case, report) {
-        let origin = case::origin(sut, report.hash, report.events);
-        let updated = replace_origin(&text, &origin).ok_or_else(|| {
-            CommandError::bad_input(format!(
-                "cannot update the `recorded` table in {}",
-                path.display()
-            ))
-        })?;
-        case.recorded = Some(origin);
-        updated
-    } else if let (None, Some(head)) = (&case.recorded, text.strip_suffix(&case.to_toml())) {
-        record_run(case, sut, CaseOutcome::AsExpected, report);
-        format!("{head}{}", case.to_toml())
-    } else {
-        return Ok(false);
+    let updated = match text.strip_suffix(&old.to_toml()) {
+        Some(head) if old.recorded.is_none() => {
+            record_run(case, &run.sut, CaseOutcome::AsExpected, report);
+            format!("{head}{}", case.to_toml())
+        }
+        _ if *case == old => return Ok(false),
+        _ => replace_measurements(&text, case).ok_or_else(|| {
+            CommandError::bad_input(format!("cannot update the case {}", path.display()))
+        })?,
     };
 
     saved_runs::write_atomically(path, |out| out.write_all(updated.as_bytes()))?;
     Ok(true)
 }
 
-/// Returns the text of a case file with new values in its `recorded` table. The comments and the
-/// layout of a TOML file are preserved.
-fn replace_origin(text: &str, origin: &CaseOrigin) -> Option<String> {
+/// Returns the text of a case file with the seed, the failure rate and the `recorded` table of
+/// `case`. The comments and the layout of a TOML file are preserved.
+fn replace_measurements(text: &str, case: &Case) -> Option<String> {
+    const RATE: &str = "failure-rate";
+    type Fields = BTreeMap<String, Spanned<toml::Value>>;
     #[derive(Deserialize)]
+    #[serde(rename_all = "kebab-case")]
     struct Spans {
-        recorded: BTreeMap<String, Spanned<toml::Value>>,
+        seed: Spanned<toml::Value>,
+        failure_rate: Option<Fields>,
+        recorded: Option<Fields>,
     }
-    let CaseOrigin { squall, system, hash, events } = origin;
-    let new = json!({ "squall": squall, "system": system, "hash": hash, "events": events });
 
+    let new: toml::Table = toml::from_str(&case.to_toml()).ok()?;
     if let Ok(mut document) = serde_json::from_str::<serde_json::Value>(text) {
-        document["recorded"] = new;
+        for key in ["seed", RATE, "recorded"].into_iter().filter(|key| new.contains_key(*key)) {
+            document[key] = json!(new[key]);
+        }
         return Some(format!("{document:#}\n"));
     }
 
+    let Spans { seed, failure_rate, recorded } = toml::from_str(text).ok()?;
+    let mut edits = vec![(seed.span(), new["seed"].to_string())];
+    if let (None, Some(rate)) = (&failure_rate, new.get(RATE)) {
+        let rest = text[seed.span().end..].lines().next().unwrap_or_default();
+        let line_end = seed.span().end + rest.len();
+        edits.push((line_end..line_end, format!("\n{RATE} = {rate}")));
+    }
+    for (table, fields) in [(RATE, failure_rate), ("recorded", recorded)] {
+        for (key, value) in fields.into_iter().flatten() {
+            edits.push((value.span(), new.get(table)?.get(key)?.to_string()));
+        }
+    }
+
     // Replace the last value first, so that the spans of the others stay valid.
-    let mut old: Vec<_> = toml::from_str::<Spans>(text).ok()?.recorded.into_iter().collect();
-    old.sort_by_key(|(_, value)| value.span().start);
+    edits.sort_by_key(|(span, _)| span.start);
     let mut text = text.to_owned();
-    for (key, value) in old.into_iter().rev() {
-        text.replace_range(value.span(), &toml::Value::try_from(&new[key]).ok()?.to_string());
+    for (span, value) in edits.into_iter().rev() {
+        text.replace_range(span, &value);
     }
     Some(text)
 }
@@ -616,6 +707,7 @@ fn verify_trace(
         actual,
         message,
         unreached: Vec::new(),
+        other_seeds: serde_json::Value::Null,
         is_updated,
         next: (outcome != CaseOutcome::AsExpected).then_some(replay),
     })
@@ -652,6 +744,7 @@ fn json_line(verified: &VerifiedFile) -> String {
         "now": verified.actual,
         "outcome": verified.outcome.name(),
         "unreached": verified.unreached,
+        "other_seeds": verified.other_seeds,
         "updated": verified.is_updated,
     });
     format!("{line}\n")
@@ -662,18 +755,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn origin_is_replaced_in_any_layout() {
-        let squall = "2".to_owned();
-        let system = "a \"b\"".to_owned();
-        let origin = CaseOrigin { squall, system, hash: "new".to_owned(), events: 12 };
-        let inline = "# Kept.\nrecorded = { hash = 'old', events = 3 } # Too.\nseed = 1\n";
-        let expected = inline.replace("'old'", "\"new\"").replace('3', "12");
-        assert_eq!(replace_origin(inline, &origin), Some(expected));
-        let table = replace_origin("[recorded]\nsystem = ''\nsquall = ''\n", &origin);
-        let table: toml::Value = toml::from_str(&table.unwrap()).unwrap();
-        assert_eq!(table["recorded"]["system"].as_str(), Some("a \"b\""));
-        let json = replace_origin(r#"{ "seed": 1, "recorded": {} }"#, &origin).unwrap();
-        assert!(json.contains("\"seed\": 1") && json.contains("\"events\": 12"), "{json}");
+    fn measurements_are_replaced_in_any_layout() {
+        let case = "squall-case = '1.2'\ntitle = 'x'\nexpect = { verdict = 'pass' }\nseed = 5\n\
+                    failure-rate = { failed = 1, seeds = 2 }\n\
+                    recorded = { squall = '2', system = 'a \\ b', hash = '0123456789ab', events = 12 }";
+        let case = squall_scenario::parse_case("x.case.toml", case, &[]).unwrap();
+
+        let inline = "# Kept.\nrecorded = { hash = 'old', events = 3 } # Too.\nseed = 1 # And.\n";
+        let expected = "# Kept.\nrecorded = { hash = \"0123456789ab\", events = 12 } # Too.\n\
+                        seed = 5 # And.\nfailure-rate = { failed = 1, seeds = 2 }\n";
+        assert_eq!(replace_measurements(inline, &case).as_deref(), Some(expected));
+
+        let tables = "seed = 1\n[failure-rate]\nseeds = 9\n[recorded]\nsystem = ''\nsquall = ''\n";
+        let tables: toml::Value =
+            toml::from_str(&replace_measurements(tables, &case).unwrap()).unwrap();
+        assert_eq!(tables["recorded"]["system"].as_str(), Some("a \\ b"));
+        assert_eq!(tables["failure-rate"]["seeds"].as_integer(), Some(2));
+
+        let json = replace_measurements(r#"{ "seed": 1, "recorded": {} }"#, &case).unwrap();
+        assert!(json.contains("\"seed\": 5") && json.contains("\"events\": 12"), "{json}");
     }
 
     #[test]

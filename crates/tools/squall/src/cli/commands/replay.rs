@@ -9,7 +9,8 @@
 //! - The events differ in any other way. This is reported as nondeterminism, with the first
 //!   difference.
 //!
-//! A case is run and compared only with its expected verdict.
+//! A case is run and compared only with its expected verdict. If its own seed doesn't have its bug,
+//! other seeds run too.
 
 use std::path::{Path, PathBuf};
 
@@ -23,7 +24,7 @@ use squall_trace::{TraceHeader, Verdict};
 use crate::cli::args::OutputArgs;
 use crate::cli::context::Context;
 use crate::cli::execution::breakpoint::{self, Breakpoint};
-use crate::cli::execution::case::{self, CaseOutcome};
+use crate::cli::execution::case::{self, CaseOutcome, CaseResult};
 use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::rerun;
 use crate::cli::exit;
@@ -237,27 +238,28 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
         outcome = CaseOutcome::AsExpected;
     }
 
-    let code = match (outcome, &report.verdict) {
-        (CaseOutcome::AsExpected, Verdict::Fail(_)) => exit::FAIL,
-        _ => outcome.exit_code(),
+    let result = CaseResult::new(&case, &run, outcome, report);
+    let code = match (result.outcome, &case.expect) {
+        (CaseOutcome::AsExpected, ExpectedCaseVerdict::Fail { .. }) => exit::FAIL,
+        (outcome, _) => outcome.exit_code(),
     };
 
-    output::print_result(&match args.output.result.format {
-        Format::Human => render_text(&case, &run.sut, outcome, &report, context.color.on_stdout()),
-        Format::Json => json_line(&case, (code, outcome), &report, path),
-    })?;
+    let mut text = match args.output.result.format {
+        Format::Human => render_text(&case, &run.sut, &result, context.color.on_stdout()),
+        Format::Json => json_line(&case, code, &result, path),
+    };
+    if let (Format::Human, Some(seed)) = (args.output.result.format, result.failing_seed()) {
+        let command = invocation::reproduce_command(&path.to_string_lossy(), seed, &[]);
+        text += &detail("reproduce", &command);
+    }
+    output::print_result(&text)?;
     Ok(code)
 }
 
-fn render_text(
-    case: &Case,
-    sut: &Sut,
-    outcome: CaseOutcome,
-    report: &RunReport,
-    color: bool,
-) -> String {
+fn render_text(case: &Case, sut: &Sut, result: &CaseResult, color: bool) -> String {
+    let report = &result.report;
     let expect = case::format_expectation(&case.expect);
-    let now = case::verdict_label(report);
+    let now = case::verdict_label(result.decisive_report());
     let moved = case::hash_change_note(case, sut, report);
     let hash = squall_trace::format_hash(report.hash);
     let same = match (&case.recorded, moved.is_empty()) {
@@ -265,7 +267,7 @@ fn render_text(
         _ => format!("hash {hash}{moved}"),
     };
 
-    let (word, style, text) = match (outcome, &case.expect) {
+    let (word, style, text) = match (result.outcome, &case.expect) {
         (CaseOutcome::AsExpected | CaseOutcome::Drifted, ExpectedCaseVerdict::Pass { .. }) => {
             ("PASS", Style::Success, format!("as expected, {same}"))
         }
@@ -278,7 +280,8 @@ fn render_text(
             ("NO-REPRO", Style::Warning, format!("{text}\n          {same}"))
         }
         (CaseOutcome::Failed, _) => {
-            ("FAIL", Style::Failure, format!("{}; {same}", case::describe_unlisted(case, report)))
+            let unlisted = case::describe_unlisted(case, result.decisive_report());
+            ("FAIL", Style::Failure, format!("{unlisted}; {same}"))
         }
         (CaseOutcome::NotReached, _) => {
             let unreached = case::unreached_guards(case, report).join(", ");
@@ -293,15 +296,13 @@ fn render_text(
             ("NONDET", Style::Failure, text)
         }
     };
-    format::wrap_lines(&format!("{}  {text}\n", output::label(word, style, color)))
+
+    let others = result.other_seeds_note();
+    format::wrap_lines(&format!("{}  {text}{others}\n", output::label(word, style, color)))
 }
 
-fn json_line(
-    case: &Case,
-    (code, outcome): (u8, CaseOutcome),
-    report: &RunReport,
-    path: &Path,
-) -> String {
+fn json_line(case: &Case, code: u8, result: &CaseResult, path: &Path) -> String {
+    let CaseResult { outcome, report, .. } = result;
     let recorded = case.recorded.as_ref();
     let line = json!({
         "type": "replay",
@@ -316,6 +317,7 @@ fn json_line(
         "expect": { "verdict": case.expect.name(), "sig": case.expect.signature() },
         "recorded": recorded.map(|r| json!({ "hash": r.hash, "events": r.events })),
         "now": report_json(report),
+        "other_seeds": result.other_seeds_json(),
     });
     format!("{line}\n")
 }

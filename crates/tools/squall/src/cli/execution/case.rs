@@ -2,15 +2,19 @@
 //!
 //! A case is a self-contained scenario plus a seed and an expected verdict.
 
-use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, Judgement, Requirement};
+use serde_json::{Value, json};
+use squall_scenario::{
+    Case, CaseOrigin, ExpectedCaseVerdict, FailureRate, Judgement, Requirement, signature_matches,
+};
 use squall_simulator::RunReport;
-use squall_trace::Verdict;
+use squall_trace::{Verdict, Violation};
 
 use crate::cli::context::Context;
 use crate::cli::execution::rerun;
 use crate::cli::exit;
 use crate::cli::printing::format;
 use crate::cli::printing::output::CommandError;
+use crate::other_seeds::{self, Doubt, OtherSeeds};
 use crate::planned_run::PlannedRun;
 use crate::{Sut, recording};
 
@@ -19,12 +23,12 @@ use crate::{Sut, recording};
 /// The variants are in increasing order of severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum CaseOutcome {
-    /// The verdict is the expected one.
+    /// The verdict is the expected one. An expected failure may have moved to another seed.
     AsExpected,
     /// The case passed, but its run no longer reaches a required coverage point or exercises a
     /// required check.
     NotReached,
-    /// The run was inconclusive.
+    /// The run was inconclusive, or the failure is gone but was too rare to be ruled out.
     Unknown,
     /// The verdict is the expected one, but the trace hash differs from the recorded one.
     Drifted,
@@ -78,6 +82,95 @@ pub(crate) fn run(
         false => CaseOutcome::Nondeterministic,
     };
     Ok((outcome, report))
+}
+
+/// The result of verifying a case, with its own seed and with as many others as it needs.
+pub(crate) struct CaseResult {
+    pub(crate) outcome: CaseOutcome,
+    /// The report of the case's own seed.
+    pub(crate) report: RunReport,
+    /// The result of the other seeds, unless the case's own seed was decisive.
+    pub(crate) others: Option<OtherSeeds>,
+}
+
+impl CaseResult {
+    /// Completes the `outcome` and `report` of a case's `own` seed. If that seed doesn't have the
+    /// case's bug, others run, because the bug may only have moved.
+    pub(crate) fn new(
+        case: &Case,
+        own: &PlannedRun,
+        outcome: CaseOutcome,
+        report: RunReport,
+    ) -> CaseResult {
+        let has_passed = report.verdict == Verdict::Pass;
+        let is_bug_missing = outcome == CaseOutcome::NotReproduced
+            || (outcome == CaseOutcome::AsExpected && has_passed);
+        let others = if is_bug_missing { other_seeds::search(case, own) } else { None };
+
+        // If the own seed fails in another way, as after a panic has moved, nothing is fixed.
+        let others =
+            others.filter(|others| has_passed || matches!(others, OtherSeeds::Reproduced(_)));
+
+        let outcome = match &others {
+            Some(OtherSeeds::Reproduced(_)) => CaseOutcome::AsExpected,
+            Some(OtherSeeds::Unexpected(_)) => CaseOutcome::Failed,
+            Some(OtherSeeds::Unproven {
+                doubt: Doubt::TooRare(_) | Doubt::Inconclusive, ..
+            }) if outcome == CaseOutcome::NotReproduced => CaseOutcome::Unknown,
+            Some(OtherSeeds::Unproven { .. } | OtherSeeds::RuledOut { .. }) | None => outcome,
+        };
+        CaseResult { outcome, report, others }
+    }
+
+    /// Returns the report that the outcome is based on: that of another seed, if one has failed.
+    pub(crate) fn decisive_report(&self) -> &RunReport {
+        match &self.others {
+            Some(OtherSeeds::Reproduced(failed) | OtherSeeds::Unexpected(failed)) => &failed.report,
+            _ => &self.report,
+        }
+    }
+
+    /// Returns the other seed that has failed, if any.
+    pub(crate) fn failing_seed(&self) -> Option<u64> {
+        match &self.others {
+            Some(OtherSeeds::Reproduced(failed) | OtherSeeds::Unexpected(failed)) => {
+                Some(failed.seed())
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns `true` if enough seeds have passed to rule out the case's bug.
+    pub(crate) fn is_fixed(&self) -> bool {
+        matches!(self.others, Some(OtherSeeds::RuledOut { .. }))
+    }
+
+    /// Returns a further line of output about the other seeds, or an empty string.
+    pub(crate) fn other_seeds_note(&self) -> String {
+        let Some(others) = &self.others else { return String::new() };
+        if self.failing_seed().is_none() {
+            return format!("\n          {others}");
+        }
+
+        let own = match self.report.verdict.signature() {
+            Some(signature) => format!("fails with {signature}"),
+            None => "passes".to_owned(),
+        };
+        format!("\n          its own seed {own}, but {others}")
+    }
+
+    /// Returns the result of the other seeds as JSON, which is `null` if none were needed.
+    pub(crate) fn other_seeds_json(&self) -> Value {
+        match &self.others {
+            None => Value::Null,
+            Some(OtherSeeds::Reproduced(failed) | OtherSeeds::Unexpected(failed)) => {
+                let signature = failed.report.verdict.signature();
+                json!({ "fixed": false, "seed": failed.seed(), "sig": signature })
+            }
+            Some(OtherSeeds::RuledOut { seeds }) => json!({ "fixed": true, "passed": seeds }),
+            Some(OtherSeeds::Unproven { seeds, .. }) => json!({ "fixed": null, "passed": seeds }),
+        }
+    }
 }
 
 fn judge(case: &Case, report: &RunReport) -> Judgement {
@@ -135,11 +228,19 @@ pub(crate) fn has_drifted(case: &Case, report: &RunReport) -> bool {
     case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash)
 }
 
-/// Adds the other violations of a run to a case that is expected to fail.
+/// Adds the other violations of a run to a case that is expected to fail, if the run has the
+/// expected failure.
 pub(crate) fn list_other_violations(case: &mut Case, report: &RunReport) {
-    let unlisted = judge(case, report).unexpected;
-    if let ExpectedCaseVerdict::Fail { also, .. } = &mut case.expect {
-        also.extend(unlisted);
+    let ExpectedCaseVerdict::Fail { signature, also } = &mut case.expect else { return };
+    if !other_seeds::has_failure(report, signature) {
+        return;
+    }
+
+    // Other anomalies are listed too, because a sweep of the case compares exact signatures.
+    for found in report.verdict.violations().iter().map(Violation::signature) {
+        if !also.iter().chain([&*signature]).any(|listed| signature_matches(listed, &found)) {
+            also.push(found);
+        }
     }
 }
 
@@ -180,6 +281,14 @@ pub(crate) fn format_expectation(expect: &ExpectedCaseVerdict) -> String {
     }
 }
 
+/// Describes the failure rate of a case, and its consequence for verifying a fix.
+pub(crate) fn describe_rate(rate: FailureRate) -> String {
+    match other_seeds::required_seeds(rate) {
+        Some(seeds) => format!("also fails with {rate}; a fix must pass {seeds}"),
+        None => format!("fails with only {rate}, which is too rare to verify a fix"),
+    }
+}
+
 /// Returns the signature of a failed run, and `pass` or `unknown` otherwise.
 pub(crate) fn verdict_label(report: &RunReport) -> String {
     report.verdict.signature().unwrap_or_else(|| report.verdict.name().to_owned())
@@ -204,7 +313,7 @@ pub(crate) fn hash_change_note(case: &Case, sut: &Sut, report: &RunReport) -> St
 #[cfg(test)]
 mod tests {
     use squall_scenario::Scenario;
-    use squall_trace::{UnknownCause, Violation};
+    use squall_trace::UnknownCause;
 
     use super::*;
 
@@ -227,6 +336,7 @@ mod tests {
                 required_checks: Vec::new(),
                 scenario: Scenario::default(),
                 seed: 0,
+                failure_rate: None,
                 recorded: None,
             };
             outcome(&case, &RunReport { verdict, ..run.report.clone() })

@@ -1,8 +1,8 @@
 //! Minimizes a failing run, for `squall shrink` and the `--shrink` flag.
 //!
 //! The search itself is in the simulator. This module saves the best case periodically, so that an
-//! interrupted search loses little. The final case is verified in a fresh process before it is
-//! reported.
+//! interrupted search loses little. The final case is verified in a fresh process, and then run
+//! with other seeds to measure its failure rate.
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ use crate::cli::printing::output::{self, CommandError, Style};
 use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::{destination, html, saved_runs};
 use crate::planned_run::PlannedRun;
-use crate::{Sut, lookup};
+use crate::{Sut, lookup, other_seeds};
 
 /// The maximum number of faults to list in the output. The same limit applies separately to
 /// operations.
@@ -61,6 +61,13 @@ pub(crate) fn parse_budget(text: &str) -> Result<Budget, String> {
     )?;
     Ok(Budget { events: u64::MAX, wall })
 }
+
+/// The percentage of the time budget after which the search ends.
+const SEARCH_END_PERCENT: u32 = 75;
+
+/// The percentage of the time budget after which measuring the failure rate ends. The rest is for
+/// the HTML report.
+const MEASUREMENT_END_PERCENT: u32 = 95;
 
 /// Minimum time between saves of the best case so far.
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
@@ -146,7 +153,13 @@ pub(crate) fn shrink_and_save(
     }
 
     failure.signature.clone_from(&shrunk.signature);
-    let case = verified_case(&failure, &shrunk, context)?;
+    let (mut case, run) = verified_case(&failure, &shrunk, context)?;
+
+    // The search may have used up its events, so they don't limit the measurement.
+    let deadline = budget.wall / 100 * MEASUREMENT_END_PERCENT;
+    let keep_going = || !signals.received() && started.elapsed() < deadline;
+    case.failure_rate = other_seeds::measure(&case, &run, &keep_going);
+
     let text = write(&path, &case, &shrunk.timing_notes)?;
 
     let mut page = None;
@@ -177,8 +190,7 @@ fn search(
     signals: &Signals,
     quiet: bool,
 ) -> Result<ShrinkResult, CommandError> {
-    // Reserve a tenth of the time for verification and the HTML report.
-    let time_limit = budget.wall / 10 * 9;
+    let time_limit = budget.wall / 100 * SEARCH_END_PERCENT;
     let started = Instant::now();
 
     let mut shown = started;
@@ -316,12 +328,12 @@ fn candidate_case(sut: &Sut, title: &str, signature: &str, candidate: &ShrinkCan
 }
 
 /// Converts the smallest failing run to a case and verifies it: after a round trip through TOML,
-/// the case must fail as expected in both this process and a child process.
+/// the case must fail as expected in both this process and a child process. Also returns its run.
 fn verified_case(
     failure: &FailingRun,
     shrunk: &ShrinkResult,
     context: &Context,
-) -> Result<Case, CommandError> {
+) -> Result<(Case, PlannedRun), CommandError> {
     let case = candidate_case(&failure.sut, &failure.title, &failure.signature, &shrunk.best);
     let (mut case, run) =
         find::parse_case("the shrunk case", case.to_toml().as_bytes(), &[], context)?;
@@ -346,7 +358,7 @@ fn verified_case(
     }
 
     case.recorded = Some(case::origin(&run.sut, report.hash, report.events));
-    Ok(case)
+    Ok((case, run))
 }
 
 fn write(path: &Path, case: &Case, ranges: &[String]) -> Result<String, CommandError> {
@@ -448,6 +460,10 @@ pub(crate) fn render_text(result: &ShrinkOutput, color: bool) -> String {
         let word = if position == 0 { "timing" } else { "" };
         text.push_str(&format!("{}  {range}\n", label(word)));
     }
+    if let Some(rate) = result.case.failure_rate {
+        let rate = format::wrap_after_label(&case::describe_rate(rate));
+        text.push_str(&format!("{}  {rate}\n", label("seeds")));
+    }
     if let Some(restriction) = result.shrunk.restriction {
         text.push_str(&format!("{}  {}\n", label("note"), format::wrap_after_label(restriction)));
     }
@@ -524,6 +540,7 @@ pub(crate) fn to_json(result: &ShrinkOutput) -> Value {
         .iter()
         .map(|(signature, path)| json!({ "sig": signature, "case": path.display().to_string() }));
 
+    let rate = result.case.failure_rate;
     json!({
         "type": "shrink",
         "v": "2.0",
@@ -535,6 +552,7 @@ pub(crate) fn to_json(result: &ShrinkOutput) -> Value {
         "after": size(&result.shrunk.size[1]),
         "minimal": result.shrunk.is_minimal,
         "ranges": result.shrunk.timing_notes,
+        "failure_rate": rate.map(|rate| json!({ "failed": rate.failed, "seeds": rate.seeds })),
         "runs": result.shrunk.runs,
         "simulated_events": result.shrunk.events,
         "wall_ms": u64::try_from(result.wall.as_millis()).unwrap_or(u64::MAX),

@@ -101,7 +101,11 @@ impl RunResult<'_> {
 
         let label = output::label("NO-REPRO", output::Style::Warning, color);
         let rest = match self.report.verdict {
-            Verdict::Pass => self.format_next_steps(),
+            Verdict::Pass => {
+                let program = invocation::command_name();
+                let hint = format!("one seed doesn't show a fix; use `{program} replay CASE`");
+                detail("hint", &hint) + &self.format_next_steps()
+            }
             _ => self.format_verdict(color),
         };
         format!("{label}  {}\n{rest}", wrap_after_label(&reason))
