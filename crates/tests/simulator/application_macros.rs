@@ -138,11 +138,36 @@ fn contract_decides_whether_stopping_on_a_disk_error_is_a_violation() {
         assert!(has_stopped(&strict) && !has_stopped(&lenient));
         let mut events = lenient.events().iter().map(|event| &event.kind);
         assert!(events.any(|kind| matches!(kind, EventKind::Disk { error: Some(_), .. })));
+        assert!(matches!(events.next(), Some(EventKind::Exempt { .. })));
         assert!(matches!(
             events.next(),
             Some(EventKind::Halt { reason: HaltReason::DiskFailed, .. })
         ));
         assert!(events.any(|kind| matches!(kind, EventKind::Start { .. })));
+    }
+}
+
+#[test]
+fn disk_error_does_not_excuse_an_unrelated_panic_or_a_later_halt() {
+    let fault = "[{ disk = { at = '50ms', for = '20ms', node = 'n1', what = 'full', room = 0 } }]";
+    let panics: Hook = |effects| assert!(effects.disk().append("wal", b"x").is_ok(), "bad index");
+    let halts_later: Hook = |effects| {
+        let disk = effects.disk();
+        if disk.append("wal", b"x").is_err() {
+            _ = disk.append("failed", b"");
+        } else if disk.len("failed").unwrap().is_some() {
+            disk.append("failed", b"x").unwrap();
+        }
+        if disk.len("failed").unwrap() > Some(20) {
+            effects.halt(Halt::library_error(&"bad index"));
+        }
+    };
+
+    for (hook, expected) in [(panics, "sut/panic"), (halts_later, "sut/halt#library")] {
+        let simulation = simulation(true, hook).set("limits.duration", "1s");
+        let report = simulation.set("fault", fault).run(0).unwrap();
+        assert!(signatures(&report)[0].starts_with(expected), "{:?}", signatures(&report));
+        assert_eq!(report.excuses(), []);
     }
 }
 

@@ -4,7 +4,7 @@
 use squall_bugs::{InjectionPoint, NodeEffect};
 use squall_node::RaftNode;
 use squall_scenario::{Plan, parse_scenario};
-use squall_simulator::{LivenessNote, RunReport};
+use squall_simulator::RunReport;
 use squall_system::options::{MILLISECOND, SECOND};
 use squall_system::{MessageKind, Nanos, NodeId, RaftEventKind, Reply, System};
 use squall_trace::{EventKind, Phase, Verdict};
@@ -182,8 +182,11 @@ fn losing_the_quorum_requires_no_progress() {
         { destroy = { at = '1s', node = 'n1' } }, { destroy = { at = '1s', node = 'n2' } }]";
     let report = run(text, 1);
     assert_eq!(report.verdict, Verdict::Pass);
-    assert_eq!(report.availability.notes, [LivenessNote::QuorumLost]);
+    assert_eq!(crate::exemptions(&report), ["no-quorum"]);
     assert!(!is_exercised(&report, "liveness"));
+
+    let text = "limits.duration = '2s'\nfault = [{ destroy = { at = '1s', target = 'leader' } }]";
+    assert_eq!(signature(&run_with(NO_FAILOVER, text)), "liveness/no-leader");
 }
 
 #[test]
@@ -194,7 +197,7 @@ fn partial_heal_requires_no_progress_if_the_quorum_needs_a_damaged_node() {
         { reconfigure = { at = '1s', for = '500ms', remove = ['n3'] } }]";
     let report = run(text, 1);
     assert_eq!(report.verdict, Verdict::Pass);
-    assert_eq!(report.availability.notes, [LivenessNote::QuorumLost]);
+    assert_eq!(crate::exemptions(&report), ["damaged-node", "no-quorum"]);
 }
 
 #[test]
@@ -203,7 +206,12 @@ fn removed_node_that_disrupts_elections_is_isolated_before_the_run_fails() {
         node = { pre-vote = false, check-quorum = false }\nfault = [\n\
         { restart = { at = '500ms', for = '2s', node = 'n3', setup = { election-ticks = 2, heartbeat-ticks = 1 } } },\n\
         { reconfigure = { at = '1s', for = '1s', remove = ['n3'] } }]";
-    assert_eq!(run(text, 1).verdict, Verdict::Pass);
+    let report = run(text, 1);
+    assert_eq!(crate::exemptions(&report), ["isolated-former-member"]);
+    assert_eq!(report.verdict, Verdict::Pass);
+
+    // A stall that outlasts the isolation is still found.
+    assert!(signature(&run_with(NO_FAILOVER, text)).starts_with("liveness/"));
 }
 
 #[test]
@@ -230,6 +238,7 @@ fn forced_member_takes_over_from_the_lost_nodes() {
         let (report, started) = starts_after(&plan(&text, seed), 0);
         assert_eq!((&report.verdict, started), (&Verdict::Pass, vec![3]), "{earlier}, seed {seed}");
         assert!(is_exercised(&report, "liveness"));
+        assert!(crate::exemptions(&report).contains(&"forced-membership"));
     }
 }
 

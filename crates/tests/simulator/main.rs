@@ -39,3 +39,8 @@ fn scaled(size: u64) -> u64 {
     let Ok(scale) = std::env::var("SQUALL_TEST_SCALE") else { return size };
     size * scale.parse::<u64>().expect("SQUALL_TEST_SCALE must be a positive integer")
 }
+
+/// Returns the names of the exemptions that have applied in a run.
+fn exemptions(report: &squall_simulator::RunReport) -> Vec<&'static str> {
+    report.exemptions().into_keys().map(squall_trace::Exemption::name).collect()
+}

@@ -9,7 +9,7 @@ use squall_system::{
     BootContext, Capabilities, Contract, Effects, Halt, Input, Key, NodeId, Op, ReadPath, Refusal,
     Reply, Request, Response, RestartContract, System, Value,
 };
-use squall_trace::{Inconclusive, UnknownCause, Verdict};
+use squall_trace::{Exemption, Inconclusive, UnknownCause, Verdict};
 
 /// The circumstances of a request.
 struct Call<'a> {
@@ -163,9 +163,8 @@ fn system_that_reads_only_at_its_leader_passes_with_a_note() {
     ];
     for behavior in behaviors {
         let report = run("", behavior);
-        let note = LivenessNote::ReplicasNotCompared([2, 3].into_iter().collect());
-        assert_eq!((report.verdict, report.availability.notes), (Verdict::Pass, vec![note]));
-        assert_eq!(report.counters.replicas_not_compared, 1);
+        let excused = [(Exemption::UncomparedReplicas, [2, 3].into_iter().collect())];
+        assert_eq!((report.exemptions(), report.verdict), (excused.into(), Verdict::Pass));
     }
 }
 
@@ -177,8 +176,8 @@ fn change_of_leader_during_the_reads_is_not_a_stuck_replica() {
         2 if call.now > 2_000_000_000 => Serve,
         _ => FOLLOWER,
     });
-    let note = LivenessNote::ReplicasNotCompared([3].into_iter().collect());
-    assert_eq!((report.verdict, report.availability.notes), (Verdict::Pass, vec![note]));
+    let excused = [(Exemption::UncomparedReplicas, [3].into_iter().collect())];
+    assert_eq!((report.exemptions(), report.verdict), (excused.into(), Verdict::Pass));
 }
 
 #[test]
@@ -234,6 +233,13 @@ fn consistent_size_limit_passes() {
     });
     assert!(report.counters.failed > 10, "{:?}", report.counters);
     assert_eq!(report.verdict, Verdict::Pass);
+}
+
+#[test]
+fn required_operation_that_is_too_large_is_excused() {
+    let report = run("", |call| if call.op.is_read() { Serve } else { Refuse(Refusal::TooLarge) });
+    assert_eq!(crate::exemptions(&report), ["too-large"]);
+    assert_eq!(report.verdict.signature(), None);
 }
 
 #[test]

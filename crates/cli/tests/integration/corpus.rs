@@ -131,8 +131,8 @@ fn golden_trace_must_replay_exactly() {
     let after = |text: &str| &refused.stderr.split_once(text).expect(text).1[..12];
     tmp.write("traces/golden/good.jsonl", other.replacen(after("hash is "), after("hash to "), 1));
     let differs = tmp.run(&["corpus", "verify"]);
-    assert_eq!(differs.code, 8, "{differs:?}");
-    assert!(differs.stdout.contains("NONDET"), "{differs:?}");
+    assert_eq!(differs.code, 7, "{differs:?}");
+    assert!(differs.stdout.contains("NO-REPRO"), "{differs:?}");
     assert!(expect(&tmp, 0, "corpus update").stdout.contains("updated"));
     expect(&tmp, 0, "corpus verify");
 }

@@ -55,17 +55,20 @@ fn forge(tmp: &TestDir, trace: &str, from: &str, to: &str) {
 }
 
 #[test]
-fn diverging_replay_shows_first_difference() {
+fn changed_run_that_repeats_is_not_nondeterministic() {
     let tmp = TestDir::with_scenarios("replay-other");
     tmp.run(&["run", "steady", "--seed", "4", "--trace", "t.jsonl"]);
     forge(&tmp, "t.jsonl", "\"seed\":4,", "\"seed\":5,");
     let result = tmp.run(&["replay", "forged.jsonl"]);
-    assert_eq!(result.code, 8, "{result:?}");
-    assert!(result.stdout.contains("diverged at event "), "{result:?}");
-    assert!(
-        result.stdout.contains("recorded  {") && result.stdout.contains("now       {"),
-        "{result:?}"
-    );
+    assert_eq!(result.code, 7, "{result:?}");
+    assert!(result.stdout.contains("the system has changed"), "{result:?}");
+
+    // A failure that is confirmed with other events is still a failure.
+    let (seed, _) = failing(&tmp);
+    tmp.run(&["run", "raftexample", "--seed", &seed.to_string(), "--trace", "t.jsonl"]);
+    forge(&tmp, "t.jsonl", "\"idle\":false", "\"idle\":true");
+    let result = tmp.run(&["replay", "forged.jsonl"]);
+    assert!(result.code == 100 && result.stdout.contains("still fails"), "{result:?}");
 }
 
 #[test]

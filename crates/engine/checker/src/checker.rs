@@ -18,7 +18,8 @@ use squall_system::{
     RaftEvent, RaftEventKinds, RaftStatus, RaftVariation,
 };
 use squall_trace::{
-    CheckId, Event, EventKind, FaultKind, Phase, SystemContract, UnknownCause, Verdict, Violation,
+    CheckId, CrashKind, Event, EventKind, FaultKind, Phase, SystemContract, UnknownCause, Verdict,
+    Violation,
 };
 
 use crate::committed::Committed;
@@ -129,10 +130,6 @@ impl Checker {
         self.has_late_events = contract.variations.contains(&RaftVariation::LateEvents);
         self.spec = Specification::new(contract);
         self.formation = contract.has_operator.then(Formation::default);
-
-        if contract.disk_errors {
-            self.sut.allow_disk_errors(NodeSet::first_n(NodeSet::MAX));
-        }
     }
 
     /// Returns the readiness of the nodes, if they are servers with an operator.
@@ -223,9 +220,9 @@ impl Checker {
                 self.admin_responses.on_complete(seq, *id, false, &mut self.violation_log);
             }
             EventKind::Start { node, .. } => self.start(seq, *node),
-            EventKind::Crash { node, fault, .. } => {
+            EventKind::Crash { node, fault, how, .. } => {
                 self.replicas[*node].stop();
-                if fault.is_none() {
+                if fault.is_none() && *how == CrashKind::Power {
                     self.final_power_failure = Some(seq);
                 }
             }
@@ -287,7 +284,6 @@ impl Checker {
         }
 
         if fault.destroys_durable_data() {
-            self.sut.damaged(node);
             self.log_durability.damaged(node);
             self.durability.damaged(node);
         }

@@ -11,7 +11,7 @@ use squall_history::{History, Outcome};
 use squall_system::{
     MessageKind, Output, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath, Role,
 };
-use squall_trace::{Event, EventKind, Phase};
+use squall_trace::{CrashKind, Event, EventKind, Phase};
 
 use crate::invariants::CHECKS;
 use crate::prerequisite::Prerequisite::{
@@ -117,9 +117,10 @@ impl ExercisedChecks {
             EventKind::DiskContents { found, .. } if found.refused.is_none() => {
                 self.mark(Prerequisite::ReadBack);
             }
-            // The power failure of the final durability check has no fault. Neither has the kill
-            // that restarts a server after a disk error, which this arm mistakes for it.
-            EventKind::Crash { fault: None, .. } => self.final_power_failure = Some(event.seq),
+            // The power failure of the final durability check is the only one without a fault.
+            EventKind::Crash { fault: None, how: CrashKind::Power, .. } => {
+                self.final_power_failure = Some(event.seq)
+            }
             _ => {}
         }
     }

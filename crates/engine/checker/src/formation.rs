@@ -3,12 +3,12 @@
 //! A library's nodes are members from their first instruction. Servers must first find each other,
 //! join or be initialized, and a fault at that stage can leave a correct cluster without a quorum.
 //!
-//! Many servers also fail whenever their first start is interrupted or their files are damaged. Such
-//! a failure would hide the rarer ones with the same signature, so the signature names the
-//! circumstance, as in `liveness/no-leader#first-start`.
+//! Many servers also fail whenever their first start is interrupted, their files are damaged or their
+//! disk returns an error. Such a failure would hide the rarer ones with the same signature, so the
+//! signature names the circumstance, as in `liveness/no-leader#first-start`.
 
-use squall_system::{DiskFault, HaltReason, Nanos, NodeId, NodeSet, ReadPath};
-use squall_trace::{Event, EventKind, Violation};
+use squall_system::{DiskError, DiskFault, HaltReason, Nanos, NodeId, NodeSet, ReadPath};
+use squall_trace::{CheckId, Event, EventKind, Violation};
 
 /// The readiness of the nodes of a run that has an operator.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +23,17 @@ pub struct Formation {
     /// The time at which a file was first damaged.
     damaged_at: Option<Nanos>,
     has_read_damage: bool,
+    troubled_processes: Vec<TroubledProcess>,
+}
+
+/// A process that has received a disk error.
+#[derive(Clone, Copy, Debug)]
+struct TroubledProcess {
+    node: NodeId,
+    /// The time of its first error.
+    since: Nanos,
+    /// The time at which its node started again, if it has.
+    until: Option<Nanos>,
 }
 
 impl Formation {
@@ -33,10 +44,17 @@ impl Formation {
                 self.ready.insert(*node);
                 self.ever_ready.insert(*node);
             }
-            EventKind::Start { node, incarnation: 1.., .. } => self.restarted.insert(*node),
+            EventKind::Start { node, incarnation: 1.., .. } => {
+                self.restarted.insert(*node);
+                if let Some(process) = self.troubled_process(*node) {
+                    process.until = Some(event.at);
+                }
+            }
             EventKind::Crash { node, .. }
             | EventKind::Halt {
-                node, reason: HaltReason::Stopped | HaltReason::DiskFailed, ..
+                node,
+                reason: HaltReason::Stopped | HaltReason::DiskFailed | HaltReason::Declared,
+                ..
             } => {
                 self.interrupt(*node, event.at);
             }
@@ -51,8 +69,38 @@ impl Formation {
                 self.damaged_at.get_or_insert(event.at);
             }
             EventKind::DamageRead { .. } => self.has_read_damage = true,
+            // A failed read has no event other than its fault.
+            EventKind::Disk { node, error: Some(DiskError::Io | DiskError::Full), .. }
+            | EventKind::DiskFault { node, what: DiskFault::IoError, .. } => {
+                self.on_disk_error(*node, event.at);
+            }
             _ => {}
         }
+    }
+
+    fn on_disk_error(&mut self, node: NodeId, at: Nanos) {
+        if self.troubled_process(node).is_none() {
+            self.troubled_processes.push(TroubledProcess { node, since: at, until: None });
+        }
+    }
+
+    /// Returns the latest process of `node`, if it has received a disk error.
+    fn troubled_process(&mut self, node: NodeId) -> Option<&mut TroubledProcess> {
+        self.troubled_processes.iter_mut().find(|own| own.node == node && own.until.is_none())
+    }
+
+    /// Returns the time of the disk error that a crashed process had received, or that any running
+    /// one had if `violation` is a stall.
+    fn disk_error_before(&self, violation: &Violation) -> Option<Nanos> {
+        let is_involved = |process: &&TroubledProcess| match violation.check_id() {
+            Some(CheckId::Sut) => violation.nodes.contains(&process.node),
+            Some(CheckId::Liveness) => true,
+            _ => false,
+        };
+
+        let involved = self.troubled_processes.iter().filter(is_involved);
+        let current = involved.filter(|own| own.until.is_none_or(|until| violation.at < until));
+        current.map(|process| process.since).min()
     }
 
     fn interrupt(&mut self, node: NodeId, at: Nanos) {
@@ -87,12 +135,13 @@ impl Formation {
         self.ever_ready
     }
 
-    /// Adds an earlier interrupted first start, and earlier damage that a process has read, to the
-    /// signature of a violation.
+    /// Adds an earlier interrupted first start, damage that a process has read, and a disk error to
+    /// the signature of a violation.
     pub fn qualify(&self, violation: &mut Violation) {
         let circumstances = [
             ("first-start", self.interrupted_at),
             ("damage", self.damaged_at.filter(|_| self.has_read_damage)),
+            ("disk-error", self.disk_error_before(violation)),
         ];
 
         for (name, since) in circumstances {

@@ -104,14 +104,6 @@ pub enum LivenessNote {
     },
     /// The run's longest outage was far longer than a failover, and no other note describes it.
     LongOutage(Outage),
-    /// A probe isolated these nodes, because the system doesn't promise to tolerate their faults.
-    Exempt(NodeSet),
-    /// The cluster was stuck, so these servers were restarted, because they had had a disk error.
-    RestartedAfterDiskError(NodeSet),
-    /// The cluster was stuck, so the clocks of these servers were stepped forward to the latest one.
-    ClocksSynchronized(NodeSet),
-    /// Too many nodes were lost permanently, so the cluster was not required to recover.
-    QuorumLost,
     /// Less than half of the workload's reads, or of its writes, succeeded.
     MostlyUnsuccessful {
         /// `reads` or `writes`.
@@ -121,9 +113,6 @@ pub enum LivenessNote {
         /// The number of these operations that ended.
         total: u64,
     },
-    /// Nothing shows that these members caught up. They report no applied index, and they didn't
-    /// serve the final reads, as is normal for a system that serves reads only at its leader.
-    ReplicasNotCompared(NodeSet),
 }
 
 impl fmt::Display for LivenessNote {
@@ -150,25 +139,8 @@ impl fmt::Display for LivenessNote {
                 format_time(outage.duration),
                 format_time(outage.start)
             ),
-            LivenessNote::Exempt(nodes) => write!(
-                f,
-                "the probe isolated {nodes}, because the system does not promise to tolerate \
-                 degraded or partially connected nodes"
-            ),
-            LivenessNote::RestartedAfterDiskError(nodes) => {
-                write!(f, "the cluster was stuck until {nodes} was restarted after a disk error")
-            }
-            LivenessNote::ClocksSynchronized(nodes) => {
-                write!(f, "the cluster was stuck until the clock of {nodes} was synchronized")
-            }
-            LivenessNote::QuorumLost => {
-                f.write_str("progress was not required, because too many nodes were lost for good")
-            }
             LivenessNote::MostlyUnsuccessful { class, succeeded, total } => {
                 write!(f, "only {succeeded} of {total} {class} succeeded")
-            }
-            LivenessNote::ReplicasNotCompared(nodes) => {
-                write!(f, "replicas were not compared, because {nodes} did not serve reads")
             }
         }
     }

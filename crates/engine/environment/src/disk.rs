@@ -62,7 +62,7 @@ mod options;
 mod outcome;
 mod shared;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use squall_system::contents::PAGE_BYTES;
@@ -146,8 +146,9 @@ pub struct Disk {
     limit: u64,
     /// The faults that have fired since the last call to [`Disk::take_injected_faults`].
     injected: Vec<InjectedDiskFault>,
-    /// The files whose rotten bytes have been read since the last call of `take_damage_reads`.
-    damage_reads: BTreeSet<FilePath>,
+    /// The files whose rotten bytes have been read since the last call of `take_damage_reads`,
+    /// each with whether they were mapped into memory.
+    damage_reads: BTreeMap<FilePath, bool>,
     lost_silently: bool,
     has_returned_error: bool,
     /// The most recently used file, cached because consecutive operations usually share a path.
@@ -199,7 +200,7 @@ impl Disk {
             rates: options.rates(),
             limit: options.capacity.unwrap_or(u64::MAX),
             injected: Vec::new(),
-            damage_reads: BTreeSet::new(),
+            damage_reads: BTreeMap::new(),
             lost_silently: false,
             has_returned_error: false,
             names: Namespace::default(),
@@ -718,16 +719,35 @@ impl Disk {
     ///
     /// Fails in the same cases as [`Disk::read_at`].
     pub fn check_read(&mut self, path: &str, range: Range<u64>) -> Result<(), DiskError> {
+        self.check_access(path, range, false)
+    }
+
+    /// Like [`check_read`](Self::check_read), for a range that is mapped into memory.
+    ///
+    /// # Errors
+    ///
+    /// Fails in the same cases as [`Disk::read_at`].
+    pub fn check_map(&mut self, path: &str, range: Range<u64>) -> Result<(), DiskError> {
+        self.check_access(path, range, true)
+    }
+
+    fn check_access(
+        &mut self,
+        path: &str,
+        range: Range<u64>,
+        is_map: bool,
+    ) -> Result<(), DiskError> {
         let visible = self.visible();
         if visible.names.find_file(path).is_some_and(|id| visible.inode(id).is_rotten(&range)) {
-            self.damage_reads.insert(path.into());
+            *self.damage_reads.entry(path.into()).or_default() |= is_map;
         }
         self.read_with(path, range, |_| ()).map(drop)
     }
 
-    /// Returns the files in which [`check_read`](Self::check_read) has covered a flipped bit since
-    /// the last call.
-    pub fn take_damage_reads(&mut self) -> BTreeSet<FilePath> {
+    /// Returns the files in which [`check_read`](Self::check_read) or
+    /// [`check_map`](Self::check_map) has covered a flipped bit since the last call, each with
+    /// whether that bit was mapped.
+    pub fn take_damage_reads(&mut self) -> BTreeMap<FilePath, bool> {
         std::mem::take(&mut self.damage_reads)
     }
 

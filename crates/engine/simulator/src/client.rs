@@ -24,7 +24,7 @@ use squall_system::{
     Response, SessionSeq,
 };
 use squall_trace::text::format_bytes;
-use squall_trace::{Event, EventKind, FaultId, Violation};
+use squall_trace::{Event, EventKind, Excuse, Exemption, FaultId, Violation};
 
 use crate::conditions::Action;
 use crate::contract::OPERATION;
@@ -622,6 +622,12 @@ impl Client {
             matches!(&outcome, Outcome::Failed(reason) if *reason == Refusal::Unsupported.name());
         if is_required {
             world.outcomes.observe_required(&op, &outcome);
+            if matches!(&outcome, Outcome::Failed(reason) if world.outcomes.is_justified(&op, reason))
+            {
+                let detail = format!("op {id} had to succeed, but was refused as too large");
+                world.excuse(Excuse::new(Exemption::TooLarge, [], detail));
+            }
+
             match replica {
                 Some(node) => self.end_replica_read(world, id, ReplicaRead { node, op }, &outcome),
                 None if is_done(world, &op, &outcome) => self.complete_required(world, &op),

@@ -12,6 +12,8 @@ mod role;
 mod storage;
 mod submissions;
 mod timers;
+mod traffic;
+mod troubles;
 
 use std::ops::{Index, IndexMut};
 use std::rc::Rc;
@@ -22,7 +24,9 @@ use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
     BootContext, ConfigOverrides, Effect, Halt, NodeId, NodeSet, NodeStatus, RaftEvent, StartMode,
 };
-use squall_trace::{DiskContents, DropReason, Event, EventKind, FaultId, MessageId};
+use squall_trace::{
+    DiskContents, DropReason, Event, EventKind, Excuse, Exemption, FaultId, MessageId,
+};
 
 use crate::erased::{EffectQueue, Instance, Message, Program};
 use crate::operator::Operator;
@@ -92,6 +96,19 @@ impl Cluster {
         self.leader_of(NodeSet::first_n(self.len()))
     }
 
+    /// Returns the node that a fault for the leader should hit. Among servers that don't log their
+    /// roles, that is the one with the most [traffic].
+    pub(crate) fn presumed_leader(&self, world: &World<'_>) -> Option<NodeId> {
+        if self.reports_roles() || self.operator.is_none() {
+            return self.leader();
+        }
+
+        let period = world.effective_plan.election_timeout();
+        let packets = |node: &&SimNode| node.traffic.recent_packets(world.now(), period);
+        let busiest = self.iter().filter(|node| packets(node) > 0).max_by_key(packets)?;
+        Some(busiest.id)
+    }
+
     /// Returns the leader with the highest term among `nodes`.
     pub(crate) fn leader_of(&self, nodes: NodeSet) -> Option<NodeId> {
         let leaders = self.iter().filter(|node| node.is_leader() && nodes.contains(node.id));
@@ -107,7 +124,10 @@ impl Cluster {
         }
 
         if let Some(OptionValue::Int(bits)) = self[id].setup.get(ConfigOverrides::MEMBERS_KEY) {
-            self.abandon_non_members(world, NodeSet::from_bits(bits));
+            let voters = NodeSet::from_bits(bits);
+            self.abandon_non_members(world, voters);
+            let detail = format!("n{id} starts with the forced voters {voters}");
+            world.excuse(Excuse::new(Exemption::ForcedMembership, [id], detail));
         }
 
         world.end_downtime(cause, id);
@@ -115,8 +135,8 @@ impl Cluster {
         let reports = world.effective_plan.contract.raft_events;
         let cause = world.record(cause, EventKind::Start { node: id, incarnation, reports });
 
-        // A disk error that an earlier process received doesn't excuse an exit of this one.
-        self[id].disk_mut().take_error_flag();
+        self[id].storage.notice_errors(world.now());
+        self[id].storage.troubles.record_start(world.now());
 
         world.begin_turn(id);
         let (effects, booted) = self.boot(world, id);
@@ -139,7 +159,7 @@ impl Cluster {
                 node.run_until_blocked(world);
             }
             Ok(Err(halt)) => self[id].halt(world, halt),
-            Err(panic) if self[id].may_stop_on_disk_error(world) => {
+            Err(panic) if self[id].is_disk_error_panic(world, &panic) => {
                 self[id].halt(world, node::disk_error_panic(panic));
             }
             Err(panic) => self[id].panicked(world, panic),

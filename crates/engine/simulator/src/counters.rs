@@ -136,8 +136,6 @@ counters! {
     slow_recoveries = "slow-recoveries",
     /// 1 if most of the workload's reads, or most of its writes, did not succeed.
     mostly_unsuccessful = "mostly-unsuccessful",
-    /// 1 if nothing shows that every replica caught up, because only one served reads.
-    replicas_not_compared = "replicas-not-compared",
     /// The number of requested membership changes and leadership transfers that were observed to
     /// complete.
     admin_done = "admin-done",

@@ -11,7 +11,7 @@ use squall_history::{HistoryBuilder, OpId};
 use squall_system::{
     FilePrefixes, MessageKind, MessageName, MessageSummary, Nanos, NodeId, RaftEvent,
 };
-use squall_trace::{Event, EventKind, MessageId, RunHash, Violation};
+use squall_trace::{Event, EventKind, Excuse, MessageId, RunHash, Violation};
 
 use crate::assertions::AssertionMonitor;
 use crate::conditions::Conditions;
@@ -40,6 +40,7 @@ pub(crate) struct Recorder<'a> {
     pub(crate) misses: MissTracker,
     pub(crate) conditions: Conditions,
     pub(crate) assertions: AssertionMonitor,
+    pub(crate) excuses: Vec<Excuse>,
     /// The values to look for in disk writes, if the trace needs them.
     pub(crate) written_values: Option<WrittenValues>,
     /// The most recently completed operation. Cleared once the recorder has decided whether to
@@ -142,6 +143,7 @@ impl<'a> Recorder<'a> {
             misses: MissTracker::default(),
             conditions: Conditions::default(),
             assertions: AssertionMonitor::default(),
+            excuses: Vec::new(),
             written_values: None,
             answered: None,
             answers: 0,
@@ -225,6 +227,9 @@ impl<'a> Recorder<'a> {
         if let EventKind::Return { id, .. } = &event.kind {
             self.answered = Some(*id);
             self.answers += 1;
+        }
+        if let EventKind::Exempt { excuse } = &event.kind {
+            self.excuses.push(Excuse::clone(excuse));
         }
 
         (self.events.observer)(&event);

@@ -48,7 +48,7 @@ use squall_checker::liveness::Liveness;
 use squall_environment::StreamKey;
 use squall_scenario::Plan;
 use squall_system::{ClientId, Contract, MemoryLimit, MemoryUsage, Nanos, NodeSet, System};
-use squall_trace::{Event, RunHash, UnknownCause, Verdict, Violation};
+use squall_trace::{Event, Excuse, RunHash, UnknownCause, Verdict, Violation};
 
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -135,11 +135,11 @@ fn run_cluster(
         let mut world = World::new(&effective_plan, observer);
         world.repeat(observed.map_or(0, |seen| seen.events));
         let cluster = create_cluster(&world);
-        let mut run = Simulator::new(world, cluster, hindsight);
+        let mut run = Simulator::new(world, cluster, hindsight.clone());
         simulate(&mut run);
 
         // A trial probe found no stall, so start over without that probe.
-        if run.hindsight.dismissed > hindsight.dismissed {
+        if run.hindsight.dismissed.len() > hindsight.dismissed.len() {
             hindsight = Hindsight { observed: run.world.abandoned_at(), ..run.hindsight };
             continue;
         }
@@ -169,10 +169,10 @@ const NOT_DETERMINISTIC: &str =
     "the run had to be repeated, which produced different events: the system is not deterministic";
 
 /// The results of the earlier simulations of a run.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 struct Hindsight {
-    /// The number of suspicions that a probe has dismissed.
-    dismissed: u32,
+    /// For each suspicion that a probe has dismissed, the exemptions that the probe needed.
+    dismissed: Vec<Vec<Excuse>>,
     /// Whether a probe has confirmed the suspicion that follows the dismissed ones.
     is_confirmed: bool,
     /// The events that the observer has received.

@@ -26,7 +26,7 @@ use squall_system::{
 };
 use squall_trace::text::format_time;
 use squall_trace::{
-    CheckId, DropReason, Event, EventKind, FaultDetail, FaultId, FaultKind, Inconclusive,
+    CheckId, DropReason, Event, EventKind, Excuse, FaultDetail, FaultId, FaultKind, Inconclusive,
     MessageId, PanicInfo, ReplyKind, SystemContract, UnknownCause, Violation,
 };
 
@@ -281,6 +281,16 @@ impl<'a> World<'a> {
         let seq = self.recorder.record(cause, kind);
         self.schedule_triggered();
         seq
+    }
+
+    /// Records that an exemption applies.
+    pub(crate) fn excuse(&mut self, excuse: Excuse) {
+        self.record(Event::NO_CAUSE, excuse.into());
+    }
+
+    /// Returns the exemptions that have applied so far, in order.
+    pub(crate) fn excuses(&self) -> &[Excuse] {
+        &self.recorder.excuses
     }
 
     /// Marks the start of a call into the code of `node`.

@@ -23,6 +23,7 @@ use crate::codec::{
     ReportedHex, ReportedTerm, Request, Sent, SentTo, StableName, SummaryFields, Text, Texts,
     Variations, ViolationFields, fields, first,
 };
+use crate::exemption::Excuse;
 use crate::fault::{FaultDetail, FaultKind};
 use crate::kinds::events;
 use crate::subject::{EventSubject, FaultId, MessageId};
@@ -45,6 +46,12 @@ pub struct Event {
 impl Event {
     /// The value of `cause` for an event that was not caused by another event.
     pub const NO_CAUSE: u64 = u64::MAX;
+}
+
+impl From<Excuse> for EventKind {
+    fn from(excuse: Excuse) -> Self {
+        EventKind::Exempt { excuse: Box::new(excuse) }
+    }
 }
 
 impl EventKind {
@@ -511,6 +518,11 @@ events! {
         Violation "check.violation" {
             /// The check that failed.
             found: Box<Violation> = ViolationFields("check"),
+        },
+        /// An exemption excuses a failure or skips a check.
+        Exempt "check.exempt" {
+            /// The rule, and the behavior that it excuses.
+            excuse: Box<Excuse> = Flatten,
         },
     }
 }

@@ -49,6 +49,7 @@ pub mod client_history;
 mod codec;
 pub mod coverage;
 pub mod event;
+mod exemption;
 pub mod fault;
 pub mod hash;
 pub mod header;
@@ -77,6 +78,7 @@ pub use event::{
     CrashKind, DiskContents, DropReason, Event, EventKind, PanicInfo, Phase, ReplyKind,
     SystemContract, reported_raft_events,
 };
+pub use exemption::{Excuse, Exemption};
 pub use fault::{FaultDetail, FaultKind, FaultParameter};
 pub use hash::{RunHash, format_hash};
 pub use header::{BuildInfo, TRACE_VERSION, TraceHeader};

@@ -167,6 +167,9 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::WireResponse { id, text, .. } => {
             format!("response to op {id}: {}", escape_controls(text))
         }
+        EventKind::Exempt { excuse } => {
+            format!("excused by {}: {}", excuse.exemption.name(), escape_controls(&excuse.detail))
+        }
         EventKind::DamageRead { path, .. } => {
             format!("reads the damaged part of {}", visible_path(path))
         }

@@ -205,6 +205,8 @@ pub struct Kernel {
     pub(crate) is_stopping: bool,
     /// The reason why the machine has stopped.
     pub(crate) exit: Option<Exit>,
+    /// The signal of the first hardware fault that has ended a process since the program started.
+    pub(crate) fatal_fault: Option<i32>,
     /// The processes that have failed and have not been taken yet, if the machine keeps them.
     pub(crate) failed_processes: Option<Vec<StoppedProcess>>,
 
@@ -246,6 +248,7 @@ impl Kernel {
             main: 0,
             is_stopping: false,
             exit: None,
+            fatal_fault: None,
             failed_processes: None,
             signals_sent: 0,
             descriptions_created: 0,
@@ -272,6 +275,12 @@ impl Kernel {
     /// Returns the reason why the machine has stopped, or `None` if it is still running.
     pub fn exit(&self) -> Option<&Exit> {
         self.exit.as_ref()
+    }
+
+    /// Returns the signal of a hardware fault, such as `SIGSEGV`, that has ended any process of the
+    /// program. A launch script or a signal handler can hide that from the [exit](Self::exit).
+    pub fn fatal_fault(&self) -> Option<i32> {
+        self.fatal_fault
     }
 
     /// Stops the machine, and replaces any earlier reason with `exit`. The next call of
@@ -314,7 +323,7 @@ impl Kernel {
 
             // A read fails without a change to the disk, so `finish_change` doesn't see its error.
             if let Err(Break::Errno(libc::EIO)) = result {
-                self.observer.borrow_mut().disk_failed(self.now());
+                self.observer.borrow_mut().disk_failed();
             }
 
             // The call may have ended its own thread.
@@ -354,10 +363,15 @@ impl Kernel {
     /// Describes an exit, with the log line that most likely explains it.
     pub fn explain(&mut self, exit: Exit) -> String {
         let mut text = exit.to_string();
-        if let Exit::Unsupported(_) = exit {
+        if exit.is_imposed() {
             return text;
         }
 
+        if let Some(signal) = self.fatal_fault
+            && !matches!(exit, Exit::Signal(own) if own == signal)
+        {
+            text += &format!(" because of signal {signal}");
+        }
         if let Some(line) = self.observer.borrow_mut().explanation(self.now()) {
             text += &format!(" after it logged: {line}");
         }

@@ -19,7 +19,7 @@ pub trait Observer {
     fn note(&mut self, _remark: &str) {}
 
     /// Records that the simulated disk has returned an error.
-    fn disk_failed(&mut self, _now: Nanos) {}
+    fn disk_failed(&mut self) {}
 
     /// Records that a process has used a path outside the machine's own volumes.
     fn path_used(&mut self, _path: &str, _usage: PathUse) {}

@@ -23,9 +23,26 @@ pub enum Exit {
     /// The process has been killed by this signal.
     #[error("the process was killed by signal {0}")]
     Signal(i32),
+    /// A thread was in a loop that nothing else could have ended. The text says where.
+    #[error("{0}")]
+    Endless(String),
+    /// The machine's memory was exhausted. The text says by what.
+    #[error("{0}")]
+    OutOfMemory(String),
     /// Squall cannot continue to run the program. The text gives the problem and the remedy.
     #[error("{0}")]
     Unsupported(String),
+}
+
+impl Exit {
+    /// Returns whether it was the kernel that gave up on the program, which did not end by itself.
+    #[must_use]
+    pub fn is_imposed(&self) -> bool {
+        match self {
+            Exit::Status(_) | Exit::Signal(_) => false,
+            Exit::Endless(_) | Exit::OutOfMemory(_) | Exit::Unsupported(_) => true,
+        }
+    }
 }
 
 impl From<io::Error> for Exit {

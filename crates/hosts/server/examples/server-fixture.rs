@@ -25,6 +25,10 @@ mod linux {
 
     static IS_TERMINATED: AtomicBool = AtomicBool::new(false);
 
+    /// The body with which a read of the key `odd` is answered. Unless it is empty, every other value
+    /// is followed by `!`.
+    static ODD_RESPONSE: Mutex<String> = Mutex::new(String::new());
+
     pub(super) fn main() {
         let args: Vec<String> = std::env::args().collect();
         let (mode, other) = (args[1].as_str(), args.get(2).map_or("", String::as_str));
@@ -46,6 +50,11 @@ mod linux {
             }
             "escape" => escape(other),
             "spin" => drop(thread::Builder::new().name("spinner".to_owned()).spawn(spin)),
+            "loop" => spin(),
+            "reread" => reread(other),
+            "handled-fault" => exit_from_fault_handler(),
+            "map" => return map(other),
+            "rename" => *ODD_RESPONSE.lock().unwrap() = other.to_owned(),
             "direct" => transfer_directly(),
             "hoard" => hoard(),
             "fault" => fault_forever(),
@@ -74,6 +83,34 @@ mod linux {
         // SAFETY: The loop only reads the flag.
         unsafe {
             std::arch::asm!("2: pause", "cmp byte ptr [{}], 0", "je 2b", in(reg) &IS_TERMINATED);
+        }
+    }
+
+    /// Reads the start of a file again and again, as a recovery that can't get past a record would.
+    fn reread(path: &str) {
+        let file = File::open(path).unwrap();
+        while std::os::unix::fs::FileExt::read_at(&file, &mut [0], 0).is_ok() {}
+    }
+
+    /// Maps a file into memory, and never reads it.
+    fn map(path: &str) {
+        let file = File::open(path).unwrap();
+        let address = std::ptr::null_mut();
+        // SAFETY: The mapping is never accessed.
+        unsafe { libc::mmap(address, 1, libc::PROT_READ, libc::MAP_SHARED, file.as_raw_fd(), 0) };
+        thread::sleep(Duration::from_secs(3600));
+    }
+
+    fn exit_from_fault_handler() {
+        extern "C" fn give_up(_: i32) {
+            // SAFETY: The call has no preconditions.
+            unsafe { libc::_exit(1) }
+        }
+
+        // SAFETY: The handler never returns.
+        unsafe {
+            libc::signal(libc::SIGILL, give_up as *const () as usize);
+            std::arch::asm!("ud2");
         }
     }
 
@@ -157,9 +194,14 @@ mod linux {
             let version = |value: Option<&str>| format!("v{}", value.unwrap_or_default());
             let found =
                 |body: Option<String>| Ok(body.map_or((404, String::new()), |body| (200, body)));
+            let odd_response = ODD_RESPONSE.lock().unwrap().clone();
+            let suffix = if odd_response.is_empty() { "" } else { "!" };
             let changed = |()| (204, String::new());
             let response = match line.split([' ', '/']).collect::<Vec<_>>()[..] {
-                ["GET", _, key, ..] => found(store.get(key).map(str::to_owned)),
+                ["GET", _, "odd", ..] => found(Some(odd_response)),
+                ["GET", _, key, ..] => {
+                    found(store.get(key).map(|value| format!("{value}{suffix}")))
+                }
                 ["VIEW", _, key, ..] => {
                     found(store.get(key).map(|value| format!("{value} {}", version(Some(value)))))
                 }

@@ -47,6 +47,8 @@ pub(crate) struct Description {
     pub(crate) is_single_node: bool,
     pub(crate) allows_first_start_faults: bool,
     pub(crate) allows_damage: bool,
+    pub(crate) needs_restart_after_disk_error: bool,
+    pub(crate) expected_exits: ExpectedExits,
     pub(crate) log: LogPatterns,
 
     /// The port of the HTTP interface, if there is one.
@@ -86,7 +88,15 @@ pub(crate) struct LogPatterns {
     pub(crate) roles: Vec<(Role, Pattern)>,
     pub(crate) ready: Vec<Pattern>,
     pub(crate) removed: Vec<Pattern>,
+    pub(crate) fatal: Vec<Pattern>,
     pub(crate) events: BTreeMap<String, Vec<Pattern>>,
+}
+
+/// The exits that a server makes on purpose.
+#[derive(Default)]
+pub(crate) struct ExpectedExits {
+    pub(crate) statuses: Vec<i32>,
+    pub(crate) lines: Vec<Pattern>,
 }
 
 /// The way in which operations are performed.

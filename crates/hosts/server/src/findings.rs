@@ -45,6 +45,10 @@ pub(crate) struct Findings {
     pub(crate) serves_everywhere: bool,
     /// The words such as "error" that each kind of definite response has had, once that is known.
     pub(crate) usual_alarms: Option<BTreeSet<String>>,
+    /// The exit statuses, other than those for success, with which the server has stopped on request.
+    pub(crate) stop_statuses: BTreeSet<i32>,
+    /// Whether the cluster did not recover from the loss of its leader.
+    pub(crate) has_failed_failover: bool,
     pub(crate) notes: BTreeSet<String>,
     /// The checksum of the programs, scripts and other files that belong to the server.
     pub(crate) checksum: u32,
@@ -62,6 +66,8 @@ impl Findings {
             data_files: Vec::new(),
             serves_everywhere: false,
             usual_alarms: None,
+            stop_statuses: BTreeSet::new(),
+            has_failed_failover: false,
             notes: BTreeSet::new(),
             checksum: 0,
         }
@@ -124,6 +130,8 @@ pub(crate) struct Usage {
     pub(crate) contacted: NodeSet,
     /// The words such as "error" that each kind of definite response has had.
     pub(crate) alarms: BTreeSet<String>,
+    /// The exit statuses, other than those for success, with which a server has stopped on request.
+    pub(crate) stop_statuses: BTreeSet<i32>,
 }
 
 impl Usage {

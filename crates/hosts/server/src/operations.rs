@@ -196,17 +196,16 @@ pub(crate) fn table_name(op: &Op) -> &'static str {
     }
 }
 
-/// Returns the reply to an operation whose response has this meaning, or `None` if the response
-/// holds no value after all.
-pub(crate) fn reply(op: &Op, meaning: Meaning, captures: &Captures<'_>) -> Option<Reply> {
+/// Returns the reply to an operation whose response has this meaning.
+pub(crate) fn reply(op: &Op, meaning: Meaning, captures: &Captures<'_>) -> Reply {
     let output = match (op, meaning) {
-        (_, Meaning::Refused) => return Some(Reply::Failed(Refusal::NotLeader { hint: 0 })),
-        (Op::Get { .. }, Meaning::Ok) => Output::Value(Some(captured_value(captures)?.into())),
+        (_, Meaning::Refused) => return Reply::Failed(Refusal::NotLeader { hint: 0 }),
+        (Op::Get { .. }, Meaning::Ok) => Output::Value(Some(captured_value(captures).into())),
         (Op::Get { .. }, Meaning::Negative) => Output::Value(None),
         (Op::Cas { .. }, _) => Output::Swapped(meaning == Meaning::Ok),
         _ => Output::Done,
     };
-    Some(success(output))
+    success(output)
 }
 
 /// The reply for a membership change that has taken effect.
@@ -224,22 +223,13 @@ pub(crate) fn unknown(op: &Op, reason: &'static str) -> Reply {
     if op.is_read() { Reply::Failed(Refusal::Dropped) } else { Reply::Unknown(reason) }
 }
 
-/// Decodes the value in a response. A malformed value is kept, so that the checker reports it, but
-/// one that reads like an error message is not a value.
-fn captured_value(captures: &Captures<'_>) -> Option<Vec<u8>> {
-    const WORD_LETTERS: usize = 4;
-
+/// Decodes the value in a response. A malformed value is kept, so that the checker reports it.
+fn captured_value(captures: &Captures<'_>) -> Vec<u8> {
     let text = match captures.get(Placeholder::ValueBase64) {
         Some(text) => BASE64.decode(text).unwrap_or_else(|_| text.into()),
         None => captures.get(Placeholder::Value).unwrap_or_default().into(),
     };
-
-    let has_word = text.windows(WORD_LETTERS).any(|run| run.iter().all(u8::is_ascii_alphabetic));
-    let is_escaped = text.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._-~".contains(byte));
-    if has_word && !is_escaped {
-        return None;
-    }
-    Some(unescape(&text))
+    unescape(&text)
 }
 
 /// Replaces each byte other than a letter, a digit, `.`, `_` or `-` with `~` and two hex digits.
@@ -297,11 +287,12 @@ mod tests {
     }
 
     #[test]
-    fn error_message_is_not_a_value() {
-        let get = endpoint(&[(Meaning::Ok, "200 {value}")]);
+    fn any_text_is_a_value_unless_it_is_empty() {
+        let get = endpoint(&[(Meaning::Ok, "200 [{value}]"), (Meaning::Negative, "200 []")]);
         let value = |response| captured_value(&get.interpret(response).unwrap().1);
-        assert_eq!(value("200 try again later"), None);
-        assert_eq!(value("200 1.\u{1}"), Some(b"1.\x01".to_vec()));
+        assert_eq!(value("200 [try again later]"), b"try again later");
+        assert_eq!(value("200 [1.\u{1}]"), b"1.\x01");
+        assert_eq!(get.interpret("200 []").unwrap().0, Meaning::Negative);
     }
 
     #[test]

@@ -4,6 +4,7 @@
 mod assertions;
 mod client_program;
 mod deployment;
+mod exit;
 mod files;
 mod http;
 mod launch;

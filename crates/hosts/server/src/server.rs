@@ -80,7 +80,7 @@ impl Server {
             crash_model: if strict_names { CrashModel::Posix } else { CrashModel::Ext4 },
             allows_rejoining: false,
             min_voters: description.min_nodes,
-            stops_on_disk_error: true,
+            needs_restart_after_disk_error: description.needs_restart_after_disk_error,
             capabilities: description.capabilities(),
             settings: SettingsSupport {
                 election_timeout: Support::Fixed(description.election_timeout),
@@ -185,7 +185,7 @@ impl Server {
             observer(event);
         });
 
-        // If a server spins or runs out of memory only after a fault, its setup is sound. The run
+        // If a server does what can't be simulated only after a fault, its setup is sound. The run
         // gets a trace, and other seeds can still reach a verdict.
         if let Verdict::Unknown(why) = &mut report.verdict
             && why.cause == UnknownCause::Unsupported

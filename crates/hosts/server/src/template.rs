@@ -196,7 +196,21 @@ pub(crate) struct Pattern {
 /// The text that each placeholder of a [`Pattern`] has matched.
 pub(crate) struct Captures<'a>(Vec<(Placeholder, &'a str)>);
 
+impl Placeholder {
+    fn is_value(self) -> bool {
+        matches!(self, Placeholder::Value | Placeholder::ValueBase64)
+    }
+}
+
 impl<'a> Captures<'a> {
+    /// Returns the matched `text` without the part that is a value.
+    pub(crate) fn without_value(&self, text: &str) -> String {
+        match self.0.iter().find(|(placeholder, _)| placeholder.is_value()) {
+            Some((_, value)) => text.replace(value, " "),
+            None => text.to_owned(),
+        }
+    }
+
     pub(crate) fn get(&self, placeholder: Placeholder) -> Option<&'a str> {
         self.all(placeholder).next()
     }
@@ -253,6 +267,10 @@ impl Pattern {
         for (placeholder, end) in &self.gaps {
             let gap;
             (gap, rest) = if end.is_empty() { (rest, rest) } else { rest.split_once(end)? };
+            // Values are never empty, so an empty text must have another meaning.
+            if gap.is_empty() && placeholder.is_some_and(Placeholder::is_value) {
+                return None;
+            }
             captures.extend(placeholder.map(|placeholder| (placeholder, gap)));
         }
         Some(Captures(captures))

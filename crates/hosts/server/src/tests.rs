@@ -1,5 +1,6 @@
 //! Runs the `server-fixture` example in the simulator.
 
+mod exemptions;
 mod operator;
 mod storage;
 mod trial;
@@ -251,23 +252,6 @@ fn disk_errors_reach_the_server_and_it_is_restarted() {
 }
 
 #[test]
-fn server_may_wait_for_a_restart_after_a_disk_error_but_not_without_one() {
-    let verdict = |failure: &str, faults| {
-        let script = format!("{failure} {} rename; exec sleep 999", fixture_path());
-        let server = load(&format!("command = ['sh', '-c', '{script}']{INTERFACE}")).unwrap();
-        let report = run(&server, 1, faults, &[("limits.settle", "2s")]).report;
-        (report.verdict, report.availability.notes.iter().map(|note| note.to_string()).collect())
-    };
-    let error =
-        "[[fault]]\ndisk = { at = '100ms', for = '100ms', node = 'n1', what = 'full', room = 0 }";
-    let (after_error, notes): (Verdict, String) = verdict("", error);
-    assert_eq!(after_error, Verdict::Pass);
-    assert!(notes.contains("{n1} was restarted after a disk error"), "{notes}");
-    let (unprovoked, _) = verdict("timeout -s KILL 0.1", "");
-    assert!(unprovoked.signature().is_some_and(|found| found.starts_with("liveness/")));
-}
-
-#[test]
 fn server_may_need_synchronized_clocks() {
     // After a restart, the server waits for a time of day, as if for a certificate to become valid.
     let verdict = |second: u32| {
@@ -279,11 +263,11 @@ fn server_may_need_synchronized_clocks() {
                                { crash = { at = '9s', for = '1ms', node = 'n1', how = 'kill' } }]";
         let settings = [("limits.duration", "9100ms"), ("limits.settle", "2s")];
         let report = run(&server, 1, faults, &settings).report;
-        (report.verdict, report.availability.notes.iter().map(|note| note.to_string()).collect())
+        (report.verdict.clone(), report.exemptions())
     };
-    let (valid, notes): (Verdict, String) = verdict(9);
+    let (valid, exemptions) = verdict(9);
     assert_eq!(valid, Verdict::Pass);
-    assert!(notes.contains("the clock of {n1} was synchronized"), "{notes}");
+    assert!(exemptions.contains_key(&squall_trace::Exemption::ClockCorrection));
     let (invalid, _) = verdict(50);
     assert!(invalid.signature().is_some_and(|found| found.starts_with("liveness/")));
 }
@@ -447,7 +431,7 @@ fn runaway_program_ends_the_run_with_an_explanation() {
     // Once enough time has passed, fewer calls suffice to convict a thread.
     let pause = "[[fault]]\npause = { at = '10ms', for = '5s', target = 'n1' }";
     for (mode, expected) in [
-        ("spin", &["thread 101 (`spinner`)", "5linux4spin", "is in a spin loop"][..]),
+        ("spin", &["thread 101 (`spinner`)", "5linux4spin", "if this is a spin loop"][..]),
         ("yield", &["calls `", "again and again"]),
         ("fault", &["its handler for signal 4 returns to the instruction"]),
         ("hoard", &["more than 512 MiB in pipes"]),
@@ -455,23 +439,12 @@ fn runaway_program_ends_the_run_with_an_explanation() {
         let settings = [("cluster.clients", "0"), ("limits.duration", "10s")];
         let events = run(&fixture(&[mode]), 1, pause, &settings).events;
         let detail = events.iter().find_map(|event| match event {
-            EventKind::Halt { reason: HaltReason::Unsupported, detail, .. } => Some(detail),
+            EventKind::Halt { detail, .. } => Some(detail),
             _ => None,
         });
         let detail = detail.unwrap_or_else(|| panic!("`{mode}` was not stopped"));
         assert!(expected.iter().all(|part| detail.contains(part)), "{detail}");
     }
-}
-
-#[test]
-fn runaway_program_is_a_setup_error_only_before_the_first_fault() {
-    let cause = |faults| {
-        let run = run(&fixture(&["hoard"]), 1, faults, &[("cluster.clients", "0")]);
-        run.report.verdict.unknown_cause()
-    };
-    assert_eq!(cause(""), Some(squall_trace::UnknownCause::Unsupported));
-    let pause = "[[fault]]\npause = { at = '0s', for = '10ms', target = 'n1' }";
-    assert_eq!(cause(pause), Some(squall_trace::UnknownCause::RunLimit));
 }
 
 // This is not a conformance case, because the rules depend on the host's file system.

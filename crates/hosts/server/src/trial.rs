@@ -20,7 +20,7 @@ use squall_history::Outcome;
 use squall_scenario::{Scenario, format_duration, parse_scenario};
 use squall_simulator::build_plan;
 use squall_system::options::{MILLISECOND, OptionValue, SECOND};
-use squall_system::{Nanos, NodeId, Op, Role};
+use squall_system::{HaltReason, Nanos, NodeId, Op, Role};
 use squall_trace::{CheckId, EventKind, Phase, UnknownCause};
 
 use crate::description::Description;
@@ -105,11 +105,13 @@ impl Trial<'_> {
         self.start_and_restart()?;
         self.perform_operations()?;
         self.fail_over()?;
+        self.stop_gracefully();
         self.change_members()?;
         self.start_variants()?;
 
         let usage = self.survey.borrow();
         self.findings.usual_alarms = Some(usage.alarms.clone());
+        self.findings.stop_statuses = usage.stop_statuses.clone();
         self.findings.checksum = usage.checksum(self.description);
         Ok(())
     }
@@ -359,8 +361,7 @@ impl Trial<'_> {
             };
 
             // No request should make a server panic, so that is for the sweep to report.
-            if let Obstacle::Exit(_, detail) = &obstacle
-                && ["panic", "signal"].iter().any(|word| detail.contains(word))
+            if let Obstacle::Exit(_, HaltReason::Aborted | HaltReason::Crashed, detail) = &obstacle
             {
                 self.note(format!(
                     "the server crashes after {tasks}, even without faults: {detail}"
@@ -442,6 +443,7 @@ impl Trial<'_> {
 
         // If a later failover works, the first one came before the cluster had really formed.
         if self.lose_leader(MATURITY.max(20 * self.findings.timescale)).failover_time().is_none() {
+            self.findings.has_failed_failover = true;
             self.note(
                 "the cluster did not recover from the loss of one node, even without other faults; \
                  if its nodes don't all become voters, that is a mistake in the description"
@@ -463,6 +465,14 @@ impl Trial<'_> {
             "{{ destroy = {{ when = {{ event = 'k:cluster.formed', after = '{after}' }}, target = 'leader' }} }}"
         );
         self.run_steps(self.scenario(duration, &fault))
+    }
+
+    /// Asks all nodes to stop, to learn their exit statuses. A crash is for the sweep to report.
+    fn stop_gracefully(&mut self) {
+        let duration = self.findings.formation + 2 * self.findings.timescale;
+        let fault =
+            "{ crash = { when = 'k:cluster.formed', for = '1ms', target = 'all', how = 'stop' } }";
+        self.run_steps(self.scenario(duration, fault));
     }
 
     /// Checks that a node can be added and removed.

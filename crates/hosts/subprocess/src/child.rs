@@ -11,6 +11,7 @@ use nix::poll::{PollFd, PollFlags, poll};
 use squall_system::diagnostics::{self, Level};
 
 use crate::crash::Crash;
+use crate::hang::{HangMeter, Progress};
 use crate::request::HostRequest;
 
 /// The log target for the protocol lines exchanged with nodes. They are logged at the trace level.
@@ -43,7 +44,7 @@ pub struct SubprocessCommand {
     pub path: PathBuf,
     /// The command-line arguments.
     pub arguments: Vec<String>,
-    /// The response timeout, in wall-clock time.
+    /// The response timeout. Time in which the process waits for a processor doesn't count.
     pub timeout: Duration,
 }
 
@@ -66,6 +67,11 @@ pub(crate) enum ExchangeError {
          raise --hang-limit"
     )]
     Timeout(Duration),
+    #[error(
+        "the process did not respond within {0:?}, and this host doesn't reveal whether it had a \
+         processor; raise --hang-limit"
+    )]
+    Unobserved(Duration),
     #[error("the process closed its stdout")]
     Closed,
     #[error("the process exited without responding")]
@@ -164,7 +170,7 @@ impl ChildProcess {
 
     /// Writes the request and reads until a line is complete. Returns the line's length.
     fn transfer(&mut self) -> Result<usize, ExchangeError> {
-        let started = Instant::now();
+        let mut meter = HangMeter::new(self.process.child.id());
         let mut written = 0;
         let mut searched = 0;
         loop {
@@ -187,8 +193,10 @@ impl ChildProcess {
             if self.output.len() > MAX_LINE_BYTES {
                 return Err(ExchangeError::LongLine);
             }
-            if started.elapsed() > self.timeout {
-                return Err(ExchangeError::Timeout(self.timeout));
+            match meter.check(self.timeout) {
+                Progress::Possible => {}
+                Progress::Hung => return Err(ExchangeError::Timeout(self.timeout)),
+                Progress::TimedOut => return Err(ExchangeError::Unobserved(self.timeout)),
             }
             if !self.wait_for_progress(is_writing)? {
                 return Err(self.wait_for_exit());

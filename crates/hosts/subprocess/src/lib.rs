@@ -18,6 +18,7 @@
 mod child;
 mod crash;
 mod description;
+mod hang;
 mod model;
 mod node;
 mod request;
@@ -28,6 +29,7 @@ use serde_json::Value;
 
 pub use child::{PROTOCOL_LOG_TARGET, SubprocessCommand};
 pub use description::{DeclaredBug, DescribeError, SystemDescription};
+pub use hang::{HangMeter, Progress};
 pub use model::{ModelError, SubprocessModel};
 pub use node::{SubprocessConfig, SubprocessMessage, SubprocessNode};
 

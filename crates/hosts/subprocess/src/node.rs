@@ -346,6 +346,9 @@ fn halt_or_unwind(failure: ExchangeError) -> Halt {
         ExchangeError::Crashed(crash) => {
             Panic { place: crash.place, message: crash.message, backtrace: None }.resume()
         }
+        ExchangeError::Unobserved(_) => {
+            Halt { reason: HaltReason::Unsupported, detail: failure.to_string() }
+        }
         ExchangeError::Timeout(_) => Halt { reason: HaltReason::Hung, detail: failure.to_string() },
         failure => protocol_error(failure.to_string()),
     }

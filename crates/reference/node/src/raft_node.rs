@@ -137,6 +137,7 @@ impl System for RaftNode {
             restart: RestartContract::Durable,
             raft_events: RaftEventKinds::ALL,
             stops_on_disk_error: false,
+            needs_restart_after_disk_error: false,
             allows_rejoining: true,
             min_voters: 1,
             crash_model: squall_system::CrashModel::Minimal,

@@ -254,6 +254,11 @@ fn exit_code(shared: &SharedState, end: DriverResult) -> Result<ExitCode, String
         | HaltReason::Library
         | HaltReason::ProtocolError
         | HaltReason::Hung
+        | HaltReason::Exited
+        | HaltReason::Aborted
+        | HaltReason::Crashed
+        | HaltReason::OutOfMemory
+        | HaltReason::Declared
         | HaltReason::Unsupported => {
             slog::crit!(shared.log, "the node halted ({}): {detail}", reason.name());
             ExitCode::from(HALTED)

@@ -209,7 +209,8 @@ func (s *logStore) update(method string, tx *transaction, write func() error, ev
 func (s *logStore) halt(detail string) {
 	node, reason := s.reporter.node, squall.Inconsistent
 	if node.HasDiskFailed() {
-		reason = squall.DiskFailed
+		// Squall decides whether this is still a response to that error.
+		reason = squall.Exited
 	}
 	node.Halt(reason, detail)
 	select {}

@@ -31,10 +31,13 @@ pub struct Contract {
     pub crash_model: CrashModel,
     /// Whether a node may respond to a disk error by panicking or exiting, as most applications do.
     ///
-    /// If true, any panic or halt that follows an I/O error or a disk-full error is treated as
-    /// [`crate::HaltReason::DiskFailed`], and the node is restarted. If false, the node must report
-    /// that reason itself.
+    /// If true, such a stop counts as [`crate::HaltReason::DiskFailed`], and the node is restarted.
+    /// The message of a panic must [name the error](crate::DiskError::is_named_in), and so must that
+    /// of a halt that doesn't follow the error promptly. If false, the node must report that reason
+    /// itself.
     pub stops_on_disk_error: bool,
+    /// Whether a node may stay out of service after a disk error, until an operator restarts it.
+    pub needs_restart_after_disk_error: bool,
     /// Whether a node that was removed from the cluster can be added again, with its old disk.
     pub allows_rejoining: bool,
     /// The requests and guarantees that the system supports.
@@ -227,6 +230,7 @@ impl Contract {
         restart: RestartContract::Volatile,
         crash_model: CrashModel::Minimal,
         stops_on_disk_error: false,
+        needs_restart_after_disk_error: false,
         allows_rejoining: true,
         capabilities: Capabilities::NONE,
         raft_events: RaftEventKinds::NONE,

@@ -62,6 +62,16 @@ pub trait Files {
         self.read_at(path, range.start, &mut []).map(drop)
     }
 
+    /// Like [`Files::check_read`], for a range that the node maps into memory, and can therefore
+    /// read at any later time.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the disk fails the read.
+    fn check_map(&self, path: &str, range: Range<u64>) -> Result<(), DiskError> {
+        self.check_read(path, range)
+    }
+
     /// Returns all files and directories, or `None` if the host doesn't support this. Only the
     /// simulator does.
     fn tree(&self) -> Option<FileTree> {

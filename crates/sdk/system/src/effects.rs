@@ -487,6 +487,11 @@ impl DiskHandle {
         self.calls.files().check_read(path, range)
     }
 
+    /// Checks whether `range` can be mapped into memory. See [`Files::check_map`].
+    pub fn check_map(&self, path: &str, range: Range<u64>) -> Result<(), DiskError> {
+        self.calls.files().check_map(path, range)
+    }
+
     /// Returns all files and directories. See [`Files::tree`]. Effects that were pushed directly
     /// and are still queued may be missing.
     #[must_use]

@@ -67,6 +67,41 @@ impl fmt::Display for DiskError {
 
 impl std::error::Error for DiskError {}
 
+impl DiskError {
+    /// Returns whether `message` names an I/O error or a full disk, as the C library, a language's
+    /// runtime or SQLite would.
+    ///
+    /// ```
+    /// use squall_system::DiskError;
+    ///
+    /// assert!(DiskError::is_named_in("write wal/0.tmp: no space left on device"));
+    /// assert!(DiskError::is_named_in("{badmatch,{error,eio}}"));
+    /// assert!(!DiskError::is_named_in("index 7 is out of range in FileIO"));
+    /// ```
+    #[must_use]
+    pub fn is_named_in(message: &str) -> bool {
+        const PHRASES: [&str; 7] = [
+            "input/output error",
+            "no space left",
+            "no storage space",
+            "disk i/o error",
+            "disk is full",
+            "(os error 5)",
+            "(os error 28)",
+        ];
+        const WORDS: [&str; 3] = ["eio", "enospc", "storagefull"];
+
+        let lower = message.to_lowercase();
+        let mut words = lower.split(|c: char| !c.is_ascii_alphanumeric());
+        // `unwrap` and `expect` end their message with the error's `Debug` form.
+        let is_unwrapped = |error: &DiskError| message.ends_with(&format!(": {error:?}"));
+
+        PHRASES.iter().any(|phrase| lower.contains(phrase))
+            || words.any(|word| WORDS.contains(&word))
+            || [DiskError::Io, DiskError::Full].iter().any(is_unwrapped)
+    }
+}
+
 /// Copies bytes from `content`, starting at `offset`, into `buffer`. Returns the number of bytes
 /// copied.
 #[must_use]

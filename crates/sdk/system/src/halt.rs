@@ -45,8 +45,19 @@ crate::named! {
         /// The node needs something that can't be simulated, such as a real socket. This is an error
         /// in the test's setup rather than a bug in the system, and it ends the run.
         Unsupported = "unsupported",
-        /// The host stopped the node because its process did not respond within the hang limit.
+        /// The host stopped the node because its process did not respond within the hang limit, or
+        /// was in an endless loop.
         Hung = "hung",
+        /// The program has exited by itself, without a panic.
+        Exited = "exited",
+        /// A server has panicked, failed an assertion or been killed by a signal of its own.
+        Aborted = "aborted",
+        /// A server has died of a memory fault, or of a runtime error such as a nil dereference.
+        Crashed = "crashed",
+        /// A server has exhausted the memory of its machine.
+        OutOfMemory = "out-of-memory",
+        /// A server has exited in a way that its description declares, in order to be restarted.
+        Declared = "declared",
     }
 }
 

@@ -16,10 +16,9 @@ use run::Run;
 use squall_history::History;
 use squall_history::linearizability::SearchLimits;
 use squall_system::{
-    DiskFault, HaltReason, MessageKind, MessageSummary, RaftEvent, RaftEventKind, RaftEventKinds,
-    ReadPath,
+    HaltReason, MessageKind, MessageSummary, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath,
 };
-use squall_trace::{EventKind, MessageId, PanicInfo, Phase};
+use squall_trace::{EventKind, Excuse, Exemption, MessageId, PanicInfo, Phase};
 
 #[test]
 fn at_most_one_leader_per_term() {
@@ -326,16 +325,14 @@ fn panics_and_unexpected_halts_are_violations() {
     Run::new().event(halt(HaltReason::Corrupt)).assert_violation("sut/halt#corrupt");
     Run::new().event(halt(HaltReason::Inconsistent)).assert_violation("sut/halt#inconsistent");
     Run::new().event(halt(HaltReason::Library)).assert_violation("sut/halt#library");
-    // After a fault has corrupted the disk, halting because of corruption is legitimate.
-    let rot = EventKind::DiskFault {
-        node: 1,
-        fault: 1,
-        what: DiskFault::BitRot,
-        path: "wal".into(),
-        bytes: 1,
-    };
-    Run::new().event(rot.clone()).event(halt(HaltReason::Corrupt)).assert_ok();
-    Run::new().event(rot).event(halt(HaltReason::Library)).assert_violation("sut/halt#library");
+
+    // An excuse applies to one process of one node.
+    let excuse = |node| EventKind::from(Excuse::new(Exemption::DamagedExit, [node], ""));
+    let start = EventKind::Start { node: 1, incarnation: 1, reports: Default::default() };
+    let corrupt = || halt(HaltReason::Corrupt);
+    Run::new().event(excuse(1)).event(corrupt()).assert_ok();
+    Run::new().event(excuse(2)).event(corrupt()).assert_violation("sut/halt#corrupt");
+    Run::new().event(excuse(1)).event(start).event(corrupt()).assert_violation("sut/halt#corrupt");
 }
 
 #[test]
@@ -355,7 +352,10 @@ fn halt_needs_an_event_that_supports_its_reason() {
     };
     for (reason, [own, other]) in [
         (HaltReason::Stopped, [1, 2].map(|node| fault(FaultKind::Crash, "stop", node))),
-        (HaltReason::DiskFailed, [1, 2].map(|node| fault(FaultKind::Disk, "io-error", node))),
+        (
+            HaltReason::DiskFailed,
+            [1, 2].map(|node| Excuse::new(Exemption::DiskErrorExit, [node], "").into()),
+        ),
         (HaltReason::Removed, [1, 2].map(remove)),
     ] {
         let halt = || EventKind::Halt { node: 1, reason, detail: "".into() };

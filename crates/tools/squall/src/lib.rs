@@ -239,7 +239,9 @@ pub mod system {
 pub mod trace {
     pub use squall_history::{History, OpId, Operation, Outcome};
     pub use squall_simulator::Counters;
-    pub use squall_trace::{CoveragePoint, CrashKind, DropReason, Event, EventKind, Phase};
+    pub use squall_trace::{
+        CoveragePoint, CrashKind, DropReason, Event, EventKind, Excuse, Exemption, Phase,
+    };
 }
 
 /// The version and source revision of this crate, such as `0.1.0+2f0c5e1a9d77`.

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::format::{COLUMNS, TEXT_COLUMN, wrap_text};
+use squall_trace::Exemption;
+
+use crate::format::{COLUMNS, TEXT_COLUMN, format_thousands, wrap_text};
 use crate::summary::SweepSummary;
 use crate::tables;
 
@@ -89,6 +91,37 @@ pub fn render_caveats(caveats: &[Caveat], is_verbose: bool) -> String {
     candidates.find(|text| is_verbose || text.lines().count() <= MAX_LINES).unwrap_or_default()
 }
 
+/// Formats the exemptions that have applied for a terminal. Unlike caveats, they are never shortened
+/// or left out.
+#[must_use]
+pub fn render_excuses(excuses: &[String]) -> String {
+    if excuses.is_empty() {
+        return String::new();
+    }
+    format!(" excused  {}\n", wrap_text(&excuses.join(", "), TEXT_COLUMN, TEXT_COLUMN))
+}
+
+/// Returns the name of each exemption that has applied in a sweep, with its number of runs.
+pub(crate) fn excuses_of_sweep(summary: &SweepSummary) -> Vec<String> {
+    let describe = |exemption: Exemption| match tables::counter_total(summary, exemption.counter())
+    {
+        0 => None,
+        1 => Some(format!("{} (1 run)", exemption.name())),
+        runs => Some(format!("{} ({} runs)", exemption.name(), format_thousands(runs))),
+    };
+    Exemption::ALL.into_iter().filter_map(describe).collect()
+}
+
+/// Returns the exemptions of a sweep as one caveat, followed by its other caveats.
+pub(crate) fn with_excuses(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> {
+    let mut caveats = of_sweep(summary, is_verbose);
+    let excuses = excuses_of_sweep(summary);
+    if !excuses.is_empty() {
+        caveats.insert(0, Caveat::sentence(format!("excused: {}", excuses.join(", "))));
+    }
+    caveats
+}
+
 /// Returns the caveats of a sweep, most important first.
 pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> {
     let scenarios = || summary.scenarios.iter();
@@ -102,7 +135,6 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     let weak_runs = [
         ("slow-recoveries", "a healthy quorum had a long outage"),
         ("mostly-unsuccessful", "most reads or most writes did not succeed"),
-        ("replicas-not-compared", "replicas could not be compared"),
     ];
     for (counter, what) in weak_runs {
         caveats.extend(tables::count_runs(summary, counter, what).map(Caveat::sentence));
@@ -116,6 +148,13 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
         let label = format!("faults without effect in {}", scenario.name);
         Caveat::list(&label, scenario.ineffective_faults())
     }));
+
+    let dropped = tables::counter_total(summary, "optional-faults-missed");
+    if dropped > 0 {
+        let count = format_thousands(dropped);
+        caveats
+            .push(Caveat::sentence(format!("optional or random faults without effect: {count}")));
+    }
 
     let rows = tables::coverage_rows(summary).into_iter().filter(|row| row.seeds == 0);
     let unreached = rows.filter_map(|row| Some(row.name.strip_prefix("app/")?.to_owned()));

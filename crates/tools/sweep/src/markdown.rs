@@ -22,7 +22,7 @@ pub fn render_markdown(summary: &SweepSummary) -> String {
         format_totals(summary),
         escape(&summary.describe_subject()),
     );
-    for caveat in caveats::of_sweep(summary, false) {
+    for caveat in caveats::with_excuses(summary, false) {
         text += &format!("* {}\n", escape(&caveat.brief()));
     }
 

@@ -272,12 +272,17 @@ fn availability(summary: &SweepSummary) -> Vec<String> {
 
 /// Formats `what` with the number of runs in which `counter` is 1. Returns `None` if there are none.
 pub(crate) fn count_runs(summary: &SweepSummary, counter: &str, what: &str) -> Option<String> {
-    let each = summary.scenarios.iter().filter_map(|one| one.counters.get(counter));
-    let runs: u64 = each.map(|counter| counter.sum).sum();
+    let runs = counter_total(summary, counter);
     if runs == 0 {
         return None;
     }
     Some(format!("{what} in {} of {} runs", format_thousands(runs), format_thousands(summary.run)))
+}
+
+/// Returns the sum of a counter over all runs.
+pub(crate) fn counter_total(summary: &SweepSummary, counter: &str) -> u64 {
+    let each = summary.scenarios.iter().filter_map(|one| one.counters.get(counter));
+    each.map(|counter| counter.sum).sum()
 }
 
 /// Describes, for each scenario with enough runs, how much coverage its most recent seeds added.

@@ -1,6 +1,6 @@
 //! Renders a sweep summary as terminal text, ending with its verdict.
 
-use crate::caveats::{self, render_caveats};
+use crate::caveats::{self, render_caveats, render_excuses};
 use squall_trace::text::shell_quote;
 
 use crate::format::{TEXT_COLUMN, format_count, format_thousands, wrap_text};
@@ -58,6 +58,7 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
         text.push('\n');
     }
 
+    text += &render_excuses(&caveats::excuses_of_sweep(summary));
     text += &render_caveats(&caveats::of_sweep(summary, is_verbose), is_verbose);
     text + &format!("{label}  {}\n", wrap_text(&format_totals(summary), TEXT_COLUMN, TEXT_COLUMN))
 }

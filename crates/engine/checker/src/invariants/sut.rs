@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use squall_system::{AdminRequest, ConfChange, HaltReason, NodeId, NodeSet};
-use squall_trace::{EventKind, FaultDetail, FaultKind, PanicInfo, Violation};
+use squall_trace::{EventKind, Excuse, Exemption, FaultDetail, FaultKind, PanicInfo, Violation};
 
 use crate::liveness::Liveness;
 use crate::violation_log::ViolationLog;
@@ -19,7 +19,7 @@ invariant! {
         Assertion = "assertion" from [],
         /// a node's output was invalid or exceeded a limit
         ProtocolError = "protocol-error" from [],
-        /// a call into a node exceeded --hang-limit
+        /// a call into a node exceeded --hang-limit, or a server was in an endless loop
         Hung = "hung" from [],
     }
 }
@@ -51,14 +51,12 @@ pub(crate) fn report_assertion(
 /// could exit at will, and the resulting loss of the quorum would waive the liveness checks.
 #[derive(Debug, Default)]
 pub(crate) struct HaltCheck {
-    /// The nodes whose durable data a fault may have destroyed.
-    damaged: NodeSet,
+    /// The nodes whose next halt an exemption excuses.
+    excused: NodeSet,
     /// The nodes that a fault may have asked to stop.
     asked_to_stop: NodeSet,
     /// The initial members whose removal has never been requested.
     permanent_members: NodeSet,
-    /// The nodes that may have received a disk error.
-    faulty_disks: NodeSet,
     /// The latest exit of each server since its node started.
     exits: BTreeMap<NodeId, Exit>,
 }
@@ -75,19 +73,17 @@ impl HaltCheck {
         HaltCheck { permanent_members: members, ..HaltCheck::default() }
     }
 
-    /// Records that the disks of `nodes` may return errors.
-    pub(crate) fn allow_disk_errors(&mut self, nodes: NodeSet) {
-        self.faulty_disks = self.faulty_disks.union(nodes);
-    }
-
     /// Records the reasons to halt that an event gives to nodes.
     #[inline(always)]
     pub(crate) fn observe(&mut self, event: &EventKind) {
         match event {
             EventKind::FaultStart { kind, detail, .. } => self.on_fault_start(*kind, detail),
             EventKind::AdminInvoke { admin, .. } => self.on_admin_request(admin),
-            EventKind::Disk { node, error: Some(_), .. } => self.faulty_disks.insert(*node),
-            EventKind::Start { node, .. } => drop(self.exits.remove(node)),
+            EventKind::Exempt { excuse } => self.on_excuse(excuse),
+            EventKind::Start { node, .. } => {
+                self.exits.remove(node);
+                self.excused.remove(*node);
+            }
             EventKind::ProgramExit { node: node @ 1.., summary, detail, .. } => {
                 let exit = Exit { summary: summary.to_string(), detail: detail.to_string() };
                 self.exits.insert(*node, exit);
@@ -96,10 +92,16 @@ impl HaltCheck {
         }
     }
 
+    fn on_excuse(&mut self, excuse: &Excuse) {
+        use Exemption::{DamagedExit, DeclaredExit, DiskErrorExit};
+        if matches!(excuse.exemption, DiskErrorExit | DamagedExit | DeclaredExit) {
+            self.excused = self.excused.union(excuse.nodes);
+        }
+    }
+
     fn on_fault_start(&mut self, kind: FaultKind, detail: &FaultDetail) {
-        if kind == FaultKind::Disk {
-            self.allow_disk_errors(detail.nodes);
-        } else if kind == FaultKind::CrashLoop || detail.is_graceful_stop() {
+        // The detail of a task holds its name, which may be anything.
+        if kind == FaultKind::CrashLoop || kind != FaultKind::Task && detail.is_graceful_stop() {
             self.asked_to_stop = self.asked_to_stop.union(detail.nodes);
         }
 
@@ -126,14 +128,8 @@ impl HaltCheck {
         Violation::new(Liveness::NotReady, message).with_location(summary)
     }
 
-    /// Records that a fault may have destroyed durable data on the node's disk.
-    pub(crate) fn damaged(&mut self, node: NodeId) {
-        self.damaged.insert(node);
-    }
-
-    /// Reports a halt as a violation unless it was expected. A halt is expected if the node was
-    /// stopped, was removed from the cluster, hit a disk error, or detected corruption caused by an
-    /// injected fault.
+    /// Reports a halt as a violation, unless the node was asked to stop, was removed from the
+    /// cluster, or has been excused.
     pub(crate) fn check_halt(
         &self,
         seq: u64,
@@ -142,37 +138,40 @@ impl HaltCheck {
         detail: &str,
         findings: &mut ViolationLog,
     ) {
-        let (is_expected, objection) = match reason {
+        let events = [(node, seq)];
+        let summary = self.exits.get(&node).map(|exit| exit.summary.as_str());
+
+        let objection = match reason {
+            HaltReason::Unsupported => return,
             HaltReason::ProtocolError => {
                 let message = format!("n{node} violated the protocol: {detail}");
-                return findings.report(Kind::ProtocolError, &[(node, seq)], message);
+                return findings.report(Kind::ProtocolError, &events, message);
             }
             HaltReason::Hung => {
-                let message = format!("n{node} hung: {detail}");
-                return findings.report(Kind::Hung, &[(node, seq)], message);
+                let found = Violation::new(Kind::Hung, format!("n{node} hung: {detail}"));
+                let found = found.with_location(summary.unwrap_or_default());
+                return findings.add(found.with_events(&events));
             }
-            HaltReason::Unsupported => (true, ""),
-            HaltReason::Library => (false, ""),
-            HaltReason::Corrupt | HaltReason::Inconsistent => (self.damaged.contains(node), ""),
-            HaltReason::Stopped => {
-                (self.asked_to_stop.contains(node), ", although it was not asked to")
-            }
-            HaltReason::Removed => (
-                !self.permanent_members.contains(node),
-                ", although its removal was never requested",
-            ),
-            HaltReason::DiskFailed => (
-                self.faulty_disks.union(self.damaged).contains(node),
-                ", although its disk never failed",
-            ),
+
+            HaltReason::Stopped if self.asked_to_stop.contains(node) => return,
+            HaltReason::Stopped => ", although it was not asked to",
+            HaltReason::Removed if !self.permanent_members.contains(node) => return,
+            HaltReason::Removed => ", although its removal was never requested",
+
+            _ if self.excused.contains(node) => return,
+            HaltReason::DiskFailed => ", although its disk had not failed",
+            HaltReason::Corrupt
+            | HaltReason::Inconsistent
+            | HaltReason::Library
+            | HaltReason::Exited
+            | HaltReason::Aborted
+            | HaltReason::Crashed
+            | HaltReason::OutOfMemory
+            | HaltReason::Declared => "",
         };
-        if is_expected {
-            return;
-        }
 
         let message = format!("n{node} halted ({}){objection}: {detail}", reason.name());
-        let location = self.exits.get(&node).map_or(reason.name(), |exit| &exit.summary);
-        let found = Violation::new(Kind::Halt, message).with_location(location);
-        findings.add(found.with_events(&[(node, seq)]));
+        let found = Violation::new(Kind::Halt, message);
+        findings.add(found.with_location(summary.unwrap_or(reason.name())).with_events(&events));
     }
 }

@@ -65,6 +65,11 @@ impl Files for SharedDisk {
         self.borrow_mut().record_if_error(result)
     }
 
+    fn check_map(&self, path: &str, range: Range<u64>) -> Result<(), DiskError> {
+        let result = self.borrow_mut().check_map(path, range);
+        self.borrow_mut().record_if_error(result)
+    }
+
     fn tree(&self) -> Option<FileTree> {
         Some(self.borrow().visible().capture_image())
     }

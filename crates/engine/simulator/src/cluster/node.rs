@@ -32,8 +32,8 @@ use squall_environment::{Disk, RngStream, StreamKey};
 use squall_history::OpId;
 use squall_system::options::SECOND;
 use squall_system::{
-    ConfigOverrides, Effect, Input, Nanos, NodeId, NodeStatus, RaftEvent, RaftEventKind, RequestId,
-    Role, Timer,
+    ConfigOverrides, Effect, Input, Nanos, NodeId, NodeStatus, RaftEvent, RaftEventKind, Request,
+    RequestId, Role, Timer,
 };
 use squall_trace::{Event, EventKind, FaultId};
 
@@ -47,6 +47,7 @@ use crate::cluster::role::ReportedRole;
 use crate::cluster::storage::Storage;
 use crate::cluster::submissions::Submissions;
 use crate::cluster::timers::{self, Timers};
+use crate::cluster::traffic::Traffic;
 use crate::erased::{EffectQueue, Message, Program};
 use crate::operator::OPERATOR;
 use crate::plan;
@@ -74,6 +75,7 @@ pub(crate) struct OpenRequest {
     pub(crate) id: RequestId,
     pub(crate) accepted_at: Nanos,
     needs: ResponseKind,
+    is_write: bool,
 }
 
 /// The timer inputs of a batch, which determine the timer event that the trace shows for it.
@@ -129,6 +131,7 @@ pub(crate) struct SimNode {
     pub(crate) busy_until: Nanos,
     pub(crate) timers: Timers,
     pub(super) role: ReportedRole,
+    pub(super) traffic: Traffic,
     /// The fault that has paused the process.
     paused_by: Option<FaultId>,
 
@@ -160,6 +163,7 @@ impl SimNode {
             busy_until: 0,
             timers: Timers::default(),
             role: ReportedRole::default(),
+            traffic: Traffic::default(),
             paused_by: None,
             storage,
             durability: Durability::default(),
@@ -228,7 +232,10 @@ impl SimNode {
     #[inline(always)]
     fn end_turn(&mut self, world: &mut World<'_>) {
         world.end_turn(self.cause);
-        self.storage.record_damage_reads(world, self.incarnation);
+        self.storage.notice_errors(world.now());
+        if world.has_operator() {
+            self.storage.record_reads(world, self.incarnation);
+        }
 
         self.system.set_bounds(world.bounds());
         if self.role.needs_status() {
@@ -265,6 +272,7 @@ impl SimNode {
 
         self.mailbox.clear();
         self.unanswered.clear();
+        self.traffic = Traffic::default();
         self.foreground = Foreground::default();
         self.submissions = Submissions::default();
         self.busy_until = 0;
@@ -472,8 +480,12 @@ impl SimNode {
                     let op = OpId::from_request_id(*id);
                     world.record(*cause, EventKind::Request { node: self.id, id: op });
 
-                    let needs = ResponseKind::needed_by(request);
-                    self.unanswered.push(OpenRequest { id: *id, accepted_at: world.now(), needs });
+                    self.unanswered.push(OpenRequest {
+                        id: *id,
+                        accepted_at: world.now(),
+                        needs: ResponseKind::needed_by(request),
+                        is_write: matches!(request, Request::Op { op, .. } if !op.is_read()),
+                    });
                 }
                 Input::Completed { failure: Some(_), .. } => {
                     self.submissions.mark_failure_reported()

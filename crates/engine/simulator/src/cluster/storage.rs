@@ -10,6 +10,7 @@ use squall_environment::{Disk, InjectedDiskFault, PowerLossReport, SharedDisk};
 use squall_system::{CrashModel, DiskError, DiskFault, Effect, FilePath, Nanos, NodeId};
 use squall_trace::{Event, EventKind, FaultId};
 
+use crate::cluster::troubles::Troubles;
 use crate::erased::{EffectQueue, Program};
 use crate::protocol;
 use crate::world::World;
@@ -21,8 +22,9 @@ pub(crate) struct Storage {
     disk: Rc<RefCell<Disk>>,
     /// The latest stall, which may have ended.
     stall: Option<Stall>,
-    /// The bit rot that the node's server has not read yet.
-    unread_damage: Vec<Damage>,
+    /// The bit rot that has hit the node's server.
+    damage: Vec<Damage>,
+    pub(crate) troubles: Troubles,
 }
 
 /// A `stall` fault, during which no disk operation completes.
@@ -51,7 +53,13 @@ pub(super) struct Latency {
 
 impl Storage {
     pub(super) fn new(node: NodeId, disk: Disk) -> Self {
-        Storage { node, disk: Rc::new(RefCell::new(disk)), stall: None, unread_damage: Vec::new() }
+        Storage {
+            node,
+            disk: Rc::new(RefCell::new(disk)),
+            stall: None,
+            damage: Vec::new(),
+            troubles: Troubles::default(),
+        }
     }
 
     #[inline]
@@ -168,33 +176,46 @@ impl Storage {
     pub(super) fn record_faults(&mut self, world: &mut World<'_>, number: FaultId, cause: u64) {
         let injected = self.disk_mut().take_injected_faults();
         for InjectedDiskFault { kind: what, fault, path, bytes } in injected {
+            let is_tracked = what == DiskFault::BitRot && world.has_operator();
+            if what.destroys_durable_data() && !is_tracked {
+                self.troubles.record_untracked_damage(world.now());
+            }
+
             let fault = fault.unwrap_or(number);
             world.record(cause, EventKind::DiskFault { node: self.node, fault, what, path, bytes });
         }
     }
 
-    /// Remembers bit rot until the node's server reads it.
-    pub(crate) fn add_damage(&mut self, damage: Damage) {
-        self.unread_damage.push(damage);
+    /// Adds the errors that the disk has returned since the last call to the node's troubles.
+    #[inline]
+    pub(super) fn notice_errors(&mut self, now: Nanos) {
+        if self.disk_mut().take_error_flag() {
+            self.troubles.record_disk_error(now);
+        }
     }
 
-    /// Records that a server, in the given incarnation, has read damaged bytes. Until it restarts,
-    /// it reads an intact copy from its page cache instead.
-    #[inline]
-    pub(super) fn record_damage_reads(&mut self, world: &mut World<'_>, incarnation: u64) {
-        if !world.has_operator() {
+    /// Remembers bit rot, so that the reads of the node's server can be traced to it.
+    pub(crate) fn add_damage(&mut self, damage: Damage) {
+        self.damage.push(damage);
+    }
+
+    /// Records the failed reads of a server in the given incarnation, and its reads of damaged bytes.
+    /// Until it restarts, it reads an intact copy of those from its page cache instead.
+    pub(super) fn record_reads(&mut self, world: &mut World<'_>, incarnation: u64) {
+        if self.disk().has_injected_faults() {
+            self.record_faults(world, 0, Event::NO_CAUSE);
+        }
+
+        let reads = self.disk_mut().take_damage_reads();
+        let exposed = || self.damage.iter().filter(|damage| damage.incarnation < incarnation);
+        if exposed().next().is_none() {
             return;
         }
 
-        for path in self.disk.borrow_mut().take_damage_reads() {
-            let is_exposed = |damage: &mut Damage| damage.incarnation < incarnation;
-            let exposed: Vec<_> = self.unread_damage.extract_if(.., is_exposed).collect();
-            if !exposed.is_empty() {
-                world.record(Event::NO_CAUSE, EventKind::DamageRead { node: self.node, path });
-            }
-            for damage in exposed {
-                world.misses_mut().confirm(damage.fault);
-            }
+        for (path, is_mapped) in reads {
+            self.troubles.record_damage_read(world.now(), is_mapped);
+            world.record(Event::NO_CAUSE, EventKind::DamageRead { node: self.node, path });
+            exposed().for_each(|damage| world.misses_mut().confirm(damage.fault));
         }
     }
 

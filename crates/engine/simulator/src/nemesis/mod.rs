@@ -172,7 +172,7 @@ impl Injector<'_, '_> {
     ) -> (Option<NodeId>, Option<NodeId>) {
         let event = self.world.triggering_event(Action::StartFault(number));
         let up = self.cluster.ids(SimNode::is_up);
-        let leader = self.cluster.leader();
+        let leader = self.cluster.presumed_leader(self.world);
         let exists = |id: &NodeId| (1..=self.cluster.len()).contains(id);
 
         let subject = event.and_then(|event| event.subject).filter(exists);
@@ -318,7 +318,7 @@ impl Injector<'_, '_> {
     /// Resolves a fault target to the running nodes that it matches. The set may be empty.
     fn targets(&self, target: FaultTarget, stream: &mut RngStream) -> NodeSet {
         let up = self.cluster.ids(SimNode::is_up).difference(self.world.protected_nodes());
-        resolve_target(target, up, || self.cluster.leader(), stream)
+        resolve_target(target, up, || self.cluster.presumed_leader(self.world), stream)
     }
 
     /// Returns the nodes in `victims` that can be made unavailable without exceeding

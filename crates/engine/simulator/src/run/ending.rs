@@ -5,13 +5,13 @@
 //! progress for `limits.settle`, the run fails with the unmet goal. Progress means that a required
 //! client operation succeeds, or that a node catches up.
 
-use squall_checker::liveness::{Liveness, LivenessNote, Outage};
+use squall_checker::liveness::{Liveness, Outage};
 use squall_checker::resources::IDLE_TIMEOUTS;
 use squall_history::OpId;
 use squall_scenario::CrashMode;
 use squall_system::{Nanos, NodeId, NodeSet, NodeStatus, Op};
 use squall_trace::text::format_time;
-use squall_trace::{Event, EventKind, Inconclusive, UnknownCause, Violation};
+use squall_trace::{Event, EventKind, Excuse, Exemption, Inconclusive, UnknownCause, Violation};
 
 use super::Simulator;
 use crate::client::Client;
@@ -173,6 +173,7 @@ impl Simulator<'_> {
             Phase::Settle => {
                 self.world.phases.recovery = Some(self.world.now() - self.world.phases.healed_at);
                 self.world.enter(Phase::FinalReads);
+                self.excuse_uncertain_members();
                 self.read_keys(&self.final_reads());
             }
             Phase::FinalReads if self.begin_replica_reads(Self::final_reads) => {}
@@ -192,6 +193,15 @@ impl Simulator<'_> {
         }
 
         self.restart_wait();
+    }
+
+    /// Records that the remaining phases ignore the nodes that may or may not be members.
+    fn excuse_uncertain_members(&mut self) {
+        let uncertain = self.world.checker().membership().uncertain;
+        if !uncertain.is_empty() {
+            let detail = format!("it is unknown whether {uncertain} is a member");
+            self.world.excuse(Excuse::new(Exemption::UncertainMember, uncertain.iter(), detail));
+        }
     }
 
     /// Starts the idle period if the scenario has one. Returns `true` until that period is over.
@@ -221,8 +231,11 @@ impl Simulator<'_> {
 
     /// Ends a probe that found no stall.
     pub(super) fn end_probe(&mut self) {
-        if self.probe.trial == Some(self.world.checker().violations().len()) {
-            self.hindsight.dismissed += 1;
+        if let Some(trial) = self.probe.trial
+            && trial.violations == self.world.checker().violations().len()
+        {
+            let excuses = self.world.excuses()[trial.excuses..].to_vec();
+            self.hindsight.dismissed.push(excuses);
             self.world.phases.enter(Phase::Finished);
         } else {
             self.heal();
@@ -352,6 +365,13 @@ impl Simulator<'_> {
         let problem = &failure.message;
         let waited = format_time(waited);
         failure.message = format!("{problem}, after {waited} of ideal conditions for {healthy}");
+        let troubled = self.nodes_with_disk_errors();
+        if !troubled.is_empty() {
+            failure.message += &format!(
+                "; {troubled} has had a disk error, and the system does not declare that it then \
+                 needs a restart"
+            );
+        }
         failure.core = vec![self.world.phases.start_event];
 
         if !self.isolate_suspects(&failure) && !self.recall_retired_nodes(&failure) {
@@ -363,21 +383,28 @@ impl Simulator<'_> {
     fn skip_goal(&mut self) {
         match self.world.phases.phase() {
             Phase::Probe => {
+                self.excuse_missing_quorum("a probe");
                 for client in &mut self.clients {
                     client.dismiss(&mut self.world);
                 }
                 self.end_probe();
             }
             Phase::DurabilityCheck => {
+                self.excuse_missing_quorum("the reads after the final power failure");
                 self.world.mark_durability_unverified();
                 self.read_disks();
             }
             _ => {
-                self.world.availability_mut().note(LivenessNote::QuorumLost);
+                self.excuse_missing_quorum("the final reads and writes");
                 self.begin_durability_check();
                 self.restart_wait();
             }
         }
+    }
+
+    fn excuse_missing_quorum(&mut self, skipped: &str) {
+        let detail = format!("too few intact nodes were left for {skipped}");
+        self.world.excuse(Excuse::new(Exemption::NoQuorum, [], detail));
     }
 
     /// Returns a violation unless there is a `leader` that has left any joint configuration. A
@@ -509,6 +536,7 @@ impl Simulator<'_> {
         } else if self.world.checker().membership().is_quorum(can_serve) {
             self.read_back();
         } else {
+            self.excuse_missing_quorum("the final power failure");
             self.world.mark_durability_unverified();
             self.read_disks();
         }

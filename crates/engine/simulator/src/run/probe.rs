@@ -33,7 +33,9 @@ use squall_scenario::{CrashMode, HealScope};
 use squall_system::options::OptionValue;
 use squall_system::{Nanos, NodeId, NodeSet, NodeStatus};
 use squall_trace::text::format_time;
-use squall_trace::{Event, EventKind, FaultDetail, FaultId, FaultKind, Violation};
+use squall_trace::{
+    Event, EventKind, Excuse, Exemption, FaultDetail, FaultId, FaultKind, Violation,
+};
 
 use super::{LIVENESS_CHECK_INTERVAL, Simulator};
 use crate::cluster::{NodeLifecycle, SimNode};
@@ -46,14 +48,20 @@ use crate::world::ScheduledEvent;
 /// planned faults, which are numbered from 1.
 const UNHEALED: FaultId = 0;
 
+/// A trial in progress, with the number of violations and excuses that preceded it.
+#[derive(Clone, Copy)]
+pub(super) struct Trial {
+    pub(super) violations: usize,
+    pub(super) excuses: usize,
+}
+
 /// The state of the probes of one simulation.
 #[derive(Default)]
 pub(super) struct Probe {
     /// The number of suspicions so far. Each one doubles the length of a suspicious outage, which
     /// bounds the number of trials.
-    suspicions: u32,
-    /// If a trial is in progress, the number of violations that preceded it.
-    pub(super) trial: Option<usize>,
+    suspicions: usize,
+    pub(super) trial: Option<Trial>,
     /// Whether the probe's client has started.
     pub(super) is_requesting: bool,
     /// The links that were blocked when the probe began, each with the responsible fault.
@@ -122,13 +130,20 @@ impl Simulator<'_> {
     /// Starts a trial, or the repetition of one that found a stall. Returns `false` if an earlier
     /// simulation has already tried this probe and found nothing.
     fn begin_trial(&mut self) -> bool {
+        let dismissal = self.hindsight.dismissed.get(self.probe.suspicions);
         self.probe.suspicions += 1;
-        if self.probe.suspicions <= self.hindsight.dismissed {
+        if let Some(excuses) = dismissal {
+            // The trace doesn't show the trial, but the verdict relies on what it has excused.
+            for excuse in excuses {
+                let detail = format!("in a separate experiment, {}", excuse.detail).into();
+                self.world.excuse(Excuse { detail, ..excuse.clone() });
+            }
             return false;
         }
 
         if !self.hindsight.is_confirmed {
-            self.probe.trial = Some(self.world.checker().violations().len());
+            let violations = self.world.checker().violations().len();
+            self.probe.trial = Some(Trial { violations, excuses: self.world.excuses().len() });
             self.world.abandon();
         }
         true
@@ -200,29 +215,27 @@ impl Simulator<'_> {
         true
     }
 
-    /// Restarts the healed servers that have had a disk error since they started, and waits again.
-    /// Returns `false` if there are none.
-    ///
-    /// A server may exit after such an error. Staying up but out of service until an operator restarts
-    /// it is the same policy.
+    /// Returns the healed nodes whose running process has received a disk error.
+    pub(super) fn nodes_with_disk_errors(&self) -> NodeSet {
+        let troubled =
+            self.cluster.ids(|node| node.is_up() && node.storage.troubles.has_disk_error());
+        troubled.intersection(self.world.phases.healed)
+    }
+
+    /// Restarts the healed nodes that have had a disk error since they started, and waits again.
+    /// Returns `false` if there are none, or if the system doesn't declare that it needs this.
     pub(super) fn restart_after_disk_errors(&mut self) -> bool {
-        if !self.world.has_operator() {
+        let nodes = self.nodes_with_disk_errors();
+        if nodes.is_empty() || !self.world.effective_plan.contract.needs_restart_after_disk_error {
             return false;
         }
 
-        let mut restarted = NodeSet::EMPTY;
-        for id in self.world.phases.healed.iter() {
-            let node = &mut self.cluster[id];
-            if node.is_up() && node.may_stop_on_disk_error(&self.world) {
-                node.crash(&mut self.world, CrashMode::Kill, None, 0);
-                restarted.insert(id);
-            }
-        }
-        if restarted.is_empty() {
-            return false;
+        let detail = format!("the cluster was stuck, so {nodes} was restarted after a disk error");
+        self.world.excuse(Excuse::new(Exemption::DiskErrorRestart, nodes.iter(), detail));
+        for id in nodes.iter() {
+            self.cluster[id].crash(&mut self.world, CrashMode::Kill, None, 0);
         }
 
-        self.world.availability_mut().note(LivenessNote::RestartedAfterDiskError(restarted));
         self.restart_wait();
         true
     }
@@ -253,7 +266,8 @@ impl Simulator<'_> {
             return false;
         }
 
-        self.world.availability_mut().note(LivenessNote::ClocksSynchronized(stepped));
+        let detail = format!("the cluster was stuck, so the clock of {stepped} was corrected");
+        self.world.excuse(Excuse::new(Exemption::ClockCorrection, stepped.iter(), detail));
         self.restart_wait();
         true
     }
@@ -458,6 +472,12 @@ impl Simulator<'_> {
         self.probe.isolated = all.difference(healed);
         self.world.phases.healed = NodeSet::EMPTY;
         self.heal_nodes(healed);
+
+        let damaged = self.cluster.ids(SimNode::may_have_lost_data).intersection(self.members());
+        if !damaged.is_empty() {
+            let detail = format!("{damaged} may have lost durable data, and need not recover");
+            self.world.excuse(Excuse::new(Exemption::DamagedNode, damaged.iter(), detail));
+        }
     }
 
     /// Ends the faults of `nodes`, restarts those that are down, and connects them to the nodes that
@@ -478,7 +498,8 @@ impl Simulator<'_> {
 
         let exempt = self.exempt_nodes();
         if !exempt.is_empty() {
-            self.world.availability_mut().note(LivenessNote::Exempt(exempt));
+            let detail = format!("{exempt} stayed degraded or partially connected in a probe");
+            self.world.excuse(Excuse::new(Exemption::IsolatedFaultyNode, exempt.iter(), detail));
             self.isolate(exempt);
         }
 
@@ -615,6 +636,13 @@ impl Simulator<'_> {
         if !suspects.is_empty() {
             self.probe.evicted = self.probe.evicted.union(suspects);
             self.probe.diagnosis = None;
+
+            let detail = format!("the cluster was stuck while {suspects} ran after its removal");
+            self.world.excuse(Excuse::new(
+                Exemption::IsolatedFormerMember,
+                suspects.iter(),
+                detail,
+            ));
         } else if let Some((kind, nodes)) = self.faulty_suspects() {
             suspects = nodes.iter().map(|(id, _)| *id).collect();
             let causes: Vec<_> = nodes.iter().map(|(id, why)| format!("n{id} {why}")).collect();

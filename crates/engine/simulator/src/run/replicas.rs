@@ -20,10 +20,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_checker::liveness::{Liveness, LivenessNote};
+use squall_checker::liveness::Liveness;
 use squall_history::OpId;
 use squall_system::{Key, Nanos, NodeId, NodeSet, Op};
-use squall_trace::Violation;
+use squall_trace::{Excuse, Exemption, Violation};
 
 use super::Simulator;
 use crate::client::{Client, ReplicaRead, ReplicaResult};
@@ -271,8 +271,12 @@ impl Simulator<'_> {
             state.step = Step::Incomparable;
             meter.set_probing(now, false);
             if !self.cluster.operator.as_ref().is_some_and(|operator| operator.can_compare()) {
-                meter.note(LivenessNote::ReplicasNotCompared(lagging));
-                self.world.counters_mut().replicas_not_compared = 1;
+                let detail = format!("{lagging} did not serve the final reads");
+                self.world.excuse(Excuse::new(
+                    Exemption::UncomparedReplicas,
+                    lagging.iter(),
+                    detail,
+                ));
             }
         } else {
             state.step = Step::Waiting(now + pause);

@@ -10,8 +10,8 @@ use squall_environment::StreamKey;
 use squall_history::History;
 use squall_history::linearizability::SearchLimits;
 use squall_scenario::Evidence;
-use squall_system::{EffectKind, Nanos, RaftEventKinds};
-use squall_trace::{CheckId, Inconclusive, UnknownCause, Verdict, Violation};
+use squall_system::{EffectKind, Nanos, NodeSet, RaftEventKinds};
+use squall_trace::{CheckId, Excuse, Exemption, Inconclusive, UnknownCause, Verdict, Violation};
 
 use super::World;
 use crate::contract::UnsupportedFeature;
@@ -92,6 +92,7 @@ impl World<'_> {
             history,
             recovery: self.phases.recovery.unwrap_or(0),
             availability,
+            excuses: self.recorder.excuses,
             missed: misses.faults,
             missed_operations: misses.operations,
             fault_kinds: misses.fault_kinds,
@@ -231,6 +232,8 @@ pub struct RunReport {
     pub recovery: Nanos,
     /// The outages and recoveries that the clients observed.
     pub availability: Availability,
+    /// Every application of an exemption, in order.
+    pub excuses: Vec<Excuse>,
     /// The planned faults that had no effect.
     pub missed: Vec<MissedFault>,
     /// The scripted operations that never started or are unsupported.
@@ -257,6 +260,17 @@ pub struct RunReport {
 }
 
 impl RunReport {
+    /// Returns the exemptions that have applied, each with all the nodes that it has excused.
+    #[must_use]
+    pub fn exemptions(&self) -> BTreeMap<Exemption, NodeSet> {
+        let mut exemptions = BTreeMap::new();
+        for excuse in &self.excuses {
+            let nodes = exemptions.entry(excuse.exemption).or_insert(NodeSet::EMPTY);
+            *nodes = nodes.union(excuse.nodes);
+        }
+        exemptions
+    }
+
     /// Returns the results that a scenario's expectations refer to.
     #[must_use]
     pub fn evidence(&self) -> Evidence {

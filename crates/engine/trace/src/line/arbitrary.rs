@@ -19,6 +19,7 @@ use squall_system::{
 use crate::any_value::{AnyValue, Source, any_fields};
 use crate::codec::DISK_KINDS;
 use crate::event::{CrashKind, DropReason, Event, EventKind, Phase, ReplyKind};
+use crate::exemption::Exemption;
 use crate::fault::{FaultKind, FaultParameter};
 use crate::subject::MessageId;
 use crate::verdict::UnknownCause;
@@ -78,6 +79,7 @@ any! { source;
     for FaultKind: source.choose(&FaultKind::ALL);
     for UnknownCause: source.choose(&UnknownCause::ALL);
     for CrashKind: source.choose(&CrashKind::ALL);
+    for Exemption: source.choose(&Exemption::ALL);
     for DropReason: source.choose(&DropReason::ALL);
     for Phase: source.choose(&Phase::ALL);
     for MessageId: MessageId {

@@ -2,11 +2,13 @@
 //!
 //! Only one thread runs at a time, whichever process it belongs to, and the seed chooses which.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::fs::File;
 use std::io;
 use std::time::Duration;
 
+use squall_posix::fs::InodeId;
 use squall_system::options::{MICROSECOND, SECOND};
 use squall_system::{Nanos, Random};
 
@@ -18,7 +20,7 @@ use crate::ptrace::elf::Elf;
 use crate::ptrace::memory::MEMORY_BYTES;
 use crate::ptrace::sys::Pid;
 use crate::ptrace::tracee::Stop;
-use crate::ptrace::watchdog::{CPU_LIMIT, Watchdog, use_more_than};
+use crate::ptrace::watchdog::{CPU_LIMIT, Runaway, Watchdog, may_use_more_than, use_more_than};
 
 /// The virtual CPU time of a system call.
 const CALL_COST: Nanos = MICROSECOND / 2;
@@ -37,6 +39,28 @@ const MAX_FUTILE_TIME: Nanos = 5 * SECOND;
 /// The number of consecutive system calls without a wait, at which even a machine that moves data
 /// counts as stuck.
 const MAX_BUSY_CALLS: u64 = 10_000_000;
+
+/// The number of different reads that are remembered in one busy period.
+const MAX_REMEMBERED_READS: usize = 1 << 16;
+
+/// The calls with which a thread asks whether something outside it has happened.
+const POLLS: [i64; 12] = [
+    libc::SYS_connect,
+    libc::SYS_epoll_pwait,
+    libc::SYS_epoll_pwait2,
+    libc::SYS_epoll_wait,
+    libc::SYS_futex,
+    libc::SYS_poll,
+    libc::SYS_ppoll,
+    libc::SYS_pselect6,
+    libc::SYS_sched_yield,
+    libc::SYS_select,
+    libc::SYS_wait4,
+    libc::SYS_waitid,
+];
+
+/// The calls with which a signal handler can end its process.
+const ENDINGS: [i64; 4] = [libc::SYS_exit_group, libc::SYS_kill, libc::SYS_tgkill, libc::SYS_tkill];
 
 /// The real CPU time that a machine may use for each unit of virtual time, in the long run.
 /// Computation takes no virtual time, so a thread that computes or retries endlessly between short
@@ -71,7 +95,11 @@ pub(crate) struct Scheduler {
     slice: u64,
     watchdog: Watchdog,
     busy: Option<BusyPeriod>,
+    /// The file and the offset of each read in the busy period.
+    reads: BTreeSet<(InodeId, u64)>,
     calls_since_audit: u64,
+    /// Whether the machine is so close to its memory limit that every stop must check it.
+    is_memory_scarce: bool,
     allowance: CpuAllowance,
     /// Whether something other than a packet may have ended a [`Wait::Io`] since the waiting
     /// threads last checked.
@@ -89,6 +117,18 @@ struct BusyPeriod {
     /// The number of calls since the last one that moved data.
     futile_calls: u64,
     futile_since: Moment,
+    /// Whether one of those calls was a poll or a reading of the clock, so that the machine may be
+    /// waiting for something.
+    has_polled: bool,
+}
+
+/// The evidence that a machine is stuck.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Overrun {
+    /// It has made too many calls, which is the same in every run.
+    Calls,
+    /// It has used too much real CPU time.
+    CpuTime,
 }
 
 /// The virtual time, and the real CPU time that the machine has used until then.
@@ -126,7 +166,9 @@ impl Scheduler {
             slice: SLICES[random.below(SLICES.len() as u64) as usize],
             watchdog: Watchdog::start()?,
             busy: None,
+            reads: BTreeSet::new(),
             calls_since_audit: 0,
+            is_memory_scarce: false,
             allowance: CpuAllowance::new(),
             has_new_io: false,
             packets_seen: 0,
@@ -154,16 +196,32 @@ impl Scheduler {
     pub(crate) fn record_work(&mut self, now: Nanos) {
         if let Some(busy) = &mut self.busy {
             busy.futile_calls = 0;
+            busy.has_polled = false;
             busy.futile_since = Moment { time: now, cpu_time: self.watchdog.cpu_time() };
         }
     }
 
-    /// Counts one call. Returns whether the machine now counts as stuck.
-    fn count_call(&mut self, time: Nanos) -> bool {
+    /// Records a read, and returns whether it is the first at this place since the machine last
+    /// waited. A loop that rereads the same record does no useful work.
+    pub(crate) fn is_new_read(&mut self, file: InodeId, offset: u64) -> bool {
+        if self.reads.len() == MAX_REMEMBERED_READS {
+            self.reads.clear();
+        }
+        self.reads.insert((file, offset))
+    }
+
+    fn record_poll(&mut self) {
+        if let Some(busy) = &mut self.busy {
+            busy.has_polled = true;
+        }
+    }
+
+    /// Counts one call. Returns the evidence if the machine now counts as stuck.
+    fn count_call(&mut self, time: Nanos) -> Option<Overrun> {
         let now = Moment { time, cpu_time: self.watchdog.cpu_time() };
         let is_within_allowance = self.allowance.covers(now);
 
-        let start = BusyPeriod { calls: 0, futile_calls: 0, futile_since: now };
+        let start = BusyPeriod { calls: 0, futile_calls: 0, futile_since: now, has_polled: false };
         let busy = self.busy.get_or_insert(start);
         busy.calls += 1;
         busy.futile_calls += 1;
@@ -171,10 +229,13 @@ impl Scheduler {
         // Time also passes in a pause, so it counts only together with many calls.
         let is_slow = time.saturating_sub(busy.futile_since.time) >= MAX_FUTILE_TIME;
         let max_futile_calls = if is_slow { MAX_FUTILE_CALLS / 10 } else { MAX_FUTILE_CALLS };
-        busy.futile_calls >= max_futile_calls
-            || busy.calls >= MAX_BUSY_CALLS
-            || now.cpu_time >= busy.futile_since.cpu_time + CPU_LIMIT
-            || !is_within_allowance
+        if busy.futile_calls >= max_futile_calls || busy.calls >= MAX_BUSY_CALLS {
+            Some(Overrun::Calls)
+        } else if now.cpu_time >= busy.futile_since.cpu_time + CPU_LIMIT || !is_within_allowance {
+            Some(Overrun::CpuTime)
+        } else {
+            None
+        }
     }
 
     /// Records that the current call has copied `len` bytes.
@@ -198,6 +259,7 @@ impl Kernel {
                 // A thread that yields in a loop is spinning, unless it may be waiting for the disk.
                 if !self.threads.values().any(is_yielding) || !self.is_disk_idle() {
                     self.scheduler.busy = None;
+                    self.scheduler.reads.clear();
                 }
                 break;
             }
@@ -295,13 +357,26 @@ impl Kernel {
                     let attempt = Attempt::First;
                     let call = Call { thread: id, process, memory, number, args, attempt };
                     self.check_progress(id, format_args!("calls {}", LazyName(number)))?;
-                    match self.handle(call) {
+                    if ENDINGS.contains(&number) {
+                        self.fatal_fault =
+                            self.fatal_fault.or(self.threads[&id].fault_in_progress());
+                    }
+
+                    let result = self.handle(call);
+                    if POLLS.contains(&number) || matches!(result, Err(Break::Errno(libc::EAGAIN)))
+                    {
+                        self.scheduler.record_poll();
+                    }
+                    match result {
                         // The call must take effect before another thread can observe its absence.
                         Err(Break::Native) => continue,
                         result => self.conclude(call, result),
                     }
                 }
-                Stop::Tick => self.check_progress(id, format_args!("reads the time"))?,
+                Stop::Tick => {
+                    self.scheduler.record_poll();
+                    self.check_progress(id, format_args!("reads the time"))?;
+                }
                 Stop::Unblocked => continue,
                 Stop::Fault(signal) => {
                     self.check_progress(id, format_args!("faults with signal {signal}"))?;
@@ -311,7 +386,12 @@ impl Kernel {
                 Stop::Killed(signal) => self.end_process(process, Exit::Signal(signal)),
                 Stop::Runaway(runaway) => {
                     let thread = self.describe_thread(id);
-                    return Err(Exit::Unsupported(format!("{thread} {runaway}")));
+                    let problem = format!("{thread} {runaway}");
+                    return Err(match runaway {
+                        Runaway::TooLarge => self.exhaust_memory(problem),
+                        _ if self.is_alone(id) => Exit::Endless(problem),
+                        _ => possible_spin_loop(&problem),
+                    });
                 }
             }
 
@@ -361,9 +441,7 @@ impl Kernel {
         self.check_kernel_memory()?;
 
         let now = self.now();
-        if !self.scheduler.count_call(now) {
-            return Ok(());
-        }
+        let Some(overrun) = self.scheduler.count_call(now) else { return Ok(()) };
 
         // A thread that has merely woken up at this moment is not to blame.
         let suspects = self.threads.values().filter(|own| own.is_runnable() || is_yielding(own));
@@ -375,34 +453,53 @@ impl Kernel {
 
         let thread = self.describe_thread(id);
         let line = self.observer.borrow_mut().explanation(now);
-        let line = line.map(|line| format!(". It logged: {line}"));
-        Err(Exit::Unsupported(format!(
-            "{thread} {action} again and again, and virtual time hardly passes. If it polls in a \
-             spin loop, configure it to block; otherwise, it is stuck in an endless loop{}",
-            line.unwrap_or_default()
-        )))
+        let line = line.map(|line| format!(", after it logged: {line}")).unwrap_or_default();
+        let problem = format!("{thread} {action} again and again{line}");
+
+        let has_polled = self.scheduler.busy.is_some_and(|busy| busy.has_polled);
+        if overrun == Overrun::Calls && !has_polled && self.is_alone(id) {
+            return Err(Exit::Endless(problem));
+        }
+        Err(possible_spin_loop(&problem))
+    }
+
+    /// Returns whether nothing but the thread itself can change its memory: no other thread, no
+    /// other process and no timer's signal handler.
+    fn is_alone(&self, id: ThreadId) -> bool {
+        let owner = self.threads[&id].process;
+        let process = &self.processes[&owner];
+        let is_shared = process.has_shared_memory && self.processes.len() > 1;
+        self.threads_of(owner).len() == 1 && process.timers.is_empty() && !is_shared
     }
 
     /// Fails if the processes and their mapped files together exceed the machine's memory. The
     /// watchdog only looks at the running process.
+    ///
+    /// Measuring is slow, so it normally happens at intervals of real time. Near the limit, it
+    /// happens at every stop, so that every run exceeds the limit at the same one.
     fn check_program_memory(&mut self) -> Result<(), Exit> {
-        if !self.scheduler.watchdog.take_measurement_request() {
+        if !self.scheduler.watchdog.take_measurement_request() && !self.scheduler.is_memory_scarce {
             return Ok(());
         }
 
         let owners = self.processes.iter().filter(|(id, process)| process.address_space == **id);
         let owners: Vec<Pid> = owners.map(|(_, process)| process.host.memory().0).collect();
-        if !use_more_than(&owners, MEMORY_BYTES.saturating_sub(self.fs.mapped_bytes())) {
+        let limit = MEMORY_BYTES.saturating_sub(self.fs.mapped_bytes());
+        self.scheduler.is_memory_scarce = may_use_more_than(&owners, limit / 2);
+        if !self.scheduler.is_memory_scarce || !use_more_than(&owners, limit) {
             return Ok(());
         }
 
-        // Otherwise, the stores to the maps would be copied to the disk when the machine stops.
-        self.fs.disconnect();
-        Err(Exit::Unsupported(format!(
-            "the program's processes and mapped files use more than the machine's {} GiB of \
-             memory. Configure the server to use less",
+        Err(self.exhaust_memory(format!(
+            "the program's processes and mapped files use more than the machine's {} GiB of memory",
             MEMORY_BYTES >> 30
         )))
+    }
+
+    fn exhaust_memory(&mut self, problem: String) -> Exit {
+        // Otherwise, the stores to the maps would be copied to the disk when the machine stops.
+        self.fs.disconnect();
+        Exit::OutOfMemory(problem)
     }
 
     /// Fails if the machine's descriptors and connections take too much of Squall's memory.
@@ -417,7 +514,7 @@ impl Kernel {
             return Ok(());
         }
 
-        Err(Exit::Unsupported(format!(
+        Err(Exit::OutOfMemory(format!(
             "the program holds more than {} MiB in pipes, sockets and other descriptors. It \
              probably leaks them, or never reads what it sends to itself",
             MAX_KERNEL_BYTES >> 20
@@ -524,6 +621,14 @@ impl Kernel {
     }
 }
 
+/// Returns the exit for a loop that another thread or the passing of time might have ended.
+fn possible_spin_loop(problem: &str) -> Exit {
+    Exit::Unsupported(format!(
+        "{problem}. Squall runs one thread at a time, so if this is a spin loop, configure the \
+         server to block while it waits"
+    ))
+}
+
 fn is_yielding(thread: &Thread) -> bool {
     thread.blocked.is_some_and(|blocked| blocked.call.number == libc::SYS_sched_yield)
 }
@@ -558,7 +663,7 @@ mod tests {
                 scheduler.record_work(count * CALL_COST);
             }
             scheduler.record_copy(copied);
-            scheduler.count_call(count * CALL_COST)
+            scheduler.count_call(count * CALL_COST).is_some()
         })
     }
 

@@ -72,6 +72,8 @@ pub(crate) fn spawn(command: &mut Command) -> io::Result<Pid> {
             }
             check(libc::syscall(libc::SYS_close_range, 3, u32::MAX, libc::CLOSE_RANGE_CLOEXEC))?;
             check(libc::personality(libc::ADDR_NO_RANDOMIZE as _))?;
+            // With huge pages, the memory that a process uses would depend on the host.
+            check(libc::prctl(libc::PR_SET_THP_DISABLE, 1_u64, 0_u64, 0_u64, 0_u64))?;
 
             check(libc::syscall(
                 libc::SYS_ptrace,

@@ -24,7 +24,8 @@ use crate::abi::{Address, Wire, structs};
 use crate::program::{Exit, Program};
 
 /// The signals with which the host reports that an instruction has failed.
-const FAULTS: [i32; 5] = [libc::SIGSEGV, libc::SIGBUS, libc::SIGFPE, libc::SIGILL, libc::SIGTRAP];
+pub(crate) const FAULTS: [i32; 5] =
+    [libc::SIGSEGV, libc::SIGBUS, libc::SIGFPE, libc::SIGILL, libc::SIGTRAP];
 
 /// The length of the `syscall` instruction.
 const SYSCALL_BYTES: u64 = 2;

@@ -53,24 +53,19 @@ pub(crate) enum Runaway {
 
 impl fmt::Display for Runaway {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let advice = "Squall runs one thread at a time, so configure the server to block while it \
-                      waits";
         match self {
-            Runaway::Spinning => write!(f, "is in a spin loop without system calls. {advice}"),
+            Runaway::Spinning => write!(f, "is in an endless loop without system calls"),
             Runaway::Faulting(signal) => write!(
                 f,
                 "is in an endless loop: its handler for signal {signal} returns to the instruction \
                  that has failed"
             ),
-            Runaway::TooLong => write!(
-                f,
-                "ran for {} s without making a system call, probably in a spin loop. {advice}",
-                CPU_LIMIT.as_secs()
-            ),
+            Runaway::TooLong => {
+                write!(f, "ran for {} s without making a system call", CPU_LIMIT.as_secs())
+            }
             Runaway::TooLarge => write!(
                 f,
-                "made its process use more than the machine's {} GiB of memory. Configure the \
-                 server to use less",
+                "made its process use more than the machine's {} GiB of memory",
                 MEMORY_BYTES >> 30
             ),
         }
@@ -200,15 +195,20 @@ fn interrupt_runaways(observed: &Observed, stop: &Receiver<()>) {
 }
 
 fn is_too_large(process: Pid) -> bool {
-    resident_bytes(process) > MEMORY_BYTES
+    use_more_than(&[process], MEMORY_BYTES)
 }
 
 /// Returns whether `processes` together use more than `limit` bytes. A page that several of them
-/// share counts once.
+/// share counts once, and the pages of the host's files don't count, so the result is the same in
+/// every run.
 pub(crate) fn use_more_than(processes: &[Pid], limit: u64) -> bool {
-    let total = |measure: fn(Pid) -> u64| processes.iter().copied().map(measure).sum::<u64>();
-    // The first measure is an upper bound on the second, and is much cheaper.
-    total(resident_bytes) > limit && total(proportional_bytes) > limit
+    may_use_more_than(processes, limit)
+        && processes.iter().copied().map(proportional_bytes).sum::<u64>() > limit
+}
+
+/// Like [`use_more_than`], with a much cheaper measure that is an upper bound.
+pub(crate) fn may_use_more_than(processes: &[Pid], limit: u64) -> bool {
+    processes.iter().copied().map(resident_bytes).sum::<u64>() > limit
 }
 
 fn resident_bytes(process: Pid) -> u64 {
@@ -217,12 +217,16 @@ fn resident_bytes(process: Pid) -> u64 {
     pages.unwrap_or(0) * PAGE_BYTES as u64
 }
 
-/// Returns the resident memory, with each page divided among the processes that map it.
+/// Returns the anonymous and the shared memory, with each page divided among the processes that map
+/// it.
 fn proportional_bytes(process: Pid) -> u64 {
     let sizes =
         std::fs::read_to_string(format!("/proc/{process}/smaps_rollup")).unwrap_or_default();
-    let size = sizes.lines().find_map(|line| line.strip_prefix("Pss:")?.strip_suffix("kB"));
-    size.and_then(|kibibytes| kibibytes.trim().parse::<u64>().ok()).unwrap_or(0) << 10
+    let kibibytes = |key: &str| {
+        let size = sizes.lines().find_map(|line| line.strip_prefix(key)?.strip_suffix("kB"));
+        size.and_then(|size| size.trim().parse::<u64>().ok()).unwrap_or(0)
+    };
+    (kibibytes("Pss_Anon:") + kibibytes("Pss_Shmem:")) << 10
 }
 
 /// One stretch of a thread's execution between two system calls.

@@ -62,6 +62,22 @@ pub(super) enum Alternative {
     Flag(bool),
 }
 
+/// The expected exits, with their location in the file.
+#[derive(Deserialize, JsonSchema)]
+#[serde(transparent)]
+#[schemars(inline)]
+pub(super) struct ExpectedExitList(
+    #[schemars(with = "Vec<ExpectedExit>")] pub(super) Spanned<Vec<ExpectedExit>>,
+);
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "invalid type: expected an exit status from 0 to 255, or a pattern")]
+#[schemars(inline)]
+pub(super) enum ExpectedExit {
+    Status(u8),
+    Line(String),
+}
+
 /// A description of a server for Squall.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -111,6 +127,12 @@ pub(super) struct DescriptionFile {
     /// Patterns for the server's output. `*` matches any text.
     #[serde(default)]
     pub(super) log: LogTable,
+    /// The exits that the server makes on purpose, to be restarted by its supervisor. Each is an exit
+    /// status, or a pattern for a line that directly precedes the exit.
+    pub(super) expected_exits: Option<ExpectedExitList>,
+    /// Whether the server may stay out of service after a disk error, until it is restarted.
+    #[serde(default)]
+    pub(super) restart_after_disk_error: bool,
     /// The kinds of fault that the server is not expected to survive.
     #[serde(default)]
     pub(super) faults: FaultsTable,
@@ -231,6 +253,9 @@ pub(super) struct LogTable {
     pub(super) ready: Option<Patterns>,
     /// The line with which a node explains that it exits because it was removed from the cluster.
     pub(super) removed: Option<Patterns>,
+    /// The line that gives the reason for an exit, if Squall picks the wrong one. It names the
+    /// failure, and may precede the exit by any time.
+    pub(super) fatal: Option<Patterns>,
     /// Important lines by name, such as those about snapshots. `swarm` aims crashes and pauses at
     /// them, and a sweep lists those that never occurred.
     #[serde(default)]

@@ -10,12 +10,12 @@ use squall_system::options::{MILLISECOND, OptionKind, Options as _, SECOND};
 use squall_system::{Capabilities, Nanos, OptionSpec, PortableSettings, Role, SystemOptions as _};
 
 use super::file::{
-    ActionTable, Alternative, ClientTable, DescriptionFile, MembersTable, NodeCount,
-    OperationTable, OptionalOperation, Patterns, Text,
+    ActionTable, Alternative, ClientTable, DescriptionFile, ExpectedExit, ExpectedExitList,
+    MembersTable, NodeCount, OperationTable, OptionalOperation, Patterns, Text,
 };
 use super::{
-    Action, Actions, CommandLine, Description, Interface, LogPatterns, Setting, Start,
-    find_program, user_path,
+    Action, Actions, CommandLine, Description, ExpectedExits, Interface, LogPatterns, Setting,
+    Start, find_program, user_path,
 };
 use crate::Error;
 use crate::operations::{Endpoint, Meaning, MemberList, Operations};
@@ -139,6 +139,8 @@ impl Reader {
             is_single_node: file.single_node,
             allows_first_start_faults: file.faults.first_start.unwrap_or(true),
             allows_damage: file.faults.damage.unwrap_or(true),
+            needs_restart_after_disk_error: file.restart_after_disk_error,
+            expected_exits: self.expected_exits(file),
             log: self.log(file),
             port: file.port.map(|port| port.get()),
             headers: self.named(&file.headers, &[], Extras::SettingsAndFiles),
@@ -296,7 +298,25 @@ impl Reader {
         }
 
         let ready = self.patterns(log.ready.as_ref(), &[Term]);
-        LogPatterns { roles, ready, removed: self.patterns(log.removed.as_ref(), &[]), events }
+        let removed = self.patterns(log.removed.as_ref(), &[]);
+        let fatal = self.patterns(log.fatal.as_ref(), &[]);
+        LogPatterns { roles, ready, removed, fatal, events }
+    }
+
+    fn expected_exits(&mut self, file: &DescriptionFile) -> ExpectedExits {
+        let mut exits = ExpectedExits::default();
+        let Some(ExpectedExitList(list)) = &file.expected_exits else { return exits };
+
+        for exit in list.get_ref() {
+            match exit {
+                ExpectedExit::Status(status) => exits.statuses.push(i32::from(*status)),
+                ExpectedExit::Line(line) => {
+                    let text = Text(toml::Spanned::new(list.span(), line.clone()));
+                    exits.lines.push(self.template(&text, &[], Extras::None).into());
+                }
+            }
+        }
+        exits
     }
 
     fn check_name(&mut self, name: &str, span: Range<usize>) {

@@ -5,7 +5,7 @@
 use serde::Deserialize;
 use squall_system::NodeId;
 use squall_system::diagnostics::format_truncated;
-use squall_trace::EventKind;
+use squall_trace::{EventKind, Excuse, Exemption};
 
 use super::deployment::Deployment;
 
@@ -45,8 +45,8 @@ enum AssertionType {
 /// other kinds are ignored.
 ///
 /// Programs mark their handling of disk errors as unreachable if they are normally tested without
-/// any. Reaching such code is no violation if it `follows_disk_error`.
-pub(super) fn report(deployment: &Deployment, node: NodeId, line: &[u8], follows_disk_error: bool) {
+/// any. Reaching such code is excused if the program `reports_disk_error` at that moment.
+pub(super) fn report(deployment: &Deployment, node: NodeId, line: &[u8], reports_disk_error: bool) {
     let Ok(Line { antithesis_assert: assertion }) = serde_json::from_slice(line) else { return };
     let Assertion { assert_type, hit, must_hit, condition, message, details } = assertion;
     let name = name_of(&message);
@@ -54,7 +54,15 @@ pub(super) fn report(deployment: &Deployment, node: NodeId, line: &[u8], follows
     let (is_coverage, is_notable) = match assert_type {
         AssertionType::Always => (false, hit && !condition),
         AssertionType::Sometimes => (true, hit && condition),
-        AssertionType::Reachability => (must_hit, hit && (must_hit || !follows_disk_error)),
+        AssertionType::Reachability if hit && !must_hit && reports_disk_error => {
+            let detail = format!("n{node} reached `{name}` after a disk error");
+            return deployment.excuse_once(Excuse::new(
+                Exemption::DiskErrorAssertion,
+                [node],
+                detail,
+            ));
+        }
+        AssertionType::Reachability => (must_hit, hit),
     };
     if !is_coverage && !is_notable {
         return;

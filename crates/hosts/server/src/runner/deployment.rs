@@ -8,7 +8,7 @@ use squall_posix::fs::FileSystem;
 use squall_posix::net::Network;
 use squall_simulator::operator::Reporter;
 use squall_system::{Key, NodeId, Value};
-use squall_trace::EventKind;
+use squall_trace::{EventKind, Excuse};
 
 use super::client_program::ClientProgram;
 use super::files;
@@ -29,6 +29,8 @@ pub(super) struct Deployment {
     pub(super) writes: RefCell<BTreeMap<(Key, Value), WriteRecord>>,
     /// The assertions that have been reported, each with its result.
     pub(super) assertions: RefCell<BTreeSet<(String, bool)>>,
+    /// The excuses that [`excuse_once`](Self::excuse_once) has reported.
+    excuses: RefCell<Vec<Excuse>>,
     /// The number of bytes of output that have been reported as events.
     pub(super) logged_bytes: Cell<usize>,
 }
@@ -72,12 +74,27 @@ impl Deployment {
             nodes: RefCell::default(),
             writes: RefCell::default(),
             assertions: RefCell::default(),
+            excuses: RefCell::default(),
             logged_bytes: Cell::new(0),
         }
     }
 
     pub(super) fn report(&self, event: EventKind) {
         self.reporter.report(event);
+    }
+
+    /// Reports an excuse that a server can earn without limit, unless it has already been reported.
+    pub(super) fn excuse_once(&self, excuse: Excuse) {
+        const MAX_EXCUSES: usize = 1024;
+
+        let mut known = self.excuses.borrow_mut();
+        let is_same_rule = |own: &Excuse| own.exemption == excuse.exemption;
+        if known.contains(&excuse) || known.len() >= MAX_EXCUSES && known.iter().any(is_same_rule) {
+            return;
+        }
+
+        known.push(excuse.clone());
+        self.report(excuse.into());
     }
 
     pub(super) fn node(&self, id: NodeId) -> RefMut<'_, NodeRecord> {

@@ -7,11 +7,12 @@ use std::rc::Rc;
 use squall_linux::{Observer, PathUse};
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
-use squall_system::{Nanos, NodeId, NodeStatus};
+use squall_system::{DiskError, Nanos, NodeId, NodeStatus};
 use squall_trace::EventKind;
 
 use super::assertions;
 use super::deployment::Deployment;
+use super::exit::{LastWords, is_panic, is_runtime_error};
 use crate::NOTE_PROGRAM;
 use crate::template::{Pattern, Placeholder};
 
@@ -29,8 +30,7 @@ const MAX_REPORTED_BYTES: usize = 64 << 20;
 /// The approximate size of an event without its text.
 const EVENT_BYTES: usize = 128;
 
-/// How long before an exit a line may have been logged to count as its explanation, and likewise a
-/// disk error before an assertion.
+/// How long before an exit a line may have been logged to count as its explanation.
 const EXPLANATION_WINDOW: Nanos = 100 * MILLISECOND;
 
 const MAX_EXPLANATION_BYTES: usize = 600;
@@ -43,15 +43,6 @@ const FATAL_WORDS: usize = 3;
 
 /// The phrases with which a program announces its exit, in a line that doesn't give the reason.
 const FAREWELLS: [&str; 4] = ["exiting jvm", "exiting with", "exit code", "shutting down"];
-
-/// The phrases that mark an error of the runtime of Go or Java, such as a nil dereference.
-const GENERIC_ERRORS: [&str; 5] = [
-    "runtime error:",
-    "interface conversion:",
-    "NullPointerException",
-    "OutOfBoundsException",
-    "ClassCastException",
-];
 
 /// The number of words of a fatal message that its summary keeps.
 const SUMMARY_WORDS: usize = 8;
@@ -76,8 +67,8 @@ pub(super) struct Log {
     unfinished_assertion: Vec<u8>,
     recent: VecDeque<(Nanos, String)>,
     pub(super) status: NodeStatus,
-    /// The time of the latest error that the simulated disk has returned.
-    disk_error_at: Option<Nanos>,
+    /// Whether the simulated disk has returned an error.
+    pub(super) has_disk_error: bool,
 }
 
 impl Log {
@@ -94,7 +85,7 @@ impl Log {
             unfinished_assertion: Vec::new(),
             recent: VecDeque::new(),
             status: NodeStatus::default(),
-            disk_error_at: None,
+            has_disk_error: false,
         }))
     }
 
@@ -164,22 +155,60 @@ impl Log {
         lines.map(|(_, line)| line.trim()).collect::<Vec<_>>().join(" | ")
     }
 
-    /// Returns the words that tell this exit from others, or `None` if the log doesn't explain it.
-    pub(super) fn signature(&mut self, now: Nanos) -> Option<String> {
-        let line = self.explanation(now)?;
-        let is_same =
-            |(_, own): &(Nanos, String)| format_truncated(own, MAX_EXPLANATION_BYTES) == line;
-        let position = self.recent.iter().rposition(is_same)?;
+    /// Returns the position in `recent` of the first line that was logged just before `now`.
+    fn window_start(&self, now: Nanos) -> usize {
+        self.recent.partition_point(|(at, _)| at.saturating_add(EXPLANATION_WINDOW) < now)
+    }
 
-        // The explanation falls back to the last line, which may have nothing to do with the exit.
-        let is_recent = self.recent[position].0.saturating_add(EXPLANATION_WINDOW) >= now;
-        let lower = line.to_lowercase();
-        if !is_recent && !FAILURE_WORDS.iter().any(|word| lower.contains(word)) {
-            return None;
+    fn lines_from(&self, position: usize) -> impl Iterator<Item = &str> {
+        self.recent.range(position..).map(|(_, line)| line.as_str())
+    }
+
+    /// Returns the output with which the process has just ended.
+    pub(super) fn last_words(&mut self, now: Nanos) -> LastWords {
+        self.end_line(now);
+        let copy_from = |position| self.lines_from(position).map(str::to_owned).collect();
+        LastWords {
+            lines: copy_from(self.window_start(now)),
+            fatal_message: self.fatal_line(now).map(copy_from).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the position of the line that most likely explains why the process has just exited.
+    fn fatal_line(&self, now: Nanos) -> Option<usize> {
+        let start = self.window_start(now);
+
+        // A shutdown can take long, so the description's line may be old. A panic overrides it.
+        let patterns = &self.deployment.config.description.log.fatal;
+        if self.program.is_none()
+            && !self.lines_from(start).any(is_panic)
+            && let Some(position) =
+                self.recent.iter().rposition(|(_, line)| matches_any(patterns, line))
+        {
+            return Some(position);
         }
 
-        let following = self.recent.iter().skip(position + 1).map(|(_, line)| line.as_str());
-        Some(signature(&line, following)).filter(|words| !words.is_empty())
+        guess_fatal_line(self.lines_from(start)).map(|offset| start + offset)
+    }
+
+    /// Returns the words that tell this exit from others, or `None` if the log doesn't explain it.
+    pub(super) fn signature(&mut self, now: Nanos) -> Option<String> {
+        self.end_line(now);
+
+        let position = match self.fatal_line(now) {
+            Some(position) => position,
+            None => {
+                // An old line only explains the exit if it speaks of a failure.
+                let last = self.recent.back()?.1.to_lowercase();
+                if !FAILURE_WORDS.iter().any(|word| last.contains(word)) {
+                    return None;
+                }
+                self.recent.len() - 1
+            }
+        };
+
+        let line = format_truncated(&self.recent[position].1, MAX_EXPLANATION_BYTES);
+        Some(signature(&line, self.lines_from(position + 1))).filter(|words| !words.is_empty())
     }
 }
 
@@ -197,10 +226,13 @@ impl Observer for Log {
 
     /// Handles output in the [format of the Antithesis SDKs](assertions).
     fn write_assertions(&mut self, bytes: &[u8], now: Nanos) {
-        let follows_disk_error =
-            self.disk_error_at.is_some_and(|at| now <= at + EXPLANATION_WINDOW);
-        let report =
-            |line: &[u8]| assertions::report(&self.deployment, self.node, line, follows_disk_error);
+        let has_logged_error = self.has_disk_error
+            && self.lines_from(self.window_start(now)).any(DiskError::is_named_in);
+        let report = |line: &[u8]| {
+            let reports_disk_error = has_logged_error
+                || self.has_disk_error && DiskError::is_named_in(&String::from_utf8_lossy(line));
+            assertions::report(&self.deployment, self.node, line, reports_disk_error);
+        };
 
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.unfinished_assertion.extend_from_slice(piece);
@@ -218,8 +250,8 @@ impl Observer for Log {
         self.report(NOTE_PROGRAM, remark);
     }
 
-    fn disk_failed(&mut self, now: Nanos) {
-        self.disk_error_at = Some(now);
+    fn disk_failed(&mut self) {
+        self.has_disk_error = true;
     }
 
     fn path_used(&mut self, path: &str, kind: PathUse) {
@@ -234,43 +266,50 @@ impl Observer for Log {
         });
     }
 
-    /// Returns the line that most likely explains why the process has just exited.
-    ///
-    /// A stack trace or a usage message often follows the explanation, and harmless errors often
-    /// precede it. So this is the first recent line that mentions a panic or the like, or else the
-    /// last one that mentions a failure, or else the last line.
+    /// Returns the fatal line or, if there is none, the last line.
     fn explanation(&mut self, now: Nanos) -> Option<String> {
         self.end_line(now);
-
-        let recent =
-            self.recent.iter().filter(|(at, _)| at.saturating_add(EXPLANATION_WINDOW) >= now);
-        let mut recent: Vec<(&String, String)> =
-            recent.map(|(_, line)| (line, line.to_lowercase())).collect();
-        recent.retain(|(_, lower)| !FAREWELLS.iter().any(|phrase| lower.contains(phrase)));
-
-        let (fatal, other) = FAILURE_WORDS.split_at(FATAL_WORDS);
-        let first = |word: &&str| recent.iter().find(|(_, lower)| mentions(lower, word));
-        let is_failure = |(line, lower): &&(&String, String)| {
-            !is_stack_frame(line) && other.iter().any(|word| lower.contains(word))
-        };
-
-        let found = if let Some(fatal) = fatal.iter().find_map(first) {
-            Some(fatal)
-        } else if recent.last().is_some_and(|(_, lower)| lower.ends_with(" failed"))
-            && let Some(cause) = recent.iter().rev().take_while(is_failure).last()
-        {
-            // A last line such as "startup failed" only sums up the errors that directly precede it.
-            Some(cause)
-        } else {
-            recent.iter().rfind(is_failure).or(recent.last())
-        };
-
-        let line = match found {
-            Some((line, _)) => *line,
-            None => &self.recent.back()?.1,
-        };
-        Some(format_truncated(line, MAX_EXPLANATION_BYTES))
+        let position = self.fatal_line(now).or(self.recent.len().checked_sub(1))?;
+        Some(format_truncated(&self.recent[position].1, MAX_EXPLANATION_BYTES))
     }
+}
+
+/// Returns the position of the line that most likely explains an exit, among the last `lines`.
+///
+/// A stack trace or a usage message often follows the explanation, and harmless errors often
+/// precede it. So this is the first line that mentions a panic or the like, or else the last one
+/// that mentions a failure, or else the last line.
+fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Option<usize> {
+    struct Candidate<'a> {
+        position: usize,
+        line: &'a str,
+        lower: String,
+    }
+
+    let mut candidates: Vec<Candidate<'_>> = lines
+        .enumerate()
+        .map(|(position, line)| Candidate { position, line, lower: line.to_lowercase() })
+        .collect();
+    let last = candidates.len().checked_sub(1)?;
+    candidates.retain(|own| !FAREWELLS.iter().any(|phrase| own.lower.contains(phrase)));
+
+    let (fatal, other) = FAILURE_WORDS.split_at(FATAL_WORDS);
+    let first = |word: &&str| candidates.iter().find(|own| mentions(&own.lower, word));
+    let is_failure = |own: &&Candidate<'_>| {
+        !is_stack_frame(own.line) && other.iter().any(|word| own.lower.contains(word))
+    };
+
+    let found = if let Some(fatal) = fatal.iter().find_map(first) {
+        Some(fatal)
+    } else if candidates.last().is_some_and(|own| own.lower.ends_with(" failed"))
+        && let Some(cause) = candidates.iter().rev().take_while(is_failure).last()
+    {
+        // A last line such as "startup failed" only sums up the errors that directly precede it.
+        Some(cause)
+    } else {
+        candidates.iter().rfind(is_failure).or(candidates.last())
+    };
+    Some(found.map_or(last, |own| own.position))
 }
 
 /// Returns whether `line` has `word`, other than as the name of a source file such as `panic.go`.
@@ -292,8 +331,9 @@ fn signature<'a>(line: &str, mut following: impl Iterator<Item = &'a str>) -> St
     }
 
     let summary = summarize(line);
-    let is_generic = GENERIC_ERRORS.iter().any(|phrase| line.contains(phrase));
-    if is_generic && let Some(function) = following.find_map(own_function) {
+    if is_runtime_error(line)
+        && let Some(function) = following.find_map(own_function)
+    {
         return format!("{summary}-in-{}", words_of(function));
     }
     summary

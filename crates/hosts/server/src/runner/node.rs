@@ -17,10 +17,11 @@ use squall_system::{
     HaltReason, Input, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, Op, Output, Random,
     Refusal, Reply, Request, RequestId, Response, StartMode, System, Timer,
 };
-use squall_trace::EventKind;
+use squall_trace::{EventKind, Excuse, Exemption};
 
 use super::client_program::ClientProgram;
 use super::deployment::Deployment;
+use super::exit::Death;
 use super::files;
 use super::launch::Launch;
 use super::log::Log;
@@ -52,9 +53,6 @@ const MAX_EXAMINED_BYTES: u64 = 16 << 20;
 /// The lengths at which an error message truncates a response and a value.
 const MAX_SHOWN_RESPONSE_BYTES: usize = 300;
 const MAX_SHOWN_VALUE_BYTES: usize = 40;
-
-/// The exit status with which a shell or a JVM reports that it has received `SIGTERM`.
-const TERMINATED: i32 = 128 + libc::SIGTERM;
 
 /// A node that runs an unmodified server binary.
 pub(super) struct ServerNode {
@@ -453,12 +451,15 @@ impl ServerNode {
         {
             let has_joined =
                 self.log.borrow().status.role.is_some() || self.deployment.node(self.id).has_served;
-            let is_failure = matches!(exit, Exit::Status(_)) && self.phase == Phase::Running;
-            if has_joined || !is_failure || self.was_removed() {
+            let has_given_up = matches!(exit, Exit::Status(_))
+                && self.phase == Phase::Running
+                && self.death(&exit).is_some_and(|death| death.reason != HaltReason::Crashed);
+            if has_joined || !has_given_up || self.was_removed() {
                 return Ok(());
             }
 
-            self.report_exit(exit);
+            let detail = self.report_exit(exit);
+            self.excuse(Exemption::JoinRetry, &detail);
             joining.retry_at = Some(now + (timeout << joining.exits.min(MAX_DOUBLINGS)));
             joining.exits += 1;
         }
@@ -634,6 +635,8 @@ impl ServerNode {
 
             if op.is_read() && self.deployment.config.description.has_stale_reads() {
                 reply = as_stale(reply);
+                let detail = "the description says that reads may be stale";
+                self.deployment.excuse_once(Excuse::new(Exemption::StaleReads, [], detail));
             }
         }
 
@@ -785,14 +788,31 @@ impl ServerNode {
             _ => self.release_outputs(effects),
         }
     }
+}
+
+/// Judging an exit.
+impl ServerNode {
+    fn death(&self, exit: &Exit) -> Option<Death> {
+        let words = self.log.borrow_mut().last_words(self.kernel.now());
+        Death::new(exit, self.kernel.fatal_fault().is_some(), words)
+    }
+
+    fn excuse(&self, exemption: Exemption, detail: &str) {
+        let detail = format!("on n{}, {detail}", self.id);
+        self.deployment.report(Excuse::new(exemption, [self.id], detail).into());
+    }
 
     /// Records an unexpected exit, and returns its description.
     fn report_exit(&mut self, exit: Exit) -> String {
         let words = self.log.borrow_mut().signature(self.kernel.now());
-        let summary = match (words, &exit) {
-            (Some(words), _) => words,
-            (None, Exit::Signal(signal)) => format!("signal-{signal}"),
-            (None, Exit::Status(_) | Exit::Unsupported(_)) => "exit".to_owned(),
+        let summary = match (&exit, self.kernel.fatal_fault(), words) {
+            (Exit::Endless(_), ..) => "endless-loop".to_owned(),
+            (Exit::OutOfMemory(_), ..) => "out-of-memory".to_owned(),
+            // Nothing announces a hardware fault, so the last lines don't explain it.
+            (_, Some(signal), _) => format!("signal-{signal}"),
+            (_, None, Some(words)) => words,
+            (Exit::Signal(signal), None, None) => format!("signal-{signal}"),
+            (Exit::Status(_) | Exit::Unsupported(_), None, None) => "exit".to_owned(),
         };
 
         let detail = self.kernel.explain(exit);
@@ -807,30 +827,65 @@ impl ServerNode {
     }
 
     fn halt_for(&mut self, exit: Exit) -> Halt {
-        let reason = match exit {
-            Exit::Unsupported(_) => return runner_error(exit),
-            Exit::Status(_) if self.was_removed() => HaltReason::Removed,
-            // Many servers report a failure if they are stopped while they start or lack a quorum.
-            Exit::Status(0 | 1 | TERMINATED) | Exit::Signal(libc::SIGTERM)
-                if self.phase == Phase::Stopping =>
-            {
-                HaltReason::Stopped
-            }
-            Exit::Status(_) | Exit::Signal(_) => {
-                return Halt { reason: HaltReason::Inconsistent, detail: self.report_exit(exit) };
-            }
+        let reason = match (self.death(&exit), &exit) {
+            (Some(death), _) => self.reason_for(&death),
+            (None, Exit::Endless(_)) => HaltReason::Hung,
+            (None, Exit::OutOfMemory(_)) => HaltReason::OutOfMemory,
+            (None, _) => return runner_error(exit),
         };
-        Halt { reason, detail: self.kernel.explain(exit) }
+        if !matches!(reason, HaltReason::Stopped | HaltReason::Removed) {
+            return Halt { reason, detail: self.report_exit(exit) };
+        }
+
+        let is_clean = self.death(&exit).is_some_and(|death| death.is_clean());
+        let detail = self.kernel.explain(exit);
+        if reason == HaltReason::Stopped && !is_clean {
+            self.excuse(Exemption::FailedStop, &detail);
+        }
+        Halt { reason, detail }
+    }
+
+    /// Returns the reason to give for a server's end. The simulator decides whether to excuse it.
+    fn reason_for(&self, death: &Death) -> HaltReason {
+        let expected = &self.deployment.config.description.expected_exits;
+        if death.reason == HaltReason::Crashed {
+            HaltReason::Crashed
+        } else if death.reason == HaltReason::Exited && self.was_removed() {
+            HaltReason::Removed
+        } else if self.phase == Phase::Stopping && self.is_acceptable_stop(death) {
+            HaltReason::Stopped
+        } else if self.log.borrow().has_disk_error && death.names_disk_error() {
+            HaltReason::DiskFailed
+        } else if death.is_among(expected) {
+            HaltReason::Declared
+        } else {
+            death.reason
+        }
+    }
+
+    /// Returns whether a server that was asked to stop may end in this way. A trial accepts any
+    /// status, and records it for later runs.
+    fn is_acceptable_stop(&self, death: &Death) -> bool {
+        let config = &self.deployment.config;
+        if !death.is_clean() {
+            self.deployment.survey(|usage| _ = usage.stop_statuses.insert(death.status));
+        }
+
+        // Many servers report a failure if they are stopped while they start or lack a quorum.
+        let is_plain_failure = death.reason == HaltReason::Exited && death.status == 1;
+        death.is_clean()
+            || is_plain_failure
+            || config.survey.is_some()
+            || config.findings.stop_statuses.contains(&death.status)
     }
 }
 
 /// Returns the halt for a process that Squall cannot run.
 fn runner_error(exit: impl Into<Exit>) -> Halt {
-    let detail = match exit.into() {
-        Exit::Unsupported(problem) => problem,
-        Exit::Status(_) | Exit::Signal(_) => {
-            "the server exited before its first instruction".to_owned()
-        }
+    let exit = exit.into();
+    let detail = match exit.is_imposed() {
+        true => exit.to_string(),
+        false => "the server exited before its first instruction".to_owned(),
     };
     Halt { reason: HaltReason::Unsupported, detail }
 }

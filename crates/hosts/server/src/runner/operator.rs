@@ -16,7 +16,7 @@ use squall_simulator::operator::{
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
 use squall_system::{Nanos, NodeId, NodeSet};
-use squall_trace::EventKind;
+use squall_trace::{EventKind, Excuse, Exemption};
 
 use super::deployment::Deployment;
 use super::files;
@@ -170,6 +170,10 @@ impl OperatorMachine {
         let events = deployment.config.description.log.events.keys();
         for name in events.map(|name| name.clone().into()) {
             deployment.report(EventKind::Sometimes { node: OPERATOR, name, reached: false });
+        }
+        if deployment.config.findings.has_failed_failover {
+            let detail = "in the trial, the cluster did not recover from the loss of its leader";
+            deployment.report(Excuse::new(Exemption::NoFailover, [], detail).into());
         }
 
         OperatorMachine {
@@ -386,7 +390,7 @@ impl OperatorMachine {
             let failure = || format!("{exit}; its last output: {output}");
 
             // A program that cannot run at all is a mistake in the setup, and not a result.
-            if matches!(exit, Exit::Unsupported(_))
+            if exit.is_imposed()
                 || matches!(exit, Exit::Status(status) if SHELL_FAILURES.contains(&status))
             {
                 self.setup_error.get_or_insert(format!(
@@ -453,7 +457,8 @@ impl OperatorMachine {
             (Purpose::OnStart(node), Ok(_)) => {
                 self.nodes.entry(node).or_default().stage = Stage::Prepared;
             }
-            (Purpose::Task(..), _) | (_, Ok(_)) => {}
+            (_, Ok(_)) => {}
+            (Purpose::Task(name, node), Err(_)) => self.excuse_task(&name, node, &detail),
             (Purpose::Workload | Purpose::Check, Err(_)) => {
                 let message = detail.into();
                 self.deployment.report(EventKind::AssertionFailed {
@@ -468,6 +473,11 @@ impl OperatorMachine {
                 self.duties.insert(purpose, retry);
             }
         }
+    }
+
+    fn excuse_task(&self, name: &str, node: NodeId, failure: &str) {
+        let detail = format!("the task `{name}` for n{node} failed: {failure}");
+        self.deployment.report(Excuse::new(Exemption::FailedTask, [node], detail).into());
     }
 
     fn record_digest(&mut self, node: NodeId, result: Result<String, String>) {
@@ -575,6 +585,11 @@ impl Operator<Packet> for OperatorMachine {
                 !self.duties.keys().any(is_same) && self.add_duty(Purpose::Task(name, node), 0)
             }
             Job::AwaitWorkload => {
+                for purpose in self.duties.keys() {
+                    if let Purpose::Task(name, node) = purpose {
+                        self.excuse_task(name, *node, "it had not ended when the run did");
+                    }
+                }
                 self.cancel(|purpose| matches!(purpose, Purpose::Task(..)));
                 self.awaits_workload = true;
                 self.duties.contains_key(&Purpose::Workload)

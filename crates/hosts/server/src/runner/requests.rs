@@ -13,7 +13,7 @@ use squall_system::diagnostics::format_truncated;
 use squall_system::{
     Nanos, NodeId, NodeSet, Op, Output, ReadPath, Refusal, Reply, RequestId, Response,
 };
-use squall_trace::EventKind;
+use squall_trace::{EventKind, Excuse, Exemption};
 
 use super::deployment::Deployment;
 use super::http::{Completion, HttpClient, NoResponse};
@@ -231,12 +231,19 @@ impl Requests {
         let deployment = &self.wire.deployment;
         let (meaning, captures) = endpoint.interpret(response)?;
 
-        let alarms = endpoint.alarms(meaning, response);
+        let alarms = endpoint.alarms(meaning, &captures.without_value(response));
         let known = deployment.config.findings.usual_alarms.as_ref();
         let is_usual = known.is_none_or(|known| alarms.iter().all(|alarm| known.contains(alarm)));
         deployment.survey(|usage| usage.alarms.extend(alarms));
 
-        if is_usual { Some((meaning, captures)) } else { None }
+        if !is_usual {
+            let node = self.wire.node;
+            let response = format_truncated(response.trim_end(), MAX_WIRE_BYTES);
+            let detail = format!("n{node} answered a {} with `{response}`", endpoint.name);
+            deployment.report(Excuse::new(Exemption::UnusualResponse, [node], detail).into());
+            return None;
+        }
+        Some((meaning, captures))
     }
 
     fn handle_response(
@@ -293,7 +300,7 @@ impl Requests {
                 let step = Step::VersionRead { op: op.clone(), version_reads: version_reads + 1 };
                 Next::Step(step, String::new())
             }
-            _ => Next::Reply(reply(op, meaning, &captures)?),
+            _ => Next::Reply(reply(op, meaning, &captures)),
         })
     }
 
@@ -301,7 +308,7 @@ impl Requests {
     fn compare(&self, op: &Op, version_reads: u32, response: &str) -> Option<Next> {
         let deployment = &self.wire.deployment;
         let (meaning, captures) = self.interpret(&operations(deployment).get, response)?;
-        let read = reply(&Op::Get { key: op.key().clone() }, meaning, &captures)?;
+        let read = reply(&Op::Get { key: op.key().clone() }, meaning, &captures);
         let Reply::Ok { response: Response::Output(Output::Value(value)), .. } = read else {
             return Some(Next::Reply(read));
         };

@@ -1,25 +1,25 @@
 //! Tests of the operator's machine, of forming a cluster, and of the checks that only servers have.
 
-use squall_trace::{EventKind, UnknownCause, Verdict};
+use squall_trace::{EventKind, Exemption, UnknownCause, Verdict};
 
 use super::{INTERFACE, Run, fixture_path, load, run};
 use crate::Server;
 
 /// Loads a server that `script` starts, in which `FIXTURE` stands for the fixture's path.
-fn scripted(script: &str, keys: &str) -> Server {
+pub(super) fn scripted(script: &str, keys: &str) -> Server {
     let text = format!("command = ['sh', '-c', '''{script}''', 'sh']{INTERFACE}{keys}");
     load(&text.replace("FIXTURE", &fixture_path())).unwrap_or_else(|error| panic!("{error}"))
 }
 
-fn store(keys: &str) -> Server {
+pub(super) fn store(keys: &str) -> Server {
     scripted("exec FIXTURE proxy {id}", keys)
 }
 
-fn shell(key: &str, script: &str) -> String {
+pub(super) fn shell(key: &str, script: &str) -> String {
     format!("{key}.command = ['sh', '-ec', '''{script}''']\n")
 }
 
-const THREE_NODES: (&str, &str) = ("cluster.nodes", "3");
+pub(super) const THREE_NODES: (&str, &str) = ("cluster.nodes", "3");
 
 impl Run {
     fn other_lines(&self) -> Vec<&str> {
@@ -186,7 +186,9 @@ fn stale_reads_are_allowed_only_if_declared_and_writes_must_still_survive() {
              client.command = ['sh', '-c', '''{client}''']"
         );
         let settings = [("workload.keys", "1"), ("disk.survive", "0"), ("limits.settle", "2s")];
-        run(&load(&text.replace("FIXTURE", &fixture_path())).unwrap(), 1, "", &settings).signature()
+        let run = run(&load(&text.replace("FIXTURE", &fixture_path())).unwrap(), 1, "", &settings);
+        assert_eq!(run.report.exemptions().contains_key(&Exemption::StaleReads), is_declared);
+        run.signature()
     };
     assert!(signature("rename", false).starts_with("linearizable/"));
     assert_eq!(signature("rename", true), "Pass");
@@ -235,31 +237,5 @@ fn antithesis_assertions_fail_the_run_or_count_as_coverage() {
         let server = scripted(&(assertion(kind, must_hit, false) + "exec FIXTURE rename"), "");
         let signature = run(&server, 1, "", &[]).signature();
         assert!(signature.contains(&format!("the-{kind}-thing")), "{signature}");
-    }
-
-    let full =
-        "[[fault]]\ndisk = { at = '5ms', for = '20ms', node = 'n1', what = 'full', room = 0 }";
-    for (kind, delay, is_violation) in
-        [("reachability", "0", false), ("reachability", "0.2", true), ("always", "0", true)]
-    {
-        let script = format!(
-            "[ -e once ] || {{ touch once; sleep 0.01; echo x > file; sleep {delay}; {} }}; \
-             exec FIXTURE rename",
-            assertion(kind, false, false)
-        );
-        let signature = run(&scripted(&script, ""), 1, full, &[]).signature();
-        assert_eq!(signature.contains("-thing"), is_violation, "{kind} {delay}: {signature}");
-    }
-
-    let failing_reads = "[[fault]]\ncrash = { at = '50ms', for = '10ms', node = 'n1' }\n\
-        [[fault]]\ndisk = { at = '49ms', for = '30ms', node = 'n1', what = 'io-error', chance = 1 }";
-    for (kind, is_violation) in [("reachability", false), ("always", true)] {
-        let script = format!(
-            "if [ -e file ]; then read x < file || {{ {} sleep 0.1; }}; \
-             else echo x > file; sync; fi; exec FIXTURE rename",
-            assertion(kind, false, false)
-        );
-        let signature = run(&scripted(&script, ""), 1, failing_reads, &[]).signature();
-        assert_eq!(signature.contains("-thing"), is_violation, "{kind}: {signature}");
     }
 }

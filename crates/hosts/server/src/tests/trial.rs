@@ -106,16 +106,6 @@ fn client_programs_must_not_all_depend_on_one_node() {
 }
 
 #[test]
-fn response_with_an_unusual_error_word_is_not_a_result() {
-    let server = tried(&single_node("exec FIXTURE rename"));
-    let steps = "op = [{ client = 1, at = '50ms', put = { key = 'a', value = 'error' } },\n\
-                       { client = 1, at = '100ms', get = { key = 'a' } }]";
-    let run = super::run(&server, 1, steps, &[("limits.settle", "1s")]);
-    let read = &run.report.history.operations[1];
-    assert!(read.op.is_read() && !matches!(read.outcome, squall_history::Outcome::Ok { .. }));
-}
-
-#[test]
 fn failure_shows_the_log_and_the_refused_files_of_the_failing_node() {
     let script = "[ {id} = 2 ] || exec sleep 999; echo no licence; : > /var/licence; exit 1";
     let text = single_node(script).replace("single-node = true", "");

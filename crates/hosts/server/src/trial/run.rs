@@ -51,7 +51,7 @@ pub(super) struct Exchange {
 /// The reason why a run could not complete.
 pub(super) enum Obstacle {
     /// A server has exited, or could not be run.
-    Exit(NodeId, String),
+    Exit(NodeId, HaltReason, String),
     /// The run was cut off, for example by a program that keeps failing.
     Setup(String),
     Stall(Violation),
@@ -92,7 +92,9 @@ impl TrialRun {
         let mut events = self.events.iter().take_while(|event| event.at < limit);
         let exit = events.find_map(|event| match &event.kind {
             EventKind::Halt { reason: HaltReason::Stopped | HaltReason::Removed, .. } => None,
-            EventKind::Halt { node, detail, .. } => Some(Obstacle::Exit(*node, detail.to_string())),
+            EventKind::Halt { node, reason, detail } => {
+                Some(Obstacle::Exit(*node, *reason, detail.to_string()))
+            }
             _ => None,
         });
         if exit.is_some() {
@@ -324,7 +326,7 @@ impl TrialRun {
 impl Obstacle {
     pub(super) fn explain(self, description: &Description, run: TrialRun) -> Problem {
         match self {
-            Obstacle::Exit(node, detail) => {
+            Obstacle::Exit(node, _, detail) => {
                 Problem::new(format!("on n{node}, {detail}"), run).with_log_of(node)
             }
             Obstacle::Setup(reason) => {

@@ -13,7 +13,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 
 use rustix::fs::{MemfdFlags, SeekFrom};
 use squall_system::contents::PAGE_BYTES;
-use squall_system::{Effect, FileContents, FileKind};
+use squall_system::{DiskHandle, Effect, FileContents, FileKind};
 
 use super::{Change, FileSystem, InodeId, MAX_VOLUME_BYTES, Result, require};
 
@@ -36,7 +36,7 @@ impl FileSystem {
         require(*self.kind(id) == FileKind::Regular, libc::ENODEV)?;
 
         if self.inode(id).memory.is_none() {
-            self.check_readable(id, 0..u64::MAX)?;
+            self.check_readable(id, 0..u64::MAX, DiskHandle::check_map)?;
             let descriptor = rustix::fs::memfd_create("squall", MemfdFlags::CLOEXEC);
             let memory = File::from(descriptor.map_err(io::Error::from)?);
             copy_to(&self.inode(id).contents, &memory)?;

@@ -1,9 +1,11 @@
 //! Open files, and the operations that only read them.
 
 use std::cell::Cell;
+use std::ops::Range;
 use std::rc::Rc;
 
 use libc::{EINVAL, EISDIR, ENOENT, ENOTDIR, ENXIO};
+use squall_system::{DiskError, DiskHandle};
 
 use super::{Errno, FileSystem, Handle, InodeId, Result, require};
 
@@ -60,18 +62,23 @@ impl FileSystem {
         let id = file.inode();
         require(!self.inode(id).is_directory(), EISDIR)?;
         let range = offset..offset.saturating_add(len);
-        self.check_readable(id, range.clone())?;
+        self.check_readable(id, range.clone(), DiskHandle::check_read)?;
         Ok(self.current_bytes(id, range)?)
     }
 
     /// Lets the disk fail a read of data that comes from it, and not from a write since the start.
-    pub(super) fn check_readable(&self, id: InodeId, range: std::ops::Range<u64>) -> Result<()> {
+    pub(super) fn check_readable(
+        &self,
+        id: InodeId,
+        range: Range<u64>,
+        check: fn(&DiskHandle, &str, Range<u64>) -> std::result::Result<(), DiskError>,
+    ) -> Result<()> {
         let range = range.start..range.end.min(self.inode(id).stored_len);
         if !range.is_empty()
             && let Some(disk) = &self.mount(id).disk
             && let Some(path) = self.stored_path(id)?
         {
-            disk.check_read(&path, range)?;
+            check(disk, &path, range)?;
         }
         Ok(())
     }

@@ -462,9 +462,7 @@ fn exit_reason(node: &Node, result: Result<(), BoxError>) -> Halt {
         Err(error) => {
             let causes = std::iter::successors(error.source(), |cause| cause.source());
             let detail = causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"));
-            let reason =
-                if node.has_disk_failed() { HaltReason::DiskFailed } else { HaltReason::Library };
-            Halt { reason, detail }
+            Halt { reason: HaltReason::Exited, detail }
         }
     }
 }

@@ -166,9 +166,13 @@ pub(super) fn failed_restart(trace: Trace<'_>, node: NodeId, end: u64) -> Option
 /// Returns whether a server has exited by itself, and not because of a disk error.
 fn is_failure(event: &&Event) -> bool {
     match &event.kind {
-        EventKind::Halt { reason, .. } => {
-            !matches!(reason, HaltReason::Stopped | HaltReason::Removed | HaltReason::DiskFailed)
-        }
+        EventKind::Halt { reason, .. } => !matches!(
+            reason,
+            HaltReason::Stopped
+                | HaltReason::Removed
+                | HaltReason::DiskFailed
+                | HaltReason::Declared
+        ),
         EventKind::ProgramExit { program, succeeded, .. } => program.is_empty() && !succeeded,
         _ => false,
     }

@@ -69,7 +69,7 @@ pub(crate) struct Args {
         hide_possible_values = true
     )]
     color: Color,
-    /// Fail if one call into a node takes longer than this in wall-clock time.
+    /// Fail if one call into a node computes or is blocked for longer than this.
     // The default exceeds the server runner's limit on CPU time, whose diagnosis is more specific.
     #[arg(long, global = true, display_order = 901, value_name = "DURATION", default_value = "1m")]
     #[arg(value_parser = parse_duration)]

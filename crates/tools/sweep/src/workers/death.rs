@@ -11,6 +11,9 @@ use std::time::Duration;
 /// uses the same code.
 pub const HUNG_EXIT_CODE: i32 = 124;
 
+/// The code with which a process exits if a call has exceeded the hang limit only in wall-clock time.
+pub const TIMED_OUT_EXIT_CODE: i32 = 125;
+
 /// The codes with which a process exits after it has handled SIGINT or SIGTERM.
 const INTERRUPTED_EXIT_CODES: [i32; 2] = [130, 143];
 
@@ -23,6 +26,9 @@ const EXTERNAL_SIGNALS: [i32; 6] = [1, 2, 3, 9, 15, 25];
 pub enum Death {
     /// A call into a node exceeded the hang limit.
     Hung,
+    /// A call exceeded the hang limit in wall-clock time, on a host that doesn't reveal whether it had
+    /// a processor. This proves nothing about the run.
+    TimedOut,
     /// A node aborted the process, overflowed its stack or called `exit`.
     Aborted(ExitStatus),
     /// The process was ended from outside, which proves nothing about the run. This includes the OOM
@@ -36,6 +42,7 @@ impl Death {
     pub fn of(status: ExitStatus) -> Death {
         match (status.code(), status.signal()) {
             (Some(HUNG_EXIT_CODE), _) => Death::Hung,
+            (Some(TIMED_OUT_EXIT_CODE), _) => Death::TimedOut,
             (Some(code), _) if INTERRUPTED_EXIT_CODES.contains(&code) => Death::Killed(status),
             (_, Some(signal)) if EXTERNAL_SIGNALS.contains(&signal) => Death::Killed(status),
             _ => Death::Aborted(status),
@@ -47,6 +54,7 @@ impl Death {
     pub fn exit_code(self) -> i32 {
         match self {
             Death::Hung => HUNG_EXIT_CODE,
+            Death::TimedOut => TIMED_OUT_EXIT_CODE,
             Death::Aborted(status) | Death::Killed(status) => {
                 status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default())
             }
@@ -59,7 +67,7 @@ impl Death {
         match self {
             Death::Hung => Some("sut/hung"),
             Death::Aborted(_) => Some("sut/aborted"),
-            Death::Killed(_) => None,
+            Death::TimedOut | Death::Killed(_) => None,
         }
     }
 
@@ -71,6 +79,12 @@ impl Death {
                 return format!(
                     "a call into a node did not return within {hang_limit:?}; if the node is only \
                      slow, raise --hang-limit"
+                );
+            }
+            Death::TimedOut => {
+                return format!(
+                    "a call into a node took more than {hang_limit:?}, but the host may have been \
+                     busy; raise --hang-limit"
                 );
             }
             Death::Aborted(status) => (status, "crashed with"),

@@ -116,7 +116,7 @@ fn run_seed(
         };
 
         deaths += 1;
-        if deaths == MAX_ATTEMPTS || death == Death::Hung {
+        if deaths == MAX_ATTEMPTS || matches!(death, Death::Hung | Death::TimedOut) {
             return Ok(SeedResult::Died(death.signature(), death.describe(program.hang_limit)));
         }
     }

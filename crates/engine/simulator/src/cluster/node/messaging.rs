@@ -35,6 +35,14 @@ impl SimNode {
 
     pub(super) fn reply(&mut self, world: &mut World<'_>, request: RequestId, reply: Reply) {
         self.durability.record_output();
+        if self.storage.troubles.is_unhandled()
+            && matches!(reply, Reply::Ok { .. })
+            && let Some(write) =
+                self.unanswered.iter().find(|open| open.id == request && open.is_write)
+        {
+            self.storage.troubles.record_acknowledged_write(write.accepted_at);
+        }
+
         self.unanswered.retain(|open| open.id != request);
         world.reply(self.id, request, reply, self.cause);
     }
@@ -68,6 +76,9 @@ impl SimNode {
         };
 
         self.charge_cpu(world, summary.bytes.into());
+        if world.has_operator() {
+            self.traffic.record_packet(world.now(), world.effective_plan.election_timeout());
+        }
         if let Some(loss) = world.send((self.id, to), message, summary, report, self.cause) {
             self.report_delivery(world, to, report, false, loss);
         }

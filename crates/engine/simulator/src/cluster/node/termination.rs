@@ -10,8 +10,8 @@ use squall_environment::PowerLossReport;
 use squall_scenario::{CrashMode, EffectClass, EffectStage};
 use squall_system::diagnostics::format_truncated;
 use squall_system::panics::Panic;
-use squall_system::{DiskFault, Effect, EffectKind, Halt, HaltReason, Input, Nanos};
-use squall_trace::{CrashKind, Event, EventKind, FaultId};
+use squall_system::{DiskError, DiskFault, Effect, EffectKind, Halt, HaltReason, Input, Nanos};
+use squall_trace::{CrashKind, Event, EventKind, Excuse, Exemption, FaultId};
 
 use super::{NodeLifecycle, SimNode, iteration_stream};
 use crate::cluster::crashes::{ArmedCrash, Stopping, is_in_class};
@@ -22,7 +22,7 @@ use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
 /// How often to check whether a node that was removed from the cluster needs to be restarted.
 const RECALL_INTERVAL: Nanos = 500_000_000;
 
-/// The delay before a supervisor restarts a node that exited after a disk error.
+/// The delay before a supervisor restarts a node that has exited on purpose.
 const SUPERVISOR_DELAY: u64 = 500_000_000;
 
 /// The timeout for a graceful stop, after which the node is killed.
@@ -255,6 +255,8 @@ impl SimNode {
     /// Kills the node if its graceful stop is still in progress.
     pub(super) fn stop_overdue(&mut self, world: &mut World<'_>) {
         if let Some(Stopping { fault, downtime }) = self.crashes.stopping() {
+            let detail = format!("n{} did not exit when it was asked to stop", self.id);
+            world.excuse(Excuse::new(Exemption::SlowStop, [self.id], detail));
             self.crash(world, CrashMode::Kill, Some(fault), downtime);
         }
     }
@@ -262,8 +264,17 @@ impl SimNode {
     /// Handles a node that exited on its own. Depending on the halt reason, this may schedule a
     /// restart.
     pub(in crate::cluster) fn halt(&mut self, world: &mut World<'_>, halt: Halt) {
-        let reason = self.classify_exit(world, halt.reason);
         let detail = format_truncated(&halt.detail, MAX_DETAIL_BYTES).into_boxed_str();
+        let exemption = self.exemption_for(world, &halt);
+        let reason = match exemption {
+            Some(Exemption::DiskErrorExit) => HaltReason::DiskFailed,
+            _ if self.is_unsuitable_server(world, halt.reason) => HaltReason::Unsupported,
+            _ => halt.reason,
+        };
+        if let Some(exemption) = exemption {
+            let detail = format!("n{} stopped: {detail}", self.id);
+            world.excuse(Excuse::new(exemption, [self.id], detail));
+        }
 
         // `clear` forgets the graceful stop.
         let stopping = self.crashes.stopping();
@@ -282,7 +293,9 @@ impl SimNode {
                 self.cause = exit;
                 self.restart_after(world, stopping.downtime);
             }
-            (HaltReason::DiskFailed, _) if world.effective_plan.allows_restarts() => {
+            (HaltReason::DiskFailed | HaltReason::Declared, _)
+                if exemption.is_some() && world.effective_plan.allows_restarts() =>
+            {
                 self.lifecycle = NodeLifecycle::Down;
                 self.restart_after(world, SUPERVISOR_DELAY);
             }
@@ -294,21 +307,44 @@ impl SimNode {
         }
     }
 
-    /// Returns the reason to record for an exit. An unplanned exit counts as a response to a disk
-    /// error if the node [may stop on one](Self::may_stop_on_disk_error).
-    fn classify_exit(&mut self, world: &World<'_>, reason: HaltReason) -> HaltReason {
-        let is_planned = matches!(reason, HaltReason::Stopped | HaltReason::Removed);
-        if !is_planned && !ends_run(reason) && self.may_stop_on_disk_error(world) {
-            HaltReason::DiskFailed
+    /// Returns the exemption that excuses a halt, if there is one.
+    fn exemption_for(&mut self, world: &World<'_>, halt: &Halt) -> Option<Exemption> {
+        self.storage.notice_errors(world.now());
+        let troubles = &self.storage.troubles;
+        let stops_on_disk_error = world.effective_plan.contract.stops_on_disk_error;
+        let is_server = world.has_operator();
+
+        if troubles.is_disk_error_exit(halt, world.now(), stops_on_disk_error, is_server) {
+            Some(Exemption::DiskErrorExit)
+        } else if troubles.is_damaged_exit(halt.reason, is_server) {
+            Some(Exemption::DamagedExit)
+        } else if halt.reason == HaltReason::Declared && is_server {
+            Some(Exemption::DeclaredExit)
         } else {
-            reason
+            None
         }
     }
 
-    /// Returns `true` if the system's contract allows stopping on a disk error, and the node has
-    /// received such an error since it started. Call this only when the node is stopping.
-    pub(crate) fn may_stop_on_disk_error(&mut self, world: &World<'_>) -> bool {
-        world.effective_plan.contract.stops_on_disk_error && self.disk_mut().take_error_flag()
+    /// Returns whether a server spins or exhausts its memory before any fault has provoked that. It
+    /// would do so in every run, so its configuration doesn't suit the simulator.
+    fn is_unsuitable_server(&self, world: &mut World<'_>, reason: HaltReason) -> bool {
+        let is_runaway = matches!(reason, HaltReason::Hung | HaltReason::OutOfMemory);
+        // The power failure at the end of a run is not counted among the faults.
+        let is_provoked = world.counters_mut().faults > 0 || self.incarnation > 1;
+        world.has_operator() && is_runaway && !is_provoked
+    }
+
+    /// Returns whether a panic reports a disk error that the process has received, and the system's
+    /// contract allows that.
+    pub(in crate::cluster) fn is_disk_error_panic(
+        &mut self,
+        world: &World<'_>,
+        panic: &Panic,
+    ) -> bool {
+        self.storage.notice_errors(world.now());
+        world.effective_plan.contract.stops_on_disk_error
+            && self.storage.troubles.has_disk_error()
+            && DiskError::is_named_in(&panic.message)
     }
 
     /// Schedules a check of whether the cluster needs this node, which it has removed, again.
@@ -333,7 +369,7 @@ impl SimNode {
     /// If the panic is an acceptable response to a disk error, the node first performs its queued
     /// effects, including the failed disk operation, and then exits.
     pub(super) fn turn_panicked(&mut self, world: &mut World<'_>, panic: Panic) {
-        if self.may_stop_on_disk_error(world) {
+        if self.is_disk_error_panic(world, &panic) {
             self.effects.halt(disk_error_panic(panic));
         } else {
             self.panicked(world, panic);

@@ -229,7 +229,13 @@ impl Kernel {
 
         let distance = if position.is_none() { len } else { 0 };
         match &mut description.object {
-            Object::File(file) if len > 0 => file.set_offset(file.offset() + distance),
+            Object::File(file) if len > 0 => {
+                let start = position.unwrap_or(file.offset());
+                file.set_offset(file.offset() + distance);
+                if !self.scheduler.is_new_read(file.inode(), start) {
+                    return Ok(len);
+                }
+            }
             Object::Outside(file) if len > 0 => file.offset += distance,
             _ => return Ok(len),
         }

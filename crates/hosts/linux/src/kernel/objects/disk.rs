@@ -114,7 +114,7 @@ impl Kernel {
     pub fn finish_change(&mut self, outcome: Result<(), DiskError>) {
         let change = self.disk.change.take().expect("a change is in flight");
         if outcome.is_err() {
-            self.observer.borrow_mut().disk_failed(self.now());
+            self.observer.borrow_mut().disk_failed();
         }
 
         let result = self.fs.finish(change, outcome, self.wall_time()).map_err(Break::from);

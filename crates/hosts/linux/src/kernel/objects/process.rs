@@ -18,7 +18,7 @@ use crate::kernel::{Blocked, CallState, Kernel, Wait};
 use crate::observer::PathUse;
 use crate::program::{Exit, Program};
 use crate::ptrace::core_file::StoppedProcess;
-use crate::ptrace::tracee::{HostProcess, Tracee};
+use crate::ptrace::tracee::{FAULTS, HostProcess, Tracee};
 use crate::volumes::data_directory;
 
 /// The maximum number of failed processes whose memory is kept for core files.
@@ -186,6 +186,8 @@ pub(crate) struct Thread {
     pub(crate) exit_futex: Pointer<u32>,
     pub(crate) robust_list: Pointer<RobustList>,
     pub(crate) cpu_time: Nanos,
+    /// The signal of the thread's latest hardware fault.
+    pub(crate) last_fault: Option<i32>,
 }
 
 impl Thread {
@@ -201,7 +203,14 @@ impl Thread {
             exit_futex: Pointer::default(),
             robust_list: Pointer::default(),
             cpu_time: 0,
+            last_fault: None,
         }
+    }
+
+    /// Returns the signal of the fault whose handler the thread is running, if any. Returning from a
+    /// handler doesn't stop the thread, but it does unblock the signal.
+    pub(crate) fn fault_in_progress(&self) -> Option<i32> {
+        self.last_fault.filter(|signal| self.tracee.signal_mask().contains(*signal))
     }
 
     pub(crate) fn rename(&mut self, name: &[u8]) {
@@ -247,6 +256,7 @@ impl Kernel {
         self.kill_all_processes();
         self.last_id = FIRST_ID - 1 + (earlier % MAX_PROGRAMS) as ProcessId * IDS_PER_PROGRAM;
         self.exit = None;
+        self.fatal_fault = None;
         self.main = self.spawn(program)?;
         Ok(())
     }
@@ -361,11 +371,14 @@ impl Kernel {
         let event = match exit {
             Exit::Status(status) => ChildEvent { code: CLD_EXITED, status },
             Exit::Signal(status) => ChildEvent { code: CLD_KILLED, status },
-            Exit::Unsupported(_) => {
+            Exit::Endless(_) | Exit::OutOfMemory(_) | Exit::Unsupported(_) => {
                 self.exit.get_or_insert(exit);
                 return;
             }
         };
+        if event.code == CLD_KILLED && FAULTS.contains(&event.status) {
+            self.fatal_fault.get_or_insert(event.status);
+        }
 
         // A core file needs the threads' registers, so take them before the threads are removed.
         let needs_core = self.failed_processes.is_some() && event.status != 0;

@@ -312,6 +312,7 @@ impl Kernel {
             process.host.execute(&mut thread.tracee, SYS_rt_sigaction, &args)?;
         } else {
             process.actions.enter_handler(signal);
+            thread.last_fault = Some(signal);
         }
         Ok(())
     }

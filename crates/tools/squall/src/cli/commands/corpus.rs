@@ -690,9 +690,10 @@ fn verify_trace(
     let expect = "the recorded events".to_owned();
     let (outcome, message) = match code {
         _ if is_updated || !has_changed => (CaseOutcome::AsExpected, expect.clone()),
-        exit::NOT_REPRODUCED => {
-            (CaseOutcome::NotReproduced, format!("expected {expect}, got {actual}"))
-        }
+        exit::NOT_REPRODUCED => (
+            CaseOutcome::NotReproduced,
+            format!("the events have changed; the verdict is {actual}"),
+        ),
         _ => (
             CaseOutcome::Nondeterministic,
             format!("expected {expect}, but the events differ between runs"),

@@ -1,11 +1,11 @@
 //! The `squall explain` command, which defines the terms in Squall's output: error codes, checks,
-//! signatures, verdicts, exit codes, coverage points, injected bugs, variations of Raft, scenario
-//! keys and event kinds.
+//! signatures, verdicts, exit codes, exemptions, coverage points, injected bugs, variations of Raft,
+//! scenario keys and event kinds.
 
 use serde_json::Value;
 use squall_scenario::RecoveryBounds;
 use squall_system::RaftVariation;
-use squall_trace::{CheckId, CoveragePoint, EventKind};
+use squall_trace::{CheckId, CoveragePoint, EventKind, Exemption};
 
 use crate::cli::context::Context;
 use crate::cli::exit;
@@ -36,7 +36,7 @@ fn explanation(word: &str, context: &Context) -> Result<String, CommandError> {
         _ => {}
     }
 
-    let fixed_terms = [error_code, exit_code, check, signature, variation, event];
+    let fixed_terms = [error_code, exit_code, check, signature, exemption, variation, event];
     fixed_terms
         .into_iter()
         .find_map(|explain| explain(word))
@@ -199,6 +199,16 @@ fn variations_line(signature: &str) -> String {
         true => String::new(),
         false => format!("  off    with the variation `{}`\n", names.join("` or `")),
     }
+}
+
+/// Explains an exemption, or all of them for the word `exemptions`.
+fn exemption(word: &str) -> Option<String> {
+    let explain =
+        |exemption: Exemption| format!("{}: {}\n", exemption.name(), exemption.description());
+    if word == "exemptions" {
+        return Some(Exemption::ALL.map(explain).join("\n"));
+    }
+    Exemption::named(word).map(explain)
 }
 
 /// Explains a variation of Raft that a contract can declare.

@@ -3,11 +3,10 @@
 //! A trace is rerun from its header and compared event by event, with four possible results:
 //!
 //! - The events are identical, so the recorded verdict is confirmed.
-//! - The events differ, the recorded signature no longer occurs, and this build is deterministic.
-//!   The failure is reported as no longer reproducing.
-//! - The events differ because a panic has moved to another line. The failure is confirmed.
-//! - The events differ in any other way. This is reported as nondeterminism, with the first
-//!   difference.
+//! - The events differ, and so do those of two fresh runs. This is reported as nondeterminism.
+//! - The events differ, but the run fails in the same way, or with a panic that has moved to another
+//!   line. The failure is confirmed.
+//! - The events differ in any other way, so the recording no longer reproduces.
 //!
 //! A case is run and compared only with its expected verdict. If its own seed doesn't have its bug,
 //! other seeds run too.
@@ -137,7 +136,7 @@ impl ReplayResult<'_> {
         let TraceHeader { name, seed, overrides, .. } = &recorded.header;
         let again = detail("reproduce", &invocation::reproduce_command(name, *seed, overrides));
 
-        if *code == exit::FAIL {
+        if *code == exit::FAIL && recorded.has_panic_moved(report) {
             let label = output::verdict(&report.verdict, color);
             return format!(
                 "{label}  {now}  the panic is now at a different source location; it was \
@@ -145,13 +144,26 @@ impl ReplayResult<'_> {
             );
         }
 
-        if *code == exit::NOT_REPRODUCED {
+        let time = squall_trace::text::format_time(difference.at);
+        let changed = format!("{built}; first difference at event {} (sim {time})", difference.seq);
+        if *code == exit::FAIL {
+            let label = output::verdict(&report.verdict, color);
             return format::wrap_lines(&format!(
-                "{}  does not reproduce: expected {was}, but the verdict is now \
-                     {now}\n          {built}; first difference at event {} (sim {})\n{again}",
-                output::label("NO-REPRO", Style::Warning, color),
-                difference.seq,
-                squall_trace::text::format_time(difference.at),
+                "{label}  {now}  the system has changed, and the run still fails\n          \
+                 {changed}\n{again}"
+            ));
+        }
+
+        if *code == exit::NOT_REPRODUCED {
+            let label = output::label("NO-REPRO", Style::Warning, color);
+            let problem = match was == now {
+                true => format!("the system has changed, and the verdict is still {now}"),
+                false => {
+                    format!("does not reproduce: expected {was}, but the verdict is now {now}")
+                }
+            };
+            return format::wrap_lines(&format!(
+                "{label}  {problem}\n          {changed}\n{again}"
             ));
         }
 

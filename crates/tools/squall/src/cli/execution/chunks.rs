@@ -270,6 +270,7 @@ fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
     run.unreported = unreported.iter().map(|kind| kind.name()).collect();
     run.counters = report.counters.entries();
     run.counters.push(("events", report.events));
+    run.counters.extend(report.exemptions().into_keys().map(|exemption| (exemption.counter(), 1)));
 
     let availability = &report.availability;
     run.recoveries = availability.recoveries.clone();

@@ -5,8 +5,8 @@
 //! runs simulations starts one worker with its own arguments. A worker announces each run to its
 //! parent, which reports `sut/aborted` if the worker dies during one.
 //!
-//! Every worker has a watchdog thread. It ends the process if one call into a node takes longer than
-//! `--hang-limit`, and the parent then reports `sut/hung`.
+//! Every worker has a watchdog thread. It ends the process if one call into a node computes or is
+//! blocked for longer than `--hang-limit`, and the parent then reports `sut/hung`.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -23,7 +23,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use signal_hook::iterator::Signals;
 use squall_scenario::Plan;
-use squall_sweep::workers::death::HUNG_EXIT_CODE;
+use squall_subprocess::{HangMeter, Progress};
+use squall_sweep::workers::death::{HUNG_EXIT_CODE, TIMED_OUT_EXIT_CODE};
 use squall_sweep::workers::protocol::{REPLIES_VARIABLE, Reply, RunName};
 use squall_sweep::workers::worker::WorkerHandle;
 use squall_sweep::workers::{Death, WorkerLauncher};
@@ -98,6 +99,12 @@ pub(crate) fn supervise(
         }
     };
 
+    if death == Death::TimedOut {
+        let label = output::label("UNKNOWN", Style::Warning, color.on_stderr());
+        output::eprint_line(&format!("{label}  {}", death.describe(workers.hang_limit)));
+        return Some(exit::UNKNOWN);
+    }
+
     // A hang can also occur outside of a run, for example while a server is being tried out.
     let is_blamed = run.is_some() || death == Death::Hung;
     let Some(signature) = death.signature().filter(|_| is_blamed) else {
@@ -155,7 +162,7 @@ fn describe_failure(
     format!("{label}  {signature}{run}\n\n  {cause}\n\n  {advice}\n")
 }
 
-/// How much longer than the hang limit the watchdog waits. A subprocess adapter's response timeout
+/// The least time that the watchdog waits beyond the hang limit. A subprocess adapter's response timeout
 /// must expire first, because it can kill the adapter and keep the trace.
 const WATCHDOG_DELAY: Duration = Duration::from_millis(500);
 
@@ -165,11 +172,12 @@ pub(crate) fn start_watchdog(hang_limit: Duration) {
     static CALLS: AtomicU64 = AtomicU64::new(0);
     squall_system::panics::set_call_counter(&CALLS);
     let parent = parent_id();
+    // Two meters that watch the same program drift apart, so the margin grows with the limit.
+    let limit = hang_limit.saturating_add(WATCHDOG_DELAY.max(hang_limit / 10));
 
     thread::spawn(move || {
-        // Counting intervals instead of reading the clock ignores time spent suspended.
         let mut previous = 0;
-        let mut stuck_for = Duration::ZERO;
+        let mut meter = None;
         while parent_id() == parent {
             thread::sleep(POLL_INTERVAL);
 
@@ -178,9 +186,19 @@ pub(crate) fn start_watchdog(hang_limit: Duration) {
             let is_stuck = calls == previous && calls % 2 == 1;
             previous = calls;
 
-            stuck_for = if is_stuck { stuck_for + POLL_INTERVAL } else { Duration::ZERO };
-            if stuck_for > hang_limit.saturating_add(WATCHDOG_DELAY) && !is_being_debugged() {
-                signal_hook::low_level::exit(HUNG_EXIT_CODE);
+            if !is_stuck {
+                meter = None;
+                continue;
+            }
+
+            let meter = meter.get_or_insert_with(|| HangMeter::new(std::process::id()));
+            let code = match meter.check(limit) {
+                Progress::Possible => continue,
+                Progress::Hung => HUNG_EXIT_CODE,
+                Progress::TimedOut => TIMED_OUT_EXIT_CODE,
+            };
+            if !is_being_debugged() {
+                signal_hook::low_level::exit(code);
             }
         }
 

@@ -27,6 +27,12 @@ pub(crate) struct RecordedRun {
     events: Vec<Event>,
 }
 
+impl RecordedRun {
+    pub(crate) fn has_panic_moved(&self, report: &RunReport) -> bool {
+        has_panic_moved(self.footer.signature.as_deref(), self.footer.events, report)
+    }
+}
+
 /// The result of replaying a trace.
 pub(crate) struct ReplayResult<'a> {
     pub(crate) code: u8,
@@ -36,11 +42,16 @@ pub(crate) struct ReplayResult<'a> {
 }
 
 /// Replays the trace at `path` without printing, and returns the exit code and the current verdict
-/// or signature.
+/// or signature. A trace whose events have changed counts as not reproduced, even if it still fails.
 pub(crate) fn replay_quietly(path: &Path, context: &Context) -> Result<(u8, String), CommandError> {
     let recorded = read(path, context)?;
     let result = compare(&recorded, context)?;
-    Ok((result.code, case::verdict_label(&result.report)))
+
+    let has_drifted = result.code == exit::FAIL
+        && result.difference.is_some()
+        && !recorded.has_panic_moved(&result.report);
+    let code = if has_drifted { exit::NOT_REPRODUCED } else { result.code };
+    Ok((code, case::verdict_label(&result.report)))
 }
 
 /// Reruns the trace at `path` and overwrites it with the new recording. Returns `true` if the file
@@ -106,25 +117,21 @@ pub(crate) fn compare<'a>(
     let difference = difference.map(TraceDifference::from);
     crate::error::check_setup(&report)?;
 
-    let code = match difference {
-        None => exit::for_verdict(&report.verdict),
-        Some(_)
-            if has_panic_moved(
-                recorded.footer.signature.as_deref(),
-                recorded.footer.events,
-                &report,
-            ) =>
-        {
-            exit::FAIL
-        }
-        Some(_) => {
-            let is_gone = match (&recorded.footer.signature, report.verdict.signature()) {
-                (Some(was), Some(now)) => !squall_scenario::is_same_failure(was, &now),
-                (was, _) => was.is_some(),
-            };
-            let agrees = rerun::hash_in_child(&recorded.run, context)? == report.hash;
-            if is_gone && agrees { exit::NOT_REPRODUCED } else { exit::NONDETERMINISM }
-        }
+    let is_same_failure = match (&recorded.footer.signature, report.verdict.signature()) {
+        (Some(was), Some(now)) => squall_scenario::is_same_failure(was, &now),
+        _ => false,
+    };
+
+    // A difference from the recording may come from any change to the system, even one that no
+    // version reveals. Only two fresh runs that differ show nondeterminism.
+    let code = if difference.is_none() {
+        exit::for_verdict(&report.verdict)
+    } else if rerun::hash_in_child(&recorded.run, context)? != report.hash {
+        exit::NONDETERMINISM
+    } else if is_same_failure || recorded.has_panic_moved(&report) {
+        exit::FAIL
+    } else {
+        exit::NOT_REPRODUCED
     };
     Ok(ReplayResult { code, recorded, report, difference })
 }

@@ -12,9 +12,9 @@ use squall_scenario::{Judgement, Requirement};
 use squall_simulator::{
     Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
-use squall_sweep::caveats::{Caveat, WORKAROUNDS, render_caveats};
+use squall_sweep::caveats::{Caveat, WORKAROUNDS, render_caveats, render_excuses};
 use squall_system::RaftEventKind;
-use squall_trace::{UnknownCause, Verdict, Violation};
+use squall_trace::{Excuse, UnknownCause, Verdict, Violation};
 
 use crate::InjectedBug;
 use crate::cli::execution::case;
@@ -226,12 +226,45 @@ impl RunResult<'_> {
             let notes = self.report.availability.notes.iter().map(ToString::to_string);
             caveats.splice(..0, undetected.chain(notes).map(Caveat::sentence));
 
+            caveats.extend(self.dropped_faults());
             caveats.extend(self.unreported_events());
             caveats.extend(self.unexercised_checks());
             caveats.extend(Caveat::list("evaluated only by a sweep", self.unevaluated_keys()));
         }
 
-        render_caveats(&caveats, self.is_verbose)
+        self.format_excuses() + &render_caveats(&caveats, self.is_verbose)
+    }
+
+    /// Names the exemptions that have applied or, if the output is verbose, describes the first
+    /// application of each.
+    fn format_excuses(&self) -> String {
+        let exemptions = self.report.exemptions().into_iter();
+        if self.is_verbose {
+            let first_excuses = exemptions.filter_map(|(exemption, _)| {
+                self.report.excuses.iter().find(|excuse| excuse.exemption == exemption)
+            });
+            let describe = |Excuse { exemption, detail, .. }: &Excuse| {
+                let detail = format::truncate(&format::one_line(detail), MAX_MESSAGE_CHARS);
+                render_excuses(&[format!("{}: {detail}", exemption.name())])
+            };
+            return first_excuses.map(describe).collect();
+        }
+
+        let names = exemptions.map(|(exemption, nodes)| match nodes.is_empty() {
+            true => exemption.name().to_owned(),
+            false => format!("{} {nodes}", exemption.name()),
+        });
+        render_excuses(&names.collect::<Vec<_>>())
+    }
+
+    /// Lists the optional and random faults that had no effect. The verdict accounts for the required
+    /// ones, and another caveat for the unsupported ones.
+    fn dropped_faults(&self) -> Option<Caveat> {
+        let is_dropped =
+            |fault: &&MissedFault| fault.optional && !fault.unsupported && !fault.partial;
+        let dropped = self.report.missed.iter().filter(is_dropped);
+        let names = dropped.map(|fault| format!("{} ({})", fault.id, fault.kind));
+        Caveat::list("faults without effect", names)
     }
 
     /// Returns the scenario's keys that apply to a whole sweep, except those that this run satisfies.
@@ -429,6 +462,7 @@ impl RunResult<'_> {
             "missed_operations": report.missed_operations.iter().map(missed_operation_json).collect::<Vec<_>>(),
             "skipped": report.unsupported.iter().map(skipped_json).collect::<Vec<_>>(),
             "workarounds": self.workarounds(),
+            "excused": report.excuses.iter().map(excuse_json).collect::<Vec<_>>(),
             "checks": self.check_states(),
             "raft_events": report.raft_events.iter().map(RaftEventKind::name).collect::<Vec<_>>(),
             "undetectable": report.undetectable,
@@ -521,6 +555,11 @@ fn evidence(violation: &Violation) -> String {
     }
 
     if parts.is_empty() { String::new() } else { detail("evidence", &parts.join("   ")) }
+}
+
+fn excuse_json(Excuse { exemption, nodes, detail }: &Excuse) -> Value {
+    let nodes: Vec<String> = nodes.iter().map(|node| format!("n{node}")).collect();
+    json!({ "name": exemption.name(), "nodes": nodes, "detail": detail })
 }
 
 /// Converts a fault that had no effect to JSON.

@@ -1,0 +1,142 @@
+//! The rules that excuse a failure or skip a check.
+//!
+//! Some behavior looks like a bug, but is the right response to a fault: a node that can't write its
+//! log should exit. Each such rule is declared here with its bounds, and whoever applies it must
+//! record an [`EventKind::Exempt`](crate::EventKind::Exempt) event. The results of runs and sweeps,
+//! `squall explain` and the book's list are all derived from this declaration.
+
+use squall_system::{NodeId, NodeSet};
+
+use crate::codec::{ErrorText, Name, NonEmptyNodes, fields};
+
+/// Declares [`Exemption`]. The doc comment of each variant is its description for users.
+macro_rules! exemptions {
+    ($($(#[doc = $doc:literal])+ $Variant:ident = $name:literal,)+) => {
+        squall_system::named! {
+            /// A rule that excuses a failure or skips a check.
+            pub enum Exemption { $($(#[doc = $doc])+ $Variant = $name,)+ }
+        }
+
+        impl Exemption {
+            /// Returns a paragraph that says what the rule excuses, and where its bounds are.
+            #[must_use]
+            pub fn description(self) -> &'static str {
+                match self { $(Exemption::$Variant => concat!($($doc),+).trim_start(),)+ }
+            }
+
+            /// Returns the name under which a sweep counts the runs to which the rule has applied.
+            #[must_use]
+            pub const fn counter(self) -> &'static str {
+                match self { $(Exemption::$Variant => concat!("excused/", $name),)+ }
+            }
+        }
+    };
+}
+
+exemptions! {
+    /// A process that has received a disk error may stop, and is restarted. Its fatal message must
+    /// name the error, unless it exits without a panic within 5 s, and before it has acknowledged
+    /// any later write. A memory fault or a runtime error, such as a nil dereference, is never
+    /// excused.
+    DiskErrorExit = "disk-error-exit",
+    /// If the cluster is stuck, each node whose process has received a disk error is restarted, and
+    /// the cluster must then recover. This applies only if the system declares it, with
+    /// `restart-after-disk-error` in a description or `needs_restart_after_disk_error` in a
+    /// contract.
+    DiskErrorRestart = "disk-error-restart",
+    /// A server may reach an Antithesis `unreachable` assertion if it has received a disk error,
+    /// and the assertion or its output of the last 100 ms names that error. A violated `always` is
+    /// never excused.
+    DiskErrorAssertion = "disk-error-assertion",
+    /// A node whose durable data a fault has damaged may stop for good. A server may do so in any
+    /// way, but only between reading the damage and acknowledging a later write, or while its
+    /// process has mapped the damaged file into memory. A library's node must halt as `corrupt`,
+    /// or as `inconsistent` before it has acknowledged a write since its start. An endless loop or
+    /// the exhaustion of memory is never excused.
+    DamagedExit = "damaged-exit",
+    /// A member whose durable data a fault may have destroyed doesn't count toward a quorum. It need
+    /// not keep its log, start again, serve the final reads or have the same digest as the others.
+    /// Every response that it does give is checked.
+    DamagedNode = "damaged-node",
+    /// A server may exit in a way that `expected-exits` in its description lists, and is restarted.
+    /// A memory fault or a runtime error is never excused, and the cluster must still recover.
+    DeclaredExit = "declared-exit",
+    /// A server that was asked to stop may report a failure, with a status that its trial has seen
+    /// or, unless it panics, with status 1. A memory fault or a runtime error is never excused.
+    FailedStop = "failed-stop",
+    /// A node that has not exited 5 s after it was asked to stop is killed, as by a service manager.
+    /// It must recover as from any other crash.
+    SlowStop = "slow-stop",
+    /// A server that exits before it has joined the cluster is started again, because many give up
+    /// if they can't reach their peers. It must become ready in the end. A fatal signal or a runtime
+    /// error is never excused.
+    JoinRetry = "join-retry",
+    /// A response that matches a pattern has an unknown outcome if it contains a word such as
+    /// "error" or "timeout" that no response of its kind had in the trial. The text that `{value}`
+    /// captures is not searched, and is always checked.
+    UnusualResponse = "unusual-response",
+    /// With `stale-reads = true`, a server's reads need not be linearizable. Each value must still
+    /// have been written, and every replica must end up with the acknowledged writes.
+    StaleReads = "stale-reads",
+    /// A background task may fail, be unable to reach its node, or be cancelled at the end of the
+    /// run. Its effects on the server are checked as usual.
+    FailedTask = "failed-task",
+    /// In the server's trial, the cluster did not recover from the loss of its leader. That doesn't
+    /// keep it from being tested, and only the runs in which a failover fails again report it as a
+    /// violation.
+    NoFailover = "no-failover",
+    /// If a cluster of servers is stuck, each clock that is more than an election timeout behind the
+    /// latest one is stepped forward, as by NTP, and the cluster must then recover.
+    ClockCorrection = "clock-correction",
+    /// If faults have destroyed or damaged so many nodes that the others are no quorum, or if the
+    /// cluster has yet to form, it need not make progress, and the final reads and writes are
+    /// skipped. The history until then is still checked.
+    NoQuorum = "no-quorum",
+    /// If only one node serves the final reads, and the system reports neither applied indexes nor
+    /// digests, nothing shows whether the others have caught up. If a second node serves or
+    /// redirects reads, all must.
+    UncomparedReplicas = "uncompared-replicas",
+    /// If it is unknown whether a node's addition or removal has taken effect, that node need not
+    /// become ready, serve the final reads or have the same digest as the others. The other members
+    /// still must.
+    UncertainMember = "uncertain-member",
+    /// A liveness probe isolates the nodes that stay degraded or partially connected, unless the
+    /// system's contract promises to tolerate such nodes. The quorum must then make progress.
+    IsolatedFaultyNode = "isolated-faulty-node",
+    /// If the cluster is stuck, a removed node that still considers itself a voter is isolated,
+    /// unless the system's contract promises that no node can disrupt a leader. The cluster must
+    /// then recover.
+    IsolatedFormerMember = "isolated-former-member",
+    /// An operation that must succeed at the end of a run may be refused as too large, unless one
+    /// with as long a key and as many bytes of values has succeeded. An append or a call may always
+    /// be refused in this way.
+    TooLarge = "too-large",
+    /// If a scenario forces a new set of voters on the cluster, the writes that not all of them had
+    /// committed may be lost, and the `spec` check ends. All later operations are checked as usual.
+    ForcedMembership = "forced-membership",
+}
+
+fields! {
+    /// One application of an [`Exemption`].
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    Excuse {
+        /// The rule that has applied.
+        exemption: Exemption = Name("name"),
+        /// The nodes that were excused. Absent if the rule concerns the whole cluster.
+        nodes: NodeSet = NonEmptyNodes,
+        /// The behavior that was excused.
+        detail: Box<str> = ErrorText,
+    }
+}
+
+impl Excuse {
+    /// Creates an excuse for some nodes, or for the whole cluster if there are none.
+    #[must_use]
+    pub fn new(
+        exemption: Exemption,
+        nodes: impl IntoIterator<Item = NodeId>,
+        detail: impl Into<Box<str>>,
+    ) -> Self {
+        Excuse { exemption, nodes: nodes.into_iter().collect(), detail: detail.into() }
+    }
+}

@@ -1,0 +1,330 @@
+//! Tests of the exemptions that concern servers. Each shows a server that is excused, and one just
+//! outside the bounds that is not.
+
+use squall_trace::{Exemption, UnknownCause};
+
+use super::operator::{THREE_NODES, scripted, shell, store};
+use super::{INTERFACE, Run, fixture_path, load, run};
+
+const FULL_DISK: &str =
+    "[[fault]]\ndisk = { at = '100ms', for = '20ms', node = 'n1', what = 'full', room = 0 }";
+
+const STOP: &str = "[[fault]]\ncrash = { at = '100ms', for = '10ms', node = 'n1', how = 'stop' }";
+
+const NIL_DEREFERENCE: &str = "echo 'panic: runtime error: nil dereference'";
+
+impl Run {
+    #[track_caller]
+    fn assert_excused(&self, exemption: Exemption) {
+        assert_eq!(self.signature(), "Pass", "{:#?}", self.log);
+        assert!(self.report.exemptions().contains_key(&exemption), "{:?}", self.report.excuses);
+    }
+
+    #[track_caller]
+    fn assert_fails(&self, signature: &str) {
+        assert_eq!(self.signature(), signature, "{:#?}", self.log);
+    }
+}
+
+/// Returns a script whose first start serves requests while it runs `steps`.
+fn first_start(steps: &str) -> String {
+    format!("[ -e once ] && exec FIXTURE mmap; : > once; sync; FIXTURE mmap & {steps}")
+}
+
+/// Runs a server that meets a full disk at 110 ms, and then runs `reaction`. Its store needs no
+/// further space, so it keeps acknowledging writes.
+fn after_disk_error(reaction: &str, keys: &str) -> Run {
+    let steps = format!("sleep 0.11; {{ echo x > file; }} 2> /dev/null; {reaction}");
+    run(&scripted(&first_start(&steps), keys), 1, FULL_DISK, &[("limits.settle", "2s")])
+}
+
+#[test]
+fn exit_after_a_disk_error_must_be_prompt_or_name_the_error() {
+    let panic = |message: &str| format!("echo 'panic: {message}'; exit 2");
+    for reaction in [
+        "echo giving up; exit 1",
+        "sleep 0.15; echo 'fatal: No space left on device'; exit 1",
+        &format!("sleep 0.15; {}", panic("no space left on device")),
+    ] {
+        after_disk_error(reaction, "").assert_excused(Exemption::DiskErrorExit);
+    }
+
+    for (reaction, summary) in [
+        ("sleep 0.15; echo fatal: bad index; exit 1", "bad-index"),
+        ("echo No space left on device; sleep 0.15; exit 1", "exit"),
+        (&format!("echo No space left on device; {}", panic("bad index")), "bad-index"),
+        ("echo assertion failed; kill -ABRT $$", "assertion-failed"),
+    ] {
+        after_disk_error(reaction, "").assert_fails(&format!("sut/halt#{summary}+disk-error"));
+    }
+}
+
+#[test]
+fn disk_error_excuses_no_memory_fault_or_runtime_error() {
+    let named = "echo 'fatal: No space left on device'";
+    for (reaction, summary) in [
+        (format!("{named}; kill -SEGV $$"), "signal-11"),
+        // Neither a launch script nor a signal handler can hide the fault.
+        (format!("sh -c 'kill -SEGV $$'; {named}; exit 1"), "signal-11"),
+        (format!("{named}; exec FIXTURE handled-fault"), "signal-4"),
+        (format!("{NIL_DEREFERENCE}; {named}; exit 2"), "runtime-nil-dereference"),
+    ] {
+        after_disk_error(&reaction, "").assert_fails(&format!("sut/halt#{summary}+disk-error"));
+    }
+}
+
+#[test]
+fn description_can_name_the_fatal_line() {
+    let reaction =
+        "echo 'halting: No space left on device'; sleep 0.15; echo cleanup failed; exit 1";
+    after_disk_error(reaction, "").assert_fails("sut/halt#cleanup-failed+disk-error");
+
+    let steps = first_start(&format!("sleep 0.11; {{ echo x > file; }} 2> /dev/null; {reaction}"));
+    let text = format!("command = ['sh', '-c', '''{steps}''']{INTERFACE}");
+    let text =
+        text.replace("FIXTURE", &fixture_path()).replace("log = {", "log = { fatal = 'halting',");
+    run(&load(&text).unwrap(), 1, FULL_DISK, &[]).assert_excused(Exemption::DiskErrorExit);
+}
+
+#[test]
+fn server_may_wait_for_a_restart_only_after_a_disk_error_and_only_if_declared() {
+    let declared = "restart-after-disk-error = true";
+    let stuck = "kill -KILL $!; exec sleep 999";
+    after_disk_error(stuck, declared).assert_excused(Exemption::DiskErrorRestart);
+
+    let undeclared = after_disk_error(stuck, "").signature();
+    assert!(
+        undeclared.starts_with("liveness/") && undeclared.ends_with("disk-error"),
+        "{undeclared}"
+    );
+
+    let unprovoked = scripted(&first_start(&format!("sleep 0.11; {stuck}")), declared);
+    let signature = run(&unprovoked, 1, "", &[("limits.settle", "2s")]).signature();
+    assert!(signature.starts_with("liveness/"), "{signature}");
+}
+
+#[test]
+fn restart_in_a_dismissed_probe_is_reported() {
+    let steps = "sleep 0.11; { echo x > file; } 2> /dev/null; kill -KILL $!; exec sleep 999";
+    let server = scripted(&first_start(steps), "restart-after-disk-error = true");
+
+    // A later crash ends the outage in the real run.
+    let faults =
+        format!("{FULL_DISK}\n[[fault]]\ncrash = {{ at = '2s', for = '1ms', node = 'n1' }}");
+    let settings =
+        [("limits.duration", "2200ms"), ("limits.settle", "2s"), ("limits.available-within", "1s")];
+    let run = run(&server, 1, &faults, &settings);
+    run.assert_excused(Exemption::DiskErrorRestart);
+    assert!(run.report.excuses[0].detail.starts_with("in a separate experiment"));
+}
+
+#[test]
+fn unreachable_assertion_must_report_the_disk_error() {
+    let assertion = |kind: &str| {
+        let fields = serde_json::json!({
+            "assert_type": kind, "hit": true, "must_hit": false, "condition": false, "message": "Bad",
+        });
+        let line = serde_json::json!({ "antithesis_assert": fields });
+        format!("echo '{line}' > $ANTITHESIS_SDK_LOCAL_OUTPUT; wait")
+    };
+    let named = "echo No space left on device";
+
+    let reported = format!("{named}; {}", assertion("reachability"));
+    after_disk_error(&reported, "").assert_excused(Exemption::DiskErrorAssertion);
+    for reaction in [
+        assertion("reachability"),
+        format!("{named}; sleep 0.15; {}", assertion("reachability")),
+        format!("{named}; {}", assertion("always")),
+    ] {
+        after_disk_error(&reaction, "").assert_fails("sut/assertion#bad+disk-error");
+    }
+}
+
+#[test]
+fn damage_excuses_an_exit_only_until_the_server_has_recovered() {
+    let with = |reaction: &str| {
+        let script = format!(
+            "[ -e data ] || {{ echo intact > data; sync; exec FIXTURE rename; }}\n\
+             [ -e seen ] && exec FIXTURE rename; : > seen; sync; {reaction}"
+        );
+        let faults = "fault = [\
+            { disk = { at = '80ms', for = '1ms', node = 'n1', what = 'bit-rot', files = 'data' } },\
+            { crash = { at = '81ms', for = '1ms', node = 'n1', how = 'kill' } }]";
+        let budget = [("budget.data-loss", "1"), ("budget.silent-loss", "1")];
+        run(&scripted(&script, ""), 1, faults, &budget)
+    };
+
+    let refused = with("read x < data; kill -SEGV $$");
+    refused.assert_excused(Exemption::DamagedExit);
+    refused.assert_excused(Exemption::DamagedNode);
+    refused.assert_excused(Exemption::NoQuorum);
+    with("FIXTURE map data & FIXTURE rename & sleep 0.15; exit 1")
+        .assert_excused(Exemption::DamagedExit);
+
+    let wrong = with("read x < data; echo k0=x > store; exec FIXTURE rename").signature();
+    assert!(wrong.starts_with("linearizable/"), "{wrong}");
+    with("exit 1").assert_fails("sut/halt#exit");
+    with("read x < data; FIXTURE rename & sleep 0.15; kill -SEGV $$")
+        .assert_fails("sut/halt#signal-11+damage");
+    with("read x < data; exec FIXTURE loop").assert_fails("sut/hung#endless-loop+damage");
+}
+
+#[test]
+fn only_declared_exits_are_restarted() {
+    let with = |ending: &str| {
+        let script = first_start(&format!("sleep 0.11; {ending}"));
+        run(&scripted(&script, "expected-exits = [75, 'clock * back']"), 1, "", &[])
+    };
+    with("exit 75").assert_excused(Exemption::DeclaredExit);
+    with("echo the clock went back; exit 1").assert_excused(Exemption::DeclaredExit);
+
+    with("exit 76").assert_fails("sut/halt#exit");
+    with("echo the clock went back; sleep 0.15; exit 1").assert_fails("sut/halt#exit");
+    with(&format!("{NIL_DEREFERENCE}; exit 75")).assert_fails("sut/halt#runtime-nil-dereference");
+}
+
+#[test]
+fn graceful_stop_may_end_with_a_status_that_the_trial_has_seen() {
+    // The trial stops the server before it has been up for a second.
+    let with = |early: &str, late: &str| {
+        let script = format!(
+            "early() {{ {early}; }}; late() {{ {late}; }}; trap early TERM; FIXTURE rename & \
+             sleep 1 & wait $!; trap late TERM; wait"
+        );
+        let server = scripted(&script, "single-node = true").try_out(None).unwrap();
+        run(&server, 1, &STOP.replace("100ms", "1100ms"), &[("limits.duration", "1200ms")])
+    };
+    with("exit 15", "exit 15").assert_excused(Exemption::FailedStop);
+    with("exit 0", "exit 1").assert_excused(Exemption::FailedStop);
+    assert_eq!(with("exit 15", "exit 0").report.excuses, []);
+
+    with("exit 15", "exit 16").assert_fails("sut/halt#exit");
+    with("exit 0", "echo 'panic: closed'; exit 1").assert_fails("sut/halt#closed");
+    with("exit 2", &format!("{NIL_DEREFERENCE}; exit 2"))
+        .assert_fails("sut/halt#runtime-nil-dereference");
+}
+
+#[test]
+fn server_that_ignores_a_stop_is_killed_but_must_recover() {
+    let with = |restart: &str| {
+        let script = format!(
+            "[ -e once ] && {restart}; : > once; sync; trap '' TERM; FIXTURE rename & wait"
+        );
+        run(
+            &scripted(&script, ""),
+            1,
+            STOP,
+            &[("limits.duration", "5200ms"), ("workload.pace", "{ closed = { think = '200ms' } }")],
+        )
+    };
+    with("exec FIXTURE rename").assert_excused(Exemption::SlowStop);
+    with("exit 3").assert_fails("sut/halt#exit");
+}
+
+#[test]
+fn joining_server_is_started_again_unless_it_has_crashed() {
+    let with = |failure: &str| {
+        let script = format!(
+            "[ {{id}} = 1 -o -e once ] || {{ : > once; {failure}; }}; exec FIXTURE proxy {{id}}"
+        );
+        run(
+            &scripted(&script, "first = []"),
+            1,
+            "",
+            &[("cluster.nodes", "2"), ("limits.settle", "2s")],
+        )
+    };
+    with("echo no peer; exit 1").assert_excused(Exemption::JoinRetry);
+    with(&format!("{NIL_DEREFERENCE}; exit 2")).assert_fails("sut/halt#runtime-nil-dereference");
+}
+
+#[test]
+fn unusual_word_in_a_response_makes_it_unknown_unless_it_is_the_value() {
+    let with = |body: &str| {
+        let script = format!("exec FIXTURE rename \"{body}\"");
+        let text = format!("command = ['sh', '-c', '{script}']\nsingle-node = true{INTERFACE}");
+        let text = text.replace("FIXTURE", &fixture_path()).replace("200 {value}", "200 {value}!");
+        let server = load(&text).unwrap().try_out(None).unwrap();
+        let steps = "op = [{ client = 1, at = '50ms', get = { key = 'odd' } }]";
+        run(&server, 1, steps, &[("limits.settle", "1s")])
+    };
+
+    let unusual = with("1! timeout");
+    assert!(unusual.report.exemptions().contains_key(&Exemption::UnusualResponse));
+    assert!(!unusual.signature().starts_with("linearizable/"));
+    with("error of another tenant!").assert_fails("linearizable/value-never-written");
+}
+
+#[test]
+fn failed_task_is_reported_but_does_not_excuse_a_crash() {
+    let task = "[[fault]]\ntask = { at = '100ms', name = 'compact', node = 'n1' }";
+    for script in ["false", "sleep 999"] {
+        let server = store(&shell("tasks.compact", script));
+        run(&server, 1, task, &[]).assert_excused(Exemption::FailedTask);
+    }
+
+    let request = "tasks.compact.request = 'PUT /mark/1'";
+    let faults = format!("{task}\n[[fault]]\ncrash = {{ at = '90ms', for = '50ms', node = 'n1' }}");
+    let unreachable = run(&store(request), 1, &faults, &[]);
+    assert_eq!(unreachable.report.verdict.unknown_cause(), Some(UnknownCause::MissedStep));
+
+    let crashing = scripted(&first_start("sleep 0.1; exit 3"), &shell("tasks.compact", "false"));
+    run(&crashing, 1, &task.replace("100ms", "90ms"), &[]).assert_fails("sut/halt#exit");
+}
+
+#[test]
+fn failover_is_aimed_at_the_busiest_server_and_a_failed_one_shows_in_every_run() {
+    // Only n1 has the data, and no pattern reveals that.
+    let text = format!(
+        "command = ['{}', 'proxy', '{{id}}']\nstale-reads = false{}",
+        fixture_path(),
+        INTERFACE.replace("log = {", "# {")
+    );
+    let server = load(&text).unwrap().try_out(None).unwrap();
+    run(&server, 1, "", &[THREE_NODES]).assert_excused(Exemption::NoFailover);
+
+    let fault = "[[fault]]\ndestroy = { at = '200ms', target = 'leader' }";
+    let settings =
+        [THREE_NODES, ("cluster.clients", "3"), ("workload.roam", "1"), ("limits.settle", "2s")];
+    for seed in 1..=4 {
+        let signature = run(&server, seed, fault, &settings).signature();
+        assert!(signature.starts_with("liveness/"), "seed {seed}: {signature}");
+    }
+}
+
+#[test]
+fn endless_loop_after_a_fault_is_a_failure_unless_something_could_end_it() {
+    let crash = "[[fault]]\ncrash = { at = '50ms', for = '1ms', node = 'n1' }";
+    let after_restart = |mode: &str| {
+        let script =
+            format!("[ -e once ] && exec FIXTURE {mode}; echo x > once; sync; exec FIXTURE rename");
+        run(&scripted(&script, ""), 1, crash, &[])
+    };
+
+    let looping = after_restart("loop");
+    looping.assert_fails("sut/hung#endless-loop");
+    assert_eq!(looping.report.hash, after_restart("loop").report.hash);
+    after_restart("reread once").assert_fails("sut/hung#endless-loop");
+    after_restart("hoard").assert_fails("sut/halt#out-of-memory");
+
+    // Another thread could have set the flag.
+    assert_eq!(after_restart("spin").report.verdict.unknown_cause(), Some(UnknownCause::RunLimit));
+
+    let unprovoked = run(&scripted("exec FIXTURE loop", ""), 1, "", &[]);
+    assert_eq!(unprovoked.report.verdict.unknown_cause(), Some(UnknownCause::Unsupported));
+}
+
+#[test]
+fn node_need_not_become_ready_only_if_its_addition_is_uncertain() {
+    let with = |ok: &str| {
+        let keys = format!(
+            "add = {{ request = 'PUT /added/{{id}}', ok = '{ok}' }}\n\
+             remove = {{ request = 'PUT /removed/{{id}}', ok = '{ok}' }}"
+        );
+        let server = scripted("[ {id} = 2 ] && exec sleep 999; exec FIXTURE rename", &keys);
+        let fault = "[[fault]]\noptional = true\nreconfigure = { at = '100ms', add = ['n2'] }";
+        run(&server, 1, fault, &[("cluster.spares", "1"), ("limits.settle", "2s")])
+    };
+    with("200").assert_excused(Exemption::UncertainMember);
+    with("204").assert_fails("liveness/not-ready");
+}
