@@ -28,6 +28,15 @@ impl Crate {
     fn name(&self) -> &str {
         self.manifest["package"]["name"].as_str().expect("a package has a name")
     }
+
+    /// Returns the entries of a table such as `dependencies`, including those for specific targets.
+    fn dependencies(&self, table: &str) -> Vec<(&String, &Value)> {
+        let mut tables = vec![self.manifest.get(table)];
+        if let Some(targets) = self.manifest.get("target").and_then(Value::as_table) {
+            tables.extend(targets.values().map(|target| target.get(table)));
+        }
+        tables.into_iter().flatten().filter_map(Value::as_table).flatten().collect()
+    }
 }
 
 /// Returns every dependency that breaks one of the layering rules:
@@ -42,9 +51,7 @@ fn violations(crates: &[Crate]) -> Vec<String> {
         for table in ["dependencies", "build-dependencies", "dev-dependencies"] {
             let is_dev = table == "dev-dependencies";
             let highest = if is_dev { krate.layer.max(REFERENCE) } else { krate.layer };
-            for (name, spec) in
-                krate.manifest.get(table).and_then(Value::as_table).into_iter().flatten()
-            {
+            for (name, spec) in krate.dependencies(table) {
                 let is_upward = crates.iter().any(|c| c.name() == name && c.layer > highest);
                 let is_required = !is_dev && spec.get("optional") != Some(&Value::Boolean(true));
                 let is_raft = ["raft", "openraft", "squall-raft-rs"].contains(&name.as_str())
@@ -92,10 +99,11 @@ fn upward_and_raft_dependencies_are_reported() {
             "sim",
             "dev-dependencies = { node = '1', adapters = '1' }\ndependencies.raft = '1'",
         ),
+        krate(2, "host", "[target.'cfg(unix)'.dependencies]\nsim = '1'\nnode = '1'"),
         krate(4, "node", "dependencies = { sim = '1', raft = '1' }"),
         krate(7, "adapters", ""),
     ];
-    assert_eq!(violations(&crates), ["sim -> raft", "sim -> adapters"]);
+    assert_eq!(violations(&crates), ["sim -> raft", "sim -> adapters", "host -> node"]);
 }
 
 /// The source text of each module of a crate, by its path, such as `crate::cli::exit`.
