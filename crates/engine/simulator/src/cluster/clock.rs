@@ -5,6 +5,7 @@
 //! `now` value that is passed to the node.
 
 use squall_system::Nanos;
+use squall_trace::FaultId;
 
 const MILLION: i64 = 1_000_000;
 
@@ -21,8 +22,8 @@ pub(crate) struct Clock {
     since: Nanos,
     /// The local time at `since`.
     local_time: Nanos,
-    /// The ID of the fault that set the drift, or 0 if there is none.
-    pub(crate) fault: u32,
+    /// The fault that set the drift, if there is one.
+    pub(crate) fault: Option<FaultId>,
     /// The virtual time at which the drift was set.
     pub(crate) drift_since: Nanos,
 }
@@ -48,7 +49,7 @@ impl Clock {
 
     /// Sets the drift to `rate` parts per million, starting at virtual time `at`. A negative rate
     /// slows the clock.
-    pub(crate) fn drift(&mut self, at: Nanos, rate: i64, fault: u32) {
+    pub(crate) fn drift(&mut self, at: Nanos, rate: i64, fault: Option<FaultId>) {
         assert!(rate > -MILLION, "a drift of {rate} ppm would stop the clock");
         *self = Clock { rate, since: at, local_time: self.read(at), fault, drift_since: at };
     }
@@ -84,17 +85,17 @@ mod tests {
     #[test]
     fn fast_clock_gains_time_and_shortens_timers() {
         let mut clock = Clock::default();
-        clock.drift(1_000, 250_000, 1);
+        clock.drift(1_000, 250_000, Some(1));
         assert_eq!([clock.read(1_000), clock.read(2_000)], [1_000, 2_250]);
         assert_eq!(clock.to_virtual(1_250), 1_000);
-        clock.drift(2_000, 0, 0);
+        clock.drift(2_000, 0, None);
         assert_eq!(clock.read(3_000), 3_250);
     }
 
     #[test]
     fn slow_clock_loses_time_and_lengthens_timers() {
         let mut clock = Clock::default();
-        clock.drift(0, -500_000, 1);
+        clock.drift(0, -500_000, Some(1));
         assert_eq!(clock.read(1_000), 500);
         assert_eq!(
             [clock.to_virtual(0), clock.to_virtual(1), clock.to_virtual(500)],
@@ -105,7 +106,7 @@ mod tests {
     #[test]
     fn jump_preserves_drift_rate() {
         let mut clock = Clock::default();
-        clock.drift(0, 1_000_000, 1);
+        clock.drift(0, 1_000_000, Some(1));
         clock.jump(100, 50);
         assert_eq!([clock.read(100), clock.read(200)], [250, 450]);
         clock.jump(200, -440);

@@ -775,7 +775,7 @@ impl SimNode {
             Some("has a faulty disk".to_owned())
         } else if self.timers.stalled_by().is_some() {
             Some("has stalled timers".to_owned())
-        } else if self.clock.fault != 0 {
+        } else if self.clock.fault.is_some() {
             Some("has a drifting clock".to_owned())
         } else {
             None
@@ -803,7 +803,7 @@ impl SimNode {
         self.storage.clear_faults();
         self.paused_by = None;
         self.timers.clear_stall();
-        self.clock.drift(now, 0, 0);
+        self.clock.drift(now, 0, None);
     }
 }
 

@@ -21,14 +21,14 @@ impl Inject for Drift {
             let rate = signed(amount, *stream.choose(&self.directions));
 
             let old = injector.cluster[id].clock;
-            injector.cluster[id].clock.drift(now, rate, injection.number);
+            injector.cluster[id].clock.drift(now, rate, Some(injection.number));
 
             // A drift that is replaced on all its nodes at the instant it starts has had no effect.
-            if old.fault != 0
+            if let Some(replaced) = old.fault
                 && old.drift_since == now
-                && injector.cluster.iter().all(|node| node.clock.fault != old.fault)
+                && injector.cluster.iter().all(|node| node.clock.fault != Some(replaced))
             {
-                injector.world.misses_mut().record(old.fault, MissReason::Replaced);
+                injector.world.misses_mut().record(replaced, MissReason::Replaced);
             }
 
             detail = detail.with_number(format!("n{id}_ppm"), rate);
@@ -43,8 +43,8 @@ impl Inject for Drift {
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         let now = injector.world.now();
         let clocks = injector.cluster.iter_mut().map(|node| &mut node.clock);
-        for clock in clocks.filter(|clock| clock.fault == number) {
-            clock.drift(now, 0, 0);
+        for clock in clocks.filter(|clock| clock.fault == Some(number)) {
+            clock.drift(now, 0, None);
         }
     }
 

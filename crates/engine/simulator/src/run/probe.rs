@@ -621,7 +621,7 @@ impl Simulator<'_> {
         let is_exempt = |&id: &NodeId| {
             let may_campaign = self.blocked_links(id) > 0
                 || self.has_degraded_links(id)
-                || self.cluster[id].clock.fault != 0;
+                || self.cluster[id].clock.fault.is_some();
             may_campaign && !self.tolerates_disruption()
                 || self.degradation(id).is_some() && !capabilities.tolerates_degraded_nodes
         };
