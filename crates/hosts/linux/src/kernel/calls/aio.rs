@@ -151,7 +151,7 @@ impl Kernel {
         let pointer = call.memory.read(submission.operations.at(submission.done))?;
         let operation = call.memory.read(pointer)?;
         let description = self.description(call, operation.fd)?;
-        if !matches!(description.borrow().object, Object::File(_) | Object::Outside(_)) {
+        if !matches!(description.borrow().object, Object::File(_) | Object::ReadOnly(_)) {
             return errno(EINVAL);
         }
         if operation.flags & NOTIFIES != 0 {

@@ -29,7 +29,7 @@ impl Side {
     }
 
     fn is_file(&self) -> bool {
-        matches!(self.open.description.borrow().object, Object::File(_) | Object::Outside(_))
+        matches!(self.open.description.borrow().object, Object::File(_) | Object::ReadOnly(_))
     }
 
     fn appends(&self) -> bool {
@@ -180,7 +180,7 @@ impl Kernel {
             Object::File(file) => {
                 Ok(self.fs.read(file, input.position.unwrap_or(file.offset()), len)?)
             }
-            Object::Outside(file) => file.read(input.position.unwrap_or(file.offset), len),
+            Object::ReadOnly(file) => file.read(input.position.unwrap_or(file.offset), len),
             Object::Pipe(end) => end.peek(len),
             Object::Socket(socket) if socket.kind == SOCK_STREAM => {
                 Ok(socket.receive(self, len, true)?.bytes)
@@ -202,7 +202,7 @@ impl Kernel {
         match &mut input.open.description.borrow_mut().object {
             _ if input.position.is_some() || len == 0 => {}
             Object::File(file) => file.set_offset(file.offset() + len),
-            Object::Outside(file) => file.offset += len,
+            Object::ReadOnly(file) => file.offset += len,
             Object::Pipe(end) => drop(end.read(len)),
             Object::Socket(socket) => drop(socket.receive(self, len, false)),
             _ => unreachable!("`peek` has refused all other objects"),

@@ -127,7 +127,7 @@ impl Kernel {
                     Object::File(file) => {
                         self.file_status(file.inode()).len.wrapping_sub(file.offset())
                     }
-                    Object::Outside(file) => file.status.len.wrapping_sub(file.offset),
+                    Object::ReadOnly(file) => file.status.len.wrapping_sub(file.offset),
                     _ => return errno(ENOTTY),
                 };
                 call.memory.write(value, &(unread as i32))?;
@@ -195,7 +195,7 @@ impl Kernel {
     ) -> CallResult {
         match &mut self.description(call, fd)?.borrow_mut().object {
             Object::File(file) => Ok(self.fs.seek(file, distance, whence)?),
-            Object::Outside(file) => file.seek(distance, whence),
+            Object::ReadOnly(file) => file.seek(distance, whence),
             Object::Pipe(_) | Object::Socket(_) | Object::Log => errno(ESPIPE),
             _ => Ok(0),
         }
@@ -211,7 +211,7 @@ impl Kernel {
         let anonymous = |mode| Stat::new(ANONYMOUS_DEVICE, description.inode(), mode);
         match &description.object {
             Object::File(file) => self.file_status(file.inode()),
-            Object::Outside(file) => file.status,
+            Object::ReadOnly(file) => file.status,
             Object::Null
             | Object::Zero
             | Object::Random
@@ -234,7 +234,7 @@ impl Kernel {
     ) -> CallResult {
         let records = match &mut self.description(call, fd)?.borrow_mut().object {
             Object::File(file) => self.list_directory(file, capacity as usize)?,
-            Object::Outside(file) => self.list_outside(file, capacity as usize)?,
+            Object::ReadOnly(file) => self.list_read_only(file, capacity as usize)?,
             _ => return errno(ENOTDIR),
         };
 

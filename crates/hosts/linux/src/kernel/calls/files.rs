@@ -52,7 +52,7 @@ impl Kernel {
         match &description.object {
             _ if description.flags & O_PATH != 0 => errno(EBADF),
             Object::File(file) => Ok(Some(file.inode())),
-            Object::Outside(_) | Object::Assertions => Ok(None),
+            Object::ReadOnly(_) | Object::Assertions => Ok(None),
             _ => errno(EINVAL),
         }
     }

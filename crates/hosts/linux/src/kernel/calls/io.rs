@@ -211,7 +211,7 @@ impl Kernel {
             Object::File(file) => {
                 self.read_file(file, flags, position.unwrap_or(file.offset()), len)
             }
-            Object::Outside(file) => file.read(position.unwrap_or(file.offset), len),
+            Object::ReadOnly(file) => file.read(position.unwrap_or(file.offset), len),
             Object::Socket(_) => {
                 drop(description);
                 return self.receive(call, &open, buffers, 0).map(|received| received.len);
@@ -236,7 +236,7 @@ impl Kernel {
                     return Ok(len);
                 }
             }
-            Object::Outside(file) if len > 0 => file.offset += distance,
+            Object::ReadOnly(file) if len > 0 => file.offset += distance,
             _ => return Ok(len),
         }
         self.scheduler.record_work(self.now());
@@ -286,7 +286,7 @@ impl Kernel {
             }
             Object::Signals(wanted) => self.read_signals(call, *wanted, len),
             Object::Epoll(_) => errno(EINVAL),
-            Object::File(_) | Object::Outside(_) | Object::Socket(_) => {
+            Object::File(_) | Object::ReadOnly(_) | Object::Socket(_) => {
                 unreachable!("the caller handles these")
             }
         }
@@ -380,7 +380,7 @@ impl Kernel {
                 self.scheduler.notify();
                 return Ok(u64::BYTES as u64);
             }
-            Object::Outside(_) | Object::Timer(_) | Object::Signals(_) | Object::Epoll(_) => {
+            Object::ReadOnly(_) | Object::Timer(_) | Object::Signals(_) | Object::Epoll(_) => {
                 return errno(EINVAL);
             }
         }
@@ -453,8 +453,8 @@ impl Kernel {
 }
 
 fn is_seekable(object: &Object) -> bool {
-    use Object::{File, Null, Outside, Random, Zero};
-    matches!(object, File(_) | Outside(_) | Null | Zero | Random)
+    use Object::{File, Null, Random, ReadOnly, Zero};
+    matches!(object, File(_) | ReadOnly(_) | Null | Zero | Random)
 }
 
 /// Converts `RWF_*` flags to the flags of `open` that have the same effect.

@@ -85,7 +85,7 @@ impl Kernel {
     fn locked_range(&self, own: &Description, record: &LockRecord) -> CallResult<Range<u64>> {
         let origin = match (i32::from(record.whence), &own.object) {
             (SEEK_CUR, Object::File(file)) => file.offset(),
-            (SEEK_CUR, Object::Outside(file)) => file.offset,
+            (SEEK_CUR, Object::ReadOnly(file)) => file.offset,
             (SEEK_SET | SEEK_CUR, _) => 0,
             (SEEK_END, _) => self.status_of(own).len,
             _ => return errno(EINVAL),

@@ -59,7 +59,7 @@ impl Kernel {
         match &description.object {
             _ if !description.is_readable() => errno(EACCES),
             Object::File(file) => self.map_own_file(call, file, mapping),
-            Object::Outside(file) => {
+            Object::ReadOnly(file) => {
                 self.map_file(call, file.host_file().ok_or(Break::Errno(ENODEV))?, mapping)
             }
             Object::Zero => {

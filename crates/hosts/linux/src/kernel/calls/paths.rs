@@ -39,7 +39,7 @@ impl Kernel {
             return Ok(self.process(call).working_directory.clone());
         }
         match &self.description(call, fd)?.borrow().object {
-            Object::Outside(file) => Ok(Directory::Host(file.path.clone())),
+            Object::ReadOnly(file) => Ok(Directory::Host(file.path.clone())),
             Object::File(file) => Ok(Directory::Own(self.fs.hold(file.inode()))),
             _ => errno(ENOTDIR),
         }
@@ -107,7 +107,7 @@ impl Kernel {
         match place {
             Place::Own(entry) => Ok(entry),
             Place::Host(path) => {
-                self.outside_status(call, &path)?;
+                self.read_only_status(call, &path)?;
                 self.refuse_change(&path)
             }
         }
@@ -117,10 +117,10 @@ impl Kernel {
     fn creatable(&self, call: Call, place: Place) -> CallResult<Entry> {
         match place {
             Place::Own(entry) => Ok(entry),
-            Place::Host(path) if self.outside_status(call, &path).is_ok() => errno(EEXIST),
+            Place::Host(path) if self.read_only_status(call, &path).is_ok() => errno(EEXIST),
             Place::Host(path) => {
                 let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
-                self.outside_status(call, if parent.is_empty() { "/" } else { parent })?;
+                self.read_only_status(call, if parent.is_empty() { "/" } else { parent })?;
                 self.refuse_change(&path)
             }
         }
@@ -128,7 +128,7 @@ impl Kernel {
 
     fn status_at(&self, call: Call, place: &Place) -> CallResult<Stat> {
         match place {
-            Place::Host(path) => self.outside_status(call, path),
+            Place::Host(path) => self.read_only_status(call, path),
             Place::Own(entry) => Ok(self.file_status(entry.inode()?)),
         }
     }
@@ -136,7 +136,7 @@ impl Kernel {
     /// Returns the inode at a path, or `None` if the file is outside the node's own file system.
     pub(super) fn find_inode(&self, call: Call, path: &[u8]) -> CallResult<Option<InodeId>> {
         match self.locate(call, AT_FDCWD, path, Follow::Yes)? {
-            Place::Host(path) => self.outside_status(call, &path).and(Ok(None)),
+            Place::Host(path) => self.read_only_status(call, &path).and(Ok(None)),
             Place::Own(entry) => Ok(Some(entry.inode()?)),
         }
     }
@@ -187,7 +187,7 @@ impl Kernel {
         check_flags(mode, R_OK | W_OK | X_OK)?;
         check_flags(flags, AT_EACCESS | AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW)?;
         match self.place_with_flags(call, directory, path, flags)? {
-            Place::Host(path) => self.outside_access(call, &path, mode),
+            Place::Host(path) => self.read_only_access(call, &path, mode),
             Place::Own(entry) => Ok(self.fs.check_access(entry.inode()?, mode).map(|()| 0)?),
         }
     }
@@ -212,7 +212,7 @@ impl Kernel {
     ) -> CallResult {
         let mut target = match self.place(call, directory, path, Follow::No)? {
             _ if capacity <= 0 => return errno(EINVAL),
-            Place::Host(path) => self.outside_link(call, &path)?,
+            Place::Host(path) => self.read_only_link(call, &path)?,
             Place::Own(entry) => match self.fs.kind(entry.inode()?) {
                 FileKind::Symlink(target) => target.as_bytes().to_vec(),
                 _ => return errno(EINVAL),
@@ -297,7 +297,7 @@ impl Kernel {
     ) -> CallResult {
         match self.place(call, directory, path, Follow::for_open(flags))? {
             _ if flags & O_TMPFILE == O_TMPFILE => errno(EOPNOTSUPP),
-            Place::Host(path) => self.open_outside(call, &path, flags),
+            Place::Host(path) => self.open_read_only(call, &path, flags),
             Place::Own(entry) => {
                 let change = self.fs.open(&entry, flags, mode & !self.process(call).umask)?;
                 self.request_change(call, change, Continuation::Open { flags })

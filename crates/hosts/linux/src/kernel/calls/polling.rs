@@ -68,7 +68,7 @@ impl Kernel {
         match &target.borrow().object {
             _ if Rc::ptr_eq(&epoll, &target) => return errno(EINVAL),
             Object::File(_)
-            | Object::Outside(_)
+            | Object::ReadOnly(_)
             | Object::Assertions
             | Object::Null
             | Object::Zero

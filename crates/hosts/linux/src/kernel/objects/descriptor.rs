@@ -57,7 +57,7 @@ impl Description {
 
 pub(crate) enum Object {
     File(OpenFile),
-    Outside(ReadOnlyFile),
+    ReadOnly(ReadOnlyFile),
     /// Standard output or standard error.
     Log,
     /// The file to which the Antithesis SDKs write. It is always empty.
@@ -82,7 +82,7 @@ impl Object {
         match self {
             Object::Pipe(end) => end.unread_bytes(),
             Object::Socket(Socket { family: Family::Unix(socket), .. }) => socket.footprint(),
-            Object::Outside(file) => file.footprint(),
+            Object::ReadOnly(file) => file.footprint(),
             Object::Epoll(interests) => interests.len() * size_of::<Interest>(),
             _ => 0,
         }
@@ -283,7 +283,7 @@ impl Kernel {
             }
             Object::Log => Readiness::new(false, true, 0),
             Object::File(_)
-            | Object::Outside(_)
+            | Object::ReadOnly(_)
             | Object::Assertions
             | Object::Null
             | Object::Zero

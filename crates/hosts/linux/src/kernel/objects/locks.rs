@@ -21,7 +21,7 @@ const MAX_LOCKS: usize = 4096;
 pub(crate) enum LockedFile {
     Own(InodeId),
     /// A file outside the node's file system. Its locks don't reach the host.
-    Outside(String),
+    ReadOnly(String),
     /// Any other object, by the ID of its description.
     Anonymous(u64),
 }
@@ -30,7 +30,7 @@ impl LockedFile {
     pub(crate) fn of(description: &Description) -> Self {
         match &description.object {
             Object::File(file) => LockedFile::Own(file.inode()),
-            Object::Outside(file) => LockedFile::Outside(file.path.clone()),
+            Object::ReadOnly(file) => LockedFile::ReadOnly(file.path.clone()),
             _ => LockedFile::Anonymous(description.id),
         }
     }

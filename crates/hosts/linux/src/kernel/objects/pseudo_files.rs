@@ -203,11 +203,11 @@ pub(crate) enum Node {
         name: String,
         description: Shared,
     },
-    File(SpecialFile),
+    File(PseudoFile),
 }
 
 /// A file whose contents are generated when it is opened.
-pub(crate) enum SpecialFile {
+pub(crate) enum PseudoFile {
     Text(String),
     Uuid,
     CommandLine(ProcessId),
@@ -246,8 +246,8 @@ impl Kernel {
     }
 
     /// Looks up a resolved path for which [`contains`] is true.
-    pub(crate) fn special_node(&self, call: Call, path: &str) -> Option<Node> {
-        let text = |text: String| Node::File(SpecialFile::Text(text));
+    pub(crate) fn pseudo_node(&self, call: Call, path: &str) -> Option<Node> {
+        let text = |text: String| Node::File(PseudoFile::Text(text));
         if let Some(path) = self.process_path(path) {
             return self.process_node(&path);
         }
@@ -275,24 +275,24 @@ impl Kernel {
                 let now = self.now();
                 text(format!("{}.{:02} 0.00\n", now / SECOND, now % SECOND / CLOCK_TICK))
             }
-            Fixed::Uuid => Node::File(SpecialFile::Uuid),
+            Fixed::Uuid => Node::File(PseudoFile::Uuid),
         })
     }
 
     fn process_node(&self, path: &ProcessPath<'_>) -> Option<Node> {
-        let text = |text: &str| Node::File(SpecialFile::Text(text.to_owned()));
+        let text = |text: &str| Node::File(PseudoFile::Text(text.to_owned()));
         let process = &self.processes[&path.process];
         Some(match path.names[..] {
             [] | ["fd" | "task"] => Node::Directory,
             ["cgroup"] => text("0::/\n"),
-            ["cmdline"] => Node::File(SpecialFile::CommandLine(path.process)),
+            ["cmdline"] => Node::File(PseudoFile::CommandLine(path.process)),
             ["comm"] => Node::Device(Object::ThreadName(path.thread)),
             ["cwd"] => Node::Link(self.directory_path(&process.working_directory)?),
             ["exe"] => Node::Link(visible_path(&process.program).to_owned()),
             ["fd", fd] => self.descriptor_node(path.process, fd.parse().ok()?)?,
             ["io"] => text(IO_STATISTICS),
             ["limits"] => text(&describe_limits(&process.limits)),
-            ["maps"] => Node::File(SpecialFile::Maps(path.process)),
+            ["maps"] => Node::File(PseudoFile::Maps(path.process)),
             ["mountinfo"] => text(MOUNT_INFO),
             ["mounts"] => text(MOUNTS),
             ["root"] => Node::Link("/".to_owned()),
@@ -323,7 +323,7 @@ impl Kernel {
     pub(crate) fn path_of(&self, object: &Object) -> Option<String> {
         match object {
             Object::File(file) => Some(visible_path(&self.fs.path(file.inode())?).to_owned()),
-            Object::Outside(file) => Some(file.path.clone()),
+            Object::ReadOnly(file) => Some(file.path.clone()),
             Object::Null => Some("/dev/null".to_owned()),
             Object::Assertions => Some(ASSERTIONS_PATH.to_owned()),
             Object::Zero => Some("/dev/zero".to_owned()),
@@ -377,12 +377,12 @@ impl Kernel {
         }
     }
 
-    pub(crate) fn special_contents(&mut self, file: SpecialFile) -> Vec<u8> {
+    pub(crate) fn pseudo_contents(&mut self, file: PseudoFile) -> Vec<u8> {
         match file {
-            SpecialFile::Text(text) => text.into_bytes(),
-            SpecialFile::CommandLine(id) => self.processes[&id].host.command_line(),
-            SpecialFile::Maps(id) => self.memory_map(id).into_bytes(),
-            SpecialFile::Uuid => {
+            PseudoFile::Text(text) => text.into_bytes(),
+            PseudoFile::CommandLine(id) => self.processes[&id].host.command_line(),
+            PseudoFile::Maps(id) => self.memory_map(id).into_bytes(),
+            PseudoFile::Uuid => {
                 let groups = [4, 2, 2, 2, 6].map(|len| {
                     let bytes = random_bytes(&mut self.random, len);
                     bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()
@@ -408,7 +408,7 @@ impl Kernel {
     }
 
     /// Returns the names in a simulated directory.
-    pub(crate) fn special_names(&self, path: &str) -> BTreeSet<String> {
+    pub(crate) fn pseudo_names(&self, path: &str) -> BTreeSet<String> {
         if let Some(ProcessPath { process, names, .. }) = self.process_path(path) {
             let descriptors = self.processes[&process].descriptors.iter();
             return match names[..] {

@@ -22,7 +22,7 @@ use crate::volumes::MOUNT_POINT;
 const MAX_LINKS: u32 = 40;
 
 /// The device number of the simulated directories.
-const SPECIAL_DEVICE: u64 = 2;
+const PSEUDO_DEVICE: u64 = 2;
 
 /// An open file or directory that can only be read.
 pub(crate) struct ReadOnlyFile {
@@ -116,7 +116,8 @@ impl Kernel {
             let next = format!("{resolved}/{name}");
 
             if matches!(name, "" | "." | "..") {
-                if !resolved.is_empty() && !self.outside_status(call, &resolved)?.has_type(S_IFDIR)
+                if !resolved.is_empty()
+                    && !self.read_only_status(call, &resolved)?.has_type(S_IFDIR)
                 {
                     return errno(ENOTDIR);
                 }
@@ -157,19 +158,19 @@ impl Kernel {
             return fs::read_link(path).ok()?.into_os_string().into_string().ok();
         }
 
-        match self.special_node(call, path)? {
+        match self.pseudo_node(call, path)? {
             Node::Link(target) => Some(target),
             _ => None,
         }
     }
 
     /// Returns the target of a symbolic link at a resolved path.
-    pub(crate) fn outside_link(&self, call: Call, path: &str) -> CallResult<Vec<u8>> {
+    pub(crate) fn read_only_link(&self, call: Call, path: &str) -> CallResult<Vec<u8>> {
         if !pseudo_files::contains(path) {
             return Ok(fs::read_link(path).map_err(host_error)?.into_os_string().into_vec());
         }
 
-        match self.special_node(call, path).ok_or(Break::Errno(ENOENT))? {
+        match self.pseudo_node(call, path).ok_or(Break::Errno(ENOENT))? {
             Node::Link(target) => Ok(target.into_bytes()),
             Node::Anonymous { name, .. } => Ok(name.into_bytes()),
             _ => errno(EINVAL),
@@ -177,25 +178,25 @@ impl Kernel {
     }
 
     /// Returns the status of the file at a resolved path.
-    pub(crate) fn outside_status(&self, call: Call, path: &str) -> CallResult<Stat> {
+    pub(crate) fn read_only_status(&self, call: Call, path: &str) -> CallResult<Stat> {
         if !pseudo_files::contains(path) {
             self.observer.borrow_mut().path_used(path, PathUse::Probed);
             return Ok(host_status(&fs::symlink_metadata(path).map_err(host_error)?));
         }
 
-        let mode = match self.special_node(call, path).ok_or(Break::Errno(ENOENT))? {
+        let mode = match self.pseudo_node(call, path).ok_or(Break::Errno(ENOENT))? {
             Node::Anonymous { description, .. } => return Ok(self.status_of(&description.borrow())),
             Node::Device(object) => return Ok(device_status(&object)),
             Node::Directory => S_IFDIR | 0o555,
             Node::Link(_) => S_IFLNK | 0o777,
             Node::File(_) => S_IFREG | 0o444,
         };
-        Ok(Stat::new(SPECIAL_DEVICE, crc32fast::hash(path.as_bytes()).into(), mode))
+        Ok(Stat::new(PSEUDO_DEVICE, crc32fast::hash(path.as_bytes()).into(), mode))
     }
 
     /// Checks whether the file at a resolved path may be accessed with the `*_OK` bits in `mode`.
-    pub(crate) fn outside_access(&self, call: Call, path: &str, mode: i32) -> CallResult {
-        let status = self.outside_status(call, path)?;
+    pub(crate) fn read_only_access(&self, call: Call, path: &str, mode: i32) -> CallResult {
+        let status = self.read_only_status(call, path)?;
         if mode & W_OK != 0 && (status.has_type(S_IFREG) || status.has_type(S_IFDIR)) {
             errno(EROFS)
         } else if mode & X_OK != 0 && status.mode & 0o111 == 0 {
@@ -212,14 +213,14 @@ impl Kernel {
     }
 
     /// Opens the file at a resolved path.
-    pub(crate) fn open_outside(&mut self, call: Call, path: &str, flags: i32) -> CallResult {
-        let status = match self.outside_status(call, path) {
+    pub(crate) fn open_read_only(&mut self, call: Call, path: &str, flags: i32) -> CallResult {
+        let status = match self.read_only_status(call, path) {
             Err(Break::Errno(ENOENT)) if flags & O_CREAT != 0 => return self.refuse_change(path),
             result => result?,
         };
 
         let changes = flags & O_ACCMODE != O_RDONLY || flags & O_TRUNC != 0;
-        let node = if pseudo_files::contains(path) { self.special_node(call, path) } else { None };
+        let node = if pseudo_files::contains(path) { self.pseudo_node(call, path) } else { None };
         let contents = match (node, status.mode & S_IFMT) {
             _ if flags & (O_CREAT | O_EXCL) == O_CREAT | O_EXCL => return errno(EEXIST),
             (_, kind) if flags & O_DIRECTORY != 0 && kind != S_IFDIR => return errno(ENOTDIR),
@@ -232,7 +233,7 @@ impl Kernel {
             (_, S_IFLNK) if flags & O_PATH == 0 => return errno(ELOOP),
             (_, S_IFLNK) => Contents::Nothing,
             _ if changes => return self.refuse_change(path),
-            (Some(Node::File(file)), _) => Contents::Text(self.special_contents(file)),
+            (Some(Node::File(file)), _) => Contents::Text(self.pseudo_contents(file)),
             (None, S_IFREG) => {
                 self.observer.borrow_mut().path_used(path, PathUse::Opened);
                 Contents::Host(open_on_host(path)?)
@@ -242,7 +243,7 @@ impl Kernel {
         };
 
         let file = ReadOnlyFile { path: path.to_owned(), status, offset: 0, contents };
-        self.install(call, Object::Outside(file), flags)
+        self.install(call, Object::ReadOnly(file), flags)
     }
 
     /// Opens an object that has no name again, through `/proc/self/fd`.
@@ -260,7 +261,7 @@ impl Kernel {
     }
 
     /// Returns the next `linux_dirent64` records of a directory, in alphabetical order.
-    pub(crate) fn list_outside(
+    pub(crate) fn list_read_only(
         &self,
         directory: &mut ReadOnlyFile,
         capacity: usize,
@@ -292,7 +293,7 @@ impl Kernel {
             Vec::from([".", ".."].map(|name| Entry { kind: DT_DIR, ..unknown(name) }));
 
         if pseudo_files::contains(path) {
-            entries.extend(self.special_names(path).iter().map(|name| unknown(name)));
+            entries.extend(self.pseudo_names(path).iter().map(|name| unknown(name)));
             return Ok(entries);
         }
 
@@ -335,10 +336,10 @@ pub(crate) fn device_status(object: &Object) -> Stat {
         Object::Null => 3,
         Object::Zero => 5,
         Object::Random => 9,
-        _ => return Stat::new(SPECIAL_DEVICE, 1, S_IFREG | 0o644),
+        _ => return Stat::new(PSEUDO_DEVICE, 1, S_IFREG | 0o644),
     };
 
-    let status = Stat::new(SPECIAL_DEVICE, minor.into(), S_IFCHR | 0o666);
+    let status = Stat::new(PSEUDO_DEVICE, minor.into(), S_IFCHR | 0o666);
     Stat { represented_device: makedev(MEMORY_DEVICES, minor), ..status }
 }
 
