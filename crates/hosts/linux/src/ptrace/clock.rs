@@ -33,7 +33,7 @@ pub(crate) const ZEROS_ADDRESS: u64 = SHARED_ADDRESS + PAGE_BYTES as u64 / 2;
 const UPTIME: Nanos = 1000 * SECOND;
 
 /// The difference between the uptimes of two consecutive nodes. Monotonic clocks of real machines
-/// are unrelated, and servers rely on that when they use one to seed their election timeouts.
+/// are unrelated, and programs rely on that when they use one to seed their random timeouts.
 const UPTIME_PER_NODE: Nanos = 137_731 * MILLISECOND;
 
 /// The number of reads after which a read makes a system call, so that other threads can run.

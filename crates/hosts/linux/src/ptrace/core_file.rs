@@ -1,8 +1,9 @@
 //! Writes a stopped process to an ELF core file, which gdb, LLDB and Delve can read.
 //!
-//! A debugger can't attach to a server, because Squall already traces it. A core file has the same
-//! information, and can be sent to someone else. The layout is that of Linux's `fs/binfmt_elf.c`: a
-//! segment of notes with the registers of each thread, and one segment for each region of memory.
+//! A debugger can't attach to a program, because Squall already traces it. A core file has the
+//! same information, and can be sent to someone else. The layout is that of Linux's
+//! `fs/binfmt_elf.c`: a segment of notes with the registers of each thread, and one segment for each
+//! region of memory.
 
 use std::fs::File;
 use std::io;

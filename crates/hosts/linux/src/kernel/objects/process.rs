@@ -418,7 +418,7 @@ impl Kernel {
     fn end_main_process(&mut self, exit: Exit) {
         let others: Vec<ProcessId> = self.processes.keys().copied().collect();
         if self.is_stopping && matches!(exit, Exit::Signal(SIGTERM)) && !others.is_empty() {
-            // A launch script has not passed the request on. The server still gets to shut down.
+            // A launch script has not passed the request on. The program still gets to shut down.
             self.find_parent_for_children(self.main, INIT);
             for id in others {
                 self.send_signal(Target::Process(id), SignalInfo::from_process(SIGTERM, INIT));
