@@ -31,7 +31,16 @@ pub(crate) fn package(sh: &Shell) -> Result<()> {
     // directory. It assumes that a version never changes, so it would reuse the sources that an
     // earlier run extracted.
     let target = repo::scratch(sh, "package")?.join(std::process::id().to_string());
-    let private = ["xtask", "squall-adapters", "squall-book", "squall-tests", "squall-verifier"];
+    let private = [
+        "xtask",
+        "squall-adapters",
+        "squall-book",
+        "squall-counters",
+        "squall-keeper",
+        "squall-portable",
+        "squall-tests",
+        "squall-verifier",
+    ];
     let private = private.map(|name| format!("--exclude={name}"));
     Ok(cmd!(sh, "cargo package --workspace --allow-dirty --target-dir {target} {private...}")
         .run()?)
