@@ -8,9 +8,33 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use squall_history::{OpId, Outcome};
-use squall_report::why::{Claim, DisplayTime, ExplainTarget, Explanation, Fact, explain_failure};
+use squall_report::why::{
+    Claim, DisplayTime, ExplainError, ExplainTarget, Explanation, Fact, explain_failure,
+};
 use squall_system::{EffectKind, MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent, Role};
-use squall_trace::{CrashKind, Event, EventKind, Phase, ReplyKind};
+use squall_trace::{CrashKind, Event, EventKind, Phase, ReplyKind, TraceError};
+
+/// The reason why the explanations of a trace could not be verified.
+#[derive(Debug, thiserror::Error)]
+pub enum VerifyError {
+    /// The trace file can't be opened.
+    #[error(transparent)]
+    Open(#[from] std::io::Error),
+    /// The trace file is invalid.
+    #[error(transparent)]
+    Trace(#[from] TraceError),
+    /// A violation can't be explained.
+    #[error(transparent)]
+    Explain(#[from] ExplainError),
+    /// An explanation states a fact that the trace doesn't prove.
+    #[error("{signature}: false fact \"{fact}\": {fact:?}")]
+    FalseFact {
+        /// The signature of the violation.
+        signature: String,
+        /// The first false fact in its explanation.
+        fact: Box<Fact>,
+    },
+}
 
 /// Reads a trace file and calls [`verify_violations`].
 ///
@@ -18,11 +42,11 @@ use squall_trace::{CrashKind, Event, EventKind, Phase, ReplyKind};
 ///
 /// Fails if the file can't be read or a fact is false.
 #[expect(clippy::disallowed_types, reason = "the trace is a real file")]
-pub fn verify_trace(path: &Path) -> Result<Vec<Explanation>, String> {
-    let file = std::fs::File::open(path).map_err(|error| error.to_string())?;
+pub fn verify_trace(path: &Path) -> Result<Vec<Explanation>, VerifyError> {
+    let file = std::fs::File::open(path)?;
     let mut events = Vec::new();
-    for line in squall_trace::open_trace(file).map_err(|error| error.to_string())? {
-        events.extend(line.map_err(|error| error.to_string())?.event);
+    for line in squall_trace::open_trace(file)? {
+        events.extend(line?.event);
     }
     verify_violations(&events)
 }
@@ -32,17 +56,17 @@ pub fn verify_trace(path: &Path) -> Result<Vec<Explanation>, String> {
 /// # Errors
 ///
 /// Returns the first fact that is false.
-pub fn verify_violations(events: &[Event]) -> Result<Vec<Explanation>, String> {
+pub fn verify_violations(events: &[Event]) -> Result<Vec<Explanation>, VerifyError> {
     let mut violations: Vec<_> =
         events.iter().filter_map(|event| Some((event, event.kind.violation()?))).collect();
     violations.sort_by_key(|(_, violation)| violation.core.last().copied());
     let mut explanations = Vec::new();
     for (event, violation) in violations {
-        let explanation = explain_failure(events, &ExplainTarget::Event(event.seq))
-            .map_err(|error| error.to_string())?;
+        let explanation = explain_failure(events, &ExplainTarget::Event(event.seq))?;
         let end = events[..event.seq as usize].partition_point(|event| event.at <= violation.at);
         if let Some(fact) = explanation.facts().find(|fact| !fact_holds(events, end as u64, fact)) {
-            return Err(format!("{}: false fact \"{fact}\": {fact:?}", violation.signature()));
+            let signature = violation.signature();
+            return Err(VerifyError::FalseFact { signature, fact: Box::new(fact.clone()) });
         }
         explanations.push(explanation);
     }
