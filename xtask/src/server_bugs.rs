@@ -208,7 +208,7 @@ impl Bug {
             has_match != filter.starts_with('!')
         };
         self.signatures.iter().any(|start| signature.starts_with(start))
-            && CIRCUMSTANCES.into_iter().find(|own| signature.ends_with(own)) == self.circumstance
+            && CIRCUMSTANCES.into_iter().find(|own| signature.contains(own)) == self.circumstance
             && self.evidence.iter().all(holds)
     }
 }

@@ -168,7 +168,7 @@ fn application_templates_have_every_file_of_the_tested_example() {
             }
         }
         let manifest = fs::read_to_string(tmp.path("Cargo.toml")).unwrap();
-        let name = tmp.path("").file_name().unwrap().to_str().unwrap().to_owned();
+        let name = tmp.path("").file_name().unwrap().to_str().unwrap().to_lowercase();
         assert!(manifest.contains(&format!("name = \"{name}\"")), "{manifest}");
         let sut = fs::read_to_string(tmp.path("tests/simulation/sut.rs")).unwrap();
         assert!(sut.contains(&format!("{}::", name.replace('-', "_"))), "{sut}");

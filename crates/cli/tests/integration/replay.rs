@@ -66,9 +66,9 @@ fn changed_run_that_repeats_is_not_nondeterministic() {
     // A failure that is confirmed with other events is still a failure.
     let (seed, _) = failing(&tmp);
     tmp.run(&["run", "raftexample", "--seed", &seed.to_string(), "--trace", "t.jsonl"]);
-    forge(&tmp, "t.jsonl", "\"idle\":false", "\"idle\":true");
+    forge(&tmp, "t.jsonl", "\"value-bytes\":16", "\"value-bytes\":17");
     let result = tmp.run(&["replay", "forged.jsonl"]);
-    assert!(result.code == 100 && result.stdout.contains("still fails"), "{result:?}");
+    assert!(result.code == 100 && result.stdout.contains("has changed"), "{result:?}");
 }
 
 #[test]

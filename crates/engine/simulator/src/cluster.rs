@@ -28,6 +28,7 @@ use squall_trace::{
     DiskContents, DropReason, Event, EventKind, Excuse, Exemption, FaultId, MessageId,
 };
 
+use self::traffic::Activity;
 use crate::erased::{EffectQueue, Instance, Message, Program};
 use crate::operator::Operator;
 use crate::world::{Arrival, World, initial_learners, initial_voters};
@@ -104,8 +105,10 @@ impl Cluster {
         }
 
         let period = world.effective_plan.election_timeout();
-        let packets = |node: &&SimNode| node.traffic.recent_packets(world.now(), period);
-        let busiest = self.iter().filter(|node| packets(node) > 0).max_by_key(packets)?;
+        let activity = |node: &&SimNode| node.traffic.activity(world.now(), period);
+        let active =
+            self.iter().filter(|node| node.is_up() && activity(node) > Activity::default());
+        let busiest = active.max_by_key(activity)?;
         Some(busiest.id)
     }
 

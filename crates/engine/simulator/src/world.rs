@@ -85,6 +85,13 @@ pub(crate) struct ActiveFault {
     pub(crate) awaited: NodeSet,
 }
 
+/// A client's write that a node has acknowledged.
+#[derive(Clone, Copy)]
+pub(crate) struct AcknowledgedWrite {
+    pub(crate) node: NodeId,
+    pub(crate) accepted_at: Nanos,
+}
+
 /// The shared environment of a simulation.
 pub(crate) struct World<'a> {
     /// The plan, without the faults and settings that the system doesn't support.
@@ -97,6 +104,8 @@ pub(crate) struct World<'a> {
     pub(crate) active_faults: Vec<ActiveFault>,
     /// The total size of the snapshot messages sent to healed nodes, in bytes.
     pub(crate) snapshot_bytes: u64,
+    /// The write that was acknowledged last. It is only up to date in a cluster of servers.
+    pub(crate) last_write: Option<AcknowledgedWrite>,
     pub(crate) outcomes: Outcomes,
     pub(crate) transport: Transport,
     /// The requests and replies that a clog is holding back, in order of arrival.
@@ -183,6 +192,7 @@ impl<'a> World<'a> {
             slow_recovery: None,
             cut_off: None,
             is_durability_unverified: false,
+            last_write: None,
             has_protocol_error: false,
             setup_error: None,
             session,

@@ -49,17 +49,18 @@ exemptions! {
     /// never excused.
     DiskErrorAssertion = "disk-error-assertion",
     /// A node whose durable data a fault has damaged may stop for good. A server may do so in any
-    /// way, but only between reading the damage and acknowledging a later write, or while its
-    /// process has mapped the damaged file into memory. A library's node must halt as `corrupt`,
-    /// or as `inconsistent` before it has acknowledged a write since its start. An endless loop or
-    /// the exhaustion of memory is never excused.
+    /// way, but only from reading the damage until it has acknowledged a later write or replicated
+    /// five, or while its process has mapped the damaged file into memory. A library's node must halt
+    /// as `corrupt`, or as `inconsistent` before it has acknowledged a write since its start. An
+    /// endless loop or the exhaustion of memory is never excused.
     DamagedExit = "damaged-exit",
     /// A member whose durable data a fault may have destroyed doesn't count toward a quorum. It need
     /// not keep its log, start again, serve the final reads or have the same digest as the others.
     /// Every response that it does give is checked.
     DamagedNode = "damaged-node",
     /// A server may exit in a way that `expected-exits` in its description lists, and is restarted.
-    /// A memory fault or a runtime error is never excused, and the cluster must still recover.
+    /// A panic must be listed by its message. A memory fault or a runtime error is never excused,
+    /// and the cluster must still recover.
     DeclaredExit = "declared-exit",
     /// A server that was asked to stop may report a failure, with a status that its trial has seen
     /// or, unless it panics, with status 1. A memory fault or a runtime error is never excused.
@@ -67,13 +68,13 @@ exemptions! {
     /// A node that has not exited 5 s after it was asked to stop is killed, as by a service manager.
     /// It must recover as from any other crash.
     SlowStop = "slow-stop",
-    /// A server that exits before it has joined the cluster is started again, because many give up
-    /// if they can't reach their peers. It must become ready in the end. A fatal signal or a runtime
-    /// error is never excused.
+    /// A server that exits or panics before it has joined the cluster is started again, because many
+    /// give up if they can't reach their peers. It must become ready in the end. A fatal signal or a
+    /// runtime error is never excused.
     JoinRetry = "join-retry",
-    /// A response that matches a pattern has an unknown outcome if it contains a word such as
-    /// "error" or "timeout" that no response of its kind had in the trial. The text that `{value}`
-    /// captures is not searched, and is always checked.
+    /// A response has an unknown outcome if it has a status of 2xx but matches no pattern, or if it
+    /// contains a word such as "error" or "timeout" that no response of its kind had in the trial.
+    /// The text that `{value}` captures is not searched, and is always checked.
     UnusualResponse = "unusual-response",
     /// With `stale-reads = true`, a server's reads need not be linearizable. Each value must still
     /// have been written, and every replica must end up with the acknowledged writes.
@@ -85,8 +86,8 @@ exemptions! {
     /// keep it from being tested, and only the runs in which a failover fails again report it as a
     /// violation.
     NoFailover = "no-failover",
-    /// If a cluster of servers is stuck, each clock that is more than an election timeout behind the
-    /// latest one is stepped forward, as by NTP, and the cluster must then recover.
+    /// If a cluster of servers is stuck, each clock that is more than an election timeout behind
+    /// another or the true time is stepped forward, as by NTP, and the cluster must then recover.
     ClockCorrection = "clock-correction",
     /// If faults have destroyed or damaged so many nodes that the others are no quorum, or if the
     /// cluster has yet to form, it need not make progress, and the final reads and writes are

@@ -207,6 +207,8 @@ pub struct Kernel {
     pub(crate) exit: Option<Exit>,
     /// The signal of the first hardware fault that has ended a process since the program started.
     pub(crate) fatal_fault: Option<i32>,
+    /// The latest failure of a process other than the main one, until it is taken.
+    pub(crate) failed_child: Option<Exit>,
     /// The processes that have failed and have not been taken yet, if the machine keeps them.
     pub(crate) failed_processes: Option<Vec<StoppedProcess>>,
 
@@ -249,6 +251,7 @@ impl Kernel {
             is_stopping: false,
             exit: None,
             fatal_fault: None,
+            failed_child: None,
             failed_processes: None,
             signals_sent: 0,
             descriptions_created: 0,
@@ -281,6 +284,17 @@ impl Kernel {
     /// program. A launch script or a signal handler can hide that from the [exit](Self::exit).
     pub fn fatal_fault(&self) -> Option<i32> {
         self.fatal_fault
+    }
+
+    /// Discards the [fatal fault](Self::fatal_fault), so that it doesn't reflect on a later exit.
+    pub fn forget_fatal_fault(&mut self) {
+        self.fatal_fault = None;
+    }
+
+    /// Returns the latest exit with which a process other than the main one has failed since the last
+    /// call. Being killed by another process is not a failure.
+    pub fn take_failed_child(&mut self) -> Option<Exit> {
+        self.failed_child.take()
     }
 
     /// Stops the machine, and replaces any earlier reason with `exit`. The next call of

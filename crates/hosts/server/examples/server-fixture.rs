@@ -52,7 +52,7 @@ mod linux {
             "spin" => drop(thread::Builder::new().name("spinner".to_owned()).spawn(spin)),
             "loop" => spin(),
             "reread" => reread(other),
-            "handled-fault" => exit_from_fault_handler(),
+            "handled-fault" => exit_from_fault_handler(other == "unblocked"),
             "map" => return map(other),
             "rename" => *ODD_RESPONSE.lock().unwrap() = other.to_owned(),
             "direct" => transfer_directly(),
@@ -101,7 +101,7 @@ mod linux {
         thread::sleep(Duration::from_secs(3600));
     }
 
-    fn exit_from_fault_handler() {
+    fn exit_from_fault_handler(is_unblocked: bool) {
         extern "C" fn give_up(_: i32) {
             // SAFETY: The call has no preconditions.
             unsafe { libc::_exit(1) }
@@ -109,7 +109,10 @@ mod linux {
 
         // SAFETY: The handler never returns.
         unsafe {
-            libc::signal(libc::SIGILL, give_up as *const () as usize);
+            let mut action: libc::sigaction = std::mem::zeroed();
+            action.sa_sigaction = give_up as *const () as usize;
+            action.sa_flags = if is_unblocked { libc::SA_NODEFER } else { 0 };
+            libc::sigaction(libc::SIGILL, &raw const action, std::ptr::null_mut());
             std::arch::asm!("ud2");
         }
     }

@@ -418,13 +418,25 @@ impl Trial<'_> {
         script.judge(self.run_steps(scenario))
     }
 
-    /// Checks that a cluster that counts as formed can lose a node, and measures its failover.
+    /// Checks that a cluster that counts as formed can lose its leader, and measures its failover.
     fn fail_over(&mut self) -> Result<(), Problem> {
         if self.description.is_single_node || !self.description.has_clients() {
             return Ok(());
         }
 
-        let early = self.lose_leader(0);
+        if self.description.reports_leader() {
+            return self.fail_over_from("leader");
+        }
+
+        // Any node may be the one that the others depend on.
+        for node in 1..=self.description.usual_nodes() {
+            self.fail_over_from(&format!("n{node}"))?;
+        }
+        Ok(())
+    }
+
+    fn fail_over_from(&mut self, target: &str) -> Result<(), Problem> {
+        let early = self.lose(target, 0);
         if let Some(duration) = early.failover_time() {
             self.allow_for(duration / TIMEOUTS_PER_RECOVERY);
             let formed_at = early.formed_at().unwrap_or(0);
@@ -442,7 +454,7 @@ impl Trial<'_> {
         }
 
         // If a later failover works, the first one came before the cluster had really formed.
-        if self.lose_leader(MATURITY.max(20 * self.findings.timescale)).failover_time().is_none() {
+        if self.lose(target, MATURITY.max(20 * self.findings.timescale)).failover_time().is_none() {
             self.findings.has_failed_failover = true;
             self.note(
                 "the cluster did not recover from the loss of one node, even without other faults; \
@@ -458,11 +470,11 @@ impl Trial<'_> {
         Err(Problem::new(text, early))
     }
 
-    fn lose_leader(&mut self, after: Nanos) -> TrialRun {
+    fn lose(&mut self, target: &str, after: Nanos) -> TrialRun {
         let duration = self.findings.formation + after + 2 * self.findings.timescale;
         let after = format_duration(after);
         let fault = format!(
-            "{{ destroy = {{ when = {{ event = 'k:cluster.formed', after = '{after}' }}, target = 'leader' }} }}"
+            "{{ destroy = {{ when = {{ event = 'k:cluster.formed', after = '{after}' }}, target = '{target}' }} }}"
         );
         self.run_steps(self.scenario(duration, &fault))
     }

@@ -76,6 +76,7 @@ impl DiskError {
     ///
     /// assert!(DiskError::is_named_in("write wal/0.tmp: no space left on device"));
     /// assert!(DiskError::is_named_in("{badmatch,{error,eio}}"));
+    /// assert!(DiskError::is_named_in("cannot write the log: errno = 28"));
     /// assert!(!DiskError::is_named_in("index 7 is out of range in FileIO"));
     /// ```
     #[must_use]
@@ -92,12 +93,14 @@ impl DiskError {
         const WORDS: [&str; 3] = ["eio", "enospc", "storagefull"];
 
         let lower = message.to_lowercase();
-        let mut words = lower.split(|c: char| !c.is_ascii_alphanumeric());
+        let words = lower.split(|c: char| !c.is_ascii_alphanumeric());
+        let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
         // `unwrap` and `expect` end their message with the error's `Debug` form.
         let is_unwrapped = |error: &DiskError| message.ends_with(&format!(": {error:?}"));
 
         PHRASES.iter().any(|phrase| lower.contains(phrase))
-            || words.any(|word| WORDS.contains(&word))
+            || words.iter().any(|word| WORDS.contains(word))
+            || words.windows(2).any(|pair| matches!(pair, ["errno", "5" | "28"]))
             || [DiskError::Io, DiskError::Full].iter().any(is_unwrapped)
     }
 }

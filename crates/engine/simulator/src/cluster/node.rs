@@ -326,6 +326,8 @@ impl SimNode {
         message: Message,
         cause: u64,
     ) {
+        self.storage.troubles.record_message(from);
+
         let input = move || Input::Message { from, message };
         if !self.is_idle() {
             return self.handle_input(world, input(), cause);

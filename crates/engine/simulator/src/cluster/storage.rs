@@ -138,6 +138,12 @@ impl Storage {
         let seq = world.record(cause, event);
         self.record_write_back(world, seq);
 
+        if let Some(write) = world.last_write
+            && world.has_operator()
+            && effect.is_sync()
+        {
+            self.troubles.record_sync(write);
+        }
         result.map(|_| ())
     }
 

@@ -1,26 +1,43 @@
 //! An estimate of how busy a node is, which reveals the leader of servers that don't log their role.
 //!
-//! A leader exchanges messages with every follower, and a follower mostly with the leader, so the
-//! leader sends the most packets.
+//! A leader exchanges messages with every follower, and a follower mostly with the leader. So the
+//! leader talks to the most peers or, if the followers also probe each other, sends the most packets.
 
-use squall_system::Nanos;
+use std::collections::BTreeMap;
 
-/// A count of a node's packets, which is halved whenever a period ends.
+use squall_system::{Nanos, NodeId};
+
+/// The numbers of packets that a node has sent to its peers, which are halved whenever a period ends.
 #[derive(Default)]
 pub(super) struct Traffic {
-    packets: u64,
-    /// The number of the period in which the count was last updated.
+    packets: BTreeMap<NodeId, u64>,
+    /// The number of the period in which the counts were last updated.
     period: u64,
 }
 
+/// A node's recent traffic. Busier nodes compare as greater.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Activity {
+    peers: usize,
+    packets: u64,
+}
+
 impl Traffic {
-    pub(super) fn record_packet(&mut self, now: Nanos, period_length: Nanos) {
-        self.packets = self.recent_packets(now, period_length) + 1;
+    pub(super) fn record_packet(&mut self, to: NodeId, now: Nanos, period_length: Nanos) {
+        let halvings = self.ended_periods(now, period_length);
+        self.packets.values_mut().for_each(|count| *count = count.unbounded_shr(halvings));
         self.period = now / period_length;
+
+        *self.packets.entry(to).or_default() += 1;
     }
 
-    pub(super) fn recent_packets(&self, now: Nanos, period_length: Nanos) -> u64 {
-        let ended_periods = now / period_length - self.period;
-        self.packets.unbounded_shr(u32::try_from(ended_periods).unwrap_or(u32::MAX))
+    pub(super) fn activity(&self, now: Nanos, period_length: Nanos) -> Activity {
+        let halvings = self.ended_periods(now, period_length);
+        let counts = self.packets.values().map(|count| count.unbounded_shr(halvings));
+        Activity { peers: counts.clone().filter(|count| *count > 0).count(), packets: counts.sum() }
+    }
+
+    fn ended_periods(&self, now: Nanos, period_length: Nanos) -> u32 {
+        u32::try_from(now / period_length - self.period).unwrap_or(u32::MAX)
     }
 }

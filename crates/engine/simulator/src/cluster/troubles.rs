@@ -3,13 +3,30 @@
 //! A node that can't write its log, or finds it damaged, does right to stop. But the code that
 //! handles such trouble is also where bugs are most likely, so an exit is only excused while it can
 //! still be a response. A node that has acknowledged a write which it received after the trouble has
-//! evidently gone back to work.
+//! evidently gone back to work, and so has a server that keeps replicating the writes of another.
 
 use squall_system::options::SECOND;
-use squall_system::{DiskError, Halt, HaltReason, Nanos};
+use squall_system::{DiskError, Halt, HaltReason, Nanos, NodeId, NodeSet};
+
+use crate::operator::OPERATOR;
+use crate::world::AcknowledgedWrite;
 
 /// The time that a process has to shut down after a disk error, unless it names that error.
 const MAX_SHUTDOWN_TIME: Nanos = 5 * SECOND;
+
+/// The number of writes after which a follower has recovered from damage. The first few may only bring
+/// it the news that makes it use the damaged data.
+const REPLICATED_WRITES: u32 = 5;
+
+/// The evidence that a server has been replicating writes since it read damage.
+#[derive(Default)]
+struct Replication {
+    writes: u32,
+    /// The time at which the last of them was accepted, or the damage was read.
+    since: Nanos,
+    /// The peers that the server has heard from.
+    senders: NodeSet,
+}
 
 /// The troubles of one node.
 #[derive(Default)]
@@ -24,6 +41,7 @@ pub(crate) struct Troubles {
     unhandled_damage_at: Option<Nanos>,
     /// Whether the current process has mapped damaged bytes, which it can then read at any time.
     has_mapped_damage: bool,
+    replication: Replication,
 }
 
 impl Troubles {
@@ -34,7 +52,7 @@ impl Troubles {
         self.has_mapped_damage = false;
 
         if self.has_untracked_damage {
-            self.unhandled_damage_at = Some(now);
+            self.expose_to_damage(now);
         }
     }
 
@@ -46,12 +64,17 @@ impl Troubles {
     /// Records damage that the node may read unnoticed, now and at each of its starts.
     pub(super) fn record_untracked_damage(&mut self, now: Nanos) {
         self.has_untracked_damage = true;
-        self.unhandled_damage_at = Some(now);
+        self.expose_to_damage(now);
     }
 
     pub(super) fn record_damage_read(&mut self, now: Nanos, is_mapped: bool) {
-        self.unhandled_damage_at = Some(now);
+        self.expose_to_damage(now);
         self.has_mapped_damage |= is_mapped;
+    }
+
+    fn expose_to_damage(&mut self, now: Nanos) {
+        self.unhandled_damage_at = Some(now);
+        self.replication = Replication { since: now, ..Replication::default() };
     }
 
     /// Returns whether the node has yet to go back to work after some trouble.
@@ -64,6 +87,28 @@ impl Troubles {
     pub(super) fn record_acknowledged_write(&mut self, accepted_at: Nanos) {
         self.unhandled_error_at.take_if(|at| *at < accepted_at);
         self.unhandled_damage_at.take_if(|at| *at < accepted_at);
+    }
+
+    #[inline]
+    pub(super) fn record_message(&mut self, from: NodeId) {
+        if self.unhandled_damage_at.is_some() && from != OPERATOR {
+            self.replication.senders.insert(from);
+        }
+    }
+
+    /// Records that a server has synced its disk, after `write` was the last that any node had
+    /// acknowledged. That counts as replicating it, if it is new and the server has heard from that node.
+    pub(super) fn record_sync(&mut self, write: AcknowledgedWrite) {
+        let replication = &mut self.replication;
+        if write.accepted_at <= replication.since || !replication.senders.contains(write.node) {
+            return;
+        }
+
+        replication.since = write.accepted_at;
+        replication.writes += 1;
+        if replication.writes == REPLICATED_WRITES {
+            self.unhandled_damage_at = None;
+        }
     }
 
     /// Returns whether the current process has received a disk error.
@@ -123,5 +168,32 @@ impl Troubles {
             | HaltReason::OutOfMemory
             | HaltReason::Declared => false,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns whether a server may crash after it has read damage, and then synced twice for each of
+    /// the `writes` that n1 has acknowledged, while it heard from `sender`.
+    fn may_crash(writes: u64, sender: NodeId) -> bool {
+        let mut troubles = Troubles::default();
+        troubles.record_damage_read(0, false);
+        for second in 1..=writes {
+            let write = AcknowledgedWrite { node: 1, accepted_at: second * SECOND };
+            for _ in 0..2 {
+                troubles.record_message(sender);
+                troubles.record_sync(write);
+            }
+        }
+        troubles.is_damaged_exit(HaltReason::Crashed, true)
+    }
+
+    #[test]
+    fn follower_has_recovered_from_damage_once_it_replicates_writes() {
+        assert!(may_crash(4, 1));
+        assert!(!may_crash(5, 1));
+        assert!(may_crash(9, 3), "it is cut off from the node that makes progress");
     }
 }

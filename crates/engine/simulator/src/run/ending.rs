@@ -403,6 +403,11 @@ impl Simulator<'_> {
     }
 
     fn excuse_missing_quorum(&mut self, skipped: &str) {
+        // A node that has crashed has failed the run, so nothing is being excused.
+        if !self.world.checker().violations().is_empty() {
+            return;
+        }
+
         let detail = format!("too few intact nodes were left for {skipped}");
         self.world.excuse(Excuse::new(Exemption::NoQuorum, [], detail));
     }

@@ -359,7 +359,7 @@ impl Kernel {
                     self.check_progress(id, format_args!("calls {}", LazyName(number)))?;
                     if ENDINGS.contains(&number) {
                         self.fatal_fault =
-                            self.fatal_fault.or(self.threads[&id].fault_in_progress());
+                            self.fatal_fault.or(self.threads[&id].fault_in_progress(memory));
                     }
 
                     let result = self.handle(call);

@@ -299,7 +299,8 @@ impl Reader {
 
         let ready = self.patterns(log.ready.as_ref(), &[Term]);
         let removed = self.patterns(log.removed.as_ref(), &[]);
-        let fatal = self.patterns(log.fatal.as_ref(), &[]);
+        let fatal = log.fatal.as_ref().map(Patterns::texts).unwrap_or_default();
+        let fatal = fatal.iter().map(|text| self.exit_pattern(text)).collect();
         LogPatterns { roles, ready, removed, fatal, events }
     }
 
@@ -312,11 +313,20 @@ impl Reader {
                 ExpectedExit::Status(status) => exits.statuses.push(i32::from(*status)),
                 ExpectedExit::Line(line) => {
                     let text = Text(toml::Spanned::new(list.span(), line.clone()));
-                    exits.lines.push(self.template(&text, &[], Extras::None).into());
+                    exits.lines.push(self.exit_pattern(&text));
                 }
             }
         }
         exits
+    }
+
+    /// Reads a pattern for a line that explains an exit.
+    fn exit_pattern(&mut self, text: &Text) -> Pattern {
+        if !text.0.get_ref().contains(char::is_alphanumeric) {
+            let label = "expected words that tell this exit from others";
+            self.error("S017", text.0.span(), "the pattern matches almost any line", label);
+        }
+        self.template(text, &[], Extras::None).into()
     }
 
     fn check_name(&mut self, name: &str, span: Range<usize>) {

@@ -15,7 +15,7 @@ use crate::description::ExpectedExits;
 const SIGNAL_BASE: i32 = 128;
 
 /// The phrases that mark an error of a language's runtime, such as a nil dereference.
-const RUNTIME_ERRORS: [&str; 23] = [
+const RUNTIME_ERRORS: &[&str] = &[
     // Go
     "runtime error:",
     "interface conversion:",
@@ -26,21 +26,30 @@ const RUNTIME_ERRORS: [&str; 23] = [
     "panic: assignment to entry in nil map",
     "panic: send on closed channel",
     "panic: close of ",
+    "panic: sync:",
     // Java
     "NullPointerException",
     "OutOfBoundsException",
     "ClassCastException",
+    "ArithmeticException",
+    "ConcurrentModificationException",
+    "StackOverflowError",
     // Rust
     "index out of bounds: the len is",
     "out of range for slice",
     "on a `None` value",
     " with overflow",
+    "attempt to divide by zero",
     "has overflowed its stack",
     // Python
     "AttributeError:",
     "IndexError:",
     "KeyError:",
+    "NameError:",
+    "RecursionError:",
     "TypeError:",
+    "UnboundLocalError:",
+    "ZeroDivisionError:",
     // glibc
     "double free",
     "stack smashing detected",
@@ -98,8 +107,11 @@ impl Death {
     }
 
     pub(super) fn is_among(&self, expected: &ExpectedExits) -> bool {
+        // Every panic has the same status, so only its message can identify one.
+        let has_panicked = self.words.lines.iter().any(|line| is_panic(line));
         let mut lines = self.words.lines.iter().chain(self.words.fatal_message.first());
-        expected.statuses.contains(&self.status)
+
+        expected.statuses.contains(&self.status) && !has_panicked
             || lines.any(|line| expected.lines.iter().any(|own| own.find(line).is_some()))
     }
 }

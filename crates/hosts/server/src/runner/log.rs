@@ -299,7 +299,11 @@ fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Option<usize> {
         !is_stack_frame(own.line) && other.iter().any(|word| own.lower.contains(word))
     };
 
-    let found = if let Some(fatal) = fatal.iter().find_map(first) {
+    // Go prints a panic that occurs during another one below it.
+    let is_nested = |own: &&Candidate<'_>| own.line.starts_with("\tpanic: ");
+    let nested_error = candidates.iter().filter(is_nested).find(|own| is_runtime_error(own.line));
+
+    let found = if let Some(fatal) = nested_error.or_else(|| fatal.iter().find_map(first)) {
         Some(fatal)
     } else if candidates.last().is_some_and(|own| own.lower.ends_with(" failed"))
         && let Some(cause) = candidates.iter().rev().take_while(is_failure).last()
@@ -413,6 +417,13 @@ mod tests {
         let java = "java.lang.NullPointerException\n\tat java.base/java.util.Objects.check(Objects.java:2)\n\
                     \tat kv.Log.append(Log.java:7)";
         assert!(of(java).ends_with("-in-kv-log-append"), "{}", of(java));
+    }
+
+    #[test]
+    fn runtime_error_during_a_panic_is_the_fatal_line() {
+        let with = |second| guess_fatal_line(["panic: no space left", second].into_iter());
+        assert_eq!(with("\tpanic: runtime error: nil dereference"), Some(1));
+        assert_eq!(with("\tpanic: giving up"), Some(0));
     }
 
     #[test]

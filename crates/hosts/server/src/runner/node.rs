@@ -7,7 +7,7 @@ use std::net::SocketAddrV4;
 use std::rc::Rc;
 
 use squall_linux::volumes::data_directory;
-use squall_linux::{Exit, Kernel, Machine, SharedRandom, StoppedProcess, WriteBack};
+use squall_linux::{Exit, Kernel, Machine, Observer as _, SharedRandom, StoppedProcess, WriteBack};
 use squall_posix::fs::{FileSystem, is_formatted};
 use squall_posix::net::{Network, Packet};
 use squall_system::diagnostics::format_truncated;
@@ -209,6 +209,7 @@ impl System for ServerNode {
 
         self.test_readiness();
         self.run();
+        self.stop_if_child_has_crashed();
         if let Err(exit) = self.try_to_join() {
             self.joining = None;
             self.kernel.abort(exit);
@@ -824,6 +825,28 @@ impl ServerNode {
             detail: detail.clone().into(),
         });
         detail
+    }
+
+    /// Treats the crash or panic of any process as the server's own. Otherwise, a script or a master
+    /// process that restarts its child would hide it.
+    fn stop_if_child_has_crashed(&mut self) {
+        let Some(exit) = self.kernel.take_failed_child() else { return };
+        let has_crashed = self.death(&exit).is_some_and(|death| death.reason != HaltReason::Exited);
+        if !has_crashed || self.kernel.exit().is_some() {
+            return;
+        }
+
+        // Until a server first listens, its children may be probes that are expected to fail.
+        let record = self.deployment.node(self.id);
+        let has_started = record.is_listening || record.has_been_ready;
+        drop(record);
+
+        if has_started {
+            self.kernel.abort(exit);
+        } else {
+            self.kernel.forget_fatal_fault();
+            self.log.borrow_mut().note("a child process crashed before the server first listened");
+        }
     }
 
     fn halt_for(&mut self, exit: Exit) -> Halt {

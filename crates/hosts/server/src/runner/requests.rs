@@ -229,7 +229,13 @@ impl Requests {
         response: &'a str,
     ) -> Option<(Meaning, Captures<'a>)> {
         let deployment = &self.wire.deployment;
-        let (meaning, captures) = endpoint.interpret(response)?;
+        let Some((meaning, captures)) = endpoint.interpret(response) else {
+            // Errors need no pattern, but this response claims to be a success.
+            if response.starts_with('2') {
+                self.excuse_response(endpoint, response);
+            }
+            return None;
+        };
 
         let alarms = endpoint.alarms(meaning, &captures.without_value(response));
         let known = deployment.config.findings.usual_alarms.as_ref();
@@ -237,13 +243,17 @@ impl Requests {
         deployment.survey(|usage| usage.alarms.extend(alarms));
 
         if !is_usual {
-            let node = self.wire.node;
-            let response = format_truncated(response.trim_end(), MAX_WIRE_BYTES);
-            let detail = format!("n{node} answered a {} with `{response}`", endpoint.name);
-            deployment.report(Excuse::new(Exemption::UnusualResponse, [node], detail).into());
+            self.excuse_response(endpoint, response);
             return None;
         }
         Some((meaning, captures))
+    }
+
+    fn excuse_response(&self, endpoint: &Endpoint, response: &str) {
+        let node = self.wire.node;
+        let response = format_truncated(response.trim_end(), MAX_WIRE_BYTES);
+        let detail = format!("n{node} answered a {} with `{response}`", endpoint.name);
+        self.wire.deployment.report(Excuse::new(Exemption::UnusualResponse, [node], detail).into());
     }
 
     fn handle_response(

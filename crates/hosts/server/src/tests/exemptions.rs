@@ -67,10 +67,30 @@ fn disk_error_excuses_no_memory_fault_or_runtime_error() {
         // Neither a launch script nor a signal handler can hide the fault.
         (format!("sh -c 'kill -SEGV $$'; {named}; exit 1"), "signal-11"),
         (format!("{named}; exec FIXTURE handled-fault"), "signal-4"),
+        (format!("{named}; exec FIXTURE handled-fault unblocked"), "signal-4"),
         (format!("{NIL_DEREFERENCE}; {named}; exit 2"), "runtime-nil-dereference"),
     ] {
         after_disk_error(&reaction, "").assert_fails(&format!("sut/halt#{summary}+disk-error"));
     }
+}
+
+#[test]
+fn script_that_outlives_its_child_hides_no_crash() {
+    let with = |child: &str| {
+        let steps = format!("sleep 0.11; ({child}); wait");
+        run(&scripted(&first_start(&steps), ""), 1, "", &[])
+    };
+    with("sh -c 'kill -SEGV $$'").assert_fails("sut/halt#signal-11");
+    with("echo 'panic: bad index'; exit 2").assert_fails("sut/halt#bad-index");
+
+    assert_eq!(with("echo not found; exit 1").signature(), "Pass");
+    assert_eq!(with("sh -c 'kill -KILL $$'").signature(), "Pass");
+
+    let probe = "[ -e once ] || sh -c 'kill -ILL $$'; sleep 0.01";
+    let script = format!("{probe}; {}", first_start("sleep 0.1; /bin/false; wait"));
+    let probed = run(&scripted(&script, ""), 1, "", &[]);
+    assert!(probed.log.iter().any(|line| line.contains("a child process crashed")));
+    assert_eq!(probed.signature(), "Pass");
 }
 
 #[test]
@@ -178,6 +198,7 @@ fn only_declared_exits_are_restarted() {
     with("exit 75").assert_excused(Exemption::DeclaredExit);
     with("echo the clock went back; exit 1").assert_excused(Exemption::DeclaredExit);
 
+    with("echo 'panic: bad index'; exit 75").assert_fails("sut/halt#bad-index");
     with("exit 76").assert_fails("sut/halt#exit");
     with("echo the clock went back; sleep 0.15; exit 1").assert_fails("sut/halt#exit");
     with(&format!("{NIL_DEREFERENCE}; exit 75")).assert_fails("sut/halt#runtime-nil-dereference");
@@ -225,7 +246,7 @@ fn server_that_ignores_a_stop_is_killed_but_must_recover() {
 fn joining_server_is_started_again_unless_it_has_crashed() {
     let with = |failure: &str| {
         let script = format!(
-            "[ {{id}} = 1 -o -e once ] || {{ : > once; {failure}; }}; exec FIXTURE proxy {{id}}"
+            "[ {{id}} = 1 -o -e once ] || {{ : > once; sync; {failure}; }}; exec FIXTURE proxy {{id}}"
         );
         run(
             &scripted(&script, "first = []"),
@@ -249,9 +270,11 @@ fn unusual_word_in_a_response_makes_it_unknown_unless_it_is_the_value() {
         run(&server, 1, steps, &[("limits.settle", "1s")])
     };
 
-    let unusual = with("1! timeout");
-    assert!(unusual.report.exemptions().contains_key(&Exemption::UnusualResponse));
-    assert!(!unusual.signature().starts_with("linearizable/"));
+    for body in ["1! timeout", "no terminator"] {
+        let unusual = with(body);
+        assert!(unusual.report.exemptions().contains_key(&Exemption::UnusualResponse), "{body}");
+        assert!(!unusual.signature().starts_with("linearizable/"), "{body}");
+    }
     with("error of another tenant!").assert_fails("linearizable/value-never-written");
 }
 
@@ -268,8 +291,11 @@ fn failed_task_is_reported_but_does_not_excuse_a_crash() {
     let unreachable = run(&store(request), 1, &faults, &[]);
     assert_eq!(unreachable.report.verdict.unknown_cause(), Some(UnknownCause::MissedStep));
 
-    let crashing = scripted(&first_start("sleep 0.1; exit 3"), &shell("tasks.compact", "false"));
-    run(&crashing, 1, &task.replace("100ms", "90ms"), &[]).assert_fails("sut/halt#exit");
+    let crashing = scripted(
+        &first_start("sleep 0.1; echo fatal: bad index; exit 3"),
+        &shell("tasks.compact", "false"),
+    );
+    run(&crashing, 1, &task.replace("100ms", "90ms"), &[]).assert_fails("sut/halt#bad-index");
 }
 
 #[test]
@@ -285,7 +311,7 @@ fn failover_is_aimed_at_the_busiest_server_and_a_failed_one_shows_in_every_run()
 
     let fault = "[[fault]]\ndestroy = { at = '200ms', target = 'leader' }";
     let settings =
-        [THREE_NODES, ("cluster.clients", "3"), ("workload.roam", "1"), ("limits.settle", "2s")];
+        [THREE_NODES, ("cluster.clients", "6"), ("workload.roam", "1"), ("limits.settle", "2s")];
     for seed in 1..=4 {
         let signature = run(&server, seed, fault, &settings).signature();
         assert!(signature.starts_with("liveness/"), "seed {seed}: {signature}");

@@ -299,7 +299,7 @@ fn panic_in_any_task_or_thread_fails_the_run_with_its_location() {
 
 #[test]
 fn error_halts_the_node() {
-    script(|_, _| async { Err("out of luck".into()) }).assert_fails_with("library: out of luck");
+    script(|_, _| async { Err("out of luck".into()) }).assert_fails_with("exited: out of luck");
 }
 
 #[test]

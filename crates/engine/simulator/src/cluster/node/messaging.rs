@@ -8,7 +8,7 @@ use squall_system::{Input, NodeId, Refusal, Reply, Request, RequestId};
 use super::SimNode;
 use crate::erased::Message;
 use crate::operator::OPERATOR;
-use crate::world::{ScheduledNodeEvent, World};
+use crate::world::{AcknowledgedWrite, ScheduledNodeEvent, World};
 
 /// The delay before a sender learns that a message was not delivered.
 const LOSS_REPORT_DELAY: u64 = 200_000_000;
@@ -35,12 +35,14 @@ impl SimNode {
 
     pub(super) fn reply(&mut self, world: &mut World<'_>, request: RequestId, reply: Reply) {
         self.durability.record_output();
-        if self.storage.troubles.is_unhandled()
+        if (world.has_operator() || self.storage.troubles.is_unhandled())
             && matches!(reply, Reply::Ok { .. })
             && let Some(write) =
                 self.unanswered.iter().find(|open| open.id == request && open.is_write)
         {
-            self.storage.troubles.record_acknowledged_write(write.accepted_at);
+            let accepted_at = write.accepted_at;
+            self.storage.troubles.record_acknowledged_write(accepted_at);
+            world.last_write = Some(AcknowledgedWrite { node: self.id, accepted_at });
         }
 
         self.unanswered.retain(|open| open.id != request);
@@ -76,8 +78,8 @@ impl SimNode {
         };
 
         self.charge_cpu(world, summary.bytes.into());
-        if world.has_operator() {
-            self.traffic.record_packet(world.now(), world.effective_plan.election_timeout());
+        if world.has_operator() && to != OPERATOR {
+            self.traffic.record_packet(to, world.now(), world.effective_plan.election_timeout());
         }
         if let Some(loss) = world.send((self.id, to), message, summary, report, self.cause) {
             self.report_delivery(world, to, report, false, loss);

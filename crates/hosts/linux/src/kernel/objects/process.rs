@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use libc::{CLD_EXITED, CLD_KILLED, SIGCHLD, SIGTERM};
+use libc::{CLD_EXITED, CLD_KILLED, SIGABRT, SIGCHLD, SIGTERM};
 use squall_posix::fs::Directory;
 use squall_system::Nanos;
 
@@ -18,6 +18,7 @@ use crate::kernel::{Blocked, CallState, Kernel, Wait};
 use crate::observer::PathUse;
 use crate::program::{Exit, Program};
 use crate::ptrace::core_file::StoppedProcess;
+use crate::ptrace::memory::Memory;
 use crate::ptrace::tracee::{FAULTS, HostProcess, Tracee};
 use crate::volumes::data_directory;
 
@@ -186,8 +187,15 @@ pub(crate) struct Thread {
     pub(crate) exit_futex: Pointer<u32>,
     pub(crate) robust_list: Pointer<RobustList>,
     pub(crate) cpu_time: Nanos,
-    /// The signal of the thread's latest hardware fault.
-    pub(crate) last_fault: Option<i32>,
+    pub(crate) last_fault: Option<Fault>,
+}
+
+/// A hardware fault, such as an invalid memory access.
+#[derive(Clone, Copy)]
+pub(crate) struct Fault {
+    pub(crate) signal: i32,
+    /// The stack and instruction pointers, which a signal frame stores next to each other.
+    pub(crate) place: [Address; 2],
 }
 
 impl Thread {
@@ -207,10 +215,23 @@ impl Thread {
         }
     }
 
-    /// Returns the signal of the fault whose handler the thread is running, if any. Returning from a
-    /// handler doesn't stop the thread, but it does unblock the signal.
-    pub(crate) fn fault_in_progress(&self) -> Option<i32> {
-        self.last_fault.filter(|signal| self.tracee.signal_mask().contains(*signal))
+    /// Returns the signal of the fault whose handler the thread is running, if any.
+    ///
+    /// Returning from a handler doesn't stop the thread, so this looks for the handler's traces. It
+    /// usually runs with its signal blocked, and always has the signal frame above it on its stack.
+    pub(crate) fn fault_in_progress(&self, memory: Memory) -> Option<i32> {
+        const MAX_HANDLER_STACK_BYTES: u64 = 64 << 10;
+
+        let Fault { signal, place } = self.last_fault?;
+        if self.tracee.signal_mask().contains(signal) {
+            return Some(signal);
+        }
+
+        let top = self.tracee.registers().rsp;
+        let len = (memory.region_at(top)?.end - top).min(MAX_HANDLER_STACK_BYTES);
+        let stack = memory.read_bytes(top, len).ok()?;
+        let frame = place.map(Address::to_le_bytes).concat();
+        stack.windows(frame.len()).any(|bytes| bytes == frame).then_some(signal)
     }
 
     pub(crate) fn rename(&mut self, name: &[u8]) {
@@ -257,6 +278,7 @@ impl Kernel {
         self.last_id = FIRST_ID - 1 + (earlier % MAX_PROGRAMS) as ProcessId * IDS_PER_PROGRAM;
         self.exit = None;
         self.fatal_fault = None;
+        self.failed_child = None;
         self.main = self.spawn(program)?;
         Ok(())
     }
@@ -404,6 +426,10 @@ impl Kernel {
 
         if id == self.main {
             return self.end_main_process(exit);
+        }
+
+        if self.fatal_fault.is_some() || matches!(exit, Exit::Status(1..) | Exit::Signal(SIGABRT)) {
+            self.failed_child = Some(exit);
         }
 
         self.report_exit(id, Zombie { family, event, cpu_time });

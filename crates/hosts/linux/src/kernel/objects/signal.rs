@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use libc::*;
 
-use super::process::{ChildEvent, ProcessId, Thread, ThreadId};
+use super::process::{ChildEvent, Fault, ProcessId, Thread, ThreadId};
 use crate::abi::signal::{SignalInfo, SignalSet};
 use crate::abi::{Address, Time, Timespec, USER, Wire, structs};
 use crate::kernel::{Blocked, Call, CallState, Kernel, Wait, errno};
@@ -312,7 +312,8 @@ impl Kernel {
             process.host.execute(&mut thread.tracee, SYS_rt_sigaction, &args)?;
         } else {
             process.actions.enter_handler(signal);
-            thread.last_fault = Some(signal);
+            let registers = thread.tracee.registers();
+            thread.last_fault = Some(Fault { signal, place: [registers.rsp, registers.rip] });
         }
         Ok(())
     }
