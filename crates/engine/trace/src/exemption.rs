@@ -115,6 +115,10 @@ exemptions! {
     /// If a scenario forces a new set of voters on the cluster, the writes that not all of them had
     /// committed may be lost, and the `spec` check ends. All later operations are checked as usual.
     ForcedMembership = "forced-membership",
+    /// A child process may crash before its node has ever listened or been ready, because some
+    /// servers probe their environment in that way. The server's own process may not, and neither may
+    /// a child at any later time.
+    EarlyChildCrash = "early-child-crash",
 }
 
 fields! {

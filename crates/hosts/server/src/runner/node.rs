@@ -7,7 +7,7 @@ use std::net::SocketAddrV4;
 use std::rc::Rc;
 
 use squall_linux::volumes::data_directory;
-use squall_linux::{Exit, Kernel, Machine, Observer as _, SharedRandom, StoppedProcess, WriteBack};
+use squall_linux::{Exit, Kernel, Machine, SharedRandom, StoppedProcess, WriteBack};
 use squall_posix::fs::{FileSystem, is_formatted};
 use squall_posix::net::{Network, Packet};
 use squall_system::diagnostics::format_truncated;
@@ -845,7 +845,8 @@ impl ServerNode {
             self.kernel.abort(exit);
         } else {
             self.kernel.forget_fatal_fault();
-            self.log.borrow_mut().note("a child process crashed before the server first listened");
+            let detail = "a child process crashed before the server first listened";
+            self.excuse(Exemption::EarlyChildCrash, detail);
         }
     }
 

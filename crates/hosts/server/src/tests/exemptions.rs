@@ -88,9 +88,7 @@ fn script_that_outlives_its_child_hides_no_crash() {
 
     let probe = "[ -e once ] || sh -c 'kill -ILL $$'; sleep 0.01";
     let script = format!("{probe}; {}", first_start("sleep 0.1; /bin/false; wait"));
-    let probed = run(&scripted(&script, ""), 1, "", &[]);
-    assert!(probed.log.iter().any(|line| line.contains("a child process crashed")));
-    assert_eq!(probed.signature(), "Pass");
+    run(&scripted(&script, ""), 1, "", &[]).assert_excused(Exemption::EarlyChildCrash);
 }
 
 #[test]
