@@ -62,9 +62,8 @@ function renderWhy(page) {
   if (!why) return;
   const findings = why.findings.flatMap((fact) =>
     [paragraph(collapsePadding(fact.text)), eventList(page, fact.evidence, fact.seq)]);
-  find('#cause').replaceChildren(...(findings.length || !why.needs_cause ? findings
-    : [element('p', 'No earlier cause was found.')]));
-  if (run.steps.length) find('#cause').append(element('h2', 'Evidence of the violation'));
+  find('#cause').replaceChildren(...findings);
+  if (findings.length && run.steps.length) find('#cause').append(element('h2', 'Evidence of the violation'));
   const property = why.property ? [element('p', `Violated property: ${why.property}.`)] : [];
   // A section that only repeats the numbered steps adds nothing.
   const isStep = ({ kind, seq }) => kind !== 'State' && run.steps.some(({ pos }) => run.events[pos].seq === seq);
@@ -152,7 +151,8 @@ function renderClients({ run }) {
 /** Hides the entries of the legend that can't occur in this report. */
 function renderLegend({ run }) {
   const has = { nodes: run.about.nodes.length, messages: run.messages.from.length, operations: run.operations.size,
-    files: run.diskOperations.length, faults: run.faults.length, disk: run.diskFaults.length, violation: run.about.violation };
+    files: run.diskOperations.length, faults: run.faults.length, disk: run.diskFaults.length, violation: run.about.violation,
+    terms: [...run.nodes.values()].some((states) => states.some(({ term }) => term)) };
   for (const item of document.querySelectorAll('[data-needs]')) item.hidden = !has[item.dataset.needs];
 }
 

@@ -8,9 +8,6 @@ use squall_trace::{CrashKind, Event, EventKind, text};
 
 use super::fact::{Claim, Fact};
 
-/// The text to show when an explanation has no findings.
-const NO_FINDINGS: &str = "No earlier cause was found.";
-
 /// The maximum number of characters shown of the contents of a message of an unknown kind.
 const MAX_CONTENTS_CHARS: usize = 100;
 
@@ -162,15 +159,8 @@ impl Explanation {
 
     /// Formats each finding as a paragraph.
     fn conclusions(&self, columns: usize) -> Vec<String> {
-        let mut blocks: Vec<String> = self
-            .findings
-            .iter()
-            .map(|fact| wrap(&abbreviate(&fact.to_string()), "", "", columns))
-            .collect();
-        if blocks.is_empty() && self.needs_cause {
-            blocks.push(NO_FINDINGS.to_owned());
-        }
-        blocks
+        let paragraph = |fact: &Fact| wrap(&abbreviate(&fact.to_string()), "", "", columns);
+        self.findings.iter().map(paragraph).collect()
     }
 
     /// Returns the explanation as a JSON object. Each fact has the fields `kind`, `node`, `seq`,

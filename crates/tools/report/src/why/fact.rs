@@ -135,6 +135,12 @@ claims! {
          was still not synced when the power failed.",
     OnlyDamagedFile { path: String }
         "lost data in that power failure, and only `{path}` had unsynced writes.",
+    FileNeverSynced { path: String, at: DisplayTime }
+        "had never synced `{path}` when the power failed at {at}, and names that file as it fails \
+         to start.",
+    FileTorn { path: String, at: DisplayTime }
+        "had unsynced writes to `{path}` that the power failure at {at} lost or tore, and names \
+         that file as it fails to start.",
 
     DiskDamaged { fault: &'static str } "had suffered a disk fault ({fault}) before it recovered.",
     ReadDamage { path: String, at: DisplayTime }
@@ -163,9 +169,15 @@ claims! {
         "acknowledged op {op} before any node had written it to disk, and later crashed.",
     AnsweredBeforeReplicating { op: OpId, writer: NodeId }
         "acknowledged op {op} when only n{writer} had written its value to disk.",
-    AnsweredAfterOverwrite { op: OpId, read: OpId, write: OpId }
-        "acknowledged op {op} only after op {read} had read its value and op {write} had been sent \
-         to replace it. It may have executed op {op} a second time.",
+    MayHaveRunTwice { op: OpId, read: OpId, later: OpId }
+        "had not answered op {op} when op {read} had read its value and op {later} began. The \
+         value came back after that, so op {op} may have taken effect twice.",
+    StoredTwice { op: OpId, later: OpId, path: String }
+        "appended the value of op {op} to `{path}` again after that of op {later}, although its \
+         client sent it only once, so op {op} may have taken effect twice.",
+    ServedAfterAbsence { op: OpId, absence: &'static str, since: DisplayTime, leader: NodeId, at: DisplayTime }
+        "answered op {op} after it had been {absence} since {since}, while n{leader} became the \
+         leader at {at}.",
     ServedAsOldLeader { op: OpId, term: u64, leader: NodeId, leader_term: u64 }
         "received op {op} as the leader of term {term}, although n{leader} had become the leader \
          of term {leader_term}.",

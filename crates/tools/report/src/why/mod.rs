@@ -223,15 +223,17 @@ impl<'a> Builder<'a> {
         }
         findings.extend(self.explain_recovery(cited, violation));
         findings.extend(self.explain_exit(last));
-        if findings.iter().any(Fact::is_cause) {
-            return findings;
-        }
 
-        // If a put took effect twice, no write was lost, so the other findings would mislead.
-        if let Some((write, read)) = &write_and_read
-            && let Some(repeated) = operations::repeated_put(trace, write, read)
+        // If a put took effect twice, no write was lost, so the other findings would mislead. Only
+        // a second copy on a disk outweighs another cause, though.
+        let has_cause = findings.iter().any(Fact::is_cause);
+        if let Some(repeated) = operations::repeated_put(trace, ops)
+            && (!has_cause || matches!(repeated.claim, Claim::StoredTwice { .. }))
         {
             return vec![repeated];
+        }
+        if has_cause {
+            return findings;
         }
 
         // A node may pass on wrong data, or serve a request that another node has received.
@@ -258,6 +260,10 @@ impl<'a> Builder<'a> {
         };
         let Some(crash) = trace.event(restart.step) else { return vec![restart] };
         let gap = storage::appended_after_error(trace, crash);
+        if let Some(file) = storage::unreadable_file(trace, crash, last.seq) {
+            return gap.into_iter().chain([file, restart]).collect();
+        }
+
         let damage = storage::only_damaged_file(trace, crash);
         gap.into_iter().chain([restart]).chain(damage).collect()
     }
@@ -563,7 +569,9 @@ fn server_stall_causes(
     // The message is about the first node. The others may only be waiting for it.
     let restart =
         violation.nodes.first().and_then(|node| server::failed_restart(trace, *node, end));
-    server::damage(trace, nodes, end).into_iter().chain(restart).collect()
+    let crash = restart.as_ref().and_then(|restart| trace.event(restart.step));
+    let file = crash.and_then(|crash| storage::unreadable_file(trace, crash, end));
+    server::damage(trace, nodes, end).into_iter().chain(file).chain(restart).collect()
 }
 
 /// Returns whether `event` shows that `node`, which last started in the event `start`, can't recover

@@ -1,8 +1,10 @@
 //! Finds early responses and stale reads among the operations that a violation cites.
 
+use std::collections::BTreeMap;
+
 use squall_history::{OpId, Outcome};
-use squall_system::{Op, Output, RaftEvent, ReadPath, Role, Value};
-use squall_trace::{Event, EventKind, ReplyKind};
+use squall_system::{EffectKind, NodeId, Op, Output, RaftEvent, ReadPath, Role, Value};
+use squall_trace::{Event, EventKind, FaultKind, ReplyKind};
 
 use super::fact::{Claim, DisplayTime, Fact};
 use super::index::{Trace, node_of, raft};
@@ -62,6 +64,7 @@ pub(super) fn examine(trace: Trace<'_>, ops: &[OpId]) -> Vec<Fact> {
             missed_write(read, write).or_else(|| unapplied_write(trace, read, write))
         });
         lagging
+            .or_else(|| served_after_absence(trace, read))
             .or_else(|| served_as_old_leader(trace, read))
             .or_else(|| served_without_leader(trace, read))
     });
@@ -69,49 +72,144 @@ pub(super) fn examine(trace: Trace<'_>, ops: &[OpId]) -> Vec<Fact> {
 }
 
 /// Returns the last read among `ops`, and the last write among them that completed before that read
-/// began.
+/// began. A compare-and-swap that is at fault counts as a read.
 pub(super) fn write_and_read<'a>(
     trace: Trace<'a>,
     ops: &[OpId],
 ) -> Option<(Completed<'a>, Completed<'a>)> {
     let done = ops.iter().filter_map(|op| completed(trace, *op));
-    let (reads, writes): (Vec<_>, Vec<_>) = done.partition(|done| done.op.is_read());
+    let is_read = |done: &Completed<'_>| {
+        done.op.is_read() || matches!(done.op, Op::Cas { .. }) && Some(&done.id) == ops.last()
+    };
+    let (reads, writes): (Vec<_>, Vec<_>) = done.partition(is_read);
     let read = reads.into_iter().max_by_key(|read| read.invoked.seq)?;
     let earlier = writes.into_iter().filter(|write| write.returned.seq < read.invoked.seq);
     Some((earlier.max_by_key(|write| write.invoked.seq)?, read))
 }
 
-/// Returns a fact if `read` returned the value of a put that was visible before `write` began, but
-/// that its node was still working on. That is how an internal retry appears to clients.
-pub(super) fn repeated_put(
-    trace: Trace<'_>,
-    write: &Completed<'_>,
-    read: &Completed<'_>,
-) -> Option<Fact> {
+/// Returns a fact if the last of `ops` saw the value of a put that had been replaced, and the put may
+/// have taken effect again. That is how an internal retry appears to clients.
+///
+/// Either a node has logged the put a second time, or the put was still unanswered when its value
+/// was replaced.
+pub(super) fn repeated_put(trace: Trace<'_>, ops: &[OpId]) -> Option<Fact> {
+    let read = completed(trace, *ops.last()?)?;
     let value = value_of(read.returned)?;
     let mut puts = trace.between(0..read.replied.seq).iter().filter_map(|event| {
         let EventKind::Invoke { id, op } = &event.kind else { return None };
-        matches!(&**op, Op::Put { value: own, .. } if own == value).then_some((*id, event))
+        (op.value() == Some(value) && op.key() == read.op.key()).then_some((*id, event))
     });
     let (Some((put, invoked)), None) = (puts.next(), puts.next()) else { return None };
 
     // A put that arrived several times may have been repeated by its client, and not by the node.
     let events = trace.of_operation(put);
-    let requests = events.iter().filter(|event| matches!(event.kind, EventKind::Request { .. }));
-    if requests.count() != 1 {
+    let mut requests =
+        events.iter().filter(|event| matches!(event.kind, EventKind::Request { .. }));
+    let (Some(request), None) = (requests.next(), requests.next()) else { return None };
+
+    let others: Vec<OpId> = ops.iter().copied().filter(|op| ![put, read.id].contains(op)).collect();
+    let period = trace.between(invoked.seq..read.replied.seq.max(invoked.seq));
+    if let Some(fact) = stored_twice(period, put, &others) {
+        return Some(fact);
+    }
+
+    // The cited operation that began last is the one that replaced the value, or saw it replaced.
+    let later = others.iter().filter_map(|op| completed(trace, *op));
+    let later = later.max_by_key(|later| later.invoked.seq)?;
+    let mut earlier = period.iter().take_while(|event| event.seq < later.invoked.seq);
+    let seen = earlier.clone().find(|event| value_of(event) == Some(value))?;
+    let is_answer = |event: &Event| {
+        matches!(event.kind, EventKind::Reply { result: ReplyKind::Ok, .. })
+            && event.kind.subject().op == Some(put)
+    };
+    if earlier.any(is_answer) {
         return None;
     }
 
-    let replied = events.iter().find(|event| {
-        matches!(event.kind, EventKind::Reply { result: ReplyKind::Ok, .. })
-            && event.seq > write.invoked.seq
-    })?;
-    let earlier = trace.between(invoked.seq..write.invoked.seq.max(invoked.seq));
-    let seen = earlier.iter().find(|event| value_of(event) == Some(value))?;
+    let claim = Claim::MayHaveRunTwice { op: put, read: seen.kind.subject().op?, later: later.id };
+    Some(Fact::new(request, claim).citing([seen, later.invoked]))
+}
 
-    let claim =
-        Claim::AnsweredAfterOverwrite { op: put, read: seen.kind.subject().op?, write: write.id };
-    Some(Fact::new(replied, claim).citing([seen, write.invoked]))
+/// Returns a fact if a node has appended the value of `put` to a file both before and after that of
+/// one of the `others`, without truncating or replacing the file in between.
+fn stored_twice(events: &[Event], put: OpId, others: &[OpId]) -> Option<Fact> {
+    /// The first append of the put to a file, and the append of another operation that followed it.
+    type Progress<'a> = (&'a Event, Option<(OpId, &'a Event)>);
+
+    let mut files: BTreeMap<(NodeId, &str), Progress<'_>> = BTreeMap::new();
+    for event in events {
+        let EventKind::Disk { node, act, path, values, error: None, .. } = &event.kind else {
+            continue;
+        };
+        let file = (*node, &**path);
+        let other = others.iter().find(|other| values.contains(other));
+
+        match (act, files.get_mut(&file)) {
+            (EffectKind::Append, Some((first, Some((later, between)))))
+                if values.contains(&put) =>
+            {
+                let claim = Claim::StoredTwice { op: put, later: *later, path: path.to_string() };
+                return Some(Fact::new(event, claim).citing([*first, *between]));
+            }
+            (EffectKind::Append, Some((_, between @ None))) => {
+                *between = other.map(|other| (*other, event));
+            }
+            (EffectKind::Append, None) if values.contains(&put) => {
+                files.insert(file, (event, None));
+            }
+            (EffectKind::Append | EffectKind::Sync, _) => {}
+            _ => drop(files.remove(&file)),
+        }
+    }
+    None
+}
+
+/// Returns a fact if the node that answered `read` had been paused or cut off when another node became
+/// the leader.
+fn served_after_absence(trace: Trace<'_>, read: &Completed<'_>) -> Option<Fact> {
+    let node = node_of(read.replied)?;
+    let elected = trace.between(0..read.replied.seq).iter().rfind(|event| is_election(event))?;
+    let leader = node_of(elected).filter(|leader| *leader != node)?;
+
+    let (start, absence, end) = trace.between(0..elected.seq).iter().rev().find_map(|start| {
+        let EventKind::FaultStart { fault, kind, detail } = &start.kind else { return None };
+        let is_cut =
+            [(node, leader), (leader, node)].iter().any(|link| detail.links.contains(link));
+        let absence = match kind {
+            FaultKind::Pause if detail.nodes.contains(node) => "paused",
+            FaultKind::Partition | FaultKind::Clog if is_cut => "cut off",
+            _ => return None,
+        };
+
+        let mut later = trace.between(start.seq..read.replied.seq).iter();
+        let end = later.find(|end| end.kind == EventKind::FaultEnd { fault: *fault, kind: *kind });
+        end.is_none_or(|end| end.seq > elected.seq).then_some((start, absence, end))
+    })?;
+
+    // After a restart, or once it has served another value, the node is not simply behind.
+    let back = end.map_or(read.invoked.seq, |end| end.seq).min(read.invoked.seq);
+    let has_caught_up = |event: &Event| match event.kind {
+        EventKind::Start { node: own, .. } => own == node,
+        EventKind::Return { node: own, id, .. } if own == node && value_of(event).is_some() => {
+            value_of(event) != value_of(read.returned)
+                && completed(trace, id).is_some_and(|other| other.op.key() == read.op.key())
+        }
+        _ => false,
+    };
+    if trace.between(back..read.invoked.seq).iter().any(has_caught_up) {
+        return None;
+    }
+
+    let since = DisplayTime(start.at);
+    let at = DisplayTime(elected.at);
+    let claim = Claim::ServedAfterAbsence { op: read.id, absence, since, leader, at };
+    Some(Fact::new(read.replied, claim).citing([start, elected]))
+}
+
+/// Returns `true` if a node becomes the leader in `event`.
+fn is_election(event: &Event) -> bool {
+    has_role(event, Role::Leader)
+        || matches!(raft(event), Some(RaftEvent::Role { role: Role::Leader, .. }))
 }
 
 /// Returns the value that a read has returned, if `event` is the end of one.
@@ -189,10 +287,6 @@ fn has_role(event: &Event, wanted: Role) -> bool {
 
 /// Returns a fact if the system reports its leaders, and had none while `read` was in flight.
 fn served_without_leader(trace: Trace<'_>, read: &Completed<'_>) -> Option<Fact> {
-    let is_election = |event: &Event| {
-        has_role(event, Role::Leader)
-            || matches!(raft(event), Some(RaftEvent::Role { role: Role::Leader, .. }))
-    };
     let elected = trace.between(0..read.replied.seq).iter().rfind(|event| is_election(event))?;
     let states = trace.state_before(read.invoked.seq);
     let has_leader = states.nodes().any(|(_, state)| state.role == Some(Role::Leader.name()));

@@ -58,6 +58,20 @@ fn constant_words(line: &str) -> Vec<String> {
     words.map(str::to_lowercase).collect()
 }
 
+/// Returns the position in [`PROBLEM_WORDS`] of the most severe of `words`, if any marks a problem.
+fn severity(words: &[String]) -> Option<usize> {
+    PROBLEM_WORDS.iter().position(|marks| words.iter().any(|word| marks.contains(&&**word)))
+}
+
+/// Returns the text of `event` if it is a server's exit, or a log line about a problem.
+pub(super) fn complaint(event: &Event) -> Option<&str> {
+    match &event.kind {
+        EventKind::Halt { detail, .. } | EventKind::ProgramExit { detail, .. } => Some(detail),
+        EventKind::Log { text, .. } if severity(&constant_words(text)).is_some() => Some(text),
+        _ => None,
+    }
+}
+
 /// Returns facts about the most severe and frequent problems that the `nodes` logged more than once
 /// between the time `start` and the event `end`. Each node gets its turn before another gets two.
 pub(super) fn repeated_errors(
@@ -76,9 +90,6 @@ pub(super) fn repeated_errors(
         }
     }
 
-    let severity = |words: &[String]| {
-        PROBLEM_WORDS.iter().position(|marks| words.iter().any(|word| marks.contains(&&**word)))
-    };
     let groups = groups.iter().filter(|(_, lines)| lines[0].at < lines[lines.len() - 1].at);
     let mut problems: Vec<_> = groups
         .filter_map(|((node, words), lines)| Some((severity(words)?, *node, words, lines)))

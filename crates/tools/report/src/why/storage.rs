@@ -187,6 +187,50 @@ pub(super) fn only_damaged_file(trace: Trace<'_>, crash: &Event) -> Option<Fact>
     Some(Fact::new(crash, Claim::OnlyDamagedFile { path: path.to_owned() }).citing([write]))
 }
 
+/// Returns a fact if the power failure `crash` could have damaged a file that its server then
+/// complains about, in its exit or in a log line up to the event `end`.
+pub(super) fn unreadable_file(trace: Trace<'_>, crash: &Event, end: u64) -> Option<Fact> {
+    let EventKind::Crash { node, how: CrashKind::Power, lost_bytes, torn_writes, .. } = crash.kind
+    else {
+        return None;
+    };
+    if lost_bytes == 0 && torn_writes == 0 {
+        return None;
+    }
+
+    let unsynced = UnsyncedChanges::before(trace, node, crash.seq);
+    let mut later = trace.at(node, crash.seq..end.saturating_add(1)).rev();
+    let (path, write, complaint) = later.find_map(|event| {
+        let text = super::server::complaint(event)?;
+        let words = text.split(|c: char| !c.is_alphanumeric() && !"._-/".contains(c));
+        let names: BTreeSet<&str> =
+            words.map(|word| file_name(word.trim_end_matches('.'))).collect();
+
+        // A name such as `db` or `log` is also an ordinary word, so it must come with its directory.
+        let is_named = |path: &str| match file_name(path).contains(['.', '-', '_']) {
+            true => names.contains(file_name(path)),
+            false => text.contains(&format!("/{}", file_name(path))),
+        };
+        let (path, (write, _)) = unsynced.writes.iter().find(|(path, _)| is_named(path))?;
+        Some((*path, *write, event))
+    })?;
+
+    let was_synced = |event: &Event| {
+        // A file may have been synced under an earlier name.
+        matches!(disk_operation(event), Some((EffectKind::Sync | EffectKind::Rename, file)) if file == path)
+    };
+    let at = DisplayTime(crash.at);
+    let claim = match trace.at(node, 0..crash.seq).any(was_synced) {
+        true => Claim::FileTorn { path: path.to_owned(), at },
+        false => Claim::FileNeverSynced { path: path.to_owned(), at },
+    };
+    Some(Fact::new(crash, claim).citing([write, complaint]))
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit_once('/').map_or(path, |(_, name)| name)
+}
+
 /// Returns the first event between `change` and `stop` in which the node acts as if its change to
 /// `path` were durable, for example by reporting its state as persisted.
 ///

@@ -3,7 +3,9 @@
 use squall_history::{OpId, Outcome};
 use squall_report::why::Explanation;
 use squall_system::{DiskFault, EffectKind, HaltReason, Op, Output, RaftEvent, ReadPath, Role};
-use squall_trace::{CrashKind, EventKind, Phase, ReplyKind, SystemContract, Violation};
+use squall_trace::{
+    CrashKind, EventKind, FaultDetail, FaultKind, Phase, ReplyKind, SystemContract, Violation,
+};
 
 use crate::why::builder::TraceBuilder;
 
@@ -233,7 +235,7 @@ fn value_that_returns_while_its_put_is_pending_suggests_a_second_execution() {
         trace.violation("linearizable", "stale-read", &[written, stale], &[WRITE, READ]);
         claims(&trace.verified())
     };
-    assert_eq!(explain(true), ["AnsweredAfterOverwrite"]);
+    assert_eq!(explain(true), ["MayHaveRunTwice"]);
     assert_eq!(explain(false), [""; 0]);
 }
 
@@ -335,4 +337,99 @@ fn exit_during_recovery_is_traced_to_the_last_crash_before_the_start_that_fails(
     let explanation = trace.explain(&[]);
     assert_eq!(claims(&explanation), ["FirstStartInterrupted"]);
     assert_eq!(explanation.findings[0].step, fatal);
+}
+
+#[test]
+fn put_that_is_logged_again_after_its_successor_is_named() {
+    let explain = |between: Option<EffectKind>| {
+        let mut trace = servers(1);
+        let append = |trace: &mut TraceBuilder, op| {
+            let seq = trace.write_value(1, "wal", op);
+            if let EventKind::Disk { act, .. } = &mut trace.events[seq as usize].kind {
+                *act = EffectKind::Append;
+            }
+        };
+        trace.invoke(OTHER, Op::Put { key: "x".into(), value: "2.1_".into() }, 1);
+        append(&mut trace, OTHER);
+        trace.invoke(WRITE, Op::Put { key: "x".into(), value: "1.1_".into() }, 1);
+        append(&mut trace, WRITE);
+        let synced = trace.disk(1, EffectKind::Sync, "wal");
+        trace.because(synced);
+        let written = trace.respond(WRITE, 1, ReadPath::Log, 0);
+        between.map(|act| trace.disk(1, act, "wal"));
+        append(&mut trace, OTHER);
+
+        trace.invoke(READ, Op::Get { key: "x".into() }, 1);
+        let reply = trace.reply(READ, 1, ReplyKind::Ok);
+        trace.because(reply);
+        let output = Output::Value(Some("2.1_".into()));
+        let outcome = Box::new(Outcome::Ok { output, path: ReadPath::Log, index: 0 });
+        let stale = trace.add(EventKind::Return { node: 1, id: READ, outcome });
+        trace.violation("linearizable", "stale-read", &[written, stale], &[OTHER, WRITE, READ]);
+        claims(&trace.verified())
+    };
+    assert_eq!(explain(None), ["StoredTwice"]);
+    // A follower writes an entry again after it has truncated its log.
+    assert_eq!(explain(Some(EffectKind::Truncate)), [""; 0]);
+}
+
+#[test]
+fn stale_read_names_the_fault_during_which_its_node_missed_an_election() {
+    for (script, expected) in [
+        ("pause elect end", &["ServedAfterAbsence"][..]),
+        ("cut elect", &["ServedAfterAbsence"]),
+        ("pause end elect", &[]),
+        ("pause elect end restart", &[]),
+        ("cut-others elect", &[]),
+    ] {
+        let mut trace = servers(3);
+        let mut kind = FaultKind::Pause;
+        for step in script.split(' ') {
+            let mut detail = Box::new(FaultDetail::default());
+            match step {
+                "pause" => detail.nodes.insert(1),
+                "cut" | "cut-others" => {
+                    kind = FaultKind::Partition;
+                    detail.links = vec![(2, if step == "cut" { 1 } else { 3 })];
+                }
+                _ => {}
+            }
+            trace.add(match step {
+                "elect" => EventKind::Role { node: 2, role: Role::Leader, term: None },
+                "restart" => {
+                    EventKind::Start { node: 1, incarnation: 1, reports: Default::default() }
+                }
+                "end" => EventKind::FaultEnd { fault: 1, kind },
+                _ => EventKind::FaultStart { fault: 1, kind, detail },
+            });
+        }
+        assert_eq!(claims(&lost_write(trace, "put ok")), expected, "{script}");
+    }
+}
+
+#[test]
+fn failed_start_is_traced_to_the_unsynced_file_that_the_log_complains_about() {
+    for (line, expected) in [
+        ("ERROR cannot parse /data/state/node-id: EOF", Some("FileNeverSynced")),
+        ("ERROR bad checksum in state/wal", Some("FileTorn")),
+        ("INFO opening state/wal", None),
+        ("ERROR the wal is broken", None),
+        ("ERROR cannot parse state/meta.json", None),
+    ] {
+        let mut trace = servers(1);
+        for path in ["state/wal", "state/meta.json"] {
+            trace.disk(1, EffectKind::Write, path);
+            trace.disk(1, EffectKind::Sync, path);
+        }
+        trace.disk(1, EffectKind::Write, "state/wal");
+        trace.disk(1, EffectKind::Write, "state/node-id");
+        trace.crash(1, CrashKind::Power);
+        trace.start(1, 1);
+        trace.add(EventKind::Log { node: 1, program: "".into(), text: line.into() });
+        let detail = "exit status 1".into();
+        trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
+
+        let expected: Vec<&str> = expected.into_iter().chain(["FirstStartInterrupted"]).collect();
+        assert_eq!(claims(&trace.explain(&[])), expected, "{line}");
+    }
 }

@@ -95,6 +95,7 @@ pub fn fact_holds(events: &[Event], end: u64, fact: &Fact) -> bool {
         Check::operation,
         Check::acknowledgment,
         Check::server,
+        Check::recurring_cause,
         Check::stalled_exchange,
         Check::stalled_node,
     ];
@@ -633,16 +634,6 @@ impl<'a> Check<'a> {
             Claim::InterruptedRepeatedly { .. }
             | Claim::NeverRecovered { .. }
             | Claim::FirstStartInterrupted { .. } => self.failed_restart()?,
-            &Claim::AnsweredAfterOverwrite { op, read, write } => {
-                let cited = |name, id| {
-                    let is_it = |event: &&Event| event.kind.subject().op == Some(id);
-                    self.evidence().filter(is_it).find(|event| event.kind.name() == name)
-                };
-                self.step.kind.name() == "op.reply"
-                    && self.step.kind.subject().op == Some(op)
-                    && cited("op.ok", read)?.seq < cited("op.invoke", write)?.seq
-                    && cited("op.invoke", write)?.seq < self.step.seq
-            }
             &Claim::ServedAfterElection { op, leader, at } => {
                 let is_election = |event: &Event, winner| matches!(event.kind, EventKind::Role { node, role: Role::Leader, .. } if node == winner);
                 let mut later = self.before(self.step.seq).skip(first.seq as usize);
@@ -670,6 +661,69 @@ impl<'a> Check<'a> {
                     && (own.is_leader() && own.term == Some(term))
                     && (theirs.is_leader() && theirs.term == Some(leader_term))
                     && term < leader_term
+            }
+            _ => false,
+        })
+    }
+
+    /// Checks the claims about repeated operations, absent nodes and unreadable files.
+    fn recurring_cause(&self) -> Option<bool> {
+        let [first, second, third] = self.evidence().collect::<Vec<_>>()[..] else { return None };
+        let is = |event: &Event, name, op| {
+            event.kind.name() == name && event.kind.subject().op == Some(op)
+        };
+        let is_on_file = |event: &Event, name: &str, path: &str| {
+            matches!(&event.kind, EventKind::Disk { node, path: file, error: None, .. }
+                if (event.kind.name(), *node, &**file) == (name, self.node, path))
+        };
+        let has_lost_named_file = |path: &str, at: &DisplayTime| {
+            let mut unsynced = self.before(self.step.seq).skip(first.seq as usize);
+            let name = path.rsplit('/').next().unwrap_or(path);
+            matches!(self.step.kind, EventKind::Crash { how: CrashKind::Power, .. })
+                && self.step.at == at.0
+                && ["disk.append", "disk.write"].contains(&first.kind.name())
+                && !unsynced.any(|event| is_on_file(event, "disk.sync", path))
+                && third.to_json().contains(name)
+        };
+
+        Some(match &self.fact.claim {
+            &Claim::MayHaveRunTwice { op, read, later } => {
+                let is_answer = |event: &Event| {
+                    is(event, "op.reply", op)
+                        && matches!(event.kind, EventKind::Reply { result: ReplyKind::Ok, .. })
+                };
+                is(first, "op.request", op)
+                    && is(second, "op.ok", read)
+                    && is(third, "op.invoke", later)
+                    && !self.before(third.seq).any(is_answer)
+            }
+            Claim::StoredTwice { op, later, path } => {
+                let requests = self.events.iter().filter(|event| is(event, "op.request", *op));
+                [first, second, third].iter().all(|event| is_on_file(event, "disk.append", path))
+                    && (has_value(first, *op) && has_value(second, *later) && has_value(third, *op))
+                    && requests.count() == 1
+            }
+            &Claim::ServedAfterAbsence { op, absence, since, leader, at } => {
+                let EventKind::FaultStart { fault, kind, detail } = &first.kind else {
+                    return None;
+                };
+                let is_absent = match kind.name() {
+                    "pause" => absence == "paused" && detail.nodes.contains(self.node),
+                    _ => [(self.node, leader), (leader, self.node)]
+                        .iter()
+                        .any(|link| detail.links.contains(link)),
+                };
+                let end = EventKind::FaultEnd { fault: *fault, kind: *kind };
+                is_absent
+                    && is(third, "op.reply", op)
+                    && (first.at, second.at) == (since.0, at.0)
+                    && self.model(leader, second.seq + 1).is_leader()
+                    && !self.before(second.seq).any(|event| event.kind == end)
+            }
+            Claim::FileTorn { path, at } => has_lost_named_file(path, at),
+            Claim::FileNeverSynced { path, at } => {
+                has_lost_named_file(path, at)
+                    && !self.before(self.step.seq).any(|event| is_on_file(event, "disk.sync", path))
             }
             _ => false,
         })
