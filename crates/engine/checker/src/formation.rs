@@ -8,7 +8,7 @@
 //! signature names the circumstance, as in `liveness/no-leader#first-start`.
 
 use squall_system::{DiskError, DiskFault, HaltReason, Nanos, NodeId, NodeSet, ReadPath};
-use squall_trace::{CheckId, Event, EventKind, Violation};
+use squall_trace::{CheckId, Circumstance, Event, EventKind, Violation};
 
 /// The readiness of the nodes of a run that has an operator.
 #[derive(Clone, Debug, Default)]
@@ -139,15 +139,15 @@ impl Formation {
     /// the signature of a violation.
     pub fn qualify(&self, violation: &mut Violation) {
         let circumstances = [
-            ("first-start", self.interrupted_at),
-            ("damage", self.damaged_at.filter(|_| self.has_read_damage)),
-            ("disk-error", self.disk_error_before(violation)),
+            (Circumstance::FirstStart, self.interrupted_at),
+            (Circumstance::Damage, self.damaged_at.filter(|_| self.has_read_damage)),
+            (Circumstance::DiskError, self.disk_error_before(violation)),
         ];
 
-        for (name, since) in circumstances {
+        for (circumstance, since) in circumstances {
             if since.is_some_and(|since| since <= violation.at) {
                 let separator = if violation.kind.contains('#') { '+' } else { '#' };
-                violation.kind = format!("{}{separator}{name}", violation.kind);
+                violation.kind = format!("{}{separator}{}", violation.kind, circumstance.name());
             }
         }
     }

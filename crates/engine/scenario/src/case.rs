@@ -37,7 +37,7 @@ use squall_trace::CheckId;
 
 use crate::expect::SweepExpectation;
 use crate::faults::ScriptedFault;
-use crate::scenario::Scenario;
+use crate::scenario::{Limits, Scenario};
 use crate::syntax::quantity::{format_duration, write_seed};
 
 /// The version of the case format that is written. The parser accepts any version with the same
@@ -223,7 +223,12 @@ impl Case {
         const WRITTEN_SEPARATELY: [&str; 8] =
             ["name", "about", "expect", "op", "draw", "swarm", "fault", "assert"];
 
-        let defaults = Scenario::default().to_json_document();
+        // The defaults of these limits depend on the length of the fault phase.
+        let mut defaults = Scenario::default();
+        defaults.limits.events_max = Limits::default_events_max(self.scenario.limits.duration);
+        defaults.limits.steps_max = Limits::default_steps_max(self.scenario.limits.duration);
+
+        let defaults = defaults.to_json_document();
         let document = document.as_object().expect("a scenario serializes to a table");
         let changed = document.iter().filter(|(key, value)| {
             !WRITTEN_SEPARATELY.contains(&key.as_str()) && defaults.get(key) != Some(value)

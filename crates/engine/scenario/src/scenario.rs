@@ -178,12 +178,14 @@ section! {
 impl Limits {
     /// Returns the default event limit for a fault phase of the given length. For comparison, a
     /// busy cluster of seven nodes records about 20,000 events per second.
-    pub(crate) fn default_events_max(fault_phase: Nanos) -> u64 {
+    #[must_use]
+    pub fn default_events_max(fault_phase: Nanos) -> u64 {
         (fault_phase.div_ceil(SECOND) * 500_000).max(5_000_000)
     }
 
     /// Returns the default step limit for a fault phase of the given length.
-    pub(crate) fn default_steps_max(fault_phase: Nanos) -> u64 {
+    #[must_use]
+    pub fn default_steps_max(fault_phase: Nanos) -> u64 {
         Limits::default_events_max(fault_phase) * 10
     }
 }

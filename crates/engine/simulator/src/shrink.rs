@@ -23,6 +23,9 @@
 //! may exist. Finally, the shrinker measures how far the start and duration of each fault can vary,
 //! which tells the reader which details matter.
 //!
+//! A run of a server is too expensive for thousands of attempts, so its search begins with a few
+//! educated guesses, called slices. If one of them fails for many seeds, it is the result.
+//!
 //! # Other failures
 //!
 //! A candidate with a different failure may have found a different bug. It is never adopted, but is
@@ -41,18 +44,20 @@ mod pin;
 mod random;
 mod sensitivity;
 mod settings;
+mod slice;
 mod times;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario, is_same_failure};
 use squall_system::{Digest, Nanos};
-use squall_trace::{CheckId, Event};
+use squall_trace::{CheckId, Event, EventKind};
 
 use crate::RunReport;
 use constraints::{ShrinkConstraints, could_stall_correct_system, is_stall};
 pub use deadlines::reset_short_deadline;
 use random::RandomSearch;
+use slice::{FailedRun, ReliabilityTest};
 
 /// The default budget of [`shrink`], in simulated events.
 pub const DEFAULT_BUDGET: u64 = 8_000_000;
@@ -73,7 +78,8 @@ const ATTEMPTS_PER_EVENT: u64 = 4;
 /// The most attempts that the search makes without progress.
 const MAX_ATTEMPTS: u64 = 3_000;
 
-/// The most events beyond those of the best run that a candidate is granted for its weight limit.
+/// The most events beyond those of the best run that a library's candidate is granted for its weight
+/// limit.
 const MAX_HEADROOM_EVENTS: u64 = 2_000;
 
 /// The events that a candidate is granted in addition to its headroom.
@@ -146,17 +152,26 @@ pub fn shrink(
     let before = search.best.size;
 
     let restriction = search.constraints.restriction_message();
-    if restriction.is_none() {
-        explore(&mut search);
+    let failed_run = search.failed_run.take().filter(|_| restriction.is_none());
+    let is_sliced = failed_run.is_some_and(|failed| slice::shrink(&mut search, &failed));
+    if !is_sliced {
+        if restriction.is_none() {
+            explore(&mut search);
+        }
+        tidy(&mut search);
     }
-    tidy(&mut search);
 
-    // The sensitivity analysis may exhaust the budget, but doesn't change the best run.
+    // The sensitivity analysis may exhaust the budget, but doesn't change the best run. It only tests
+    // one seed, which says little about a slice.
     let is_minimal = !search.is_stopped;
-    let timing_notes = match restriction {
-        Some(_) => Vec::new(),
-        None => sensitivity::ranges(&mut search),
-    };
+    let mut timing_notes = Vec::new();
+    if restriction.is_none() && !is_sliced {
+        timing_notes = sensitivity::ranges(&mut search);
+    }
+
+    if search.is_server && restriction.is_none() {
+        search.reset_unused_options();
+    }
 
     Ok(ShrinkResult {
         best: search.best.candidate,
@@ -337,6 +352,7 @@ pub struct ShrinkProgress<'a> {
 struct Reproduction {
     candidate: ShrinkCandidate,
     signature: String,
+    hash: u64,
     size: RunSize,
     steps: u64,
     /// The virtual time at which the run ended.
@@ -352,6 +368,7 @@ impl Reproduction {
         Reproduction {
             candidate,
             signature,
+            hash: report.hash,
             size,
             steps: report.steps,
             end: report.end_time,
@@ -370,7 +387,13 @@ struct Search<'a> {
     on_progress: &'a mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
     constraints: ShrinkConstraints,
     original: Scenario,
+    /// Whether the system is a server, whose runs are expensive.
+    is_server: bool,
+    /// The facts about a server's original run, until its slices have been tried.
+    failed_run: Option<FailedRun>,
     best: Reproduction,
+    /// The test that simplifications must pass once the best run fails for many seeds.
+    reliability: Option<ReliabilityTest>,
     /// The name of the current pass, for progress reports.
     pass: &'static str,
     runs: u64,
@@ -407,18 +430,33 @@ impl<'a> Search<'a> {
 
         let mut runs = 0;
         let mut events = 0;
+        let mut is_server = false;
+        let mut failed_run = None;
         let mut reproduce = |candidate: ShrinkCandidate| {
             let plan = crate::build_plan(&candidate.scenario, candidate.seed);
-            let report = run(&plan, &mut |_| {});
+            let mut trace = Vec::new();
+            let report = run(&plan, &mut |event| {
+                if let EventKind::Contract { contract } = &event.kind {
+                    is_server = contract.has_operator;
+                }
+                if is_server {
+                    trace.push(event.clone());
+                }
+            });
             runs += 1;
             events += report.events;
-            match report.verdict.signature() {
-                Some(found) if is_same_failure(signature, &found) => {
-                    Ok(Reproduction::new(candidate, found, &plan, &report))
-                }
-                Some(other) => Err(NotReproduced::OtherFailure(other)),
-                None => Err(NotReproduced::NoFailure(report.verdict.name())),
+
+            let Some(violation) = report.verdict.violations().first() else {
+                return Err(NotReproduced::NoFailure(report.verdict.name()));
+            };
+            let found = violation.signature();
+            if !is_same_failure(signature, &found) {
+                return Err(NotReproduced::OtherFailure(found));
             }
+
+            failed_run =
+                FailedRun::new(&candidate.scenario, &trace, violation, report.election_timeout);
+            Ok(Reproduction::new(candidate, found, &plan, &report))
         };
         let best = reproduce(short).or_else(|_| reproduce(whole))?;
 
@@ -427,6 +465,9 @@ impl<'a> Search<'a> {
             on_progress,
             constraints,
             original: best.candidate.scenario.clone(),
+            is_server,
+            failed_run,
+            reliability: None,
             pass: "initial run",
             runs,
             failing_runs: 1,
@@ -470,8 +511,30 @@ impl<'a> Search<'a> {
         if self.is_stopped || !self.tried.insert(candidate.fingerprint()) {
             return false;
         }
-        let failure = self.evaluate(candidate, weight_max);
+
+        let Some(mut test) = self.reliability.take() else {
+            let failure = self.evaluate(candidate, weight_max);
+            return self.conclude(failure);
+        };
+        let failure = test.run(self, candidate);
+        self.reliability = Some(test);
         self.conclude(failure)
+    }
+
+    /// Removes the keys that have no effect on a server. This takes one run, even after the search
+    /// has stopped.
+    fn reset_unused_options(&mut self) {
+        let mut candidate = self.best.candidate.clone();
+        settings::reset_unused(&mut candidate.scenario);
+        if candidate == self.best.candidate {
+            return;
+        }
+
+        let plan = crate::build_plan(&candidate.scenario, candidate.seed);
+        let report = self.simulate(&plan, &mut |_| {});
+        if report.verdict.signature().as_ref() == Some(&self.best.signature) {
+            self.best = Reproduction::new(candidate, self.best.signature.clone(), &plan, &report);
+        }
     }
 
     /// Returns `true` if a candidate reproduces the failure, without making it the best run.
@@ -554,15 +617,17 @@ impl<'a> Search<'a> {
         let mut plan = crate::build_plan(&candidate.scenario, candidate.seed);
         // Most passing candidates would run far longer than the failure takes.
         let limits = &mut plan.scenario.limits;
-        let headroom = weight_max.saturating_sub(self.best.size.weight()).min(MAX_HEADROOM_EVENTS);
         let events = self.best.size.events;
+        let headroom_max = if self.is_server { events / 2 } else { MAX_HEADROOM_EVENTS };
+        let headroom = weight_max.saturating_sub(self.best.size.weight()).min(headroom_max);
         limits.events_max = limits.events_max.min(events + headroom.max(events / 8) + EXTRA_EVENTS);
         let whole_run_max = limits.events_max;
         limits.events_max = whole_run_max.min(events_max);
         limits.steps_max = limits.steps_max.min(2 * self.best.steps + EXTRA_STEPS);
 
-        // In a long run, the linearizability search can take longer than the simulation.
+        // In a long run of a library, the linearizability search can take longer than the simulation.
         let skips_search = events > LONG_RUN_EVENTS
+            && !self.is_server
             && CheckId::of_signature(&self.best.signature) != Some(CheckId::Linearizable);
         if skips_search {
             limits.check_max = 1;

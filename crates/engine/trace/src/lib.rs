@@ -93,7 +93,7 @@ pub use suggest::closest_match;
 #[cfg(feature = "schema")]
 pub use trace_schema::trace_schema;
 pub use verdict::{Inconclusive, UnknownCause, Verdict};
-pub use violation::Violation;
+pub use violation::{Circumstance, Violation};
 #[cfg(feature = "zstd")]
 pub use write::zstd_encoder;
 pub use write::{CHECKPOINT_INTERVAL, TraceWriter};

@@ -212,6 +212,35 @@ impl From<&Counterexample> for Violation {
     }
 }
 
+squall_system::named! {
+    /// An earlier event that makes many servers fail in one way or another. A signature ends with
+    /// the circumstances of its failure, as in `liveness/no-leader#first-start`.
+    pub enum Circumstance {
+        /// A node's first start was interrupted.
+        FirstStart = "first-start",
+        /// A process has read a damaged file.
+        Damage = "damage",
+        /// A process has received a disk error.
+        DiskError = "disk-error",
+    }
+}
+
+impl Circumstance {
+    /// Returns the circumstances that a signature names.
+    ///
+    /// ```
+    /// use squall_trace::Circumstance;
+    ///
+    /// let found = Circumstance::of_signature("sut/halt#invalid-page+first-start");
+    /// assert_eq!(found, [Circumstance::FirstStart]);
+    /// assert_eq!(Circumstance::of_signature("sut/halt#no-damage-found"), []);
+    /// ```
+    #[must_use]
+    pub fn of_signature(signature: &str) -> Vec<Circumstance> {
+        signature.split(['#', '+']).skip(1).filter_map(Circumstance::named).collect()
+    }
+}
+
 /// Strips the `#` and source location from a signature, if it has them.
 #[must_use]
 pub fn strip_signature_location(signature: &str) -> &str {

@@ -60,7 +60,7 @@ pub(crate) fn fault_phase_operations(run: impl FnOnce(&mut dyn FnMut(&Event))) -
 }
 
 /// Renames keys to `k0`, `k1`, ... and values to `1`, `2`, ... in order of appearance.
-fn renamed(script: &[ScriptedOp]) -> Vec<ScriptedOp> {
+pub(super) fn renamed(script: &[ScriptedOp]) -> Vec<ScriptedOp> {
     let mut keys = Vec::new();
     let mut values = Vec::new();
     let index = |of: &mut Vec<Bytes>, name: &Bytes| {

@@ -1,7 +1,7 @@
 //! Shrinking passes that simplify scenario options.
 
 use serde_json::Value;
-use squall_scenario::{Scenario, parse_scenario};
+use squall_scenario::{Limits, Scenario, Workload, parse_scenario};
 use squall_system::options::{Delay, MICROSECOND, MILLISECOND};
 
 use super::{Search, ShrinkCandidate};
@@ -14,7 +14,10 @@ const SECTIONS: [&str; 5] = ["net", "disk", "node", "workload", "budget"];
 pub(super) fn simplify(search: &mut Search<'_>) {
     search.pass = "options";
 
-    let defaults = Scenario::default().to_json_document();
+    let mut defaults = Scenario::default();
+    // Another seed may need this limit, even if the best run doesn't.
+    defaults.budget.first_start = search.best.candidate.scenario.budget.first_start;
+    let defaults = defaults.to_json_document();
     for section in SECTIONS {
         let whole = |document: &mut Value| document[section] = defaults[section].clone();
         if attempt(search, whole) {
@@ -35,12 +38,37 @@ pub(super) fn simplify(search: &mut Search<'_>) {
     let buggify = Scenario::default().cluster.buggify;
     search.attempt_change(|scenario| scenario.cluster.buggify = buggify);
 
+    // Fixed latencies make the trace of a library easier to follow. For a server, they would only be
+    // three more keys.
+    if search.is_server {
+        return;
+    }
+
     let steady = |scenario: &mut Scenario| {
         scenario.net.delay = Delay::Fixed(5 * MILLISECOND);
         scenario.disk.sync = Delay::Fixed(MILLISECOND);
         scenario.disk.write = Delay::Fixed(20 * MICROSECOND);
     };
     search.attempt_change(steady);
+}
+
+/// Resets the options of a server's scenario that have no effect on its runs.
+pub(super) fn reset_unused(scenario: &mut Scenario) {
+    let defaults = Scenario::default();
+
+    // The faults have already been drawn, and a server has its own timers and snapshots.
+    scenario.theme = None;
+    scenario.budget.swarm_share = defaults.budget.swarm_share;
+    scenario.node = defaults.node;
+    scenario.limits.events_max = Limits::default_events_max(scenario.limits.duration);
+    scenario.limits.steps_max = Limits::default_steps_max(scenario.limits.duration);
+
+    // A script replaces the generator of operations.
+    if !scenario.workload.script.is_empty() {
+        let Workload { pace, keys, distribution, mix, readers, roam, .. } = defaults.workload;
+        let workload = scenario.workload.clone();
+        scenario.workload = Workload { pace, keys, distribution, mix, readers, roam, ..workload };
+    }
 }
 
 /// Applies `change` to the serialized best scenario, and tries the result if it is different and

@@ -9,10 +9,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use squall_scenario::{Case, ExpectedCaseVerdict, Plan, fault_to_json};
+use squall_scenario::{Case, ExpectedCaseVerdict, Plan, Scenario, fault_to_json};
 use squall_simulator::shrink::{
     DEFAULT_BUDGET, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult,
 };
+use squall_system::OptionValues;
 use squall_trace::{CheckId, UnknownCause, Verdict};
 
 use crate::cli::args::parse_duration;
@@ -323,8 +324,22 @@ fn candidate_case(sut: &Sut, title: &str, signature: &str, candidate: &ShrinkCan
     let plan = squall_simulator::build_plan(&candidate.scenario, candidate.seed);
     let run = (candidate.seed, plan.faults.as_slice());
     let recorded = case::origin(sut, 0, 0);
-    let case = Case::from_run(title.to_owned(), expect, &candidate.scenario, run, recorded);
+    let scenario = without_default_options(sut, &candidate.scenario);
+    let case = Case::from_run(title.to_owned(), expect, &scenario, run, recorded);
     Case { recorded: None, ..case }
+}
+
+/// Returns `scenario` without the system's own options that a seed has drawn at their defaults.
+fn without_default_options(sut: &Sut, scenario: &Scenario) -> Scenario {
+    let declared = sut.contract(scenario).settings;
+
+    let mut system_options = OptionValues::default();
+    for (key, value) in scenario.system_options.iter() {
+        if declared.option(key).is_none_or(|option| option.default != value) {
+            system_options.set(key, value);
+        }
+    }
+    Scenario { system_options, ..scenario.clone() }
 }
 
 /// Converts the smallest failing run to a case and verifies it: after a round trip through TOML,
