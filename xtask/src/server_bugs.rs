@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use xshell::{Shell, cmd};
 
-use crate::repo;
+use crate::{repo, servers};
 
 /// The number of bugs that must be found.
 const REQUIRED: usize = 6;
@@ -18,7 +18,8 @@ struct Release {
     server: &'static str,
     version: &'static str,
     source: Source,
-    bugs: &'static [Bug],
+    /// The names of the bugs in the server's lists of known failures.
+    bugs: &'static [&'static str],
 }
 
 enum Source {
@@ -31,106 +32,37 @@ enum Source {
     GoProgram(&'static str),
 }
 
-struct Bug {
-    issue: u32,
-    /// The possible starts of the failure's signature.
-    signatures: &'static [&'static str],
-    /// The circumstance at the end of the signature, if the bug needs one.
-    circumstance: Option<&'static str>,
-    /// Event filters that show the bug's cause. Each must match an event, or none if it starts with
-    /// `!`.
-    evidence: &'static [&'static str],
-}
-
-const LOST_DATA: &[&str] = &["durability/", "linearizable/"];
-
-const CIRCUMSTANCES: [&str; 2] = ["first-start", "damage"];
-
 const RELEASES: &[Release] = &[
     Release {
         server: "etcd",
         version: "3.4.23",
         source: Source::Debian("etcd-server"),
-        bugs: &[
-            Bug {
-                issue: 2877,
-                signatures: &["liveness/"],
-                circumstance: Some("first-start"),
-                evidence: &["k:log \"restarting member\" \"at commit index 0\""],
-            },
-            Bug {
-                issue: 16596,
-                // The message depends on which pages of the database's first write are missing.
-                signatures: &[
-                    "sut/halt#invalid-page-type",
-                    "sut/halt#invalid-freelist-page",
-                    "sut/halt#cannot-open-database",
-                ],
-                circumstance: Some("first-start"),
-                evidence: &["k:node.crash torn"],
-            },
-            Bug {
-                issue: 20418,
-                signatures: &["linearizable/"],
-                circumstance: None,
-                evidence: &["k:fault.start pause", "k:log \"ReadIndex response took too long\""],
-            },
-        ],
+        bugs: &["etcd-2877", "etcd-16596", "etcd-20418"],
     },
     Release {
         server: "etcd",
         version: "3.4.16",
         source: Source::CondaForge,
-        bugs: &[Bug {
-            issue: 14370,
-            signatures: LOST_DATA,
-            circumstance: None,
-            evidence: &["k:node.crash power", "!k:node.start node:n2"],
-        }],
+        bugs: &["etcd-14370"],
     },
-    Release {
-        server: "etcd",
-        version: "3.4.3",
-        source: Source::CondaForge,
-        bugs: &[Bug {
-            issue: 10219,
-            signatures: &["sut/halt#state-commit-is-out-of-range"],
-            circumstance: None,
-            evidence: &["k:log \"receiving database snapshot\""],
-        }],
-    },
+    Release { server: "etcd", version: "3.4.3", source: Source::CondaForge, bugs: &["etcd-10219"] },
     Release {
         server: "etcd",
         version: "3.5.2",
         source: Source::GoLibrary("go.etcd.io/etcd/server/v3"),
-        bugs: &[Bug {
-            issue: 14685,
-            signatures: &["convergence/"],
-            circumstance: None,
-            evidence: &["k:disk.rename db.tmp"],
-        }],
+        bugs: &["etcd-14685"],
     },
     Release {
         server: "nats",
         version: "2.12.1",
         source: Source::GoProgram("github.com/nats-io/nats-server/v2"),
-        bugs: &[Bug {
-            issue: 7549,
-            signatures: LOST_DATA,
-            circumstance: Some("damage"),
-            evidence: &["k:disk.damage-read .blk"],
-        }],
+        bugs: &["nats-7549"],
     },
     Release {
         server: "consul",
         version: "1.7.3",
         source: Source::CondaForge,
-        bugs: &[Bug {
-            issue: 15940,
-            signatures: &["liveness/no-leader"],
-            circumstance: None,
-            evidence: &["k:log \"removal of failed server\""],
-        }],
+        bugs: &["consul-15940"],
     },
 ];
 
@@ -166,50 +98,33 @@ impl ServerBugs {
     fn sweep(&self, sh: &Shell, squall: &Path, release: &Release) -> Result<usize> {
         let name = release.name();
         let description = descriptions().join(format!("{}.toml", release.server));
-        let mut missing: Vec<&Bug> = release.bugs.iter().collect();
+        sh.write_file("known-failures.toml", release.known_failures(sh)?)?;
+
+        let mut missing = release.bugs.to_vec();
         let start = repo::child_cpu_ticks()?;
         for seed in self.seed.. {
-            let number = seed.to_string();
-            let run = cmd!(sh, "{squall} run swarm --sut server:{description} --seed {number}");
-            let result = repo::summary(run.arg("--no-verify").quiet())?;
+            // A worker saves no traces, which would take further runs.
+            let seeds = format!("{seed}..{}", seed + 1);
+            let sweep = cmd!(sh, "{squall} sweep --sut server:{description} --seeds {seeds}");
+            let flags = ["--known-failures=known-failures.toml", "--verify=none", "--worker"];
+            let summary = repo::summary(sweep.args(flags).quiet())?;
             let seconds = (repo::child_cpu_ticks()? - start) / repo::TICKS_PER_SECOND;
 
-            if let Some(signature) = result["sig"].as_str() {
-                let bug = missing.iter().position(|bug| bug.explains(sh, squall, signature));
-                let issue = match bug {
-                    Some(position) => format!(", issue {}", missing.remove(position).issue),
-                    None => String::new(),
-                };
-                println!("{name}: seed {seed} after {seconds} CPU-s: {signature}{issue}");
+            let found = servers::matched_failures(&summary);
+            missing.retain(|bug| !found.contains(bug));
+            if let Some(signature) = summary["signatures"][0]["sig"].as_str() {
+                println!("{name}: seed {seed} after {seconds} CPU-s: {signature} {found:?}");
             }
 
             if missing.is_empty() || seconds >= 60 * self.minutes {
                 let seeds = seed - self.seed + 1;
                 for bug in &missing {
-                    println!(
-                        "{name}: issue {} not found in {seeds} seeds, {seconds} CPU-s",
-                        bug.issue
-                    );
+                    println!("{name}: {bug} not found in {seeds} seeds, {seconds} CPU-s");
                 }
                 break;
             }
         }
         Ok(release.bugs.len() - missing.len())
-    }
-}
-
-impl Bug {
-    /// Returns whether this bug is the cause of the latest saved failure.
-    fn explains(&self, sh: &Shell, squall: &Path, signature: &str) -> bool {
-        let holds = |filter: &&str| {
-            let positive = filter.trim_start_matches('!');
-            let inspect = cmd!(sh, "{squall} inspect latest {positive}").quiet().ignore_stderr();
-            let has_match = inspect.read().is_ok_and(|events| !events.is_empty());
-            has_match != filter.starts_with('!')
-        };
-        self.signatures.iter().any(|start| signature.starts_with(start))
-            && CIRCUMSTANCES.into_iter().find(|own| signature.contains(own)) == self.circumstance
-            && self.evidence.iter().all(holds)
     }
 }
 
@@ -220,6 +135,18 @@ fn descriptions() -> PathBuf {
 impl Release {
     fn name(&self) -> String {
         format!("{}-{}", self.server, self.version)
+    }
+
+    /// Returns the server's list of open bugs, followed by that of its fixed ones, if it has one.
+    fn known_failures(&self, sh: &Shell) -> Result<String> {
+        let lists = descriptions().join("known-failures");
+        let mut text = sh.read_file(lists.join(format!("{}.toml", self.server)))?;
+
+        let fixed = lists.join(format!("{}-fixed.toml", self.server));
+        if sh.path_exists(&fixed) {
+            text += &sh.read_file(fixed)?;
+        }
+        Ok(text)
     }
 
     /// Installs the release unless that has been done, and returns the directory of its programs.
@@ -261,5 +188,20 @@ impl Release {
             }
         }
         Ok(bin)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_bug_is_in_a_list_of_known_failures() {
+        for release in RELEASES {
+            let list = release.known_failures(&Shell::new().unwrap()).unwrap();
+            for bug in release.bugs {
+                assert!(list.contains(&format!("name = \"{bug}\"")), "{bug}");
+            }
+        }
     }
 }

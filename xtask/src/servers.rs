@@ -4,28 +4,34 @@ use std::io::Write;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use serde_json::Value;
 use xshell::{Shell, cmd};
 
 use crate::repo::{self, Unavailable};
 
-/// A server's description, a scenario with its flags, the seeds to sweep, and the signatures that
-/// must occur. Without any, the sweep must pass.
+/// A server's description, a scenario with its flags, the seeds to sweep, and the known failures that
+/// must occur. Any failure that is not in the server's list is an error.
 type Sweep = (&'static str, &'static str, &'static str, &'static [&'static str]);
 
 pub(crate) const SWEEPS: &[Sweep] = &[
     ("etcd", "swarm --set=theme=mixed", "1..21", &[]),
     ("consul", "steady", "1..3", &[]),
     ("nats", "swarm --set=theme=mixed", "1..3", &[]),
-    ("vault", "swarm", "0..5", &["linearizable/"]),
-    ("nomad", "swarm", "0..5", &["server-node-id"]),
-    ("ovsdb", "swarm --set=theme=first-start", "0..24", &["database-kv-db-ovsdb-server-does"]),
-    ("dqlite", "swarm --set=theme=first-start", "0..14", &["inconsistent-info-yaml"]),
-    ("zookeeper", "swarm", "0..5", &["find-valid-snapshots"]),
+    ("vault", "swarm", "0..10", &["deposed-node-stays-active"]),
+    ("nomad", "swarm", "0..5", &["empty-node-id"]),
+    ("ovsdb", "swarm --set=theme=first-start", "0..24", &["stopped-while-joining"]),
+    ("dqlite", "swarm --set=theme=first-start", "0..14", &["half-written-identity"]),
+    ("zookeeper", "swarm", "0..5", &["first-snapshot-not-synced"]),
     ("kafka", "swarm", "0..1", &[]),
     ("openraft-rocksdb", "partitions", "1..3", &[]),
-    ("d-engine", "swarm", "9..11", &["liveness/no-progress", "sut/halt"]),
-    ("raftexample", "raftexample/lost-writes.toml", "1..3", &["linearizable/lost-update"]),
-    ("raft-java", "raft-java/overwritten-write.toml", "1..2", &["sut/halt", "acked-write-lost"]),
+    ("d-engine", "swarm", "9..11", &["torn-log", "start-waits-for-all-peers"]),
+    ("raftexample", "raftexample/lost-writes.toml", "1..3", &["no-confirmation"]),
+    (
+        "raft-java",
+        "raft-java/overwritten-write.toml",
+        "1..2",
+        &["overwritten-write-is-acknowledged", "truncated-log-is-unreadable"],
+    ),
 ];
 
 /// The directory with the saved cases of the bugs in servers. Each name starts with a description's.
@@ -89,35 +95,47 @@ fn test_each(
     Ok(())
 }
 
-/// Checks that a server's sweep is deterministic and has the expected result.
-fn run_sweep(sh: &Shell, squall: &Path, (name, scenario, seeds, signatures): &Sweep) -> Result<()> {
+/// Checks that a server's sweep is deterministic, has no new failure, and finds the `required` ones.
+fn run_sweep(sh: &Shell, squall: &Path, (name, scenario, seeds, required): &Sweep) -> Result<()> {
     let out = repo::scratch(sh, name)?;
     let scenario = scenario.split(' ');
-    let sweep = cmd!(sh, "{squall} sweep {scenario...} --sut server:{name}.toml --seeds {seeds}");
-    let summary = repo::summary(sweep.args(["--verify=all", "--out"]).arg(out))?;
+    let list = Some(format!("known-failures/{name}.toml")).filter(|list| sh.path_exists(list));
+    let list = list.map(|list| format!("--known-failures={list}"));
 
-    // The rest of the summary includes the canary's signature.
-    let found = summary["signatures"].to_string();
-    let expected = if signatures.is_empty() { "pass" } else { "failure" };
-    let has_all = signatures.iter().all(|signature| found.contains(signature));
-    ensure!(
-        summary["conclusion"] == expected && summary["differed"] == 0 && has_all,
-        "expected {signatures:?}, but got {} with {found}; {} reruns differed",
-        summary["conclusion"],
-        summary["differed"]
-    );
+    let sweep = cmd!(sh, "{squall} sweep {scenario...} --sut server:{name}.toml --seeds {seeds}");
+    check_summary(
+        &repo::summary(sweep.args(list).args(["--verify=all", "--out"]).arg(out))?,
+        required,
+    )
+}
+
+fn check_summary(summary: &Value, required: &[&str]) -> Result<()> {
+    let groups = summary["signatures"].as_array().into_iter().flatten();
+    let new = groups.filter(|group| group["expected"] == false);
+    let new: Vec<String> =
+        new.map(|group| format!("{}: {}", group["sig"], group["reproduce"])).collect();
+    ensure!(new.is_empty(), "new failures: {}", new.join(", "));
+    ensure!(summary["conclusion"] == "pass", "the verdict is {}", summary["conclusion"]);
+
+    let found = matched_failures(summary);
+    let missing: Vec<&&str> = required.iter().filter(|name| !found.contains(name)).collect();
+    ensure!(missing.is_empty(), "these known failures were not found: {missing:?}");
     Ok(())
 }
 
-/// Checks that each saved case of a server still fails with its signature.
+/// Returns the names of the known failures that have occurred in a sweep.
+pub(crate) fn matched_failures(summary: &Value) -> Vec<&str> {
+    let entries = summary["known"].as_array().into_iter().flatten();
+    entries.filter(|entry| entry["runs"] != 0).filter_map(|entry| entry["name"].as_str()).collect()
+}
+
+/// Checks that each saved case of a server still has its failure.
 fn run_cases(sh: &Shell, squall: &Path, name: &str) -> Result<()> {
     for case in sh.read_dir(repo::root().join(CASES))? {
         let file = case.file_name().unwrap_or_default().to_string_lossy();
         if file.starts_with(&format!("{name}-")) && file.ends_with(".case.toml") {
-            let expected: toml::Table = toml::from_str(&sh.read_file(&case)?)?;
             let summary = repo::summary(cmd!(sh, "{squall} run {case}"))?;
-            let signature = expected["expect"]["sig"].as_str();
-            ensure!(summary["sig"].as_str() == signature, "{file} no longer reproduces: {summary}");
+            ensure!(summary["expected"] == true, "{file} no longer reproduces: {summary}");
         }
     }
     Ok(())
@@ -203,6 +221,22 @@ mod tests {
         let error = result.unwrap_err();
         assert!(!error.is::<Unavailable>());
         assert_eq!(error.to_string(), "these servers failed: consul, kafka");
+    }
+
+    #[test]
+    fn sweep_must_have_its_known_failures_and_no_others() {
+        let summary = |is_expected: bool, runs: u64| {
+            serde_json::json!({
+                "conclusion": if is_expected { "pass" } else { "failure" },
+                "signatures": [{ "sig": "sut/halt", "expected": is_expected }],
+                "known": [{ "name": "torn-log", "runs": runs }],
+            })
+        };
+        let error = |summary| check_summary(&summary, &["torn-log"]).unwrap_err().to_string();
+
+        check_summary(&summary(true, 1), &["torn-log"]).unwrap();
+        assert!(error(summary(false, 1)).starts_with("new failures: \"sut/halt\""));
+        assert!(error(summary(true, 0)).contains("not found"));
     }
 
     #[test]

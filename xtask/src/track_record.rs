@@ -136,8 +136,9 @@ pub(crate) fn rerun(sh: &Shell, filter: &str) -> Result<()> {
         }
 
         let summary = repo::summary(run)?;
-        let groups = summary["signatures"].as_array().into_iter().flatten();
-        let is_found = groups.chain([&summary]).any(|result| result["sig"] == **signature);
+        let mut groups = summary["signatures"].as_array().into_iter().flatten();
+        let is_found = summary["sig"] == **signature
+            || groups.any(|group| group["signatures"].get(&**signature).is_some());
         println!("{:<7} {report}", if is_found { "found" } else { "MISSING" });
         if !is_found {
             stale.push(format!("`{command}` no longer reports {signature}"));

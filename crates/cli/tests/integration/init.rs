@@ -141,7 +141,7 @@ fn system_crate_uses_given_name_and_source() {
     assert!(manifest.contains("name = \"oar-raft\"") && manifest.contains("{ path = \""));
     assert!(read("src/lib.rs").contains("Node>(\"oar-raft\""));
     assert!(read("tests/simulation.rs").contains("oar_raft::sut()"));
-    assert!(read(WORKFLOW).contains("sweep swarm scenarios/*.toml --set cluster.nodes=1 --seed"));
+    assert!(read(WORKFLOW).contains("sweep swarm scenarios/*.toml --set cluster.nodes=1 --known"));
     for (name, source, expected) in [
         ("Raft", "1", "expected a crate name"),
         ("raft", "no/where", "cannot find the squall crate"),

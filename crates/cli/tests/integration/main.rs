@@ -18,6 +18,7 @@ mod html_report;
 mod init;
 mod interrupt;
 #[cfg(unix)]
+mod known_failures;
 mod outputs;
 mod pages;
 mod replay;

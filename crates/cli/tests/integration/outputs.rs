@@ -3,6 +3,7 @@
 
 use std::fs;
 
+use crate::known_failures::pasted_entries;
 use crate::test_dir::{CompletedProcess, TestDir};
 
 /// A short scenario that fails for every seed, and that the shrinker leaves unchanged.
@@ -132,28 +133,6 @@ fn latest_is_the_first_failure_of_the_last_sweep() {
 }
 
 #[test]
-fn baseline_matches_the_scenario_and_the_system() {
-    let tmp = with_trace("baseline-scope");
-    tmp.write("other.toml", FAILING);
-    let known = run(&tmp, "sweep failing.toml --seeds 0..1 --format json").stdout;
-    tmp.write("known.json", &known);
-    tmp.write("foreign.json", known.replace(r#""system":"raft-rs""#, r#""system":"another""#));
-    let sweep = |arguments: &str| {
-        let result = run(
-            &tmp,
-            &format!("sweep failing.toml {arguments} --seeds 0..2 --chunk 1 --format json"),
-        );
-        let summary: serde_json::Value =
-            serde_json::from_str(result.stdout.lines().last().unwrap()).unwrap();
-        (result.code, ["fail", "expected"].map(|key| summary[key].as_u64().unwrap()))
-    };
-    // A known failure doesn't stop the sweep early either.
-    assert_eq!(sweep("--baseline known.json --max-fail 1"), (0, [0, 2]));
-    assert_eq!(sweep("other.toml --baseline known.json"), (100, [2, 2]));
-    assert_eq!(sweep("--baseline foreign.json"), (100, [2, 0]));
-}
-
-#[test]
 fn sweep_reports_faults_that_never_had_an_effect() {
     let tmp = TestDir::empty("no-effect");
     let swarm =
@@ -181,13 +160,14 @@ fn failing_twice() -> String {
 fn known_violation_does_not_hide_a_later_one() {
     let tmp = with_trace("hidden");
     let sweep = |flags: &str| run(&tmp, &format!("sweep failing.toml --seeds 0..1 {flags}"));
-    tmp.write("first.json", sweep("--format json").stdout);
+    let first = pasted_entries(&sweep("").stdout);
+    tmp.write("known.toml", &first);
 
     tmp.write("failing.toml", failing_twice());
-    let result = sweep("--baseline first.json");
+    let result = sweep("--known-failures known.toml");
     assert!(result.code == 100 && result.stdout.contains("too-few#crashes"), "{result:?}");
-    tmp.write("both.json", sweep("--format json").stdout);
-    assert_eq!(sweep("--baseline both.json").code, 0);
+    tmp.write("known.toml", first + &pasted_entries(&result.stdout));
+    assert_eq!(sweep("--known-failures known.toml").code, 0);
 
     let expect = "--set expect.verdict=fail --set expect.signatures=assertion/too-few#halts";
     assert_eq!(sweep(expect).code, 100);

@@ -175,3 +175,56 @@ fn saved_run_works_from_another_directory_and_break_at_writes_a_core_file() {
     let result = elsewhere.run(&["replay", trace, "--break-at", "0"]);
     assert!(result.code == 2 && result.stderr.contains("no server is running"), "{result:?}");
 }
+
+/// Returns a directory in which raftkv reads its local state, so that `lagging.toml` fails for most
+/// seeds. Its pauses are harmless.
+fn with_stale_reads(name: &str) -> TestDir {
+    let local = "GET /v1/kv/{key}?consistency=local";
+    let tmp = directory(name, |text| {
+        format!("stale-reads = false\n{}", text.replace("GET /v1/kv/{key}", local))
+    });
+    tmp.write(
+        "lagging.toml",
+        "about = 'A follower falls behind.'
+        cluster = { nodes = 3, clients = 4 }
+        net.delay = '100us'
+        disk.sync = '100us'
+        workload = { keys = 2, roam = 1, mix = { get = 3, put = 1 }, pace.closed.think = '100ms' }
+        limits.duration = '3s'
+        swarm = [{ pause = { every = '300ms', for = '1ms', target = 'any' } }]
+        fault = [{ partition = { at = '2s', for = '1s', shape = 'isolate-follower' } }]",
+    );
+    tmp
+}
+
+#[test]
+fn sweep_explains_failures_without_running_each_of_them_twice() {
+    let tmp = with_stale_reads("server-sweep");
+    let sweep =
+        "sweep lagging.toml --sut server:raftkv.toml --seeds 0..3 --verify none --format json";
+    let summary = crate::sweep::summary(&crate::sweep::run(&tmp, sweep));
+
+    assert!(summary["fail"].as_u64() > Some(1) && summary["repeated"] == 0, "{summary}");
+    let explanation = summary["signatures"][0]["explanation"].to_string();
+    assert!(explanation.contains("Requests and responses"), "{explanation}");
+}
+
+#[test]
+fn failure_shrinks_to_a_slice_that_fails_for_most_seeds() {
+    let tmp = with_stale_reads("server-slice");
+    let run =
+        "run lagging.toml --sut server:raftkv.toml --seed 1 --no-verify --set node.reset-after=0s";
+    assert_eq!(crate::sweep::run(&tmp, run).code, 100);
+
+    let shrink = "shrink latest --budget 50k -o small.case.toml --format json";
+    let result = crate::sweep::run(&tmp, shrink).json();
+    let count = |table: &str, key: &str| result[table][key].as_u64().expect(key);
+    assert!(count("before", "faults") > 5 && count("before", "operations") > 50, "{result}");
+    assert!(count("after", "faults") <= 2 && count("after", "operations") <= 15, "{result}");
+    assert!(2 * count("failure_rate", "failed") >= count("failure_rate", "seeds"), "{result}");
+
+    let case = std::fs::read_to_string(tmp.path("small.case.toml")).expect("the case was saved");
+    for key in ["roam", "pace", "reset-after", "events-max"] {
+        assert!(!case.contains(key), "{case}");
+    }
+}

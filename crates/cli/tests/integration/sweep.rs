@@ -119,27 +119,6 @@ fn passing_sweep_catches_canary_and_reuses_results() {
 }
 
 #[test]
-fn baseline_makes_known_failures_expected() {
-    let tmp = sweep_dir("baseline");
-    let line = "sweep wrong.toml --seeds 0..12 --format json";
-    let first = run(&tmp, line);
-    assert_eq!(first.code, 100, "{first:?}");
-    tmp.write("known.json", &first.stdout);
-    let again = run(&tmp, &format!("{line} --baseline known.json"));
-    assert_eq!(again.code, 0, "{again:?}");
-    let [before, after] = [summary(&first), summary(&again)];
-    assert_eq!((&after["fail"], &after["expected"]), (&0.into(), &before["fail"]));
-    // A signature that isn't in the baseline still fails the sweep.
-    tmp.write("none.json", run(&tmp, "sweep short.toml --seeds 0..3 --format json").stdout);
-    assert_eq!(run(&tmp, &format!("{line} --baseline none.json")).code, 100);
-    let result = run(&tmp, &format!("{line} --baseline short.toml"));
-    assert!(
-        result.code == 2 && result.stderr.contains("--baseline short.toml: expected"),
-        "{result:?}"
-    );
-}
-
-#[test]
 fn results_are_independent_of_jobs_and_shards() {
     let tmp = sweep_dir("same");
     let what = "wrong.toml short.toml --seeds 100..115 --chunk 2";

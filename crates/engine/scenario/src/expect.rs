@@ -35,14 +35,24 @@ pub enum SweepExpectation {
     },
 }
 
-/// Returns `true` if `signature` matches `pattern`, which is either an exact signature or a
-/// wildcard such as `linearizable/*`.
+/// Returns `true` if `signature` matches `pattern`, in which each `*` stands for any text.
+///
+/// ```
+/// use squall_scenario::signature_matches;
+///
+/// assert!(signature_matches("linearizable/*", "linearizable/stale-read"));
+/// assert!(signature_matches("sut/halt#*page*first-start", "sut/halt#bad-page-7+first-start"));
+/// assert!(!signature_matches("sut/*first-start", "sut/halt#bad-page-7"));
+/// assert!(!signature_matches("sut/halt", "sut/halt#bad-page-7"));
+/// ```
 #[must_use]
 pub fn signature_matches(pattern: &str, signature: &str) -> bool {
-    match pattern.strip_suffix('*') {
-        Some(check) => signature.starts_with(check),
-        None => pattern == signature,
-    }
+    let Some((prefix, others)) = pattern.split_once('*') else { return pattern == signature };
+    let (middle, suffix) = others.rsplit_once('*').unwrap_or(("", others));
+
+    let inner = signature.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix));
+    let Some(inner) = inner else { return false };
+    middle.split('*').try_fold(inner, |rest, part| Some(rest.split_once(part)?.1)).is_some()
 }
 
 /// Returns `true` if the signature `found` counts as the failure `expected`, which may be a
@@ -165,10 +175,11 @@ pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<String> {
     let word = |word: &str| {
         !word.is_empty() && word.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
     };
+    let pattern = |pattern: &str| word(&pattern.replace('*', "-"));
     // A kind may carry a source location, as in `sut/panic#raft-0.7.0/src/raft_log.rs:292`.
     let kind = |kind: &str| match kind.split_once('#') {
-        Some((kind, index)) => word(kind) && index.bytes().all(|b| b.is_ascii_graphic()),
-        None => kind == "*" || word(kind),
+        Some((kind, index)) => pattern(kind) && index.bytes().all(|b| b.is_ascii_graphic()),
+        None => pattern(kind),
     };
 
     let good = text.split_once('/').is_some_and(|(check, rest)| word(check) && kind(rest));

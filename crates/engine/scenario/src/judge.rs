@@ -113,9 +113,11 @@ impl Expectations {
         }
     }
 
-    /// Also allows the violations that match `pattern`, without requiring them.
-    pub fn allow(&mut self, pattern: &str) {
-        self.allowed.push(pattern.to_owned());
+    /// Counts all anomalies of linearizability and durability as one failure, as a case does; see
+    /// [`is_same_failure`].
+    #[must_use]
+    pub fn merging_anomalies(self) -> Self {
+        Expectations { merges_anomalies: true, ..self }
     }
 
     /// Returns the violations that aren't allowed, and the requirements that aren't met.
@@ -184,8 +186,7 @@ impl Case {
             }
         };
         expectations.required.extend(self.required_checks.iter().cloned().map(Requirement::Check));
-        expectations.merges_anomalies = true;
-        expectations
+        expectations.merging_anomalies()
     }
 }
 
@@ -206,7 +207,7 @@ mod tests {
 
     #[test]
     fn listed_failures_are_required_and_others_are_unexpected() {
-        let mut expectations =
+        let expectations =
             expectations("expect = { verdict = 'fail', signatures = ['a/*'], also = ['b/one'] }");
         assert_eq!(expectations.judge(&failures(&["a/any"])), Judgement::default());
 
@@ -214,9 +215,6 @@ mod tests {
         let judgement = expectations.judge(&evidence);
         assert_eq!(judgement.unexpected, ["c/new", "b/two"]);
         assert!(judgement.missed_failures().eq(["a/*"]));
-
-        expectations.allow("c/new");
-        assert_eq!(expectations.judge(&evidence).unexpected, ["b/two"]);
     }
 
     #[test]

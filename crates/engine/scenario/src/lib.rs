@@ -15,6 +15,7 @@
 //!   generates JSON schemas for editors.
 //! * [`plan`] defines the [`Plan`]: a scenario with the random choices of one seed resolved.
 //! * [`case`] defines the [`Case`]: a saved run that serves as a regression test.
+//! * [`known_failures`] defines the list of bugs that don't fail a sweep.
 //! * [`preconditions`] decides which coverage points a scenario can reach.
 //!
 //! # Examples
@@ -41,6 +42,7 @@ pub mod diagnostic;
 pub mod expect;
 pub mod faults;
 pub mod judge;
+pub mod known_failures;
 pub mod parse;
 pub mod plan;
 pub mod preconditions;
@@ -56,6 +58,7 @@ pub use diagnostic::{Diagnostic, Diagnostics};
 pub use expect::{RecoveryBounds, SweepExpectation, is_same_failure, signature_matches};
 pub use faults::*;
 pub use judge::{Evidence, Expectations, Judgement, Requirement};
+pub use known_failures::{KnownFailure, KnownFailures};
 pub use parse::case::{is_case_file, parse_case, parse_case_bytes};
 pub use parse::quantity::format_duration;
 pub use parse::settings::check_settings;

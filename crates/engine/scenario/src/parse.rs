@@ -53,7 +53,7 @@ pub fn parse_scenario_bytes(
 }
 
 /// Checks the size and encoding of a file and returns its text.
-fn decode_text<'a>(file_name: &str, bytes: &'a [u8]) -> Result<&'a str, Diagnostics> {
+pub(crate) fn decode_text<'a>(file_name: &str, bytes: &'a [u8]) -> Result<&'a str, Diagnostics> {
     if bytes.len() > MAX_SCENARIO_BYTES {
         return Err(too_large(file_name, bytes.len()));
     }
@@ -97,7 +97,7 @@ pub fn parse_scenario(
 
 /// Returns the parsed value if no errors were reported. Otherwise, returns the reader's diagnostics
 /// in source order.
-fn finish<T>(
+pub(crate) fn finish<T>(
     reader: Reader,
     read: Option<T>,
     file_name: &str,
@@ -150,7 +150,7 @@ pub fn parse_fault(document: &serde_json::Value) -> Result<ScriptedFault, Invali
 }
 
 /// Parses TOML or JSON text into a tree of values.
-fn parse_tree(file_name: &str, text: &str) -> Result<Node, Diagnostics> {
+pub(crate) fn parse_tree(file_name: &str, text: &str) -> Result<Node, Diagnostics> {
     if text.len() > MAX_SCENARIO_BYTES {
         return Err(too_large(file_name, text.len()));
     }

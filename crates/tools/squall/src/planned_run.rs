@@ -44,7 +44,7 @@ impl PlannedRun {
 
     /// Simulates the run, and also returns the lines that explain its first violation.
     pub(crate) fn explain(&self) -> (RunReport, Vec<String>) {
-        recording::run_and_explain(&|observer| self.observe(observer))
+        recording::run_and_explain(|observer| self.observe(observer))
     }
 
     /// Simulates the run, and also returns its first difference from the `earlier` events.

@@ -175,7 +175,9 @@ impl Recording {
 }
 
 /// Performs `run`, and returns its report and the lines that explain its first violation.
-pub(crate) fn run_and_explain(run: Simulate<'_>) -> (RunReport, Vec<String>) {
+pub(crate) fn run_and_explain(
+    run: impl FnOnce(&mut dyn FnMut(&Event)) -> RunReport,
+) -> (RunReport, Vec<String>) {
     let mut events = Vec::new();
     let report = DiagnosticsContext::current().with_message_contents().scope(|| {
         run(&mut |event| {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use squall_trace::Exemption;
 
-use crate::format::{COLUMNS, TEXT_COLUMN, format_thousands, wrap_text};
+use crate::format::{COLUMNS, TEXT_COLUMN, format_count, format_thousands, wrap_text};
 use crate::summary::SweepSummary;
 use crate::tables;
 
@@ -112,14 +112,22 @@ pub(crate) fn excuses_of_sweep(summary: &SweepSummary) -> Vec<String> {
     Exemption::ALL.into_iter().filter_map(describe).collect()
 }
 
-/// Returns the exemptions of a sweep as one caveat, followed by its other caveats.
+/// Returns the name of each known failure that has occurred in a sweep, with its number of runs.
+pub(crate) fn known_failures_of_sweep(summary: &SweepSummary) -> Vec<String> {
+    let matched = summary.known.iter().filter(|entry| entry.runs > 0);
+    let describe = |name, runs| format!("{name} ({})", format_count(runs, "run", "runs"));
+    matched.map(|entry| describe(&entry.name, entry.runs)).collect()
+}
+
+/// Returns the known failures and the exemptions of a sweep as one caveat each, followed by its
+/// other caveats.
 pub(crate) fn with_excuses(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> {
-    let mut caveats = of_sweep(summary, is_verbose);
-    let excuses = excuses_of_sweep(summary);
-    if !excuses.is_empty() {
-        caveats.insert(0, Caveat::sentence(format!("excused: {}", excuses.join(", "))));
-    }
-    caveats
+    let lists =
+        [("known", known_failures_of_sweep(summary)), ("excused", excuses_of_sweep(summary))];
+    let lists = lists.into_iter().filter(|(_, items)| !items.is_empty());
+    let lists =
+        lists.map(|(label, items)| Caveat::sentence(format!("{label}: {}", items.join(", "))));
+    lists.chain(of_sweep(summary, is_verbose)).collect()
 }
 
 /// Returns the caveats of a sweep, most important first.
@@ -129,8 +137,14 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     let stopped = summary.stopped.iter().map(|reason| format!("stopped: {reason}"));
     let mut caveats: Vec<Caveat> = undetected.chain(stopped).map(Caveat::sentence).collect();
 
-    let known = summary.signatures.iter().filter(|group| group.expected);
-    caveats.extend(Caveat::list("known failures", known.map(|group| &group.sig)));
+    let broad = summary.known.iter().filter(|entry| entry.hides_wrong_data);
+    let label = "without `events`, these entries hide any wrong data";
+    caveats.extend(Caveat::list(label, broad.map(|entry| &entry.name)));
+    let unmatched = summary.known.iter().filter(|entry| entry.runs == 0);
+    caveats.extend(Caveat::list("known, but never matched", unmatched.map(|entry| &entry.name)));
+    let expected =
+        summary.signatures.iter().filter(|group| group.expected && group.known.is_none());
+    caveats.extend(Caveat::list("expected failures", expected.map(|group| &group.sig)));
 
     let weak_runs = [
         ("slow-recoveries", "a healthy quorum had a long outage"),

@@ -13,6 +13,7 @@ use crate::problems::problems;
 use crate::record::CounterDistribution;
 use crate::summary::{FAILURE_TIME_BUCKET_MILLIS, FailureGroup, SweepSummary, SweepVerdict};
 use crate::tables::{self, CoverageRow, format_percent, ratio_as_ppm};
+use crate::text::ENTRY_HINT;
 
 /// The start of the page. Its content security policy forbids scripts and external resources.
 const PAGE_HEADER: &str = include_str!("html/before.html");
@@ -140,7 +141,7 @@ fn failures(summary: &SweepSummary, known: bool, pages: &BTreeMap<String, String
     let groups = summary.signatures.iter().filter(|group| group.expected == known);
     let cards = groups.enumerate().map(|(position, group)| {
         let open = if !known && position < MAX_EXPANDED { " open" } else { "" };
-        let link = pages.get(&group.sig).map_or(String::new(), |page| {
+        let link = pages.get(&group.sig).filter(|_| !known).map_or(String::new(), |page| {
             format!(" <a href=\"{}\">Open the report</a>", escape(page))
         });
         let scenarios: Vec<&str> = group.scenarios.keys().map(String::as_str).collect();
@@ -153,9 +154,9 @@ fn failures(summary: &SweepSummary, known: bool, pages: &BTreeMap<String, String
             "<details class=\"failure {}\"{open}><summary><code>{}</code><span class=\"where\">{}\
              </span><span>{} ({})</span></summary>\n<div class=\"card\"><div><p class=\"message\">{}\
              </p>{explanation}<p class=\"note\">The earliest failure is seed {} of {}.{link}</p>\
-             <pre><code class=\"language-sh\">{}</code></pre></div><div>{}{}</div></div></details>\n",
+             <pre><code class=\"language-sh\">{}</code></pre>{}</div><div>{}{}</div></div></details>\n",
             if known { "known" } else { "new" },
-            escape(&group.sig),
+            escape(group.known.as_ref().unwrap_or(&group.sig)),
             escape(&scenarios.join(", ")),
             format_count(group.seeds, "run", "runs"),
             format_percent((group.seeds, summary.run)),
@@ -163,11 +164,31 @@ fn failures(summary: &SweepSummary, known: bool, pages: &BTreeMap<String, String
             group.earliest.seed,
             escape(&group.earliest.scenario),
             escape(&group.reproduce),
+            triage(summary, group),
             failure_times(group),
             correlations(summary, group),
         )
     });
     section(if known { "Known failures" } else { "New failures" }, "", &cards.collect::<String>())
+}
+
+/// Renders the signatures of a failure if its heading doesn't give them, and then the reason why it
+/// is known, or else the entry that would make it so.
+fn triage(summary: &SweepSummary, group: &FailureGroup) -> String {
+    let note = |text: &str| format!("<p class=\"note\">{}</p>", escape(text));
+
+    let mut html = String::new();
+    if group.known.is_some() || group.signatures.len() > 1 {
+        let signatures: Vec<&str> = group.signatures.keys().map(String::as_str).collect();
+        html += &note(&format!("Signatures: {}", signatures.join(", ")));
+    }
+
+    if let Some(entry) = summary.known.iter().find(|own| Some(&own.name) == group.known.as_ref()) {
+        html += &note(&format!("Reason: {}", entry.reason));
+    } else if !group.expected {
+        html += &format!("{}<pre>{}</pre>", note(ENTRY_HINT), escape(&group.entry().join("\n")));
+    }
+    html
 }
 
 /// Renders a histogram of the simulated time to failure.

@@ -87,7 +87,8 @@ fn scenario_suite(
 
 /// Builds the test case for the check `name`. It is skipped if no run exercised the check.
 fn check_case(name: &str, scenario: &ScenarioSummary, failures: &[&FailureGroup]) -> TestCase {
-    let own: Vec<_> = failures.iter().filter(|group| check_name(group) == name).collect();
+    let own: Vec<_> =
+        failures.iter().filter(|group| failed_checks(group).any(|own| own == name)).collect();
     if own.is_empty()
         && let Some(reason) = scenario.unexercised_check_message(name)
     {
@@ -141,8 +142,7 @@ fn check_names<'a>(
     let mut names: Vec<&str> =
         checks.iter().copied().filter(|name| *name != DETERMINISM).filter(applies).collect();
 
-    for signature in failures {
-        let check = check_name(signature);
+    for check in failures.iter().flat_map(|group| failed_checks(group)) {
         if !names.contains(&check) {
             names.push(check);
         }
@@ -157,7 +157,7 @@ fn check_names<'a>(
 fn slow_recoveries(scenario: &ScenarioSummary, failures: &[&FailureGroup]) -> Vec<String> {
     let rerun = scenario.rerun.clone().unwrap_or_default();
     let found = scenario.slow.iter().map(|message| format!("{message}\n{rerun}"));
-    let runs = failures.iter().filter(|failure| check_name(failure) == RECOVERY);
+    let runs = failures.iter().filter(|failure| failed_checks(failure).any(|own| own == RECOVERY));
     let runs = runs.map(|failure| failure_description(failure, scenario));
     found.chain(runs).collect()
 }
@@ -217,8 +217,9 @@ fn skipped_case(name: &str, class: &str, reason: &str) -> TestCase {
     case
 }
 
-fn check_name(signature: &FailureGroup) -> &str {
-    signature.sig.split('/').next().unwrap_or(&signature.sig)
+/// Returns the name of the check that each of a group's signatures belongs to.
+fn failed_checks(group: &FailureGroup) -> impl Iterator<Item = &str> {
+    group.signatures.keys().filter_map(|signature| signature.split('/').next())
 }
 
 /// Formats a failure's description, ending with the command that reproduces it.

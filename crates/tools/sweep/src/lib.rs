@@ -47,6 +47,7 @@ pub mod stop_condition;
 pub mod summary;
 pub mod tables;
 pub mod text;
+pub mod triage;
 pub mod workers;
 
 pub use html::render_html;
@@ -54,9 +55,7 @@ pub use junit::render_junit;
 pub use knobs::enabled_knobs;
 pub use markdown::render_markdown;
 pub use merge::{merge_available_records, merge_records};
-pub use plan::{
-    BinaryInfo, ChunkSpec, ExpectedFailures, PlannedScenario, SweepPlan, SweepPlanError,
-};
+pub use plan::{BinaryInfo, ChunkSpec, PlannedScenario, SweepPlan, SweepPlanError};
 pub use plan::{Seeds, VerifyPolicy};
 pub use record::{
     ChunkFooter, ChunkRecord, CounterDistribution, CoverageHits, CoverageTotals, Divergence,
@@ -69,3 +68,4 @@ pub use stop_condition::StopCondition;
 pub use summary::SweepSummary;
 pub use summary::WORKER_FAILURE_SIGNATURES;
 pub use summary::summary_schema;
+pub use triage::{ExpectedFailures, failure_patterns};

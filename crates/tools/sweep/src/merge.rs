@@ -3,28 +3,28 @@
 //! The summary is a pure function of the plan, the set of records and the requested chunks. It
 //! doesn't depend on the order of the records or on which shard produced them.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use squall_scenario::{
-    Evidence, Judgement, RecoveryBounds, Requirement, Scenario, SweepExpectation,
+    Evidence, Judgement, KnownFailure, RecoveryBounds, Requirement, Scenario, SweepExpectation,
 };
 use squall_trace::{CoveragePoint, Histogram};
 
 use crate::format::format_thousands;
-use crate::plan::{
-    ChunkSpec, ExpectedFailures, PlannedScenario, SWEEP_FORMAT_VERSION, Seeds, SweepPlan,
-};
+use crate::plan::{ChunkSpec, PlannedScenario, SWEEP_FORMAT_VERSION, Seeds, SweepPlan};
 use crate::record::{ChunkFooter, ChunkRecord, FindingVerdict, SeedFinding, add_digests};
 use crate::record_set::RecordSet;
 use crate::recovery;
 use crate::recovery::RecoveryStats;
 use crate::summary::{
     CanaryResult, ChunkStatus, CoverageStep, FAILURE_TIME_BUCKET_MILLIS, FailureGroup,
-    InconclusiveGroup, KnobStats, MAX_EXAMPLE_RUNS, NondeterministicRun, RunId, ScenarioSummary,
-    SweepSummary, SweepVerdict,
+    InconclusiveGroup, KnobStats, KnownFailureCount, MAX_EXAMPLE_RUNS, NondeterministicRun, RunId,
+    ScenarioSummary, SweepSummary, SweepVerdict,
 };
 use crate::text::format_reproduce_command;
+use crate::triage::{ExpectedFailures, failure_patterns};
 
 const NANOS_PER_BUCKET: u64 = FAILURE_TIME_BUCKET_MILLIS * 1_000_000;
 
@@ -67,7 +67,7 @@ pub fn merge_available_records(set: &RecordSet<'_>, requested: &[u64]) -> SweepS
 
 fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus) -> SweepSummary {
     let plan = set.plan();
-    let expectations = set.expectations();
+    let expectations = ExpectedFailures::of(plan);
 
     let mut canary = None;
     let mut sums = vec![ChunkRecord::default(); plan.scenarios.len()];
@@ -113,6 +113,7 @@ fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus
         pass: total(|scenario| scenario.pass),
         fail: total(|scenario| scenario.fail),
         expected: total(|scenario| scenario.expected),
+        known: count_known_failures(plan, &findings),
         unknown: total(|scenario| scenario.unknown),
         repeated: sums.iter().map(|sum| sum.footer.repeated).sum(),
         differed: sums.iter().map(|sum| sum.footer.differed).sum(),
@@ -170,7 +171,7 @@ fn summarize_scenario(
     let footer = &sum.footer;
     let expected =
         sum.findings.iter().filter(|found| expectations.is_expected(found)).count() as u64;
-    let judgement = scenario.expectations().judge(&evidence(sum));
+    let judgement = planned.expectations().judge(&evidence(sum));
 
     let recoveries =
         Histogram::from_buckets(footer.recoveries.clone(), footer.slowest.map_or(0, |run| run.t));
@@ -405,59 +406,94 @@ fn to_ranges(numbers: &[u64]) -> Vec<(u64, u64)> {
     rows
 }
 
-/// Groups failures by signature. Unexpected failures come first, then the most frequent. If only
-/// some scenarios expect a signature, it is split into an expected and an unexpected group.
+/// Counts the runs that match each entry in the plan's list of known failures.
+fn count_known_failures(plan: &SweepPlan, findings: &[&SeedFinding]) -> Vec<KnownFailureCount> {
+    // Any bug that loses data has one of these signatures in some runs.
+    const WRONG_DATA: [&str; 2] = ["linearizable/stale-read", "durability/acked-write-lost"];
+
+    let count = |entry: &KnownFailure| {
+        let has_entry = |found: &&&SeedFinding| found.known.values().any(|own| *own == entry.name);
+        KnownFailureCount {
+            name: entry.name.clone(),
+            reason: entry.reason.clone(),
+            runs: findings.iter().filter(has_entry).count() as u64,
+            hides_wrong_data: entry.is_unconditional()
+                && WRONG_DATA.iter().any(|signature| entry.accepts(signature)),
+        }
+    };
+    plan.known_failures().entries().iter().map(count).collect()
+}
+
+/// The property that the runs of a [`FailureGroup`] share.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum GroupKey<'a> {
+    /// A new failure, with its signature patterns.
+    New(Vec<String>),
+    /// The name of a known failure.
+    Known(&'a str),
+    /// A signature that the scenario expects.
+    Expected(&'a str),
+}
+
+/// Groups the failed runs. New failures come first, ordered by severity and then by frequency.
 fn group_failures(
     plan: &SweepPlan,
     findings: &[&SeedFinding],
     expectations: &ExpectedFailures,
 ) -> Vec<FailureGroup> {
-    let mut groups: BTreeMap<(bool, &str), Vec<&SeedFinding>> = BTreeMap::new();
+    let mut groups: BTreeMap<GroupKey<'_>, Vec<&SeedFinding>> = BTreeMap::new();
     for finding in findings.iter().filter(|finding| finding.verdict == FindingVerdict::Fail) {
-        let is_expected = expectations.is_expected(finding);
-        groups.entry((is_expected, &finding.sig)).or_default().push(finding);
+        let key = match finding.known.get(&finding.sig) {
+            _ if !expectations.is_expected(finding) => {
+                GroupKey::New(failure_patterns(&finding.sig))
+            }
+            Some(name) => GroupKey::Known(name),
+            None => GroupKey::Expected(&finding.sig),
+        };
+        groups.entry(key).or_default().push(finding);
     }
 
-    let mut signatures: Vec<FailureGroup> =
-        groups.into_iter().map(|(key, group)| failure_group(plan, key, group)).collect();
-    signatures.sort_by(|a, b| {
-        let order = a.expected.cmp(&b.expected).then_with(|| b.seeds.cmp(&a.seeds));
-        order.then_with(|| a.sig.cmp(&b.sig))
-    });
-    signatures
+    let groups =
+        groups.into_iter().map(|(key, runs)| failure_group(plan, &key, runs, expectations));
+    let mut groups: Vec<FailureGroup> = groups.collect();
+    groups.sort_by_key(|group| (group.expected, group.severity(), Reverse(group.seeds)));
+    groups
 }
 
 fn failure_group(
     plan: &SweepPlan,
-    (is_expected, sig): (bool, &str),
+    key: &GroupKey<'_>,
     mut group: Vec<&SeedFinding>,
+    expectations: &ExpectedFailures,
 ) -> FailureGroup {
     group.sort_by_key(|finding| run_id(finding));
 
     let mut scenarios: BTreeMap<String, u64> = BTreeMap::new();
-    let mut violations: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    let mut signatures: BTreeMap<String, u64> = BTreeMap::new();
+    let mut also = BTreeSet::new();
     let mut times: BTreeMap<u64, u64> = BTreeMap::new();
     for finding in &group {
         *scenarios.entry(finding.scenario.clone()).or_default() += 1;
-        violations
-            .entry(finding.scenario.clone())
-            .or_default()
-            .extend(finding.signatures().cloned());
+        *signatures.entry(finding.sig.clone()).or_default() += 1;
+        also.extend(expectations.new_signatures(finding));
         if let Some(t) = finding.t {
             *times.entry(t / NANOS_PER_BUCKET * FAILURE_TIME_BUCKET_MILLIS).or_default() += 1;
         }
     }
+    also.retain(|signature| !signatures.contains_key(signature));
 
     // Ties go to the lowest seed, because the group is sorted.
     let timed = group.iter().filter(|finding| finding.t.is_some());
     let earliest = timed.min_by_key(|finding| finding.t).unwrap_or(&group[0]);
 
     FailureGroup {
-        sig: sig.to_owned(),
+        sig: earliest.sig.clone(),
         seeds: group.len() as u64,
-        expected: is_expected,
+        expected: !matches!(key, GroupKey::New(_)),
+        known: if let GroupKey::Known(name) = key { Some((*name).to_owned()) } else { None },
         scenarios,
-        violations,
+        signatures,
+        also,
         first: run_id(group[0]),
         earliest: run_id(earliest),
         t: earliest.t,

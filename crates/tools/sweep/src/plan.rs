@@ -15,11 +15,11 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use squall_scenario::{Evidence, Expectations, Scenario, SweepExpectation};
+use squall_scenario::{Expectations, KnownFailures, Scenario, SweepExpectation};
 use squall_system::Digest;
 use squall_trace::BuildInfo;
 
-use crate::record::{ChunkRecord, FindingVerdict, SeedFinding};
+use crate::record::ChunkRecord;
 
 pub use crate::record::SWEEP_FORMAT_VERSION;
 
@@ -65,11 +65,14 @@ pub struct SweepPlan {
     pub seeds: Seeds,
     /// The number of seeds per chunk, at least 1. A scenario's last chunk may have fewer.
     pub chunk: u64,
-    /// Selects the passing seeds that are rerun to check determinism.
+    /// Selects the seeds that are rerun to check determinism.
     pub verify: VerifyPolicy,
     /// A scenario with a known bug, run to verify that the checks work. If the sweep doesn't detect
     /// the bug, its passing results can't be trusted.
     pub canary: PlannedScenario,
+    /// The text of the list of known failures, or an empty string if there is none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    known_failures: String,
     /// A fault to inject into the workers, for testing the sweep itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker_fault: Option<String>,
@@ -93,6 +96,9 @@ pub struct PlannedScenario {
     /// contents. `None` if the system is part of the executable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<BTreeMap<String, String>>,
+    /// Whether the scenario comes from a saved case.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_case: bool,
 }
 
 /// The error returned for an invalid sweep plan.
@@ -111,6 +117,7 @@ impl PlannedScenario {
             scenario: scenario.to_json_document(),
             options: String::new(),
             program: None,
+            is_case: false,
         }
     }
 
@@ -133,6 +140,16 @@ impl PlannedScenario {
         })
     }
 
+    /// Returns the violations that the scenario allows, and the conditions that it requires.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the scenario is invalid.
+    pub(crate) fn expectations(&self) -> Expectations {
+        let expectations = self.parse().expect("the scenario was validated").expectations();
+        if self.is_case { expectations.merging_anomalies() } else { expectations }
+    }
+
     /// Returns the number of seeds within which this scenario must fail when it is used as the
     /// sweep's self-test (canary).
     fn canary_seed_limit(&self) -> Result<u64, SweepPlanError> {
@@ -143,83 +160,11 @@ impl PlannedScenario {
     }
 }
 
-/// The expected failures, which don't cause a sweep to fail.
-#[derive(Clone, Debug)]
-pub struct ExpectedFailures {
-    /// The expectations of each scenario, by name.
-    scenarios: BTreeMap<String, Expectations>,
-}
-
-impl ExpectedFailures {
-    /// Returns `true` if the run failed, and each of its violations is allowed by its scenario or is
-    /// listed in the `--baseline` file.
-    #[must_use]
-    pub fn is_expected(&self, finding: &SeedFinding) -> bool {
-        finding.verdict == FindingVerdict::Fail && self.first_new_signature(finding).is_none()
-    }
-
-    /// Allows a known failure of one scenario.
-    pub(crate) fn allow(&mut self, scenario: &str, signature: &str) {
-        self.scenarios.entry(scenario.to_owned()).or_default().allow(signature);
-    }
-
-    fn first_new_signature(&self, finding: &SeedFinding) -> Option<String> {
-        let mut evidence = Evidence::default();
-        finding.signatures().for_each(|signature| evidence.add_violation(signature));
-
-        let none = Expectations::default();
-        let expectations = self.scenarios.get(&finding.scenario).unwrap_or(&none);
-        expectations.judge(&evidence).unexpected.into_iter().next()
-    }
-
-    /// Names a failure after its first unexpected violation, so that a known violation earlier in
-    /// the run doesn't hide it.
-    #[must_use]
-    pub fn lead_with_unexpected(&self, mut finding: SeedFinding) -> SeedFinding {
-        let Some(new) = self.first_new_signature(&finding) else { return finding };
-        if new == finding.sig {
-            return finding;
-        }
-
-        // The message and the explanation describe the known violation.
-        finding.message = format!(
-            "this violation follows a known one, {}; to explain it, pass `--why {new}` to `inspect`",
-            finding.sig
-        );
-        finding.explanation.clear();
-
-        finding.also.retain(|other| *other != new);
-        finding.also.push(std::mem::replace(&mut finding.sig, new));
-        finding
-    }
-
-    /// Returns the failures in `record` that are not expected.
-    pub fn unexpected_findings(&self, record: &ChunkRecord) -> impl Iterator<Item = SeedFinding> {
-        let failed = record.findings.iter().filter(|found| found.verdict == FindingVerdict::Fail);
-        let unexpected = failed.filter(|found| !self.is_expected(found));
-        unexpected.map(|found| self.lead_with_unexpected(found.clone()))
-    }
-}
-
 /// The default number of seeds within which the canary (a scenario with a known bug) must fail.
 /// Used if the scenario has no `[expect]` table.
 const CANARY_SEEDS: u64 = 50;
 
 impl SweepPlan {
-    /// Returns the expected verdict of each scenario.
-    ///
-    /// # Panics
-    ///
-    /// Panics if one of the plan's scenarios is invalid.
-    #[must_use]
-    pub(crate) fn expectations(&self) -> ExpectedFailures {
-        let read = |planned: &PlannedScenario| {
-            let scenario = planned.parse().expect("the plan's scenarios were validated");
-            (planned.name.clone(), scenario.expectations())
-        };
-        ExpectedFailures { scenarios: self.scenarios.iter().map(read).collect() }
-    }
-
     /// Creates a plan and computes its ID. If `chunk` is `None`, the chunk size is derived from the
     /// number of seeds.
     ///
@@ -254,6 +199,7 @@ impl SweepPlan {
             chunk,
             verify,
             canary,
+            known_failures: String::new(),
             worker_fault: None,
         };
 
@@ -268,6 +214,30 @@ impl SweepPlan {
         self.worker_fault = worker_fault;
         self.plan = self.hash();
         self
+    }
+
+    /// Sets the text of the list of known failures, and recomputes the plan's ID. The list is part
+    /// of the plan because only the workers see the events that it refers to.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the list is invalid.
+    pub fn with_known_failures(mut self, text: String) -> Result<Self, SweepPlanError> {
+        self.known_failures = text;
+        self.parse_known_failures()?;
+        self.plan = self.hash();
+        Ok(self)
+    }
+
+    /// Returns the list of known failures.
+    #[must_use]
+    pub fn known_failures(&self) -> KnownFailures {
+        self.parse_known_failures().expect("the list was validated")
+    }
+
+    fn parse_known_failures(&self) -> Result<KnownFailures, SweepPlanError> {
+        KnownFailures::parse("the plan's known failures", self.known_failures.as_bytes())
+            .map_err(|errors| SweepPlanError(errors.render(false)))
     }
 
     /// Replaces the build ID, and recomputes the plan's ID.
@@ -352,6 +322,7 @@ impl SweepPlan {
             return problem(format!("scenario `{name}` is listed twice"));
         }
 
+        self.parse_known_failures()?;
         self.canary.canary_seed_limit().map(|_| ())
     }
 
@@ -544,15 +515,16 @@ impl fmt::Display for Seeds {
     }
 }
 
-/// Selects the passing seeds that are rerun in a fresh process to check determinism.
+/// Selects the seeds that are rerun in a fresh process to check determinism. New failures are
+/// rerun under any policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum VerifyPolicy {
     /// Rerun the first seed of every hundred in each scenario.
     Sample,
-    /// Rerun every passing seed.
+    /// Rerun every seed.
     All,
-    /// Rerun no passing seeds.
+    /// Rerun only new failures.
     None,
 }
 
@@ -593,7 +565,7 @@ impl Seeds {
 }
 
 impl VerifyPolicy {
-    /// Returns whether the passing seed at this index should be rerun.
+    /// Returns whether the seed at this index should be rerun.
     #[must_use]
     pub fn should_verify(self, index: u64) -> bool {
         match self {

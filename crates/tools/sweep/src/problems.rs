@@ -20,6 +20,8 @@ pub(crate) struct Problem {
     pub(crate) lines: Vec<String>,
     /// Whether the problem is a group of failed runs.
     pub(crate) is_failure: bool,
+    /// The lines of an entry that would make the problem a known failure. Empty for other problems.
+    pub(crate) entry: Vec<String>,
 }
 
 impl Problem {
@@ -94,8 +96,16 @@ fn failure(group: &FailureGroup) -> Problem {
         count => format!("{count} scenarios"),
     };
     let runs = format_count(group.seeds, "run", "runs");
+    let anomalies = match group.signatures.len() as u64 {
+        0 | 1 => String::new(),
+        count => {
+            format!(" and {}", format_count(count - 1, "similar anomaly", "similar anomalies"))
+        }
+    };
+
     Problem {
-        title: format!("{} in {runs} of {scenarios}", group.sig),
+        title: format!("{}{anomalies} in {runs} of {scenarios}", group.sig),
+        entry: group.entry(),
         scenario: group.earliest.scenario.clone(),
         message: crate::format::truncate(&group.message, MAX_MESSAGE_CHARS),
         lines: vec![group.reproduce.clone()],

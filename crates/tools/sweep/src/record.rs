@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use squall_scenario::KnownFailures;
 use squall_system::Digest;
 use squall_trace::Histogram;
 
@@ -18,7 +19,7 @@ use crate::recovery::{AvailabilityStats, SlowestRun};
 
 /// The format version of plans, records and summaries. A plan with a different major version is
 /// rejected.
-pub const SWEEP_FORMAT_VERSION: &str = "2.0";
+pub const SWEEP_FORMAT_VERSION: &str = "3.0";
 
 /// Totals for one coverage point across many runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -337,6 +338,10 @@ pub struct SeedFinding {
     /// The signatures of the run's other violations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub also: Vec<String>,
+    /// The name of the known failure that each violation is, by signature. New violations are left
+    /// out.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub known: BTreeMap<String, String>,
     /// The violation message, or the reason for the verdict.
     pub message: String,
     /// The simulated time of the failure in nanoseconds, or `None` if the run didn't complete.
@@ -376,6 +381,13 @@ impl SeedFinding {
             verdict,
             message: message.to_owned(),
             ..SeedFinding::default()
+        }
+    }
+
+    /// Marks the failure of a run whose events are lost as known, if an entry of `list` needs none.
+    pub fn match_without_events(&mut self, list: &KnownFailures) {
+        if let Some(entry) = list.find_unconditional(&self.sig) {
+            self.known.insert(self.sig.clone(), entry.name.clone());
         }
     }
 

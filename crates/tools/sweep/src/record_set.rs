@@ -12,9 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, BufRead};
 
-use crate::plan::{ChunkSpec, ExpectedFailures, SweepPlan};
+use crate::plan::{ChunkSpec, SweepPlan};
 use crate::record::{ChunkRecord, RecordAssembler, RecordLine};
-use crate::summary::SweepSummary;
 
 /// The chunk records collected for a plan, along with any conflicting or invalid ones.
 #[derive(Debug)]
@@ -28,8 +27,6 @@ pub struct RecordSet<'a> {
     /// Every distinct serialized record for each chunk whose records conflict.
     conflicting_chunks: BTreeMap<u64, BTreeSet<String>>,
     rejected_records: Vec<RejectedRecord>,
-    /// The known failures, as pairs of a scenario name and a signature.
-    baseline: BTreeSet<(String, String)>,
 }
 
 /// A record that was read but rejected. Its chunk is treated as missing.
@@ -75,38 +72,7 @@ impl<'a> RecordSet<'a> {
             partial_runs: BTreeMap::new(),
             conflicting_chunks: BTreeMap::new(),
             rejected_records: Vec::new(),
-            baseline: BTreeSet::new(),
         }
-    }
-
-    /// Marks the failures of an earlier sweep as expected if they recur in the same scenario. If
-    /// that sweep tested a different system, does nothing and returns `false`.
-    #[must_use]
-    pub fn set_baseline(&mut self, earlier: &SweepSummary) -> bool {
-        if earlier.system != self.plan.system {
-            return false;
-        }
-        for group in &earlier.signatures {
-            for (scenario, signatures) in &group.violations {
-                self.baseline.extend(signatures.iter().map(|sig| (scenario.clone(), sig.clone())));
-            }
-        }
-        true
-    }
-
-    /// Returns the expected failures, which come from the plan's scenarios and from the
-    /// `--baseline` file.
-    ///
-    /// # Panics
-    ///
-    /// Panics if one of the plan's scenarios is invalid.
-    #[must_use]
-    pub fn expectations(&self) -> ExpectedFailures {
-        let mut expectations = self.plan.expectations();
-        for (scenario, signature) in &self.baseline {
-            expectations.allow(scenario, signature);
-        }
-        expectations
     }
 
     /// Reads all records from `input`, skipping unrelated lines. Invalid records are added to the

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::{ChunkRecord, ChunkSpec, ExpectedFailures, RecordSet, SweepPlan};
+use crate::{ChunkRecord, ChunkSpec, ExpectedFailures, RecordSet, SweepPlan, failure_patterns};
 
 /// The reason a sweep stopped before running all of its seeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,8 +27,8 @@ pub struct StopCondition {
     /// failures.
     prefix: usize,
     expectations: ExpectedFailures,
-    /// The distinct signatures of the unexpected failures in the chunks examined so far.
-    signatures: BTreeSet<String>,
+    /// The signature patterns of each unexpected failure in the chunks examined so far.
+    signatures: BTreeSet<Vec<String>>,
     /// The number of distinct failure signatures after which to stop, or 0 for no limit.
     signatures_max: u64,
     /// The number of chunks that had been examined when the `--max-fail` limit was reached, or
@@ -46,7 +46,7 @@ impl StopCondition {
         let mut condition = StopCondition {
             order,
             prefix: 0,
-            expectations: set.expectations(),
+            expectations: ExpectedFailures::of(set.plan()),
             signatures: BTreeSet::new(),
             signatures_max,
             cutoff: None,
@@ -70,7 +70,7 @@ impl StopCondition {
             }
 
             let failed = self.expectations.unexpected_findings(&record);
-            self.signatures.extend(failed.map(|found| found.sig));
+            self.signatures.extend(failed.map(|found| failure_patterns(&found.sig)));
             let found = self.signatures.len() as u64;
             if self.signatures_max > 0 && found >= self.signatures_max {
                 self.cutoff = Some(self.prefix);

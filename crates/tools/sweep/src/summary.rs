@@ -85,8 +85,10 @@ pub struct SweepSummary {
     /// The number of runs that failed unexpectedly.
     pub fail: u64,
     /// The number of runs with a known failure, meaning one that the scenario expects or the
-    /// `--baseline` file lists.
+    /// `--known-failures` file lists.
     pub expected: u64,
+    /// The entries of the `--known-failures` file, in its order.
+    pub known: Vec<KnownFailureCount>,
     /// The number of inconclusive runs.
     pub unknown: u64,
     /// The number of runs that were repeated in a fresh process.
@@ -99,8 +101,8 @@ pub struct SweepSummary {
     /// The result of the canary, a scenario with a known bug that the sweep must detect. `None` if
     /// that result is missing or belongs to another shard.
     pub canary: Option<CanaryResult>,
-    /// The failures, grouped by signature. Unexpected ones come first, ordered by descending
-    /// frequency.
+    /// The failed runs, grouped by failure. Unexpected failures come first, starting with the most
+    /// serious.
     pub signatures: Vec<FailureGroup>,
     /// The inconclusive runs, grouped by reason, most frequent first.
     pub unknowns: Vec<InconclusiveGroup>,
@@ -173,20 +175,41 @@ pub struct RunId {
     pub scenario: String,
 }
 
-/// A group of failures with the same signature.
+/// An entry in the list of known failures, with the number of runs that matched it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct KnownFailureCount {
+    /// The name of the entry.
+    pub name: String,
+    /// The reason why the failure is tolerated, or a link to its report.
+    pub reason: String,
+    /// The number of runs with a violation that matched the entry.
+    pub runs: u64,
+    /// Whether the entry accepts wrong or lost data without any evidence or circumstance.
+    pub hides_wrong_data: bool,
+}
+
+/// A group of runs with the same failure: one known failure, one signature, or the anomalies of
+/// linearizability and durability in the same circumstances.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FailureGroup {
-    /// The signature, as `check/kind`.
+    /// The signature of the earliest failure, as `check/kind`.
     pub sig: String,
-    /// The number of runs that failed with this signature.
+    /// The number of runs in the group.
     pub seeds: u64,
-    /// The number of runs that failed with this signature, by scenario.
+    /// The number of runs in the group, by scenario.
     pub scenarios: BTreeMap<String, u64>,
-    /// The signatures of all violations in these runs, by scenario.
-    pub violations: BTreeMap<String, BTreeSet<String>>,
-    /// Whether this is a known failure, which the scenarios expect or the `--baseline` file lists.
-    /// Known failures don't fail the sweep.
+    /// The number of runs in the group, by the signature of their first unexpected violation, or of
+    /// their first violation if all are expected.
+    pub signatures: BTreeMap<String, u64>,
+    /// The signatures of the further unexpected violations in these runs.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub also: BTreeSet<String>,
+    /// Whether the scenarios expect this failure, or the `--known-failures` file lists it. Such
+    /// failures don't fail the sweep.
     pub expected: bool,
+    /// The name of the failure's entry in the `--known-failures` file, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub known: Option<String>,
     /// The failing run with the lowest seed.
     pub first: RunId,
     /// The run that fails earliest in simulated time, which is usually the easiest to debug. Falls

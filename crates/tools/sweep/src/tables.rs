@@ -192,7 +192,8 @@ pub fn knob_correlations(summary: &SweepSummary) -> Vec<KnobCorrelation> {
         for scenario in &summary.scenarios {
             let fails = signature.scenarios.get(&scenario.name).copied().unwrap_or(0);
             for (name, knob) in &scenario.knobs {
-                let failing = knob.failing.get(&signature.sig).copied().unwrap_or(0);
+                let own = signature.signatures.keys().filter_map(|own| knob.failing.get(own));
+                let failing = own.sum::<u64>().min(fails);
                 let others = scenario.run.saturating_sub(knob.seeds);
                 let correlation = KnobCorrelation {
                     scenario: scenario.name.clone(),

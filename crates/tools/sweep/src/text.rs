@@ -12,6 +12,10 @@ use crate::tables::{self, CoverageRow};
 /// The number of lines that problems may take without `--verbose`. The first one is always shown.
 const MAX_PROBLEM_LINES: usize = 12;
 
+/// The sentence that introduces the entries for the list of known failures.
+pub(crate) const ENTRY_HINT: &str =
+    "To tolerate a failure, add its entry to your --known-failures file:";
+
 /// The width of the coverage table's first column, which holds a point's name and its counts.
 const COUNTS_WIDTH: usize = 54;
 
@@ -58,6 +62,10 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
         text.push('\n');
     }
 
+    let known = caveats::known_failures_of_sweep(summary);
+    if !known.is_empty() {
+        text += &format!("   known  {}\n", wrap_text(&known.join(", "), TEXT_COLUMN, TEXT_COLUMN));
+    }
     text += &render_excuses(&caveats::excuses_of_sweep(summary));
     text += &render_caveats(&caveats::of_sweep(summary, is_verbose), is_verbose);
     text + &format!("{label}  {}\n", wrap_text(&format_totals(summary), TEXT_COLUMN, TEXT_COLUMN))
@@ -79,20 +87,32 @@ pub(crate) fn format_totals(summary: &SweepSummary) -> String {
     )
 }
 
+/// Formats as many problems as fit, followed by their entries for the list of known failures.
 fn format_problems(problems: &[Problem], is_verbose: bool) -> String {
     let mut text = String::new();
-    for (shown, problem) in problems.iter().enumerate() {
-        let mut block =
-            format!("\n  {}\n    {}\n", problem.title, wrap_text(&problem.message, 4, 4));
+    let mut shown = 0;
+    for problem in problems {
+        let title = wrap_text(&problem.title, 2, 4);
+        let mut block = format!("\n  {title}\n    {}\n", wrap_text(&problem.message, 4, 4));
         block.extend(problem.lines.iter().map(|line| format!("    {line}\n")));
 
         let lines = text.lines().count() + block.lines().count();
         if shown > 0 && !is_verbose && lines > MAX_PROBLEM_LINES {
-            let more =
-                format_count((problems.len() - shown) as u64, "more problem", "more problems");
-            return format!("{text}\n  -v and the HTML report list {more}\n");
+            break;
         }
         text += &block;
+        shown += 1;
+    }
+
+    if shown < problems.len() {
+        let more = format_count((problems.len() - shown) as u64, "more problem", "more problems");
+        text += &format!("\n  -v and the HTML report list {more}\n");
+    }
+
+    let entries = problems[..shown].iter().flat_map(|problem| &problem.entry);
+    let entries: String = entries.map(|line| format!("    {line}\n")).collect();
+    if !entries.is_empty() {
+        text += &format!("\n  {ENTRY_HINT}\n{entries}");
     }
     text
 }

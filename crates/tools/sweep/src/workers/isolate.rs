@@ -141,5 +141,6 @@ fn record_for_dead_process(
     let mut finding = SeedFinding::new(chunk, &planned.name, seed, verdict, cause);
     sig.unwrap_or_default().clone_into(&mut finding.sig);
     finding.knobs.clone_from(&knobs);
+    finding.match_without_events(&plan.known_failures());
     RunRecord { finding: Some(finding), ..RunRecord::new(seed, knobs) }
 }

@@ -530,3 +530,40 @@ fn seeds_of_a_separate_program_are_saved_one_by_one() {
     assert_eq!(chunk_size(Some([].into()), 4000), 1);
     assert_eq!(chunk_size(Some([].into()), 100_000), 10);
 }
+
+#[test]
+fn failures_are_ordered_by_severity_and_anomalies_count_as_one() {
+    let signatures = [
+        "sut/halt#torn+first-start",
+        "sut/halt#torn+first-start",
+        "durability/acked-write-lost#damage",
+        "liveness/no-leader",
+        "liveness/no-leader",
+        "sut/halt#disk-error",
+        "linearizable/stale-read",
+        "durability/acked-write-lost",
+    ];
+    let count = signatures.len() as u64;
+    let plan = plan(&["a"], Seeds::Range { first: 0, end: count }, count);
+    let mut record = plan.empty_record(0, 0);
+    for (seed, signature) in (0..).zip(signatures) {
+        let finding = SeedFinding::new(0, "a", seed, FindingVerdict::Fail, "failed");
+        let finding = Some(SeedFinding { sig: signature.to_owned(), ..finding });
+        record.push_run(RunRecord { finding, ..RunRecord::new(seed, BTreeSet::new()) });
+    }
+
+    let summary = summarize(&plan, &[record.to_json_lines()]);
+    let groups: Vec<_> = summary.failures().map(|group| (&*group.sig, group.seeds)).collect();
+    let expected = [
+        ("linearizable/stale-read", 2),
+        ("sut/halt#disk-error", 1),
+        ("liveness/no-leader", 2),
+        ("durability/acked-write-lost#damage", 1),
+        ("sut/halt#torn+first-start", 2),
+    ];
+    assert_eq!(groups, expected);
+
+    let text = render_summary(&summary, "FAIL", true);
+    assert!(text.contains("stale-read and 1 similar anomaly in 2 runs"), "{text}");
+    assert!(text.contains(r#"["linearizable/*damage", "durability/*damage"]"#), "{text}");
+}

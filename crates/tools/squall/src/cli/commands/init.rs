@@ -288,8 +288,14 @@ fn repository_files(workflow: Option<String>, options: &[OptionSpec]) -> Files {
         file(SCENARIO, include_str!("init/scenario.toml")),
         file("scenarios/scenario.schema.json", schema + "\n"),
     ];
-    files.extend(workflow.map(|text| file(WORKFLOW, text)));
+    files.extend(workflow.into_iter().flat_map(sweep_files));
     files
+}
+
+/// Returns a workflow that sweeps, and the list of known failures that it uses.
+fn sweep_files(workflow: String) -> Files {
+    let known_failures = include_str!("init/known-failures.toml");
+    vec![file(WORKFLOW, workflow), file("known-failures.toml", known_failures)]
 }
 
 /// Returns the files for `--server`.
@@ -298,7 +304,7 @@ fn server_files(squall: Option<&str>) -> Result<Files, CommandError> {
     let mut files =
         vec![file("server.toml", squall_server::EXAMPLE), file("server.schema.json", schema)];
     if let Some(url) = squall {
-        files.push(file(WORKFLOW, workflow::for_server(&Revision::head_of(url)?)));
+        files.extend(sweep_files(workflow::for_server(&Revision::head_of(url)?)));
     }
     Ok(files)
 }

@@ -159,7 +159,10 @@ impl ReplayResult<'_> {
             let problem = match was == now {
                 true => format!("the system has changed, and the verdict is still {now}"),
                 false => {
-                    format!("does not reproduce: expected {was}, but the verdict is now {now}")
+                    format!(
+                        "does not reproduce: expected {was}, but the verdict is now {now}; a trace \
+                         has only one seed, so it takes a saved case to verify a fix"
+                    )
                 }
             };
             return format::wrap_lines(&format!(

@@ -21,7 +21,7 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use squall_sweep::stop_condition::{StopCondition, StopReason};
-use squall_sweep::{ChunkRecord, ChunkSpec, RecordSet, Shard, SweepPlan};
+use squall_sweep::{ChunkRecord, ChunkSpec, ExpectedFailures, RecordSet, Shard, SweepPlan};
 
 pub(crate) use args::{MergeArgs, PlanArgs, SweepArgs, SweepStatusArgs};
 pub(crate) use merge::{merge, status};
@@ -51,7 +51,6 @@ const TICK: Duration = Duration::from_millis(100);
 pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let (plan, description) = load_plan(args, context)?;
-    args.reports.check()?;
     let shard = shard(args)?;
     if shard.count() > 1 && args.plan.is_none() && args.what.has_random_seed() {
         return Err(CommandError::bad_input(
@@ -116,7 +115,7 @@ fn input_files(args: &SweepArgs) -> Vec<PathBuf> {
     inputs
 }
 
-/// Returns the saved results that the sweep resumes from, with the baseline applied.
+/// Returns the saved results that the sweep resumes from.
 fn load_earlier_results<'a>(
     args: &SweepArgs,
     sink: &RecordSink,
@@ -124,7 +123,6 @@ fn load_earlier_results<'a>(
     shard: Shard,
 ) -> Result<RecordSet<'a>, CommandError> {
     let mut set = RecordSet::new(plan);
-    args.reports.apply_baseline(&mut set)?;
 
     // The plan identifies a separate program, but not the files that the program loads.
     if plan.tests_external_program() && !args.resume {
@@ -301,7 +299,7 @@ fn run(
     let plan = set.plan();
     let (total, found) = stop.run_counts(plan, set);
     let mut progress =
-        SweepProgress::begin(args.progress, color, set.expectations(), (total, found));
+        SweepProgress::begin(args.progress, color, ExpectedFailures::of(plan), (total, found));
     if found > 0 {
         progress.println(&format!(" resumed  {found} of {total} runs were already complete"));
     }

@@ -6,15 +6,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::{Command, abort};
 use std::time::Instant;
 
-use squall_scenario::Scenario;
+use squall_scenario::{KnownFailures, Scenario};
 use squall_simulator::RunReport;
 use squall_sweep::caveats::WORKAROUNDS;
 use squall_sweep::record::RunRecord;
 use squall_sweep::workers::protocol::{Job, RunName, SeedsRequest};
 use squall_sweep::{
-    ChunkRecord, ChunkSpec, CoverageHits, Divergence, FindingVerdict, PlannedScenario, SeedFinding,
-    SweepPlan,
+    ChunkRecord, ChunkSpec, CoverageHits, Divergence, ExpectedFailures, FindingVerdict,
+    PlannedScenario, SeedFinding, SweepPlan,
 };
+use squall_trace::Event;
 
 use crate::cli::context::Context;
 use crate::cli::execution::record::TraceDifference;
@@ -23,6 +24,7 @@ use crate::cli::input::find::{self, LoadedScenario};
 use crate::cli::printing::format;
 use crate::cli::printing::output::CommandError;
 use crate::planned_run::PlannedRun;
+use crate::recording;
 
 /// Checks that the configuration of the system under test for a scenario hasn't changed since the
 /// sweep plan was created.
@@ -64,6 +66,8 @@ pub(crate) struct ChunkRunner<'a> {
     plan: SweepPlan,
     scenarios: Vec<LoadedScenario>,
     canary: LoadedScenario,
+    known_failures: KnownFailures,
+    expected: ExpectedFailures,
     fault: WorkerFault,
 }
 
@@ -80,6 +84,8 @@ impl<'a> ChunkRunner<'a> {
             context,
             scenarios: plan.scenarios.iter().map(load).collect::<Result<_, _>>()?,
             canary: find::planned_scenario(&plan.canary, context)?,
+            known_failures: plan.known_failures(),
+            expected: ExpectedFailures::of(&plan),
             fault: WorkerFault::parse(plan.worker_fault.as_deref())
                 .map_err(CommandError::bad_input)?,
             plan,
@@ -123,8 +129,11 @@ impl<'a> ChunkRunner<'a> {
         Ok(record)
     }
 
-    /// Runs one seed. If the seed fails or `--verify` selects it, reruns it in a fresh process to
-    /// check determinism.
+    /// Runs one seed, and reruns it in a fresh process to check determinism if `--verify` selects it.
+    ///
+    /// A new failure is rerun too, which also yields its explanation. For a separate program, that
+    /// would take too long. Its only run is explained instead, and the parent process verifies the
+    /// few runs whose traces it saves.
     fn run(
         &self,
         chunk: u64,
@@ -136,11 +145,22 @@ impl<'a> ChunkRunner<'a> {
         let planned = loaded.plan(seed, &self.plan.set);
         let mut run = RunRecord::new(seed, squall_sweep::enabled_knobs(&planned.plan));
 
+        let is_expensive = self.plan.tests_external_program();
+        let mut matcher = self.known_failures.matcher();
         let done = catch_unwind(AssertUnwindSafe(|| {
             self.fault.trigger(seed);
-            planned.report()
+            let mut simulate = |observer: &mut dyn FnMut(&Event)| {
+                planned.observe(&mut |event| {
+                    matcher.observe(event);
+                    observer(event);
+                })
+            };
+            match is_expensive {
+                true => recording::run_and_explain(simulate),
+                false => (simulate(&mut |_| {}), Vec::new()),
+            }
         }));
-        let Ok(report) = done else {
+        let Ok((report, explanation)) = done else {
             let mut panicked =
                 SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Fail, &PANIC.take());
             "simulator/panicked".clone_into(&mut panicked.sig);
@@ -151,10 +171,15 @@ impl<'a> ChunkRunner<'a> {
         crate::error::check_setup(&report)?;
 
         let hash = self.fault.hash(seed, report.hash);
-        run.finding = finding(chunk, scenario, seed, &report);
+        let known = matcher.classify(report.verdict.violations());
+        let found = finding(chunk, scenario, seed, &report);
+        run.finding = found.map(|found| SeedFinding { known, explanation, ..found });
+
         run.repeated = match &run.finding {
-            None => self.plan.verify.should_verify(index),
-            Some(found) => found.verdict == FindingVerdict::Fail,
+            // An inconclusive run may have reached a limit on CPU time, which isn't repeatable.
+            Some(found) if found.verdict == FindingVerdict::Unknown => false,
+            Some(found) if !is_expensive && !self.expected.is_expected(found) => true,
+            _ => self.plan.verify.should_verify(index),
         };
         if run.repeated {
             run.finding = self.verify(chunk, scenario, &planned, hash, run.finding.take())?;
@@ -228,7 +253,8 @@ fn finding(chunk: u64, scenario: &Scenario, seed: u64, report: &RunReport) -> Op
         }
         _ => failure(chunk, scenario, seed, &rerun::violations(report))?,
     };
-    Some(SeedFinding { t: Some(report.end_time), hash: format!("{:016x}", report.hash), ..found })
+    let t = Some(rerun::failure_time(report));
+    Some(SeedFinding { t, hash: format!("{:016x}", report.hash), ..found })
 }
 
 /// Summarizes a run with the given signatures and messages. Returns `None` if there are none.

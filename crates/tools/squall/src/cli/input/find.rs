@@ -258,14 +258,7 @@ fn validate_check_names(file: &str, bytes: &[u8], scenario: &Scenario) -> Result
     let is_check = |name: &str| squall_simulator::all_checks().any(|(check, _)| check == name);
     let mut wrong = expected.iter().filter(|signature| !signatures::is_signature(signature));
     let wrong = wrong.next().or_else(|| scenario.exempt.keys().find(|name| !is_check(name)));
-    let Some(wrong) = wrong else { return Ok(()) };
-
-    let text = String::from_utf8_lossy(bytes);
-    let line = text.lines().position(|line| line.contains(wrong));
-    let place = line.map_or(String::new(), |line| format!(":{}", line + 1));
-    let hint = signatures::hint(wrong).map_or(String::new(), |hint| format!("; {hint}"));
-    let message = "is not a known check or signature";
-    Err(CommandError::bad_input(format!("{file}{place}: `{wrong}` {message}{hint}")))
+    wrong.map_or(Ok(()), |wrong| Err(signatures::unknown_error(wrong, file, bytes)))
 }
 
 /// Returns whether the file at `path` is a case, judging by its name and its first 4 KiB.

@@ -1,5 +1,7 @@
 //! The failure signatures that a run can have, and suggestions for misspelled ones.
 
+use crate::cli::printing::output::CommandError;
+
 /// The failure signatures for a run that crashes its process, each with a description.
 const WORKER_SIGNATURES: &[(&str, &str)] =
     &[("sut/aborted", "a node aborted the process, overflowed the stack or called `exit`")];
@@ -14,10 +16,23 @@ pub(crate) fn all() -> Vec<(String, &'static str)> {
 /// Returns whether `text` is a known signature, or a pattern such as `sut/*` that matches one.
 pub(crate) fn is_signature(text: &str) -> bool {
     let text = squall_checker::strip_signature_location(text);
-    all().iter().any(|(known, _)| match text.strip_suffix('*') {
-        Some(prefix) => known.starts_with(prefix),
+
+    // After a `*`, the pattern may be about a location or a circumstance, which could be any text.
+    all().iter().any(|(known, _)| match text.split_once('*') {
+        Some((prefix, _)) => known.starts_with(prefix),
         None => known == text,
     })
+}
+
+/// Returns the error for the unknown signature or check `wrong` in a file with the contents `bytes`.
+pub(crate) fn unknown_error(wrong: &str, file: &str, bytes: &[u8]) -> CommandError {
+    let text = String::from_utf8_lossy(bytes);
+    let line = text.lines().position(|line| line.contains(wrong));
+    let place = line.map_or(String::new(), |line| format!(":{}", line + 1));
+
+    let hint = hint(wrong).map_or(String::new(), |hint| format!("; {hint}"));
+    let message = "is not a known check or signature";
+    CommandError::bad_input(format!("{file}{place}: `{wrong}` {message}{hint}"))
 }
 
 /// Returns a suggestion for an unknown signature, to append to an error message, or `None` if

@@ -46,7 +46,8 @@ fn text_report_is_short_and_ends_with_the_verdict() {
     many.signatures[0].message = "word ".repeat(1_000);
     many.signatures = vec![many.signatures[0].clone(); 40];
     // The banner, the progress lines and the path of the report take up to 1 and 5 more lines.
-    for (mut summary, lines_max) in [(passing(), 5), (many, 20)] {
+    // The entry for the list of known failures takes 6.
+    for (mut summary, lines_max) in [(passing(), 5), (many, 20 + 6)] {
         for number in 0..9 {
             let mut scenario = summary.scenarios[0].clone();
             scenario.name = format!("copy-{number}");

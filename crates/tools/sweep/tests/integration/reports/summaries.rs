@@ -49,7 +49,7 @@ fn sweep(scenarios: &[serde_json::Value]) -> serde_json::Value {
     let sum = |key: &str| scenarios.iter().map(|s| s[key].as_u64().unwrap()).sum::<u64>();
     let run = sum("run");
     json!({
-        "type": "summary", "v": "2.0", "plan": "0123456789abcdef", "squall": "0.1.0",
+        "type": "summary", "v": "3.0", "plan": "0123456789abcdef", "squall": "0.1.0",
         "build": "fedcba9876543210", "system": "raft-rs", "system_version": "0.7.0",
         "set": [["limits.duration", "20s"]], "seeds": { "first": 0, "end": 10_000 },
         "conclusion": "pass",
@@ -60,7 +60,7 @@ fn sweep(scenarios: &[serde_json::Value]) -> serde_json::Value {
             "scenario": "raftexample", "seeds": 1, "caught": true,
             "sig": "linearizable/stale-read", "seed": 0,
         },
-        "signatures": [], "unknowns": [], "nondeterminism": [], "expected": 0,
+        "signatures": [], "unknowns": [], "nondeterminism": [], "expected": 0, "known": [],
         "scenarios": scenarios,
     })
 }
@@ -69,7 +69,7 @@ fn signature(sig: &str, seeds: u64, message: &str, times: BTreeMap<u64, u64>) ->
     let place = json!({ "seed": 2_417_721_923_u64, "scenario": "lease-read" });
     json!({
         "sig": sig, "seeds": seeds, "scenarios": { "lease-read": seeds }, "expected": false,
-        "violations": { "lease-read": [sig] },
+        "signatures": { sig: seeds },
         "first": place, "earliest": { "seed": 2_417_739_004_u64, "scenario": "lease-read" },
         "t": 911_000_000, "examples": [place], "message": message,
         "explanation": ["c3.1  put x 7   invoked 0.900s  ok 0.905s", "c2.1  get x     -> 3"],

@@ -28,12 +28,15 @@ pub(crate) struct PlanContentArgs {
     pub(crate) seed: Option<Seed>,
     #[command(flatten)]
     pub(crate) overrides: OverrideArgs,
+    /// A TOML list of known failures. They are counted by name, and don't fail the sweep.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) known_failures: Option<PathBuf>,
     /// Number of seeds per chunk. A chunk is the unit of work that is saved, resumed and assigned
     /// to a shard.
     #[arg(long, value_name = "S")]
     pub(crate) chunk: Option<u64>,
-    /// Which passing seeds to rerun in a fresh process to check determinism: sample (1 in 100), all
-    /// or none.
+    /// Which seeds to rerun in a fresh process to check determinism: sample (1 in 100), all or
+    /// none. Each new failure is rerun in any case.
     #[arg(long, value_name = "WHICH", default_value = "sample", hide_possible_values = true)]
     pub(crate) verify: VerifyArg,
     /// A scenario with a known bug, run to confirm that the checks work. The sweep can't pass
@@ -47,11 +50,11 @@ pub(crate) struct PlanContentArgs {
 }
 
 impl PlanContentArgs {
-    /// Returns the scenario files and the seed file that the arguments refer to.
+    /// Returns the files that the arguments refer to.
     pub(super) fn input_files(&self) -> Vec<PathBuf> {
         let seed_file = self.seeds.as_deref().and_then(|seeds| seeds.strip_prefix('@'));
         let scenarios = self.scenarios.iter().filter_map(|name| lookup::path_of(name));
-        scenarios.chain(seed_file.map(PathBuf::from)).collect()
+        scenarios.chain(seed_file.map(PathBuf::from)).chain(self.known_failures.clone()).collect()
     }
 
     /// Returns `true` if the first seed will be chosen at random because the arguments don't
@@ -65,11 +68,11 @@ impl PlanContentArgs {
 /// The value of `--verify`.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum VerifyArg {
-    /// Rerun one in every hundred passing seeds.
+    /// Rerun one in every hundred seeds.
     Sample,
-    /// Rerun every passing seed.
+    /// Rerun every seed.
     All,
-    /// Don't rerun any passing seeds.
+    /// Rerun only new failures.
     None,
 }
 
@@ -90,7 +93,7 @@ pub(crate) struct SweepArgs {
     pub(crate) what: PlanContentArgs,
     /// Run a plan written by `squall sweep plan`.
     #[arg(long, value_name = "FILE")]
-    #[arg(conflicts_with_all = ["scenarios", "seeds", "set", "inject_bug", "sut", "chunk", "canary", "worker_fault"])]
+    #[arg(conflicts_with_all = ["scenarios", "seeds", "set", "inject_bug", "sut", "known_failures", "chunk", "canary", "worker_fault"])]
     pub(crate) plan: Option<PathBuf>,
     /// The results directory, or `-` for stdout. Rerunning with the same directory resumes the
     /// sweep; see also --resume.

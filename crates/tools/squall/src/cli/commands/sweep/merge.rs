@@ -16,12 +16,10 @@ use crate::cli::printing::output::{self, Color, CommandError};
 /// Runs `squall sweep merge` and returns its exit code.
 pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> {
     let (plan, path) = plan(args.plan.as_deref(), &args.from)?;
-    args.reports.check()?;
     super::plan::check_same_programs(&plan)?;
     args.reports.prepare_outputs(None, &[&args.from[..], std::slice::from_ref(&path)].concat())?;
 
-    let mut set = read(&plan, &args.from)?;
-    args.reports.apply_baseline(&mut set)?;
+    let set = read(&plan, &args.from)?;
     for refused in set.rejected_records() {
         output::eprint_line(&format!("warning: {refused}; ignoring it"));
     }

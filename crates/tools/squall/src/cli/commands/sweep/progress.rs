@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{FormattedDuration, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use squall_sweep::workers::WorkerActivity;
-use squall_sweep::{ChunkRecord, ExpectedFailures, FindingVerdict, SeedFinding};
+use squall_sweep::{ChunkRecord, ExpectedFailures, FindingVerdict, SeedFinding, failure_patterns};
 
 use super::args::ProgressArg;
 use crate::cli::printing::format;
@@ -43,7 +43,8 @@ pub(crate) struct SweepProgress {
     /// The number of runs whose results have been saved.
     done: u64,
     expectations: ExpectedFailures,
-    signatures: BTreeSet<String>,
+    /// The signature patterns of each new failure so far.
+    signatures: BTreeSet<Vec<String>>,
     failing: u64,
 }
 
@@ -102,7 +103,7 @@ impl SweepProgress {
     pub(crate) fn count_resumed_failures(&mut self, record: &ChunkRecord) {
         for finding in self.expectations.unexpected_findings(record) {
             self.failing += 1;
-            self.signatures.insert(finding.sig);
+            self.signatures.insert(failure_patterns(&finding.sig));
         }
     }
 
@@ -117,7 +118,8 @@ impl SweepProgress {
         };
 
         self.failing += 1;
-        if self.signatures.insert(what.to_owned()) && self.signatures.len() <= MAX_ANNOUNCED {
+        if self.signatures.insert(failure_patterns(what)) && self.signatures.len() <= MAX_ANNOUNCED
+        {
             let label = output::label(word, style, self.color);
             self.println(&format!("{label}  {what} in {} seed {}", finding.scenario, finding.seed));
         }

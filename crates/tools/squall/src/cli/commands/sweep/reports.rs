@@ -1,5 +1,5 @@
 //! Writes a sweep's CI reports (JUnit, Markdown, HTML and GitHub annotations), and handles
-//! `--baseline` and `--no-require-coverage`.
+//! `--no-require-coverage`.
 //!
 //! Failing to write a report only produces a warning. It doesn't change the verdict or the exit
 //! code.
@@ -9,13 +9,13 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args as ClapArgs, ValueEnum};
-use squall_sweep::{RecordSet, SweepSummary};
+use squall_sweep::SweepSummary;
 
 use crate::cli::printing::output::{self, CommandError};
 use crate::cli::storage::{destination, saved_runs};
 use crate::lookup;
 
-/// Flags for reports, baselines and required coverage.
+/// Flags for reports and required coverage.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct SweepReportArgs {
     /// Write a JUnit XML report, with one test case per check and per required coverage point.
@@ -27,10 +27,6 @@ pub(crate) struct SweepReportArgs {
     /// Whether to emit GitHub Actions annotations and a job summary: auto, on or off.
     #[arg(long, value_name = "WHEN", default_value = "auto", hide_possible_values = true)]
     pub(crate) github: GitHub,
-    /// A file with the --format json output of an earlier sweep. Failures that it lists for the
-    /// same signature, scenario and system are treated as known, and don't fail this sweep.
-    #[arg(long, value_name = "FILE")]
-    pub(crate) baseline: Option<PathBuf>,
     /// Ignore the scenarios' coverage requirements.
     #[arg(long)]
     pub(crate) no_require_coverage: bool,
@@ -48,51 +44,16 @@ pub(crate) enum GitHub {
 }
 
 impl SweepReportArgs {
-    /// Checks that the baseline is readable, before any seed runs.
-    pub(crate) fn check(&self) -> Result<(), CommandError> {
-        self.read_baseline().map(drop)
-    }
-
-    /// Reads an earlier sweep's summary from the last line of the `--baseline` file. Returns `None`
-    /// if the flag wasn't given.
-    fn read_baseline(&self) -> Result<Option<SweepSummary>, CommandError> {
-        let Some(path) = &self.baseline else { return Ok(None) };
-        let bad = |reason: String| {
-            CommandError::bad_input(format!("--baseline {}: {reason}", path.display()))
-        };
-
-        let text = std::fs::read_to_string(path).map_err(|error| bad(error.to_string()))?;
-        let line = text.lines().next_back().unwrap_or_default();
-        let summary = serde_json::from_str(line);
-        summary.map(Some).map_err(|error| {
-            bad(format!("expected the output of `squall sweep --format json`: {error}"))
-        })
-    }
-
-    /// Checks that no report would overwrite the `--baseline` file or any of `inputs`. `results` is
-    /// where the sweep writes its results, which may be stdout.
+    /// Checks that no report would overwrite any of `inputs`. `results` is where the sweep
+    /// writes its results, which may be stdout.
     pub(crate) fn prepare_outputs(
         &self,
         results: Option<&Path>,
         inputs: &[PathBuf],
     ) -> Result<(), CommandError> {
         let [junit, markdown] = [&self.junit, &self.summary_md].map(Option::as_deref);
-        let inputs: Vec<_> =
-            inputs.iter().chain(&self.baseline).map(|path| Some(&**path)).collect();
+        let inputs: Vec<_> = inputs.iter().map(|path| Some(&**path)).collect();
         destination::prepare_output_path(&[results, junit, markdown], &inputs)
-    }
-
-    /// Marks the failures in the `--baseline` file as known.
-    pub(crate) fn apply_baseline(&self, set: &mut RecordSet<'_>) -> Result<(), CommandError> {
-        let Some(earlier) = self.read_baseline()? else { return Ok(()) };
-        if !set.set_baseline(&earlier) {
-            output::eprint_line(&format!(
-                "warning: ignoring the baseline, because it was recorded for {} and this sweep tests {}",
-                earlier.system,
-                set.plan().system
-            ));
-        }
-        Ok(())
     }
 
     /// Applies `--no-require-coverage` to a sweep's summary, which may change its verdict.

@@ -116,13 +116,21 @@ pub(crate) fn finish_sweep(
         output::eprint_line(" stopped  by a signal; completed chunks have been saved");
     }
 
-    if let (RecordSink::Store(store), false) = (sink, args.worker) {
-        let saved = traces::save(store, set, &summary, args, context, signals);
-        if saved.hash_mismatches > 0 {
-            summary.conclusion = SweepVerdict::Nondeterminism;
-            summary.repeated += saved.hash_mismatches;
-            summary.differed += saved.hash_mismatches;
-        }
+    let store = match sink {
+        RecordSink::Store(store) if !args.worker => Some(store),
+        _ => None,
+    };
+    let saved = match store {
+        Some(store) => traces::save(store, set, &summary, args, context, signals),
+        None if stop.was_interrupted() => traces::SavedTraces::default(),
+        None => traces::verify(set, &summary, context),
+    };
+    if saved.hash_mismatches > 0 {
+        summary.conclusion = SweepVerdict::Nondeterminism;
+        summary.repeated += saved.hash_mismatches;
+        summary.differed += saved.hash_mismatches;
+    }
+    if let Some(store) = store {
         write_html(store.directory(), &summary, &saved.html_report_paths, args.detail);
     }
 

@@ -1,4 +1,4 @@
-//! Saves a trace and an HTML report for the earliest failure of each signature.
+//! Saves a trace and an HTML report for the earliest run of each new failure.
 //!
 //! Each trace is recorded by rerunning the seed in the parent process. Comparing its hash with the
 //! one the worker reported also checks determinism.
@@ -8,8 +8,8 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use squall_sweep::summary::{FailureGroup, RunId};
-use squall_sweep::{RecordSet, SweepPlan, SweepSummary};
+use squall_sweep::summary::RunId;
+use squall_sweep::{RecordSet, SeedFinding, SweepPlan, SweepSummary};
 
 use super::args::SweepArgs;
 use super::store::ResultsDir;
@@ -19,6 +19,7 @@ use crate::cli::execution::signals::Signals;
 use crate::cli::input::find;
 use crate::cli::printing::{format, output};
 use crate::cli::storage::{failures, saved_runs};
+use crate::planned_run::PlannedRun;
 
 /// The subdirectory of the results directory that holds the traces.
 const TRACES: &str = "traces";
@@ -37,8 +38,37 @@ pub(crate) struct SavedTraces {
     pub(crate) html_report_paths: BTreeMap<String, String>,
 }
 
+impl SavedTraces {
+    fn report_mismatch(&mut self, RunId { seed, scenario }: &RunId) {
+        output::eprint_line(&format!(
+            "  NONDET  {scenario} seed {seed} produced a different hash when it was rerun"
+        ));
+        self.hash_mismatches += 1;
+    }
+}
+
+/// Reruns the earliest run of each new failure that no worker has verified, without saving it.
+pub(crate) fn verify(
+    set: &RecordSet<'_>,
+    summary: &SweepSummary,
+    context: &Context,
+) -> SavedTraces {
+    let mut verified = SavedTraces::default();
+    for group in summary.failures().take(MAX_TRACES) {
+        let RunId { seed, scenario } = &group.earliest;
+        let is_verified = finding(set, scenario, *seed).is_none_or(|run| run.verified.is_some());
+        if !is_verified
+            && let Some(hash) = hash(set, scenario, *seed)
+            && planned_run(set.plan(), scenario, *seed, context).report().hash != hash
+        {
+            verified.report_mismatch(&group.earliest);
+        }
+    }
+    verified
+}
+
 /// Writes the failure traces and HTML reports that don't exist yet. With `--shrink`, also saves
-/// a minimized test case next to each trace. The first failure becomes the `latest` run.
+/// a minimized test case next to each trace. The most serious failure becomes the `latest` run.
 pub(crate) fn save(
     store: &ResultsDir,
     set: &RecordSet<'_>,
@@ -51,18 +81,9 @@ pub(crate) fn save(
     // events of the rerun, which says nothing about determinism.
     let had_signal = signals.received();
 
-    // The first failure becomes `latest`. If its trace is among those below, that one is copied.
+    // `latest` must be the run that the summary leads with.
     saved_runs::mark_unsaved();
-    let first = summary.failures().min_by_key(|signature| &signature.first);
-    let first = first.filter(|_| summary.nondeterminism.is_empty());
-    let is_saved_below =
-        |run: &RunId| summary.failures().take(MAX_TRACES).any(|group| group.earliest == *run);
-    if let Some(FailureGroup { first: run @ RunId { seed, scenario }, sig, .. }) = first
-        && let Some(hash) = hash(set, scenario, *seed)
-        && !is_saved_below(run)
-    {
-        record_failure(set.plan(), scenario, *seed, (hash, sig), None, context);
-    }
+    let first = summary.failures().next().filter(|_| summary.nondeterminism.is_empty());
 
     let mut saved = SavedTraces::default();
     for signature in summary.failures().take(MAX_TRACES) {
@@ -74,7 +95,7 @@ pub(crate) fn save(
 
         // A separate program may have changed since an earlier sweep saved the trace.
         if !path.is_file() || set.plan().tests_external_program() {
-            let paths = Some((path.clone(), path.with_file_name(&page)));
+            let paths = (path.clone(), path.with_file_name(&page));
             let failure =
                 record_failure(set.plan(), name, seed, (hash, &signature.sig), paths, context);
             if !failure.is_same && signals.received() && !had_signal {
@@ -88,18 +109,14 @@ pub(crate) fn save(
             let is_reported =
                 summary.nondeterminism.iter().any(|known| known.run == signature.earliest);
             if !failure.is_same && !is_reported {
-                output::eprint_line(&format!(
-                    "  NONDET  {name} seed {seed} produced a different hash when it was rerun \
-                     to record its trace"
-                ));
-                saved.hash_mismatches += 1;
+                saved.report_mismatch(&signature.earliest);
             }
             if failure.trace.is_none() {
                 continue;
             }
         }
 
-        if first.is_some_and(|first| first.first == signature.earliest) {
+        if first == Some(signature) {
             copy_to_saved_runs(&path, hash);
         }
         if path.with_file_name(&page).is_file() {
@@ -142,9 +159,12 @@ fn path(store: &ResultsDir, scenario: &str, seed: u64) -> PathBuf {
 /// Returns the trace hash of a failed run. Returns `None` if the run killed its worker process,
 /// which makes it unsafe to repeat in this process.
 fn hash(set: &RecordSet<'_>, scenario: &str, seed: u64) -> Option<u64> {
+    u64::from_str_radix(&finding(set, scenario, seed)?.hash, 16).ok()
+}
+
+fn finding(set: &RecordSet<'_>, scenario: &str, seed: u64) -> Option<SeedFinding> {
     let record = set.get(set.plan().chunk_containing(scenario, seed)?)?;
-    let found = record.findings.into_iter().find(|found| found.seed == seed)?;
-    u64::from_str_radix(&found.hash, 16).ok()
+    record.findings.into_iter().find(|found| found.seed == seed)
 }
 
 /// Reruns a failing seed of `sweep` and saves it; see [`failures::save`].
@@ -153,13 +173,21 @@ fn record_failure(
     scenario: &str,
     seed: u64,
     expected: (u64, &str),
-    paths: Option<(PathBuf, PathBuf)>,
+    paths: (PathBuf, PathBuf),
     context: &Context,
 ) -> failures::SavedFailure {
+    let reproduce = squall_sweep::text::format_reproduce_command(sweep, scenario, seed);
+    failures::save(
+        &planned_run(sweep, scenario, seed, context),
+        expected,
+        Some(paths),
+        Some(&reproduce),
+    )
+}
+
+fn planned_run(sweep: &SweepPlan, scenario: &str, seed: u64, context: &Context) -> PlannedRun {
     let planned = sweep.scenarios.iter().find(|planned| planned.name == scenario);
     let planned = planned.expect("the scenario of a finding is in the plan");
     let loaded = find::planned_scenario(planned, context).expect("the plan was validated");
-
-    let reproduce = squall_sweep::text::format_reproduce_command(sweep, scenario, seed);
-    failures::save(&loaded.plan(seed, &sweep.set), expected, paths, Some(&reproduce))
+    loaded.plan(seed, &sweep.set)
 }

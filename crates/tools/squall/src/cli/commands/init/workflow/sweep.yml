@@ -34,10 +34,10 @@ jobs:
         run: COMMAND VERIFY
       - name: Sweep seeds derived from the commit
         if: ${{ github.event_name == 'pull_request' }}
-        run: COMMAND sweep SUBJECT --seed git --seeds 100000 --budget 3m | tee sweep.txt
+        run: COMMAND sweep SUBJECT --known-failures known-failures.toml --seed git --seeds 100000 --budget 3m | tee sweep.txt
       - name: Sweep a new range of seeds
         if: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
-        run: COMMAND sweep SUBJECT --seed $((GITHUB_RUN_NUMBER * 10000000)) --seeds 10000000 --budget 2h
+        run: COMMAND sweep SUBJECT --known-failures known-failures.toml --seed $((GITHUB_RUN_NUMBER * 10000000)) --seeds 10000000 --budget 2h
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         if: ${{ failure() }}
         with:
