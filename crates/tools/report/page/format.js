@@ -41,6 +41,11 @@ function truncate(text, limit) {
   return all.length > limit ? `${all.slice(0, limit - 1).join('')}…` : text;
 }
 
+/** Leaves out the words between an exit and its fatal message, which would push that out of view. */
+function leadWithFatalMessage(text) {
+  return text.replace(/the process [^:]* after it logged: /, '… ');
+}
+
 /** Formats a key or value in at most `limit` characters, without its padding. */
 function valueText(value, limit = 16) {
   if (value === null || value === undefined) return notation.history ? 'nil' : 'absent';

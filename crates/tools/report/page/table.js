@@ -51,11 +51,12 @@ class Table {
 
   row(pos, at) {
     const { run, selected } = this.page;
+    const description = describe(run, pos);
     const row = element('tr', undefined, { 'data-pos': pos, 'aria-rowindex': at + 2,
-      'aria-selected': pos === selected });
+      'aria-selected': pos === selected, title: description });
     if (run.core.has(pos)) row.className = 'core';
     const mark = run.core.has(pos) ? '✗ ' : '';
-    for (const text of [mark + run.events[pos].seq, preciseTime(run.time[pos]), actor(run, pos), describe(run, pos)]) {
+    for (const text of [mark + run.events[pos].seq, preciseTime(run.time[pos]), actor(run, pos), leadWithFatalMessage(description)]) {
       row.append(element('td', text));
     }
     return row;

@@ -61,13 +61,13 @@ function drawMark(pen, { step, from, to, y, isOpen }) {
     c.strokeRect(from, y - 8, Math.min(to, pen.right + 20) - from, 16);
     text = `${operation.id} ${formatCall(operation)}${formatResult(operation)}`;
   } else {
-    text = describe(axis.run, step.pos);
+    text = leadWithFatalMessage(describe(axis.run, step.pos));
   }
   const x = operation ? Math.max(from, pen.left + 2) : from;
   drawNumber(pen, number, operation ? x - 5 : x, operation ? y - 13 : y);
   const offsets = operation ? [[8, -18], [-18, -18], [0, 18], [-12, 18]]
     : [[8, 19], [-8, 19], [8, -19], [-8, -19], [8, 33], [-8, 33]];
-  pen.label(truncate(text, 64), x, y, { color: ink.bad, bold: true, size: 12, rank: 140 - number / 100, offsets });
+  pen.label(truncate(text, step === axis.run.steps.at(-1) ? 110 : 64), x, y, { color: ink.bad, bold: true, size: 12, rank: 140 - number / 100, offsets });
 }
 
 /** Draws a number in a circle, on top of the labels. */

@@ -138,6 +138,9 @@ claims! {
     FileNeverSynced { path: String, at: DisplayTime }
         "had never synced `{path}` when the power failed at {at}, and names that file as it fails \
          to start.",
+    FileUnfinished { path: String, at: DisplayTime }
+        "had created or truncated `{path}`, and had not written it since, when it went down at {at}. \
+         It names that file as it fails to start.",
     FileTorn { path: String, at: DisplayTime }
         "had unsynced writes to `{path}` that the power failure at {at} lost or tore, and names \
          that file as it fails to start.",

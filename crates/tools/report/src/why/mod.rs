@@ -264,7 +264,7 @@ impl<'a> Builder<'a> {
             return gap.into_iter().chain([file, restart]).collect();
         }
 
-        let damage = storage::only_damaged_file(trace, crash);
+        let damage = storage::only_damaged_file(trace, crash, last);
         gap.into_iter().chain([restart]).chain(damage).collect()
     }
 

@@ -169,62 +169,80 @@ pub(super) fn lost_writes<'a>(trace: Trace<'a>, crash: &Event) -> Vec<&'a Event>
     unsynced.writes.into_values().map(|(write, _)| write).collect()
 }
 
-/// Returns a fact if `crash` destroyed data, and only one file had unsynced writes.
-pub(super) fn only_damaged_file(trace: Trace<'_>, crash: &Event) -> Option<Fact> {
-    let EventKind::Crash { node, how: CrashKind::Power, lost_bytes, torn_writes, .. } = crash.kind
-    else {
-        return None;
-    };
-    if lost_bytes == 0 && torn_writes == 0 {
-        return None;
-    }
+/// Returns a fact if `crash` destroyed data, and only one file had unsynced writes. Returns `None` if
+/// the server names another file in its `exit`.
+pub(super) fn only_damaged_file(trace: Trace<'_>, crash: &Event, exit: &Event) -> Option<Fact> {
+    let node = node_of(crash).filter(|_| has_lost_data(crash))?;
 
     let mut unsynced = UnsyncedChanges::before(trace, node, crash.seq);
     let (path, (write, _)) = unsynced.writes.pop_first()?;
-    if !unsynced.writes.is_empty() {
+    let mut files = trace.at(node, 0..crash.seq).filter_map(disk_operation);
+    let blames_another = files.any(|(_, file)| file != path && complains_about(exit, file));
+    if !unsynced.writes.is_empty() || blames_another {
         return None;
     }
     Some(Fact::new(crash, Claim::OnlyDamagedFile { path: path.to_owned() }).citing([write]))
 }
 
-/// Returns a fact if the power failure `crash` could have damaged a file that its server then
-/// complains about, in its exit or in a log line up to the event `end`.
+/// Returns a fact if `crash` could have damaged a file that its server then complains about, in its
+/// exit or in a log line up to the event `end`.
 pub(super) fn unreadable_file(trace: Trace<'_>, crash: &Event, end: u64) -> Option<Fact> {
-    let EventKind::Crash { node, how: CrashKind::Power, lost_bytes, torn_writes, .. } = crash.kind
-    else {
-        return None;
-    };
-    if lost_bytes == 0 && torn_writes == 0 {
-        return None;
+    let node = node_of(crash)?;
+    let at = DisplayTime(crash.at);
+
+    // Even a kill leaves a file incomplete if it comes between a truncation and the next write.
+    let mut last_changes: BTreeMap<&str, (EffectKind, &Event)> = BTreeMap::new();
+    let started = trace.last_start(node, crash.seq).map_or(0, |start| start.seq);
+    for event in trace.at(node, started..crash.seq) {
+        last_changes.extend(disk_operation(event).map(|(act, path)| (path, (act, event))));
+    }
+    let emptied = last_changes.into_iter().filter_map(|(path, (act, event))| {
+        [EffectKind::Create, EffectKind::Truncate].contains(&act).then_some((path, event))
+    });
+
+    let mut suspects: BTreeMap<&str, &Event> = emptied.collect();
+    if has_lost_data(crash) {
+        let writes = UnsyncedChanges::before(trace, node, crash.seq).writes;
+        suspects.extend(writes.into_iter().map(|(path, (write, _))| (path, write)));
     }
 
-    let unsynced = UnsyncedChanges::before(trace, node, crash.seq);
     let mut later = trace.at(node, crash.seq..end.saturating_add(1)).rev();
-    let (path, write, complaint) = later.find_map(|event| {
-        let text = super::server::complaint(event)?;
-        let words = text.split(|c: char| !c.is_alphanumeric() && !"._-/".contains(c));
-        let names: BTreeSet<&str> =
-            words.map(|word| file_name(word.trim_end_matches('.'))).collect();
-
-        // A name such as `db` or `log` is also an ordinary word, so it must come with its directory.
-        let is_named = |path: &str| match file_name(path).contains(['.', '-', '_']) {
-            true => names.contains(file_name(path)),
-            false => text.contains(&format!("/{}", file_name(path))),
-        };
-        let (path, (write, _)) = unsynced.writes.iter().find(|(path, _)| is_named(path))?;
-        Some((*path, *write, event))
+    let (path, change, complaint) = later.find_map(|event| {
+        let (path, change) = suspects.iter().find(|(path, _)| complains_about(event, path))?;
+        Some((*path, *change, event))
     })?;
 
-    let was_synced = |event: &Event| {
-        // A file may have been synced under an earlier name.
-        matches!(disk_operation(event), Some((EffectKind::Sync | EffectKind::Rename, file)) if file == path)
+    // A file may have been synced under an earlier name.
+    let mut earlier = trace.at(node, 0..crash.seq).filter_map(disk_operation);
+    let was_synced = earlier
+        .any(|(act, file)| file == path && [EffectKind::Sync, EffectKind::Rename].contains(&act));
+
+    let path = path.to_owned();
+    let claim = match disk_operation(change)?.0 {
+        EffectKind::Create | EffectKind::Truncate => Claim::FileUnfinished { path, at },
+        _ if was_synced => Claim::FileTorn { path, at },
+        _ => Claim::FileNeverSynced { path, at },
     };
-    let at = DisplayTime(crash.at);
-    let claim = match trace.at(node, 0..crash.seq).any(was_synced) {
-        true => Claim::FileTorn { path: path.to_owned(), at },
-        false => Claim::FileNeverSynced { path: path.to_owned(), at },
-    };
-    Some(Fact::new(crash, claim).citing([write, complaint]))
+    Some(Fact::new(crash, claim).citing([change, complaint]))
+}
+
+/// Returns `true` if `crash` is a power failure that has lost or torn a write.
+fn has_lost_data(crash: &Event) -> bool {
+    matches!(crash.kind, EventKind::Crash { how: CrashKind::Power, lost_bytes, torn_writes, .. }
+        if lost_bytes > 0 || torn_writes > 0)
+}
+
+/// Returns `true` if `event` is a server's exit or a log line about a problem, and names `path`.
+fn complains_about(event: &Event, path: &str) -> bool {
+    let Some(text) = super::server::complaint(event) else { return false };
+    let name = file_name(path);
+    let words = text.split(|c: char| !c.is_alphanumeric() && !"._-/".contains(c));
+    let mut words = words.map(|word| word.trim_end_matches('.'));
+
+    // A name such as `db` or `log` is also an ordinary word. In a log line, that is too weak a hint
+    // unless it comes with its directory.
+    let needs_directory = !name.contains(['.', '-', '_']) && !event.kind.terminates_node();
+    words.any(|word| file_name(word) == name && (word.contains('/') || !needs_directory))
 }
 
 fn file_name(path: &str) -> &str {

@@ -433,3 +433,20 @@ fn failed_start_is_traced_to_the_unsynced_file_that_the_log_complains_about() {
         assert_eq!(claims(&trace.explain(&[])), expected, "{line}");
     }
 }
+
+#[test]
+fn failed_start_is_not_blamed_on_another_file_than_the_one_that_its_exit_names() {
+    for (last, expected) in [
+        (EffectKind::Create, &["FileUnfinished", "FirstStartInterrupted"][..]),
+        (EffectKind::Sync, &["FirstStartInterrupted"]),
+    ] {
+        let mut trace = servers(1);
+        trace.disk(1, EffectKind::Write, "wal");
+        trace.disk(1, last, "meta");
+        trace.crash(1, CrashKind::Power);
+        trace.start(1, 1);
+        let detail = "file meta is corrupt".into();
+        trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
+        assert_eq!(claims(&trace.explain(&[])), expected);
+    }
+}

@@ -720,6 +720,16 @@ impl<'a> Check<'a> {
                     && self.model(leader, second.seq + 1).is_leader()
                     && !self.before(second.seq).any(|event| event.kind == end)
             }
+            Claim::FileUnfinished { path, at } => {
+                let mut later = self.before(self.step.seq).skip(first.seq as usize);
+                let is_write = |event| {
+                    ["disk.append", "disk.write"].iter().any(|name| is_on_file(event, name, path))
+                };
+                ["disk.create", "disk.truncate"].iter().any(|name| is_on_file(first, name, path))
+                    && (self.step.kind.terminates_node() && self.step.at == at.0)
+                    && !later.any(is_write)
+                    && third.to_json().contains(path.rsplit('/').next().unwrap_or(path))
+            }
             Claim::FileTorn { path, at } => has_lost_named_file(path, at),
             Claim::FileNeverSynced { path, at } => {
                 has_lost_named_file(path, at)
