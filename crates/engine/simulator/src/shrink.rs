@@ -654,8 +654,9 @@ impl<'a> Search<'a> {
         let patient = patient.filter(|_| is_stall(&found));
 
         if !is_same_failure(&self.best.signature, &found) {
-            if patient.is_none() {
-                self.other_failures.entry(found).or_insert(candidate);
+            let is_new = !self.other_failures.keys().any(|other| is_same_failure(other, &found));
+            if patient.is_none() && is_new {
+                self.other_failures.insert(found, candidate);
             }
             return None;
         }

@@ -428,7 +428,10 @@ fn select_operations<'a>(
                 && fault.observed.nodes.contains(op.node)
                 && (fault.struck_at..fault.ended_at).contains(&op.sent_at)
         };
-        faults.iter().any(|fault| op.is_exposed_at(fault.struck_at) || is_queued(fault))
+
+        // A read leaves nothing behind that could crash or stall a server later.
+        (run.cites_operations() || !op.op.is_read())
+            && faults.iter().any(|fault| op.is_exposed_at(fault.struck_at) || is_queued(fault))
     };
     let (mut selected, mut others): (Vec<&Operation>, Vec<&Operation>) =
         run.operations.iter().partition(|op| op.is_cited || recipe.keeps_exposed && is_exposed(op));
