@@ -128,8 +128,7 @@ impl KnownFailure {
     }
 
     /// Returns `true` if the entry has no filters, so that it applies by signature alone.
-    #[must_use]
-    pub fn is_unconditional(&self) -> bool {
+    fn is_unconditional(&self) -> bool {
         self.events.is_empty() && self.absent.is_empty()
     }
 }

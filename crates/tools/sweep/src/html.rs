@@ -186,7 +186,8 @@ fn triage(summary: &SweepSummary, group: &FailureGroup) -> String {
     if let Some(entry) = summary.known.iter().find(|own| Some(&own.name) == group.known.as_ref()) {
         html += &note(&format!("Reason: {}", entry.reason));
     } else if !group.expected {
-        html += &format!("{}<pre>{}</pre>", note(ENTRY_HINT), escape(&group.entry().join("\n")));
+        html +=
+            &format!("{}<pre>{}</pre>", note(ENTRY_HINT), escape(&group.entry(summary).join("\n")));
     }
     html
 }

@@ -183,6 +183,9 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     }
     suite.add_test_case(test_case("complete", "sweep", "incomplete", &missing));
 
+    for entry in &summary.known {
+        suite.add_property(Property::new(format!("known/{}", entry.name), entry.runs.to_string()));
+    }
     suite.add_property(Property::new("squall", &*summary.squall));
     suite.add_property(Property::new("build", &*summary.build));
     suite.add_property(Property::new("system", &*summary.system));

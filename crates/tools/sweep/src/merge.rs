@@ -417,7 +417,7 @@ fn count_known_failures(plan: &SweepPlan, findings: &[&SeedFinding]) -> Vec<Know
             name: entry.name.clone(),
             reason: entry.reason.clone(),
             runs: findings.iter().filter(has_entry).count() as u64,
-            hides_wrong_data: entry.is_unconditional()
+            hides_wrong_data: entry.events.is_empty()
                 && WRONG_DATA.iter().any(|signature| entry.accepts(signature)),
         }
     };

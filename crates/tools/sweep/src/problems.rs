@@ -39,7 +39,7 @@ impl Problem {
 /// Returns the problems of a sweep, most severe first.
 pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
     let mut found: Vec<Problem> = summary.nondeterminism.iter().map(nondeterminism).collect();
-    found.extend(summary.failures().map(failure));
+    found.extend(summary.failures().map(|group| failure(summary, group)));
 
     for scenario in &summary.scenarios {
         let new = |kind, message: &String| Problem::new(kind, &scenario.name, message);
@@ -90,7 +90,7 @@ fn nondeterminism(found: &NondeterministicRun) -> Problem {
     problem.with_lines(evidence.chain([found.reproduce.clone()]))
 }
 
-fn failure(group: &FailureGroup) -> Problem {
+fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
     let scenarios = match group.scenarios.len() {
         1 => group.earliest.scenario.clone(),
         count => format!("{count} scenarios"),
@@ -105,7 +105,7 @@ fn failure(group: &FailureGroup) -> Problem {
 
     Problem {
         title: format!("{}{anomalies} in {runs} of {scenarios}", group.sig),
-        entry: group.entry(),
+        entry: group.entry(summary),
         scenario: group.earliest.scenario.clone(),
         message: crate::format::truncate(&group.message, MAX_MESSAGE_CHARS),
         lines: vec![group.reproduce.clone()],

@@ -8,13 +8,13 @@ use squall_trace::{CheckCategory, Circumstance};
 use crate::format::COLUMNS;
 use crate::plan::{PlannedScenario, SweepPlan};
 use crate::record::{ChunkRecord, FindingVerdict, SeedFinding};
-use crate::summary::FailureGroup;
+use crate::summary::{FailureGroup, SweepSummary};
 
 /// The widest line of an entry to paste, which leaves room for its indentation in a terminal.
 const ENTRY_COLUMNS: usize = COLUMNS - 4;
 
 /// The most characters in the suggested name of an entry.
-const MAX_NAME_CHARS: usize = 48;
+const MAX_NAME_CHARS: usize = 44;
 
 /// The failures that don't fail a sweep: those that its scenarios expect, and the known ones.
 #[derive(Clone, Debug)]
@@ -114,12 +114,15 @@ impl FailureGroup {
     }
 
     /// Returns the lines of an entry for the list of known failures that matches this group's runs.
-    pub(crate) fn entry(&self) -> Vec<String> {
-        let mut patterns = failure_patterns(&self.sig);
+    pub(crate) fn entry(&self, summary: &SweepSummary) -> Vec<String> {
+        // A further violation that other runs have by itself is probably another bug.
         let others: BTreeSet<String> =
-            self.also.iter().flat_map(|signature| failure_patterns(signature)).collect();
-        patterns.retain(|pattern| !others.contains(pattern));
-        patterns.extend(others);
+            summary.failures().flat_map(|group| failure_patterns(&group.sig)).collect();
+        let further = self.also.iter().flat_map(|signature| failure_patterns(signature));
+        let further: BTreeSet<String> = further.filter(|own| !others.contains(own)).collect();
+
+        let mut patterns = failure_patterns(&self.sig);
+        patterns.extend(further);
 
         let quoted: Vec<String> = patterns.iter().map(|pattern| quote(pattern)).collect();
         let mut signatures = vec![format!("signatures = [{}]", quoted.join(", "))];
@@ -132,11 +135,20 @@ impl FailureGroup {
         let reason = format!("Found by seed {} of {}.", self.earliest.seed, self.earliest.scenario);
         let mut lines = vec![
             "[[failure]]".to_owned(),
-            format!("name = {}", quote(&self.suggested_name())),
+            format!("name = {}", quote(&self.unused_name(summary))),
             format!("reason = {}", quote(&reason)),
         ];
         lines.extend(signatures);
         lines
+    }
+
+    /// Returns a name that differs from those of the known failures and of the earlier new ones.
+    fn unused_name(&self, summary: &SweepSummary) -> String {
+        let name = self.suggested_name();
+        let mut earlier = summary.failures().take_while(|group| *group != self);
+        let is_taken = summary.known.iter().any(|entry| entry.name == name)
+            || earlier.any(|group| group.suggested_name() == name);
+        if is_taken { format!("{name}-{}", self.earliest.seed) } else { name }
     }
 
     /// Returns the words of the signature after its check, joined by hyphens.

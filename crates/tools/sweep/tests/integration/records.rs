@@ -567,3 +567,23 @@ fn failures_are_ordered_by_severity_and_anomalies_count_as_one() {
     assert!(text.contains("stale-read and 1 similar anomaly in 2 runs"), "{text}");
     assert!(text.contains(r#"["linearizable/*damage", "durability/*damage"]"#), "{text}");
 }
+
+#[test]
+fn suggested_entry_leaves_out_another_bug_and_the_names_that_are_taken() {
+    let list = "[[failure]]\nname = 'stale-read'\nreason = 'Old.'\nsignatures = ['sut/hung']";
+    let plan = plan(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
+    let plan = plan.with_known_failures(list.to_owned()).expect("the list is valid");
+
+    let runs = [("linearizable/stale-read", &["sut/halt", "lease/deposed"][..]), ("sut/halt", &[])];
+    let mut record = plan.empty_record(0, 0);
+    for (seed, (signature, also)) in (0..).zip(runs) {
+        let also = also.iter().map(ToString::to_string).collect();
+        let finding = SeedFinding::new(0, "a", seed, FindingVerdict::Fail, "failed");
+        let finding = Some(SeedFinding { sig: signature.to_owned(), also, ..finding });
+        record.push_run(RunRecord { finding, ..RunRecord::new(seed, BTreeSet::new()) });
+    }
+
+    let text = render_summary(&summarize(&plan, &[record.to_json_lines()]), "FAIL", true);
+    assert!(text.contains(r#"["linearizable/*", "durability/*", "lease/deposed"]"#), "{text}");
+    assert!(text.contains(r#"name = "stale-read-0""#), "{text}");
+}

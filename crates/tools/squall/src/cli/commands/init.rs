@@ -288,23 +288,26 @@ fn repository_files(workflow: Option<String>, options: &[OptionSpec]) -> Files {
         file(SCENARIO, include_str!("init/scenario.toml")),
         file("scenarios/scenario.schema.json", schema + "\n"),
     ];
-    files.extend(workflow.into_iter().flat_map(sweep_files));
+    if let Some(text) = workflow {
+        files.extend([file(WORKFLOW, text), known_failures_file()]);
+    }
     files
 }
 
-/// Returns a workflow that sweeps, and the list of known failures that it uses.
-fn sweep_files(workflow: String) -> Files {
-    let known_failures = include_str!("init/known-failures.toml");
-    vec![file(WORKFLOW, workflow), file("known-failures.toml", known_failures)]
+fn known_failures_file() -> (String, String) {
+    file("known-failures.toml", include_str!("init/known-failures.toml"))
 }
 
 /// Returns the files for `--server`.
 fn server_files(squall: Option<&str>) -> Result<Files, CommandError> {
     let schema = format!("{:#}\n", squall_server::description_schema());
-    let mut files =
-        vec![file("server.toml", squall_server::EXAMPLE), file("server.schema.json", schema)];
+    let mut files = vec![
+        file("server.toml", squall_server::EXAMPLE),
+        file("server.schema.json", schema),
+        known_failures_file(),
+    ];
     if let Some(url) = squall {
-        files.extend(sweep_files(workflow::for_server(&Revision::head_of(url)?)));
+        files.push(file(WORKFLOW, workflow::for_server(&Revision::head_of(url)?)));
     }
     Ok(files)
 }
