@@ -228,3 +228,29 @@ fn failure_shrinks_to_a_slice_that_fails_for_most_seeds() {
         assert!(!case.contains(key), "{case}");
     }
 }
+
+#[test]
+fn bug_is_not_called_fixed_if_the_faults_of_its_case_no_longer_take_place() {
+    let tmp = directory("server-late", |text| text);
+    let replay = |fault_at: &str| {
+        let case = format!(
+            "squall-case = '1.2'
+            title = 'A stale read.'
+            expect = {{ verdict = 'fail', sig = 'linearizable/stale-read' }}
+            seed = 1
+            failure-rate = {{ failed = 10, seeds = 10, actions = 1 }}
+            sut = 'server:raftkv.toml'
+            cluster = {{ nodes = 1, clients = 1 }}
+            budget.first-start = false
+            limits.duration = '1500ms'
+            fault = [{{ optional = true, pause = {{ at = '{fault_at}', for = '1ms', node = 'n1' }} }}]"
+        );
+        tmp.write("a.case.toml", case);
+        tmp.run(&["replay", "a.case.toml"])
+    };
+
+    let in_time = replay("1400ms");
+    assert!(in_time.code == 7 && in_time.stdout.contains("fixed: no failure"), "{in_time:?}");
+    let too_early = replay("0s");
+    assert!(too_early.code == 5 && too_early.stdout.contains("not be fixed"), "{too_early:?}");
+}

@@ -59,7 +59,7 @@ fn stopped_search_omits_untested_ranges() {
 
     assert!(result.stdout.contains("other seeds"), "{result:?}");
     let case = tmp.run(&["shrink", "latest", "--budget", "1k", "-o", "-"]).stdout;
-    assert!(case.contains("\nfailure-rate = { failed = "), "{case}");
+    assert!(case.contains("\nfailure-rate = { "), "{case}");
 }
 
 #[test]

@@ -9,7 +9,7 @@
 //! title = "A partitioned follower serves a stale read"
 //! expect = { verdict = "fail", sig = "linearizable/stale-read" }
 //! seed = 3
-//! failure-rate = { failed = 10, seeds = 23 }
+//! failure-rate = { failed = 10, seeds = 23, actions = 1 }
 //! recorded = { squall = "0.1.0", system = "raft-rs 0.7.0", hash = "d90420086854", events = 65957 }
 //!
 //! name = "stale-read"
@@ -25,7 +25,8 @@
 //!   key, they are optional by default, because the saved run may have failed before all of them
 //!   started.
 //! * `failure-rate` says how many other seeds failed while the bug was present. It determines how
-//!   many must pass before the bug counts as fixed.
+//!   many must pass before the bug counts as fixed, and how many faults and scripted operations must
+//!   take place in each.
 //! * A case that must pass can also state the conditions that it guards: the coverage points in
 //!   `[require]`, and the checks in `expect.checks`. If its run stops reaching them, passing no
 //!   longer shows that the bug is absent.
@@ -109,12 +110,15 @@ impl ExpectedCaseVerdict {
 }
 
 /// The result of running a case with other seeds while its bug was present.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FailureRate {
     /// The number of seeds that had the case's failure. It is at most `seeds`.
     pub failed: u64,
     /// The number of seeds that were run.
     pub seeds: u64,
+    /// The fewest faults and scripted operations that took place in a seed that failed. A run with
+    /// fewer has not tested the case, so its pass is no evidence of a fix.
+    pub actions: u64,
 }
 
 impl fmt::Display for FailureRate {
@@ -189,8 +193,11 @@ impl Case {
         write_key(&mut out, "title", &self.title.as_str().into());
         write_key(&mut out, "expect", &expect_document(self));
         write_key(&mut out, "seed", &write_seed(self.seed));
-        if let Some(FailureRate { failed, seeds }) = self.failure_rate {
-            let rate = serde_json::json!({ "failed": failed, "seeds": seeds });
+        if let Some(FailureRate { failed, seeds, actions }) = self.failure_rate {
+            let mut rate = serde_json::json!({ "failed": failed, "seeds": seeds });
+            if actions > 0 {
+                rate["actions"] = actions.into();
+            }
             write_key(&mut out, "failure-rate", &rate);
         }
         if let Some(recorded) = &self.recorded {

@@ -143,6 +143,9 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         "failed": int(0, MAX_INT_OPTION),
         /// The number of seeds that were run.
         "seeds": int(1, MAX_INT_OPTION),
+        /// The fewest faults and scripted operations that took place in a seed that failed. A seed
+        /// with fewer doesn't count toward a fix.
+        "actions": int(0, MAX_INT_OPTION),
     };
     let recorded = properties! {
         /// The version of Squall that performed the run.

@@ -4,6 +4,10 @@
 //! its bug is still there. A case therefore records how often other seeds fail while the bug is
 //! present ([`measure`]). Later, enough of them run to be sure that it is gone ([`search`]).
 //!
+//! A change can also keep the case from running as written. If a server now starts more slowly, for
+//! example, the case's faults may come too early to have any effect. A seed therefore only counts if
+//! as many faults and scripted operations take place as did in the seeds that failed.
+//!
 //! # The number of seeds
 //!
 //! The recorded rate is only an estimate. If 2 of 20 seeds failed, the true rate may well be 2%,
@@ -42,6 +46,9 @@ const MAX_SAMPLE_SEEDS: u64 = 100;
 /// The number of events after which a sample of long runs ends early.
 const MAX_SAMPLE_EVENTS: u64 = 500_000;
 
+/// The most runs that may lack some of a case's faults or operations, for each one that has them all.
+const MAX_INCOMPLETE_RUNS: u64 = 10;
+
 /// The result of running a case with other seeds.
 pub(crate) enum OtherSeeds {
     /// A seed has the failure that the case expects, and no violation that it doesn't list.
@@ -69,6 +76,8 @@ pub(crate) enum Doubt {
     TooRare(FailureRate),
     /// Too few runs were conclusive.
     Inconclusive,
+    /// In most runs, some of the case's faults or operations didn't take place.
+    NotAsWritten,
 }
 
 impl fmt::Display for OtherSeeds {
@@ -104,6 +113,11 @@ impl fmt::Display for Doubt {
                 write!(f, "the case is too rare to tell (it failed with {rate})")
             }
             Doubt::Inconclusive => write!(f, "the remaining seeds were inconclusive"),
+            Doubt::NotAsWritten => write!(
+                f,
+                "further seeds don't count, because some of the case's faults or operations no \
+                 longer take place; sweep the original scenario"
+            ),
         }
     }
 }
@@ -143,13 +157,17 @@ pub(crate) fn measure(
 
     let signature = case.expect.signature()?;
     let mut runs = sample(runs(case, own));
-    let mut rate = FailureRate { failed: 0, seeds: 0 };
+    let mut rate = FailureRate::default();
     while rate.failed < ENOUGH_FAILURES
         && keep_going()
         && let Some((_, report)) = runs.next()
     {
         rate.seeds += 1;
-        rate.failed += u64::from(has_failure(&report, signature));
+        if has_failure(&report, signature) {
+            let actions = actions(case, &report);
+            rate.actions = if rate.failed == 0 { actions } else { rate.actions.min(actions) };
+            rate.failed += 1;
+        }
     }
 
     (rate.seeds > 0).then_some(rate)
@@ -178,8 +196,18 @@ pub(crate) fn search(case: &Case, own: &PlannedRun) -> Option<OtherSeeds> {
 
     let expectations = case.expectations();
     let mut unexpected = None;
+    let min_actions = case.failure_rate.map_or(0, |rate| rate.actions);
     let mut seeds = 0;
+    let mut incomplete = 0;
     for (run, report) in runs.filter(|(_, report)| !matches!(report.verdict, Verdict::Unknown(_))) {
+        if report.verdict == Verdict::Pass && actions(case, &report) < min_actions {
+            incomplete += 1;
+            if incomplete > MAX_INCOMPLETE_RUNS * (seeds + 1) {
+                break;
+            }
+            continue;
+        }
+
         seeds += 1;
         if !expectations.judge(&report.evidence()).unexpected.is_empty() {
             unexpected.get_or_insert(Box::new(FailedSeed { run, report }));
@@ -196,9 +224,19 @@ pub(crate) fn search(case: &Case, own: &PlannedRun) -> Option<OtherSeeds> {
     Some(match (unexpected, required) {
         (Some(failed), _) => OtherSeeds::Unexpected(failed),
         (None, Ok(required)) if seeds == required => OtherSeeds::RuledOut { seeds },
+        (None, Ok(_)) if incomplete > seeds => {
+            OtherSeeds::Unproven { seeds, doubt: Doubt::NotAsWritten }
+        }
         (None, Ok(_)) => OtherSeeds::Unproven { seeds, doubt: Doubt::Inconclusive },
         (None, Err(doubt)) => OtherSeeds::Unproven { seeds, doubt },
     })
+}
+
+/// Returns the number of faults and scripted operations that have taken place in a run of `case`.
+fn actions(case: &Case, report: &RunReport) -> u64 {
+    let operations =
+        case.scenario.workload.script.len().saturating_sub(report.missed_operations.len());
+    report.counters.faults + operations as u64
 }
 
 /// Returns whether any violation of a run counts as the failure `signature`.
@@ -244,7 +282,8 @@ mod tests {
     #[test]
     fn required_seeds_match_the_documented_table() {
         let rates = [(10, 10), (10, 20), (10, 100), (2, 20), (3, 100), (2, 100), (0, 100)];
-        let required = rates.map(|(failed, seeds)| required_seeds(FailureRate { failed, seeds }));
+        let required =
+            rates.map(|(failed, seeds)| required_seeds(FailureRate { failed, seeds, actions: 0 }));
         assert_eq!(required, [Some(3), Some(9), Some(56), Some(176), Some(361), None, None]);
     }
 
@@ -252,7 +291,7 @@ mod tests {
     /// fixed, if each seed fails with the probability `p`.
     fn false_fix_probability(p: f64, max_seeds: u64) -> f64 {
         let miss = |failed: usize, seeds| {
-            let required = required_seeds(FailureRate { failed: failed as u64, seeds });
+            let required = required_seeds(FailureRate { failed: failed as u64, seeds, actions: 0 });
             required.map_or(0.0, |seeds| (1.0 - p).powi(seeds as i32))
         };
 

@@ -195,10 +195,11 @@ fn expect(reader: &mut Reader, node: &Node) -> Option<ExpectTable> {
 }
 
 fn failure_rate(reader: &mut Reader, node: &Node) -> Option<FailureRate> {
-    let table = reader.table(node, "`failure-rate`", &["failed", "seeds"]);
+    let table = reader.table(node, "`failure-rate`", &["failed", "seeds", "actions"]);
     let seeds = reader.required(table, "seeds", |r, n| r.int(n, 1..=MAX_INT_OPTION))?;
     let failed = reader.required(table, "failed", |r, n| r.int(n, 0..=seeds))?;
-    Some(FailureRate { failed, seeds })
+    let actions = reader.optional(table, "actions", |r, n| r.int(n, 0..=MAX_INT_OPTION));
+    Some(FailureRate { failed, seeds, actions: actions.unwrap_or(0) })
 }
 
 fn recorded(reader: &mut Reader, node: &Node) -> Option<CaseOrigin> {

@@ -115,7 +115,8 @@ impl CaseResult {
             Some(OtherSeeds::Reproduced(_)) => CaseOutcome::AsExpected,
             Some(OtherSeeds::Unexpected(_)) => CaseOutcome::Failed,
             Some(OtherSeeds::Unproven {
-                doubt: Doubt::TooRare(_) | Doubt::Inconclusive, ..
+                doubt: Doubt::TooRare(_) | Doubt::Inconclusive | Doubt::NotAsWritten,
+                ..
             }) if outcome == CaseOutcome::NotReproduced => CaseOutcome::Unknown,
             Some(OtherSeeds::Unproven { .. } | OtherSeeds::RuledOut { .. }) | None => outcome,
         };
