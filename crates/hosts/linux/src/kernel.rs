@@ -72,6 +72,10 @@ pub(crate) type CallResult<T = u64> = Result<T, Break>;
 
 pub(crate) enum Break {
     Errno(i32),
+    /// The call fails with this error, and leaves no mark on the schedule: it takes no virtual time
+    /// and no random draw. It depends on the host how many such calls reach Squall. A container may
+    /// refuse a call first, and the loader searches other directories on another processor.
+    Free(i32),
     /// The host runs the call unchanged.
     Native,
     /// The thread waits, at most until the given monotonic time.
@@ -346,7 +350,7 @@ impl Kernel {
 
             let outcome = match result {
                 Ok(value) => value as i64,
-                Err(Break::Errno(errno)) => (-errno).into(),
+                Err(Break::Errno(errno) | Break::Free(errno)) => (-errno).into(),
                 Err(Break::Wait(wait, deadline)) => {
                     let deadline = thread.call_state.deadline.or(deadline);
                     thread.call_state.deadline = deadline;

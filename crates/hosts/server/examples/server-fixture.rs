@@ -34,6 +34,7 @@ mod linux {
         let (mode, other) = (args[1].as_str(), args.get(2).map_or("", String::as_str));
         match mode {
             "observe" => observe(),
+            "search" => search(other),
             "clocks" => drop(thread::spawn(watch_clocks)),
             "pieces" => drop(thread::spawn(exchange_pieces)),
             "network" => exchange(other.to_owned()),
@@ -76,6 +77,18 @@ mod linux {
             _ => {}
         }
         serve(mode);
+    }
+
+    /// Makes calls that fail without a cost, as many times as `count` says.
+    fn search(count: &str) {
+        for _ in 0..count.parse().unwrap() {
+            assert!(File::open("/usr/lib/no-such-directory/libc.so.6").is_err());
+            // SAFETY: Both calls fail without using their arguments.
+            unsafe {
+                libc::syscall(libc::SYS_clone3, 0, 0);
+                libc::syscall(libc::SYS_unshare, 0);
+            }
+        }
     }
 
     /// Waits for a flag that nobody sets, without leaving this function.

@@ -1,6 +1,7 @@
 //! Runs the `server-fixture` example in the simulator.
 
 mod exemptions;
+mod host;
 mod operator;
 mod storage;
 mod trial;
@@ -321,7 +322,11 @@ fn streams_survive_an_unreliable_network() {
         // Either node may be the first to send.
         let Run { mut log, other_logs, .. } = self::run(&server, 1, cut, &settings);
         log.extend(other_logs.into_iter().map(|(_, line)| line));
-        assert_eq!(log.iter().any(|line| line.contains("ConnectionReset")), is_reset, "{log:?}");
+
+        // A write that the reset cuts short takes the error, and the next one finds a broken pipe.
+        let shows_reset =
+            |line: &String| line.contains("ConnectionReset") || line.contains("BrokenPipe");
+        assert_eq!(log.iter().any(shows_reset), is_reset, "{log:?}");
     }
 }
 

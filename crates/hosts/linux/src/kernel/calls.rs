@@ -87,11 +87,11 @@ impl Handler<Treatment> for Treatment {
         match *self {
             Treatment::Untraced => Err(Break::Native),
             Treatment::Returns(value) => Ok(value),
-            Treatment::Fails(error) => errno(error),
+            Treatment::Fails(error) => Err(Break::Free(error)),
             Treatment::Optional => {
                 let name = call_name(call.number);
                 diagnostics::log(Level::Debug, "squall", format_args!("{name} failed with ENOSYS"));
-                errno(libc::ENOSYS)
+                Err(Break::Free(libc::ENOSYS))
             }
             Treatment::Missing => kernel.report_missing(call_name(call.number)),
         }

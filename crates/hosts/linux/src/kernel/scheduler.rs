@@ -22,7 +22,7 @@ use crate::ptrace::sys::Pid;
 use crate::ptrace::tracee::Stop;
 use crate::ptrace::watchdog::{CPU_LIMIT, Runaway, Watchdog, may_use_more_than, use_more_than};
 
-/// The virtual CPU time of a system call.
+/// The mean virtual CPU time of a system call.
 const CALL_COST: Nanos = MICROSECOND / 2;
 
 /// The maximum lead of the machine's clock over the simulation, at which its turn ends.
@@ -350,6 +350,11 @@ impl Kernel {
     /// Runs a thread until it blocks or is preempted.
     fn run_slice(&mut self, id: ThreadId) -> Result<(), Exit> {
         while let Some(stop) = self.resume(id)? {
+            // Whether a call has a cost depends on its result.
+            if !matches!(stop, Stop::Call { .. }) {
+                self.charge_stop(id);
+            }
+
             let process = self.threads[&id].process;
             match stop {
                 Stop::Call { number, args } => {
@@ -369,8 +374,18 @@ impl Kernel {
                     }
                     match result {
                         // The call must take effect before another thread can observe its absence.
-                        Err(Break::Native) => continue,
-                        result => self.conclude(call, result),
+                        Err(Break::Native) => {
+                            self.charge_stop(id);
+                            continue;
+                        }
+                        Err(Break::Free(_)) => {
+                            self.conclude(call, result);
+                            continue;
+                        }
+                        result => {
+                            self.charge_stop(id);
+                            self.conclude(call, result);
+                        }
                     }
                 }
                 Stop::Tick => {
@@ -422,13 +437,25 @@ impl Kernel {
         let stop = process.host.run(&mut thread.tracee, pending, &self.clock, watchdog)?;
         process.may_lack_fault_handler |= matches!(stop, Stop::Tick);
 
-        // Every stop costs virtual time. Otherwise, a loop that waits for the clock would never
-        // end.
-        self.clock.advance(CALL_COST);
-        let used = self.clock.now().saturating_sub(start);
+        // Reading the clock advances it.
+        self.add_cpu_time(id, self.now().saturating_sub(start));
+        Ok(Some(stop))
+    }
+
+    /// Lets virtual time pass for one stop of a thread. Otherwise, a loop that waits for the clock
+    /// would never end. The amount varies, so that no loop stays in step with the clock's ticks.
+    fn charge_stop(&mut self, id: ThreadId) {
+        let cost = CALL_COST / 2 + self.random.below(CALL_COST + 1);
+        self.clock.advance(cost);
+        self.add_cpu_time(id, cost);
+    }
+
+    /// Adds to the CPU time of a thread and its process, unless the thread has just ended.
+    fn add_cpu_time(&mut self, id: ThreadId, used: Nanos) {
+        let Some(thread) = self.threads.get_mut(&id) else { return };
+        let process = self.processes.get_mut(&thread.process).expect("the process has a thread");
         thread.cpu_time = thread.cpu_time.saturating_add(used);
         process.cpu_time = process.cpu_time.saturating_add(used);
-        Ok(Some(stop))
     }
 
     fn can_run(&self, id: ThreadId) -> bool {

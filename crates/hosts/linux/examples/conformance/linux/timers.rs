@@ -13,6 +13,21 @@ fn setting(first: i64, interval: i64) -> itimerspec {
 }
 
 cases! {
+    fn consecutive_readings_of_the_clock_sometimes_differ() {
+        let microseconds = || {
+            let mut time: timeval = zeroed();
+            syscall(SYS_gettimeofday, &raw mut time, 0);
+            time.tv_usec
+        };
+
+        // If every call took half a microsecond, only one of the phases would ever see a change.
+        for _phase in 0..2 {
+            let changes = (0..500).filter(|_| microseconds() != microseconds());
+            show!(changes.count() > 0);
+            getppid();
+        }
+    }
+
     fn cpu_clocks_stand_still_during_a_sleep() {
         let clocks = [CLOCK_MONOTONIC, CLOCK_PROCESS_CPUTIME_ID, CLOCK_THREAD_CPUTIME_ID];
         let before = clocks.map(|clock| now(clock));

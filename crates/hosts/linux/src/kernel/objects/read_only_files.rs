@@ -215,7 +215,9 @@ impl Kernel {
     /// Opens the file at a resolved path.
     pub(crate) fn open_read_only(&mut self, call: Call, path: &str, flags: i32) -> CallResult {
         let status = match self.read_only_status(call, path) {
-            Err(Break::Errno(ENOENT)) if flags & O_CREAT != 0 => return self.refuse_change(path),
+            Err(Break::Errno(ENOENT) | Break::Free(ENOENT)) if flags & O_CREAT != 0 => {
+                return self.refuse_change(path);
+            }
             result => result?,
         };
 
@@ -368,5 +370,8 @@ fn host_status(metadata: &Metadata) -> Stat {
 }
 
 fn host_error(error: io::Error) -> Break {
-    Break::Errno(error.raw_os_error().unwrap_or(EIO))
+    match error.raw_os_error().unwrap_or(EIO) {
+        ENOENT => Break::Free(ENOENT),
+        error => Break::Errno(error),
+    }
 }
