@@ -13,9 +13,6 @@ pub(crate) type Address = u64;
 /// A file descriptor.
 pub(crate) type Fd = i32;
 
-/// The user and group of every process and of its files: `nobody`.
-pub(crate) const USER: u32 = 65534;
-
 /// The address of a `T` in a process.
 pub(crate) struct Pointer<T> {
     pub(crate) address: Address,
@@ -269,18 +266,14 @@ impl Time for Timeval {
 }
 
 impl Stat {
-    /// Returns the status of an empty file with one name, which belongs to [`USER`].
+    /// Returns the status of an empty file with one name, which belongs to root.
     pub(crate) fn new(device: u64, inode: u64, mode: u32) -> Self {
-        Stat {
-            device,
-            inode,
-            links: 1,
-            mode,
-            user: USER,
-            group: USER,
-            block_bytes: 4096,
-            ..Stat::default()
-        }
+        Stat { device, inode, links: 1, mode, block_bytes: 4096, ..Stat::default() }
+    }
+
+    /// Returns this status with `user` as the owner and the group.
+    pub(crate) fn owned_by(self, user: u32) -> Self {
+        Stat { user, group: user, ..self }
     }
 
     pub(crate) fn has_type(&self, file_type: u32) -> bool {

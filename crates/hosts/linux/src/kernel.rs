@@ -165,8 +165,12 @@ pub(crate) struct CallState {
 
 /// The parts from which a [`Kernel`] is created.
 pub struct Machine {
-    /// The machine's number, which determines its uptime.
+    /// The machine's number, which determines its uptime and its host name: `operator` for 0, and
+    /// otherwise `n1`, `n2` and so on.
     pub id: NodeId,
+    /// The ID of the user and the group of every process and of its files. Even 0 grants no
+    /// privileges.
+    pub user: u32,
     /// The wall-clock time at the local time 0, in nanoseconds since 1970.
     pub epoch: Nanos,
     /// The current local time.
@@ -187,6 +191,8 @@ pub struct Machine {
 /// completes disk operations. It may also swap the file system and the network, so that several
 /// kernels can share them.
 pub struct Kernel {
+    pub(crate) id: NodeId,
+    pub(crate) user: u32,
     /// The monotonic clock and the wall clock.
     pub clock: Clock,
     /// The files on the machine's own volumes.
@@ -238,8 +244,10 @@ impl Kernel {
     ///
     /// Returns an error if the host can't provide the clock's shared memory or the watchdog.
     pub fn new(machine: Machine) -> io::Result<Self> {
-        let Machine { id, epoch, now, fs, net, mut random, observer } = machine;
+        let Machine { id, user, epoch, now, fs, net, mut random, observer } = machine;
         Ok(Kernel {
+            id,
+            user,
             clock: Clock::new(id, epoch, now)?,
             fs,
             disk: DiskQueue::default(),

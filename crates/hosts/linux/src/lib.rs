@@ -47,6 +47,7 @@
 //! let output = Rc::new(RefCell::new(Output(Vec::new())));
 //! let mut kernel = Kernel::new(Machine {
 //!     id: 1,
+//!     user: 1000,
 //!     epoch,
 //!     now: 0,
 //!     fs: volumes::create(seed, epoch),

@@ -34,6 +34,8 @@ pub(crate) struct Description {
     pub(crate) programs: Vec<PathBuf>,
 
     pub(crate) start: Start,
+    /// The ID of the simulated user.
+    pub(crate) user: u32,
     pub(crate) environment: Vec<(String, Template)>,
     pub(crate) files: Vec<(String, Template)>,
     pub(crate) settings: Vec<Setting>,

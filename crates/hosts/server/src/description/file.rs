@@ -78,6 +78,24 @@ pub(super) enum ExpectedExit {
     Line(String),
 }
 
+#[derive(Clone, Copy, Default, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[schemars(inline)]
+pub(super) enum User {
+    #[default]
+    Nobody,
+    Root,
+}
+
+impl User {
+    pub(super) fn id(self) -> u32 {
+        match self {
+            User::Nobody => 65534,
+            User::Root => 0,
+        }
+    }
+}
+
 /// A description of a server for Squall.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -113,6 +131,10 @@ pub(super) struct DescriptionFile {
     /// Whether the server doesn't replicate, and runs on one node only.
     #[serde(default)]
     pub(super) single_node: bool,
+    /// The simulated user of all programs, "nobody" or "root". Neither has any privileges. Default:
+    /// "nobody".
+    #[serde(default)]
+    pub(super) user: User,
     /// Environment variables for all programs, with the same placeholders as `command`.
     #[serde(default)]
     pub(super) env: BTreeMap<String, Text>,

@@ -128,6 +128,7 @@ impl Reader {
             text: text.to_owned(),
             directory: self.directory.clone(),
             start: self.start(file),
+            user: file.user.id(),
             environment: self.named(&file.env, &NODE_PLACEHOLDERS, Extras::Settings),
             files: self.named(&file.files, &NODE_PLACEHOLDERS, Extras::Settings),
             options: options(&settings),

@@ -82,6 +82,7 @@ impl ClientProgram {
 
         let mut kernel = Kernel::new(Machine {
             id: wire.node,
+            user: wire.deployment.config.description.user,
             epoch,
             now,
             fs: files,

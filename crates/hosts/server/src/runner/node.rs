@@ -130,6 +130,7 @@ impl System for ServerNode {
         let log = Log::new(deployment, boot.id, None);
         let machine = Machine {
             id: boot.id,
+            user: deployment.config.description.user,
             epoch: deployment.config.findings.epoch,
             now: 0,
             fs: files,

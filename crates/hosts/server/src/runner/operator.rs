@@ -348,6 +348,7 @@ impl OperatorMachine {
         let log = Log::new(&self.deployment, OPERATOR, Some(purpose.name()));
         let mut kernel = Kernel::new(Machine {
             id: OPERATOR,
+            user: self.deployment.config.description.user,
             epoch: self.deployment.config.findings.epoch,
             now: self.now,
             fs: FileSystem::new(0),

@@ -208,7 +208,8 @@ impl Kernel {
     }
 
     pub(crate) fn status_of(&self, description: &Description) -> Stat {
-        let anonymous = |mode| Stat::new(ANONYMOUS_DEVICE, description.inode(), mode);
+        let anonymous =
+            |mode| Stat::new(ANONYMOUS_DEVICE, description.inode(), mode).owned_by(self.user);
         match &description.object {
             Object::File(file) => self.file_status(file.inode()),
             Object::ReadOnly(file) => file.status,

@@ -306,6 +306,7 @@ impl Kernel {
             changed: Timespec::from_nanos(metadata.changed),
             ..Stat::new(makedev(VOLUME_MAJOR, metadata.device as u32), id, metadata.mode)
         }
+        .owned_by(self.user)
     }
 
     /// Returns the next `linux_dirent64` records of a directory.

@@ -445,7 +445,7 @@ impl Kernel {
     /// Sends `SIGPIPE` to the caller if its write has failed with `EPIPE`.
     pub(super) fn raise_broken_pipe(&mut self, call: Call, result: CallResult) -> CallResult {
         if matches!(result, Err(Break::Errno(EPIPE))) {
-            let info = SignalInfo::from_process(SIGPIPE, call.process);
+            let info = SignalInfo::from_process(SIGPIPE, call.process, self.user);
             self.send_signal(Target::Thread(call.thread), info);
         }
         result

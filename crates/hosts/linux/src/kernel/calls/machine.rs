@@ -6,9 +6,9 @@ use squall_system::options::SECOND;
 
 use super::processes::id_or_caller;
 use super::signals::check_signal;
-use crate::abi::{Address, Limit, Pointer, Timespec, USER, structs};
+use crate::abi::{Address, Limit, Pointer, Timespec, structs};
 use crate::kernel::objects::process::{MAX_NAME_BYTES, Process, ProcessId};
-use crate::kernel::objects::pseudo_files::{HOST_NAME, RELEASE};
+use crate::kernel::objects::pseudo_files::{RELEASE, host_name};
 use crate::kernel::{Break, Call, CallResult, Kernel, errno};
 use crate::ptrace::memory::{MAX_COPY_BYTES, MEMORY_BYTES};
 use crate::random::random_bytes;
@@ -67,7 +67,7 @@ impl Kernel {
     }
 
     pub(super) fn sys_uname(&mut self, call: Call, result: Address) -> CallResult {
-        let fields = ["Linux", HOST_NAME, RELEASE, "#1", "x86_64", "(none)"];
+        let fields = ["Linux", &host_name(self.id), RELEASE, "#1", "x86_64", "(none)"];
         let padded = fields.map(|field| format!("{field:\0<65}"));
         call.memory.write_bytes(result, padded.concat().as_bytes())?;
         Ok(0)
@@ -298,6 +298,11 @@ impl Kernel {
         Ok(0)
     }
 
+    /// Handles the calls that return the ID of a user or a group.
+    pub(super) fn sys_getuid(&mut self, _: Call) -> CallResult {
+        Ok(self.user.into())
+    }
+
     /// Handles `getresuid` and `getresgid`.
     pub(super) fn sys_getresuid(
         &mut self,
@@ -306,7 +311,9 @@ impl Kernel {
         effective: Pointer<u32>,
         saved: Pointer<u32>,
     ) -> CallResult {
-        [real, effective, saved].into_iter().try_for_each(|id| call.memory.write(id, &USER))?;
+        [real, effective, saved]
+            .into_iter()
+            .try_for_each(|id| call.memory.write(id, &self.user))?;
         Ok(0)
     }
 
@@ -328,7 +335,7 @@ impl Kernel {
         effective: u32,
         saved: u32,
     ) -> CallResult {
-        let is_same = [real, effective, saved].iter().all(|id| matches!(*id, USER | UNCHANGED));
+        let is_same = [real, effective, saved].iter().all(|id| [self.user, UNCHANGED].contains(id));
         if is_same { Ok(0) } else { errno(EPERM) }
     }
 

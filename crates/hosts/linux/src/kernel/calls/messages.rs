@@ -108,11 +108,11 @@ impl Control {
     }
 
     /// Adds what the options of `socket` ask to know about a message.
-    fn describe(&mut self, socket: &Socket, message: &Message, net: &Network) {
+    fn describe(&mut self, socket: &Socket, message: &Message, net: &Network, user: u32) {
         if let Some(process) = message.process
             && socket.options.is_enabled(SOL_SOCKET, SO_PASSCRED)
         {
-            self.add(SOL_SOCKET, SCM_CREDENTIALS, &Credentials::of(process).encode());
+            self.add(SOL_SOCKET, SCM_CREDENTIALS, &Credentials::of(process, user).encode());
         }
 
         if let SocketAddress::Inet(sender) = message.sender
@@ -233,7 +233,9 @@ impl Kernel {
                             .push(self.unix_names.put_in_flight(self.description(call, fd)?)?);
                     }
                 }
-                (SOL_SOCKET, SCM_CREDENTIALS) if data != Credentials::of(call.process).encode() => {
+                (SOL_SOCKET, SCM_CREDENTIALS)
+                    if data != Credentials::of(call.process, self.user).encode() =>
+                {
                     return errno(EPERM);
                 }
                 // A process has only one identity, and a node only one address to send from.
@@ -367,7 +369,7 @@ impl Kernel {
         header.flags = flags & MSG_CMSG_CLOEXEC | if received.is_truncated { MSG_TRUNC } else { 0 };
         let mut control = Control::new(&header);
         open.with_socket(|socket| {
-            control.describe(socket, &received.message, &self.net);
+            control.describe(socket, &received.message, &self.net, self.user);
             Ok(())
         })?;
         let closes_on_exec = flags & MSG_CMSG_CLOEXEC != 0;

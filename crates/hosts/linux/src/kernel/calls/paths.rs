@@ -12,7 +12,7 @@ use squall_system::options::SECOND;
 use super::check_flags;
 use super::exec::Executable;
 use super::files::file_system_status;
-use crate::abi::{Address, Fd, FileSystemStat, Pointer, Stat, Time, Timespec, Timeval, USER};
+use crate::abi::{Address, Fd, FileSystemStat, Pointer, Stat, Time, Timespec, Timeval};
 use crate::kernel::objects::descriptor::Object;
 use crate::kernel::objects::disk::Continuation;
 use crate::kernel::objects::pseudo_files::visible_path;
@@ -545,7 +545,7 @@ impl Kernel {
 
     pub(super) fn sys_fchown(&mut self, call: Call, fd: Fd, user: u32, group: u32) -> CallResult {
         self.description(call, fd)?;
-        keep_owner(user, group)
+        self.keep_owner(user, group)
     }
 
     pub(super) fn sys_fchownat(
@@ -558,7 +558,7 @@ impl Kernel {
         flags: i32,
     ) -> CallResult {
         self.changeable(call, self.place_with_flags(call, directory, path, flags)?)?.inode()?;
-        keep_owner(user, group)
+        self.keep_owner(user, group)
     }
 
     pub(super) fn sys_utime(
@@ -639,10 +639,10 @@ impl Kernel {
         self.fs.set_times(inode, times.accessed, times.modified, now)?;
         Ok(0)
     }
-}
 
-/// Returns the result of a `chown`. Without privileges, a program can't give its files away.
-fn keep_owner(user: u32, group: u32) -> CallResult {
-    let is_kept = |id| id == USER || id == UNCHANGED_ID;
-    if is_kept(user) && is_kept(group) { Ok(0) } else { errno(EPERM) }
+    /// Returns the result of a `chown`. Without privileges, a program can't give its files away.
+    fn keep_owner(&self, user: u32, group: u32) -> CallResult {
+        let is_kept = |id| id == self.user || id == UNCHANGED_ID;
+        if is_kept(user) && is_kept(group) { Ok(0) } else { errno(EPERM) }
+    }
 }

@@ -131,7 +131,7 @@ impl Kernel {
             return errno(if id == INIT { EPERM } else { ESRCH });
         }
 
-        let info = SignalInfo::from_process(signal, call.process);
+        let info = SignalInfo::from_process(signal, call.process, self.user);
         targets.into_iter().for_each(|id| self.send_signal(Target::Process(id), info));
         Ok(0)
     }
@@ -148,7 +148,10 @@ impl Kernel {
         thread: ThreadId,
         signal: i32,
     ) -> CallResult {
-        let info = SignalInfo { code: SI_TKILL, ..SignalInfo::from_process(signal, call.process) };
+        let info = SignalInfo {
+            code: SI_TKILL,
+            ..SignalInfo::from_process(signal, call.process, self.user)
+        };
         self.signal_thread(process, thread, info)
     }
 

@@ -370,7 +370,7 @@ impl Kernel {
             (SO_RCVLOWAT | SO_SNDLOWAT, _) => 1,
             (SO_PEERCRED, Family::Unix(own)) => {
                 let process = own.peer_process().unwrap_or(0);
-                return Ok(Credentials::of(process).encode());
+                return Ok(Credentials::of(process, self.user).encode());
             }
             _ => return socket.options.get(SOL_SOCKET, name),
         };

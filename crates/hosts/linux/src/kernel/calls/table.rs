@@ -4,7 +4,6 @@ use libc::{EINVAL, EOPNOTSUPP, EPERM};
 
 use super::Handler;
 use super::Treatment::{Fails, Missing, Optional, Returns, Untraced};
-use crate::abi::USER;
 use crate::kernel::{Call, CallResult, Kernel};
 
 macro_rules! system_calls {
@@ -134,13 +133,13 @@ system_calls! {
     99 sysinfo => Kernel::sys_sysinfo,
     100 times => Kernel::sys_times,
     101 ptrace => Fails(EPERM),
-    102 getuid => Returns(USER as u64),
+    102 getuid => Kernel::sys_getuid,
     103 syslog => Fails(EPERM),
-    104 getgid => Returns(USER as u64),
+    104 getgid => Kernel::sys_getuid,
     105 setuid => Kernel::sys_setuid,
     106 setgid => Kernel::sys_setuid,
-    107 geteuid => Returns(USER as u64),
-    108 getegid => Returns(USER as u64),
+    107 geteuid => Kernel::sys_getuid,
+    108 getegid => Kernel::sys_getuid,
     109 setpgid => Kernel::sys_setpgid,
     110 getppid => Kernel::sys_getppid,
     111 getpgrp => Kernel::sys_getpgrp,
@@ -154,8 +153,8 @@ system_calls! {
     119 setresgid => Kernel::sys_setresuid,
     120 getresgid => Kernel::sys_getresuid,
     121 getpgid => Kernel::sys_getpgid,
-    122 setfsuid => Returns(USER as u64),
-    123 setfsgid => Returns(USER as u64),
+    122 setfsuid => Kernel::sys_getuid,
+    123 setfsgid => Kernel::sys_getuid,
     124 getsid => Kernel::sys_getsid,
     125 capget => Kernel::sys_capget,
     126 capset => Fails(EPERM),

@@ -350,7 +350,10 @@ impl Kernel {
     /// Asks the main process to exit, as a service manager would.
     pub fn request_stop(&mut self) {
         self.is_stopping = true;
-        self.send_signal(Target::Process(self.main), SignalInfo::from_process(SIGTERM, INIT));
+        self.send_signal(
+            Target::Process(self.main),
+            SignalInfo::from_process(SIGTERM, INIT, self.user),
+        );
     }
 
     /// Kills all processes at once, and closes their sockets.
@@ -447,7 +450,10 @@ impl Kernel {
             // A launch script has not passed the request on. The program still gets to shut down.
             self.find_parent_for_children(self.main, INIT);
             for id in others {
-                self.send_signal(Target::Process(id), SignalInfo::from_process(SIGTERM, INIT));
+                self.send_signal(
+                    Target::Process(id),
+                    SignalInfo::from_process(SIGTERM, INIT, self.user),
+                );
             }
             return;
         }
@@ -463,7 +469,7 @@ impl Kernel {
 
     fn report_exit(&mut self, id: ProcessId, zombie: Zombie) {
         let parent = zombie.family.parent;
-        let info = SignalInfo::from_child(id, zombie.event);
+        let info = SignalInfo::from_child(id, zombie.event, self.user);
         if self.processes.get(&parent).is_some_and(|parent| parent.actions.keeps_zombies()) {
             self.zombies.insert(id, zombie);
         }
@@ -479,7 +485,7 @@ impl Kernel {
 
         let action = self.processes.get(&parent).map(|parent| parent.actions.get(SIGCHLD));
         if action.is_some_and(|action| !action.has(libc::SA_NOCLDSTOP)) {
-            self.send_signal(Target::Process(parent), SignalInfo::from_child(id, event));
+            self.send_signal(Target::Process(parent), SignalInfo::from_child(id, event, self.user));
         }
     }
 
@@ -496,7 +502,10 @@ impl Kernel {
             } else if let Some(child) = self.processes.get_mut(&id) {
                 child.family.parent = ancestor;
                 let signal = child.orphan_signal;
-                self.send_signal(Target::Process(id), SignalInfo::from_process(signal, exited));
+                self.send_signal(
+                    Target::Process(id),
+                    SignalInfo::from_process(signal, exited, self.user),
+                );
             }
         }
     }

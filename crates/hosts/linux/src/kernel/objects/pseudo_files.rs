@@ -1,27 +1,48 @@
-//! The simulated contents of `/dev`, `/proc` and `/sys`. Nothing in them reveals the host.
+//! The simulated contents of `/dev`, `/proc` and `/sys`, and the files in `/etc` that resolve names.
+//! Nothing in them reveals the host.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
+use squall_posix::net::address_of;
 use squall_system::options::{MILLISECOND, SECOND};
+use squall_system::{NodeId, NodeSet};
 
 use super::descriptor::{Object, Shared};
 use super::process::{Family, ProcessId, ThreadId};
-use crate::abi::{Fd, Limit, USER};
+use crate::abi::{Fd, Limit};
 use crate::kernel::{Call, Kernel};
 use crate::observer::ASSERTIONS_PATH;
 use crate::ptrace::memory::MEMORY_BYTES;
 use crate::random::random_bytes;
 use crate::volumes::MOUNT_POINT;
 
-/// The simulated directories, and a file that would make the time zone depend on the host.
-const ROOTS: [&str; 4] = ["/dev", "/proc", "/sys", "/etc/localtime"];
+/// The simulated directories, and the files that would make names or the time zone depend on the
+/// host. Those that are not among the [`MACHINE_FILES`] don't exist.
+const ROOTS: [&str; 12] = [
+    "/dev",
+    "/proc",
+    "/sys",
+    "/etc/gai.conf",
+    "/etc/group",
+    "/etc/host.conf",
+    "/etc/hostname",
+    "/etc/hosts",
+    "/etc/localtime",
+    "/etc/nsswitch.conf",
+    "/etc/passwd",
+    "/etc/resolv.conf",
+];
 
-pub(crate) const HOST_NAME: &str = "localhost";
 pub(crate) const RELEASE: &str = "6.1.0";
 
 /// The unit of the times in `/proc`, and of `times`.
 pub(crate) const CLOCK_TICK: u64 = 10 * MILLISECOND;
+
+const USERS: &str = "\
+root:x:0:0:root:/squall/data:/bin/sh
+nobody:x:65534:65534:nobody:/squall/data:/bin/sh
+";
 
 const MOUNTS: &str = "\
 /dev/root / ext4 ro,relatime 0 0
@@ -119,6 +140,12 @@ const MACHINE_FILES: &[(&str, Fixed)] = &[
     ("/dev/stdout", Fixed::Link("/proc/self/fd/1")),
     ("/dev/urandom", Fixed::Device(|| Object::Random)),
     ("/dev/zero", Fixed::Device(|| Object::Zero)),
+    ("/etc/group", Fixed::Text("root:x:0:\nnogroup:x:65534:\n")),
+    ("/etc/hostname", Fixed::HostName),
+    ("/etc/hosts", Fixed::Hosts),
+    ("/etc/nsswitch.conf", Fixed::Text("passwd: files\ngroup: files\nhosts: files\n")),
+    ("/etc/passwd", Fixed::Text(USERS)),
+    ("/etc/resolv.conf", Fixed::Text("nameserver 127.0.0.1\n")),
     ("/proc/cpuinfo", Fixed::Text(CPU_INFO)),
     ("/proc/diskstats", Fixed::Text("")),
     ("/proc/filesystems", Fixed::Text("nodev\tsysfs\nnodev\ttmpfs\nnodev\tproc\n\text4\n")),
@@ -134,7 +161,7 @@ const MACHINE_FILES: &[(&str, Fixed)] = &[
     ("/proc/sys/fs/file-max", Fixed::Text("1048576\n")),
     ("/proc/sys/fs/nr_open", Fixed::Text("1048576\n")),
     ("/proc/sys/fs/pipe-max-size", Fixed::Text("1048576\n")),
-    ("/proc/sys/kernel/hostname", Fixed::Line(HOST_NAME)),
+    ("/proc/sys/kernel/hostname", Fixed::HostName),
     ("/proc/sys/kernel/ngroups_max", Fixed::Text("65536\n")),
     ("/proc/sys/kernel/osrelease", Fixed::Line(RELEASE)),
     ("/proc/sys/kernel/ostype", Fixed::Text("Linux\n")),
@@ -188,6 +215,8 @@ enum Fixed {
     Link(&'static str),
     Text(&'static str),
     Line(&'static str),
+    HostName,
+    Hosts,
     Statistics,
     Uptime,
     Uuid,
@@ -267,6 +296,8 @@ impl Kernel {
             Fixed::Link(target) => Node::Link(target.to_owned()),
             Fixed::Text(contents) => text(contents.to_owned()),
             Fixed::Line(line) => text(format!("{line}\n")),
+            Fixed::HostName => text(format!("{}\n", host_name(self.id))),
+            Fixed::Hosts => text(hosts()),
             Fixed::Statistics => {
                 let booted_at = self.wall_time().saturating_sub(self.now());
                 text(format!("{STATISTICS}btime {}\n", booted_at / SECOND))
@@ -353,7 +384,7 @@ impl Kernel {
     /// Returns the contents of `/proc/PID/status`.
     fn process_status(&self, path: &ProcessPath<'_>) -> String {
         let process = &self.processes[&path.process];
-        let users = format!("\t{USER}").repeat(4);
+        let users = format!("\t{}", self.user).repeat(4);
         format!(
             "Name:\t{name}\nUmask:\t{umask:04o}\nState:\t{state}\nTgid:\t{group}\nPid:\t{id}\n\
              PPid:\t{parent}\nTracerPid:\t0\nUid:{users}\nGid:{users}\nVmPeak:\t262144 kB\n\
@@ -426,6 +457,20 @@ impl Kernel {
         }
         names
     }
+}
+
+/// Returns the name of a machine.
+pub(crate) fn host_name(machine: NodeId) -> String {
+    if machine == 0 { "operator".to_owned() } else { format!("n{machine}") }
+}
+
+/// Returns the contents of `/etc/hosts`, which lists every machine that a cluster can have.
+fn hosts() -> String {
+    let mut hosts = "127.0.0.1 localhost\n".to_owned();
+    for machine in 0..=NodeSet::MAX {
+        let _ = writeln!(hosts, "{} {}", address_of(machine), host_name(machine));
+    }
+    hosts
 }
 
 /// Returns the contents of `/proc/PID/limits`.

@@ -1,7 +1,7 @@
 //! The files outside the node's own file system.
 //!
-//! `/dev`, `/proc` and `/sys` are simulated, and are the same on every host. All other paths belong
-//! to the host, whose regular files and directories a program can read but not change.
+//! The [`pseudo_files`] are simulated, and are the same on every host. All other paths belong to the
+//! host, whose regular files and directories a program can read but not change.
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -191,7 +191,8 @@ impl Kernel {
             Node::Link(_) => S_IFLNK | 0o777,
             Node::File(_) => S_IFREG | 0o444,
         };
-        Ok(Stat::new(PSEUDO_DEVICE, crc32fast::hash(path.as_bytes()).into(), mode))
+        let inode = crc32fast::hash(path.as_bytes()).into();
+        Ok(Stat::new(PSEUDO_DEVICE, inode, mode).owned_by(self.user))
     }
 
     /// Checks whether the file at a resolved path may be accessed with the `*_OK` bits in `mode`.

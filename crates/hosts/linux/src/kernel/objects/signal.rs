@@ -9,7 +9,7 @@ use libc::*;
 
 use super::process::{ChildEvent, Fault, ProcessId, Thread, ThreadId};
 use crate::abi::signal::{SignalInfo, SignalSet};
-use crate::abi::{Address, Time, Timespec, USER, Wire, structs};
+use crate::abi::{Address, Time, Timespec, Wire, structs};
 use crate::kernel::{Blocked, Call, CallState, Kernel, Wait, errno};
 use crate::program::Exit;
 
@@ -35,13 +35,13 @@ structs! {
 
 impl SignalInfo {
     /// Describes a signal from `kill`.
-    pub(crate) fn from_process(signal: i32, sender: ProcessId) -> Self {
-        SignalInfo { signal, code: SI_USER, sender, user: USER, ..SignalInfo::default() }
+    pub(crate) fn from_process(signal: i32, sender: ProcessId, user: u32) -> Self {
+        SignalInfo { signal, code: SI_USER, sender, user, ..SignalInfo::default() }
     }
 
-    pub(crate) fn from_child(child: ProcessId, event: ChildEvent) -> Self {
+    pub(crate) fn from_child(child: ProcessId, event: ChildEvent, user: u32) -> Self {
         let value = event.status as u64;
-        SignalInfo { code: event.code, value, ..SignalInfo::from_process(SIGCHLD, child) }
+        SignalInfo { code: event.code, value, ..SignalInfo::from_process(SIGCHLD, child, user) }
     }
 }
 

@@ -11,7 +11,7 @@ use super::inet::InetSocket;
 use super::interfaces::RouteSocket;
 use super::process::ProcessId;
 use super::unix::{InFlight, UnixSocket};
-use crate::abi::{Time, Timeval, USER, Wire, structs};
+use crate::abi::{Time, Timeval, Wire, structs};
 use crate::kernel::{Break, CallResult, Kernel, errno};
 
 /// The length of the longest option that is stored.
@@ -102,8 +102,8 @@ structs! {
 }
 
 impl Credentials {
-    pub(crate) fn of(process: ProcessId) -> Self {
-        Credentials { process, user: USER, group: USER }
+    pub(crate) fn of(process: ProcessId, user: u32) -> Self {
+        Credentials { process, user, group: user }
     }
 }
 
