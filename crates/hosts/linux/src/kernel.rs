@@ -23,7 +23,7 @@ use squall_posix::fs::FileSystem;
 use squall_posix::net::Network;
 use squall_system::{Nanos, NodeId};
 
-use self::calls::FollowUp;
+use self::calls::{FollowUp, Segments};
 use self::objects::descriptor::Shared;
 use self::objects::disk::DiskQueue;
 use self::objects::futex::FutexKey;
@@ -230,6 +230,7 @@ pub struct Kernel {
     pub(crate) unix_names: UnixNames,
     pub(crate) fifos: Fifos,
     pub(crate) locks: Locks,
+    pub(crate) segments: Segments,
     pub(crate) timer_descriptors: TimerDescriptors,
     /// The names of the calls that have failed because Squall doesn't simulate them.
     pub(crate) missing_calls: BTreeSet<String>,
@@ -271,6 +272,7 @@ impl Kernel {
             unix_names: UnixNames::default(),
             fifos: Fifos::default(),
             locks: Locks::default(),
+            segments: Segments::default(),
             timer_descriptors: TimerDescriptors::default(),
             missing_calls: BTreeSet::new(),
             _pin: Pin::acquire(),

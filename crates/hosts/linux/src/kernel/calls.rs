@@ -19,6 +19,7 @@ mod messages;
 mod paths;
 mod polling;
 mod processes;
+mod segments;
 mod signals;
 mod sockets;
 mod table;
@@ -26,6 +27,7 @@ mod threads;
 mod time;
 
 pub(crate) use aio::AioContext;
+pub(crate) use segments::Segments;
 use squall_system::Nanos;
 use squall_system::diagnostics::{self, Level};
 pub(crate) use table::untraced_calls;

@@ -96,6 +96,34 @@ cases! {
         show!(fs::exists(format!("/proc/{child}")).unwrap());
     }
 
+    fn shared_segment_lasts_until_it_is_removed_and_detached() {
+        let key = 0x5100_0000 + getpid();
+        show!(shmget(key, 56, 0o600));
+        let id = shmget(key, 56, IPC_CREAT | IPC_EXCL | 0o600);
+        show!(shmget(key, 56, IPC_CREAT | IPC_EXCL | 0o600));
+        show!(shmget(key, 57, 0o600));
+        show!(shmget(key, 0, 0) == id);
+
+        let describe = || {
+            let mut status: shmid_ds = zeroed();
+            let result = shmctl(id, IPC_STAT, &raw mut status);
+            (result, status.shm_segsz, status.shm_nattch, status.shm_perm.mode)
+        };
+        let word = shmat(id, null_mut(), 0).cast::<u32>();
+        outcome(spawn(|| {
+            shmat(id, null_mut(), 0).cast::<u32>().write_volatile(7);
+            show!(describe());
+        }));
+        show!(word.read_volatile());
+
+        show!(shmctl(id, IPC_RMID, null_mut()));
+        show!(describe());
+        show!(shmget(key, 0, 0));
+        show!(shmdt(word.add(1).cast()));
+        show!(shmdt(word.cast()));
+        show!(describe());
+    }
+
     fn unknown_call_fails() {
         show!(syscall(9999));
     }
@@ -104,7 +132,7 @@ cases! {
         show!(inotify_init1(0).min(0));
         show!(memfd_create(c"sealed".as_ptr(), MFD_ALLOW_SEALING).min(0));
         show!(syscall(SYS_pidfd_open, getpid(), 0).min(0));
-        show!(shmctl(-1, IPC_RMID, null_mut()));
+        show!(msgctl(-1, IPC_RMID, null_mut()));
     }
 
     fn file_size_limit() {

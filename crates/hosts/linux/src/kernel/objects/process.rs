@@ -13,7 +13,7 @@ use super::signal::{Actions, SignalQueue, Target};
 use super::timer::{SignalTimer, TimerId};
 use crate::abi::signal::SignalInfo;
 use crate::abi::{Address, Fd, Limit, Pointer};
-use crate::kernel::calls::{AioContext, untraced_calls};
+use crate::kernel::calls::{AioContext, Segments, untraced_calls};
 use crate::kernel::{Blocked, CallState, Kernel, Wait};
 use crate::observer::PathUse;
 use crate::program::{Exit, Program};
@@ -362,6 +362,7 @@ impl Kernel {
         self.processes.clear();
         self.zombies.clear();
         self.locks.clear();
+        self.segments = Segments::default();
         self.close_dropped_sockets();
     }
 
