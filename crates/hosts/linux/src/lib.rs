@@ -87,4 +87,5 @@ pub use observer::{ASSERTIONS_PATH, Observer, PathUse};
 pub use program::{Exit, Program};
 pub use ptrace::clock::{Clock, monotonic};
 pub use ptrace::core_file::StoppedProcess;
+pub use ptrace::sys::can_fix_addresses;
 pub use random::SharedRandom;

@@ -35,6 +35,9 @@ mod linux {
         match mode {
             "observe" => observe(),
             "search" => search(other),
+            "address" => {
+                thread::sleep(Duration::from_nanos(args.as_ptr() as u64 % 9_999_991 + 1_000_000))
+            }
             "clocks" => drop(thread::spawn(watch_clocks)),
             "pieces" => drop(thread::spawn(exchange_pieces)),
             "network" => exchange(other.to_owned()),

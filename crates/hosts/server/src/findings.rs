@@ -173,14 +173,21 @@ struct Entry {
 /// The file that stores the trial of one description.
 pub(crate) struct Cache<'a> {
     description: &'a Description,
+    /// Whether address randomization is off. A trial has more to check if it isn't.
+    has_fixed_addresses: bool,
     path: PathBuf,
 }
 
 impl<'a> Cache<'a> {
-    pub(crate) fn new(directory: &Path, description: &'a Description) -> Self {
+    pub(crate) fn new(
+        directory: &Path,
+        description: &'a Description,
+        has_fixed_addresses: bool,
+    ) -> Self {
         let place = crc32fast::hash(description.directory.as_os_str().as_encoded_bytes());
         Cache {
             description,
+            has_fixed_addresses,
             path: directory.join(format!("{}-{place:08x}.json", description.name)),
         }
     }
@@ -207,6 +214,7 @@ impl<'a> Cache<'a> {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let digest = Digest::new().add_bytes(self.description.text.as_bytes());
         let digest = digest.add_bytes(path.as_encoded_bytes());
+        let digest = digest.add_u64(self.has_fixed_addresses.into());
 
         let squall = std::env::current_exe().ok();
         let files = inputs.iter().chain(&self.description.programs).chain(&squall);

@@ -18,6 +18,7 @@ use std::path::Path;
 use std::rc::{Rc, Weak};
 
 use squall_linux::StoppedProcess;
+pub(crate) use squall_linux::can_fix_addresses;
 use squall_scenario::Plan;
 use squall_simulator::operator::Operator;
 use squall_simulator::{RunReport, run_with_operator};

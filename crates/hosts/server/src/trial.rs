@@ -26,6 +26,7 @@ use squall_trace::{CheckId, EventKind, Phase, UnknownCause};
 use crate::description::Description;
 use crate::findings::{Cache, Findings, Survey};
 use crate::operations::escape;
+use crate::runner::can_fix_addresses;
 use crate::{Error, Server};
 pub use run::TrialRun;
 use run::{Obstacle, Problem};
@@ -36,6 +37,9 @@ const MAX_ADJUSTMENTS: usize = 4;
 
 /// The number of seeds with which the cluster may fail to restart before the trial fails.
 const RESTART_SEEDS: u64 = 2;
+
+/// The number of seeds that must repeat if addresses are randomized.
+const REPEATED_SEEDS: u64 = 2;
 
 /// The number of multiples of the timescale within which a server starts or fails over.
 const TIMEOUTS_PER_RECOVERY: u64 = 6;
@@ -61,7 +65,7 @@ impl Server {
     /// behave as its description says.
     pub fn try_out(&self, cache: Option<&Path>) -> Result<Server, Error> {
         let description = &self.description;
-        let cache = cache.map(|directory| Cache::new(directory, description));
+        let cache = cache.map(|directory| Cache::new(directory, description, can_fix_addresses()));
 
         let findings = match cache.as_ref().and_then(Cache::load) {
             Some(findings) => findings,
@@ -103,6 +107,7 @@ struct Trial<'a> {
 impl Trial<'_> {
     fn conduct(&mut self) -> Result<(), Problem> {
         self.start_and_restart()?;
+        self.check_repeatability()?;
         self.perform_operations()?;
         self.fail_over()?;
         self.stop_gracefully();
@@ -254,6 +259,26 @@ impl Trial<'_> {
 
         for (name, message) in run.failed_programs() {
             self.note(format!("`{name}` fails even in a run without faults: {message}"));
+        }
+        Ok(())
+    }
+
+    /// Checks that runs repeat, if the host doesn't let Squall turn off address randomization.
+    fn check_repeatability(&mut self) -> Result<(), Problem> {
+        if can_fix_addresses() {
+            return Ok(());
+        }
+
+        let scenario = self.scenario(self.findings.formation + 2 * self.findings.timescale, "");
+        for seed in 1..=REPEATED_SEEDS {
+            let first = self.run(&scenario, seed);
+            if self.run(&scenario, seed).report.hash != first.report.hash {
+                let text = "its runs don't repeat, and this host doesn't let Squall turn off \
+                            address randomization. Allow the call `personality(ADDR_NO_RANDOMIZE)`. \
+                            For Docker, save crates/hosts/server/seccomp.json from Squall's \
+                            repository, and pass `--security-opt seccomp=seccomp.json`";
+                return Err(Problem::new(text, first));
+            }
         }
         Ok(())
     }

@@ -22,6 +22,10 @@ pub(crate) fn write_cores(
     Err(CoreError::UnsupportedPlatform)
 }
 
+pub(crate) fn can_fix_addresses() -> bool {
+    true
+}
+
 struct Unavailable;
 
 impl System for Unavailable {

@@ -44,8 +44,9 @@ fn check(result: impl Into<c_long>) -> io::Result<c_long> {
 /// Starts `command` as a tracee of the calling thread. The process stops before its first
 /// instruction.
 ///
-/// The process inherits nothing that could vary between runs: it has a fixed address space layout,
-/// default signal actions, no extra descriptors and no access to the time stamp counter.
+/// The process inherits nothing that could vary between runs: it has default signal actions, no
+/// extra descriptors, no access to the time stamp counter and, [if possible](can_fix_addresses), a
+/// fixed address space layout.
 pub(crate) fn spawn(command: &mut Command) -> io::Result<Pid> {
     let tracer = std::process::id();
     let prepare = move || {
@@ -71,7 +72,8 @@ pub(crate) fn spawn(command: &mut Command) -> io::Result<Pid> {
                 ))?;
             }
             check(libc::syscall(libc::SYS_close_range, 3, u32::MAX, libc::CLOSE_RANGE_CLOEXEC))?;
-            check(libc::personality(libc::ADDR_NO_RANDOMIZE as _))?;
+            // Containers refuse this, and many programs repeat their runs without it.
+            libc::personality(libc::ADDR_NO_RANDOMIZE as _);
             // With huge pages, the memory that a process uses would depend on the host.
             check(libc::prctl(libc::PR_SET_THP_DISABLE, 1_u64, 0_u64, 0_u64, 0_u64))?;
 
@@ -90,6 +92,24 @@ pub(crate) fn spawn(command: &mut Command) -> io::Result<Pid> {
     // SAFETY: `prepare` only makes system calls. It neither allocates nor takes locks.
     unsafe { command.pre_exec(prepare) };
     Ok(command.spawn()?.id().cast_signed())
+}
+
+/// Returns whether the host lets Squall turn off address randomization, which Docker's default
+/// seccomp profile doesn't. Otherwise, a program whose behavior depends on its addresses doesn't
+/// repeat its runs.
+#[must_use]
+pub fn can_fix_addresses() -> bool {
+    const QUERY: libc::c_ulong = 0xffff_ffff;
+
+    // SAFETY: The arguments are integers, and the calling thread gets its earlier setting back.
+    unsafe {
+        let earlier = libc::personality(libc::ADDR_NO_RANDOMIZE as _);
+        let current = libc::personality(QUERY);
+        if earlier != -1 {
+            libc::personality(earlier as _);
+        }
+        current != -1 && current & libc::ADDR_NO_RANDOMIZE != 0
+    }
 }
 
 /// Makes a ptrace request.

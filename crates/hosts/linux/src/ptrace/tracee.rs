@@ -551,9 +551,9 @@ fn spawn(program: &Program) -> Result<Pid, Exit> {
 
 fn cannot_trace(error: &io::Error) -> Exit {
     Exit::Unsupported(format!(
-        "cannot trace a process: {error}. Squall needs Linux 5.11 or later, ptrace, seccomp and \
-         permission to disable address randomization. In Docker, pass \
-         `--security-opt seccomp=unconfined`. Don't run Squall under `strace -f`"
+        "cannot trace a process: {error}. Squall needs Linux 5.11 or later, and permission to \
+         use ptrace and seccomp, which Docker's default profile gives. Don't run Squall under \
+         `strace -f`"
     ))
 }
 

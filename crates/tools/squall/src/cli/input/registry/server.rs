@@ -68,7 +68,8 @@ impl Systems {
                 "note: if two runs of a server differ, it probably uses the processor's random \
              instructions (RDRAND or RDSEED), which Squall cannot intercept. It replaces only \
              C++'s `std::random_device`, and only in programs and libraries that have its symbol. \
-             Also check that none of the host's files that the server reads has changed. If the \
+             Also check that none of the host's files that the server reads has changed, and that \
+             a container allows `personality(ADDR_NO_RANDOMIZE)`. If the \
              runs only end at different points, they have reached a limit on CPU time; pass \
              --set limits.stop-on-violation=true",
             );
