@@ -38,6 +38,7 @@ mod linux {
             "address" => {
                 thread::sleep(Duration::from_nanos(args.as_ptr() as u64 % 9_999_991 + 1_000_000))
             }
+            "hang-up" => return hang_up(other == "tls"),
             "clocks" => drop(thread::spawn(watch_clocks)),
             "pieces" => drop(thread::spawn(exchange_pieces)),
             "network" => exchange(other.to_owned()),
@@ -90,6 +91,16 @@ mod linux {
             unsafe {
                 libc::syscall(libc::SYS_clone3, 0, 0);
                 libc::syscall(libc::SYS_unshare, 0);
+            }
+        }
+    }
+
+    /// Closes every connection, but first answers a TLS handshake with an alert if it `knows_tls`.
+    fn hang_up(knows_tls: bool) {
+        for mut stream in TcpListener::bind("0.0.0.0:80").unwrap().incoming().flatten() {
+            let mut start = [0; 4096];
+            if stream.read(&mut start).is_ok() && knows_tls && start.starts_with(&[22, 3]) {
+                let _ = stream.write_all(&[21, 3, 3, 0, 2, 2, 40]);
             }
         }
     }

@@ -119,6 +119,8 @@ pub(crate) struct Usage {
     pub(crate) refused: BTreeSet<String>,
     /// The addresses on which a server has listened.
     pub(crate) listening: BTreeSet<SocketAddrV4>,
+    /// The protocol of each port that has ended a request.
+    pub(crate) protocols: BTreeMap<u16, Protocol>,
     /// The files that a server left in its temporary directory, with the start of their contents.
     pub(crate) temporary_files: Vec<(String, Vec<u8>)>,
     /// Whether the latest run has ended while the description's `check` was still due or running, or
@@ -132,6 +134,15 @@ pub(crate) struct Usage {
     pub(crate) alarms: BTreeSet<String>,
     /// The exit statuses, other than those for success, with which a server has stopped on request.
     pub(crate) stop_statuses: BTreeSet<i32>,
+}
+
+/// The protocol with which a port has responded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    /// The port has rejected a request, and has not answered the TLS handshake that followed.
+    Unknown,
+    Http,
+    Tls,
 }
 
 impl Usage {

@@ -12,6 +12,7 @@ mod log;
 mod node;
 mod operator;
 mod requests;
+mod tls;
 
 use std::cell::RefCell;
 use std::path::Path;

@@ -10,6 +10,7 @@ use squall_posix::net::{End, Error, Network, address_of};
 use squall_system::{Nanos, NodeId};
 
 use super::deployment::Deployment;
+use super::tls::TlsDetector;
 use crate::operations::HttpRequest;
 
 /// The size at which a response is abandoned.
@@ -59,11 +60,14 @@ struct Exchange<P> {
 pub(super) struct HttpClient<P> {
     idle: Vec<End>,
     exchanges: Vec<Exchange<P>>,
+    /// Only a trial looks for TLS.
+    tls: Option<TlsDetector>,
 }
 
 impl<P> HttpClient<P> {
-    pub(super) fn new() -> Self {
-        HttpClient { idle: Vec::new(), exchanges: Vec::new() }
+    pub(super) fn new(deployment: &Deployment) -> Self {
+        let tls = deployment.config.survey.clone().map(TlsDetector::new);
+        HttpClient { idle: Vec::new(), exchanges: Vec::new(), tls }
     }
 
     /// Sends a request to the server on `node`, and waits for its response until `deadline`.
@@ -105,7 +109,8 @@ impl<P> HttpClient<P> {
             exchange.response.extend(net.read(end, usize::MAX));
 
             let connection = net.connection(end);
-            let is_local = *connection.remote.ip() == net.address();
+            let remote = connection.remote;
+            let is_local = *remote.ip() == net.address();
             let parsed = parse(&exchange.response, connection.is_at_end);
             let is_reusable = is_local && parsed.as_ref().is_some_and(|own| own.is_reusable);
             let is_closed = connection.is_at_end || connection.error.is_some();
@@ -113,7 +118,7 @@ impl<P> HttpClient<P> {
             let response = if let Some(parsed) = parsed {
                 Ok(parsed.text)
             } else if connection.error == Some(Error::Refused) {
-                Err(NoResponse::NotListening(connection.remote))
+                Err(NoResponse::NotListening(remote))
             } else if is_closed || exchange.response.len() > MAX_RESPONSE_BYTES {
                 Err(NoResponse::Closed)
             } else if now >= exchange.deadline {
@@ -123,6 +128,10 @@ impl<P> HttpClient<P> {
                 continue;
             };
 
+            if let (Some(tls), Ok(_) | Err(NoResponse::Closed)) = (&mut self.tls, &response) {
+                tls.observe(net, remote, response.as_deref().ok());
+            }
+
             if is_reusable {
                 self.idle.push(end);
             } else {
@@ -130,6 +139,10 @@ impl<P> HttpClient<P> {
             }
             let Exchange { purpose, deadline, .. } = exchange;
             completions.push(Completion { purpose, response, deadline });
+        }
+
+        if let Some(tls) = &mut self.tls {
+            tls.advance(net);
         }
         completions
     }

@@ -178,10 +178,10 @@ impl OperatorMachine {
 
         OperatorMachine {
             net: Network::new(OPERATOR, deployment.config.nodes, 0).with_operator(),
+            http: HttpClient::new(&deployment),
             deployment,
             random: SharedRandom::new(random),
             now: 0,
-            http: HttpClient::new(),
             started: 0,
             duties: BTreeMap::new(),
             nodes: BTreeMap::new(),

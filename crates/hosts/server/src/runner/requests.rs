@@ -105,7 +105,8 @@ fn operations(deployment: &Deployment) -> &Operations {
 
 impl Requests {
     pub(super) fn new(wire: Wire) -> Self {
-        Requests { wire, http: HttpClient::new(), answers: Vec::new(), members: None }
+        let http = HttpClient::new(&wire.deployment);
+        Requests { wire, http, answers: Vec::new(), members: None }
     }
 
     pub(super) fn can_list_members(&self) -> bool {

@@ -228,3 +228,11 @@ fn swarm_draws_the_themes_and_settings_that_the_description_allows() {
     assert!(optional.iter().all(|item| !plain.contains(*item)), "{plain:?}");
     assert!(!drawn(&single_node("exec FIXTURE rename")).contains("3 nodes"));
 }
+
+#[test]
+fn port_that_answers_with_tls_is_named() {
+    let error =
+        |mode| trial_error(&format!("single-node = true\n{}", description(&["hang-up", mode])));
+    assert!(error("tls").contains("port 80 answers with TLS"), "{}", error("tls"));
+    assert!(!error("plain").contains("TLS"));
+}

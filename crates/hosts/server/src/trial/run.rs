@@ -11,7 +11,7 @@ use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op};
 use squall_trace::{CheckId, Event, EventKind, FaultKind, Phase, UnknownCause, Verdict, Violation};
 
 use crate::description::{Description, Interface};
-use crate::findings::Survey;
+use crate::findings::{Protocol, Survey};
 use crate::operations::table_name;
 use crate::{Error, NOTE_PROGRAM};
 
@@ -425,6 +425,17 @@ impl Problem {
     pub(super) fn into_error(self, description: &Description, survey: &Survey) -> Error {
         let Problem { text, details, logs, shows_addresses, run } = self;
         let usage = survey.borrow();
+
+        // Nothing else can work then, so the other evidence would only mislead.
+        if let Some((port, _)) = usage.protocols.iter().find(|(_, own)| **own == Protocol::Tls) {
+            let problem = format!(
+                "port {port} answers with TLS, which Squall's own requests cannot use; turn TLS \
+                 off for this port, or use a client program (`client`), and a `command` in each \
+                 action"
+            );
+            return Error::Trial { name: description.name.clone(), problem, run };
+        }
+
         let mut lines = vec![text];
         lines.extend(details);
 
