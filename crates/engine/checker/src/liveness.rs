@@ -219,6 +219,8 @@ pub struct AvailabilityMeter {
     membership: Membership,
     /// The former members that no request has tried to add again.
     removed: NodeSet,
+    /// The nodes that don't vote, but without which the cluster need not serve its clients.
+    required: NodeSet,
     up: NodeSet,
     peers: Vec<NodeSet>,
     /// Whether a quorum is running and connected. Waiting time only counts while this is true.
@@ -271,6 +273,12 @@ impl AvailabilityMeter {
             recovery_max,
             ..Self::default()
         }
+    }
+
+    /// Counts waiting time only while `nodes`, which don't vote, are running and connected to the
+    /// quorum and to each other.
+    pub fn require(&mut self, nodes: NodeSet) {
+        self.required = nodes;
     }
 
     /// Updates the meter with the next event of the run.
@@ -590,7 +598,13 @@ impl AvailabilityMeter {
         let voters = self.up.intersection(self.membership.possible_voters());
         let connected = largest_connected_set(voters, self.membership, is_open);
 
-        let has_quorum = self.membership.is_quorum(connected) && !self.is_probing;
+        let is_available = |node| {
+            let mut others = connected.union(self.required).iter();
+            self.up.contains(node) && others.all(|peer| is_open(node, peer) && is_open(peer, node))
+        };
+        let has_quorum = self.membership.is_quorum(connected)
+            && self.required.iter().all(is_available)
+            && !self.is_probing;
         self.is_recovering |= has_quorum && !self.has_quorum;
         self.has_quorum = has_quorum;
         self.outsiders = voters.difference(connected);

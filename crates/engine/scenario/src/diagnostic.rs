@@ -83,7 +83,8 @@ pub const DIAGNOSTIC_CODES: &[(&str, &str)] = &[
     (
         "S021",
         "A node does not exist.\nNodes are named n1, n2 and so on. The voters \
-             (`cluster.nodes`) come first, followed by the learners and then the spares.",
+             (`cluster.nodes`) come first, followed by the learners, the spares and the nodes of \
+             `cluster.roles`.",
     ),
     (
         "S022",
@@ -93,7 +94,8 @@ pub const DIAGNOSTIC_CODES: &[(&str, &str)] = &[
     (
         "S023",
         "A fault target is invalid.\nA target is a node name such as \"n2\", or one of \
-             \"leader\", \"follower\", \"any\" and \"all\".",
+             \"leader\", \"follower\", \"any\" and \"all\". \"role:NAME\" needs that role in \
+             `cluster.roles`.",
     ),
     ("S024", "A list or table that requires at least one item is empty."),
     ("S025", "A client does not exist.\nClients are numbered from 1 to `cluster.clients`."),

@@ -46,6 +46,7 @@ pub mod known_failures;
 pub mod parse;
 pub mod plan;
 pub mod preconditions;
+mod role;
 pub mod scenario;
 pub mod schema;
 mod syntax;
@@ -66,6 +67,7 @@ pub use parse::{
     InvalidFault, MAX_SCENARIO_BYTES, parse_fault, parse_scenario, parse_scenario_bytes,
 };
 pub use plan::*;
+pub use role::RoleName;
 pub use scenario::*;
 pub use schema::{case_schema, scenario_schema};
 pub use workload::*;

@@ -6,12 +6,15 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use squall_system::options::{MAX_INT_OPTION, MILLISECOND, OptionKind, SECOND};
-use squall_system::{Nanos, NodeSet, NodeSettings, OptionValues, PortableSettings, options};
+use squall_system::{
+    Nanos, NodeId, NodeSet, NodeSettings, OptionValues, PortableSettings, options,
+};
 use squall_trace::CoveragePoint;
 
 use crate::assertion::Assertion;
 use crate::expect::{RecoveryBounds, SweepExpectation};
 use crate::faults::{LinkOptions, RandomFaultGenerator, ScriptedFault};
+use crate::role::{RoleCounts, RoleName};
 use crate::syntax::codec::{Choice, Nodes, section};
 use crate::workload::Workload;
 
@@ -87,6 +90,10 @@ section! {
         /// The number of extra nodes that membership changes can add. They are numbered after the
         /// learners, and start with an empty disk when they are first added.
         pub spares: u64 = 0, Nodes(0..=62);
+        /// For server binaries: the number of nodes of each role that doesn't vote, as in
+        /// { proxy = 2 }. They are numbered after the spares, in alphabetical order of their roles.
+        /// Default: as in the server's description.
+        pub roles: BTreeMap<RoleName, u64> = BTreeMap::new(), RoleCounts;
         /// The number of clients, named `c1`, `c2` and so on.
         pub clients: u64 = 5, OptionKind::Int(0, 10_000);
         /// The rate at which a node encodes and decodes messages and file data, in bytes per
@@ -99,10 +106,36 @@ section! {
 }
 
 impl ClusterOptions {
-    /// Returns the number of nodes, including learners and spares.
+    /// Returns the number of nodes, including learners, spares and the nodes of other roles.
     #[must_use]
     pub fn total_nodes(&self) -> u64 {
+        self.raft_nodes() + self.roles.values().sum::<u64>()
+    }
+
+    /// Returns the number of voters, learners and spares.
+    #[must_use]
+    pub fn raft_nodes(&self) -> u64 {
         self.nodes + self.learners + self.spares
+    }
+
+    /// Returns the nodes of all [`roles`](Self::roles).
+    #[must_use]
+    pub fn role_nodes(&self) -> NodeSet {
+        NodeSet::first_n(self.total_nodes()).difference(NodeSet::first_n(self.raft_nodes()))
+    }
+
+    /// Returns the nodes of one of the [`roles`](Self::roles).
+    #[must_use]
+    pub fn nodes_of(&self, role: RoleName) -> NodeSet {
+        self.role_nodes().iter().filter(|node| self.role_of(*node) == Some(role)).collect()
+    }
+
+    /// Returns a node's role, or `None` if it is a voter, a learner or a spare.
+    #[must_use]
+    pub fn role_of(&self, node: NodeId) -> Option<RoleName> {
+        let position = node.checked_sub(self.raft_nodes() + 1)?;
+        let mut roles = self.roles.iter().flat_map(|(role, count)| (0..*count).map(move |_| *role));
+        roles.nth(position as usize)
     }
 }
 

@@ -20,8 +20,8 @@ use squall_environment::KeyedRng;
 use squall_history::{OpId, Outcome};
 use squall_scenario::{Pacing, PacingOverride, Scenario, ScriptedOp, Workload};
 use squall_system::{
-    ClientId, Nanos, NodeId, Op, Output, ReadMode, ReadPath, Refusal, Reply, Request, RequestId,
-    Response, SessionSeq,
+    ClientId, Nanos, NodeId, NodeSet, Op, Output, ReadMode, ReadPath, Refusal, Reply, Request,
+    RequestId, Response, SessionSeq,
 };
 use squall_trace::text::format_bytes;
 use squall_trace::{Event, EventKind, Excuse, Exemption, FaultId, Violation};
@@ -31,7 +31,7 @@ use crate::contract::OPERATION;
 use crate::missed::MissReason;
 use crate::phase::Phase;
 use crate::workload::{WorkloadGenerator, read_of};
-use crate::world::{BACKOFF, ScheduledEvent, World, request_id, split_request_id};
+use crate::world::{BACKOFF, ScheduledEvent, World, initial_voters, request_id, split_request_id};
 
 /// The pause after an operation that took no time, if the workload has none. Without it, a client
 /// on a network without latency would keep virtual time from advancing.
@@ -205,7 +205,9 @@ impl Client {
     }
 
     pub(crate) fn begin(&mut self, world: &mut World<'_>) {
-        self.preferred_node = 1 + (self.id - 1) % world.scenario().cluster.nodes;
+        // Learners and spares only get the operations that have failed elsewhere.
+        let initial = initial_voters(world.plan).union(world.role_nodes());
+        self.preferred_node = pick_node(world.serving.intersection(initial), self.id - 1);
         self.pace_at = world.now();
 
         for (index, scripted) in self.script.iter().flatten() {
@@ -355,7 +357,7 @@ impl Client {
 
         let generated = self.generator.generate(workload, self.number + 1);
         let forced = self.load_override.and_then(|load| load.to);
-        let picked = generated.random_node_pick.map(|word| 1 + word % world.nodes());
+        let picked = generated.random_node_pick.map(|word| pick_node(world.serving, word));
         NextOp { op: generated.op, key: Some(generated.key_index), to: forced.or(picked) }
     }
 
@@ -414,6 +416,11 @@ impl Client {
         let workload = &world.scenario().workload;
         let read = workload.read;
 
+        // A script can lead a client to another node, and a short run ends before it has begun.
+        if !world.serving.contains(self.preferred_node) {
+            self.choose_next_node(world, 0);
+        }
+
         let operation = self.operation.as_mut().expect("an operation is in flight");
         let to = operation.replica.or(operation.to.take()).unwrap_or(self.preferred_node);
         operation.attempt += 1;
@@ -450,16 +457,18 @@ impl Client {
     /// Chooses the node for the next attempt. Follows the leader hint if it is usable, and
     /// otherwise moves on to the next node in round-robin order.
     fn choose_next_node(&mut self, world: &World<'_>, hint: NodeId) {
-        let nodes = world.nodes();
+        let nodes = world.serving;
+        let after = |node| nodes.iter().find(|own| *own > node).unwrap_or(pick_node(nodes, 0));
+
         let preferred = &mut self.preferred_node;
         let is_usable =
-            hint > 0 && hint <= nodes && hint != *preferred && world.phases.ideal_timeout.is_none();
-        *preferred = if is_usable { hint } else { 1 + *preferred % nodes };
+            nodes.contains(hint) && hint != *preferred && world.phases.ideal_timeout.is_none();
+        *preferred = if is_usable { hint } else { after(*preferred) };
 
         // After healing, skip the nodes that were left out. In a probe, one of them may be leader.
-        for _ in 0..nodes {
+        for _ in 0..nodes.len() {
             if !world.phases.includes(*preferred) && world.phases.phase() != Phase::Probe {
-                *preferred = 1 + *preferred % nodes;
+                *preferred = after(*preferred);
             }
         }
     }
@@ -834,6 +843,12 @@ fn is_done(world: &World<'_>, op: &Op, outcome: &Outcome) -> bool {
         Outcome::Failed(reason) => world.outcomes.is_justified(op, reason),
         Outcome::Unknown(_) => false,
     }
+}
+
+/// Returns the node at `position` in `nodes`, which wraps around.
+fn pick_node(nodes: NodeSet, position: u64) -> NodeId {
+    let position = position % nodes.len() as u64;
+    nodes.iter().nth(position as usize).expect("the position is in range")
 }
 
 /// Describes the evidence against an unjustified permanent refusal. Returns `None` for any other kind

@@ -106,8 +106,8 @@ impl Cluster {
 
         let period = world.effective_plan.election_timeout();
         let activity = |node: &&SimNode| node.traffic.activity(world.now(), period);
-        let active =
-            self.iter().filter(|node| node.is_up() && activity(node) > Activity::default());
+        let candidates = self.iter().filter(|node| !world.role_nodes().contains(node.id));
+        let active = candidates.filter(|node| node.is_up() && activity(node) > Activity::default());
         let busiest = active.max_by_key(activity)?;
         Some(busiest.id)
     }

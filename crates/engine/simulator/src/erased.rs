@@ -109,6 +109,10 @@ impl<S: System + 'static> Operator<Message> for TypedOperator<S> {
         self.0.is_initialized()
     }
 
+    fn serving_role(&self) -> Option<crate::operator::ServingRole> {
+        self.0.serving_role()
+    }
+
     fn can_compare(&self) -> bool {
         self.0.can_compare()
     }

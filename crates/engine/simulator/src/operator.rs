@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use squall_scenario::RoleName;
 use squall_system::{FileTree, Nanos, NodeId, NodeSet, Random};
 use squall_trace::EventKind;
 
@@ -31,11 +32,23 @@ pub trait Operator<M> {
     /// Returns whether the one-time initialization of the cluster has succeeded.
     fn is_initialized(&self) -> bool;
 
+    /// Returns the role that serves the clients, or `None` if the voters do.
+    fn serving_role(&self) -> Option<ServingRole>;
+
     /// Returns whether [`Job::Compare`] does anything.
     fn can_compare(&self) -> bool;
 
     /// Returns the reason why the operator has not finished with the `members`, if there is one.
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle>;
+}
+
+/// One of the scenario's `cluster.roles`, which serves the clients in place of the voters.
+#[derive(Clone, Copy, Debug)]
+pub struct ServingRole {
+    /// The role's name.
+    pub name: RoleName,
+    /// Whether each of its nodes is known to serve reads, and not only a primary.
+    pub serves_everywhere: bool,
 }
 
 /// A piece of work for the [`Operator`].

@@ -241,6 +241,7 @@ impl<'a> Simulator<'a> {
         }
         if self.cluster.operator.is_some() {
             world.schedule(0, ScheduledEvent::Operator);
+            self.start_roles();
             self.update_health();
         }
         self.begin_clients();

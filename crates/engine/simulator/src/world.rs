@@ -102,6 +102,8 @@ pub(crate) struct World<'a> {
     recorder: Recorder<'a>,
     pub(crate) phases: PhaseState,
     pub(crate) active_faults: Vec<ActiveFault>,
+    /// The nodes to which the clients send their operations.
+    pub(crate) serving: NodeSet,
     /// The total size of the snapshot messages sent to healed nodes, in bytes.
     pub(crate) snapshot_bytes: u64,
     /// The write that was acknowledged last. It is only up to date in a cluster of servers.
@@ -148,12 +150,13 @@ impl<'a> World<'a> {
         let members = initial_members(plan);
         let cluster = &plan.scenario.cluster;
         let election_timeout = effective_plan.election_timeout();
-        let meter = AvailabilityMeter::new(
+        let mut meter = AvailabilityMeter::new(
             members.into(),
             cluster.clients,
             election_timeout,
             plan.scenario.recovery.max,
         );
+        meter.require(cluster.role_nodes());
         let mut recorder = Recorder::new(members, contract.files, meter, observer);
 
         if plan.scenario.exempt.contains_key(CheckId::Linearizable.name()) {
@@ -179,6 +182,7 @@ impl<'a> World<'a> {
             outcomes: Outcomes::default(),
             phases: PhaseState::START,
             active_faults: Vec::new(),
+            serving: NodeSet::first_n(cluster.raft_nodes()),
             transport: Transport::new(&plan.scenario, contract.link, &rng),
             has_client_link_faults: plan
                 .faults
@@ -543,6 +547,11 @@ impl<'a> World<'a> {
         self.transport.nodes()
     }
 
+    /// Returns the nodes that have a role other than voting.
+    pub(crate) fn role_nodes(&self) -> NodeSet {
+        self.scenario().cluster.role_nodes()
+    }
+
     pub(crate) fn network_mut(&mut self) -> &mut Network {
         self.transport.network_mut()
     }
@@ -857,6 +866,11 @@ impl<'a> World<'a> {
         }
         if let Some(formation) = self.checker().formation() {
             formation.qualify(&mut violation);
+        }
+        if let Some(node) = violation.nodes.first()
+            && let Some(role) = self.scenario().cluster.role_of(*node)
+        {
+            violation.message += &format!("; n{node} has the role `{role}`");
         }
 
         self.record(Event::NO_CAUSE, EventKind::Violation { found: Box::new(violation.clone()) });

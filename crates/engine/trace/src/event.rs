@@ -191,6 +191,8 @@ events! {
         Launch "server.launch" {
             /// The node that runs the command.
             node: NodeId = Node,
+            /// The node's role in the description. Absent for a voter.
+            role: CowStr = NonEmptyText("server-role"),
             /// The program's path on the host, and its arguments.
             command: Vec<String> = HostTexts,
             /// The environment variables that the description sets, as `NAME=VALUE`.

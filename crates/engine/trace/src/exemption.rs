@@ -95,7 +95,8 @@ exemptions! {
     NoQuorum = "no-quorum",
     /// If only one node serves the final reads, and the system reports neither applied indexes nor
     /// digests, nothing shows whether the others have caught up. If a second node serves or
-    /// redirects reads, all must.
+    /// redirects reads, all must. Voters without digests are not compared either if another role
+    /// serves the clients. All nodes of that role must serve reads if they did so in the trial.
     UncomparedReplicas = "uncompared-replicas",
     /// If it is unknown whether a node's addition or removal has taken effect, that node need not
     /// become ready, serve the final reads or have the same digest as the others. The other members

@@ -144,8 +144,9 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::Panic { panic, .. } => {
             format!("panics{}: {}", panic.location_suffix(), panic.message)
         }
-        EventKind::Launch { command, .. } => {
-            format!("runs {}", escape_controls(&command.join(" ")))
+        EventKind::Launch { role, command, .. } => {
+            let role = if role.is_empty() { String::new() } else { format!("as {role}: ") };
+            format!("runs {}", escape_controls(&(role + &command.join(" "))))
         }
         EventKind::ConfigFile { path, text, .. } => {
             format!("gets {path}: {}", escape_controls(text))

@@ -44,6 +44,7 @@ mod linux {
             "network" => exchange(other.to_owned()),
             "proxy" if args.get(3).is_some_and(|nodes| nodes == "1") => process::exit(1),
             "proxy" if other != "1" => return forward_to_first_node(),
+            "cache" => return forward_with_cache(),
             "request" => return request(other, &args[3]),
             "print" => println!("{:?}", fs::read_to_string(other)),
             "client" => {
@@ -271,6 +272,27 @@ mod linux {
                     to.shutdown(Shutdown::Both)
                 });
             }
+        }
+    }
+
+    /// Passes requests on to n1, but answers a read from memory if it has seen it since the last write.
+    fn forward_with_cache() {
+        let mut cache = std::collections::BTreeMap::<String, String>::new();
+        for mut stream in TcpListener::bind("0.0.0.0:80").unwrap().incoming().flatten() {
+            let Some(Ok(line)) = BufReader::new(&stream).lines().next() else { continue };
+            if !line.starts_with("GET") {
+                cache.clear();
+            }
+
+            let response = cache.entry(line.clone()).or_insert_with(|| {
+                let Ok(mut first) = TcpStream::connect("127.0.0.11:80") else {
+                    return String::new();
+                };
+                let _ = writeln!(first, "{line}").and(first.shutdown(Shutdown::Write));
+                io::read_to_string(first).unwrap_or_default()
+            });
+            let _ = stream.write_all(response.as_bytes());
+            cache.retain(|_, response| !response.is_empty());
         }
     }
 

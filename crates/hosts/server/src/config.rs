@@ -3,11 +3,13 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use squall_scenario::ClusterOptions;
 use squall_system::{Contract, Nanos, NodeId, NodeSet};
 
-use crate::description::Description;
+use crate::description::{Description, NodeRole};
 use crate::findings::{Findings, Survey};
 use crate::options::KernelOptions;
+use crate::template::Pattern;
 
 /// The configuration of a [`Server`](crate::Server) in one run.
 #[derive(Clone)]
@@ -15,7 +17,8 @@ pub(crate) struct Config {
     pub(crate) description: Arc<Description>,
     pub(crate) findings: Arc<Findings>,
     pub(crate) contract: Contract,
-    /// The number of nodes, including spares.
+    pub(crate) cluster: ClusterOptions,
+    /// The number of nodes, including spares and the nodes of other roles.
     pub(crate) nodes: NodeId,
     pub(crate) initial_members: NodeSet,
     /// How long a client waits for a response.
@@ -30,4 +33,41 @@ pub(crate) struct Config {
     pub(crate) writes_cores: bool,
     /// The record of what the programs do, if this is a trial.
     pub(crate) survey: Option<Survey>,
+}
+
+impl Config {
+    /// Returns a node's role, or `None` if it is or may become a voter.
+    pub(crate) fn role_of(&self, node: NodeId) -> Option<&NodeRole> {
+        self.description.roles.get(&self.cluster.role_of(node)?)
+    }
+
+    /// Returns whether the clients send their operations to a node.
+    pub(crate) fn serves_clients(&self, node: NodeId) -> bool {
+        self.cluster.role_of(node) == self.description.serving_role()
+    }
+
+    /// Returns the port of a node's HTTP interface, if it has one.
+    pub(crate) fn port_of(&self, node: NodeId) -> Option<u16> {
+        self.role_of(node).map_or(self.description.port, |role| role.port)
+    }
+
+    /// Returns the patterns for the line with which a node becomes ready.
+    pub(crate) fn ready_lines(&self, node: NodeId) -> &[Pattern] {
+        self.role_of(node).map_or(&self.description.log.ready, |role| &role.ready)
+    }
+
+    /// Returns whether the description says when a node is ready.
+    pub(crate) fn defines_readiness(&self, node: NodeId) -> bool {
+        match self.role_of(node) {
+            Some(role) => !role.ready.is_empty(),
+            None => self.description.defines_readiness(),
+        }
+    }
+
+    /// Returns whether a node is only ready once it has served a read.
+    pub(crate) fn needs_first_read(&self, node: NodeId) -> bool {
+        self.findings.serves_everywhere
+            && self.serves_clients(node)
+            && !self.defines_readiness(node)
+    }
 }

@@ -6,6 +6,7 @@ mod reader;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use squall_scenario::{ClusterOptions, RoleName};
 use squall_system::{Capabilities, Nanos, NodeId, NodeSet, OptionSpec, Role};
 
 use crate::Error;
@@ -34,6 +35,7 @@ pub(crate) struct Description {
     pub(crate) programs: Vec<PathBuf>,
 
     pub(crate) start: Start,
+    pub(crate) roles: BTreeMap<RoleName, NodeRole>,
     /// The ID of the simulated user.
     pub(crate) user: u32,
     pub(crate) environment: Vec<(String, Template)>,
@@ -53,7 +55,7 @@ pub(crate) struct Description {
     pub(crate) expected_exits: ExpectedExits,
     pub(crate) log: LogPatterns,
 
-    /// The port of the HTTP interface, if there is one.
+    /// The port of the voters' HTTP interface, if there is one.
     pub(crate) port: Option<u16>,
     pub(crate) headers: Vec<(String, Template)>,
     pub(crate) interface: Interface,
@@ -62,7 +64,7 @@ pub(crate) struct Description {
     pub(crate) actions: Actions,
 }
 
-/// The commands that start a node.
+/// The commands that start a voter.
 pub(crate) struct Start {
     pub(crate) first: CommandLine,
     pub(crate) join: CommandLine,
@@ -71,6 +73,17 @@ pub(crate) struct Start {
     pub(crate) join_setup: Option<CommandLine>,
     /// Whether the initial nodes other than n1 join.
     pub(crate) forms_by_joining: bool,
+}
+
+/// A kind of node that doesn't vote.
+pub(crate) struct NodeRole {
+    pub(crate) command: CommandLine,
+    pub(crate) setup: Option<CommandLine>,
+    /// The number of nodes, unless a scenario has its own.
+    pub(crate) nodes: u64,
+    pub(crate) serves_clients: bool,
+    pub(crate) port: Option<u16>,
+    pub(crate) ready: Vec<Pattern>,
 }
 
 pub(crate) struct Setting {
@@ -178,14 +191,44 @@ impl Description {
         self.log.roles.iter().any(|(role, _)| *role == Role::Leader)
     }
 
-    /// Returns whether the description says when a node is ready.
+    /// Returns whether the description says when a voter is ready.
     pub(crate) fn defines_readiness(&self) -> bool {
         self.actions.ready.is_some() || !self.log.ready.is_empty()
     }
 
-    /// Returns the size of the cluster that most runs use.
+    /// Returns the number of voters that most runs have.
     pub(crate) fn usual_nodes(&self) -> u64 {
         if self.is_single_node { 1 } else { 3 }
+    }
+
+    /// Returns the role that serves the clients, or `None` if the voters do.
+    pub(crate) fn serving_role(&self) -> Option<RoleName> {
+        self.roles.iter().find(|(_, role)| role.serves_clients).map(|(name, _)| *name)
+    }
+
+    /// Gives `cluster` the roles that it doesn't mention.
+    pub(crate) fn add_roles(&self, cluster: &mut ClusterOptions) {
+        for (name, role) in &self.roles {
+            cluster.roles.entry(*name).or_insert(role.nodes);
+        }
+    }
+
+    /// Returns the value of `cluster.roles` for the text of a scenario.
+    pub(crate) fn role_counts(&self) -> toml::Value {
+        let counts =
+            self.roles.iter().map(|(name, role)| (name.to_string(), (role.nodes as i64).into()));
+        toml::Value::Table(counts.collect())
+    }
+
+    /// Returns the nodes that serve the clients in a cluster with the usual voters and no spares.
+    pub(crate) fn usual_serving_nodes(&self) -> NodeSet {
+        let mut cluster = ClusterOptions { nodes: self.usual_nodes(), ..ClusterOptions::default() };
+        self.add_roles(&mut cluster);
+
+        match self.serving_role() {
+            Some(role) => cluster.nodes_of(role),
+            None => NodeSet::first_n(cluster.nodes),
+        }
     }
 }
 

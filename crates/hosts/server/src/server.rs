@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use squall_scenario::{Fault, FaultDistribution, Plan, Scenario};
+use squall_scenario::{ClusterOptions, Fault, FaultDistribution, Plan, Scenario};
 use squall_simulator::{RunReport, UnsupportedFeature};
 use squall_system::options::{OptionValue, SECOND};
 use squall_system::{
@@ -91,15 +91,28 @@ impl Server {
         }
     }
 
-    /// Checks that a scenario only uses nodes and tasks that this server has.
+    /// Gives a scenario the description's number of nodes for each role that it doesn't mention.
+    pub fn add_roles(&self, scenario: &mut Scenario) {
+        self.description.add_roles(&mut scenario.cluster);
+    }
+
+    /// Checks that a scenario only uses nodes, roles and tasks that this server has.
     ///
     /// # Errors
     ///
     /// Returns [`Error::Scenario`] otherwise.
     pub fn check_scenario(&self, scenario: &Scenario) -> Result<(), Error> {
         let error = |problem| Err(Error::Scenario { name: self.name().to_owned(), problem });
-        if self.description.is_single_node && scenario.cluster.total_nodes() > 1 {
+        if self.description.is_single_node && scenario.cluster.raft_nodes() > 1 {
             return error("it is `single-node`, so set `cluster.nodes = 1`".to_owned());
+        }
+
+        let mut roles = scenario.cluster.roles.keys();
+        if let Some(name) = roles.find(|name| !self.description.roles.contains_key(name)) {
+            return error(format!("its description has no [roles.{name}]"));
+        }
+        if self.cluster(scenario).total_nodes() > NodeSet::MAX {
+            return error(format!("with its roles, there are more than {} nodes", NodeSet::MAX));
         }
 
         let scripted = scenario.faults.iter().filter_map(|planned| match &planned.fault {
@@ -158,6 +171,7 @@ impl Server {
     /// Returns `plan` with the settings that depend on the server.
     fn adapt(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
+        self.add_roles(&mut plan.scenario);
         if !self.description.has_clients() {
             plan.scenario.cluster.clients = 0;
             plan.scenario.workload.script.clear();
@@ -218,6 +232,14 @@ impl Server {
         report
     }
 
+    /// Returns the cluster on which `scenario` runs. The simulator adds the voters that are missing.
+    fn cluster(&self, scenario: &Scenario) -> ClusterOptions {
+        let mut cluster = scenario.cluster.clone();
+        cluster.nodes = cluster.nodes.max(self.description.min_nodes);
+        self.description.add_roles(&mut cluster);
+        cluster
+    }
+
     /// Returns the configuration for one run of `scenario`.
     fn config(
         &self,
@@ -226,8 +248,7 @@ impl Server {
         survey: Option<Survey>,
     ) -> Config {
         let description = &self.description;
-        // The simulator adds the voters that are missing.
-        let missing = description.min_nodes.saturating_sub(scenario.cluster.nodes);
+        let cluster = self.cluster(scenario);
 
         let settings = description.settings.iter().map(|setting| {
             let chosen = match scenario.system_options.get(&setting.name) {
@@ -243,8 +264,9 @@ impl Server {
             description: Arc::clone(description),
             findings: Arc::clone(&self.findings),
             contract: self.contract(scenario),
-            nodes: scenario.cluster.total_nodes() + missing,
-            initial_members: NodeSet::first_n(scenario.cluster.nodes + missing),
+            nodes: cluster.total_nodes(),
+            initial_members: NodeSet::first_n(cluster.nodes),
+            cluster,
             request_timeout: scenario.workload.attempt_timeout,
             faults_until: scenario.limits.duration,
             options: scenario.node_settings().options(),

@@ -7,7 +7,8 @@
 use std::fmt;
 
 use squall_posix::net::address_of;
-use squall_system::NodeId;
+use squall_scenario::{ClusterOptions, RoleName};
+use squall_system::{NodeId, NodeSet};
 
 squall_system::named! {
     /// A name that can appear in braces.
@@ -47,6 +48,9 @@ squall_system::named! {
     }
 }
 
+/// The name that stands for the initial voters where that of a role could be.
+pub(crate) const VOTERS: &str = "voters";
+
 #[derive(Clone, Debug)]
 enum Part {
     Text(String),
@@ -55,6 +59,11 @@ enum Part {
     Setting(usize),
     /// The contents of a file in the operator's directory.
     File(String),
+    /// The addresses of a role's nodes or of the initial voters, separated by commas.
+    Addresses {
+        role: Option<RoleName>,
+        port: Option<u16>,
+    },
 }
 
 /// The names that a template may contain.
@@ -62,6 +71,8 @@ enum Part {
 pub(crate) struct Scope<'a> {
     pub(crate) placeholders: &'a [Placeholder],
     pub(crate) settings: &'a [String],
+    /// The roles whose addresses are allowed. If there are any, so are those of the [`VOTERS`].
+    pub(crate) roles: &'a [RoleName],
     /// Whether `{file:NAME}` is allowed.
     pub(crate) has_files: bool,
 }
@@ -79,8 +90,20 @@ impl Scope<'_> {
         }
         match file_name(name) {
             Some(file) if self.has_files => Some(Part::File(file.to_owned())),
-            _ => None,
+            _ => self.resolve_addresses(name),
         }
+    }
+
+    /// Resolves `ROLE` or `ROLE:PORT`.
+    fn resolve_addresses(&self, name: &str) -> Option<Part> {
+        let (name, port) = match name.split_once(':') {
+            Some((name, port)) => (name, Some(port.parse().ok()?)),
+            None => (name, None),
+        };
+
+        let role = self.roles.iter().copied().find(|role| role.as_str() == name);
+        let is_known = role.is_some() || name == VOTERS && !self.roles.is_empty();
+        is_known.then_some(Part::Addresses { role, port })
     }
 }
 
@@ -90,15 +113,25 @@ impl<'a> From<&'a [Placeholder]> for Scope<'a> {
     }
 }
 
-/// The values of settings and files in one run.
+/// The values of settings, addresses and files in one run.
 #[derive(Clone, Copy)]
 pub(crate) struct Variables<'a> {
     pub(crate) settings: &'a [String],
+    pub(crate) cluster: Option<&'a ClusterOptions>,
     pub(crate) read_file: &'a dyn Fn(&str) -> Option<String>,
 }
 
 impl Variables<'_> {
-    pub(crate) const NONE: Variables<'static> = Variables { settings: &[], read_file: &|_| None };
+    pub(crate) const NONE: Variables<'static> =
+        Variables { settings: &[], cluster: None, read_file: &|_| None };
+
+    fn addresses(&self, role: Option<RoleName>, port: Option<u16>) -> String {
+        let cluster = self.cluster.expect("a template with addresses is filled in for a run");
+        let nodes = role.map_or(NodeSet::first_n(cluster.nodes), |role| cluster.nodes_of(role));
+
+        let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+        nodes.iter().map(|node| format!("{}{port}", address_of(node))).collect::<Vec<_>>().join(",")
+    }
 }
 
 /// The name of a file that a template needs, and that the operator's directory doesn't have yet.
@@ -169,6 +202,7 @@ impl Template {
             Part::Text(text) => Ok(text.clone()),
             Part::Placeholder(placeholder) => Ok(value(*placeholder)),
             Part::Setting(position) => Ok(variables.settings[*position].clone()),
+            Part::Addresses { role, port } => Ok(variables.addresses(*role, *port)),
             Part::File(name) => {
                 (variables.read_file)(name).ok_or_else(|| MissingFile(name.clone()))
             }
@@ -230,7 +264,9 @@ impl From<Template> for Pattern {
                 Part::Text(text) => {
                     gaps.extend(text.split('*').map(|text| (capture.take(), text.to_owned())))
                 }
-                Part::Setting(_) | Part::File(_) => unreachable!("a pattern has no variables"),
+                Part::Setting(_) | Part::File(_) | Part::Addresses { .. } => {
+                    unreachable!("a pattern has no variables")
+                }
             }
         }
 

@@ -3,6 +3,7 @@
 mod exemptions;
 mod host;
 mod operator;
+mod roles;
 mod storage;
 mod trial;
 

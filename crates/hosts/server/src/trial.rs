@@ -130,6 +130,7 @@ impl Trial<'_> {
 
     fn scenario_with_spares(&self, duration: Nanos, faults: &str, spares: u64) -> Scenario {
         let nodes = self.description.usual_nodes();
+        let roles = self.description.role_counts();
         let timeout = self.description.election_timeout;
         let attempt = format_duration((10 * timeout).max(5 * SECOND));
         let patience = format_duration((20 * timeout).max(30 * SECOND));
@@ -138,7 +139,7 @@ impl Trial<'_> {
 
         let text = format!(
             "about = 'A trial run, which checks the description of a server.'
-             cluster = {{ nodes = {nodes}, spares = {spares}, clients = 1 }}
+             cluster = {{ nodes = {nodes}, spares = {spares}, roles = {roles}, clients = 1 }}
              disk = {{ survive = 1, tear = 0 }}
              limits = {{ duration = '{duration}', probe = 0, settle = '{patience}' }}
              fault = [{faults}]
@@ -308,7 +309,7 @@ impl Trial<'_> {
         let formed_at = run.start_of(Phase::FinalWrites).unwrap_or(run.report.end_time);
         self.findings.formation = formed_at.next_multiple_of(self.description.election_timeout);
         self.findings.serves_everywhere =
-            run.serving_nodes().len() as u64 == self.description.usual_nodes();
+            run.serving_nodes() == self.description.usual_serving_nodes();
 
         self.latency = run.write_latency();
         self.allow_for(self.latency);

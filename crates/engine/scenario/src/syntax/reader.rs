@@ -23,6 +23,8 @@ pub(crate) struct Reader {
     /// The location in the scenario file that sets the cluster size, or `None` if the default size
     /// is used.
     pub(crate) nodes_span: Option<Span>,
+    /// The names of the cluster's roles, or `None` if any name is valid.
+    pub(crate) roles: Option<Vec<String>>,
     /// The highest valid client ID.
     pub(crate) clients: u64,
 }
@@ -64,7 +66,13 @@ impl<'a> Table<'a> {
 
 impl Reader {
     pub(crate) fn new() -> Self {
-        Reader { diagnostics: Vec::new(), nodes: NodeSet::MAX, nodes_span: None, clients: u64::MAX }
+        Reader {
+            diagnostics: Vec::new(),
+            nodes: NodeSet::MAX,
+            nodes_span: None,
+            roles: None,
+            clients: u64::MAX,
+        }
     }
 
     /// Records a diagnostic and returns it, so that the caller can add details.

@@ -144,7 +144,8 @@ impl Injector<'_, '_> {
         true
     }
 
-    /// Replaces the targets `subject`, `peer` and `non-voter` with the nodes that they stand for.
+    /// Replaces the targets `subject`, `peer`, `non-voter` and `role:NAME` with the nodes that they
+    /// stand for.
     fn name_targets(&self, fault: &mut Fault, number: FaultId, stream: &mut RngStream) {
         let mut involved = None;
         for target in fault.targets_mut() {
@@ -157,6 +158,11 @@ impl Injector<'_, '_> {
                 FaultTarget::NonVoter => {
                     let up = self.cluster.ids(SimNode::is_up);
                     pick_one(up.difference(self.members().voters), stream)
+                }
+                FaultTarget::Role(role) => {
+                    let nodes = self.world.scenario().cluster.nodes_of(role);
+                    let up = nodes.intersection(self.cluster.ids(SimNode::is_up));
+                    pick_one(if up.is_empty() { nodes } else { up }, stream)
                 }
                 _ => continue,
             };
@@ -317,7 +323,21 @@ impl Injector<'_, '_> {
 
     /// Resolves a fault target to the running nodes that it matches. The set may be empty.
     fn targets(&self, target: FaultTarget, stream: &mut RngStream) -> NodeSet {
-        let up = self.cluster.ids(SimNode::is_up).difference(self.world.protected_nodes());
+        let excluded = match target {
+            FaultTarget::Leader | FaultTarget::Follower => self.world.role_nodes(),
+            _ => NodeSet::EMPTY,
+        };
+        self.targets_except(target, excluded, stream)
+    }
+
+    fn targets_except(
+        &self,
+        target: FaultTarget,
+        excluded: NodeSet,
+        stream: &mut RngStream,
+    ) -> NodeSet {
+        let excluded = excluded.union(self.world.protected_nodes());
+        let up = self.cluster.ids(SimNode::is_up).difference(excluded);
         resolve_target(target, up, || self.cluster.presumed_leader(self.world), stream)
     }
 
@@ -363,7 +383,8 @@ impl Injector<'_, '_> {
     fn unavailable_without(&self, taken: NodeSet, cut: &[DirectedLink]) -> NodeSet {
         let members = self
             .cluster
-            .ids(|node| !matches!(node.lifecycle, NodeLifecycle::New | NodeLifecycle::Removed));
+            .ids(|node| !matches!(node.lifecycle, NodeLifecycle::New | NodeLifecycle::Removed))
+            .difference(self.world.role_nodes());
         let now = self.world.now();
         let works = |id: NodeId| self.cluster[id].is_available(now);
         let up: NodeSet = members.iter().filter(|&id| works(id) && !taken.contains(id)).collect();
@@ -375,8 +396,8 @@ impl Injector<'_, '_> {
 }
 
 /// Resolves a fault target, given the running nodes and the current leader. The result is empty if
-/// no running node matches. Targets that depend on the membership or on a trigger fall back to a
-/// random node.
+/// no running node matches. Targets that depend on the membership, on roles or on a trigger fall
+/// back to a random node.
 pub fn resolve_target(
     target: FaultTarget,
     up: NodeSet,
@@ -390,7 +411,9 @@ pub fn resolve_target(
         FaultTarget::Follower | FaultTarget::NonVoter => {
             pick_one(up.difference(leader().into_iter().collect()), stream)
         }
-        FaultTarget::Any | FaultTarget::Subject | FaultTarget::Peer => pick_one(up, stream),
+        FaultTarget::Any | FaultTarget::Role(_) | FaultTarget::Subject | FaultTarget::Peer => {
+            pick_one(up, stream)
+        }
     };
     picked.into_iter().collect()
 }

@@ -1,6 +1,7 @@
 //! Background tasks, which the [operator](crate::operator) of a server performs.
 
-use squall_scenario::Task;
+use squall_scenario::{FaultTarget, Task};
+use squall_system::NodeSet;
 use squall_trace::FaultDetail;
 
 use super::{Inject, Injection, Injector, StartResult, pick_one};
@@ -9,8 +10,14 @@ use crate::operator::Job;
 
 impl Inject for Task {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        let targets = injector.require_targets(self.target, &mut injection.stream)?;
-        let node = pick_one(targets, &mut injection.stream).ok_or(MissReason::NoRunningTarget)?;
+        // A task is written for the voters, so it only concerns another role if it names that.
+        let excluded = match self.target {
+            FaultTarget::Node(_) => NodeSet::EMPTY,
+            _ => injector.world.role_nodes(),
+        };
+        let targets = injector.targets_except(self.target, excluded, &mut injection.stream);
+        let node = pick_one(targets, &mut injection.stream);
+        let node = node.ok_or_else(|| injector.miss_reason(self.target))?;
 
         let Some(operator) = &mut injector.cluster.operator else {
             return Err(MissReason::Unsupported("only a server binary has tasks"));

@@ -174,6 +174,7 @@ impl Simulator<'_> {
                 self.world.phases.recovery = Some(self.world.now() - self.world.phases.healed_at);
                 self.world.enter(Phase::FinalReads);
                 self.excuse_uncertain_members();
+                self.excuse_unread_voters();
                 self.read_keys(&self.final_reads());
             }
             Phase::FinalReads if self.begin_replica_reads(Self::final_reads) => {}

@@ -7,7 +7,7 @@ use squall_trace::{Event, EventKind, Violation};
 use super::Simulator;
 use crate::cluster::NodeLifecycle;
 use crate::erased::Message;
-use crate::operator::{Job, OPERATOR, Obstacle};
+use crate::operator::{Job, OPERATOR, Obstacle, ServingRole};
 use crate::phase::Phase;
 use crate::world::{ScheduledEvent, initial_voters};
 
@@ -22,10 +22,28 @@ pub(super) struct Operating {
 }
 
 impl Simulator<'_> {
+    /// Starts the nodes of the roles that don't vote, and directs the clients to the serving one.
+    pub(super) fn start_roles(&mut self) {
+        for id in self.world.role_nodes().iter() {
+            self.cluster.start(&mut self.world, id, Event::NO_CAUSE);
+        }
+
+        if let Some(role) = self.serving_role() {
+            self.world.serving = self.world.scenario().cluster.nodes_of(role.name);
+        }
+    }
+
+    pub(super) fn serving_role(&self) -> Option<ServingRole> {
+        self.cluster.operator.as_ref()?.serving_role()
+    }
+
     /// Starts the clients, or leaves that until the operator has initialized the cluster.
     pub(super) fn begin_clients(&mut self) {
         let is_due = match &self.cluster.operator {
-            Some(operator) => operator.is_initialized() && !self.ready_nodes().is_empty(),
+            Some(operator) => {
+                operator.is_initialized()
+                    && !self.ready_nodes().intersection(self.world.serving).is_empty()
+            }
             None => true,
         };
 
@@ -99,8 +117,9 @@ impl Simulator<'_> {
         let Some(formation) = self.world.checker().formation() else { return };
         let Some(operator) = &mut self.cluster.operator else { return };
 
+        let initial = initial_voters(self.world.plan).union(self.world.role_nodes());
         let is_complete = operator.is_initialized()
-            && initial_voters(self.world.plan).difference(formation.ever_ready()).is_empty()
+            && initial.difference(formation.ever_ready()).is_empty()
             && (formation.has_served() || self.clients.is_empty());
         if is_complete && !formation.is_formed() {
             operator.assign(Job::StartWorkload);
@@ -124,12 +143,14 @@ impl Simulator<'_> {
         }
     }
 
-    /// Returns the healed nodes that are certain to be members, and have all their data.
+    /// Returns the healed nodes that are certain to be voters or have another role, and that have
+    /// all their data.
     fn required_members(&self) -> NodeSet {
         let membership = self.world.checker().membership();
         let intact =
             self.cluster.ids(|node| node.is_intact() && node.lifecycle != NodeLifecycle::Removed);
-        let members = membership.voters.difference(membership.uncertain);
+        let members =
+            membership.voters.difference(membership.uncertain).union(self.world.role_nodes());
         members.intersection(intact).intersection(self.world.phases.healed)
     }
 
@@ -180,7 +201,7 @@ impl Simulator<'_> {
             let job = match (phase, count) {
                 (Phase::FinalWrites, 0) => Job::AwaitWorkload,
                 (Phase::FinalWrites, 1) | (Phase::DurabilityCheck, 0) => {
-                    Job::Compare(self.required_members())
+                    Job::Compare(self.required_members().difference(self.world.role_nodes()))
                 }
                 (Phase::DurabilityCheck, 1) => {
                     let started =

@@ -17,6 +17,9 @@
 //!   and the result says so.
 //!
 //! A change of leader can make one round look like the first case, but not every round.
+//!
+//! If a role serves the clients, its nodes take the place of the voters. Two nodes are too few to
+//! show a stuck one in this way, so all must serve if they are known to do so without faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,7 +74,7 @@ struct Outliers {
 
 impl Round {
     /// Returns those of the `lagging` members that the system's design can't account for.
-    fn outliers(self, lagging: NodeSet) -> Option<Outliers> {
+    fn outliers(self, lagging: NodeSet, all_must_serve: bool) -> Option<Outliers> {
         if !self.stale.intersection(lagging).is_empty() {
             let nodes = self.stale.intersection(lagging);
             return Some(Outliers { nodes, peers: NodeSet::EMPTY, verb: "catch up with" });
@@ -79,9 +82,9 @@ impl Round {
 
         let answering = self.serving.union(self.redirecting);
         let outliers = match self.serving.len() {
-            0 => return None,
-            1 if answering == self.serving => return None,
-            1 => {
+            0 if !all_must_serve => return None,
+            1 if !all_must_serve && answering == self.serving => return None,
+            1 if !all_must_serve => {
                 Outliers { nodes: lagging.difference(answering), peers: answering, verb: "answer" }
             }
             _ => {
@@ -152,13 +155,30 @@ impl ReplicaReads {
 }
 
 impl Simulator<'_> {
-    /// Returns the nodes that are certain to be voters, are running, and have all their data. Even
-    /// if followers serve reads, learners may not.
+    /// Returns the nodes that are certain to be voters or have the serving role, are running, and
+    /// have all their data. Even if followers serve reads, learners may not.
     fn replicas(&self) -> NodeSet {
         let membership = self.world.checker().membership();
-        let members = membership.voters.difference(membership.uncertain);
+        let members = match self.serving_role() {
+            Some(_) => self.world.serving,
+            None => membership.voters.difference(membership.uncertain),
+        };
         let running = self.cluster.ids(|node| node.is_up() && node.is_intact());
         members.intersection(running).intersection(self.world.phases.healed)
+    }
+
+    /// Records that nothing compares the voters, if another role serves the reads in their place.
+    pub(super) fn excuse_unread_voters(&mut self) {
+        let voters = self.world.checker().membership().voters;
+        if self.serving_role().is_some() && voters.len() > 1 && !self.has_digests() {
+            let detail = format!("{voters} did not serve the final reads, and have no digests");
+            self.world.excuse(Excuse::new(Exemption::UncomparedReplicas, voters.iter(), detail));
+        }
+    }
+
+    /// Returns whether the operator compares the voters' digests.
+    fn has_digests(&self) -> bool {
+        self.cluster.operator.as_ref().is_some_and(|operator| operator.can_compare())
     }
 
     /// Makes every replica serve `reads`. Returns `false` if the current phase has already done so,
@@ -212,7 +232,8 @@ impl Simulator<'_> {
         // A server with damaged files need not respond, but must not return wrong data.
         let damaged = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data());
         let damaged = if self.world.has_operator() { damaged } else { NodeSet::EMPTY };
-        let replicas = self.replicas().union(damaged.intersection(self.members()));
+        let damaged = damaged.intersection(self.members()).intersection(self.world.serving);
+        let replicas = self.replicas().union(damaged);
 
         let Some(state) = &mut self.replica_reads else { return };
         state.step = Step::Reading;
@@ -239,6 +260,7 @@ impl Simulator<'_> {
         let now = self.world.now();
         let replicas = self.replicas();
         let pause = self.pause_between_rounds();
+        let role = self.serving_role();
         let Some(state) = &mut self.replica_reads else { return };
 
         for result in self.clients.iter_mut().flat_map(Client::take_replica_results) {
@@ -255,7 +277,7 @@ impl Simulator<'_> {
         }
 
         let lagging = state.lagging(replicas);
-        match state.round.outliers(lagging) {
+        match state.round.outliers(lagging, role.is_some_and(|role| role.serves_everywhere)) {
             Some(outliers) => {
                 state.outliers = Some(outliers);
                 state.lone_rounds = 0;
@@ -270,7 +292,7 @@ impl Simulator<'_> {
         } else if state.lone_rounds >= MAX_LONE_ROUNDS {
             state.step = Step::Incomparable;
             meter.set_probing(now, false);
-            if !self.cluster.operator.as_ref().is_some_and(|operator| operator.can_compare()) {
+            if !self.has_digests() || role.is_some() {
                 let detail = format!("{lagging} did not serve the final reads");
                 self.world.excuse(Excuse::new(
                     Exemption::UncomparedReplicas,

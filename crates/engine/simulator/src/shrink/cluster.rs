@@ -51,6 +51,8 @@ pub(super) fn without_node(best: &ShrinkCandidate, gone: u64) -> Option<ShrinkCa
         }
     } else if gone <= cluster.nodes + cluster.learners {
         smaller.cluster.learners -= 1;
+    } else if let Some(role) = cluster.role_of(gone) {
+        *smaller.cluster.roles.get_mut(&role).filter(|count| **count > 1)? -= 1;
     } else {
         smaller.cluster.spares -= 1;
     }
@@ -105,6 +107,17 @@ mod tests {
                 without_node(&ShrinkCandidate { scenario, seed: 1 }, 1).expect("a voter remains");
             assert_eq!(smaller.scenario.budget.data_loss, after);
         }
+    }
+
+    #[test]
+    fn role_keeps_its_last_node() {
+        let text = "about = 'x'\ncluster = { nodes = 1, roles = { a = 1, b = 2 } }";
+        let scenario = parse_scenario("s.toml", text, &[]).expect("valid scenario");
+        let best = ShrinkCandidate { scenario, seed: 1 };
+
+        assert!(without_node(&best, 2).is_none());
+        let smaller = without_node(&best, 3).expect("the role has another node");
+        assert_eq!(Vec::from_iter(smaller.scenario.cluster.roles.into_values()), [1, 1]);
     }
 
     #[test]

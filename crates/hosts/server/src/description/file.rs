@@ -128,9 +128,13 @@ pub(super) struct DescriptionFile {
     pub(super) election_timeout: Text,
     /// The size of the smallest cluster that works, from 1 to 3. Default: 1.
     pub(super) min_nodes: Option<NodeCount>,
-    /// Whether the server doesn't replicate, and runs on one node only.
+    /// Whether the server doesn't replicate, and runs on one node only, apart from any `roles`.
     #[serde(default)]
     pub(super) single_node: bool,
+    /// The kinds of node that don't vote, such as brokers or proxies. {NAME} is the addresses of a
+    /// role's nodes, {voters} those of the initial voters, and {NAME:PORT} adds a port to each.
+    #[serde(default)]
+    pub(super) roles: BTreeMap<String, RoleTable>,
     /// The simulated user of all programs, "nobody" or "root". Neither has any privileges. Default:
     /// "nobody".
     #[serde(default)]
@@ -211,6 +215,27 @@ pub(super) struct DescriptionFile {
     pub(super) workload: Option<ActionTable>,
     /// Runs at the end, and must succeed. /squall/nodes/n1 is a copy of the data directory of n1.
     pub(super) check: Option<ActionTable>,
+}
+
+/// A kind of node that doesn't vote.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub(super) struct RoleTable {
+    /// The program and its arguments, as for the voters.
+    pub(super) command: Vec<Text>,
+    /// The number of nodes, from 1 to 9, unless a scenario sets `cluster.roles`.
+    #[schemars(with = "u64", range(min = 1, max = 9))]
+    pub(super) nodes: Spanned<u64>,
+    /// Whether the clients send their operations to these nodes, and not to the voters.
+    #[serde(default)]
+    pub(super) serves_clients: bool,
+    /// The port of these nodes' HTTP interface. Default: the top-level `port`, if they serve the
+    /// clients.
+    pub(super) port: Option<NonZeroU16>,
+    /// A program and its arguments, which must succeed once on each node before its first start.
+    pub(super) setup: Option<Vec<Text>>,
+    /// The line with which one of these nodes becomes ready, in every start.
+    pub(super) ready_line: Option<Patterns>,
 }
 
 /// Something that the operator's machine does: either a program or an HTTP request.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use squall_scenario::parse::quantity::parse_duration;
-use squall_scenario::{Diagnostic, Diagnostics};
+use squall_scenario::{Diagnostic, Diagnostics, RoleName};
 use squall_system::options::{MILLISECOND, OptionKind, Options as _, SECOND};
 use squall_system::{Capabilities, Nanos, OptionSpec, PortableSettings, Role, SystemOptions as _};
 
@@ -14,8 +14,8 @@ use super::file::{
     MembersTable, NodeCount, OperationTable, OptionalOperation, Patterns, Text,
 };
 use super::{
-    Action, Actions, CommandLine, Description, ExpectedExits, Interface, LogPatterns, Setting,
-    Start, find_program, user_path,
+    Action, Actions, CommandLine, Description, ExpectedExits, Interface, LogPatterns, NodeRole,
+    Setting, Start, find_program, user_path,
 };
 use crate::Error;
 use crate::operations::{Endpoint, Meaning, MemberList, Operations};
@@ -24,13 +24,17 @@ use crate::template::Placeholder::{
     self, Cluster, Digest, Expect, ExpectBase64, Here, Id, Ip, Key, KeyBase64, Member, Nodes,
     Seconds, Term, Value, ValueBase64, Version,
 };
-use crate::template::{Pattern, Scope, Template, is_name};
+use crate::template::{Pattern, Scope, Template, VOTERS, is_name};
 
 /// The placeholders in commands, environment variables and files.
 const NODE_PLACEHOLDERS: [Placeholder; 5] = [Id, Ip, Nodes, Cluster, Here];
 
 /// The placeholders in the operator's commands and requests.
 const ACTION_PLACEHOLDERS: [Placeholder; 6] = [Id, Ip, Nodes, Cluster, Here, Seconds];
+
+/// The limits on the roles, which leave enough node IDs for the voters.
+const MAX_ROLES: usize = 5;
+const MAX_ROLE_NODES: u64 = 9;
 
 /// The location of an error that concerns the whole file.
 const WHOLE_FILE: Range<usize> = 0..0;
@@ -67,10 +71,11 @@ struct Reader {
     settings: Vec<String>,
     /// The positions of the settings that a template contains.
     used_settings: BTreeSet<usize>,
-    has_requests: bool,
+    roles: Vec<RoleName>,
 }
 
-/// The variables that a text may contain in addition to its placeholders.
+/// The variables that a text may contain in addition to its placeholders. The addresses of roles
+/// go with the settings.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Extras {
     None,
@@ -116,8 +121,9 @@ impl Reader {
     }
 
     fn description(&mut self, file: &DescriptionFile, path: &Path, text: &str) -> Description {
-        // The settings come first, because templates can refer to them.
+        // The settings and roles come first, because templates can refer to them.
         let settings = self.settings(file);
+        let roles = self.roles(file);
         let member = match &file.member {
             Some(member) => self.template(member, &[Id, Ip], Extras::None),
             None => Template::parse("{ip}", [Ip][..].into()).expect("the template is valid"),
@@ -128,6 +134,7 @@ impl Reader {
             text: text.to_owned(),
             directory: self.directory.clone(),
             start: self.start(file),
+            roles,
             user: file.user.id(),
             environment: self.named(&file.env, &NODE_PLACEHOLDERS, Extras::Settings),
             files: self.named(&file.files, &NODE_PLACEHOLDERS, Extras::Settings),
@@ -166,7 +173,17 @@ impl Reader {
             );
         }
 
-        if self.has_requests && file.port.is_none() {
+        // Operations go to the nodes that serve the clients, and all other requests to the voters.
+        let serving = description.roles.values().find(|role| role.serves_clients);
+        let actions =
+            [&file.init, &file.on_start, &file.ready, &file.digest, &file.workload, &file.check];
+        let mut actions = actions.into_iter().flatten().chain(file.tasks.values());
+        let needs_port = actions.any(|action| action.request.is_some())
+            || file.add.is_some()
+            || file.members.is_some()
+            || (file.get.is_some() || file.put.is_some())
+                && serving.is_none_or(|role| role.port.is_none());
+        if needs_port && file.port.is_none() {
             self.error("S011", WHOLE_FILE, "missing key `port`", "HTTP requests need a port");
         }
 
@@ -210,6 +227,56 @@ impl Reader {
             }
         }
         settings
+    }
+
+    fn roles(&mut self, file: &DescriptionFile) -> BTreeMap<RoleName, NodeRole> {
+        self.roles = file.roles.keys().filter_map(|name| RoleName::new(name)).collect();
+
+        let mut roles = BTreeMap::<RoleName, NodeRole>::new();
+        for (name, table) in &file.roles {
+            let span = table.nodes.span();
+            let nodes = *table.nodes.get_ref();
+            if !(1..=MAX_ROLE_NODES).contains(&nodes) {
+                let message = format!("the role `{name}` has {nodes} nodes");
+                self.error(
+                    "S018",
+                    span.clone(),
+                    message,
+                    format!("expected 1 to {MAX_ROLE_NODES}"),
+                );
+            }
+            if roles.len() == MAX_ROLES {
+                let label = format!("expected at most {MAX_ROLES}");
+                self.error("S018", span.clone(), "there are too many roles", label);
+            }
+            if table.serves_clients && roles.values().any(|role| role.serves_clients) {
+                let message = format!("`{name}` is the second role with `serves-clients`");
+                self.error("S014", span.clone(), message, "only one role can serve the clients");
+            }
+
+            let mut command = |words| self.command(words, &NODE_PLACEHOLDERS, Extras::Settings);
+            let role = NodeRole {
+                command: command(&table.command),
+                setup: table.setup.as_deref().map(command),
+                nodes,
+                serves_clients: table.serves_clients,
+                port: table.port.or(file.port.filter(|_| table.serves_clients)).map(u16::from),
+                ready: self.patterns(table.ready_line.as_ref(), &[]),
+            };
+
+            let is_taken = Placeholder::named(name).is_some()
+                || [VOTERS, "file"].contains(&name.as_str())
+                || file.settings.contains_key(name);
+            let message = format!("a role cannot be called `{name}`");
+            match RoleName::new(name) {
+                None => _ = self.error("S017", span, message, RoleName::EXPECTED),
+                Some(_) if is_taken => {
+                    _ = self.error("S017", span, message, "a placeholder has this name")
+                }
+                Some(name) => _ = roles.insert(name, role),
+            }
+        }
+        roles
     }
 
     fn named(
@@ -465,7 +532,9 @@ impl Reader {
         extras: Extras,
     ) -> Template {
         let settings = if extras == Extras::None { &[][..] } else { &self.settings };
-        let scope = Scope { placeholders, settings, has_files: extras == Extras::SettingsAndFiles };
+        let roles = if extras == Extras::None { &[][..] } else { &self.roles };
+        let scope =
+            Scope { placeholders, settings, roles, has_files: extras == Extras::SettingsAndFiles };
         let unknown = match Template::parse(text.get_ref(), scope) {
             Ok(template) => {
                 self.used_settings.extend(template.settings());
@@ -476,6 +545,10 @@ impl Reader {
 
         let mut names: Vec<&str> = placeholders.iter().map(|own| own.name()).collect();
         names.extend(settings.iter().map(String::as_str));
+        if !roles.is_empty() {
+            names.push(VOTERS);
+            names.extend(roles.iter().map(RoleName::as_str));
+        }
         if scope.has_files {
             names.push("file:NAME");
         }
@@ -596,8 +669,6 @@ impl Reader {
         body: Option<&Text>,
         inputs: &[Placeholder],
     ) -> Endpoint {
-        self.has_requests = true;
-
         let words: Vec<&str> = line.0.get_ref().split(' ').collect();
         if !matches!(words[..], [_, path] if path.starts_with('/')) {
             let label = "expected a method and a path, such as \"PUT /{key}\"";

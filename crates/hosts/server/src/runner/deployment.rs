@@ -114,7 +114,8 @@ impl Deployment {
             let text = String::from_utf8_lossy(&bytes).trim().to_owned();
             (!text.is_empty()).then_some(text)
         };
-        fill(Variables { settings: &self.config.settings, read_file: &read_file })
+        let cluster = Some(&self.config.cluster);
+        fill(Variables { settings: &self.config.settings, cluster, read_file: &read_file })
     }
 
     /// Updates the record of a trial. Does nothing in any other run.

@@ -89,8 +89,8 @@ impl<P> HttpClient<P> {
             is_usable
         });
 
-        let port =
-            deployment.config.description.port.expect("a description with requests has a port");
+        // A task can name a node whose role has no port. Nothing listens on port 0.
+        let port = deployment.config.port_of(node).unwrap_or(0);
         let host = SocketAddrV4::new(address_of(node), port);
         let reused = self.idle.pop_if(|end| net.connection(*end).remote == host);
         let end = reused.or_else(|| net.connect(host)).expect("the node exists");

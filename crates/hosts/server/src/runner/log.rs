@@ -120,8 +120,9 @@ impl Log {
     }
 
     fn interpret(&mut self, line: &str) {
-        let patterns = &self.deployment.config.description.log;
-        let mut roles = patterns.roles.iter();
+        let config = &self.deployment.config;
+        let patterns = &config.description.log;
+        let mut roles = patterns.roles.iter().filter(|_| config.role_of(self.node).is_none());
         if let Some((role, captures)) =
             roles.find_map(|(role, pattern)| Some((*role, pattern.find(line)?)))
         {
@@ -133,7 +134,7 @@ impl Log {
             self.status.term = term.map(u64::from);
         }
 
-        if matches_any(&patterns.ready, line) {
+        if matches_any(config.ready_lines(self.node), line) {
             self.deployment.node(self.node).has_logged_ready = true;
         }
 

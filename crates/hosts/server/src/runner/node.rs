@@ -145,6 +145,9 @@ impl System for ServerNode {
 
         let (members, is_added) = match boot.start {
             StartMode::Bootstrap { voters, .. } => (voters, false),
+            StartMode::Join if deployment.config.role_of(boot.id).is_some() => {
+                (deployment.config.initial_members, false)
+            }
             StartMode::Join => (NodeSet::first_n(boot.id), true),
         };
         let mut node = ServerNode {
@@ -356,13 +359,19 @@ impl ServerNode {
         let variables = launch.program.environment.iter().rev().take(described.len()).rev();
         let environment = variables.map(|(name, value)| format!("{name}={value}")).collect();
 
-        self.deployment.report(EventKind::Launch { node, command, environment });
+        let role = self.deployment.config.cluster.role_of(node);
+        let role = role.map(|role| role.to_string()).unwrap_or_default().into();
+        self.deployment.report(EventKind::Launch { node, role, command, environment });
     }
 
     fn set_up(&mut self, is_added: bool) -> Result<(), Exit> {
-        let description = std::sync::Arc::clone(&self.deployment.config.description);
-        let start = &description.start;
-        let setup = if self.is_joiner(is_added) { &start.join_setup } else { &start.setup };
+        let deployment = Rc::clone(&self.deployment);
+        let start = &deployment.config.description.start;
+        let setup = match deployment.config.role_of(self.id) {
+            Some(role) => &role.setup,
+            None if self.is_joiner(is_added) => &start.join_setup,
+            None => &start.setup,
+        };
         let Some(setup) = setup else { return Ok(()) };
 
         self.start_command(setup)?;
@@ -392,7 +401,9 @@ impl ServerNode {
             net.restart(incarnation);
             kernel.net = net;
             self.client = Client::Program(client);
-        } else if let Interface::Http(_) = config.description.interface {
+        } else if let Interface::Http(_) = config.description.interface
+            && config.port_of(self.id).is_some()
+        {
             let wire = Wire { deployment: Rc::clone(&self.deployment), node: self.id };
             self.client = Client::Http(Requests::new(wire));
         }
@@ -402,20 +413,25 @@ impl ServerNode {
         kernel.clock.synchronize(self.now);
         kernel.clock.advance(self.random.below(MAX_BOOT_TIME));
 
-        let needs_read =
-            config.findings.serves_everywhere && !config.description.defines_readiness();
+        let needs_read = config.needs_first_read(self.id);
         self.read_at = (needs_read && !record.has_served).then(|| kernel.now());
     }
 
     fn start(&mut self, is_added: bool) -> Result<(), Exit> {
-        let description = std::sync::Arc::clone(&self.deployment.config.description);
-        let start = &description.start;
+        let deployment = Rc::clone(&self.deployment);
+        let config = &deployment.config;
+        if let Some(role) = config.role_of(self.id) {
+            return self.start_command(&role.command);
+        }
+
+        let start = &config.description.start;
         let is_empty = self.kernel.fs.is_empty(data_directory(&self.kernel.fs));
 
         let record = self.deployment.node(self.id);
         let restart = start.restart.as_ref().filter(|_| record.has_been_ready && !is_empty);
-        let has_joined =
-            record.has_served || record.has_been_ready && description.defines_readiness();
+        // A voter behind another role never gets an operation to serve.
+        let trusts_readiness = config.defines_readiness(self.id) || !config.serves_clients(self.id);
+        let has_joined = record.has_served || record.has_been_ready && trusts_readiness;
         drop(record);
 
         let is_joiner = self.is_joiner(is_added);
@@ -500,8 +516,9 @@ impl ServerNode {
             let config = &self.deployment.config;
             let timeout = config.description.election_timeout;
 
-            // Any node but this one.
-            let peer = (self.id + self.random.below(config.nodes - 1)) % config.nodes + 1;
+            // Any possible member but this one.
+            let nodes = config.cluster.raft_nodes();
+            let peer = (self.id + self.random.below(nodes - 1)) % nodes + 1;
             let deadline = now + config.request_timeout.max(timeout);
             client.ask_for_members(&mut self.kernel.net, peer, deadline);
             joining.retry_at = Some(now + timeout);
@@ -540,7 +557,7 @@ impl ServerNode {
         if record.is_listening {
             return;
         }
-        record.is_listening = match self.deployment.config.description.port {
+        record.is_listening = match self.deployment.config.port_of(self.id) {
             None => {
                 let mut bound = net.listeners.addresses().chain(net.datagrams.addresses());
                 record.has_logged_ready || bound.next().is_some()
@@ -555,6 +572,10 @@ impl ServerNode {
     fn start_request(&mut self, id: RequestId, request: Request) {
         let change = match request {
             Request::Op { op, .. } => return self.perform(id, op),
+            Request::Admin(_) if self.deployment.config.role_of(self.id).is_some() => {
+                return self
+                    .answer_at_once(id, Some(Reply::Failed(Refusal::NotLeader { hint: 0 })));
+            }
             Request::Admin(AdminRequest::Reconfigure { changes, .. }) => match changes[..] {
                 [ConfChange::AddVoter(node)] => Some(MemberChange { node, adds: true }),
                 [ConfChange::Remove(node)] => Some(MemberChange { node, adds: false }),

@@ -11,7 +11,7 @@ use squall_linux::{Exit, Kernel, Machine, SharedRandom, monotonic};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::{Network, Packet};
 use squall_simulator::operator::{
-    Job, OPERATOR, Obstacle, Operator, OperatorContext, OperatorTurn,
+    Job, OPERATOR, Obstacle, Operator, OperatorContext, OperatorTurn, ServingRole,
 };
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
@@ -236,8 +236,10 @@ impl OperatorMachine {
     /// Advances each node through the stages of its start.
     fn watch_nodes(&mut self) {
         let deployment = Rc::clone(&self.deployment);
-        let description = &deployment.config.description;
-        for node in 1..=deployment.config.nodes {
+        let config = &deployment.config;
+        for node in 1..=config.nodes {
+            // The description's actions are written for the voters.
+            let is_voter = config.role_of(node).is_none();
             let mut view = self.nodes.get(&node).copied().unwrap_or_default();
             let mut record = deployment.node(node);
 
@@ -250,17 +252,16 @@ impl OperatorMachine {
 
             if record.is_up && view.stage == Stage::Starting && record.is_listening {
                 view.first_listened_at.get_or_insert(self.now);
-                let has_script = self.add_duty(Purpose::OnStart(node), self.now);
+                let has_script = is_voter && self.add_duty(Purpose::OnStart(node), self.now);
                 view.stage = if has_script { Stage::Preparing } else { Stage::Prepared };
             }
 
-            let may_be_ready = if description.defines_readiness() {
-                record.has_logged_ready || description.log.ready.is_empty()
-            } else {
-                record.has_served || !deployment.config.findings.serves_everywhere
-            };
+            let may_be_ready = (record.has_logged_ready || config.ready_lines(node).is_empty())
+                && (record.has_served || !config.needs_first_read(node));
             if view.stage == Stage::Prepared && may_be_ready {
-                self.add_duty(Purpose::Ready(node), self.now);
+                if is_voter {
+                    self.add_duty(Purpose::Ready(node), self.now);
+                }
                 view.stage = Stage::Checking;
             }
 
@@ -649,6 +650,12 @@ impl Operator<Packet> for OperatorMachine {
         !has_init || self.has_begun_init && !self.duties.contains_key(&Purpose::Init)
     }
 
+    fn serving_role(&self) -> Option<ServingRole> {
+        let config = &self.deployment.config;
+        let name = config.description.serving_role()?;
+        Some(ServingRole { name, serves_everywhere: config.findings.serves_everywhere })
+    }
+
     fn can_compare(&self) -> bool {
         self.deployment.config.description.actions.digest.is_some()
     }
@@ -656,7 +663,9 @@ impl Operator<Packet> for OperatorMachine {
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle> {
         let is_listening =
             |node| self.nodes.get(&node).is_some_and(|own| own.stage != Stage::Starting);
-        if members.iter().all(is_listening)
+        // The other roles may be unable to start before `init` has succeeded.
+        let voters = members.difference(self.deployment.config.cluster.role_nodes());
+        if voters.iter().all(is_listening)
             && let Some(obstacle) = self.describe_unfinished(&Purpose::Init)
         {
             return Some(obstacle);

@@ -79,6 +79,7 @@ const VARIANTS: [Variant; 17] = [
 pub(super) fn build(description: &Description, findings: &Findings) -> Table {
     let mut scenario: Table = COMMON.parse().expect("the scenario is valid TOML");
     append(&mut scenario, "swarm", aimed_entries(description));
+    append(&mut scenario, "swarm", role_entries(description));
     stretch_sections(&mut scenario, findings.timescale);
 
     // The remaining entries are already in the server's time, so they must not be stretched.
@@ -110,7 +111,9 @@ pub(super) fn build(description: &Description, findings: &Findings) -> Table {
 
     let nodes = description.usual_nodes() as i64;
     let spares = i64::from(has_membership);
-    scenario.insert("cluster".to_owned(), toml! { nodes = nodes spares = spares }.into());
+    let roles = description.role_counts();
+    let cluster = toml! { nodes = nodes spares = spares roles = roles };
+    scenario.insert("cluster".to_owned(), cluster.into());
     let longest = format_duration(findings.formation + stretched(DURATION, findings.timescale));
     scenario.insert("limits".to_owned(), toml! { duration = longest }.into());
     scenario
@@ -125,11 +128,14 @@ fn variants(description: &Description) -> Vec<Variant> {
     };
     let fits = |variant: &Variant| match variant.nodes {
         1 => description.min_nodes == 1 && description.actions.workload.is_none(),
-        _ => !description.is_single_node,
+        // The other roles give a single voter peers, but nobody could take over from a damaged one.
+        _ if description.is_single_node => !description.roles.is_empty() && variant.theme != DAMAGE,
+        _ => true,
     };
 
     let mut variants: Vec<Variant> = VARIANTS.into_iter().filter(is_allowed).filter(fits).collect();
     if description.is_single_node {
+        variants.iter_mut().for_each(|variant| variant.nodes = 1);
         let single = |keys, share| Variant { theme: "single", nodes: 1, keys, share };
         variants.extend([single(1, "1"), single(3, "0.6"), single(12, "0.6")]);
     }
@@ -218,6 +224,41 @@ fn aimed_entries(description: &Description) -> Vec<Table> {
             for = ["20ms", "500ms"]
             target = "subject"
             when = lines
+        });
+    }
+    entries
+}
+
+/// Returns the entries for the nodes of each role, which the faults for leaders and followers miss.
+fn role_entries(description: &Description) -> Vec<Table> {
+    let mut entries = Vec::new();
+    for role in description.roles.keys() {
+        let target = || format!("role:{role}");
+        let shape = format!("isolate-{}", target());
+        entries.push(toml! {
+            [crash]
+            themes = ["mixed", "aimed", "single"]
+            on = 0.6
+            every = ["700ms", "2s"]
+            for = ["10ms", "1200ms"]
+            target = (target())
+            how = ["power", "kill", "stop"]
+        });
+        entries.push(toml! {
+            [partition]
+            themes = ["mixed", "aimed"]
+            on = 0.6
+            every = ["700ms", "2s"]
+            for = ["200ms", "1200ms"]
+            shape = shape
+        });
+        entries.push(toml! {
+            [pause]
+            themes = PAUSES
+            on = 0.6
+            every = ["700ms", "2s"]
+            for = ["200ms", "1200ms"]
+            target = (target())
         });
     }
     entries

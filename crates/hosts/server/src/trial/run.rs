@@ -327,7 +327,9 @@ impl Obstacle {
     pub(super) fn explain(self, description: &Description, run: TrialRun) -> Problem {
         match self {
             Obstacle::Exit(node, _, detail) => {
-                Problem::new(format!("on n{node}, {detail}"), run).with_log_of(node)
+                let role = run.plan.scenario.cluster.role_of(node);
+                let role = role.map(|role| format!(" ({role})")).unwrap_or_default();
+                Problem::new(format!("on n{node}{role}, {detail}"), run).with_log_of(node)
             }
             Obstacle::Setup(reason) => {
                 Problem::new(reason, run).with_log_of(OPERATOR).with_log_of(1)
@@ -363,16 +365,19 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
         _ => String::new(),
     };
     let is_unready = violation.is(Liveness::NotReady);
-    let readiness = if is_unready && description.defines_readiness() {
-        ", and `log.ready` or [ready], which must hold in every start"
-    } else {
-        ""
+    let named = violation.nodes.first().copied();
+    let role = named.and_then(|node| run.plan.scenario.cluster.role_of(node));
+    let readiness = match role {
+        Some(role) if is_unready => format!(", and the keys of [roles.{role}]"),
+        None if is_unready && description.defines_readiness() => {
+            ", and `log.ready` or [ready], which must hold in every start".to_owned()
+        }
+        _ => String::new(),
     };
     let text = format!("{reason}; check `command`, the peers' addresses{interface}{readiness}");
 
     let since = stuck.map_or(0, |id| id.number.saturating_sub(description.usual_nodes()));
     let exchange = run.last_exchange(|id| id.client > 0 && id.number >= since);
-    let named = violation.nodes.first().copied();
     let node = run.exited_node().or(named).or(exchange.as_ref().map(|own| own.node)).unwrap_or(1);
     let failure = if is_unready { run.persistent_failure("ready") } else { None };
 

@@ -14,7 +14,7 @@ use crate::template::Placeholder;
 /// timescale. Other servers get one.
 const STALE_LAG: u64 = 3;
 
-/// The time for which n1 is cut off before it is asked for a read, in multiples of the timescale.
+/// The time for which a node is cut off before it is asked for a read, in multiples of the timescale.
 const ISOLATION: u64 = 4;
 
 /// The time that the tasks get, in multiples of the timescale.
@@ -26,7 +26,7 @@ enum Wait {
     Nothing,
     Formation,
     Replication,
-    /// n1 has been cut off for longer than any lease lasts.
+    /// The first node that serves clients has been cut off for longer than any lease lasts.
     Isolation,
     /// Every task has been started for every node.
     Tasks,
@@ -126,9 +126,10 @@ impl<'a> Script<'a> {
             script.add_basics();
             script.add_optional_operations();
 
-            if !description.is_single_node && description.stale_reads.is_none() {
+            let has_peers = !description.is_single_node || description.serving_role().is_some();
+            if has_peers && description.stale_reads.is_none() {
                 script.wait = Wait::Isolation;
-                script.push(Op::Get { key: "t2".into() }, Some(1), None);
+                script.push(Op::Get { key: "t2".into() }, Some(script.isolated_node()), None);
             }
 
             if !description.actions.tasks.is_empty() {
@@ -151,7 +152,7 @@ impl<'a> Script<'a> {
 
     /// Leads the client to a node that accepts writes. It moves on after every failure.
     fn find_writer(&mut self) {
-        for _ in 0..self.description.usual_nodes() {
+        for _ in self.description.usual_serving_nodes().iter() {
             let value = format!("0.{}", self.steps.len());
             self.try_op(Op::Put { key: "t0".into(), value: value.into() });
         }
@@ -183,7 +184,7 @@ impl<'a> Script<'a> {
 
         self.wait = Wait::Replication;
         self.get("t1", Some("1.1"), Mistake::WrongValue);
-        for node in 1..=self.description.usual_nodes() {
+        for node in self.description.usual_serving_nodes().iter() {
             let expected = (Output::Value(Some("1.1".into())), Mistake::SplitCluster);
             self.push(Op::Get { key: "t1".into() }, Some(node), Some(expected));
         }
@@ -322,6 +323,10 @@ impl<'a> Script<'a> {
         self.steps.iter().enumerate().map(operation).collect()
     }
 
+    fn isolated_node(&self) -> NodeId {
+        self.description.usual_serving_nodes().iter().next().expect("every role has a node")
+    }
+
     /// Returns the 1-based position of the read at an isolated node, if there is one.
     fn isolated_read(&self) -> Option<usize> {
         self.steps.iter().position(|step| step.wait == Wait::Isolation).map(|index| index + 1)
@@ -341,20 +346,21 @@ impl<'a> Script<'a> {
             !matches!(event.kind, EventKind::FaultEnd { kind: FaultKind::Partition, .. })
         });
         isolated.any(|event| {
-            matches!(&event.kind, EventKind::Return { id, outcome, node: 1 }
-                if *id == read && matches!(**outcome, Outcome::Ok { .. }))
+            matches!(&event.kind, EventKind::Return { id, outcome, node }
+                if *id == read && *node == self.isolated_node() && matches!(**outcome, Outcome::Ok { .. }))
         })
     }
 
-    /// Returns the faults that isolate n1, and that run every task for every node.
+    /// Returns the faults that isolate a node, and that run every task for every node.
     pub(super) fn faults(&self) -> String {
         let mut faults = String::new();
         if let Some(position) = self.isolated_read() {
+            let node = self.isolated_node();
             let when = Script::end_of(position - 1);
             let duration = format_duration((ISOLATION + 1) * self.timescale);
             faults.push_str(&format!(
                 "{{ optional = true, partition = {{ when = '{when}', for = '{duration}', \
-                 shape = 'isolate-n1' }} }},"
+                 shape = 'isolate-n{node}' }} }},"
             ));
         }
 

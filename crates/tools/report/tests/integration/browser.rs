@@ -489,7 +489,12 @@ fn report_of_a_server_has_its_setup_and_logs_but_no_unknown_columns() {
     let kinds = [
         EventKind::Start { node: 1, incarnation: 0, reports },
         EventKind::ConfigFile { node: 1, path: "kv.ini".into(), text: "sync=never".into() },
-        EventKind::Launch { node: 1, command: vec!["kv".into()], environment: vec!["A=1".into()] },
+        EventKind::Launch {
+            node: 1,
+            role: "".into(),
+            command: vec!["kv".into()],
+            environment: vec!["A=1".into()],
+        },
         log(1, "kv version 2.7"),
         EventKind::ProgramStart { program: "init".into(), about: 0 },
         log(0, "initializing"),

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use squall_scenario::{Case, Plan, Scenario, SweepExpectation};
+use squall_server::Server;
 use squall_sweep::PlannedScenario;
 use squall_trace::TraceHeader;
 
@@ -136,17 +137,36 @@ pub(crate) fn parse(
     let mut scenario = squall_scenario::parse_scenario_bytes(file, bytes, overrides)
         .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
     let server = context.systems.server(&scenario, context.color)?;
+    fit_to_server(file, &mut scenario, server.as_ref())?;
     let sut = context.systems.select(&scenario, context.color)?;
 
     check_settings(file, bytes, overrides, &scenario, &sut, context)?;
     validate_check_names(file, bytes, &scenario)?;
     if let Some(server) = server {
-        server.check_scenario(&scenario).map_err(CommandError::bad_input)?;
         server.notes().for_each(|note| output::eprint_line(&format!("note: {note}")));
     }
 
     scenario.add_declared_options(&sut.contract(&scenario).settings);
     Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false })
+}
+
+/// Checks that `server` can run a scenario, and adds its roles. No other kind of system has any.
+fn fit_to_server(
+    file: &str,
+    scenario: &mut Scenario,
+    server: Option<&Server>,
+) -> Result<(), CommandError> {
+    match server {
+        Some(server) => {
+            server.check_scenario(scenario).map_err(CommandError::bad_input)?;
+            server.add_roles(scenario);
+            Ok(())
+        }
+        None if scenario.cluster.roles.is_empty() => Ok(()),
+        None => Err(CommandError::bad_input(format!(
+            "{file}: `cluster.roles` needs a server binary (--sut server:FILE)"
+        ))),
+    }
 }
 
 /// Reads and validates a case file. Returns the case and its run.
@@ -180,6 +200,8 @@ pub(crate) fn parse_case(
             .map_err(|error| CommandError::bad_input(format!("{file}: {error}")))?;
     }
 
+    let server = context.systems.server(&case.scenario, context.color)?;
+    fit_to_server(file, &mut case.scenario, server.as_ref())?;
     let sut = context.systems.select(&case.scenario, context.color)?;
     check_settings(file, bytes, overrides, &case.scenario, &sut, context)?;
     case.scenario.add_declared_options(&sut.contract(&case.scenario).settings);

@@ -1,0 +1,102 @@
+//! The roles of a deployment whose nodes don't all vote, such as brokers or proxies.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde_json::{Value as Json, json};
+use squall_system::NodeSet;
+
+use crate::syntax::codec::ValueCodec;
+use crate::syntax::reader::Reader;
+use crate::syntax::source::{Node, Span, Value};
+
+const MAX_NAME_BYTES: usize = 23;
+
+/// A regular expression for a [`RoleName`].
+pub(crate) const NAME_PATTERN: &str = "[a-z][a-z0-9-]{0,22}";
+
+/// The name of a role, such as `proxy`. It is stored inline, so that a fault target can be `Copy`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RoleName([u8; MAX_NAME_BYTES]);
+
+impl RoleName {
+    /// The form of a valid name, for an error message.
+    pub const EXPECTED: &str =
+        "expected up to 23 lowercase letters, digits and hyphens, starting with a letter";
+
+    /// Creates a name, or returns `None` unless `text` has the [expected](Self::EXPECTED) form.
+    #[must_use]
+    pub fn new(text: &str) -> Option<Self> {
+        let is_valid = text.starts_with(|c: char| c.is_ascii_lowercase())
+            && text.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
+        if !is_valid {
+            return None;
+        }
+
+        let mut bytes = [0; MAX_NAME_BYTES];
+        bytes.get_mut(..text.len())?.copy_from_slice(text.as_bytes());
+        Some(RoleName(bytes))
+    }
+
+    /// Returns the name as text.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        str::from_utf8(&self.0).unwrap_or_default().trim_end_matches('\0')
+    }
+
+    fn parse(reader: &mut Reader, text: &str, span: Span) -> Option<Self> {
+        let message = format!("invalid role name `{text}`");
+        RoleName::new(text).or_else(|| reader.reject("S017", message, span, RoleName::EXPECTED))
+    }
+
+    /// Parses a name, and checks that the cluster has this role.
+    pub(crate) fn parse_known(reader: &mut Reader, text: &str, span: Span) -> Option<Self> {
+        let name = RoleName::parse(reader, text, span)?;
+        if reader.roles.as_ref().is_none_or(|roles| roles.iter().any(|own| own == text)) {
+            return Some(name);
+        }
+
+        let label = format!("declare it, as in `cluster.roles = {{ {name} = 2 }}`");
+        reader.reject("S023", format!("the cluster has no role `{name}`"), span, label)
+    }
+}
+
+impl fmt::Display for RoleName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+impl fmt::Debug for RoleName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}", self.as_str())
+    }
+}
+
+/// The codec for the number of nodes of each role.
+pub(crate) struct RoleCounts;
+
+impl ValueCodec<BTreeMap<RoleName, u64>> for RoleCounts {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<BTreeMap<RoleName, u64>> {
+        let Value::Table(fields) = &node.value else {
+            return reader.wrong_type(node, "a table that maps roles to numbers of nodes");
+        };
+
+        let mut counts = BTreeMap::new();
+        for field in fields {
+            let name = RoleName::parse(reader, &field.name, field.span);
+            counts.extend(name.zip(reader.int(&field.node, 1..=NodeSet::MAX - 1)));
+        }
+        Some(counts)
+    }
+
+    fn write(&self, counts: &BTreeMap<RoleName, u64>) -> Option<Json> {
+        let entries = counts.iter().map(|(name, count)| (name.to_string(), Json::from(*count)));
+        (!counts.is_empty()).then(|| entries.collect())
+    }
+
+    fn schema(&self) -> Json {
+        let count = json!({ "type": "integer", "minimum": 1, "maximum": NodeSet::MAX - 1 });
+        json!({ "type": "object", "additionalProperties": count })
+    }
+}

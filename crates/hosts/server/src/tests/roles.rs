@@ -1,0 +1,154 @@
+//! Tests of descriptions whose nodes don't all vote.
+
+use squall_system::NodeId;
+
+use super::*;
+
+/// Returns a description of one voter behind two proxies, which run a shell script. In the script,
+/// `$0` is the fixture.
+fn with_proxies(script: &str) -> String {
+    format!(
+        "single-node = true\n{}\n[roles.proxy]\nnodes = 2\nserves-clients = true\n\
+         command = ['sh', '-c', '{script}', '{}']",
+        description(&["rename"]),
+        fixture_path()
+    )
+}
+
+const PROXY: &str = "exec $0 proxy 2";
+
+fn tried(text: &str) -> Server {
+    load(text).unwrap().try_out(None).unwrap_or_else(|error| panic!("{error}"))
+}
+
+fn crashed_nodes(run: &Run) -> Vec<NodeId> {
+    let nodes = run.events.iter().filter_map(|event| match event {
+        EventKind::Crash { node, fault: Some(_), .. } => Some(*node),
+        _ => None,
+    });
+    nodes.collect()
+}
+
+#[test]
+fn clients_use_the_serving_role_and_commands_know_its_addresses() {
+    let server = tried(&with_proxies(&format!("echo {{voters:80}} {{proxy}}; {PROXY}")));
+    let run = run(&server, 1, "", &[("workload.roam", "1")]);
+    assert_eq!(run.report.verdict, Verdict::Pass);
+    assert_eq!(run.other_logs[0].1, "127.0.0.11:80 127.0.0.12,127.0.0.13");
+
+    let mut asked = BTreeSet::new();
+    let mut roles = BTreeSet::new();
+    for event in &run.events {
+        match event {
+            EventKind::Attempt { to, .. } => _ = asked.insert(*to),
+            EventKind::Launch { node, role, .. } => _ = roles.insert((*node, &**role)),
+            _ => {}
+        }
+    }
+    assert_eq!(asked, [2, 3].into());
+    assert_eq!(roles, [(1, ""), (2, "proxy"), (3, "proxy")].into());
+}
+
+#[test]
+fn outage_without_the_voter_or_without_a_proxy_is_not_suspicious() {
+    let server = tried(&with_proxies(PROXY));
+    let settings = [("limits.duration", "8s"), ("limits.probe", "1"), ("cluster.roles.proxy", "1")];
+    for node in ["n1", "n2"] {
+        let fault =
+            format!("fault = [{{ crash = {{ at = '200ms', for = '1m', node = '{node}' }} }}]");
+        let run = run(&server, 1, &fault, &settings);
+        assert_eq!(run.report.verdict, Verdict::Pass, "{node}");
+        assert!(!format!("{:?}", run.report.availability.notes).contains("SlowRecovery"), "{node}");
+    }
+}
+
+#[test]
+fn fault_can_target_a_role_and_followers_are_voters() {
+    let server = tried(&with_proxies(PROXY));
+    let crash = |seed, target: &str| {
+        let fault =
+            format!("fault = [{{ crash = {{ at = '200ms', for = '1ms', target = '{target}' }} }}]");
+        crashed_nodes(&run(&server, seed, &fault, &[("cluster.roles.proxy", "2")]))
+    };
+
+    let victims: BTreeSet<NodeId> = (1..=6).flat_map(|seed| crash(seed, "role:proxy")).collect();
+    assert_eq!(victims, [2, 3].into());
+    assert_eq!(crash(1, "follower"), [0; 0]);
+}
+
+#[test]
+fn proxy_that_never_serves_again_after_a_restart_fails() {
+    for (broken, signature) in
+        [("sleep 9999", "liveness/not-ready"), ("$0 hang-up", "liveness/not-converged")]
+    {
+        let script =
+            format!("[ -e once -a {{id}} = 3 ] && exec {broken}; touch once; sync; {PROXY}");
+        let mut server = load(&with_proxies(&script)).unwrap();
+        server.findings = tried(&with_proxies(PROXY)).findings;
+
+        let run = run(&server, 1, "", &[("limits.settle", "2s")]);
+        assert_eq!(run.signature(), signature);
+        assert!(format!("{:?}", run.report.verdict).contains("n3 has the role `proxy`"));
+    }
+}
+
+#[test]
+fn proxy_that_serves_stale_data_fails() {
+    let server = load(&with_proxies("exec $0 cache")).unwrap();
+    let settings = [("workload.roam", "1"), ("workload.keys", "1"), ("limits.duration", "1s")];
+    let signature = run(&server, 1, "", &settings).signature();
+    assert!(signature.starts_with("linearizable/"), "{signature}");
+}
+
+#[test]
+fn voters_behind_a_role_are_compared_by_their_digests_or_not_at_all() {
+    // The proxies only use n1, so the other voters never have its data.
+    let text = with_proxies(PROXY).replace("single-node = true", "");
+    let run_with = |keys: &str| {
+        let settings = [("cluster.nodes", "3"), ("limits.settle", "2s"), ("workload.keys", "1")];
+        run(&load(&format!("{keys}\n{text}")).unwrap(), 1, "", &settings)
+    };
+
+    let unchecked = run_with("");
+    assert_eq!(unchecked.report.verdict, Verdict::Pass);
+    assert!(format!("{:?}", unchecked.events).contains("UncomparedReplicas"));
+
+    let checked = run_with("digest = { request = 'GET /k0', ok = ['2{digest}', '4{digest}'] }");
+    assert!(checked.signature().starts_with("convergence/"), "{}", checked.signature());
+}
+
+#[test]
+fn swarm_aims_at_every_role() {
+    let server = tried(&with_proxies(PROXY));
+    let text = server.adapt_scenario("swarm", "");
+    let scenario = squall_scenario::parse_scenario("swarm.toml", &text, &[]).unwrap();
+
+    let plans = (0..40).map(|seed| build_plan(&scenario, seed));
+    let faults: String = plans.map(|plan| format!("{:?}", plan.faults)).collect();
+    for fault in ["Crash { target: Role(", "Pause { target: Role(", "Isolate(Role("] {
+        assert!(faults.contains(fault), "{fault}");
+    }
+}
+
+#[test]
+fn mistakes_in_roles_are_reported() {
+    let second = "\n[roles.relay]\ncommand = ['sh']\nnodes = 1\nserves-clients = true";
+    for (text, expected) in [
+        (with_proxies(PROXY) + second, "`relay` is the second role with `serves-clients`"),
+        (with_proxies(PROXY).replace("nodes = 2", "nodes = 0"), "the role `proxy` has 0 nodes"),
+        (with_proxies(PROXY).replace("roles.proxy", "roles.ip"), "a role cannot be called `ip`"),
+        (with_proxies("echo {proxi}"), "did you mean `{proxy}`?"),
+    ] {
+        let error = load(&text).unwrap_err().to_string();
+        assert!(error.contains(expected) && error.contains("fixture.toml:"), "{error}");
+    }
+
+    let parse =
+        |text| squall_scenario::parse_scenario("test.toml", &format!("about = 'x'\n{text}"), &[]);
+    let error = parse("swarm = [{ crash = { every = '1s', for = '1s', target = 'role:db' } }]");
+    assert!(error.unwrap_err().render(false).contains("the cluster has no role `db`"));
+
+    let scenario = parse("cluster = { nodes = 1, roles = { db = 1 } }").unwrap();
+    let error = load(&with_proxies(PROXY)).unwrap().check_scenario(&scenario).unwrap_err();
+    assert!(error.to_string().contains("no [roles.db]"), "{error}");
+}
