@@ -37,7 +37,7 @@ use self::scheduler::Scheduler;
 use crate::abi::signal::SignalSet;
 use crate::abi::{Fd, Pointer, Timespec};
 use crate::observer::Observer;
-use crate::program::Exit;
+use crate::program::{Exit, FailedChild};
 use crate::ptrace::affinity::Pin;
 use crate::ptrace::clock::Clock;
 use crate::ptrace::core_file::StoppedProcess;
@@ -218,7 +218,7 @@ pub struct Kernel {
     /// The signal of the first hardware fault that has ended a process since the program started.
     pub(crate) fatal_fault: Option<i32>,
     /// The latest failure of a process other than the main one, until it is taken.
-    pub(crate) failed_child: Option<Exit>,
+    pub(crate) failed_child: Option<FailedChild>,
     /// The processes that have failed and have not been taken yet, if the machine keeps them.
     pub(crate) failed_processes: Option<Vec<StoppedProcess>>,
 
@@ -305,9 +305,9 @@ impl Kernel {
         self.fatal_fault = None;
     }
 
-    /// Returns the latest exit with which a process other than the main one has failed since the last
+    /// Returns the latest process other than the main one that has failed since the last
     /// call. Being killed by another process is not a failure.
-    pub fn take_failed_child(&mut self) -> Option<Exit> {
+    pub fn take_failed_child(&mut self) -> Option<FailedChild> {
         self.failed_child.take()
     }
 

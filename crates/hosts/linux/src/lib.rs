@@ -84,7 +84,7 @@ pub use kernel::objects::disk::WriteBack;
 pub use kernel::objects::pipe::Pipes;
 pub use kernel::{Kernel, Machine};
 pub use observer::{ASSERTIONS_PATH, Observer, PathUse};
-pub use program::{Exit, Program};
+pub use program::{Exit, FailedChild, Program};
 pub use ptrace::clock::{Clock, monotonic};
 pub use ptrace::core_file::StoppedProcess;
 pub use ptrace::sys::can_fix_addresses;

@@ -3,6 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use squall_system::Nanos;
+
 /// A program with its arguments and environment.
 #[derive(Clone, Debug)]
 pub struct Program {
@@ -32,6 +34,15 @@ pub enum Exit {
     /// Squall cannot continue to run the program. The text gives the problem and the remedy.
     #[error("{0}")]
     Unsupported(String),
+}
+
+/// A process other than the main one that has failed.
+#[derive(Clone, Debug)]
+pub struct FailedChild {
+    /// The way in which it has ended.
+    pub exit: Exit,
+    /// The monotonic time at which it was created. Earlier output can't be its own.
+    pub started_at: Nanos,
 }
 
 impl Exit {

@@ -165,12 +165,13 @@ impl Log {
         self.recent.range(position..).map(|(_, line)| line.as_str())
     }
 
-    /// Returns the output with which the process has just ended.
-    pub(super) fn last_words(&mut self, now: Nanos) -> LastWords {
+    /// Returns the output with which the process has just ended. It has existed since `started_at`.
+    pub(super) fn last_words(&mut self, started_at: Nanos, now: Nanos) -> LastWords {
         self.end_line(now);
+        let first_own = self.recent.partition_point(|(at, _)| *at < started_at);
         let copy_from = |position| self.lines_from(position).map(str::to_owned).collect();
         LastWords {
-            lines: copy_from(self.window_start(now)),
+            lines: copy_from(self.window_start(now).max(first_own)),
             fatal_message: self.fatal_line(now).map(copy_from).unwrap_or_default(),
         }
     }

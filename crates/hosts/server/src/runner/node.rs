@@ -7,7 +7,7 @@ use std::net::SocketAddrV4;
 use std::rc::Rc;
 
 use squall_linux::volumes::data_directory;
-use squall_linux::{Exit, Kernel, Machine, SharedRandom, StoppedProcess, WriteBack};
+use squall_linux::{Exit, FailedChild, Kernel, Machine, SharedRandom, StoppedProcess, WriteBack};
 use squall_posix::fs::{FileSystem, is_formatted};
 use squall_posix::net::{Network, Packet};
 use squall_system::diagnostics::format_truncated;
@@ -816,7 +816,11 @@ impl ServerNode {
 /// Judging an exit.
 impl ServerNode {
     fn death(&self, exit: &Exit) -> Option<Death> {
-        let words = self.log.borrow_mut().last_words(self.kernel.now());
+        self.death_since(0, exit)
+    }
+
+    fn death_since(&self, started_at: Nanos, exit: &Exit) -> Option<Death> {
+        let words = self.log.borrow_mut().last_words(started_at, self.kernel.now());
         Death::new(exit, self.kernel.fatal_fault().is_some(), words)
     }
 
@@ -852,8 +856,11 @@ impl ServerNode {
     /// Treats the crash or panic of any process as the server's own. Otherwise, a script or a master
     /// process that restarts its child would hide it.
     fn stop_if_child_has_crashed(&mut self) {
-        let Some(exit) = self.kernel.take_failed_child() else { return };
-        let has_crashed = self.death(&exit).is_some_and(|death| death.reason != HaltReason::Exited);
+        let Some(FailedChild { exit, started_at }) = self.kernel.take_failed_child() else {
+            return;
+        };
+        let death = self.death_since(started_at, &exit);
+        let has_crashed = death.is_some_and(|death| death.reason != HaltReason::Exited);
         if !has_crashed || self.kernel.exit().is_some() {
             return;
         }

@@ -75,6 +75,18 @@ fn disk_error_excuses_no_memory_fault_or_runtime_error() {
 }
 
 #[test]
+fn failed_child_is_not_blamed_for_a_traceback_from_before_its_start() {
+    let log = "echo 'Traceback (most recent call last):'";
+    let with = |steps: String| {
+        let steps = format!("sleep 0.11; {steps}; wait");
+        run(&scripted(&first_start(&steps), ""), 1, "", &[]).signature()
+    };
+
+    assert!(with(format!("({log}; exit 2)")).starts_with("sut/halt"));
+    assert_eq!(with(format!("{log}; (exit 2)")), "Pass");
+}
+
+#[test]
 fn script_that_outlives_its_child_hides_no_crash() {
     let with = |child: &str| {
         let steps = format!("sleep 0.11; ({child}); wait");

@@ -91,6 +91,7 @@ impl Kernel {
             if has(CLONE_VM) {
                 child.address_space = parent.address_space;
             }
+            child.started_at = self.now();
             self.processes.insert(id, child);
             Thread::new(main, id, &name)
         };

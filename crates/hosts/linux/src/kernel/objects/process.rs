@@ -16,7 +16,7 @@ use crate::abi::{Address, Fd, Limit, Pointer};
 use crate::kernel::calls::{AioContext, Segments, untraced_calls};
 use crate::kernel::{Blocked, CallState, Kernel, Wait};
 use crate::observer::PathUse;
-use crate::program::{Exit, Program};
+use crate::program::{Exit, FailedChild, Program};
 use crate::ptrace::core_file::StoppedProcess;
 use crate::ptrace::memory::Memory;
 use crate::ptrace::tracee::{FAULTS, HostProcess, Tracee};
@@ -100,6 +100,8 @@ pub(crate) struct Process {
     pub(crate) timers: BTreeMap<TimerId, SignalTimer>,
     pub(crate) aio_contexts: BTreeMap<Address, AioContext>,
 
+    /// The monotonic time at which the process was forked, or 0 if Squall has started it.
+    pub(crate) started_at: Nanos,
     pub(crate) cpu_time: Nanos,
     /// The CPU time of the children that the process has waited for.
     pub(crate) children_cpu_time: Nanos,
@@ -141,6 +143,7 @@ impl Process {
             signals: SignalQueue::default(),
             timers: BTreeMap::new(),
             aio_contexts: BTreeMap::new(),
+            started_at: 0,
             cpu_time: 0,
             children_cpu_time: 0,
         }
@@ -415,6 +418,7 @@ impl Kernel {
 
         let Some(process) = self.processes.remove(&id) else { return };
         let family = process.family;
+        let started_at = process.started_at;
         let cpu_time = process.cpu_time.saturating_add(process.children_cpu_time);
         let host = process.into_host();
         match (&mut self.failed_processes, stopped) {
@@ -433,7 +437,7 @@ impl Kernel {
         }
 
         if self.fatal_fault.is_some() || matches!(exit, Exit::Status(1..) | Exit::Signal(SIGABRT)) {
-            self.failed_child = Some(exit);
+            self.failed_child = Some(FailedChild { exit, started_at });
         }
 
         self.report_exit(id, Zombie { family, event, cpu_time });
