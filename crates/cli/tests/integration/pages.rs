@@ -345,6 +345,7 @@ fn type_name(schema: &Value) -> String {
     match definition_name(schema) {
         Some("ActionTable") => return "[action](#keys-of-an-action)".to_owned(),
         Some("OperationTable") => return "[operation](#keys-of-an-operation)".to_owned(),
+        Some("RoleTable") => return "[role](#keys-of-a-role)".to_owned(),
         Some("OptionalOperation") => return "name".to_owned(),
         Some(_) => return "table".to_owned(),
         None => {}
@@ -380,7 +381,9 @@ fn server_reference_lists_the_keys_of_the_schema() {
     let (written, _) = page.split_once(MARKER).expect("the page has the marker");
     let mut expected = format!("{written}{MARKER}{HEADER}");
     describe_keys(&schema, definitions, "", &mut expected);
-    for (title, name) in [("an operation", "OperationTable"), ("an action", "ActionTable")] {
+    let tables =
+        [("a role", "RoleTable"), ("an operation", "OperationTable"), ("an action", "ActionTable")];
+    for (title, name) in tables {
         expected.push_str(&format!("\n### Keys of {title}\n{HEADER}"));
         describe_keys(&definitions[name], definitions, "", &mut expected);
     }
