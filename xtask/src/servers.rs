@@ -22,6 +22,8 @@ pub(crate) const SWEEPS: &[Sweep] = &[
     ("ovsdb", "swarm --set=theme=first-start", "0..24", &["stopped-while-joining"]),
     ("dqlite", "swarm --set=theme=first-start", "0..14", &["half-written-identity"]),
     ("zookeeper", "swarm", "0..5", &["first-snapshot-not-synced"]),
+    ("etcd-gateway", "swarm --set=theme=mixed", "1..4", &[]),
+    ("patroni", "patroni/lost-writes.toml", "1..2", &["asynchronous-replication"]),
     ("kafka", "swarm", "0..1", &[]),
     ("openraft-rocksdb", "partitions", "1..3", &[]),
     ("d-engine", "swarm", "9..11", &["torn-log", "start-waits-for-all-peers"]),
@@ -157,7 +159,12 @@ fn install(sh: &Shell, name: &str, prefix: &Path) -> Result<()> {
             let _dir = sh.push_dir(name);
             cmd!(sh, "mvn -q -B dependency:copy-dependencies -DoutputDirectory=target").run()?;
         }
-        "etcd" | "nats" => {
+        "patroni" => {
+            for program in ["patroni", "postgres", "etcd"] {
+                repo::require(sh, program)?;
+            }
+        }
+        "etcd" | "etcd-gateway" | "nats" => {
             repo::require(sh, "go")?;
             cmd!(sh, "go -C go build -o {bin} ./... github.com/nats-io/nats-server/v2").run()?;
         }
