@@ -3,6 +3,7 @@
 //! A TLS server may answer plain text with an alert, with the status 400, or not at all. But it
 //! answers a `ClientHello` with a TLS record, even if it accepts none of its parameters.
 
+use std::collections::btree_map::Entry;
 use std::net::SocketAddrV4;
 
 use squall_posix::net::{End, Network};
@@ -45,8 +46,8 @@ impl TlsDetector {
         let protocols = &mut self.survey.borrow_mut().protocols;
         if response.is_some_and(|response| !response.starts_with("400")) {
             protocols.insert(to.port(), Protocol::Http);
-        } else if !protocols.contains_key(&to.port()) {
-            protocols.insert(to.port(), Protocol::Unknown);
+        } else if let Entry::Vacant(entry) = protocols.entry(to.port()) {
+            entry.insert(Protocol::Unknown);
             self.handshakes.extend(net.connect(to).map(|end| Handshake { end, is_sent: false }));
         }
     }
