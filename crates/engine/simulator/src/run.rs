@@ -257,6 +257,10 @@ impl<'a> Simulator<'a> {
 
     #[inline(always)]
     fn dispatch(&mut self, event: ScheduledEvent) {
+        if event.is_intervention() {
+            self.begin_postponed_probe();
+        }
+
         let Simulator { world, cluster, clients, .. } = self;
         let index = |client: ClientId| client as usize - 1;
         match event {

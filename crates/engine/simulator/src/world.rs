@@ -967,6 +967,15 @@ pub(crate) enum ScheduledEvent {
     LivenessCheck,
 }
 
+impl ScheduledEvent {
+    /// Returns `true` if the event changes a fault or restarts a node, which may end a stall.
+    #[inline(always)]
+    pub(crate) fn is_intervention(&self) -> bool {
+        use ScheduledEvent::{FaultEnd, FaultStart, Flap, Recall, Restart};
+        matches!(self, FaultStart(_) | FaultEnd(_) | Flap { .. } | Restart { .. } | Recall { .. })
+    }
+}
+
 /// A scheduled event for a running node.
 pub(crate) enum ScheduledNodeEvent {
     /// A timer fires.

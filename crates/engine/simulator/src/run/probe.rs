@@ -16,6 +16,10 @@
 //! probe is a *trial* that the observer doesn't see. The simulation then starts over, and either
 //! repeats the probe or, if the cluster recovered, carries on with the fault phase.
 //!
+//! Starting over takes milliseconds for a library, but seconds for servers. Their probe is therefore
+//! *postponed* until just before the next fault starts or ends, a node restarts, or the fault phase
+//! is over. An outage that ends before then has ended by itself, and needs no experiment.
+//!
 //! Stopping the workload ends a stall that the load itself causes. An outage that lasts very long
 //! without any fault therefore gets a *loaded* probe, which only makes the conditions ideal.
 //!
@@ -61,6 +65,8 @@ pub(super) struct Probe {
     /// The number of suspicions so far. Each one doubles the length of a suspicious outage, which
     /// bounds the number of trials.
     suspicions: usize,
+    /// Whether the latest check found a suspicious outage, and left it time to end by itself.
+    is_postponed: bool,
     pub(super) trial: Option<Trial>,
     /// Whether the probe's client has started.
     pub(super) is_requesting: bool,
@@ -114,16 +120,61 @@ impl Simulator<'_> {
     /// or leadership transfer is about to time out.
     pub(super) fn check_outage(&mut self) {
         let now = self.world.now();
-        let suspicious =
-            self.suspicious_outage().saturating_mul(1 << self.probe.suspicions.min(63));
-        let outage = self.world.availability_mut().current_outage(now);
-        let outage = outage.filter(|outage| outage.duration >= suspicious);
-
+        let outage = self.suspected_outage();
         let is_expiring = self.injector().take_expiring_request(now + LIVENESS_CHECK_INTERVAL);
-        if (outage.is_some() || is_expiring) && self.has_intact_quorum() {
+        let is_suspicious = (outage.is_some() || is_expiring) && self.has_intact_quorum();
+
+        self.probe.is_postponed =
+            is_suspicious && outage.is_some_and(|outage| self.can_postpone_probe(outage));
+        if self.probe.is_postponed {
+            return;
+        }
+
+        if is_suspicious {
             self.test_suspicion(outage);
         } else if let Some(outage) = self.unprovoked_outage() {
             self.begin_loaded_probe(outage);
+        }
+    }
+
+    /// Returns the length at which the next outage is suspicious.
+    fn next_suspicious_outage(&self) -> Nanos {
+        self.suspicious_outage().saturating_mul(1 << self.probe.suspicions.min(63))
+    }
+
+    /// Returns the current outage if it is suspiciously long.
+    fn suspected_outage(&mut self) -> Option<Outage> {
+        let now = self.world.now();
+        let outage = self.world.availability_mut().current_outage(now);
+        outage.filter(|outage| outage.duration >= self.next_suspicious_outage())
+    }
+
+    /// Returns `true` if a suspicious outage may be given more time to end by itself.
+    fn can_postpone_probe(&self, outage: Outage) -> bool {
+        use FaultKind::{Admin, Clog, CrashLoop, Disk};
+
+        // These act at times for which no event is scheduled, so a probe couldn't come first.
+        let mut faults = self.world.active_faults.iter();
+        let is_unpredictable = faults
+            .any(|fault| matches!(fault.kind, Admin | Clog | CrashLoop | Disk))
+            || self.cluster.iter().any(|node| node.crashes.armed().is_some() || node.is_stopping());
+
+        let limit = self.next_suspicious_outage().saturating_add(self.patience());
+        self.world.has_operator() && !is_unpredictable && outage.duration < limit
+    }
+
+    /// Ends the postponement of a probe, and returns its outage unless that is over.
+    fn take_postponed_outage(&mut self) -> Option<Outage> {
+        if !std::mem::take(&mut self.probe.is_postponed) || !self.has_intact_quorum() {
+            return None;
+        }
+        self.suspected_outage()
+    }
+
+    /// Starts the postponed probe, if there is one. Call this before anything that could end a stall.
+    pub(super) fn begin_postponed_probe(&mut self) {
+        if let Some(outage) = self.take_postponed_outage() {
+            self.test_suspicion(Some(outage));
         }
     }
 
@@ -157,10 +208,14 @@ impl Simulator<'_> {
             return;
         }
 
+        self.probe_suspicion();
+        self.world.schedule(self.world.now(), ScheduledEvent::PhaseCheck);
+    }
+
+    fn probe_suspicion(&mut self) {
         self.injector().suspend_requests();
         self.probe.retired = self.retired_nodes();
         self.begin_probe(self.pick_probed_nodes());
-        self.world.schedule(self.world.now(), ScheduledEvent::PhaseCheck);
     }
 
     /// Reports an outage that ended under ideal conditions. Only the first one is described.
@@ -346,14 +401,18 @@ impl Simulator<'_> {
         self.world.fail_liveness(Violation::new(kind, message).with_events(&evidence));
     }
 
-    /// Ends the fault phase with a probe if this seed has one and a member would stay faulty, and
-    /// otherwise by healing the cluster.
+    /// Ends the fault phase with a probe if one has been postponed, or if this seed has one and a
+    /// member would stay faulty. Otherwise, heals the cluster.
     pub(super) fn end_fault_phase(&mut self) {
         self.world.record_untriggered_steps();
         self.clients.iter_mut().for_each(|client| client.record_late_steps(&mut self.world));
 
         // An assertion presupposes that the faults end as written, so its probe is only a trial.
         let has_assertions = !self.world.scenario().assertions.is_empty();
+        if self.take_postponed_outage().is_some() && (!has_assertions || self.begin_trial()) {
+            return self.probe_suspicion();
+        }
+
         match self.final_probe() {
             Some(probed) if !has_assertions || self.begin_trial() => self.begin_probe(probed),
             _ => self.heal(),
