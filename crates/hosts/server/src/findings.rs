@@ -126,6 +126,8 @@ pub(crate) struct Usage {
     /// Whether the latest run has ended while the description's `check` was still due or running, or
     /// could not be run.
     pub(crate) is_check_unfinished: bool,
+    /// Whether the latest run has had a wrong answer, after which the operator ends it.
+    pub(crate) has_wrong_answer: bool,
     /// The version that a compare-and-swap has sent for each key and expected value.
     pub(crate) versions: BTreeMap<(Key, Value), String>,
     /// The nodes that a client program has sent packets to.

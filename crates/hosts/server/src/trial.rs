@@ -160,6 +160,16 @@ impl Trial<'_> {
     }
 
     fn run(&mut self, scenario: &Scenario, seed: u64) -> TrialRun {
+        self.run_judged(scenario, seed, None)
+    }
+
+    /// Runs a scenario, and stops at the first wrong answer to the `script`, if there is one.
+    fn run_judged(
+        &mut self,
+        scenario: &Scenario,
+        seed: u64,
+        mut script: Option<&Script<'_>>,
+    ) -> TrialRun {
         let findings = Arc::new(self.findings.clone());
         let server = Server { description: Arc::clone(self.description), findings };
         let plan = build_plan(scenario, seed);
@@ -167,10 +177,20 @@ impl Trial<'_> {
         // The rest of the survey accumulates over all runs.
         self.survey.borrow_mut().temporary_files.clear();
         self.survey.borrow_mut().is_check_unfinished = false;
+        self.survey.borrow_mut().has_wrong_answer = false;
 
         let mut events = Vec::new();
         let survey = Some(Survey::clone(&self.survey));
-        let report = server.run_with(&plan, None, survey, &mut |event| events.push(event.clone()));
+        let report = server.run_with(&plan, None, survey, &mut |event| {
+            // Later operations are the final reads and writes, even if the script is unfinished.
+            if matches!(event.kind, EventKind::Phase { name } if name != Phase::Faults) {
+                script = None;
+            }
+            if script.is_some_and(|script| script.is_wrong_answer(event)) {
+                self.survey.borrow_mut().has_wrong_answer = true;
+            }
+            events.push(event.clone());
+        });
 
         let run = TrialRun { plan, events, report };
         self.findings.notes.extend(run.kernel_notes().map(str::to_owned));
@@ -178,8 +198,8 @@ impl Trial<'_> {
     }
 
     /// Runs a scenario whose steps take an unknown time, and lengthens it once if necessary.
-    fn run_steps(&mut self, mut scenario: Scenario) -> TrialRun {
-        let run = self.run(&scenario, 1);
+    fn run_steps(&mut self, mut scenario: Scenario, script: Option<&Script<'_>>) -> TrialRun {
+        let run = self.run_judged(&scenario, 1, script);
         let is_unfinished = run.report.missed.iter().any(|fault| !fault.optional)
             || !run.report.missed_operations.is_empty();
         if !is_unfinished || run.obstacle_before(Phase::FinalWrites).is_some() {
@@ -187,7 +207,7 @@ impl Trial<'_> {
         }
 
         scenario.limits.duration *= EXTENSION;
-        self.run(&scenario, 1)
+        self.run_judged(&scenario, 1, script)
     }
 
     /// Raises the timescale to at least `duration`.
@@ -441,7 +461,7 @@ impl Trial<'_> {
         let mut scenario = self.scenario(duration, &script.faults());
         scenario.workload.script = script.operations();
         scenario.workload.op_timeout += self.findings.formation;
-        script.judge(self.run_steps(scenario))
+        script.judge(self.run_steps(scenario, Some(script)))
     }
 
     /// Checks that a cluster that counts as formed can lose its leader, and measures its failover.
@@ -502,7 +522,7 @@ impl Trial<'_> {
         let fault = format!(
             "{{ destroy = {{ when = {{ event = 'k:cluster.formed', after = '{after}' }}, target = '{target}' }} }}"
         );
-        self.run_steps(self.scenario(duration, &fault))
+        self.run_steps(self.scenario(duration, &fault), None)
     }
 
     /// Asks all nodes to stop, to learn their exit statuses. A crash is for the sweep to report.
@@ -510,7 +530,7 @@ impl Trial<'_> {
         let duration = self.findings.formation + 2 * self.findings.timescale;
         let fault =
             "{ crash = { when = 'k:cluster.formed', for = '1ms', target = 'all', how = 'stop' } }";
-        self.run_steps(self.scenario(duration, fault));
+        self.run_steps(self.scenario(duration, fault), None);
     }
 
     /// Checks that a node can be added and removed.
@@ -530,7 +550,7 @@ impl Trial<'_> {
         // Some servers refuse changes until their members have been healthy for a few seconds.
         let duration = 2 * self.findings.formation + 8 * timescale + 12 * SECOND;
         let scenario = self.scenario_with_spares(duration, &faults, 1);
-        let run = self.run_steps(scenario);
+        let run = self.run_steps(scenario, None);
 
         if let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
             let context = "the cluster works, but not once n4 is added and removed; check `join`, \

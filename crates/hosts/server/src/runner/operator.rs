@@ -641,6 +641,12 @@ impl Operator<Packet> for OperatorMachine {
         let wake_after =
             deadline.map_or(poll, |at| at.saturating_sub(monotonic(OPERATOR, now)).clamp(1, poll));
 
+        self.deployment.survey(|usage| {
+            if usage.has_wrong_answer {
+                self.setup_error = Some("the trial has stopped at a wrong answer".to_owned());
+            }
+        });
+
         let messages = std::mem::take(&mut self.net.outgoing);
         OperatorTurn { messages, wake_after, setup_error: self.setup_error.take() }
     }

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use squall_simulator::build_plan;
 use squall_system::options::SECOND;
+use squall_trace::{Event, EventKind};
 
 use super::{Directory, INTERFACE, description, fixture_path, load, trial_error};
-use crate::Server;
+use crate::{Error, Server};
 
 const OPTIONAL_OPERATIONS: &str = "\
 delete = { request = 'DELETE /{key}', ok = '204' }
@@ -60,6 +61,21 @@ fn mistakes_in_operations_are_named_with_the_response() {
     ] {
         assert_rejected(&correct.replace(from, to), &expected);
     }
+}
+
+#[test]
+fn trial_stops_at_the_first_wrong_answer() {
+    let text = single_node("exec FIXTURE rename").replace("200 {value}", "200{value}");
+    let Err(Error::Trial { run, .. }) = load(&text).unwrap().try_out(None) else {
+        panic!("the trial should fail");
+    };
+
+    // Only a few more operations fit in before the operator's next turn.
+    let is_wrong = |event: &&Event| {
+        matches!(&event.kind, EventKind::WireResponse { text, .. } if &**text == "200 1.1")
+    };
+    let wrong_at = run.events.iter().find(is_wrong).unwrap().at;
+    assert!(run.report.end_time < wrong_at + SECOND / 10, "{}", run.report.end_time);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use squall_history::{OpId, Outcome};
 use squall_scenario::{ScriptedOp, Trigger, TriggerCondition, format_duration};
 use squall_system::{Nanos, NodeId, Op, Output, Value};
-use squall_trace::{EventKind, FaultKind, Phase, Query};
+use squall_trace::{Event, EventKind, FaultKind, Phase, Query};
 
 use super::run::{Exchange, Problem, TrialRun};
 use crate::description::{Description, Interface};
@@ -40,6 +40,18 @@ struct Step {
     wait: Wait,
     /// The correct result and the meaning of any other, or `None` if the step may fail.
     expected: Option<(Output, Mistake)>,
+}
+
+impl Step {
+    /// Returns whether this outcome of the step shows a mistake.
+    fn is_wrong(&self, outcome: &Outcome) -> bool {
+        let Some((expected, otherwise)) = &self.expected else { return false };
+        match outcome {
+            Outcome::Ok { output, .. } => output != expected,
+            // The tasks may still disturb the cluster.
+            Outcome::Failed(_) | Outcome::Unknown(_) => *otherwise != Mistake::DestructiveTask,
+        }
+    }
 }
 
 pub(super) struct Script<'a> {
@@ -378,6 +390,14 @@ impl<'a> Script<'a> {
         faults
     }
 
+    /// Returns whether an event of the fault phase ends a step with the wrong result.
+    pub(super) fn is_wrong_answer(&self, event: &Event) -> bool {
+        let EventKind::Return { id: OpId { client: 1, number }, outcome, .. } = &event.kind else {
+            return false;
+        };
+        self.steps.get(*number as usize - 1).is_some_and(|step| step.is_wrong(outcome))
+    }
+
     /// Fails at the first step that has had the wrong result.
     pub(super) fn judge(&self, run: TrialRun) -> Result<TrialRun, Problem> {
         let mut writer = 0;
@@ -394,13 +414,14 @@ impl<'a> Script<'a> {
                 return Err(Problem::new(text, run));
             };
 
-            let text = match outcome {
-                Outcome::Ok { output, .. } if output == expected => {
-                    if !step.op.is_read() {
-                        writer = node;
-                    }
-                    continue;
+            if !step.is_wrong(outcome) {
+                if !step.op.is_read() {
+                    writer = node;
                 }
+                continue;
+            }
+
+            let text = match outcome {
                 Outcome::Ok { output: Output::Value(None), .. }
                     if *otherwise == Mistake::SplitCluster =>
                 {
@@ -413,8 +434,6 @@ impl<'a> Script<'a> {
                 Outcome::Ok { output, .. } => {
                     self.describe_mismatch(expected, output, otherwise.text())
                 }
-                // The tasks may still disturb the cluster.
-                _ if *otherwise == Mistake::DestructiveTask => continue,
                 Outcome::Failed(_) | Outcome::Unknown(_) => self.describe_failure(step, expected),
             };
             let exchange = run.last_exchange(|own| own == id);
