@@ -47,6 +47,22 @@ fn raftkv_survives_power_failures_and_replays_with_its_log() {
 }
 
 #[test]
+fn verbose_run_shows_its_cost_and_has_the_same_hash() {
+    let tmp = directory("server-cost", |text| text);
+    let run = ["run", "s.toml", "--sut=server:raftkv.toml", "--seed=1"];
+    let plain = tmp.run(&run);
+    assert!(plain.code == 0 && !plain.stdout.contains("syscalls"), "{plain:?}");
+
+    let verbose = tmp.run(&[&run[..], &["-v"]].concat());
+    for part in
+        ["  cpu  ", "formation ", "  programs   raftkv-fixture ", " starts)", "  syscalls  "]
+    {
+        assert!(verbose.stdout.contains(part), "{part}: {verbose:?}");
+    }
+    assert_eq!(plain.stdout.split("wall").next(), verbose.stdout.split("wall").next());
+}
+
+#[test]
 fn built_in_scenarios_adapt_to_the_server_but_overrides_do_not() {
     let tmp = directory("server-adapt", |text| text);
     let run = ["run", "swarm", "--sut", "server:raftkv.toml", "--seed", "1", "--dry-run"];

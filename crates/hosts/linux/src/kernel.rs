@@ -36,6 +36,7 @@ use self::objects::unix::UnixNames;
 use self::scheduler::Scheduler;
 use crate::abi::signal::SignalSet;
 use crate::abi::{Fd, Pointer, Timespec};
+use crate::meter::Meter;
 use crate::observer::Observer;
 use crate::program::{Exit, FailedChild};
 use crate::ptrace::affinity::Pin;
@@ -183,6 +184,8 @@ pub struct Machine {
     pub random: SharedRandom,
     /// The recipient of the programs' output. It must not be borrowed while the kernel runs.
     pub observer: Rc<RefCell<dyn Observer>>,
+    /// The record of what the programs cost on the host.
+    pub meter: Meter,
 }
 
 /// A simulated machine with its processes. Dropping it kills them.
@@ -201,6 +204,7 @@ pub struct Kernel {
     /// The TCP and UDP stack.
     pub net: Network,
     pub(crate) observer: Rc<RefCell<dyn Observer>>,
+    pub(crate) meter: Meter,
     pub(crate) random: SharedRandom,
     pub(crate) scheduler: Scheduler,
 
@@ -245,7 +249,7 @@ impl Kernel {
     ///
     /// Returns an error if the host can't provide the clock's shared memory or the watchdog.
     pub fn new(machine: Machine) -> io::Result<Self> {
-        let Machine { id, user, epoch, now, fs, net, mut random, observer } = machine;
+        let Machine { id, user, epoch, now, fs, net, mut random, observer, meter } = machine;
         Ok(Kernel {
             id,
             user,
@@ -254,6 +258,7 @@ impl Kernel {
             disk: DiskQueue::default(),
             net,
             observer,
+            meter,
             scheduler: Scheduler::new(&mut random)?,
             random,
             processes: BTreeMap::new(),

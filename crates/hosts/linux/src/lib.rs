@@ -20,7 +20,7 @@
 //! use std::cell::RefCell;
 //! use std::rc::Rc;
 //!
-//! use squall_linux::{Kernel, Machine, Observer, Program, SharedRandom, volumes};
+//! use squall_linux::{Kernel, Machine, Meter, Observer, Program, SharedRandom, volumes};
 //! use squall_posix::net::Network;
 //! use squall_system::options::SECOND;
 //! use squall_system::{Nanos, Random};
@@ -54,6 +54,7 @@
 //!     net: Network::new(1, 1, 0),
 //!     random: SharedRandom::new(Box::new(Weyl(seed))),
 //!     observer: output.clone(),
+//!     meter: Meter::default(),
 //! })?;
 //!
 //! kernel.start(&Program {
@@ -74,6 +75,7 @@
 
 mod abi;
 mod kernel;
+mod meter;
 mod observer;
 mod program;
 mod ptrace;
@@ -83,6 +85,7 @@ pub mod volumes;
 pub use kernel::objects::disk::WriteBack;
 pub use kernel::objects::pipe::Pipes;
 pub use kernel::{Kernel, Machine};
+pub use meter::Meter;
 pub use observer::{ASSERTIONS_PATH, Observer, PathUse};
 pub use program::{Exit, FailedChild, Program};
 pub use ptrace::clock::{Clock, monotonic};

@@ -14,6 +14,7 @@
 
 mod config;
 mod core_file;
+mod cost;
 mod description;
 mod findings;
 mod operations;
@@ -32,6 +33,7 @@ mod unavailable;
 use std::path::PathBuf;
 
 pub use core_file::{CoreError, CoreFile};
+pub use cost::{CallCount, Cost, ProgramCost};
 pub use description::{description_schema, is_description};
 pub use options::KernelOptions;
 pub use server::Server;

@@ -12,6 +12,7 @@ mod log;
 mod node;
 mod operator;
 mod requests;
+mod stopwatch;
 mod tls;
 
 use std::cell::RefCell;
@@ -28,12 +29,18 @@ use squall_trace::text::format_event_line;
 
 use crate::config::Config;
 use crate::core_file::{CoreError, CoreFile};
+use crate::cost::Cost;
 use deployment::Deployment;
 use node::ServerNode;
 use operator::OperatorMachine;
+use stopwatch::Stopwatch;
 
 /// Runs a plan on the server in `config`.
-pub(crate) fn run(plan: &Plan, config: &Config, observer: &mut dyn FnMut(&Event)) -> RunReport {
+pub(crate) fn run(
+    plan: &Plan,
+    config: &Config,
+    observer: &mut dyn FnMut(&Event),
+) -> (RunReport, Cost) {
     run_at(plan, config, &RefCell::default(), observer)
 }
 
@@ -46,7 +53,7 @@ pub(crate) fn write_cores(
 ) -> Result<Vec<CoreFile>, CoreError> {
     let deployment = RefCell::<Weak<Deployment>>::default();
     let mut result = None;
-    let report = run_at(plan, config, &deployment, &mut |event| {
+    let (report, _) = run_at(plan, config, &deployment, &mut |event| {
         if event.seq == seq {
             result =
                 Some(write_cores_at(deployment.borrow().upgrade().as_deref(), event, directory));
@@ -88,11 +95,18 @@ fn run_at(
     config: &Config,
     deployment: &RefCell<Weak<Deployment>>,
     observer: &mut dyn FnMut(&Event),
-) -> RunReport {
+) -> (RunReport, Cost) {
+    let stopwatch = RefCell::new(Stopwatch::start());
     let deploy = |context| {
-        let operator = OperatorMachine::new(config.clone(), context);
+        let meter = stopwatch.borrow_mut().begin_simulation();
+        let operator = OperatorMachine::new(config.clone(), context, meter);
         deployment.replace(Rc::downgrade(&operator.deployment()));
         (operator.deployment(), Box::new(operator) as Box<dyn Operator<_>>)
     };
-    run_with_operator::<ServerNode>(plan, config.contract, deploy, observer)
+
+    let report = run_with_operator::<ServerNode>(plan, config.contract, deploy, &mut |event| {
+        stopwatch.borrow_mut().observe(event);
+        observer(event);
+    });
+    (report, stopwatch.into_inner().finish())
 }

@@ -16,6 +16,7 @@ use squall_trace::{CheckId, Event, EventKind, UnknownCause, Verdict};
 use crate::Error;
 use crate::config::Config;
 use crate::core_file::CoreFile;
+use crate::cost::Cost;
 use crate::description::Description;
 use crate::findings::{Findings, Survey};
 use crate::options::KernelOptions;
@@ -141,7 +142,12 @@ impl Server {
         kept_data: Option<&Path>,
         observer: &mut dyn FnMut(&Event),
     ) -> RunReport {
-        self.run_with(plan, kept_data, None, observer)
+        self.run_with(plan, kept_data, None, observer).0
+    }
+
+    /// Runs a plan, passes every event to `observer`, and also returns what the run has cost.
+    pub fn measure(&self, plan: &Plan, observer: &mut dyn FnMut(&Event)) -> (RunReport, Cost) {
+        self.run_with(plan, None, None, observer)
     }
 
     /// Runs a plan, and writes a core file to `directory` for each process of the node at which the
@@ -188,13 +194,13 @@ impl Server {
         kept_data: Option<&Path>,
         survey: Option<Survey>,
         observer: &mut dyn FnMut(&Event),
-    ) -> RunReport {
+    ) -> (RunReport, Cost) {
         let plan = self.adapt(plan);
         let is_trial = survey.is_some();
         let config = self.config(&plan.scenario, kept_data, survey);
 
         let mut has_faults = false;
-        let mut report = crate::runner::run(&plan, &config, &mut |event| {
+        let (mut report, cost) = crate::runner::run(&plan, &config, &mut |event| {
             has_faults |= matches!(event.kind, EventKind::FaultStart { .. });
             observer(event);
         });
@@ -229,7 +235,7 @@ impl Server {
             }
         }
 
-        report
+        (report, cost)
     }
 
     /// Returns the cluster on which `scenario` runs. The simulator adds the voters that are missing.

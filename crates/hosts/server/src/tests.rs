@@ -1,5 +1,6 @@
 //! Runs the `server-fixture` example in the simulator.
 
+mod cost;
 mod exemptions;
 mod host;
 mod operator;
@@ -16,7 +17,7 @@ use squall_simulator::{RunReport, build_plan};
 use squall_system::{DiskError, HaltReason, Nanos, Role};
 use squall_trace::{EventKind, Verdict};
 
-use crate::Server;
+use crate::{Cost, Server};
 
 const INTERFACE: &str = r#"
 election-timeout = "100ms"
@@ -69,6 +70,7 @@ fn fixture(args: &[&str]) -> Server {
 
 struct Run {
     report: RunReport,
+    cost: Cost,
     events: Vec<EventKind>,
     /// The lines that n1 has logged.
     log: Vec<String>,
@@ -101,7 +103,7 @@ fn run(server: &Server, seed: u64, faults: &str, settings: &[(&str, &str)]) -> R
     let mut events = Vec::new();
     let mut log = Vec::new();
     let mut other_logs = Vec::new();
-    let report = server.run(&build_plan(&scenario, seed), None, &mut |event| {
+    let (report, cost) = server.measure(&build_plan(&scenario, seed), &mut |event| {
         match &event.kind {
             EventKind::Log { node: 1, text, .. } => log.push(text.to_string()),
             EventKind::Log { text, .. } => other_logs.push((event.at, text.to_string())),
@@ -109,7 +111,7 @@ fn run(server: &Server, seed: u64, faults: &str, settings: &[(&str, &str)]) -> R
         }
         events.push(event.kind.clone());
     });
-    Run { report, events, log, other_logs }
+    Run { report, cost, events, log, other_logs }
 }
 
 fn trial_error(description: &str) -> String {

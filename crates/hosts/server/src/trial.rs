@@ -181,7 +181,7 @@ impl Trial<'_> {
 
         let mut events = Vec::new();
         let survey = Some(Survey::clone(&self.survey));
-        let report = server.run_with(&plan, None, survey, &mut |event| {
+        let (report, _) = server.run_with(&plan, None, survey, &mut |event| {
             // Later operations are the final reads and writes, even if the script is unfinished.
             if matches!(event.kind, EventKind::Phase { name } if name != Phase::Faults) {
                 script = None;

@@ -7,10 +7,15 @@ use squall_trace::Event;
 
 use crate::config::Config;
 use crate::core_file::{CoreError, CoreFile};
+use crate::cost::Cost;
 
 /// Runs a plan on nodes that refuse to start.
-pub(crate) fn run(plan: &Plan, config: &Config, observer: &mut dyn FnMut(&Event)) -> RunReport {
-    run_system::<Unavailable>(plan, &config.contract, observer)
+pub(crate) fn run(
+    plan: &Plan,
+    config: &Config,
+    observer: &mut dyn FnMut(&Event),
+) -> (RunReport, Cost) {
+    (run_system::<Unavailable>(plan, &config.contract, observer), Cost::default())
 }
 
 pub(crate) fn write_cores(

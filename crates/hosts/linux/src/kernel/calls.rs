@@ -109,6 +109,11 @@ pub(crate) fn call_name(number: i64) -> String {
     table::name(number).map_or_else(|| format!("system call {number}"), |name| format!("`{name}`"))
 }
 
+/// Returns a call's name, for a [`Meter`](crate::Meter).
+pub(crate) fn metered_name(number: i64) -> &'static str {
+    table::name(number).unwrap_or("unknown")
+}
+
 /// The work that remains once a call, or the call that it has delegated to, has a result.
 pub(crate) enum FollowUp {
     /// Moves the input of a copy past the bytes that have been written.

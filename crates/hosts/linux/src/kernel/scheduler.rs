@@ -12,7 +12,7 @@ use squall_posix::fs::InodeId;
 use squall_system::options::{MICROSECOND, SECOND};
 use squall_system::{Nanos, Random};
 
-use super::calls::call_name;
+use super::calls::{call_name, metered_name};
 use super::objects::process::{Thread, ThreadId};
 use super::{Attempt, Blocked, Break, Call, Kernel, Wait, errno};
 use crate::program::Exit;
@@ -368,6 +368,8 @@ impl Kernel {
                     }
 
                     let result = self.handle(call);
+                    let has_failed = matches!(result, Err(Break::Errno(_)));
+                    self.meter.count_stop(metered_name(number), has_failed);
                     if POLLS.contains(&number) || matches!(result, Err(Break::Errno(libc::EAGAIN)))
                     {
                         self.scheduler.record_poll();
@@ -389,11 +391,13 @@ impl Kernel {
                     }
                 }
                 Stop::Tick => {
+                    self.meter.count_stop("rdtsc", false);
                     self.scheduler.record_poll();
                     self.check_progress(id, format_args!("reads the time"))?;
                 }
                 Stop::Unblocked => continue,
                 Stop::Fault(signal) => {
+                    self.meter.count_stop("fault", false);
                     self.check_progress(id, format_args!("faults with signal {signal}"))?;
                     self.prepare_fault(id, signal)?;
                     continue;

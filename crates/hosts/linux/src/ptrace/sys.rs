@@ -240,6 +240,11 @@ pub(crate) fn cpu_time(process: Pid) -> Option<Duration> {
     Some(clock.now().ok()?.into())
 }
 
+/// Returns the CPU time that the calling thread has used.
+pub(crate) fn thread_cpu_time() -> Duration {
+    ClockId::CLOCK_THREAD_CPUTIME_ID.now().map_or(Duration::ZERO, Duration::from)
+}
+
 /// Raises this process's limit on open files as far as it is allowed to.
 pub(crate) fn raise_file_limit() {
     if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {

@@ -89,6 +89,7 @@ impl ClientProgram {
             net: Network::new(0, 0, 0),
             random,
             observer: Log::new(&wire.deployment, wire.node, Some("client")),
+            meter: wire.deployment.meter.clone(),
         })?;
         kernel.start(&launch.program)?;
         let pipes = kernel.open_pipes();

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_linux::StoppedProcess;
+use squall_linux::{Meter, StoppedProcess};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::Network;
 use squall_simulator::operator::Reporter;
@@ -23,6 +23,7 @@ const MAX_VARIABLE_BYTES: u64 = 64 << 10;
 pub(super) struct Deployment {
     pub(super) config: Config,
     reporter: Reporter,
+    pub(super) meter: Meter,
     /// The files of the operator's machine.
     pub(super) operator_files: RefCell<FileSystem>,
     nodes: RefCell<BTreeMap<NodeId, NodeRecord>>,
@@ -66,11 +67,12 @@ pub(super) struct WriteRecord {
 }
 
 impl Deployment {
-    pub(super) fn new(config: Config, reporter: Reporter, seed: u64) -> Self {
+    pub(super) fn new(config: Config, reporter: Reporter, meter: Meter, seed: u64) -> Self {
         Deployment {
             operator_files: RefCell::new(files::create(seed, config.findings.epoch)),
             config,
             reporter,
+            meter,
             nodes: RefCell::default(),
             writes: RefCell::default(),
             assertions: RefCell::default(),

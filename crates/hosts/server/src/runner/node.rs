@@ -137,6 +137,7 @@ impl System for ServerNode {
             net: Network::new(boot.id, 0, 0),
             random: random.clone(),
             observer: log.clone(),
+            meter: deployment.meter.clone(),
         };
         let mut kernel = Kernel::new(machine).map_err(runner_error)?;
         if deployment.config.writes_cores {

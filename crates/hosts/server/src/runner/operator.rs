@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use squall_linux::{Exit, Kernel, Machine, SharedRandom, monotonic};
+use squall_linux::{Exit, Kernel, Machine, Meter, SharedRandom, monotonic};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::{Network, Packet};
 use squall_simulator::operator::{
@@ -163,9 +163,9 @@ pub(super) struct OperatorMachine {
 }
 
 impl OperatorMachine {
-    pub(super) fn new(config: Config, context: OperatorContext) -> Self {
+    pub(super) fn new(config: Config, context: OperatorContext, meter: Meter) -> Self {
         let OperatorContext { mut random, reporter } = context;
-        let deployment = Rc::new(Deployment::new(config, reporter, random.next_u64()));
+        let deployment = Rc::new(Deployment::new(config, reporter, meter, random.next_u64()));
 
         let events = deployment.config.description.log.events.keys();
         for name in events.map(|name| name.clone().into()) {
@@ -356,6 +356,7 @@ impl OperatorMachine {
             net: Network::new(OPERATOR, 0, 0),
             random: self.random.clone(),
             observer: log.clone(),
+            meter: self.deployment.meter.clone(),
         })?;
 
         let number = self.started;

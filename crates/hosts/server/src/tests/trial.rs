@@ -71,9 +71,7 @@ fn trial_stops_at_the_first_wrong_answer() {
     };
 
     // Only a few more operations fit in before the operator's next turn.
-    let is_wrong = |event: &&Event| {
-        matches!(&event.kind, EventKind::WireResponse { text, .. } if &**text == "200 1.1")
-    };
+    let is_wrong = |event: &&Event| matches!(&event.kind, EventKind::WireResponse { text, .. } if &**text == "200 1.1");
     let wrong_at = run.events.iter().find(is_wrong).unwrap().at;
     assert!(run.report.end_time < wrong_at + SECOND / 10, "{}", run.report.end_time);
 }

@@ -193,6 +193,8 @@ impl Kernel {
 
     /// Discards the state that doesn't survive an `execve`.
     fn forget_old_program(&mut self, call: Call, program: String, name: &str) {
+        self.meter.count_start(call.memory.0, &program);
+
         let (process, thread) = self.caller(call);
         thread.rename(name.as_bytes());
         thread.exit_futex = Pointer::default();

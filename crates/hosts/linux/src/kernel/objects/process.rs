@@ -15,6 +15,7 @@ use crate::abi::signal::SignalInfo;
 use crate::abi::{Address, Fd, Limit, Pointer};
 use crate::kernel::calls::{AioContext, Segments, untraced_calls};
 use crate::kernel::{Blocked, CallState, Kernel, Wait};
+use crate::meter::{Account, Meter};
 use crate::observer::PathUse;
 use crate::program::{Exit, FailedChild, Program};
 use crate::ptrace::core_file::StoppedProcess;
@@ -61,6 +62,8 @@ pub(crate) struct Family {
 }
 
 pub(crate) struct Process {
+    /// Declared before `host`, so that it can read the CPU time before the process is killed.
+    account: Account,
     pub(crate) host: HostProcess,
     /// The main thread, if it has exited before the others.
     pub(crate) exited_main: Option<Tracee>,
@@ -119,8 +122,10 @@ impl Process {
         host: HostProcess,
         program: String,
         working_directory: Directory,
+        meter: &Meter,
     ) -> Self {
         Process {
+            account: meter.open_account(host.memory().0, &program),
             host,
             exited_main: None,
             program,
@@ -151,6 +156,7 @@ impl Process {
 
     /// Returns a child of this process, whose own ID is `parent`.
     pub(crate) fn fork(&self, parent: ProcessId, child: ProcessId, host: HostProcess) -> Process {
+        let directory = self.working_directory.clone();
         Process {
             family: Family { parent, ..self.family },
             has_shared_memory: self.has_shared_memory,
@@ -162,7 +168,7 @@ impl Process {
             is_dumpable: self.is_dumpable,
             actions: self.actions.clone(),
             may_lack_fault_handler: self.may_lack_fault_handler,
-            ..Process::new(child, host, self.program.clone(), self.working_directory.clone())
+            ..Process::new(child, host, self.program.clone(), directory, self.account.meter())
         }
     }
 }
@@ -293,9 +299,10 @@ impl Kernel {
         let id = self.next_id();
         let path = host.program()?;
         self.observer.borrow_mut().path_used(&path, PathUse::Executed);
+        self.meter.count_start(host.memory().0, &path);
 
         let directory = Directory::Own(self.fs.hold(data_directory(&self.fs)));
-        let mut process = Process::new(id, host, path, directory);
+        let mut process = Process::new(id, host, path, directory, &self.meter);
 
         let input = self.new_description(Object::Null, libc::O_RDONLY);
         let output = self.new_description(Object::Log, libc::O_WRONLY);

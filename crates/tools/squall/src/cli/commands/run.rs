@@ -7,10 +7,12 @@
 mod result;
 
 use std::path::Path;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use clap::Args as ClapArgs;
 use squall_scenario::{Case, Plan, Requirement};
+use squall_server::Cost;
 use squall_simulator::RunReport;
 use squall_trace::Verdict;
 
@@ -105,7 +107,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     let overrides = args.overrides();
     let loaded = find::load_scenario(&args.scenario, &overrides, context)?;
     let seed = loaded.choose_seed(args.seed.seed);
-    let run = loaded.plan(seed.value, &overrides);
+    let mut run = loaded.plan(seed.value, &overrides);
     if args.dry_run {
         return dry_run::print_dry_run(args.output.result.format, &run);
     }
@@ -117,9 +119,14 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
         output::eprint_line(&text);
     }
 
+    let cost = Arc::new(OnceLock::new());
+    if let Some(sut) = context.systems.measured_server(&run.plan.scenario, Arc::clone(&cost))? {
+        run.sut = sut;
+    }
+
     // A case's expectations only apply to its own run, without overrides or another seed.
     let case = loaded.case.filter(|case| overrides.is_empty() && case.seed == seed.value);
-    let result = run_and_verify(args, &run, case.as_ref(), context)?;
+    let result = run_and_verify(args, &run, case.as_ref(), &cost, context)?;
     output::print_result(&match args.output.result.format {
         Format::Human => result.to_text(context.color.on_stdout()),
         Format::Json => format!("{}\n", result.to_json()),
@@ -137,11 +144,12 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
 }
 
 /// Simulates `run`, and reruns a failure to record and verify it. `case` is the case that the run
-/// repeats without changes, if any.
+/// repeats without changes, if any. A server's run fills in `cost`.
 fn run_and_verify<'a>(
     args: &RunArgs,
     run: &'a PlannedRun,
     case: Option<&Case>,
+    cost: &OnceLock<Cost>,
     context: &Context,
 ) -> Result<RunResult<'a>, CommandError> {
     let started = Instant::now();
@@ -170,6 +178,7 @@ fn run_and_verify<'a>(
         trace: saved.trace,
         html_report: saved.page,
         wall,
+        cost: cost.get().cloned(),
         is_verbose: args.detail.verbose,
     })
 }

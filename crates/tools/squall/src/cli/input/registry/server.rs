@@ -1,9 +1,12 @@
 //! Support for `--sut server:FILE`, which tests an unmodified server binary.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
-use squall_scenario::Scenario;
-use squall_server::{Error, Server, TrialRun};
+use squall_scenario::{Plan, Scenario};
+use squall_server::{Cost, Error, Server, TrialRun};
+use squall_simulator::RunReport;
+use squall_trace::Event;
 
 use super::{Systems, supervised};
 use crate::Sut;
@@ -61,6 +64,21 @@ impl Systems {
         Ok(sut(&server, Some(directory)))
     }
 
+    /// Returns the server that `scenario` selects, as a system that stores the `cost` of its first
+    /// run. Returns `None` if the scenario selects another kind of system.
+    pub(crate) fn measured_server(
+        &self,
+        scenario: &Scenario,
+        cost: Arc<OnceLock<Cost>>,
+    ) -> Result<Option<Sut>, CommandError> {
+        let Some(server) = self.server(scenario, Color::Never)? else { return Ok(None) };
+        Ok(Some(sut_with(&server, move |server, plan, observer| {
+            let (report, measured) = server.measure(plan, observer);
+            cost.get_or_init(|| measured);
+            report
+        })))
+    }
+
     /// Names the usual cause of a nondeterministic run, if this command tests a server.
     pub(crate) fn explain_nondeterminism(&self) {
         if !self.servers.borrow().is_empty() {
@@ -79,14 +97,22 @@ impl Systems {
 
 /// Returns `server` as a system whose nodes copy their data to `kept_data`, if that is given.
 pub(super) fn sut(server: &Server, kept_data: Option<&Path>) -> Sut {
+    let kept_data = kept_data.map(Path::to_owned);
+    sut_with(server, move |server, plan, observer| server.run(plan, kept_data.as_deref(), observer))
+}
+
+/// Returns `server` as a system whose plans `run` performs.
+fn sut_with(
+    server: &Server,
+    run: impl Fn(&Server, &Plan, &mut dyn FnMut(&Event)) -> RunReport + Send + Sync + 'static,
+) -> Sut {
     let for_contract = server.clone();
     let for_runs = server.clone();
-    let kept_data = kept_data.map(Path::to_owned);
     supervised(Sut::with_runner(
         server.name(),
         &server.version(),
         move |scenario| for_contract.contract(scenario),
-        move |plan, observer| for_runs.run(plan, kept_data.as_deref(), observer),
+        move |plan, observer| run(&for_runs, plan, observer),
     ))
 }
 

@@ -1,0 +1,98 @@
+//! Tests of what a run costs, and of the probes that would make it start over.
+
+use std::time::Duration;
+
+use super::operator::scripted;
+use super::{Run, run};
+
+impl Run {
+    fn phases(&self) -> Vec<&str> {
+        self.cost.phases.iter().map(|(phase, _)| *phase).collect()
+    }
+
+    fn starts(&self, program: &str) -> u64 {
+        self.cost.programs.iter().find(|own| own.name == program).map_or(0, |own| own.starts)
+    }
+}
+
+#[test]
+fn cost_counts_every_start_and_tells_failed_calls_from_others() {
+    let script = "for i in $(seq 5000); do [ -e /missing/$i ]; done; exec FIXTURE rename";
+    let run = run(&scripted(script, ""), 1, "", &[]);
+    assert_eq!(run.signature(), "Pass");
+
+    // The second start follows the final power failure.
+    assert_eq!([run.starts("seq"), run.starts("server-fixture")], [2, 2], "{:?}", run.cost);
+    let (failed, others) = run.cost.calls.split_first().unwrap();
+    assert!(failed.has_failed && (10_000..10_100).contains(&failed.count), "{failed:?}");
+    assert!(others.iter().any(|call| call.name == "fsync" && !call.has_failed), "{others:?}");
+}
+
+#[test]
+fn phases_and_programs_account_for_the_same_time() {
+    let run = run(&scripted("exec FIXTURE rename", ""), 1, "", &[]);
+    let phases =
+        ["formation", "faults", "settle", "final-reads", "final-writes", "durability-check"];
+    assert_eq!(run.phases(), phases);
+
+    let total = run.cost.phases.iter().map(|(_, time)| time).sum();
+    assert!((95..=100).contains(&run.cost.share_of_time(total)), "{:?}", run.cost);
+    let server = &run.cost.programs[0];
+    assert!(server.name == "server-fixture" && server.cpu_time > Duration::ZERO, "{server:?}");
+}
+
+/// Runs a server whose first start stops serving at 100 ms for this many `seconds`. The outage is
+/// suspicious from 1.3 s on, and the fault phase ends at 3 s.
+fn run_with_outage(seconds: &str, faults: &str) -> Run {
+    let script = format!(
+        "[ -e once ] && exec FIXTURE mmap; : > once; sync; FIXTURE mmap & server=$!
+         sleep 0.1; kill -STOP $server; sleep {seconds}; kill -CONT $server; wait"
+    );
+    let settings = [
+        ("limits.duration", "3s"),
+        ("limits.available-within", "1s"),
+        ("limits.settle", "4s"),
+        ("workload.pace.closed.think", "50ms"),
+    ];
+    run(&scripted(&script, ""), 1, faults, &settings)
+}
+
+const PAUSE: &str =
+    "[[fault]]\noptional = true\npause = { at = '1500ms', for = '10ms', node = 'n1' }";
+
+#[test]
+fn outage_is_probed_only_if_a_fault_comes_before_its_end() {
+    let undisturbed = run_with_outage("2", "");
+    assert_eq!(undisturbed.signature(), "Pass");
+    assert!(!undisturbed.phases().contains(&"repeats"), "{:?}", undisturbed.cost);
+    assert_eq!(undisturbed.starts("server-fixture"), 2);
+
+    let disturbed = run_with_outage("2", PAUSE);
+    assert_eq!(disturbed.signature(), "Pass");
+    assert!(disturbed.phases().contains(&"repeats"), "{:?}", disturbed.cost);
+    assert_eq!(disturbed.starts("server-fixture"), 3);
+}
+
+#[test]
+fn later_crash_does_not_rescue_a_stuck_server() {
+    let crash_at = |time: &str| {
+        let crash = format!("crash = {{ at = '{time}', for = '1ms', node = 'n1', how = 'kill' }}");
+        run_with_outage("999", &format!("[[fault]]\n{crash}")).signature()
+    };
+    assert!(crash_at("2s").starts_with("liveness/"), "{}", crash_at("2s"));
+
+    // This crash comes before the outage is suspicious.
+    assert_eq!(crash_at("1s"), "Pass");
+}
+
+#[test]
+fn outage_that_outlasts_the_fault_phase_is_probed_without_starting_over() {
+    let slow = run_with_outage("4", "");
+    assert_eq!(slow.signature(), "Pass");
+    assert_eq!(slow.phases()[..3], ["formation", "faults", "probe"]);
+    assert_eq!(slow.starts("server-fixture"), 2);
+
+    let stuck = run_with_outage("999", "");
+    assert!(stuck.signature().starts_with("liveness/"), "{}", stuck.signature());
+    assert_eq!(stuck.starts("server-fixture"), 1);
+}
