@@ -63,6 +63,20 @@ fn verbose_run_shows_its_cost_and_has_the_same_hash() {
 }
 
 #[test]
+fn trial_shows_its_steps_unless_it_is_cached_or_quiet() {
+    let plan = ["run", "s.toml", "--sut=server:raftkv.toml", "--dry-run"];
+    let tmp = directory("server-progress", |text| text);
+    let first = tmp.run(&plan);
+    assert!(first.stderr.contains("trial  adding and removing a node\n"), "{first:?}");
+    assert!(!tmp.run(&plan).stderr.contains("trial  "));
+
+    // A trial that fails at once is enough for this.
+    let broken = directory("server-quiet", |text| text.replace("--data-dir", "--data"));
+    assert!(broken.run(&plan).stderr.contains("trial  starting"));
+    assert!(!broken.run(&[&plan[..], &["--quiet"]].concat()).stderr.contains("trial  "));
+}
+
+#[test]
 fn built_in_scenarios_adapt_to_the_server_but_overrides_do_not() {
     let tmp = directory("server-adapt", |text| text);
     let run = ["run", "swarm", "--sut", "server:raftkv.toml", "--seed", "1", "--dry-run"];

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// The CPU time from which a run counts as slow. A short run of etcd takes about a second.
+const SLOW_RUN: Duration = Duration::from_secs(10);
+
 /// The least share of the CPU time, in percent, from which Squall's own work shows that system calls
 /// dominate a run. A stop costs the program about as much again.
 const MIN_TRACER_SHARE: u64 = 25;
@@ -73,10 +76,14 @@ impl Cost {
         percentage(call.count.into(), self.call_count().into())
     }
 
-    /// Names the main cause of the cost, as in "most system calls are `openat` and fail". Returns `None` if
-    /// no program has run.
+    /// Names the main cause of a high cost, as in "most system calls are `openat` and fail". Returns
+    /// `None` if the run has taken less than ten CPU-seconds.
     #[must_use]
-    pub fn main_cause(&self) -> Option<String> {
+    pub fn cause_of_slowness(&self) -> Option<String> {
+        if self.cpu_time() < SLOW_RUN {
+            return None;
+        }
+
         if self.share_of_time(self.tracer_time) < MIN_TRACER_SHARE {
             let ProgramCost { name, cpu_time, starts } = self.programs.first()?;
             let share = self.share_of_time(*cpu_time);
@@ -107,9 +114,9 @@ fn percentage(part: u128, total: u128) -> u64 {
 mod tests {
     use super::*;
 
-    /// Returns the main cause of a run of 100 seconds and 100 calls.
-    fn cause(tracer_seconds: u64, failed_opens: u64) -> String {
-        let cpu_time = Duration::from_secs(100 - tracer_seconds);
+    /// Returns the cause of a run with these CPU times and 100 calls.
+    fn cause(java_seconds: u64, tracer_seconds: u64, failed_opens: u64) -> Option<String> {
+        let cpu_time = Duration::from_secs(java_seconds);
         let others = (100 - failed_opens) / 2;
         let call = |name, has_failed, count| CallCount { name, has_failed, count };
         let cost = Cost {
@@ -122,14 +129,21 @@ mod tests {
                 call("read", false, others),
             ],
         };
-        cost.main_cause().unwrap()
+        cost.cause_of_slowness()
     }
 
     #[test]
     fn calls_are_blamed_only_if_they_take_much_of_the_time() {
-        assert_eq!(cause(40, 80), "most system calls are `openat` and fail");
-        assert_eq!(cause(40, 40), "it makes many system calls, of which 40% are `openat` and fail");
-        assert_eq!(cause(10, 80), "90% of the time goes to `java` itself (starts: 6)");
-        assert_eq!(Cost::default().main_cause(), None);
+        assert_eq!(cause(6, 4, 80).unwrap(), "most system calls are `openat` and fail");
+        assert_eq!(
+            cause(6, 4, 40).unwrap(),
+            "it makes many system calls, of which 40% are `openat` and fail"
+        );
+        assert_eq!(cause(9, 1, 80).unwrap(), "90% of the time goes to `java` itself (starts: 6)");
+    }
+
+    #[test]
+    fn fast_run_needs_no_explanation() {
+        assert_eq!(cause(5, 4, 80), None);
     }
 }

@@ -37,7 +37,7 @@ pub use cost::{CallCount, Cost, ProgramCost};
 pub use description::{description_schema, is_description};
 pub use options::KernelOptions;
 pub use server::Server;
-pub use trial::TrialRun;
+pub use trial::{TrialProgress, TrialRun};
 #[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]
 use unavailable as runner;
 

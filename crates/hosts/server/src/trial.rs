@@ -23,6 +23,7 @@ use squall_system::options::{MILLISECOND, OptionValue, SECOND};
 use squall_system::{HaltReason, Nanos, NodeId, Op, Role};
 use squall_trace::{CheckId, EventKind, Phase, UnknownCause};
 
+use crate::cost::Cost;
 use crate::description::Description;
 use crate::findings::{Cache, Findings, Survey};
 use crate::operations::escape;
@@ -53,6 +54,15 @@ const SPARE: NodeId = 4;
 /// The time after which a cluster is assumed to have completed its formation.
 const MATURITY: Nanos = 30 * SECOND;
 
+/// News about a trial that is in progress.
+#[derive(Clone, Copy, Debug)]
+pub enum TrialProgress<'a> {
+    /// A step has begun. The text says what it does, as in "stopping the nodes".
+    Step(&'static str),
+    /// One of the step's runs has ended, and has had this cost.
+    Run(&'a Cost),
+}
+
 impl Server {
     /// Checks that the server behaves as its description says, and returns it ready for testing.
     ///
@@ -64,6 +74,20 @@ impl Server {
     /// Returns [`Error::Trial`] if the server cannot be traced, exits, doesn't respond, or doesn't
     /// behave as its description says.
     pub fn try_out(&self, cache: Option<&Path>) -> Result<Server, Error> {
+        self.try_out_with_progress(cache, &mut |_| {})
+    }
+
+    /// Performs the trial as [`try_out`](Self::try_out) does, and reports its `progress`. A cached
+    /// trial reports nothing.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Trial`] if the server doesn't work as described.
+    pub fn try_out_with_progress(
+        &self,
+        cache: Option<&Path>,
+        progress: &mut dyn FnMut(TrialProgress<'_>),
+    ) -> Result<Server, Error> {
         let description = &self.description;
         let cache = cache.map(|directory| Cache::new(directory, description, can_fix_addresses()));
 
@@ -77,6 +101,8 @@ impl Server {
                     survey: Survey::default(),
                     latency: 0,
                     first_digest: None,
+                    progress,
+                    next_step: None,
                 };
                 trial
                     .conduct()
@@ -102,23 +128,32 @@ struct Trial<'a> {
     latency: Nanos,
     /// The replicas' digest after a run with hardly any writes.
     first_digest: Option<String>,
+    progress: &'a mut dyn FnMut(TrialProgress<'_>),
+    /// The current step, until its first run announces it. A step that doesn't apply has no runs.
+    next_step: Option<&'static str>,
 }
 
 impl Trial<'_> {
     fn conduct(&mut self) -> Result<(), Problem> {
-        self.start_and_restart()?;
+        self.step("starting and restarting the cluster").start_and_restart()?;
         self.check_repeatability()?;
-        self.perform_operations()?;
-        self.fail_over()?;
-        self.stop_gracefully();
-        self.change_members()?;
-        self.start_variants()?;
+        self.step("performing each operation").perform_operations()?;
+        self.step("failing over").fail_over()?;
+        self.step("stopping the nodes").stop_gracefully();
+        self.step("adding and removing a node").change_members()?;
+        self.step("trying other cluster sizes and settings").start_variants()?;
 
         let usage = self.survey.borrow();
         self.findings.usual_alarms = Some(usage.alarms.clone());
         self.findings.stop_statuses = usage.stop_statuses.clone();
         self.findings.checksum = usage.checksum(self.description);
         Ok(())
+    }
+
+    /// Names the step to which the following runs belong.
+    fn step(&mut self, name: &'static str) -> &mut Self {
+        self.next_step = Some(name);
+        self
     }
 
     /// Returns a scenario for the usual cluster with these faults, and with one slow client.
@@ -170,6 +205,10 @@ impl Trial<'_> {
         seed: u64,
         mut script: Option<&Script<'_>>,
     ) -> TrialRun {
+        if let Some(step) = self.next_step.take() {
+            (self.progress)(TrialProgress::Step(step));
+        }
+
         let findings = Arc::new(self.findings.clone());
         let server = Server { description: Arc::clone(self.description), findings };
         let plan = build_plan(scenario, seed);
@@ -181,7 +220,7 @@ impl Trial<'_> {
 
         let mut events = Vec::new();
         let survey = Some(Survey::clone(&self.survey));
-        let (report, _) = server.run_with(&plan, None, survey, &mut |event| {
+        let (report, cost) = server.run_with(&plan, None, survey, &mut |event| {
             // Later operations are the final reads and writes, even if the script is unfinished.
             if matches!(event.kind, EventKind::Phase { name } if name != Phase::Faults) {
                 script = None;
@@ -191,6 +230,7 @@ impl Trial<'_> {
             }
             events.push(event.clone());
         });
+        (self.progress)(TrialProgress::Run(&cost));
 
         let run = TrialRun { plan, events, report };
         self.findings.notes.extend(run.kernel_notes().map(str::to_owned));

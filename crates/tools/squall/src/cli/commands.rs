@@ -83,7 +83,7 @@ impl Args {
         let (command, variables) = variables::apply(Args::command());
         let parsed = command.try_get_matches().and_then(|matches| {
             if is_quiet(&matches) {
-                progress::end();
+                progress::silence();
             }
             Args::from_arg_matches(&matches)
         });

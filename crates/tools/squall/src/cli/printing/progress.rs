@@ -99,6 +99,20 @@ static IS_DRAWN: Mutex<bool> = Mutex::new(false);
 /// Set once the command starts printing its result, which disables the status line.
 static IS_FINISHED: AtomicBool = AtomicBool::new(false);
 
+/// Set if the user has asked for nothing but the result.
+static IS_SILENCED: AtomicBool = AtomicBool::new(false);
+
+/// Hides the status line, and asks for no other progress to be printed.
+pub(crate) fn silence() {
+    IS_SILENCED.store(true, Ordering::Relaxed);
+    end();
+}
+
+/// Returns whether [`silence`] has been called.
+pub(crate) fn is_silenced() -> bool {
+    IS_SILENCED.load(Ordering::Relaxed)
+}
+
 /// The text that replaces the default description of the progress.
 static TEXT: Mutex<Option<String>> = Mutex::new(None);
 

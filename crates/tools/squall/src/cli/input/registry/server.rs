@@ -4,15 +4,15 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use squall_scenario::{Plan, Scenario};
-use squall_server::{Cost, Error, Server, TrialRun};
+use squall_server::{Cost, Error, Server, TrialProgress, TrialRun};
 use squall_simulator::RunReport;
 use squall_trace::Event;
 
 use super::{Systems, supervised};
 use crate::Sut;
 use crate::cli::execution::logs;
-use crate::cli::printing::invocation;
-use crate::cli::printing::output::{self, Color, CommandError};
+use crate::cli::printing::output::{self, Color, CommandError, Style};
+use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::saved_runs;
 use crate::recording::{self, Recording};
 
@@ -123,7 +123,8 @@ fn try_out(path: &Path, color: Color) -> Result<Server, CommandError> {
         other => CommandError::bad_input(other),
     })?;
 
-    let error = match described.try_out(Some(Path::new(TRIALS_DIRECTORY))) {
+    let cache = Some(Path::new(TRIALS_DIRECTORY));
+    let error = match described.try_out_with_progress(cache, &mut trial_printer(color)) {
         Ok(server) => return Ok(server),
         Err(error) => error,
     };
@@ -139,6 +140,30 @@ fn try_out(path: &Path, color: Color) -> Result<Server, CommandError> {
         }
     }
     Err(CommandError::bad_input(error))
+}
+
+/// Returns a function that prints each step of a trial, and explains its first slow run.
+fn trial_printer(color: Color) -> impl FnMut(TrialProgress<'_>) {
+    let mut is_explained = false;
+    move |news| {
+        let (label, text) = match news {
+            TrialProgress::Step(step) => ("trial", step.to_owned()),
+            TrialProgress::Run(cost) if !is_explained => {
+                let Some(cause) = cost.cause_of_slowness() else { return };
+                is_explained = true;
+
+                let time = format::format_wall_time(cost.cpu_time());
+                let advice = "see \"Speed up a server\" in the book (guide/slow-servers.md)";
+                ("slow", format!("one run took {time} of CPU time: {cause}; {advice}"))
+            }
+            TrialProgress::Run(_) => return,
+        };
+
+        if !progress::is_silenced() {
+            let label = output::label(label, Style::Plain, color.on_stderr());
+            output::eprint_line(&format!("{label}  {}", format::wrap_after_label(&text)));
+        }
+    }
 }
 
 fn save_trace(server: &Server, run: &TrialRun) -> Result<PathBuf, CommandError> {
