@@ -524,6 +524,7 @@ impl Trial<'_> {
     fn fail_over_from(&mut self, target: &str) -> Result<(), Problem> {
         let early = self.lose(target, 0);
         if let Some(duration) = early.failover_time() {
+            let duration = self.confirm_failover_time(target, duration);
             self.allow_for(duration / TIMEOUTS_PER_RECOVERY);
             let formed_at = early.formed_at().unwrap_or(0);
             let formed_at = formed_at.next_multiple_of(self.description.election_timeout);
@@ -556,13 +557,39 @@ impl Trial<'_> {
         Err(Problem::new(text, early))
     }
 
+    /// Returns the time of a failover that has taken `measured` with a patient client.
+    ///
+    /// A request that was forwarded to the lost node may hang until the client gives up, which says
+    /// nothing about the server. If the time would stretch every scenario, it is therefore measured
+    /// again, with a client that only writes, and gives up soon.
+    fn confirm_failover_time(&mut self, target: &str, measured: Nanos) -> Nanos {
+        let timescale = self.findings.timescale;
+        if measured <= TIMEOUTS_PER_RECOVERY * timescale {
+            return measured;
+        }
+
+        let mut scenario = self.loss_scenario(target, 0);
+        scenario.limits.duration += measured;
+        scenario.workload.attempt_timeout = timescale;
+        scenario.workload.op_timeout = timescale;
+        scenario.workload.mix.get = 0;
+
+        let again = self.run_steps(scenario, None).failover_time();
+        again.map_or(measured, |again| again.min(measured))
+    }
+
     fn lose(&mut self, target: &str, after: Nanos) -> TrialRun {
+        self.run_steps(self.loss_scenario(target, after), None)
+    }
+
+    /// Returns a scenario that destroys `target` some time `after` the cluster has formed.
+    fn loss_scenario(&self, target: &str, after: Nanos) -> Scenario {
         let duration = self.findings.formation + after + 2 * self.findings.timescale;
         let after = format_duration(after);
         let fault = format!(
             "{{ destroy = {{ when = {{ event = 'k:cluster.formed', after = '{after}' }}, target = '{target}' }} }}"
         );
-        self.run_steps(self.scenario(duration, &fault), None)
+        self.scenario(duration, &fault)
     }
 
     /// Asks all nodes to stop, to learn their exit statuses. A crash is for the sweep to report.

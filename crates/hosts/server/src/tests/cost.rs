@@ -42,7 +42,7 @@ fn phases_and_programs_account_for_the_same_time() {
 }
 
 /// Runs a server whose first start stops serving at 100 ms for this many `seconds`. The outage is
-/// suspicious from 1.3 s on, and the fault phase ends at 3 s.
+/// suspicious before 1.9 s, and the fault phase ends at 3 s.
 fn run_with_outage(seconds: &str, faults: &str) -> Run {
     let script = format!(
         "[ -e once ] && exec FIXTURE mmap; : > once; sync; FIXTURE mmap & server=$!
@@ -58,7 +58,7 @@ fn run_with_outage(seconds: &str, faults: &str) -> Run {
 }
 
 const PAUSE: &str =
-    "[[fault]]\noptional = true\npause = { at = '1500ms', for = '10ms', node = 'n1' }";
+    "[[fault]]\noptional = true\npause = { at = '1900ms', for = '10ms', node = 'n1' }";
 
 #[test]
 fn outage_is_probed_only_if_a_fault_comes_before_its_end() {

@@ -194,6 +194,30 @@ fn scenarios_allow_for_a_slow_start() {
 }
 
 #[test]
+fn scenarios_allow_for_a_slow_failover_but_not_for_a_request_that_hangs() {
+    // n1 has the data, but n2 counts as the leader. Each client program asks n2 before it passes on
+    // a request, and runs `without_n2` instead once such a question has gone unanswered.
+    let timescale = |without_n2: &str| {
+        let text = format!(
+            "command = ['sh', '-c', '[ {{id}} = 2 ] && echo I lead || sleep 0.02; exec FIXTURE mmap']
+             election-timeout = '100ms'
+             min-nodes = 3
+             stale-reads = false
+             log.leader = 'I lead'
+             client.command = ['sh', '-c', '''
+               while read -r line; do
+                 if [ -e asking ]; then {without_n2}; continue; fi
+                 : > asking
+                 (FIXTURE request 127.0.0.12 'GET /x' >&2 && rm asking && echo \"$line\") &
+               done | FIXTURE client 127.0.0.11''']"
+        );
+        tried(&text.replace("FIXTURE", &fixture_path())).findings.timescale
+    };
+    assert!(timescale("echo \"$line\"") < SECOND / 2);
+    assert!(timescale("sleep 2; echo \"$line\"") > SECOND / 2);
+}
+
+#[test]
 fn result_is_cached_until_a_script_changes_and_the_version_covers_it() {
     let directory = Directory::new();
     let path = directory.write("cached.toml", &single_node(". {here}/start.sh"));
