@@ -154,7 +154,11 @@ fn install(sh: &Shell, name: &str, prefix: &Path) -> Result<()> {
         "consul" | "nomad" | "vault" => drop(repo::require(sh, name)?),
         "ovsdb" => drop(repo::require(sh, "ovsdb-server")?),
         "dqlite" => drop(repo::require(sh, "dqlite-demo")?),
-        "kafka" | "zookeeper" => {
+        "zookeeper" => {
+            repo::require(sh, "mvn")?;
+            cmd!(sh, "sh zookeeper/build.sh").run()?;
+        }
+        "kafka" => {
             repo::require(sh, "mvn")?;
             let _dir = sh.push_dir(name);
             cmd!(sh, "mvn -q -B dependency:copy-dependencies -DoutputDirectory=target").run()?;
