@@ -611,10 +611,11 @@ impl Disk {
         let end = offset + data.len() as u64;
         let sectors = self.whole_sectors(&(offset..end));
 
-        let mut bytes = content.read(sectors.start..offset);
-        bytes.resize((offset - sectors.start) as usize, 0);
-        bytes.extend_from_slice(data);
-        bytes.append(&mut content.read(end..sectors.end));
+        // The last sector ends with the file, unless the write extends that.
+        let len = sectors.end.min(content.len()).max(end) - sectors.start;
+        let mut bytes = vec![0; len as usize];
+        content.read_into(sectors.start, &mut bytes);
+        bytes[(offset - sectors.start) as usize..][..data.len()].copy_from_slice(data);
 
         self.put(id, sectors.start, &bytes, stamp);
     }

@@ -109,6 +109,10 @@ impl Inode {
         match self.space {
             _ if range.is_empty() => 0,
             Space::Dense => range.end.saturating_sub(self.len()),
+            // Most files never have a hole, and counting their pages would slow every append.
+            Space::Sparse { reserved: 0 } if range.start <= self.len() && !self.has_holes() => {
+                range.end.saturating_sub(self.len())
+            }
             Space::Sparse { reserved } => {
                 let start = (range.start - range.start % PAGE_BYTES).max(reserved);
                 let end = range.end.next_multiple_of(PAGE_BYTES);
@@ -122,6 +126,10 @@ impl Inode {
                 }
             }
         }
+    }
+
+    fn has_holes(&self) -> bool {
+        self.data.memory_bytes() < self.len()
     }
 
     /// Makes the holes in the first `len` bytes take space, so that writes to them need none.
