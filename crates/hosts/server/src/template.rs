@@ -59,11 +59,19 @@ enum Part {
     Setting(usize),
     /// The contents of a file in the operator's directory.
     File(String),
-    /// The addresses of a role's nodes or of the initial voters, separated by commas.
-    Addresses {
-        role: Option<RoleName>,
-        port: Option<u16>,
-    },
+    /// The addresses of a role's nodes or of the initial voters.
+    Addresses(Option<RoleName>, AddressList),
+}
+
+/// The form in which a template lists the addresses of a role.
+#[derive(Clone, Copy, Debug)]
+enum AddressList {
+    /// All addresses, separated by commas.
+    All,
+    /// All addresses with this port, separated by commas.
+    WithPort(u16),
+    /// The address of the first node.
+    First,
 }
 
 /// The names that a template may contain.
@@ -94,16 +102,17 @@ impl Scope<'_> {
         }
     }
 
-    /// Resolves `ROLE` or `ROLE:PORT`.
+    /// Resolves `ROLE`, `ROLE:PORT` or `ROLE:first`.
     fn resolve_addresses(&self, name: &str) -> Option<Part> {
-        let (name, port) = match name.split_once(':') {
-            Some((name, port)) => (name, Some(port.parse().ok()?)),
-            None => (name, None),
+        let (name, list) = match name.split_once(':') {
+            Some((name, "first")) => (name, AddressList::First),
+            Some((name, port)) => (name, AddressList::WithPort(port.parse().ok()?)),
+            None => (name, AddressList::All),
         };
 
         let role = self.roles.iter().copied().find(|role| role.as_str() == name);
         let is_known = role.is_some() || name == VOTERS && !self.roles.is_empty();
-        is_known.then_some(Part::Addresses { role, port })
+        is_known.then_some(Part::Addresses(role, list))
     }
 }
 
@@ -125,12 +134,17 @@ impl Variables<'_> {
     pub(crate) const NONE: Variables<'static> =
         Variables { settings: &[], cluster: None, read_file: &|_| None };
 
-    fn addresses(&self, role: Option<RoleName>, port: Option<u16>) -> String {
+    fn addresses(&self, role: Option<RoleName>, list: AddressList) -> String {
         let cluster = self.cluster.expect("a template with addresses is filled in for a run");
         let nodes = role.map_or(NodeSet::first_n(cluster.nodes), |role| cluster.nodes_of(role));
 
-        let port = port.map(|port| format!(":{port}")).unwrap_or_default();
-        nodes.iter().map(|node| format!("{}{port}", address_of(node))).collect::<Vec<_>>().join(",")
+        let (count, port) = match list {
+            AddressList::All => (nodes.len(), String::new()),
+            AddressList::WithPort(port) => (nodes.len(), format!(":{port}")),
+            AddressList::First => (1, String::new()),
+        };
+        let addresses = nodes.iter().take(count).map(|node| format!("{}{port}", address_of(node)));
+        addresses.collect::<Vec<_>>().join(",")
     }
 }
 
@@ -202,7 +216,7 @@ impl Template {
             Part::Text(text) => Ok(text.clone()),
             Part::Placeholder(placeholder) => Ok(value(*placeholder)),
             Part::Setting(position) => Ok(variables.settings[*position].clone()),
-            Part::Addresses { role, port } => Ok(variables.addresses(*role, *port)),
+            Part::Addresses(role, list) => Ok(variables.addresses(*role, *list)),
             Part::File(name) => {
                 (variables.read_file)(name).ok_or_else(|| MissingFile(name.clone()))
             }
@@ -264,7 +278,7 @@ impl From<Template> for Pattern {
                 Part::Text(text) => {
                     gaps.extend(text.split('*').map(|text| (capture.take(), text.to_owned())))
                 }
-                Part::Setting(_) | Part::File(_) | Part::Addresses { .. } => {
+                Part::Setting(_) | Part::File(_) | Part::Addresses(..) => {
                     unreachable!("a pattern has no variables")
                 }
             }

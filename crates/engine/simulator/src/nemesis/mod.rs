@@ -145,9 +145,10 @@ impl Injector<'_, '_> {
     }
 
     /// Replaces the targets `subject`, `peer`, `non-voter` and `role:NAME` with the nodes that they
-    /// stand for.
+    /// stand for. A role that is repeated stands for another of its nodes each time.
     fn name_targets(&self, fault: &mut Fault, number: FaultId, stream: &mut RngStream) {
         let mut involved = None;
+        let mut named = NodeSet::EMPTY;
         for target in fault.targets_mut() {
             let node = match *target {
                 FaultTarget::Subject | FaultTarget::Peer => {
@@ -161,11 +162,14 @@ impl Injector<'_, '_> {
                 }
                 FaultTarget::Role(role) => {
                     let nodes = self.world.scenario().cluster.nodes_of(role);
-                    let up = nodes.intersection(self.cluster.ids(SimNode::is_up));
-                    pick_one(if up.is_empty() { nodes } else { up }, stream)
+                    let free = nodes.difference(named);
+                    let up = free.intersection(self.cluster.ids(SimNode::is_up));
+                    [up, free, nodes].into_iter().find_map(|choice| pick_one(choice, stream))
                 }
                 _ => continue,
             };
+
+            named = named.union(node.into_iter().collect());
             *target = node.map_or(*target, FaultTarget::Node);
         }
     }

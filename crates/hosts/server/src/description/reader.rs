@@ -129,6 +129,10 @@ impl Reader {
             None => Template::parse("{ip}", [Ip][..].into()).expect("the template is valid"),
         };
 
+        // A role that serves the clients may be the only one to listen on the port.
+        let serving = roles.values().find(|role| role.serves_clients);
+        let port = file.port.filter(|_| serving.is_none() || sends_requests_to_voters(file));
+
         let description = Description {
             name: path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
             text: text.to_owned(),
@@ -150,7 +154,7 @@ impl Reader {
             needs_restart_after_disk_error: file.restart_after_disk_error,
             expected_exits: self.expected_exits(file),
             log: self.log(file),
-            port: file.port.map(|port| port.get()),
+            port: port.map(u16::from),
             headers: self.named(&file.headers, &[], Extras::SettingsAndFiles),
             interface: self.interface(file),
             stale_reads: file.stale_reads,
@@ -175,12 +179,7 @@ impl Reader {
 
         // Operations go to the nodes that serve the clients, and all other requests to the voters.
         let serving = description.roles.values().find(|role| role.serves_clients);
-        let actions =
-            [&file.init, &file.on_start, &file.ready, &file.digest, &file.workload, &file.check];
-        let mut actions = actions.into_iter().flatten().chain(file.tasks.values());
-        let needs_port = actions.any(|action| action.request.is_some())
-            || file.add.is_some()
-            || file.members.is_some()
+        let needs_port = sends_requests_to_voters(file)
             || (file.get.is_some() || file.put.is_some())
                 && serving.is_none_or(|role| role.port.is_none());
         if needs_port && file.port.is_none() {
@@ -769,4 +768,12 @@ fn options(settings: &[Setting]) -> &'static [OptionSpec] {
         OptionSpec::new(setting.name.clone().leak(), about, kind, 1)
     });
     KernelOptions::SPECS.iter().copied().chain(own).collect::<Vec<_>>().leak()
+}
+
+/// Returns `true` if a description has HTTP requests other than the clients' operations.
+fn sends_requests_to_voters(file: &DescriptionFile) -> bool {
+    let actions =
+        [&file.init, &file.on_start, &file.ready, &file.digest, &file.workload, &file.check];
+    let mut actions = actions.into_iter().flatten().chain(file.tasks.values());
+    actions.any(|action| action.request.is_some()) || file.add.is_some() || file.members.is_some()
 }

@@ -31,10 +31,11 @@ fn crashed_nodes(run: &Run) -> Vec<NodeId> {
 
 #[test]
 fn clients_use_the_serving_role_and_commands_know_its_addresses() {
-    let server = tried(&with_proxies(&format!("echo {{voters:80}} {{proxy}}; {PROXY}")));
+    let server =
+        tried(&with_proxies(&format!("echo {{voters:80}} {{proxy}} {{proxy:first}}; {PROXY}")));
     let run = run(&server, 1, "", &[("workload.roam", "1")]);
     assert_eq!(run.report.verdict, Verdict::Pass);
-    assert_eq!(run.other_logs[0].1, "127.0.0.11:80 127.0.0.12,127.0.0.13");
+    assert_eq!(run.other_logs[0].1, "127.0.0.11:80 127.0.0.12,127.0.0.13 127.0.0.12");
 
     let mut asked = BTreeSet::new();
     let mut roles = BTreeSet::new();
@@ -74,6 +75,37 @@ fn fault_can_target_a_role_and_followers_are_voters() {
     let victims: BTreeSet<NodeId> = (1..=6).flat_map(|seed| crash(seed, "role:proxy")).collect();
     assert_eq!(victims, [2, 3].into());
     assert_eq!(crash(1, "follower"), [0; 0]);
+}
+
+#[test]
+fn repeated_role_selects_another_node() {
+    let server = tried(&with_proxies(PROXY));
+    let groups = "[['role:proxy', 'role:proxy'], ['rest']]";
+    let fault =
+        format!("fault = [{{ partition = {{ at = '0s', for = '1ms', groups = {groups} }} }}]");
+
+    for seed in 1..=6 {
+        let run = run(&server, seed, &fault, &[("cluster.roles.proxy", "2")]);
+        let first_group = run.events.iter().find_map(|event| match event {
+            EventKind::FaultStart { detail, .. } => Some(detail.groups[0]),
+            _ => None,
+        });
+        assert_eq!(first_group, Some([2, 3].into_iter().collect()));
+    }
+}
+
+#[test]
+fn only_the_serving_role_must_listen_on_the_port() {
+    let mut text = with_proxies("exec $0 rename").replace("nodes = 2", "nodes = 1");
+    let command = text.lines().find(|line| line.starts_with("command")).unwrap();
+    text = text.replacen(
+        command,
+        "command = ['sh', '-c', 'echo leading in term 1; exec sleep 9999']",
+        1,
+    );
+
+    let server = tried(&text.replace("log = {", "stale-reads = true\nlog = { ready = 'leading',"));
+    assert_eq!(run(&server, 1, "", &[]).report.verdict, Verdict::Pass);
 }
 
 #[test]

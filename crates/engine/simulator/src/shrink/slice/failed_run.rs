@@ -111,6 +111,18 @@ impl FailedRun {
         Some(run)
     }
 
+    /// Returns the initial nodes to which the clients send their operations.
+    pub(super) fn serving_nodes(&self) -> NodeSet {
+        let cluster = &self.scenario.cluster;
+        let role = self.operations.iter().find_map(|operation| cluster.role_of(operation.node));
+        role.map_or(NodeSet::first_n(cluster.nodes), |role| cluster.nodes_of(role))
+    }
+
+    /// Returns `false` for the nodes of the roles that don't vote.
+    pub(super) fn may_vote(&self, node: NodeId) -> bool {
+        self.scenario.cluster.role_of(node).is_none()
+    }
+
     pub(super) fn cited(&self) -> impl Iterator<Item = &Operation> + Clone {
         self.operations.iter().filter(|operation| operation.is_cited)
     }

@@ -139,7 +139,8 @@ impl Recipe {
         let changes_members = |fault: &ScriptedFault| {
             [FaultKind::Membership, FaultKind::Reconfigure].contains(&fault.fault.kind())
         };
-        if !scenario.faults.iter().any(changes_members) {
+        // The nodes of other roles are numbered after the spares.
+        if scenario.cluster.roles.is_empty() && !scenario.faults.iter().any(changes_members) {
             scenario.cluster.spares = 0;
         }
         if !self.keeps_settings {
@@ -214,7 +215,9 @@ impl<'a> Slice<'a> {
         let swapped = match (then, first, victim) {
             (Some((_, then)), Some((_, first)), _) => (*then, *first),
             // A server that doesn't report its leader usually starts with the first node in charge.
-            (None, _, Some(victim)) if !recipe.names_followers => (victim, 1),
+            (None, _, Some(victim)) if !recipe.names_followers && run.may_vote(victim) => {
+                (victim, 1)
+            }
             _ => (1, 1),
         };
 
@@ -255,6 +258,7 @@ impl<'a> Slice<'a> {
     /// Returns the node that takes the part of `node`.
     fn node(&self, node: NodeId) -> NodeId {
         let renamed = match self.swapped {
+            _ if !self.run.may_vote(node) => return node,
             (one, other) if node == one => other,
             (one, other) if node == other => one,
             _ => node,
@@ -282,6 +286,8 @@ impl<'a> Slice<'a> {
         let optional =
             |client, at, op| ScriptedOp { optional: true, ..ScriptedOp::new(client, at, op) };
 
+        let serving = self.run.serving_nodes();
+
         let mut script: Vec<ScriptedOp> = Vec::new();
         for operation in &self.operations {
             let at = self.times[&operation.sent_at];
@@ -292,13 +298,13 @@ impl<'a> Slice<'a> {
         // An earlier read may already show the loss, and saves all the operations of the final phases.
         if let (Some(read), Some(last)) = (&self.run.final_read, self.times.values().last()) {
             let at = last + RECOVERY_TIMEOUTS * self.run.timeout;
-            script.push(ScriptedOp { to: Some(1), ..optional(1, at, read.clone()) });
+            script.push(ScriptedOp { to: serving.iter().next(), ..optional(1, at, read.clone()) });
         }
 
         // Another seed elects another leader, so the last read goes to every node.
         if let Some(read) = script.last().filter(|last| last.op.is_read()).cloned() {
             let clients = script.iter().map(|op| op.client).max().unwrap_or(0);
-            let others = (1..=self.run.scenario.cluster.nodes).filter(|id| Some(*id) != read.to);
+            let others = serving.iter().filter(|id| Some(*id) != read.to);
             for (client, node) in (clients + 1..).zip(others) {
                 script.push(ScriptedOp { client, to: Some(node), ..read.clone() });
             }
@@ -353,10 +359,11 @@ impl<'a> Slice<'a> {
 
         let is_hit_again =
             self.faults.iter().filter(|own| sole_victim(own) == Some(victim)).count() > 1;
-        let has_roles = leader != 0 && self.run.scenario.cluster.nodes > 1;
-        if has_roles && victim == leader {
+        let has_office =
+            leader != 0 && self.run.scenario.cluster.nodes > 1 && self.run.may_vote(victim);
+        if has_office && victim == leader {
             FaultTarget::Leader
-        } else if has_roles && !is_hit_again && !self.recipe.names_followers {
+        } else if has_office && !is_hit_again && !self.recipe.names_followers {
             FaultTarget::Follower
         } else {
             FaultTarget::Node(self.node(victim))
