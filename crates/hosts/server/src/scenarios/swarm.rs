@@ -4,6 +4,8 @@
 //! occur by chance. Each seed therefore draws a *theme*, which selects a few faults that belong
 //! together, and a cluster and workload that suit them.
 
+use std::iter;
+
 use squall_scenario::format_duration;
 use squall_system::options::{MILLISECOND, SECOND};
 use squall_system::{Capabilities, Nanos};
@@ -29,6 +31,21 @@ const LONG_DURATION: u64 = 32;
 /// the final crash of the leader, which would often replace the damaged node.
 const DAMAGE_DURATION: u64 = 26;
 
+/// The length of the burst of requests in the busy theme, and the pause between a client's operations.
+/// Requests overlap because of the hardware's latencies, so neither is stretched.
+const BUSY_DURATION: Nanos = 2 * SECOND;
+const BUSY_THINK: Nanos = 2 * MILLISECOND;
+
+/// The length of the fault phase of the theme with an operator's procedures, in the unit of long
+/// outages.
+const MAINTENANCE_DURATION: u64 = 26;
+
+/// The length of the fault phase of the theme with a long stall, in the unit of long outages.
+const STALL_DURATION: u64 = 18;
+
+/// How much more often a variant is drawn than one with a first start or with file damage.
+const COMMON_WEIGHT: usize = 3;
+
 /// The number of steps into which the formation of the cluster is divided, to time crashes.
 const FORMATION_STEPS: u64 = 12;
 
@@ -39,7 +56,7 @@ const RISKY_WEIGHT: usize = 4;
 /// undoes a new file altogether, and only sometimes leaves a partial one.
 const STEP_REPETITIONS: i64 = 3;
 
-/// One of the equally likely kinds of seed.
+/// A kind of seed.
 #[derive(Clone, Copy)]
 struct Variant {
     theme: &'static str,
@@ -55,8 +72,11 @@ const PAUSES: &str = "pauses";
 const FIRST_START: &str = "first-start";
 const DAMAGE: &str = "damage";
 const LONG_OUTAGES: &str = "long-outages";
+const BUSY: &str = "busy";
+const MAINTENANCE: &str = "maintenance";
+const STALLS: &str = "stalls";
 
-const VARIANTS: [Variant; 17] = [
+const VARIANTS: [Variant; 22] = [
     Variant { theme: "mixed", nodes: 3, keys: 1, share: "0.6" },
     Variant { theme: "mixed", nodes: 3, keys: 3, share: "1" },
     Variant { theme: "mixed", nodes: 3, keys: 3, share: "0.3" },
@@ -74,6 +94,11 @@ const VARIANTS: [Variant; 17] = [
     Variant { theme: DAMAGE, nodes: 3, keys: 100, share: "1" },
     Variant { theme: DAMAGE, nodes: 3, keys: 100, share: "1" },
     Variant { theme: LONG_OUTAGES, nodes: 3, keys: 3, share: "1" },
+    Variant { theme: BUSY, nodes: 3, keys: 1, share: "1" },
+    Variant { theme: BUSY, nodes: 3, keys: 2, share: "1" },
+    Variant { theme: MAINTENANCE, nodes: 3, keys: 3, share: "1" },
+    Variant { theme: MAINTENANCE, nodes: 3, keys: 12, share: "1" },
+    Variant { theme: STALLS, nodes: 3, keys: 3, share: "1" },
 ];
 
 pub(super) fn build(description: &Description, findings: &Findings) -> Table {
@@ -87,6 +112,8 @@ pub(super) fn build(description: &Description, findings: &Findings) -> Table {
     append(&mut scenario, "swarm", [pause_entry(findings)]);
     append(&mut scenario, "swarm", damage_entries(findings));
     append(&mut scenario, "swarm", long_outage_entries(findings));
+    append(&mut scenario, "swarm", maintenance_entries(description, findings));
+    append(&mut scenario, "swarm", [stall_entry(findings)]);
 
     let variants = variants(description);
     let has_membership = description.capabilities().membership && !description.is_single_node;
@@ -99,7 +126,10 @@ pub(super) fn build(description: &Description, findings: &Findings) -> Table {
     list(&mut scenario, "swarm")
         .retain(|entry| entry.as_table().into_iter().flatten().all(is_used));
 
-    let choices = variants.iter().map(|variant| variant.options(description, findings));
+    let choices = variants.iter().flat_map(|variant| iter::repeat_n(variant, variant.weight()));
+    let choices = choices.zip([false, true].into_iter().cycle());
+    let choices =
+        choices.map(|(variant, is_patient)| variant.options(description, findings, is_patient));
     append(&mut scenario, "draw", [transpose(choices)]);
 
     let settings = description.settings.iter().filter(|setting| setting.alternatives.len() > 1);
@@ -143,19 +173,33 @@ fn variants(description: &Description) -> Vec<Variant> {
 }
 
 impl Variant {
-    /// Returns the variant's options by their paths.
-    fn options(&self, description: &Description, findings: &Findings) -> Table {
+    fn weight(&self) -> usize {
+        if [FIRST_START, DAMAGE].contains(&self.theme) { 1 } else { COMMON_WEIGHT }
+    }
+
+    /// Returns the variant's options by their paths. Only a patient client sees how a node responds
+    /// after a pause or an election.
+    fn options(&self, description: &Description, findings: &Findings, is_patient: bool) -> Table {
         let Variant { theme, nodes, keys, share } = *self;
 
         let scaled = |duration| stretched(duration, findings.timescale);
+        let unit = outage_unit(findings);
         let (duration, think) = match theme {
             FIRST_START => (findings.timescale, scaled(THINK)),
-            LONG_OUTAGES => (LONG_DURATION * outage_unit(findings), outage_unit(findings)),
+            LONG_OUTAGES => (LONG_DURATION * unit, unit),
+            STALLS => (STALL_DURATION * unit, unit / 2),
+            MAINTENANCE => (MAINTENANCE_DURATION * unit, unit / 2),
+            BUSY => (BUSY_DURATION, BUSY_THINK),
             DAMAGE => (DAMAGE_DURATION * findings.timescale, findings.timescale),
             _ => (scaled(DURATION), scaled(THINK)),
         };
         let duration = format_duration(findings.formation + duration);
         let think = format_duration(think);
+
+        let (clients, timeouts) = if is_patient { (6, [1500, 1500]) } else { (3, [400, 800]) };
+        let clients = if theme == BUSY { 12 } else { clients };
+        let [attempt_timeout, op_timeout] =
+            timeouts.map(|millis| format_duration(scaled(millis * MILLISECOND)));
 
         let mut mix = match keys {
             1 => toml! { get = 75 put = 25 },
@@ -172,7 +216,10 @@ impl Variant {
         toml! {
             theme = theme
             "cluster.nodes" = nodes
+            "cluster.clients" = clients
             "limits.duration" = duration
+            "workload.attempt-timeout" = attempt_timeout
+            "workload.op-timeout" = op_timeout
             "workload.keys" = keys
             "workload.mix" = mix
             "workload.pace" = { closed = { think = think } }
@@ -203,6 +250,19 @@ fn aimed_entries(description: &Description) -> Vec<Table> {
         .map(|name| format!("k:app.sometimes \"reaches the coverage point {name}\""))
         .collect();
     if !lines.is_empty() {
+        for name in description.actions.tasks.keys().cloned() {
+            let lines = lines.clone();
+            entries.push(toml! {
+                [task]
+                themes = "aimed"
+                on = 0.7
+                every = ["100ms", "400ms"]
+                name = name
+                target = "subject"
+                when = lines
+            });
+        }
+
         let crash_lines = lines.clone();
         entries.push(toml! {
             [crash]
@@ -275,7 +335,7 @@ fn first_start_entries(description: &Description, findings: &Findings) -> Vec<Ta
             if is_risky.iter().any(|kind| step.starts_with(kind)) { RISKY_WEIGHT } else { 1 }
         };
         let steps = findings.first_start_steps.iter();
-        let steps = steps.flat_map(|step| std::iter::repeat_n(step, weight(step)));
+        let steps = steps.flat_map(|step| iter::repeat_n(step, weight(step)));
 
         let trigger = |step| {
             let event = format!("{step} node:n{node}");
@@ -420,6 +480,77 @@ fn long_outage_entries(findings: &Findings) -> Vec<Table> {
             how = ["power", "kill", "stop"]
         },
     ]
+}
+
+/// Returns the entries that do what an operator does to a healthy cluster: change the members twice,
+/// run each task, and restart every node in turn.
+fn maintenance_entries(description: &Description, findings: &Findings) -> Vec<Table> {
+    let units = |count| format_duration(count * outage_unit(findings));
+    let formed = |count| toml! { event = "k:cluster.formed" after = (units(count)) };
+
+    // A server may refuse a change until its peers have been connected for several seconds.
+    let mut entries = Vec::from([6, 14].map(|at| {
+        toml! {
+            [membership]
+            themes = MAINTENANCE
+            limit = 1
+            when = (formed(at))
+            for = (units(4))
+            kind = ["add", "add", "remove", "remove-leader"]
+            voters = [2, 4]
+        }
+    }));
+
+    // The node must recover the new configuration before a snapshot has come to include it.
+    entries.push(toml! {
+        [crash]
+        themes = MAINTENANCE
+        on = 0.7
+        limit = 2
+        when = { event = "k:admin.ok", after = "100ms" }
+        for = ["10ms", "200ms"]
+        target = "any"
+        how = "stop"
+    });
+
+    entries.extend(description.actions.tasks.keys().cloned().map(|name| {
+        toml! {
+            [task]
+            themes = MAINTENANCE
+            every = (units(5))
+            name = name
+            target = ["leader", "any"]
+        }
+    }));
+
+    entries.extend((1..=description.usual_nodes()).map(|node| {
+        toml! {
+            [crash]
+            themes = MAINTENANCE
+            limit = 1
+            when = (formed(17 + 2 * node))
+            for = ["10ms", "200ms"]
+            target = (format!("n{node}"))
+            how = "stop"
+        }
+    }));
+    entries
+}
+
+/// Returns the entry that stalls a disk for longer than most leases and sessions last.
+fn stall_entry(findings: &Findings) -> Table {
+    let units = |count| format_duration(count * outage_unit(findings));
+    let formed = toml! { event = "k:cluster.formed" after = (units(2)) };
+    let duration = vec![units(6), units(14)];
+    toml! {
+        [disk]
+        themes = STALLS
+        limit = 1
+        when = formed
+        for = duration
+        target = ["leader", "leader", "any"]
+        what = "stall"
+    }
 }
 
 fn list<'a>(scenario: &'a mut Table, key: &str) -> &'a mut Vec<Value> {

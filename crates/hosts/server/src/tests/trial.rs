@@ -268,6 +268,26 @@ fn swarm_draws_the_themes_and_settings_that_the_description_allows() {
 }
 
 #[test]
+fn swarm_has_load_and_procedures_and_few_first_starts() {
+    let text = cluster().replace("log = {", "log = { events = { saving = 'saving' },")
+        + "tasks.compact.request = 'PUT /compact'\n";
+    let text = load(&text).unwrap().adapt_scenario("swarm", "");
+    let scenario = squall_scenario::parse_scenario("swarm.toml", &text, &[]).unwrap();
+
+    let plans: Vec<_> = (0..600).map(|seed| build_plan(&scenario, seed)).collect();
+    let of = |theme| plans.iter().filter(move |plan| plan.scenario.theme.as_deref() == Some(theme));
+    let faults = |theme| format!("{:?}", of(theme).map(|plan| &plan.faults).collect::<Vec<_>>());
+
+    assert!(of("first-start").count() + of("damage").count() <= plans.len() / 10);
+    assert_eq!(of("busy").map(|plan| plan.scenario.cluster.clients).min(), Some(12));
+    assert!(faults("stalls").contains("Stall"));
+    assert!((1..=3).all(|node| faults("maintenance").contains(&format!("target: Node({node})"))));
+
+    let mut aimed = of("aimed").flat_map(|plan| &plan.faults);
+    assert!(aimed.any(|own| own.fault.kind().to_string() == "task" && own.when.is_some()));
+}
+
+#[test]
 fn port_that_answers_with_tls_is_named() {
     let error =
         |mode| trial_error(&format!("single-node = true\n{}", description(&["hang-up", mode])));
