@@ -161,6 +161,10 @@ impl Simulator<'_> {
                     client.require(&mut self.world, true, [final_write_read(workload, 1)].into());
                 }
                 self.repeat_worst_failure();
+
+                self.restart_wait();
+                self.world.phases.progress_at -= self.probe.spent_patience;
+                return;
             }
             Phase::Probe => {
                 if let Some(diagnosis) = self.probe.diagnosis.take() {

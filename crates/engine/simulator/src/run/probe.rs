@@ -67,6 +67,10 @@ pub(super) struct Probe {
     suspicions: usize,
     /// Whether the latest check found a suspicious outage, and left it time to end by itself.
     is_postponed: bool,
+    /// The time at which the latest postponed outage became suspicious.
+    postponed_at: Nanos,
+    /// The part of the wait for the probe's first operation that the postponement has used up.
+    pub(super) spent_patience: Nanos,
     pub(super) trial: Option<Trial>,
     /// Whether the probe's client has started.
     pub(super) is_requesting: bool,
@@ -124,6 +128,9 @@ impl Simulator<'_> {
         let is_expiring = self.injector().take_expiring_request(now + LIVENESS_CHECK_INTERVAL);
         let is_suspicious = (outage.is_some() || is_expiring) && self.has_intact_quorum();
 
+        if !self.probe.is_postponed {
+            self.probe.postponed_at = now;
+        }
         self.probe.is_postponed =
             is_suspicious && outage.is_some_and(|outage| self.can_postpone_probe(outage));
         if self.probe.is_postponed {
@@ -159,7 +166,8 @@ impl Simulator<'_> {
             .any(|fault| matches!(fault.kind, Admin | Clog | CrashLoop | Disk))
             || self.cluster.iter().any(|node| node.crashes.armed().is_some() || node.is_stopping());
 
-        let limit = self.next_suspicious_outage().saturating_add(self.patience());
+        // The other half of the patience is for a cluster that only recovers without its load.
+        let limit = self.next_suspicious_outage().saturating_add(self.patience() / 2);
         self.world.has_operator() && !is_unpredictable && outage.duration < limit
     }
 
@@ -215,7 +223,16 @@ impl Simulator<'_> {
     fn probe_suspicion(&mut self) {
         self.injector().suspend_requests();
         self.probe.retired = self.retired_nodes();
+        self.probe.spent_patience = self.ideal_postponement();
         self.begin_probe(self.pick_probed_nodes());
+    }
+
+    /// Returns how long a postponed outage has already gone on under ideal conditions.
+    fn ideal_postponement(&self) -> Nanos {
+        let is_ideal = self.shortfalls().is_empty()
+            && self.healthy_nodes() == NodeSet::first_n(self.cluster.len());
+        let start = self.probe.postponed_at.max(self.probe.faults_until);
+        if is_ideal { self.world.now().saturating_sub(start) } else { 0 }
     }
 
     /// Reports an outage that ended under ideal conditions. Only the first one is described.

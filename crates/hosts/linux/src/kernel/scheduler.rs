@@ -368,7 +368,7 @@ impl Kernel {
                     }
 
                     let result = self.handle(call);
-                    let has_failed = matches!(result, Err(Break::Errno(_)));
+                    let has_failed = matches!(result, Err(Break::Errno(_) | Break::Free(_)));
                     self.meter.count_stop(metered_name(number), has_failed);
                     if POLLS.contains(&number) || matches!(result, Err(Break::Errno(libc::EAGAIN)))
                     {

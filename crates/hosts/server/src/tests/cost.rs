@@ -52,6 +52,10 @@ fn run_with_outage(seconds: &str, faults: &str) -> Run {
         ("limits.duration", "3s"),
         ("limits.available-within", "1s"),
         ("limits.settle", "4s"),
+        // These conditions are already ideal.
+        ("disk.sync", "1ms"),
+        ("net.delay", "1ms"),
+        ("workload.op-timeout", "500ms"),
         ("workload.pace.closed.think", "50ms"),
     ];
     run(&scripted(&script, ""), 1, faults, &settings)
@@ -71,6 +75,14 @@ fn outage_is_probed_only_if_a_fault_comes_before_its_end() {
     assert_eq!(disturbed.signature(), "Pass");
     assert!(disturbed.phases().contains(&"repeats"), "{:?}", disturbed.cost);
     assert_eq!(disturbed.starts("server-fixture"), 3);
+}
+
+#[test]
+fn postponing_a_probe_does_not_extend_the_limit() {
+    // The outage ends more than `limits.settle` after it became suspicious, but less than that after
+    // the fault phase.
+    let signature = run_with_outage("6.2", "").signature();
+    assert!(signature.starts_with("liveness/"), "{signature}");
 }
 
 #[test]
