@@ -240,6 +240,16 @@ fn sweep_explains_failures_without_running_each_of_them_twice() {
 }
 
 #[test]
+fn sweep_says_what_never_happened() {
+    let tmp = directory("server-never", |text| text);
+    let sweep = "sweep s.toml --sut server:raftkv.toml --seeds 1..2 --verify none -v";
+    let output = crate::sweep::run(&tmp, sweep).stdout;
+
+    // The scenario changes the members.
+    assert!(output.contains("never happened: task (see `tasks`), full disk"), "{output}");
+}
+
+#[test]
 fn failure_shrinks_to_a_slice_that_fails_for_most_seeds() {
     let tmp = with_stale_reads("server-slice");
     let run =

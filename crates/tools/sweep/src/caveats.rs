@@ -130,6 +130,27 @@ pub(crate) fn with_excuses(summary: &SweepSummary, is_verbose: bool) -> Vec<Cave
     lists.chain(of_sweep(summary, is_verbose)).collect()
 }
 
+/// Returns the situations of production that no run of a server's sweep was in.
+pub(crate) fn never_happened(summary: &SweepSummary) -> Vec<String> {
+    let is_counted = |counter| tables::counter_total(summary, counter) > 0;
+    let has_struck = |kind| {
+        let mut runs = summary.scenarios.iter().filter_map(|scenario| scenario.faults.get(kind));
+        runs.any(|runs| *runs > 0)
+    };
+
+    let situations = [
+        ("membership change (see `add`)", is_counted("admin-done")),
+        ("task (see `tasks`)", has_struck("task")),
+        ("full disk", is_counted("disk-full")),
+        ("disk error", is_counted("disk-io-error")),
+        ("disk stall", is_counted("disk-stall")),
+        ("torn write", is_counted("torn-writes")),
+        ("flipped bit (see `faults`)", is_counted("disk-bit-rot")),
+    ];
+    let missing = situations.into_iter().filter(|(_, has_happened)| !has_happened);
+    missing.map(|(name, _)| name.to_owned()).collect()
+}
+
 /// Returns the caveats of a sweep, most important first.
 pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> {
     let scenarios = || summary.scenarios.iter();
@@ -142,6 +163,7 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     caveats.extend(Caveat::list(label, broad.map(|entry| &entry.name)));
     let unmatched = summary.known.iter().filter(|entry| entry.runs == 0);
     caveats.extend(Caveat::list("known, but never matched", unmatched.map(|entry| &entry.name)));
+    caveats.extend(Caveat::list("never happened", &summary.never_happened));
     let expected =
         summary.signatures.iter().filter(|group| group.expected && group.known.is_none());
     caveats.extend(Caveat::list("expected failures", expected.map(|group| &group.sig)));

@@ -12,6 +12,7 @@ use squall_scenario::{
 };
 use squall_trace::{CoveragePoint, Histogram};
 
+use crate::caveats;
 use crate::format::format_thousands;
 use crate::plan::{ChunkSpec, PlannedScenario, SWEEP_FORMAT_VERSION, Seeds, SweepPlan};
 use crate::record::{ChunkFooter, ChunkRecord, FindingVerdict, SeedFinding, add_digests};
@@ -122,9 +123,13 @@ fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus
         signatures: group_failures(plan, &findings, &expectations),
         unknowns: group_inconclusive(plan, &findings),
         nondeterminism: nondeterminism(set, requested, &findings),
+        never_happened: Vec::new(),
         chunks,
         scenarios,
     };
+    if plan.tests_server() {
+        summary.never_happened = caveats::never_happened(&summary);
+    }
     summary.conclusion = summary.conclude();
     summary
 }

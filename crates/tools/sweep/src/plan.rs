@@ -333,6 +333,12 @@ impl SweepPlan {
         self.scenarios.iter().any(|planned| planned.program.is_some())
     }
 
+    /// Returns `true` if the plan tests an unmodified server.
+    pub(crate) fn tests_server(&self) -> bool {
+        let mut systems = self.scenarios.iter().filter_map(|one| one.scenario["sut"].as_str());
+        systems.any(|system| system.starts_with("server:"))
+    }
+
     /// Returns the number of chunks per scenario.
     fn chunks_per_scenario(&self) -> u64 {
         self.seeds.count().div_ceil(self.chunk)

@@ -108,6 +108,10 @@ pub struct SweepSummary {
     pub unknowns: Vec<InconclusiveGroup>,
     /// The runs and chunks that produced different results when repeated.
     pub nondeterminism: Vec<NondeterministicRun>,
+    /// The situations of production that no run of a server was in. Each names the keys of the
+    /// description that it needs, if there are any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub never_happened: Vec<String>,
     /// The results of each scenario.
     pub scenarios: Vec<ScenarioSummary>,
 }
