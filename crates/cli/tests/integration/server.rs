@@ -246,7 +246,7 @@ fn sweep_says_what_never_happened() {
     let output = crate::sweep::run(&tmp, sweep).stdout;
 
     // The scenario changes the members.
-    assert!(output.contains("never happened: task (see `tasks`), full disk"), "{output}");
+    assert!(output.contains("never happened: upgrade (see `previous-command`), task"), "{output}");
 }
 
 #[test]

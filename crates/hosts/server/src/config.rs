@@ -28,6 +28,8 @@ pub(crate) struct Config {
     pub(crate) options: KernelOptions,
     /// The chosen alternative of each setting.
     pub(crate) settings: Vec<String>,
+    /// Whether the voters start on the previous release, because the plan upgrades one of them.
+    pub(crate) starts_on_previous: bool,
     pub(crate) kept_data: Option<PathBuf>,
     /// Whether the nodes keep a record of their processes, from which core files can be written.
     pub(crate) writes_cores: bool,

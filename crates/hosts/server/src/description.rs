@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use squall_scenario::{ClusterOptions, RoleName};
+use squall_system::options::OptionValue;
 use squall_system::{Capabilities, Nanos, NodeId, NodeSet, OptionSpec, Role};
 
 use crate::Error;
@@ -35,6 +36,8 @@ pub(crate) struct Description {
     pub(crate) programs: Vec<PathBuf>,
 
     pub(crate) start: Start,
+    /// The commands of the previous release, if the description names one.
+    pub(crate) previous_start: Option<Start>,
     pub(crate) roles: BTreeMap<RoleName, NodeRole>,
     /// The ID of the simulated user.
     pub(crate) user: u32,
@@ -89,6 +92,16 @@ pub(crate) struct NodeRole {
 pub(crate) struct Setting {
     pub(crate) name: String,
     pub(crate) alternatives: Vec<String>,
+}
+
+impl Setting {
+    /// Returns the alternative at a `position` from 1, or `None` if there is no such alternative.
+    pub(crate) fn alternative(&self, position: Option<OptionValue>) -> Option<&String> {
+        match position? {
+            OptionValue::Int(position @ 1..) => self.alternatives.get(position as usize - 1),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Clone, Default)]

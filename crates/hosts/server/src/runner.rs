@@ -24,6 +24,7 @@ pub(crate) use squall_linux::can_fix_addresses;
 use squall_scenario::Plan;
 use squall_simulator::operator::Operator;
 use squall_simulator::{RunReport, run_with_operator};
+use squall_system::ConfigOverrides;
 use squall_trace::Event;
 use squall_trace::text::format_event_line;
 
@@ -31,7 +32,7 @@ use crate::config::Config;
 use crate::core_file::{CoreError, CoreFile};
 use crate::cost::Cost;
 use deployment::Deployment;
-use node::ServerNode;
+use node::{NodeConfig, ServerNode};
 use operator::OperatorMachine;
 use stopwatch::Stopwatch;
 
@@ -101,7 +102,10 @@ fn run_at(
         let meter = stopwatch.borrow_mut().begin_simulation();
         let operator = OperatorMachine::new(config.clone(), context, meter);
         deployment.replace(Rc::downgrade(&operator.deployment()));
-        (operator.deployment(), Box::new(operator) as Box<dyn Operator<_>>)
+
+        let overrides = ConfigOverrides::default();
+        let node_config = NodeConfig { deployment: operator.deployment(), overrides };
+        (node_config, Box::new(operator) as Box<dyn Operator<_>>)
     };
 
     let report = run_with_operator::<ServerNode>(plan, config.contract, deploy, &mut |event| {

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use squall_scenario::{ClusterOptions, Fault, FaultDistribution, Plan, Scenario};
 use squall_simulator::{RunReport, UnsupportedFeature};
-use squall_system::options::{OptionValue, SECOND};
+use squall_system::options::SECOND;
 use squall_system::{
-    Contract, CrashModel, LinkContract, Nanos, NodeSet, PortableSettings, RestartContract,
-    SettingsSupport, Support,
+    ConfigOverrides, Contract, CrashModel, LinkContract, Nanos, NodeSet, PortableSettings,
+    RestartContract, SettingsSupport, Support,
 };
 use squall_trace::{CheckId, Event, EventKind, UnknownCause, Verdict};
 
@@ -83,6 +83,10 @@ impl Server {
             min_voters: description.min_nodes,
             needs_restart_after_disk_error: description.needs_restart_after_disk_error,
             capabilities: description.capabilities(),
+            overrides: match description.previous_start {
+                Some(_) => &[ConfigOverrides::RELEASE_KEY],
+                None => &[],
+            },
             settings: SettingsSupport {
                 election_timeout: Support::Fixed(description.election_timeout),
                 options: description.options,
@@ -164,7 +168,7 @@ impl Server {
         directory: &Path,
     ) -> Result<Vec<CoreFile>, Error> {
         let plan = self.adapt(plan);
-        let config = Config { writes_cores: true, ..self.config(&plan.scenario, None, None) };
+        let config = Config { writes_cores: true, ..self.config(&plan, None, None) };
         crate::runner::write_cores(&plan, &config, seq, directory).map_err(Error::Core)
     }
 
@@ -197,7 +201,7 @@ impl Server {
     ) -> (RunReport, Cost) {
         let plan = self.adapt(plan);
         let is_trial = survey.is_some();
-        let config = self.config(&plan.scenario, kept_data, survey);
+        let config = self.config(&plan, kept_data, survey);
 
         let mut has_faults = false;
         let (mut report, cost) = crate::runner::run(&plan, &config, &mut |event| {
@@ -246,23 +250,17 @@ impl Server {
         cluster
     }
 
-    /// Returns the configuration for one run of `scenario`.
-    fn config(
-        &self,
-        scenario: &Scenario,
-        kept_data: Option<&Path>,
-        survey: Option<Survey>,
-    ) -> Config {
+    /// Returns the configuration for one run of `plan`.
+    fn config(&self, plan: &Plan, kept_data: Option<&Path>, survey: Option<Survey>) -> Config {
         let description = &self.description;
+        let scenario = &plan.scenario;
         let cluster = self.cluster(scenario);
 
+        let upgrades = plan.faults.iter().any(|planned| {
+            matches!(&planned.fault, Fault::Restart(restart) if restart.setup.target_release() == Some(2))
+        });
         let settings = description.settings.iter().map(|setting| {
-            let chosen = match scenario.system_options.get(&setting.name) {
-                Some(OptionValue::Int(position @ 1..)) => {
-                    setting.alternatives.get(position as usize - 1)
-                }
-                _ => None,
-            };
+            let chosen = setting.alternative(scenario.system_options.get(&setting.name));
             chosen.unwrap_or(&setting.alternatives[0]).clone()
         });
 
@@ -277,6 +275,7 @@ impl Server {
             faults_until: scenario.limits.duration,
             options: scenario.node_settings().options(),
             settings: settings.collect(),
+            starts_on_previous: upgrades && description.previous_start.is_some(),
             kept_data: kept_data.map(Path::to_owned),
             writes_cores: false,
             survey,

@@ -7,6 +7,7 @@ mod operator;
 mod roles;
 mod storage;
 mod trial;
+mod upgrades;
 
 use std::collections::BTreeSet;
 use std::fs;

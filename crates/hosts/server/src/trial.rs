@@ -142,6 +142,7 @@ impl Trial<'_> {
         self.step("stopping the nodes").stop_gracefully();
         self.step("adding and removing a node").change_members()?;
         self.step("trying other cluster sizes and settings").start_variants()?;
+        self.step("starting the previous release").start_previous_release()?;
 
         let usage = self.survey.borrow();
         self.findings.usual_alarms = Some(usage.alarms.clone());
@@ -665,6 +666,19 @@ impl Trial<'_> {
             self.start_variant(&scenario, &context)?;
         }
         Ok(())
+    }
+
+    /// Checks that the previous release works. A failure of the upgrade is for the sweep to report, so
+    /// this one never happens.
+    fn start_previous_release(&mut self) -> Result<(), Problem> {
+        if self.description.previous_start.is_none() {
+            return Ok(());
+        }
+
+        let upgrade = "{ optional = true, restart = { when = { event = 'k:cluster.formed', \
+                       after = '60m' }, for = '1ms', node = 'n1', setup = { release = 2 } } }";
+        let scenario = self.scenario(MILLISECOND, upgrade);
+        self.start_variant(&scenario, "the server works, but not with `previous-command`")
     }
 
     fn start_variant(&mut self, scenario: &Scenario, context: &str) -> Result<(), Problem> {

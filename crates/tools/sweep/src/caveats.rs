@@ -140,6 +140,7 @@ pub(crate) fn never_happened(summary: &SweepSummary) -> Vec<String> {
 
     let situations = [
         ("membership change (see `add`)", is_counted("admin-done")),
+        ("upgrade (see `previous-command`)", has_struck("restart")),
         ("task (see `tasks`)", has_struck("task")),
         ("full disk", is_counted("disk-full")),
         ("disk error", is_counted("disk-io-error")),

@@ -105,6 +105,9 @@ pub(super) struct DescriptionFile {
     /// it contains a slash. The arguments may contain {id}, {ip}, {nodes}, {cluster}, {here} and
     /// the names of `settings`.
     pub(super) command: Vec<Text>,
+    /// The replacement for `command` that runs the previous release, from which some seeds upgrade.
+    /// A program without arguments gets those of `command`.
+    pub(super) previous_command: Option<Vec<Text>>,
     /// Additional arguments for n1, which starts the cluster. With this key, even if it is empty,
     /// all other nodes join.
     pub(super) first: Option<Vec<Text>>,

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Diagnostic, Diagnostics, RoleName};
 use squall_system::options::{MILLISECOND, OptionKind, Options as _, SECOND};
-use squall_system::{Capabilities, Nanos, OptionSpec, PortableSettings, Role, SystemOptions as _};
+use squall_system::{
+    Capabilities, ConfigOverrides, Nanos, OptionSpec, PortableSettings, Role, SystemOptions as _,
+};
 
 use super::file::{
     ActionTable, Alternative, ClientTable, DescriptionFile, ExpectedExit, ExpectedExitList,
@@ -129,6 +131,10 @@ impl Reader {
             None => Template::parse("{ip}", [Ip][..].into()).expect("the template is valid"),
         };
 
+        let command = self.command(&file.command, &NODE_PLACEHOLDERS, Extras::Settings);
+        let previous_start = self.previous_start(file, &command);
+        let start = self.start(file, &command);
+
         // A role that serves the clients may be the only one to listen on the port.
         let serving = roles.values().find(|role| role.serves_clients);
         let port = file.port.filter(|_| serving.is_none() || sends_requests_to_voters(file));
@@ -137,7 +143,8 @@ impl Reader {
             name: path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
             text: text.to_owned(),
             directory: self.directory.clone(),
-            start: self.start(file),
+            start,
+            previous_start,
             roles,
             user: file.user.id(),
             environment: self.named(&file.env, &NODE_PLACEHOLDERS, Extras::Settings),
@@ -208,6 +215,7 @@ impl Reader {
         for (name, alternatives) in &file.settings {
             let span = alternatives.0.span();
             let is_taken = Placeholder::named(name).is_some()
+                || name == ConfigOverrides::RELEASE_KEY
                 || KernelOptions::SPECS.iter().any(|option| option.key == name)
                 || PortableSettings::FIELDS.iter().any(|field| field.key == name);
             if !is_name(name) || !OptionSpec::is_valid_key(name) || is_taken {
@@ -290,9 +298,21 @@ impl Reader {
             .collect()
     }
 
-    fn start(&mut self, file: &DescriptionFile) -> Start {
-        let command = self.command(&file.command, &NODE_PLACEHOLDERS, Extras::Settings);
+    fn previous_start(&mut self, file: &DescriptionFile, current: &CommandLine) -> Option<Start> {
+        let words = file.previous_command.as_ref()?;
+        let mut command = self.command(words, &NODE_PLACEHOLDERS, Extras::Settings);
+        if command.arguments.is_empty() {
+            command.arguments.clone_from(&current.arguments);
+        }
 
+        // The other keys are read again for the current release, which reports their errors.
+        let errors = self.errors.len();
+        let start = self.start(file, &command);
+        self.errors.truncate(errors);
+        Some(start)
+    }
+
+    fn start(&mut self, file: &DescriptionFile, command: &CommandLine) -> Start {
         let mut with = |arguments: &[Text]| {
             let mut command = command.clone();
             let template = |text| self.template(text, &NODE_PLACEHOLDERS, Extras::Settings);
@@ -765,7 +785,8 @@ fn options(settings: &[Setting]) -> &'static [OptionSpec] {
     let own = settings.iter().map(|setting| {
         let about = "The position of this setting's alternative in the description, from 1.";
         let kind = OptionKind::Int(1, setting.alternatives.len() as u64);
-        OptionSpec::new(setting.name.clone().leak(), about, kind, 1)
+        let option = OptionSpec::new(setting.name.clone().leak(), about, kind, 1);
+        OptionSpec { per_node: true, ..option }
     });
     KernelOptions::SPECS.iter().copied().chain(own).collect::<Vec<_>>().leak()
 }

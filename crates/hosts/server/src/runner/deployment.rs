@@ -49,6 +49,8 @@ pub(super) struct NodeRecord {
     /// Whether the server has ever performed an operation.
     pub(super) has_served: bool,
     pub(super) has_been_ready: bool,
+    /// Whether the node has last started with the previous release, or `None` before its first start.
+    is_on_previous: Option<bool>,
     /// The latest contents of each configuration file.
     pub(super) config_files: BTreeMap<String, String>,
     /// The server's processes at the end of its latest turn, and those that failed in it, if the run writes core files.
@@ -101,6 +103,18 @@ impl Deployment {
 
     pub(super) fn node(&self, id: NodeId) -> RefMut<'_, NodeRecord> {
         RefMut::map(self.nodes.borrow_mut(), |nodes| nodes.entry(id).or_default())
+    }
+
+    /// Returns `true` if a node starts with the previous release. It keeps its release unless a
+    /// restart names a `target`, and a new node gets the newest one that another node has.
+    pub(super) fn choose_previous_release(&self, id: NodeId, target: Option<u64>) -> bool {
+        let is_upgrading =
+            self.nodes.borrow().values().any(|own| own.is_on_previous == Some(false));
+        let initial = self.config.starts_on_previous && !is_upgrading;
+
+        let mut record = self.node(id);
+        let chosen = target.map(|release| release == 1).or(record.is_on_previous);
+        *record.is_on_previous.insert(chosen.unwrap_or(initial))
     }
 
     /// Ends the parked client programs, which refer to this deployment.

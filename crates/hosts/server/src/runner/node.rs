@@ -13,9 +13,9 @@ use squall_posix::net::{Network, Packet};
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
 use squall_system::{
-    AdminRequest, BootContext, ConfChange, Contract, DiskFailure, Effect, Effects, Halt,
-    HaltReason, Input, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, Op, Output, Random,
-    Refusal, Reply, Request, RequestId, Response, StartMode, System, Timer,
+    AdminRequest, BootContext, ConfChange, ConfigOverrides, Contract, DiskFailure, Effect, Effects,
+    Halt, HaltReason, Input, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, Op, Output,
+    Random, Refusal, Reply, Request, RequestId, Response, StartMode, System, Timer,
 };
 use squall_trace::{EventKind, Excuse, Exemption};
 
@@ -26,9 +26,9 @@ use super::files;
 use super::launch::Launch;
 use super::log::Log;
 use super::requests::{Answer, READINESS_READ, Requests, Wire, as_stale};
-use crate::description::{CommandLine, Interface, Subject};
+use crate::description::{CommandLine, Description, Interface, Start, Subject};
 use crate::operations::{MemberChange, escape, table_name};
-use crate::template::MissingFile;
+use crate::template::{MissingFile, Variables};
 
 /// The only timer, which is set for the earliest deadline of any thread or connection.
 const WAKE: Timer = Timer("wake");
@@ -54,10 +54,32 @@ const MAX_EXAMINED_BYTES: u64 = 16 << 20;
 const MAX_SHOWN_RESPONSE_BYTES: usize = 300;
 const MAX_SHOWN_VALUE_BYTES: usize = 40;
 
+/// A deployment, with the changes that a restart has made for one node.
+#[derive(Clone)]
+pub(super) struct NodeConfig {
+    pub(super) deployment: Rc<Deployment>,
+    pub(super) overrides: ConfigOverrides,
+}
+
+impl NodeConfig {
+    /// Returns the node's alternative of each setting.
+    fn settings(&self) -> Vec<String> {
+        let config = &self.deployment.config;
+        let settings = config.description.settings.iter().zip(&config.settings);
+        let own = settings.map(|(setting, common)| {
+            setting.alternative(self.overrides.get(&setting.name)).unwrap_or(common)
+        });
+        own.cloned().collect()
+    }
+}
+
 /// A node that runs an unmodified server binary.
 pub(super) struct ServerNode {
     deployment: Rc<Deployment>,
     id: NodeId,
+    /// This node's alternative of each setting.
+    settings: Vec<String>,
+    is_on_previous_release: bool,
     kernel: Kernel,
     log: Rc<RefCell<Log>>,
     /// The random stream that the node shares with its kernels.
@@ -111,18 +133,23 @@ enum Phase {
 }
 
 impl System for ServerNode {
-    type Config = Rc<Deployment>;
+    type Config = NodeConfig;
     type Message = Packet;
 
-    fn contract(deployment: &Rc<Deployment>) -> Contract {
-        deployment.config.contract
+    fn contract(config: &NodeConfig) -> Contract {
+        config.deployment.config.contract
+    }
+
+    fn apply_overrides(config: &NodeConfig, overrides: &ConfigOverrides) -> NodeConfig {
+        NodeConfig { overrides: overrides.clone(), ..config.clone() }
     }
 
     fn boot(
-        deployment: &Rc<Deployment>,
+        config: &NodeConfig,
         mut boot: BootContext,
         effects: &Effects<Packet>,
     ) -> Result<Self, Halt> {
+        let NodeConfig { deployment, overrides } = config;
         let is_new = !is_formatted(&effects.disk());
         let files = mount(deployment, &mut boot, effects, is_new)?;
 
@@ -154,6 +181,9 @@ impl System for ServerNode {
         let mut node = ServerNode {
             deployment: Rc::clone(deployment),
             id: boot.id,
+            settings: config.settings(),
+            is_on_previous_release: deployment
+                .choose_previous_release(boot.id, overrides.target_release()),
             kernel,
             log,
             random,
@@ -323,8 +353,16 @@ impl ServerNode {
 
     fn launch(&self, command: &CommandLine) -> Result<Launch, MissingFile> {
         let subject = Subject { node: self.id, members: self.members, seconds: 0 };
-        self.deployment
-            .with_variables(|variables| self.deployment.config.launch(command, subject, variables))
+        self.deployment.with_variables(|common| {
+            let variables = Variables { settings: &self.settings, ..common };
+            self.deployment.config.launch(command, subject, variables)
+        })
+    }
+
+    /// Returns the commands of this node's release.
+    fn commands<'a>(&self, description: &'a Description) -> &'a Start {
+        let previous = description.previous_start.as_ref().filter(|_| self.is_on_previous_release);
+        previous.unwrap_or(&description.start)
     }
 
     /// Starts one of the description's commands for this node, with its configuration files.
@@ -425,7 +463,7 @@ impl ServerNode {
             return self.start_command(&role.command);
         }
 
-        let start = &config.description.start;
+        let start = self.commands(&config.description);
         let is_empty = self.kernel.fs.is_empty(data_directory(&self.kernel.fs));
 
         let record = self.deployment.node(self.id);
@@ -487,7 +525,7 @@ impl ServerNode {
             self.members.insert(self.id);
             joining.questions = 0;
             joining.retry_at = None;
-            self.start_command(&description.start.join)?;
+            self.start_command(&self.commands(&description).join)?;
         }
 
         self.joining = Some(joining);

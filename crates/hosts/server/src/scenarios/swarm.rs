@@ -31,12 +31,15 @@ const LONG_DURATION: u64 = 32;
 /// the final crash of the leader, which would often replace the damaged node.
 const DAMAGE_DURATION: u64 = 26;
 
-/// The length of the burst of requests in the busy theme, and the pause between a client's operations.
-/// Requests overlap because of the hardware's latencies, so neither is stretched.
+/// The length of the busy theme's burst of requests. They overlap because of the hardware's
+/// latencies, so it is not stretched.
 const BUSY_DURATION: Nanos = 2 * SECOND;
-const BUSY_THINK: Nanos = 2 * MILLISECOND;
 
-/// The length of the fault phase of the theme with an operator's procedures, in the unit of long
+/// The most operations that a busy client sends in an election timeout. The burst starts early by up
+/// to that time, so this bounds its cost.
+const BUSY_RATE: u64 = 250;
+
+/// The length of the fault phase of the themes with an operator's procedures, in the unit of long
 /// outages.
 const MAINTENANCE_DURATION: u64 = 26;
 
@@ -75,8 +78,9 @@ const LONG_OUTAGES: &str = "long-outages";
 const BUSY: &str = "busy";
 const MAINTENANCE: &str = "maintenance";
 const STALLS: &str = "stalls";
+const UPGRADE: &str = "upgrade";
 
-const VARIANTS: [Variant; 22] = [
+const VARIANTS: [Variant; 25] = [
     Variant { theme: "mixed", nodes: 3, keys: 1, share: "0.6" },
     Variant { theme: "mixed", nodes: 3, keys: 3, share: "1" },
     Variant { theme: "mixed", nodes: 3, keys: 3, share: "0.3" },
@@ -99,6 +103,9 @@ const VARIANTS: [Variant; 22] = [
     Variant { theme: MAINTENANCE, nodes: 3, keys: 3, share: "1" },
     Variant { theme: MAINTENANCE, nodes: 3, keys: 12, share: "1" },
     Variant { theme: STALLS, nodes: 3, keys: 3, share: "1" },
+    Variant { theme: UPGRADE, nodes: 3, keys: 3, share: "1" },
+    Variant { theme: UPGRADE, nodes: 3, keys: 12, share: "1" },
+    Variant { theme: UPGRADE, nodes: 3, keys: 40, share: "1" },
 ];
 
 pub(super) fn build(description: &Description, findings: &Findings) -> Table {
@@ -113,10 +120,12 @@ pub(super) fn build(description: &Description, findings: &Findings) -> Table {
     append(&mut scenario, "swarm", damage_entries(findings));
     append(&mut scenario, "swarm", long_outage_entries(findings));
     append(&mut scenario, "swarm", maintenance_entries(description, findings));
+    append(&mut scenario, "swarm", upgrade_entries(description, findings));
+    append(&mut scenario, "swarm", busy_entries(description));
     append(&mut scenario, "swarm", [stall_entry(findings)]);
 
     let variants = variants(description);
-    let has_membership = description.capabilities().membership && !description.is_single_node;
+    let has_membership = has_membership(description);
     let is_used = |(kind, entry): (&String, &Value)| {
         let themes = entry.get("themes").expect("every entry has themes");
         let themes = themes.as_array().map_or(std::slice::from_ref(themes), Vec::as_slice);
@@ -149,15 +158,21 @@ pub(super) fn build(description: &Description, findings: &Findings) -> Table {
     scenario
 }
 
+fn has_membership(description: &Description) -> bool {
+    description.capabilities().membership && !description.is_single_node
+}
+
 /// Returns the variants that suit a server.
 fn variants(description: &Description) -> Vec<Variant> {
     let is_allowed = |variant: &Variant| match variant.theme {
         FIRST_START => description.allows_first_start_faults,
         DAMAGE => description.allows_damage,
+        UPGRADE => description.previous_start.is_some(),
         _ => true,
     };
     let fits = |variant: &Variant| match variant.nodes {
         1 => description.min_nodes == 1 && description.actions.workload.is_none(),
+        _ if [BUSY, UPGRADE].contains(&variant.theme) => true,
         // The other roles give a single voter peers, but nobody could take over from a damaged one.
         _ if description.is_single_node => !description.roles.is_empty() && variant.theme != DAMAGE,
         _ => true,
@@ -188,8 +203,8 @@ impl Variant {
             FIRST_START => (findings.timescale, scaled(THINK)),
             LONG_OUTAGES => (LONG_DURATION * unit, unit),
             STALLS => (STALL_DURATION * unit, unit / 2),
-            MAINTENANCE => (MAINTENANCE_DURATION * unit, unit / 2),
-            BUSY => (BUSY_DURATION, BUSY_THINK),
+            MAINTENANCE | UPGRADE => (MAINTENANCE_DURATION * unit, unit / 2),
+            BUSY => (BUSY_DURATION, (findings.timescale / BUSY_RATE).max(2 * MILLISECOND)),
             DAMAGE => (DAMAGE_DURATION * findings.timescale, findings.timescale),
             _ => (scaled(DURATION), scaled(THINK)),
         };
@@ -535,6 +550,83 @@ fn maintenance_entries(description: &Description, findings: &Findings) -> Vec<Ta
         }
     }));
     entries
+}
+
+/// Returns the entries that let the previous release build up some state, and then upgrade every node
+/// in turn. In some seeds, nodes also crash or are cut off while the releases are mixed.
+fn upgrade_entries(description: &Description, findings: &Findings) -> Vec<Table> {
+    let units = |count| format_duration(count * outage_unit(findings));
+    let formed = |count| toml! { event = "k:cluster.formed" after = (units(count)) };
+
+    let mut entries = vec![toml! {
+        [membership]
+        themes = UPGRADE
+        on = 0.5
+        limit = 1
+        when = (formed(6))
+        for = (units(3))
+        kind = ["add", "remove"]
+        voters = [2, 4]
+    }];
+
+    let nodes = description.usual_nodes() + u64::from(has_membership(description));
+    entries.extend((1..=nodes).map(|node| {
+        toml! {
+            [restart]
+            themes = UPGRADE
+            limit = 1
+            when = (formed(7 + 3 * node))
+            for = ["10ms", (units(2))]
+            target = (format!("n{node}"))
+            how = ["stop", "stop", "kill"]
+            setup = { release = 2 }
+        }
+    }));
+
+    let upgraded = toml! { event = "k:fault.end restart" after = "200ms" };
+    entries.push(toml! {
+        [crash]
+        themes = UPGRADE
+        on = 0.4
+        limit = 2
+        when = (upgraded.clone())
+        for = ["10ms", "500ms"]
+        target = ["leader", "any"]
+        how = ["power", "kill"]
+    });
+    entries.push(toml! {
+        [partition]
+        themes = UPGRADE
+        on = 0.4
+        limit = 2
+        when = upgraded
+        for = [(units(1)), (units(3))]
+        shape = ["isolate-leader", "isolate-any"]
+    });
+    entries
+}
+
+/// Returns the entries that let requests pile up at a node, and that run tasks among them.
+fn busy_entries(description: &Description) -> Vec<Table> {
+    let pause = toml! {
+        [pause]
+        themes = BUSY
+        every = ["200ms", "600ms"]
+        for = ["5ms", "40ms"]
+        target = "any"
+    };
+
+    let tasks = description.actions.tasks.keys().cloned().map(|name| {
+        toml! {
+            [task]
+            themes = BUSY
+            on = 0.5
+            every = ["300ms", "1s"]
+            name = name
+            target = ["leader", "any"]
+        }
+    });
+    tasks.chain([pause]).collect()
 }
 
 /// Returns the entry that stalls a disk for longer than most leases and sessions last.

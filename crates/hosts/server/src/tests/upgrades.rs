@@ -1,0 +1,84 @@
+//! Tests of restarts that change a node's release or settings.
+
+use super::*;
+
+/// Returns a server whose two releases log their name and a setting, and then run a shell script.
+fn with_releases(previous: &str, current: &str) -> String {
+    let command = |name, script: &str| {
+        format!("['sh', '-c', 'echo {name} {{size}}; {script}', '{}']", fixture_path())
+    };
+
+    let text = description(&["rename"]);
+    let line = text.lines().find(|line| line.starts_with("command")).unwrap();
+    let commands = format!(
+        "single-node = true\nsettings.size = ['small', 'large']\ncommand = {}\nprevious-command = {}",
+        command("new", current),
+        command("old", previous)
+    );
+    text.replacen(line, &commands, 1)
+}
+
+const SERVE: &str = "exec $0 rename";
+
+/// Runs a server that restarts with each of the `setups` in turn.
+fn run_restarts(text: &str, setups: &[&str]) -> Run {
+    let restart = |(turn, setup)| {
+        let at = 60 * turn;
+        format!(
+            "[[fault]]\nrestart = {{ at = '{at}ms', for = '1ms', node = 'n1', how = 'kill', setup = {{ {setup} }} }}\n"
+        )
+    };
+    let faults: String = (1..).zip(setups).map(restart).collect();
+    run(&load(text).unwrap(), 1, &faults, &[])
+}
+
+fn starts(setups: &[&str]) -> Vec<String> {
+    let run = run_restarts(&with_releases(SERVE, SERVE), setups);
+    assert_eq!(run.signature(), "Pass");
+    run.log.into_iter().filter(|line| line.starts_with("old") || line.starts_with("new")).collect()
+}
+
+#[test]
+fn node_starts_on_the_previous_release_only_if_it_is_upgraded() {
+    // The last start follows the final power failure.
+    assert_eq!(starts(&[]), ["new small"; 2]);
+    assert_eq!(starts(&["release = 2"]), ["old small", "new small", "new small"]);
+    assert_eq!(
+        starts(&["release = 2", "release = 1"])[1..],
+        ["new small", "old small", "old small"]
+    );
+}
+
+#[test]
+fn restart_changes_a_setting_and_keeps_the_release() {
+    assert_eq!(starts(&["release = 2", "size = 2"])[1..], ["new small", "new large", "new large"]);
+}
+
+#[test]
+fn release_that_discards_the_data_of_the_previous_one_fails() {
+    let current = format!("[ -e v2 ] || rm -f store; : > v2; sync; {SERVE}");
+    let text = with_releases(SERVE, &current);
+
+    assert_eq!(run_restarts(&text, &[]).signature(), "Pass");
+    let signature = run_restarts(&text, &["release = 2"]).signature();
+    assert!(signature.starts_with("linearizable/"), "{signature}");
+}
+
+#[test]
+fn trial_checks_the_previous_release() {
+    let error = trial_error(&with_releases("exit 3", SERVE));
+    assert!(error.contains("not with `previous-command`"), "{error}");
+}
+
+#[test]
+fn swarm_upgrades_only_with_a_previous_release() {
+    let upgrades = |text: &str| {
+        let text = load(text).unwrap().adapt_scenario("swarm", "");
+        let scenario = squall_scenario::parse_scenario("swarm.toml", &text, &[]).unwrap();
+        let mut plans = (0..40).map(|seed| build_plan(&scenario, seed));
+        plans.any(|plan| format!("{:?}", plan.faults).contains("release"))
+    };
+
+    assert!(upgrades(&with_releases(SERVE, SERVE)));
+    assert!(!upgrades(&description(&["rename"])));
+}
