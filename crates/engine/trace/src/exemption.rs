@@ -34,10 +34,10 @@ macro_rules! exemptions {
 }
 
 exemptions! {
-    /// A process that has received a disk error may stop, and is restarted. Its fatal message must
-    /// name the error, unless it exits without a panic within 5 s, and before it has acknowledged
-    /// any later write. A memory fault or a runtime error, such as a nil dereference, is never
-    /// excused.
+    /// A process that has received a disk error may stop, and is restarted. Its fatal message, or a
+    /// last line that contains its panic message, must name the error, unless it exits without a
+    /// panic within 5 s, and before it has acknowledged any later write. A memory fault or a runtime
+    /// error, such as a nil dereference, is never excused.
     DiskErrorExit = "disk-error-exit",
     /// If the cluster is stuck, each node whose process has received a disk error is restarted, and
     /// the cluster must then recover. This applies only if the system declares it, with

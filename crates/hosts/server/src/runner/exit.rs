@@ -102,8 +102,13 @@ impl Death {
         self.reason == HaltReason::Exited && is_success(self.status)
     }
 
+    /// Returns whether the fatal message names a disk error. A Go server often logs a message with its
+    /// error, and then panics with the message alone.
     pub(super) fn names_disk_error(&self) -> bool {
-        self.words.fatal_message.iter().any(|line| DiskError::is_named_in(line))
+        let LastWords { lines, fatal_message } = &self.words;
+        let panic = fatal_message.first().and_then(|line| line.strip_prefix("panic: "));
+        let repeats = lines.iter().filter(|line| panic.is_some_and(|text| line.contains(text)));
+        fatal_message.iter().chain(repeats).any(|line| DiskError::is_named_in(line))
     }
 
     pub(super) fn is_among(&self, expected: &ExpectedExits) -> bool {

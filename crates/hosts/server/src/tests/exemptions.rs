@@ -45,6 +45,7 @@ fn exit_after_a_disk_error_must_be_prompt_or_name_the_error() {
         "echo giving up; exit 1",
         "sleep 0.15; echo 'fatal: No space left on device'; exit 1",
         &format!("sleep 0.15; {}", panic("no space left on device")),
+        &format!("echo cannot store: no space left on device; {}", panic("cannot store")),
     ] {
         after_disk_error(reaction, "").assert_excused(Exemption::DiskErrorExit);
     }
