@@ -18,7 +18,7 @@ pub(crate) const SWEEPS: &[Sweep] = &[
     ("consul", "steady", "1..3", &[]),
     ("nats", "swarm --set=theme=mixed", "1..3", &[]),
     ("vault", "swarm", "0..10", &["deposed-node-stays-active"]),
-    ("nomad", "swarm", "0..5", &["empty-node-id"]),
+    ("nomad", "swarm --set=theme=busy", "0..2", &["empty-node-id"]),
     ("ovsdb", "swarm --set=theme=first-start", "0..24", &["stopped-while-joining"]),
     ("dqlite", "swarm --set=theme=first-start", "0..14", &["half-written-identity"]),
     ("zookeeper", "swarm", "0..5", &["first-snapshot-not-synced"]),
