@@ -56,11 +56,13 @@ jobs:
 
           # The saved cases need the versions that they were recorded with.
           - { task: servers etcd, go: true }
+          - { task: servers etcd-gateway, go: true }
           - { task: servers nats, go: true }
           - { task: servers raftexample, go: true, apt: golang-etcd-server-dev }
           - { task: servers consul, conda: consul=1.7.3 }
           - { task: servers vault, conda: vault=2.0.1 }
           - { task: servers nomad, conda: nomad=1.11.3 }
+          - { task: servers patroni, apt: patroni python3-etcd etcd-server, conda: postgresql=15 }
           - { task: servers zookeeper, apt: openjdk-17-jdk-headless maven }
           - { task: servers kafka, apt: openjdk-17-jdk-headless maven }
           - { task: servers raft-java, apt: openjdk-17-jdk-headless maven }
