@@ -364,6 +364,7 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
         _ if description.port.is_some() => " and `port`".to_owned(),
         _ => String::new(),
     };
+
     let is_unready = violation.is(Liveness::NotReady);
     let named = violation.nodes.first().copied();
     let role = named.and_then(|node| run.plan.scenario.cluster.role_of(node));
