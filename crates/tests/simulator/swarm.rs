@@ -142,7 +142,9 @@ fn every_kind_of_fault_is_aimed_at_every_event() {
     }
     // A destroyed node never returns, which the `lost-nodes` scenario tests. Only servers have tasks.
     let kinds = FAULTS.iter().filter(|spec| spec.supports_swarm).map(|spec| spec.kind);
-    let kinds = kinds.filter(|kind| ![FaultKind::Destroy, FaultKind::Task].contains(kind));
+    let kinds = kinds.filter(|kind| {
+        ![FaultKind::Destroy, FaultKind::Task, FaultKind::ThreadStall].contains(kind)
+    });
     let all = &triggers[&FaultKind::Crash];
     assert!(CoveragePoint::ALL.iter().all(|point| all.contains(point.name())));
     assert!(all.contains("k:raft.transfer") && all.contains("k:raft.role role:candidate"));

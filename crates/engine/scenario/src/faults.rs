@@ -209,6 +209,14 @@ faults! { $
         /// The node that the task concerns.
         target: Vec<FaultTarget> => FaultTarget,
     }
+
+    /// Keeps one thread of a server from returning from a file operation, while the others run on.
+    ThreadStall, DurationSemantics::Lasting, {
+        /// The node whose thread stalls.
+        target: Vec<FaultTarget> => FaultTarget,
+        /// The position of the operation among those that the node completes from now on, from 1.
+        call: (u64, u64) => u64 = process::StalledCall,
+    }
 }
 
 /// Static metadata about one kind of fault.

@@ -68,6 +68,7 @@ impl TriggeringEvent {
             (EventKind::Receive { message, .. }, _) => (Some(message.to), Some(message.from)),
             (_, Some(message)) => (Some(message.from), Some(message.to)),
             (EventKind::AdminInvoke { admin, .. }, _) => (admin.nodes().iter().next(), None),
+            (EventKind::ProgramStart { about, .. }, _) => (Some(*about), None),
             (EventKind::Raft { node, raft_event }, _) => match *raft_event {
                 RaftEvent::Vote { candidate: other, .. }
                 | RaftEvent::Role { leader: other, .. }

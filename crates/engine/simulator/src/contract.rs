@@ -345,7 +345,7 @@ fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
         // back.
         Fault::Partition(_) | Fault::Flap(_) | Fault::Clog(_) => None,
         Fault::Pause(_) | Fault::Drift(_) | Fault::Jump(_) | Fault::TickStall(_) => None,
-        Fault::Load(_) | Fault::Task(_) => None,
+        Fault::Load(_) | Fault::Task(_) | Fault::ThreadStall(_) => None,
     };
     skip_reason.map_or(FaultSupport::Full, FaultSupport::Skipped)
 }

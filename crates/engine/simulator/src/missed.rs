@@ -120,6 +120,10 @@ pub(crate) enum MissReason {
     FirstStart,
     /// An earlier occurrence of the task was still running.
     TaskRunning,
+    /// Another `thread-stall` fault was active on the node.
+    ThreadStalled,
+    /// The node did not reach the file operation at which a thread was to stall.
+    NoFileCall,
     /// The `when` condition did not match the required number of times.
     NotTriggered {
         /// The number of times the condition matched.
@@ -170,6 +174,8 @@ impl MissReason {
             MissReason::NoOperation => "no disk operation was affected".to_owned(),
             MissReason::DamageNotRead => "no process read the damaged bytes".to_owned(),
             MissReason::TaskRunning => "the task was still running".to_owned(),
+            MissReason::ThreadStalled => "the node already had a `thread-stall` fault".to_owned(),
+            MissReason::NoFileCall => "the node made too few file operations".to_owned(),
             MissReason::FirstStart => {
                 "`budget.first-start` is false, and the cluster or node was still starting"
                     .to_owned()
@@ -347,8 +353,9 @@ impl MissTracker {
 
     #[inline]
     pub(crate) fn observe(&mut self, event: &Event) {
-        if let EventKind::Crash { fault: Some(fault), .. } | EventKind::DiskFault { fault, .. } =
-            &event.kind
+        if let EventKind::Crash { fault: Some(fault), .. }
+        | EventKind::DiskFault { fault, .. }
+        | EventKind::ThreadStall { fault, .. } = &event.kind
         {
             self.confirm(*fault);
         }

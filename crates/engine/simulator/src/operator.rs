@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use squall_scenario::RoleName;
 use squall_system::{FileTree, Nanos, NodeId, NodeSet, Random};
-use squall_trace::EventKind;
+use squall_trace::{EventKind, FaultId};
 
 use crate::instrumentation::Instrumentation;
 
@@ -63,12 +63,23 @@ pub enum Job {
         /// The node that the task concerns.
         node: NodeId,
     },
+    /// Stalls one of a node's threads, or with `None`, lets it continue at the node's next turn.
+    StallThread(NodeId, Option<PlannedStall>),
     /// Waits for the workload to exit.
     AwaitWorkload,
     /// Asks these nodes for a digest of their state, until they agree.
     Compare(NodeSet),
     /// Runs the user's final check, on a copy of each node's disk.
     Check(Vec<(NodeId, FileTree)>),
+}
+
+/// A `thread-stall` fault that has started. The node reports [`EventKind::ThreadStall`] if it strikes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PlannedStall {
+    /// The fault's position in the plan.
+    pub fault: FaultId,
+    /// The number of file operations up to and including the one whose thread stalls.
+    pub call: u64,
 }
 
 /// The result of [`Operator::run`].

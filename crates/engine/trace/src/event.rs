@@ -408,6 +408,20 @@ events! {
             /// The path of the damaged file.
             path: FilePath = Text("file"),
         },
+        /// A thread of a server has completed a file operation, but is kept from returning. It
+        /// continues when the fault ends.
+        ThreadStall "thread.stall" {
+            /// The node that runs the server.
+            node: NodeId = Node,
+            /// The `thread-stall` fault.
+            fault: FaultId = Fault,
+            /// The thread's ID on its machine.
+            thread: u64 = Number,
+            /// The name of the system call.
+            call: CowStr = Text,
+            /// The path of the file.
+            path: FilePath = Text("file"),
+        },
         /// The nemesis injects a planned fault.
         FaultStart "fault.start" {
             /// The fault ID. `f1` is the first fault in the run's fault schedule.

@@ -55,6 +55,8 @@ squall_system::named! {
         TickStall = "tick-stall",
         /// Runs a background task of a server.
         Task = "task",
+        /// Keeps one thread of a server from returning from a file operation.
+        ThreadStall = "thread-stall",
         /// A `reconfigure`, `transfer` or `membership` fault, as events record it: a sequence of
         /// admin requests.
         Admin = "admin",

@@ -171,6 +171,10 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::Exempt { excuse } => {
             format!("excused by {}: {}", excuse.exemption.name(), escape_controls(&excuse.detail))
         }
+        EventKind::ThreadStall { fault, thread, call, path, .. } => {
+            let path = escape_controls(path);
+            format!("thread {thread} stalls after {call} of {path}{}", fault_suffix(*fault))
+        }
         EventKind::DamageRead { path, .. } => {
             format!("reads the damaged part of {}", visible_path(path))
         }

@@ -13,6 +13,7 @@
 mod calls;
 pub(crate) mod objects;
 mod scheduler;
+mod stall;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -207,6 +208,8 @@ pub struct Kernel {
     pub(crate) meter: Meter,
     pub(crate) random: SharedRandom,
     pub(crate) scheduler: Scheduler,
+    /// The number of file operations up to the one whose thread stalls, if one is to.
+    calls_until_stall: Option<u64>,
 
     pub(crate) processes: BTreeMap<ProcessId, Process>,
     pub(crate) threads: BTreeMap<ThreadId, Thread>,
@@ -260,6 +263,7 @@ impl Kernel {
             observer,
             meter,
             scheduler: Scheduler::new(&mut random)?,
+            calls_until_stall: None,
             random,
             processes: BTreeMap::new(),
             threads: BTreeMap::new(),
@@ -382,7 +386,10 @@ impl Kernel {
 
             match std::mem::take(&mut thread.call_state).follow_up {
                 Some(follow_up) => result = self.follow_up(call, follow_up, outcome),
-                None => return thread.tracee.complete(outcome),
+                None => {
+                    thread.tracee.complete(outcome);
+                    return self.stall_if_due(call);
+                }
             }
         }
     }

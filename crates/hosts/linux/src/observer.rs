@@ -12,6 +12,12 @@ pub trait Observer {
     /// Receives bytes that a process has written to its standard output or standard error.
     fn write(&mut self, bytes: &[u8], now: Nanos);
 
+    /// Returns whether the latest output must end the machine's turn, so that the owner can react to
+    /// it before any thread makes another call.
+    fn take_interruption(&mut self) -> bool {
+        false
+    }
+
     /// Receives bytes that a process has written to [`ASSERTIONS_PATH`].
     fn write_assertions(&mut self, _bytes: &[u8], _now: Nanos) {}
 
@@ -20,6 +26,9 @@ pub trait Observer {
 
     /// Records that the simulated disk has returned an error.
     fn disk_failed(&mut self) {}
+
+    /// Records that a thread has [stalled](crate::Kernel::set_stall) after a system call on a file.
+    fn thread_stalled(&mut self, _thread: u64, _call: &str, _path: &str) {}
 
     /// Records that a process has used a path outside the machine's own volumes.
     fn path_used(&mut self, _path: &str, _usage: PathUse) {}

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use squall_scenario::ClusterOptions;
 use squall_system::{Contract, Nanos, NodeId, NodeSet};
+use squall_trace::Query;
 
 use crate::description::{Description, NodeRole};
 use crate::findings::{Findings, Survey};
@@ -25,6 +26,8 @@ pub(crate) struct Config {
     pub(crate) request_timeout: Nanos,
     /// The end of the fault phase.
     pub(crate) faults_until: Nanos,
+    /// The events for which the plan's thread stalls wait.
+    pub(crate) stall_triggers: Vec<Query>,
     pub(crate) options: KernelOptions,
     /// The chosen alternative of each setting.
     pub(crate) settings: Vec<String>,

@@ -4,14 +4,16 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use squall_scenario::{ClusterOptions, Fault, FaultDistribution, Plan, Scenario};
+use squall_scenario::{
+    ClusterOptions, Fault, FaultDistribution, Plan, Scenario, ScriptedFault, Trigger,
+};
 use squall_simulator::{RunReport, UnsupportedFeature};
 use squall_system::options::SECOND;
 use squall_system::{
     ConfigOverrides, Contract, CrashModel, LinkContract, Nanos, NodeSet, PortableSettings,
     RestartContract, SettingsSupport, Support,
 };
-use squall_trace::{CheckId, Event, EventKind, UnknownCause, Verdict};
+use squall_trace::{CheckId, Event, EventKind, Query, UnknownCause, Verdict};
 
 use crate::Error;
 use crate::config::Config;
@@ -273,6 +275,7 @@ impl Server {
             cluster,
             request_timeout: scenario.workload.attempt_timeout,
             faults_until: scenario.limits.duration,
+            stall_triggers: plan.faults.iter().filter_map(stall_trigger).collect(),
             options: scenario.node_settings().options(),
             settings: settings.collect(),
             starts_on_previous: upgrades && description.previous_start.is_some(),
@@ -280,6 +283,14 @@ impl Server {
             writes_cores: false,
             survey,
         }
+    }
+}
+
+/// Returns the event for which a fault waits, if it is a thread stall.
+fn stall_trigger(planned: &ScriptedFault) -> Option<Query> {
+    match (&planned.fault, &planned.when.as_ref()?.trigger) {
+        (Fault::ThreadStall(_), Trigger::Event(query)) => Some(query.clone()),
+        _ => None,
     }
 }
 

@@ -12,7 +12,7 @@ use squall_scenario::{
     LinkOptions, LinkSelector, Links, Load, LoadChange, MemberChange, MemberChangeDistribution,
     MemberChangeKind, Membership, MessageSelector, Pacing, PacingOverride, Partition, Pause,
     RandomFaultGenerator, Reconfigure, Restart, RestartSettingChoices, ScriptedFault, Task,
-    TickStall, Transfer, Trigger, TriggerCondition, VoterBounds,
+    ThreadStall, TickStall, Transfer, Trigger, TriggerCondition, VoterBounds,
 };
 use squall_system::options::OptionValue;
 use squall_system::{
@@ -165,6 +165,8 @@ fn random_process_or_clock_fault() -> impl Strategy<Value = FaultDistribution> {
         (targets(), 0..=1_000_000_u32)
             .prop_map(|(target, gradual)| FaultDistribution::Pause { target, gradual }),
         targets().prop_map(|target| FaultDistribution::TickStall { target }),
+        (targets(), range(1..100_u64))
+            .prop_map(|(target, call)| FaultDistribution::ThreadStall { target, call }),
         ("[a-z]{1,4}", targets())
             .prop_map(|(name, target)| FaultDistribution::Task { name, target }),
         (targets(), how(), up()).prop_map(|(target, how, up)| FaultDistribution::CrashLoop {
@@ -202,6 +204,8 @@ fn scripted_process_or_clock_fault() -> impl Strategy<Value = Fault> {
         (target(), any::<bool>())
             .prop_map(|(target, gradual)| Fault::Pause(Pause { target, gradual })),
         target().prop_map(|target| Fault::TickStall(TickStall { target })),
+        (target(), 1..100_u64)
+            .prop_map(|(target, call)| Fault::ThreadStall(ThreadStall { target, call })),
         ("[a-z]{1,4}", target()).prop_map(|(name, target)| Fault::Task(Task { name, target })),
         (vec(1..=3_u64, 0..3), select(PACES.to_vec()), 1..=NODES).prop_map(
             |(clients, pace, to)| {

@@ -2,7 +2,7 @@
 // partitions.
 
 const FAULT_ICONS = { partition: '✂', flap: '✂', clog: '✂', crash: '✖', 'crash-loop': '✖', restart: '↻',
-  pause: '‖', disk: '▲', links: '≈', jump: '◷', drift: '◷', 'tick-stall': '◷' };
+  pause: '‖', 'thread-stall': '‖', disk: '▲', links: '≈', jump: '◷', drift: '◷', 'tick-stall': '◷' };
 
 const DISK_FAULT_SPACING = 120;
 

@@ -51,7 +51,8 @@ pub mod faults {
         LinkConditionsDistribution, LinkGroup, LinkSelector, Links, Load, LoadChange, MemberChange,
         MemberChangeDistribution, MemberChangeKind, Membership, MessageSelector, PacingOverride,
         Partition, Pause, RandomFaultGenerator, Reconfigure, Restart, RestartSettingChoices,
-        ScriptedFault, Task, TickStall, Transfer, Trigger, TriggerCondition, VoterBounds,
+        ScriptedFault, Task, ThreadStall, TickStall, Transfer, Trigger, TriggerCondition,
+        VoterBounds,
     };
 }
 

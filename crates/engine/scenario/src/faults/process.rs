@@ -1,4 +1,5 @@
-//! Parameters of the faults that stop a process: `crash`, `crash-loop`, `restart` and `pause`.
+//! Parameters of the faults that stop a process or a thread: `crash`, `crash-loop`, `restart`,
+//! `pause` and `thread-stall`.
 
 use serde_json::Value as Json;
 use squall_environment::RngStream;
@@ -41,6 +42,9 @@ const HOW: Choice<CrashMode> = Choice::new("crash");
 
 const UP: Between<Nanos> = Between(OptionKind::Duration(MILLISECOND), Nanos::MAX);
 
+const MAX_CALL: u64 = 1_000_000;
+const CALL: OptionKind = OptionKind::Int(1, MAX_CALL);
+
 parameters! {
     /// How the node terminates: `power` (a power failure, which can lose unsynced data), `kill`
     /// (SIGKILL; written data survives) or `stop` (a graceful shutdown, like SIGTERM). Default:
@@ -53,6 +57,9 @@ parameters! {
     /// Whether the node then receives its backlog one input at a time, with the senders in random
     /// order, instead of all at once. In a `swarm` entry, this is a probability. Default: false.
     Gradual("gradual"): Ppm = OptionKind::Probability => bool = OptionKind::Flag, or (0, false);
+    /// The file operation after which its thread stalls: 1 is the first that any of the node's
+    /// threads completes after the start of the fault. Default: 1.
+    StalledCall("call"): (u64, u64) = Between(CALL, MAX_CALL) => u64 = CALL, or ((1, 1), 1);
 }
 
 /// The point in a node's execution at which it crashes.

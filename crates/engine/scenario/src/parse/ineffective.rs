@@ -8,7 +8,7 @@ use squall_system::NodeSet;
 use crate::faults::{
     Clog, Crash, CrashLoop, CrashMode, CrashPoint, DataLoss, Disk, Drift, Endpoint, Fault,
     FaultTarget, Flap, HOLD_WITHOUT_SEND, Jump, LinkSelector, Links, Load, PacingOverride,
-    Partition, Pause, Restart, ScriptedFault, TickStall,
+    Partition, Pause, Restart, ScriptedFault, ThreadStall, TickStall,
 };
 use crate::scenario::{FaultBudget, LinkFault};
 use crate::syntax::quantity::format_duration;
@@ -226,6 +226,7 @@ fn required_node(fault: &Fault) -> Option<u64> {
         | Fault::Drift(Drift { target, .. })
         | Fault::Jump(Jump { target, .. })
         | Fault::Pause(Pause { target, .. })
+        | Fault::ThreadStall(ThreadStall { target, .. })
         | Fault::TickStall(TickStall { target }) => target,
         Fault::Disk(Disk { target, fault }) if fault.kind.has_duration() => target,
         _ => return None,
@@ -255,6 +256,7 @@ fn makes_unavailable(fault: &Fault) -> bool {
             | Fault::CrashLoop(_)
             | Fault::Destroy(_)
             | Fault::Pause(_)
+            | Fault::ThreadStall(_)
             | Fault::Disk(_)
     )
 }

@@ -134,6 +134,8 @@ pub(crate) struct SimNode {
     pub(super) traffic: Traffic,
     /// The fault that has paused the process.
     paused_by: Option<FaultId>,
+    /// The fault that stalls one of the threads, or is about to.
+    pub(crate) thread_stall: Option<FaultId>,
 
     // The machine, which outlasts the process.
     pub(crate) storage: Storage,
@@ -165,6 +167,7 @@ impl SimNode {
             role: ReportedRole::default(),
             traffic: Traffic::default(),
             paused_by: None,
+            thread_stall: None,
             storage,
             durability: Durability::default(),
             clock: Clock::default(),
@@ -279,6 +282,7 @@ impl SimNode {
         self.timers.clear();
         self.role.process_ended();
         self.paused_by = None;
+        self.thread_stall = None;
         self.crashes.process_ended();
     }
 
@@ -710,6 +714,12 @@ impl SimNode {
         }
     }
 
+    /// Gives a server a turn, although none of its own timers has expired.
+    pub(crate) fn schedule_turn(&self, world: &mut World<'_>) {
+        let input = Box::new(Input::Timer(Timer("resume")));
+        self.schedule(world, 0, ScheduledNodeEvent::Notice { input, cause: Event::NO_CAUSE });
+    }
+
     /// Moves the node's clock by `by` nanoseconds, and notifies the system of the actual size of
     /// the jump.
     pub(crate) fn jump_clock(&mut self, world: &mut World<'_>, by: i64) {
@@ -755,7 +765,8 @@ impl SimNode {
         let is_healthy = !self.may_have_lost_data()
             && !self.storage.is_stalled_after(now)
             && !self.disk().is_faulty();
-        self.is_up() && is_healthy && !self.is_paused() && self.crashes.is_empty()
+        let is_held = self.is_paused() || self.thread_stall.is_some();
+        self.is_up() && is_healthy && !is_held && self.crashes.is_empty()
     }
 
     /// Returns `true` if the node can run and has all its durable data. A node with a damaged disk
@@ -764,9 +775,12 @@ impl SimNode {
         self.lifecycle != NodeLifecycle::Halted && !self.may_have_lost_data()
     }
 
-    /// Returns `true` if a fault has stopped the node's process, disk or timers.
+    /// Returns `true` if a fault has stopped the node's process, disk or timers, or a thread.
     pub(crate) fn is_suspended(&self, now: Nanos) -> bool {
-        self.is_paused() || self.storage.is_stalled_after(now) || self.timers.stalled_by().is_some()
+        self.is_paused()
+            || self.thread_stall.is_some()
+            || self.storage.is_stalled_after(now)
+            || self.timers.stalled_by().is_some()
     }
 
     /// Describes the active fault of the node's disk or clock, as in "has a faulty disk".

@@ -15,6 +15,7 @@ pub(crate) mod members;
 pub(crate) mod network;
 mod process;
 mod task;
+mod thread;
 
 use squall_environment::partition::DirectedLink;
 use squall_environment::{RngStream, StreamKey};
@@ -240,7 +241,7 @@ impl Injector<'_, '_> {
                 {
                     false
                 }
-                Fault::Hold(_) | Fault::Load(_) => true,
+                Fault::Hold(_) | Fault::Load(_) | Fault::ThreadStall(_) => true,
                 fault if matches!(fault, Fault::Links(_)) || fault.link_selector().is_some() => {
                     !is_partial
                 }
@@ -284,13 +285,14 @@ impl Injector<'_, '_> {
         }
     }
 
-    /// Ends the faults that hold messages or change the load, and keeps all others in their current
-    /// state.
+    /// Ends the faults that hold messages, change the load or stall threads, and keeps all others
+    /// in their current state.
     pub(crate) fn freeze_faults(&mut self) {
         let now = self.world.now();
         self.nemesis.cuts = Cuts::default();
         self.world.transport.holds.clear();
         self.clients.iter_mut().for_each(|client| client.clear_override());
+        self.release_threads(|_| true);
         self.cluster.iter_mut().for_each(|node| node.freeze_faults(now));
 
         // A node whose armed crash was just cancelled will not restart, so no fault may wait for it.

@@ -198,7 +198,7 @@ impl Injector<'_, '_> {
 
     /// Resolves a fault's target to the nodes that can be taken down within `budget.unavailable`.
     /// For a graceful stop, nodes that are already stopping are excluded.
-    fn victims(
+    pub(super) fn victims(
         &self,
         target: FaultTarget,
         how: Option<CrashMode>,

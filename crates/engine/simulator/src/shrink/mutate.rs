@@ -12,7 +12,7 @@ use squall_environment::RngStream;
 use squall_environment::rng::MILLION;
 use squall_scenario::{
     Clog, Crash, CrashLoop, CrashPoint, Disk, Fault, FaultTarget, Flap, LinkSelector, OperationMix,
-    Pacing, Partition, Pause, Restart, Scenario, TickStall,
+    Pacing, Partition, Pause, Restart, Scenario, ThreadStall, TickStall,
 };
 use squall_system::Nanos;
 use squall_system::options::{Delay, MILLISECOND};
@@ -297,6 +297,7 @@ pub(super) fn aim_at(fault: &mut Fault, role: FaultTarget) {
         | Fault::CrashLoop(CrashLoop { target, .. })
         | Fault::Disk(Disk { target, .. })
         | Fault::Pause(Pause { target, .. })
+        | Fault::ThreadStall(ThreadStall { target, .. })
         | Fault::TickStall(TickStall { target }) => *target = role,
         Fault::Partition(Partition { shape })
         | Fault::Clog(Clog { shape, .. })

@@ -108,6 +108,8 @@ pub(crate) struct Scheduler {
     packets_seen: u64,
     /// Whether a pending signal may have to interrupt a waiting thread.
     has_new_signals: bool,
+    /// The monotonic time that the simulation must reach before any thread runs again.
+    barrier: Nanos,
 }
 
 /// The time since all threads last waited.
@@ -173,6 +175,7 @@ impl Scheduler {
             has_new_io: false,
             packets_seen: 0,
             has_new_signals: false,
+            barrier: 0,
         })
     }
 
@@ -190,6 +193,11 @@ impl Scheduler {
     /// Like [`notify_of_signal`](Self::notify_of_signal), for signals that were already pending.
     pub(crate) fn recheck_signals(&mut self) {
         self.has_new_signals = true;
+    }
+
+    /// Ends the machine's turn after the current call, which is made at the time `now`.
+    pub(crate) fn end_turn(&mut self, now: Nanos) {
+        self.barrier = now + 1;
     }
 
     /// Records that the running thread does useful work, such as replaying a log.
@@ -256,8 +264,10 @@ impl Kernel {
             let runnable = self.threads.iter().filter(|(_, thread)| thread.is_runnable());
             let runnable: Vec<ThreadId> = runnable.map(|(id, _)| *id).collect();
             if runnable.is_empty() {
-                // A thread that yields in a loop is spinning, unless it may be waiting for the disk.
-                if !self.threads.values().any(is_yielding) || !self.is_disk_idle() {
+                // A thread that yields in a loop is spinning, unless it may be waiting for the disk
+                // or for a stalled thread.
+                let may_be_waiting = !self.is_disk_idle() || self.has_stalled_thread();
+                if may_be_waiting || !self.threads.values().any(is_yielding) {
                     self.scheduler.busy = None;
                     self.scheduler.reads.clear();
                 }
@@ -288,7 +298,11 @@ impl Kernel {
         loop {
             self.run();
             match self.exit.clone() {
-                Some(Exit::Status(0)) => return Ok(()),
+                Some(Exit::Status(0)) => {
+                    // The owner may now reset the clock.
+                    self.scheduler.barrier = 0;
+                    return Ok(());
+                }
                 Some(failure) => return Err(failure),
                 None => {}
             }
@@ -324,7 +338,7 @@ impl Kernel {
         }
 
         let deadline = |thread: &Thread| match thread.blocked {
-            _ if thread.is_stopped => None,
+            _ if thread.is_stopped || thread.is_stalled => None,
             Some(blocked) => blocked.deadline,
             None => Some(now),
         };
@@ -344,7 +358,11 @@ impl Kernel {
 
     /// Returns whether the machine must wait for the simulation to catch up with its clock.
     fn is_ahead(&self) -> bool {
-        self.clock.until(self.now()) >= MAX_LEAD
+        self.clock.until(self.now()) >= MAX_LEAD || self.is_at_barrier()
+    }
+
+    fn is_at_barrier(&self) -> bool {
+        self.clock.until(self.scheduler.barrier) > 0
     }
 
     /// Runs a thread until it blocks or is preempted.
@@ -414,7 +432,7 @@ impl Kernel {
                 }
             }
 
-            if self.random.below(self.scheduler.slice) == 0 {
+            if self.random.below(self.scheduler.slice) == 0 || self.is_at_barrier() {
                 break;
             }
         }

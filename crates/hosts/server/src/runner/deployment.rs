@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use squall_linux::{Meter, StoppedProcess};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::Network;
-use squall_simulator::operator::Reporter;
+use squall_simulator::operator::{PlannedStall, Reporter};
 use squall_system::{Key, NodeId, Value};
 use squall_trace::{EventKind, Excuse};
 
@@ -46,6 +46,8 @@ pub(super) struct NodeRecord {
     pub(super) is_listening: bool,
     /// Whether the server has logged its `ready` line since the latest boot.
     pub(super) has_logged_ready: bool,
+    /// The `thread-stall` fault that is active in the latest boot.
+    pub(super) stall: Option<PlannedStall>,
     /// Whether the server has ever performed an operation.
     pub(super) has_served: bool,
     pub(super) has_been_ready: bool,

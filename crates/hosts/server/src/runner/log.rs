@@ -4,11 +4,13 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use squall_linux::volumes::DATA;
 use squall_linux::{Observer, PathUse};
+use squall_simulator::operator::PlannedStall;
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
 use squall_system::{DiskError, Nanos, NodeId, NodeStatus};
-use squall_trace::EventKind;
+use squall_trace::{Event, EventKind};
 
 use super::assertions;
 use super::deployment::Deployment;
@@ -69,6 +71,10 @@ pub(super) struct Log {
     pub(super) status: NodeStatus,
     /// Whether the simulated disk has returned an error.
     pub(super) has_disk_error: bool,
+    /// The thread stall that the kernel has been given.
+    pub(super) stall: Option<PlannedStall>,
+    /// Whether the latest output may trigger a thread stall.
+    has_stall_trigger: bool,
 }
 
 impl Log {
@@ -86,6 +92,8 @@ impl Log {
             recent: VecDeque::new(),
             status: NodeStatus::default(),
             has_disk_error: false,
+            stall: None,
+            has_stall_trigger: false,
         }))
     }
 
@@ -97,7 +105,7 @@ impl Log {
 
         let before = self.deployment.logged_bytes.get();
         if before < MAX_REPORTED_BYTES {
-            self.report(self.program.as_deref().unwrap_or_default(), &line);
+            self.report_line(self.program.clone().unwrap_or_default(), &line);
             self.deployment.logged_bytes.set(before + EVENT_BYTES + line.len());
             if self.deployment.logged_bytes.get() >= MAX_REPORTED_BYTES {
                 self.note("the programs have logged too much, so their further output is omitted");
@@ -114,13 +122,23 @@ impl Log {
         self.recent.push_back((now, line));
     }
 
-    fn report(&self, program: &str, line: &str) {
-        let program = program.to_owned().into();
-        self.deployment.report(EventKind::Log { node: self.node, program, text: line.into() });
+    fn report_line(&mut self, program: String, line: &str) {
+        self.report(EventKind::Log { node: self.node, program: program.into(), text: line.into() });
+    }
+
+    fn report(&mut self, kind: EventKind) {
+        // The simulator only sees the event when the turn ends. By then, the thread would usually
+        // have made the calls that the line announces.
+        let event = Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind };
+        let triggers = &self.deployment.config.stall_triggers;
+        self.has_stall_trigger |= triggers.iter().any(|trigger| trigger.matches(&event));
+
+        self.deployment.report(event.kind);
     }
 
     fn interpret(&mut self, line: &str) {
-        let config = &self.deployment.config;
+        let deployment = Rc::clone(&self.deployment);
+        let config = &deployment.config;
         let patterns = &config.description.log;
         let mut roles = patterns.roles.iter().filter(|_| config.role_of(self.node).is_none());
         if let Some((role, captures)) =
@@ -140,7 +158,7 @@ impl Log {
 
         for (name, _) in patterns.events.iter().filter(|(_, own)| matches_any(own, line)) {
             let name = name.clone().into();
-            self.deployment.report(EventKind::Sometimes { node: self.node, name, reached: true });
+            self.report(EventKind::Sometimes { node: self.node, name, reached: true });
         }
     }
 
@@ -226,6 +244,10 @@ impl Observer for Log {
         }
     }
 
+    fn take_interruption(&mut self) -> bool {
+        std::mem::take(&mut self.has_stall_trigger)
+    }
+
     /// Handles output in the [format of the Antithesis SDKs](assertions).
     fn write_assertions(&mut self, bytes: &[u8], now: Nanos) {
         let has_logged_error = self.has_disk_error
@@ -249,11 +271,22 @@ impl Observer for Log {
 
     /// Adds a remark of Squall's own to the log.
     fn note(&mut self, remark: &str) {
-        self.report(NOTE_PROGRAM, remark);
+        self.report_line(NOTE_PROGRAM.to_owned(), remark);
     }
 
     fn disk_failed(&mut self) {
         self.has_disk_error = true;
+    }
+
+    fn thread_stalled(&mut self, thread: u64, call: &str, path: &str) {
+        let relative = path.strip_prefix(DATA).and_then(|rest| rest.strip_prefix('/'));
+        self.deployment.report(EventKind::ThreadStall {
+            node: self.node,
+            fault: self.stall.expect("the kernel has been given a stall").fault,
+            thread,
+            call: call.to_owned().into(),
+            path: relative.unwrap_or(path).to_owned().into(),
+        });
     }
 
     fn path_used(&mut self, path: &str, kind: PathUse) {

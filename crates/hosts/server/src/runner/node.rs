@@ -219,6 +219,7 @@ impl System for ServerNode {
         self.now = now;
         self.kernels().for_each(|kernel| kernel.clock.synchronize(now));
         self.kernel.net.advance(self.kernel.now());
+        self.update_stall();
 
         match input {
             Input::Timer(_) => self.wake_at = None,
@@ -431,6 +432,7 @@ impl ServerNode {
         record.is_up = true;
         record.is_listening = false;
         record.has_logged_ready = false;
+        record.stall = None;
 
         let kernel = &mut self.kernel;
         kernel.net = Network::new(self.id, config.nodes, incarnation).with_operator();
@@ -751,6 +753,14 @@ impl ServerNode {
             Client::Program(client) => Some(&mut client.kernel),
         };
         [&mut self.kernel].into_iter().chain(client)
+    }
+
+    /// Tells the kernel if a `thread-stall` fault has started or ended.
+    fn update_stall(&mut self) {
+        let stall = self.deployment.node(self.id).stall;
+        if std::mem::replace(&mut self.log.borrow_mut().stall, stall) != stall {
+            self.kernel.set_stall(stall.map(|stall| stall.call));
+        }
     }
 
     /// Returns the monotonic time at which the node next has something to do.

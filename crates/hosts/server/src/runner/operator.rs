@@ -587,6 +587,10 @@ impl Operator<Packet> for OperatorMachine {
                 let is_same = |own: &Purpose| matches!(own, Purpose::Task(own, _) if *own == name);
                 !self.duties.keys().any(is_same) && self.add_duty(Purpose::Task(name, node), 0)
             }
+            Job::StallThread(node, stall) => {
+                self.deployment.node(node).stall = stall;
+                true
+            }
             Job::AwaitWorkload => {
                 for purpose in self.duties.keys() {
                     if let Purpose::Task(name, node) = purpose {

@@ -666,8 +666,8 @@ fn earlier_violation(trace: Trace<'_>, violation: &Violation, cited: &[&Event]) 
 /// Returns the faults, crashes and restarts that hit `nodes` before the event `end`, latest first.
 fn recent_faults(trace: Trace<'_>, nodes: NodeSet, end: u64) -> impl Iterator<Item = &Event> {
     trace.between(0..end).iter().rev().filter(move |event| match &event.kind {
-        // The crash itself says more than the fault that causes it.
-        EventKind::FaultStart { kind: FaultKind::Crash, .. } => false,
+        // The crash or stall itself says more than the fault that causes it.
+        EventKind::FaultStart { kind: FaultKind::Crash | FaultKind::ThreadStall, .. } => false,
         EventKind::FaultStart { detail, .. } => {
             detail.nodes.is_empty() || !detail.nodes.intersection(nodes).is_empty()
         }
@@ -678,6 +678,7 @@ fn recent_faults(trace: Trace<'_>, nodes: NodeSet, end: u64) -> impl Iterator<It
                     EventKind::Start { incarnation: 1.., .. }
                         | EventKind::DiskFault { .. }
                         | EventKind::DamageRead { .. }
+                        | EventKind::ThreadStall { .. }
                 );
             is_fault && !node_set(node_of(event)).intersection(nodes).is_empty()
         }

@@ -357,6 +357,9 @@ impl Kernel {
                 let now = self.now();
                 self.scheduler.record_copy(source.len());
                 self.observer.borrow_mut().write(&source.all()?, now);
+                if self.observer.borrow_mut().take_interruption() {
+                    self.scheduler.end_turn(now);
+                }
             }
             Object::Assertions => {
                 self.scheduler.record_copy(source.len());

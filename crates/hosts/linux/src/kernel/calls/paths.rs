@@ -82,7 +82,13 @@ impl Kernel {
     }
 
     /// Resolves a path, whose symbolic links may lead into and out of the node's own file system.
-    fn locate(&self, call: Call, directory: Fd, path: &[u8], follow: Follow) -> CallResult<Place> {
+    pub(crate) fn locate(
+        &self,
+        call: Call,
+        directory: Fd,
+        path: &[u8],
+        follow: Follow,
+    ) -> CallResult<Place> {
         let path = std::str::from_utf8(path).or(errno(EILSEQ))?;
         let start = if path.starts_with('/') {
             Directory::root()

@@ -191,6 +191,8 @@ pub(crate) struct Thread {
     pub(crate) call_state: CallState,
     /// Whether a signal has stopped the thread's process.
     pub(crate) is_stopped: bool,
+    /// Whether the thread is kept from returning from a call that has completed.
+    pub(crate) is_stalled: bool,
     pub(crate) signals: SignalQueue,
     /// The futex to clear and wake when the thread exits.
     pub(crate) exit_futex: Pointer<u32>,
@@ -216,6 +218,7 @@ impl Thread {
             blocked: None,
             call_state: CallState::default(),
             is_stopped: false,
+            is_stalled: false,
             signals: SignalQueue::default(),
             exit_futex: Pointer::default(),
             robust_list: Pointer::default(),
@@ -248,7 +251,7 @@ impl Thread {
     }
 
     pub(crate) fn is_runnable(&self) -> bool {
-        self.blocked.is_none() && !self.is_stopped
+        self.blocked.is_none() && !self.is_stopped && !self.is_stalled
     }
 }
 

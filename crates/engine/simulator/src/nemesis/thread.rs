@@ -1,0 +1,61 @@
+//! Injection of thread stalls.
+//!
+//! Computation takes no virtual time, so a server's threads never fall behind each other by
+//! themselves. A stall opens the window between two steps of one thread, as a page fault or a busy
+//! processor would. The simulator knows nothing about threads, so it leaves their choice to the
+//! [operator](crate::operator).
+
+use squall_scenario::ThreadStall;
+use squall_system::NodeId;
+use squall_trace::{FaultDetail, FaultId};
+
+use super::{Inject, Injection, Injector, StartResult};
+use crate::missed::MissReason;
+use crate::operator::{Job, PlannedStall};
+
+impl Inject for ThreadStall {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
+        if injector.cluster.operator.is_none() {
+            return Err(MissReason::Unsupported("only a server binary has threads"));
+        }
+
+        let stalled = injector.cluster.ids(|node| node.thread_stall.is_some());
+        let victims = injector.victims(self.target, None, &mut injection.stream)?;
+        let victims = victims.difference(stalled);
+        if victims.is_empty() {
+            return Err(MissReason::ThreadStalled);
+        }
+
+        let detail = FaultDetail::for_nodes("", victims).with_number("call", self.call);
+        injector.fault_started(injection.number, detail);
+
+        let stall = PlannedStall { fault: injection.number, call: self.call };
+        victims.iter().for_each(|node| injector.set_thread_stall(node, Some(stall)));
+        Ok(())
+    }
+
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
+        injector.release_threads(|fault| fault == number);
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        Some(MissReason::NoFileCall)
+    }
+}
+
+impl Injector<'_, '_> {
+    /// Ends the thread stalls whose fault satisfies `is_over`.
+    pub(super) fn release_threads(&mut self, is_over: impl Fn(FaultId) -> bool) {
+        for node in self.cluster.ids(|node| node.thread_stall.is_some_and(&is_over)).iter() {
+            self.set_thread_stall(node, None);
+            self.cluster[node].schedule_turn(self.world);
+        }
+    }
+
+    fn set_thread_stall(&mut self, node: NodeId, stall: Option<PlannedStall>) {
+        self.cluster[node].thread_stall = stall.map(|stall| stall.fault);
+
+        let operator = self.cluster.operator.as_mut().expect("only servers have thread stalls");
+        operator.assign(Job::StallThread(node, stall));
+    }
+}
