@@ -107,6 +107,9 @@ section! {
         /// the write as failed and starts its next operation. This exposes a node that refuses a
         /// write and applies it anyway, which a retry would hide.
         pub retry_refused: bool = true, OptionKind::Flag, if changed;
+        /// Whether the `workload` in a server's description runs beside the clients. If not, neither
+        /// does its `check`. It always runs if the server has no other clients.
+        pub external: bool = true, OptionKind::Flag, if changed;
         /// How long a client waits for a response before it tries another node.
         pub attempt_timeout: Nanos = 500 * MILLISECOND, OptionKind::Duration(MILLISECOND);
         /// How long a client keeps retrying an operation. After that, the outcome of a write that

@@ -24,6 +24,8 @@ pub(crate) struct Config {
     pub(crate) initial_members: NodeSet,
     /// How long a client waits for a response.
     pub(crate) request_timeout: Nanos,
+    /// Whether the description has a `workload` that this run leaves out.
+    pub(crate) skips_workload: bool,
     /// The end of the fault phase.
     pub(crate) faults_until: Nanos,
     /// The events for which the plan's thread stalls wait.

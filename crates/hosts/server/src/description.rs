@@ -196,6 +196,16 @@ impl Description {
         !matches!(self.interface, Interface::None)
     }
 
+    /// Returns whether there is a `workload`, and the server can also be tested without it.
+    pub(crate) fn has_optional_workload(&self) -> bool {
+        self.actions.workload.is_some() && self.has_clients()
+    }
+
+    /// Returns whether the `workload` is the only client. It is written for the usual cluster.
+    pub(crate) fn needs_workload(&self) -> bool {
+        self.actions.workload.is_some() && !self.has_clients()
+    }
+
     pub(crate) fn has_stale_reads(&self) -> bool {
         self.stale_reads == Some(true)
     }

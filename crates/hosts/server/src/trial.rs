@@ -643,8 +643,9 @@ impl Trial<'_> {
         let nodes = description.min_nodes;
 
         // A workload is written for a particular cluster.
-        if nodes < description.usual_nodes() && description.actions.workload.is_none() {
+        if nodes < description.usual_nodes() && !description.needs_workload() {
             scenario.cluster.nodes = nodes;
+            scenario.workload.external = false;
             let context = format!(
                 "three nodes work, but not a cluster of {nodes}; if that is expected, set \
                  `min-nodes = 3`"

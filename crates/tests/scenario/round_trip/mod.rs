@@ -124,6 +124,7 @@ fn workload() -> impl Strategy<Value = Workload> {
                 value_bytes,
                 large_values,
                 small_values: roam,
+                external: roam % 2 == 0,
                 key_bytes: value_bytes,
                 roam,
                 read,

@@ -95,6 +95,8 @@ impl Purpose {
             Purpose::Ready(_) => actions.ready.as_ref(),
             Purpose::Task(name, _) => actions.tasks.get(name),
             Purpose::Digest(_) => actions.digest.as_ref(),
+            // The check may depend on the files that the workload writes.
+            Purpose::Workload | Purpose::Check if config.skips_workload => None,
             Purpose::Workload => actions.workload.as_ref(),
             Purpose::Check => actions.check.as_ref(),
         }

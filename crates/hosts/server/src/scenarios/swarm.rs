@@ -171,7 +171,7 @@ fn variants(description: &Description) -> Vec<Variant> {
         _ => true,
     };
     let fits = |variant: &Variant| match variant.nodes {
-        1 => description.min_nodes == 1 && description.actions.workload.is_none(),
+        1 => description.min_nodes == 1 && !description.needs_workload(),
         _ if [BUSY, UPGRADE].contains(&variant.theme) => true,
         // The other roles give a single voter peers, but nobody could take over from a damaged one.
         _ if description.is_single_node => !description.roles.is_empty() && variant.theme != DAMAGE,
