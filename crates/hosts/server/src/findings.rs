@@ -41,6 +41,8 @@ pub(crate) struct Findings {
     pub(crate) first_start_steps: Vec<String>,
     /// A pattern for each file that the server writes when it stores a client's value.
     pub(crate) data_files: Vec<String>,
+    /// The length of the largest value that the server has stored and returned, if it takes large ones.
+    pub(crate) max_value_bytes: Option<u32>,
     /// Whether followers serve reads. A node's first read then shows that it has joined.
     pub(crate) serves_everywhere: bool,
     /// The words such as "error" that each kind of definite response has had, once that is known.
@@ -64,6 +66,7 @@ impl Findings {
             formation: 0,
             first_start_steps: Vec::new(),
             data_files: Vec::new(),
+            max_value_bytes: None,
             serves_everywhere: false,
             usual_alarms: None,
             stop_statuses: BTreeSet::new(),

@@ -17,10 +17,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use squall_history::Outcome;
-use squall_scenario::{Scenario, format_duration, parse_scenario};
+use squall_scenario::{Scenario, ScriptedOp, format_duration, parse_scenario};
 use squall_simulator::build_plan;
 use squall_system::options::{MILLISECOND, OptionValue, SECOND};
-use squall_system::{HaltReason, Nanos, NodeId, Op, Role};
+use squall_system::{HaltReason, Nanos, NodeId, Op, Role, Value};
 use squall_trace::{CheckId, EventKind, Phase, UnknownCause};
 
 use crate::cost::Cost;
@@ -53,6 +53,9 @@ const SPARE: NodeId = 4;
 
 /// The time after which a cluster is assumed to have completed its formation.
 const MATURITY: Nanos = 30 * SECOND;
+
+/// The lengths of the large values that the trial writes. Each is just below a common limit.
+const VALUE_BYTES: [u32; 4] = [3_000, 60_000, 250_000, 1_000_000];
 
 /// News about a trial that is in progress.
 #[derive(Clone, Copy, Debug)]
@@ -138,6 +141,7 @@ impl Trial<'_> {
         self.step("starting and restarting the cluster").start_and_restart()?;
         self.check_repeatability()?;
         self.step("performing each operation").perform_operations()?;
+        self.step("writing large values").find_value_limit();
         self.step("failing over").fail_over()?;
         self.step("stopping the nodes").stop_gracefully();
         self.step("adding and removing a node").change_members()?;
@@ -505,6 +509,48 @@ impl Trial<'_> {
         script.judge(self.run_steps(scenario, Some(script)))
     }
 
+    /// Finds out how large a value may be. The server, its interface or the client may set the limit.
+    fn find_value_limit(&mut self) {
+        if !self.description.has_clients() {
+            return;
+        }
+
+        // A value that is too large may wedge a client or the digest, so the whole run must work.
+        for count in (1..=VALUE_BYTES.len()).rev() {
+            let sizes = &VALUE_BYTES[..count];
+            let run = self.write_values(sizes);
+            if run.obstacle_before(Phase::Finished).is_none() && run.violations().is_empty() {
+                let was_read = |bytes: &u32| run.has_read(&large_value(*bytes));
+                self.findings.max_value_bytes = sizes.iter().copied().rfind(was_read);
+                break;
+            }
+
+            // A server should refuse a value that it can't store.
+            if let Some(violation) = run.violations().first() {
+                let bytes = sizes[count - 1];
+                let signature = violation.signature();
+                self.note(format!(
+                    "values of up to {bytes} bytes cause `{signature}`, so `swarm` writes smaller ones"
+                ));
+            }
+        }
+    }
+
+    /// Writes a value of each of these sizes to a key of its own. The end of the run reads them.
+    fn write_values(&mut self, sizes: &[u32]) -> TrialRun {
+        let Findings { formation, timescale, .. } = self.findings;
+        let write = |(client, bytes): (u64, &u32)| {
+            let op = Op::Put { key: format!("k{client}").into(), value: large_value(*bytes) };
+            ScriptedOp::new(client, formation + timescale, op)
+        };
+
+        let mut scenario = self.scenario(formation + 3 * timescale, "");
+        scenario.cluster.clients = sizes.len() as u64;
+        scenario.workload.external = false;
+        scenario.workload.script = (1..).zip(sizes).map(write).collect();
+        self.run(&scenario, 1)
+    }
+
     /// Checks that a cluster that counts as formed can lose its leader, and measures its failover.
     fn fail_over(&mut self) -> Result<(), Problem> {
         if self.description.is_single_node || !self.description.has_clients() {
@@ -691,4 +737,8 @@ impl Trial<'_> {
             None => Ok(()),
         }
     }
+}
+
+fn large_value(bytes: u32) -> Value {
+    vec![b'v'; bytes as usize].into()
 }

@@ -7,7 +7,7 @@ use squall_scenario::Plan;
 use squall_simulator::operator::OPERATOR;
 use squall_simulator::{Liveness, RunReport};
 use squall_system::diagnostics::format_truncated;
-use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op};
+use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op, Output, Value};
 use squall_trace::{CheckId, Event, EventKind, FaultKind, Phase, UnknownCause, Verdict, Violation};
 
 use crate::description::{Description, Interface};
@@ -59,6 +59,14 @@ pub(super) enum Obstacle {
 }
 
 impl TrialRun {
+    /// Returns whether a read has returned `value`.
+    pub(super) fn has_read(&self, value: &Value) -> bool {
+        self.report.history.operations.iter().any(|operation| {
+            matches!(&operation.outcome,
+                Outcome::Ok { output: Output::Value(Some(read)), .. } if read == value)
+        })
+    }
+
     pub(super) fn violations(&self) -> &[Violation] {
         match &self.report.verdict {
             Verdict::Fail(violations) => violations,
