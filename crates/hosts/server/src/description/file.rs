@@ -106,7 +106,8 @@ pub(super) struct DescriptionFile {
     /// the names of `settings`.
     pub(super) command: Vec<Text>,
     /// The replacement for `command` that runs the previous release, from which some seeds upgrade.
-    /// A program without arguments gets those of `command`.
+    /// A program without arguments gets those of `command`. If it is not in PATH, upgrades are
+    /// skipped.
     pub(super) previous_command: Option<Vec<Text>>,
     /// Additional arguments for n1, which starts the cluster. With this key, even if it is empty,
     /// all other nodes join.
@@ -306,7 +307,7 @@ pub(super) struct LogTable {
     /// The line that gives the reason for an exit, if Squall picks the wrong one. It names the
     /// failure, and may precede the exit by any time.
     pub(super) fatal: Option<Patterns>,
-    /// Important lines by name, such as those about snapshots. `swarm` aims crashes and pauses at
+    /// Important lines by name, such as those about snapshots. `swarm` aims faults and tasks at
     /// them, and a sweep lists those that never occurred.
     #[serde(default)]
     pub(super) events: BTreeMap<String, Patterns>,

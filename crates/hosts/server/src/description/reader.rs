@@ -144,6 +144,7 @@ impl Reader {
             text: text.to_owned(),
             directory: self.directory.clone(),
             start,
+            is_previous_missing: file.previous_command.is_some() && previous_start.is_none(),
             previous_start,
             roles,
             user: file.user.id(),
@@ -300,6 +301,14 @@ impl Reader {
 
     fn previous_start(&mut self, file: &DescriptionFile, current: &CommandLine) -> Option<Start> {
         let words = file.previous_command.as_ref()?;
+
+        // Everything else can be tested without a second release, and the result says so.
+        let name = words.first().map(|name| name.0.get_ref());
+        let bare_name = name.filter(|name| !name.is_empty() && !name.contains(['/', '{', ' ']));
+        if bare_name.is_some_and(|name| find_program(&user_path(), Path::new(name)).is_none()) {
+            return None;
+        }
+
         let mut command = self.command(words, &NODE_PLACEHOLDERS, Extras::Settings);
         if command.arguments.is_empty() {
             command.arguments.clone_from(&current.arguments);

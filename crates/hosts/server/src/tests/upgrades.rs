@@ -65,6 +65,17 @@ fn release_that_discards_the_data_of_the_previous_one_fails() {
 }
 
 #[test]
+fn previous_release_that_is_not_installed_is_reported() {
+    let with =
+        |program| load(&format!("previous-command = ['{program}']\n{}", description(&["rename"])));
+    let faults = "swarm = [{ pause = { every = '50ms', for = '1ms', target = 'any' } }]";
+
+    let run = run(&with("no-such-release").unwrap(), 1, faults, &[]);
+    assert!(run.report.unsupported.keys().any(|feature| feature.item == "upgrades"));
+    assert!(with("./no-such-release").unwrap_err().to_string().contains("cannot find"));
+}
+
+#[test]
 fn trial_checks_the_previous_release() {
     let error = trial_error(&with_releases("exit 3", SERVE));
     assert!(error.contains("not with `previous-command`"), "{error}");
