@@ -6,6 +6,7 @@ mod host;
 mod operator;
 mod roles;
 mod storage;
+mod threads;
 mod trial;
 mod upgrades;
 

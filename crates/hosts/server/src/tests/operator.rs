@@ -239,3 +239,24 @@ fn antithesis_assertions_fail_the_run_or_count_as_coverage() {
         assert!(signature.contains(&format!("the-{kind}-thing")), "{signature}");
     }
 }
+
+#[test]
+fn scenario_can_leave_out_the_workload_with_its_check() {
+    let server = store(&(shell("workload", "echo working") + &shell("check", "echo checking")));
+
+    assert_eq!(run(&server, 1, "", &[]).other_lines(), ["working", "checking"]);
+    assert!(run(&server, 1, "", &[("workload.external", "false")]).other_lines().is_empty());
+}
+
+#[test]
+fn start_of_a_task_triggers_a_fault_on_its_node() {
+    let server = store("tasks.mark = { request = 'PUT /mark/1' }");
+    let faults = "fault = [{ task = { at = '100ms', name = 'mark', node = 'n3' } },
+        { crash = { when = 'k:program.start mark', for = '1ms', target = 'subject' } }]";
+
+    for seed in 1..=3 {
+        let run = run(&server, seed, faults, &[THREE_NODES]);
+        let crash = run.events.iter().find(|event| matches!(event, EventKind::Crash { .. }));
+        assert_eq!(crash.unwrap().subject().node, Some(3));
+    }
+}
