@@ -229,6 +229,7 @@ mod linux {
             let suffix = if odd_response.is_empty() { "" } else { "!" };
             let changed = |()| (204, String::new());
             let response = match line.split([' ', '/']).collect::<Vec<_>>()[..] {
+                _ if line.len() > 64 << 10 => Ok((414, String::new())),
                 ["GET", _, "odd", ..] => found(Some(odd_response)),
                 ["GET", _, key, ..] => {
                     found(store.get(key).map(|value| format!("{value}{suffix}")))

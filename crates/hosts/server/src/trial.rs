@@ -516,23 +516,27 @@ impl Trial<'_> {
         }
 
         // A value that is too large may wedge a client or the digest, so the whole run must work.
+        let mut smallest_failure = None;
         for count in (1..=VALUE_BYTES.len()).rev() {
             let sizes = &VALUE_BYTES[..count];
             let run = self.write_values(sizes);
-            if run.obstacle_before(Phase::Finished).is_none() && run.violations().is_empty() {
+
+            // A server that loses writes in a restart does so at any size.
+            let restarted_at = run.start_of(Phase::DurabilityCheck).unwrap_or(Nanos::MAX);
+            if let Some(violation) = run.violations().iter().find(|own| own.at < restarted_at) {
+                smallest_failure = Some((sizes[count - 1], violation.signature()));
+            } else if run.obstacle_before(Phase::DurabilityCheck).is_none() {
                 let was_read = |bytes: &u32| run.has_read(&large_value(*bytes));
                 self.findings.max_value_bytes = sizes.iter().copied().rfind(was_read);
                 break;
             }
+        }
 
-            // A server should refuse a value that it can't store.
-            if let Some(violation) = run.violations().first() {
-                let bytes = sizes[count - 1];
-                let signature = violation.signature();
-                self.note(format!(
-                    "values of up to {bytes} bytes cause `{signature}`, so `swarm` writes smaller ones"
-                ));
-            }
+        // A server should refuse a value that it can't store.
+        if let Some((bytes, signature)) = smallest_failure {
+            self.note(format!(
+                "values of up to {bytes} bytes cause `{signature}`, so `swarm` writes smaller ones"
+            ));
         }
     }
 

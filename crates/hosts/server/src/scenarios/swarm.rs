@@ -6,7 +6,7 @@
 
 use std::iter;
 
-use squall_scenario::format_duration;
+use squall_scenario::{Workload, format_duration};
 use squall_system::options::{MILLISECOND, SECOND};
 use squall_system::{Capabilities, Nanos};
 use toml::{Table, Value, toml};
@@ -46,8 +46,12 @@ const MAINTENANCE_DURATION: u64 = 26;
 /// The length of the fault phase of the theme with a long stall, in the unit of long outages.
 const STALL_DURATION: u64 = 18;
 
-/// How much more often a variant is drawn than one with a first start or with file damage.
-const COMMON_WEIGHT: usize = 3;
+/// The length of the fault phase of the theme with the largest values, in election timeouts. Its
+/// clients write about 80 of them, which fills the 64 MB of a common log segment.
+const BULK_DURATION: u64 = 14;
+
+/// The length of a large value in the other themes. A dozen make a snapshot of many packets.
+const LARGE_VALUE_BYTES: u32 = 20_000;
 
 /// The number of steps into which the formation of the cluster is divided, to time crashes.
 const FORMATION_STEPS: u64 = 12;
@@ -69,6 +73,10 @@ struct Variant {
     /// The share of the theme's faults. With few kinds of fault, the cluster is healthy for long
     /// enough to be hit at the right moment.
     share: &'static str,
+    /// The length of the values, unless the server's limit is lower, or `None` for small ones.
+    value_bytes: Option<u32>,
+    /// How often the variant is drawn, relative to the others.
+    weight: usize,
 }
 
 const PAUSES: &str = "pauses";
@@ -79,39 +87,53 @@ const BUSY: &str = "busy";
 const MAINTENANCE: &str = "maintenance";
 const STALLS: &str = "stalls";
 const UPGRADE: &str = "upgrade";
+const RACES: &str = "races";
+const BULK: &str = "bulk";
 
-const VARIANTS: [Variant; 25] = [
-    Variant { theme: "mixed", nodes: 3, keys: 1, share: "0.6" },
-    Variant { theme: "mixed", nodes: 3, keys: 3, share: "1" },
-    Variant { theme: "mixed", nodes: 3, keys: 3, share: "0.3" },
-    Variant { theme: "mixed", nodes: 3, keys: 12, share: "0.6" },
-    Variant { theme: PAUSES, nodes: 3, keys: 1, share: "1" },
-    Variant { theme: PAUSES, nodes: 3, keys: 1, share: "1" },
-    Variant { theme: "aimed", nodes: 3, keys: 3, share: "1" },
-    Variant { theme: "aimed", nodes: 3, keys: 12, share: "1" },
-    Variant { theme: "aimed", nodes: 3, keys: 12, share: "0.7" },
-    Variant { theme: "single", nodes: 1, keys: 12, share: "1" },
-    Variant { theme: "single", nodes: 1, keys: 40, share: "0.6" },
-    Variant { theme: FIRST_START, nodes: 1, keys: 3, share: "1" },
-    Variant { theme: FIRST_START, nodes: 3, keys: 3, share: "1" },
-    Variant { theme: FIRST_START, nodes: 3, keys: 3, share: "1" },
-    Variant { theme: DAMAGE, nodes: 3, keys: 100, share: "1" },
-    Variant { theme: DAMAGE, nodes: 3, keys: 100, share: "1" },
-    Variant { theme: LONG_OUTAGES, nodes: 3, keys: 3, share: "1" },
-    Variant { theme: BUSY, nodes: 3, keys: 1, share: "1" },
-    Variant { theme: BUSY, nodes: 3, keys: 2, share: "1" },
-    Variant { theme: MAINTENANCE, nodes: 3, keys: 3, share: "1" },
-    Variant { theme: MAINTENANCE, nodes: 3, keys: 12, share: "1" },
-    Variant { theme: STALLS, nodes: 3, keys: 3, share: "1" },
-    Variant { theme: UPGRADE, nodes: 3, keys: 3, share: "1" },
-    Variant { theme: UPGRADE, nodes: 3, keys: 12, share: "1" },
-    Variant { theme: UPGRADE, nodes: 3, keys: 40, share: "1" },
+const USUAL: Variant =
+    Variant { theme: "mixed", nodes: 3, keys: 3, share: "1", value_bytes: None, weight: 3 };
+
+const VARIANTS: &[Variant] = &[
+    USUAL,
+    Variant { keys: 1, share: "0.6", ..USUAL },
+    Variant { share: "0.3", weight: 2, ..USUAL },
+    Variant { keys: 12, share: "0.6", ..USUAL },
+    Variant { theme: PAUSES, keys: 1, weight: 7, ..USUAL },
+    Variant { theme: "aimed", ..USUAL },
+    Variant { theme: "aimed", keys: 12, ..USUAL },
+    Variant {
+        theme: "aimed",
+        keys: 12,
+        share: "0.7",
+        value_bytes: Some(LARGE_VALUE_BYTES),
+        ..USUAL
+    },
+    Variant { theme: "single", nodes: 1, keys: 12, weight: 4, ..USUAL },
+    Variant { theme: "single", nodes: 1, keys: 40, share: "0.6", ..USUAL },
+    Variant { theme: FIRST_START, nodes: 1, weight: 2, ..USUAL },
+    Variant { theme: FIRST_START, ..USUAL },
+    Variant { theme: DAMAGE, keys: 100, weight: 2, ..USUAL },
+    Variant { theme: LONG_OUTAGES, ..USUAL },
+    Variant { theme: BUSY, keys: 1, weight: 6, ..USUAL },
+    Variant { theme: BUSY, keys: 2, weight: 6, ..USUAL },
+    Variant { theme: BULK, value_bytes: Some(u32::MAX), weight: 1, ..USUAL },
+    Variant { theme: RACES, weight: 2, ..USUAL },
+    Variant { theme: RACES, keys: 12, weight: 8, ..USUAL },
+    Variant { theme: RACES, keys: 12, value_bytes: Some(LARGE_VALUE_BYTES), weight: 2, ..USUAL },
+    Variant { theme: MAINTENANCE, ..USUAL },
+    Variant { theme: MAINTENANCE, keys: 12, weight: 4, ..USUAL },
+    Variant { theme: STALLS, weight: 4, ..USUAL },
+    Variant { theme: UPGRADE, ..USUAL },
+    Variant { theme: UPGRADE, keys: 12, ..USUAL },
+    Variant { theme: UPGRADE, keys: 40, ..USUAL },
 ];
 
 pub(super) fn build(description: &Description, findings: &Findings) -> Table {
     let mut scenario: Table = COMMON.parse().expect("the scenario is valid TOML");
     append(&mut scenario, "swarm", aimed_entries(description));
     append(&mut scenario, "swarm", role_entries(description));
+    append(&mut scenario, "swarm", race_entries(description));
+    append(&mut scenario, "swarm", full_disk_entries(description));
     stretch_sections(&mut scenario, findings.timescale);
 
     // The remaining entries are already in the server's time, so they must not be stretched.
@@ -124,7 +146,7 @@ pub(super) fn build(description: &Description, findings: &Findings) -> Table {
     append(&mut scenario, "swarm", busy_entries(description));
     append(&mut scenario, "swarm", [stall_entry(findings)]);
 
-    let variants = variants(description);
+    let variants = variants(description, findings);
     let has_membership = has_membership(description);
     let is_used = |(kind, entry): (&String, &Value)| {
         let themes = entry.get("themes").expect("every entry has themes");
@@ -135,15 +157,16 @@ pub(super) fn build(description: &Description, findings: &Findings) -> Table {
     list(&mut scenario, "swarm")
         .retain(|entry| entry.as_table().into_iter().flatten().all(is_used));
 
-    let choices = variants.iter().flat_map(|variant| iter::repeat_n(variant, variant.weight()));
-    let choices = choices.zip([false, true].into_iter().cycle());
+    let choices = variants.iter().flat_map(|variant| iter::repeat_n(variant, variant.weight));
     let choices =
-        choices.map(|(variant, is_patient)| variant.options(description, findings, is_patient));
+        choices.enumerate().map(|(turn, variant)| variant.options(description, findings, turn));
     append(&mut scenario, "draw", [transpose(choices)]);
 
     let settings = description.settings.iter().filter(|setting| setting.alternatives.len() > 1);
     let settings = settings.map(|setting| {
-        let positions: Vec<i64> = (1..=setting.alternatives.len() as i64).collect();
+        // The first alternative is usually the default, with which the rare code never runs.
+        let last = setting.alternatives.len() as i64;
+        let positions: Vec<i64> = (1..=last).chain(2..=last).collect();
         Table::from_iter([(format!("node.{}", setting.name), positions.into())])
     });
     append(&mut scenario, "draw", settings);
@@ -163,39 +186,37 @@ fn has_membership(description: &Description) -> bool {
 }
 
 /// Returns the variants that suit a server.
-fn variants(description: &Description) -> Vec<Variant> {
+fn variants(description: &Description, findings: &Findings) -> Vec<Variant> {
     let is_allowed = |variant: &Variant| match variant.theme {
         FIRST_START => description.allows_first_start_faults,
         DAMAGE => description.allows_damage,
+        BULK => findings.max_value_bytes.is_some(),
         UPGRADE => description.previous_start.is_some(),
         _ => true,
     };
     let fits = |variant: &Variant| match variant.nodes {
         1 => description.min_nodes == 1 && !description.needs_workload(),
-        _ if [BUSY, UPGRADE].contains(&variant.theme) => true,
+        _ if [BUSY, BULK, RACES, UPGRADE].contains(&variant.theme) => true,
         // The other roles give a single voter peers, but nobody could take over from a damaged one.
         _ if description.is_single_node => !description.roles.is_empty() && variant.theme != DAMAGE,
         _ => true,
     };
 
-    let mut variants: Vec<Variant> = VARIANTS.into_iter().filter(is_allowed).filter(fits).collect();
+    let mut variants: Vec<Variant> =
+        VARIANTS.iter().copied().filter(is_allowed).filter(fits).collect();
     if description.is_single_node {
         variants.iter_mut().for_each(|variant| variant.nodes = 1);
-        let single = |keys, share| Variant { theme: "single", nodes: 1, keys, share };
+        let single = |keys, share| Variant { theme: "single", nodes: 1, keys, share, ..USUAL };
         variants.extend([single(1, "1"), single(3, "0.6"), single(12, "0.6")]);
     }
     variants
 }
 
 impl Variant {
-    fn weight(&self) -> usize {
-        if [FIRST_START, DAMAGE].contains(&self.theme) { 1 } else { COMMON_WEIGHT }
-    }
-
-    /// Returns the variant's options by their paths. Only a patient client sees how a node responds
-    /// after a pause or an election.
-    fn options(&self, description: &Description, findings: &Findings, is_patient: bool) -> Table {
-        let Variant { theme, nodes, keys, share } = *self;
+    /// Returns the variant's options by their paths. Some of them alternate with the `turn`, which is
+    /// the position among all choices.
+    fn options(&self, description: &Description, findings: &Findings, turn: usize) -> Table {
+        let Variant { theme, nodes, keys, share, .. } = *self;
 
         let scaled = |duration| stretched(duration, findings.timescale);
         let unit = outage_unit(findings);
@@ -205,25 +226,37 @@ impl Variant {
             STALLS => (STALL_DURATION * unit, unit / 2),
             MAINTENANCE | UPGRADE => (MAINTENANCE_DURATION * unit, unit / 2),
             BUSY => (BUSY_DURATION, (findings.timescale / BUSY_RATE).max(2 * MILLISECOND)),
+            BULK => (BULK_DURATION * findings.timescale, findings.timescale / 3),
             DAMAGE => (DAMAGE_DURATION * findings.timescale, findings.timescale),
             _ => (scaled(DURATION), scaled(THINK)),
         };
         let duration = format_duration(findings.formation + duration);
         let think = format_duration(think);
 
-        let (clients, timeouts) = if is_patient { (6, [1500, 1500]) } else { (3, [400, 800]) };
-        let clients = if theme == BUSY { 12 } else { clients };
+        // Only a patient client sees how a node responds after a pause or an election. But a node
+        // only falls behind if the clients soon give up on it, and write elsewhere.
+        let is_patient = turn % 2 == 1;
+        let timeouts = match theme {
+            RACES => [150, 300],
+            _ if is_patient => [1500, 1500],
+            _ => [400, 800],
+        };
+        let clients = match theme {
+            BUSY => 12,
+            BULK => 3,
+            RACES => 5,
+            _ if is_patient => 6,
+            _ => 3,
+        };
         let [attempt_timeout, op_timeout] =
             timeouts.map(|millis| format_duration(scaled(millis * MILLISECOND)));
 
-        let mut mix = match keys {
-            1 => toml! { get = 75 put = 25 },
-            2..12 => toml! { get = 50 put = 30 cas = 10 append = 5 delete = 5 },
-            _ => toml! { get = 25 put = 60 cas = 10 append = 5 },
-        };
-        let Capabilities { cas, append, delete, .. } = description.capabilities();
-        let optional = [("cas", cas), ("append", append), ("delete", delete)];
-        mix.retain(|operation, _| !optional.contains(&(operation, false)));
+        let value_bytes = self.value_bytes.min(findings.max_value_bytes);
+        let value_bytes = value_bytes.unwrap_or(Workload::default().value_bytes);
+        let mix = self.mix(description);
+
+        // The description's workload is written for the usual cluster.
+        let is_external = nodes as u64 == description.usual_nodes() && !turn.is_multiple_of(3);
 
         let share: Value = share.parse().expect("the share is a number");
         let is_first_start = theme == FIRST_START;
@@ -237,6 +270,8 @@ impl Variant {
             "workload.op-timeout" = op_timeout
             "workload.keys" = keys
             "workload.mix" = mix
+            "workload.value-bytes" = value_bytes
+            "workload.external" = is_external
             "workload.pace" = { closed = { think = think } }
             "budget.swarm-share" = share
             "budget.first-start" = is_first_start
@@ -244,6 +279,34 @@ impl Variant {
             "budget.silent-loss" = damaged
         }
     }
+
+    /// Returns the weights of the operations.
+    fn mix(&self, description: &Description) -> Table {
+        let mut mix = match self.keys {
+            // An append, or the two values of a swap, could exceed the server's limit.
+            _ if self.value_bytes.is_some() => toml! { get = 15 put = 85 },
+            1 => toml! { get = 75 put = 25 },
+            2..12 => toml! { get = 50 put = 30 cas = 10 append = 5 delete = 5 },
+            _ => toml! { get = 25 put = 60 cas = 10 append = 5 },
+        };
+
+        let Capabilities { cas, append, delete, .. } = description.capabilities();
+        let optional = [("cas", cas), ("append", append), ("delete", delete)];
+        mix.retain(|operation, _| !optional.contains(&(operation, false)));
+        mix
+    }
+}
+
+/// Returns an event filter for each of the description's log events.
+fn log_events(description: &Description) -> Vec<String> {
+    let names = description.log.events.keys();
+    names.map(|name| format!("k:app.sometimes \"reaches the coverage point {name}\"")).collect()
+}
+
+/// Returns an event filter for the start of each of the description's tasks.
+fn task_starts(description: &Description) -> Vec<String> {
+    let names = description.actions.tasks.keys();
+    names.map(|name| format!("k:program.start \"starts {name} for\"")).collect()
 }
 
 /// Returns the entries for the description's tasks and log events.
@@ -260,22 +323,21 @@ fn aimed_entries(description: &Description) -> Vec<Table> {
         });
     }
 
-    let events = description.log.events.keys();
-    let lines: Vec<String> = events
-        .map(|name| format!("k:app.sometimes \"reaches the coverage point {name}\""))
-        .collect();
+    let lines = log_events(description);
     if !lines.is_empty() {
-        for name in description.actions.tasks.keys().cloned() {
-            let lines = lines.clone();
-            entries.push(toml! {
-                [task]
-                themes = "aimed"
-                on = 0.7
-                every = ["100ms", "400ms"]
-                name = name
-                target = "subject"
-                when = lines
-            });
+        // One run of a task can repair the harm of another, so a seed uses only some of the events.
+        for name in description.actions.tasks.keys() {
+            entries.extend(lines.iter().map(|line| {
+                toml! {
+                    [task]
+                    themes = ["aimed", RACES]
+                    on = 0.4
+                    limit = 3
+                    name = (name.clone())
+                    target = "subject"
+                    when = { event = (line.clone()), every = "300ms" }
+                }
+            }));
         }
 
         let crash_lines = lines.clone();
@@ -300,6 +362,78 @@ fn aimed_entries(description: &Description) -> Vec<Table> {
             target = "subject"
             when = lines
         });
+    }
+    entries
+}
+
+/// Returns the entries that stall a thread in the middle of a rare procedure, and that start a task
+/// on its node meanwhile. A stall at a random time almost never hits such a procedure.
+fn race_entries(description: &Description) -> Vec<Table> {
+    let mut triggers = [log_events(description), task_starts(description)].concat();
+    triggers.push("k:disk.rename".to_owned());
+
+    // A node has one stall at a time, so each event gets only a few, or a frequent one would crowd
+    // out the rare ones. The first calls after an event are the most likely to belong to it.
+    let mut entries = Vec::new();
+    for event in triggers {
+        for last_call in [3, 40] {
+            entries.push(toml! {
+                [thread-stall]
+                themes = RACES
+                on = 0.35
+                limit = 2
+                every = ["400ms", "1500ms"]
+                for = ["75ms", "1200ms"]
+                target = "subject"
+                call = [1, last_call]
+                when = { event = (event.clone()), every = "100ms" }
+            });
+        }
+    }
+
+    for name in description.actions.tasks.keys() {
+        entries.push(toml! {
+            [task]
+            themes = RACES
+            on = 0.4
+            every = ["100ms", "400ms"]
+            name = (name.clone())
+            target = "subject"
+            when = "k:thread.stall"
+        });
+        entries.push(toml! {
+            [task]
+            themes = RACES
+            on = 0.3
+            every = ["500ms", "1500ms"]
+            name = (name.clone())
+            target = ["leader", "any"]
+        });
+    }
+    entries
+}
+
+/// Returns the entries that fill a disk just when a task or a snapshot needs more space.
+fn full_disk_entries(description: &Description) -> Vec<Table> {
+    let creation = vec!["k:disk.create".to_owned()];
+    let triggers = [task_starts(description), [log_events(description), creation].concat()];
+
+    let mut entries = Vec::new();
+    for events in triggers.into_iter().filter(|events| !events.is_empty()) {
+        // The space runs out at the first write, or some way into a new file.
+        for room in [0, 20_000] {
+            entries.push(toml! {
+                [disk]
+                themes = ["aimed", "single"]
+                on = 0.15
+                every = ["500ms", "1500ms"]
+                for = ["50ms", "800ms"]
+                target = "subject"
+                what = "full"
+                room = room
+                when = (events.clone())
+            });
+        }
     }
     entries
 }
@@ -561,7 +695,7 @@ fn upgrade_entries(description: &Description, findings: &Findings) -> Vec<Table>
     let mut entries = vec![toml! {
         [membership]
         themes = UPGRADE
-        on = 0.5
+        on = 0.8
         limit = 1
         when = (formed(6))
         for = (units(3))
@@ -606,7 +740,8 @@ fn upgrade_entries(description: &Description, findings: &Findings) -> Vec<Table>
     entries
 }
 
-/// Returns the entries that let requests pile up at a node, and that run tasks among them.
+/// Returns the entries that let requests pile up at a node or behind one of its threads, and that run
+/// tasks, a restart or a catch-up among them.
 fn busy_entries(description: &Description) -> Vec<Table> {
     let pause = toml! {
         [pause]
@@ -614,6 +749,27 @@ fn busy_entries(description: &Description) -> Vec<Table> {
         every = ["200ms", "600ms"]
         for = ["5ms", "40ms"]
         target = "any"
+    };
+    let stall = toml! {
+        [thread-stall]
+        themes = BUSY
+        on = 0.7
+        every = ["20ms", "100ms"]
+        for = ["10ms", "80ms"]
+        target = ["leader", "any"]
+        call = [1, 12]
+    };
+
+    let midway = toml! { event = "k:cluster.formed" after = (format_duration(BUSY_DURATION / 3)) };
+    let restart = toml! {
+        [crash]
+        themes = BUSY
+        on = 0.4
+        limit = 1
+        when = midway
+        for = ["10ms", "300ms"]
+        target = "any"
+        how = ["stop", "stop", "kill"]
     };
 
     let tasks = description.actions.tasks.keys().cloned().map(|name| {
@@ -626,7 +782,7 @@ fn busy_entries(description: &Description) -> Vec<Table> {
             target = ["leader", "any"]
         }
     });
-    tasks.chain([pause]).collect()
+    tasks.chain([pause, stall, restart]).collect()
 }
 
 /// Returns the entry that stalls a disk for longer than most leases and sessions last.

@@ -281,6 +281,7 @@ fn swarm_has_load_and_procedures_and_few_first_starts() {
     assert!(of("first-start").count() + of("damage").count() <= plans.len() / 10);
     assert_eq!(of("busy").map(|plan| plan.scenario.cluster.clients).min(), Some(12));
     assert!(faults("stalls").contains("Stall"));
+    assert!(faults("races").contains("ThreadStall") && faults("aimed").contains("Full"));
     assert!((1..=3).all(|node| faults("maintenance").contains(&format!("target: Node({node})"))));
 
     let mut aimed = of("aimed").flat_map(|plan| &plan.faults);
@@ -293,4 +294,23 @@ fn port_that_answers_with_tls_is_named() {
         |mode| trial_error(&format!("single-node = true\n{}", description(&["hang-up", mode])));
     assert!(error("tls").contains("port 80 answers with TLS"), "{}", error("tls"));
     assert!(!error("plain").contains("TLS"));
+}
+
+#[test]
+fn swarm_writes_values_as_large_as_the_server_allows() {
+    let largest = |text: &str| {
+        let server = load(text).unwrap().try_out(None).unwrap();
+        let text = server.adapt_scenario("swarm", "");
+        let scenario = squall_scenario::parse_scenario("swarm.toml", &text, &[]).unwrap();
+        let sizes = (0..300).map(|seed| build_plan(&scenario, seed).scenario.workload.value_bytes);
+        (sizes.max().unwrap(), server.notes().collect::<String>())
+    };
+
+    // This one refuses a request of more than 64 KiB.
+    assert_eq!(largest(&single_node("exec FIXTURE rename")), (60_000, String::new()));
+
+    // This one panics if its data exceeds a sector.
+    let (bytes, notes) = largest(&single_node("exec FIXTURE mmap"));
+    assert_eq!(bytes, 16);
+    assert!(notes.contains("values of up to 3000 bytes cause"), "{notes}");
 }
