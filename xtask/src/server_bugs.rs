@@ -11,17 +11,20 @@ use xshell::{Shell, cmd};
 use crate::{repo, servers};
 
 /// The number of bugs that must be found.
-const REQUIRED: usize = 6;
+const REQUIRED: usize = 11;
 
 /// A release of a server, with the bugs that it has.
 struct Release {
     server: &'static str,
     version: &'static str,
     source: Source,
+    /// The version of the release from which the sweep upgrades, if any.
+    previous: Option<&'static str>,
     /// The names of the bugs in the server's lists of known failures.
     bugs: &'static [&'static str],
 }
 
+#[derive(Clone, Copy)]
 enum Source {
     CondaForge,
     /// A package of Debian 12.
@@ -32,36 +35,42 @@ enum Source {
     GoProgram(&'static str),
 }
 
+const ETCD: Release = Release {
+    server: "etcd",
+    version: "",
+    source: Source::GoLibrary("go.etcd.io/etcd/server/v3"),
+    previous: None,
+    bugs: &[],
+};
+
 const RELEASES: &[Release] = &[
     Release {
-        server: "etcd",
         version: "3.4.23",
         source: Source::Debian("etcd-server"),
-        bugs: &["etcd-2877", "etcd-16596", "etcd-20418"],
+        bugs: &["etcd-2877", "etcd-16596", "etcd-20418", "etcd-18055", "etcd-20271"],
+        ..ETCD
     },
+    Release { version: "3.4.16", source: Source::CondaForge, bugs: &["etcd-14370"], ..ETCD },
+    Release { version: "3.4.3", source: Source::CondaForge, bugs: &["etcd-10219"], ..ETCD },
     Release {
-        server: "etcd",
-        version: "3.4.16",
-        source: Source::CondaForge,
-        bugs: &["etcd-14370"],
+        version: "3.5.0",
+        bugs: &["etcd-13466", "etcd-18810", "etcd-15247", "etcd-13675"],
+        ..ETCD
     },
-    Release { server: "etcd", version: "3.4.3", source: Source::CondaForge, bugs: &["etcd-10219"] },
-    Release {
-        server: "etcd",
-        version: "3.5.2",
-        source: Source::GoLibrary("go.etcd.io/etcd/server/v3"),
-        bugs: &["etcd-14685"],
-    },
+    Release { version: "3.5.2", bugs: &["etcd-14685"], ..ETCD },
+    Release { version: "3.6.0", previous: Some("3.5.2"), bugs: &["etcd-19557"], ..ETCD },
     Release {
         server: "nats",
         version: "2.12.1",
         source: Source::GoProgram("github.com/nats-io/nats-server/v2"),
+        previous: None,
         bugs: &["nats-7549"],
     },
     Release {
         server: "consul",
         version: "1.7.3",
         source: Source::CondaForge,
+        previous: None,
         bugs: &["consul-15940"],
     },
 ];
@@ -75,7 +84,7 @@ pub(crate) struct ServerBugs {
     #[arg(long, default_value_t = 0)]
     seed: u64,
     /// The CPU time for each release, in minutes
-    #[arg(long, default_value_t = 10)]
+    #[arg(long, default_value_t = 15)]
     minutes: u64,
 }
 
@@ -85,6 +94,7 @@ impl ServerBugs {
         let mut found = 0;
         for release in RELEASES.iter().filter(|release| release.name().contains(&self.filter)) {
             let bin = release.install(sh)?;
+            release.install_previous(sh, &bin)?;
             let _path = sh.push_env("PATH", format!("{}:{}", bin.display(), sh.var("PATH")?));
             let _directory = sh.push_dir(repo::scratch(sh, &release.name())?);
             found += self.sweep(sh, &squall, release)?;
@@ -147,6 +157,13 @@ impl Release {
             text += &sh.read_file(fixed)?;
         }
         Ok(text)
+    }
+
+    /// Puts the previous release, if there is one, into `bin` under the name in the description.
+    fn install_previous(&self, sh: &Shell, bin: &Path) -> Result<()> {
+        let Some(version) = self.previous else { return Ok(()) };
+        let program = Release { version, ..*self }.install(sh)?.join(self.server);
+        Ok(sh.copy_file(program, bin.join(format!("{}-previous", self.server)))?)
     }
 
     /// Installs the release unless that has been done, and returns the directory of its programs.
