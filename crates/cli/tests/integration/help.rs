@@ -21,6 +21,23 @@ fn help_is_short_and_lists_exit_codes() {
 }
 
 #[test]
+fn commands_reject_flags_that_would_do_nothing() {
+    let tmp = TestDir::empty("idle-flags");
+    let assert_rejected = |command: &str, flag: &str| {
+        let result = tmp.run(&command.split(' ').chain([flag]).collect::<Vec<_>>());
+        assert!(result.code == 2 && result.stderr.contains("unexpected argument"), "{result:?}");
+    };
+
+    for command in ["list bugs", "explain 100", "schema case", "completions bash", "sweep status"] {
+        assert_rejected(command, "--hang-limit=1s");
+        assert_rejected(command, "--color=never");
+    }
+    for command in ["init", "sweep plan", "sweep merge chunks"] {
+        assert_rejected(command, "--hang-limit=1s");
+    }
+}
+
+#[test]
 fn color_follows_flag_and_environment() {
     let tmp = TestDir::with_scenarios("colour");
     let arguments = ["run", "steady", "--seed", "3"];

@@ -24,7 +24,7 @@ mod worker;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
 use crate::cli::args::parse_duration;
@@ -59,21 +59,39 @@ use sweep::{MergeArgs, PlanArgs, SweepArgs, SweepStatusArgs};
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
-    /// When to use color: auto, always or never.
-    #[arg(
-        long,
-        global = true,
-        display_order = 900,
-        value_name = "WHEN",
-        default_value = "auto",
-        hide_possible_values = true
-    )]
+    /// The subcommand's `--color`, or the default if it has no such flag.
+    #[arg(skip = Color::Auto)]
     color: Color,
-    /// Fail if one call into a node computes or is blocked for longer than this.
-    // The default exceeds the server runner's limit on CPU time, whose diagnosis is more specific.
-    #[arg(long, global = true, display_order = 901, value_name = "DURATION", default_value = "1m")]
-    #[arg(value_parser = parse_duration)]
+    /// The subcommand's `--hang-limit`, or the default if it has no such flag.
+    #[arg(skip = parse_duration(DEFAULT_HANG_LIMIT).expect("the default is a duration"))]
     pub(super) hang_limit: Duration,
+}
+
+/// The default of `--hang-limit`. It exceeds the server runner's limit on CPU time, whose diagnosis
+/// is more specific.
+const DEFAULT_HANG_LIMIT: &str = "1m";
+
+/// Returns the `--color` flag, for the commands that print a status label or a diagnostic.
+fn color() -> Arg {
+    Arg::new("color")
+        .long("color")
+        .help("When to use color: auto, always or never")
+        .value_name("WHEN")
+        .value_parser(clap::value_parser!(Color))
+        .default_value("auto")
+        .hide_possible_values(true)
+        .display_order(900)
+}
+
+/// Returns the `--hang-limit` flag, for the commands that can run nodes.
+fn hang_limit() -> Arg {
+    Arg::new("hang-limit")
+        .long("hang-limit")
+        .help("Fail if one call into a node computes or is blocked for longer than this")
+        .value_name("DURATION")
+        .value_parser(parse_duration)
+        .default_value(DEFAULT_HANG_LIMIT)
+        .display_order(901)
 }
 
 impl Args {
@@ -82,10 +100,14 @@ impl Args {
     pub(crate) fn from_process() -> Args {
         let (command, variables) = variables::apply(Args::command());
         let parsed = command.try_get_matches().and_then(|matches| {
-            if is_quiet(&matches) {
+            if flag(&matches, "quiet") == Some(true) {
                 progress::silence();
             }
-            Args::from_arg_matches(&matches)
+
+            let mut args = Args::from_arg_matches(&matches)?;
+            args.color = flag(&matches, "color").unwrap_or(args.color);
+            args.hang_limit = flag(&matches, "hang-limit").unwrap_or(args.hang_limit);
+            Ok(args)
         });
         parsed.unwrap_or_else(|error| {
             // Clap wraps its help to the width of the terminal, but not its errors.
@@ -110,30 +132,36 @@ impl Args {
     }
 }
 
-/// Returns whether the innermost subcommand was given `--quiet`.
-fn is_quiet(matches: &ArgMatches) -> bool {
+/// Returns the value of a flag of the innermost subcommand, or `None` if it has no such flag.
+fn flag<T: Copy + Send + Sync + 'static>(matches: &ArgMatches, id: &str) -> Option<T> {
     match matches.subcommand() {
-        Some((_, inner)) => is_quiet(inner),
-        None => matches!(matches.try_get_one("quiet"), Ok(Some(true))),
+        Some((_, inner)) => flag(inner, id),
+        None => matches.try_get_one(id).ok()?.copied(),
     }
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run one seed of a scenario, and save its trace if it fails
+    #[command(args = [color(), hang_limit()])]
     Run(RunArgs),
     /// Rerun a trace or case and compare it with the recording
+    #[command(args = [color(), hang_limit()])]
     Replay(ReplayArgs),
     /// Minimize a failing run to a small case with the same failure
+    #[command(args = [color(), hang_limit()])]
     Shrink(ShrinkArgs),
     /// Query a trace for events, cluster state or the cause of a failure
+    #[command(args = [color(), hang_limit()])]
     Inspect(InspectArgs),
     /// Write an interactive HTML report for a run or history
+    #[command(args = [color(), hang_limit()])]
     Report(ReportArgs),
     /// Manage saved cases and regression tests
+    #[command(args = [color().global(true), hang_limit().global(true)])]
     Corpus(CorpusArgs),
     /// Run many seeds in parallel and group the failures
-    #[command(args_conflicts_with_subcommands = true)]
+    #[command(args = [color(), hang_limit()], args_conflicts_with_subcommands = true)]
     Sweep {
         #[command(subcommand)]
         command: Option<SweepCommand>,
@@ -141,14 +169,19 @@ enum Command {
         args: Box<SweepArgs>,
     },
     /// Rerun a short workload with a crash at every possible point
+    #[command(args = [color(), hang_limit()])]
     CrashTest(CrashTestArgs),
     /// Set up a project with a scenario, a CI workflow or an adapter
+    #[command(arg = color())]
     Init(InitArgs),
     /// Check that a program follows the subprocess protocol
+    #[command(args = [color(), hang_limit()])]
     Conformance(ConformanceArgs),
     /// Check a recorded history for linearizability
+    #[command(args = [color(), hang_limit()])]
     Check(CheckArgs),
     /// Convert a trace or history to another tool's format
+    #[command(args = [color(), hang_limit()])]
     Export(ExportArgs),
     /// List scenarios, keys, checks, faults, bugs, events and more
     List {
@@ -176,7 +209,7 @@ enum Command {
     #[command(name = "__hash", hide = true)]
     Hash(HashArgs),
     /// Simulate runs for a parent process (internal)
-    #[command(name = "__worker", hide = true)]
+    #[command(name = "__worker", hide = true, arg = hang_limit())]
     Worker,
 }
 
@@ -197,8 +230,10 @@ impl Command {
 #[derive(Debug, Subcommand)]
 enum SweepCommand {
     /// Write a sweep plan that several machines can share
+    #[command(arg = color())]
     Plan(PlanArgs),
     /// Combine the results of a sharded sweep into one verdict
+    #[command(arg = color())]
     Merge(MergeArgs),
     /// Show the progress of a sweep
     Status(SweepStatusArgs),

@@ -8,7 +8,7 @@ use crate::cli::execution::supervisor;
 use crate::cli::input::registry::Systems;
 use crate::cli::printing::output::Color;
 
-/// The systems that a command can test, and the global flags.
+/// The systems that a command can test, and the flags that most commands share.
 pub(crate) struct Context {
     pub(crate) systems: Systems,
     pub(crate) color: Color,
