@@ -236,6 +236,28 @@ fn dry_run_prints_plan_without_running() {
 }
 
 #[test]
+fn default_notes_are_about_what_the_user_asked_for() {
+    let tmp = TestDir::with_full_scenarios("notes");
+    let output = |flags: &[&str]| {
+        let command = ["run", "chaos", "--seed=7", "--set=limits.duration=1s"];
+        tmp.run(&[&command, flags].concat()).stdout
+    };
+
+    let default = output(&[]);
+    let verbose = output(&["-v"]);
+    for note in ["lease", "require.coverage"] {
+        assert!(!default.contains(note), "{default}");
+        assert!(verbose.contains(note), "{verbose}");
+    }
+
+    let requested =
+        output(&["--set=node.snapshot-every=9999", "--set=require.coverage=['all-down']"]);
+    for note in ["snapshot-prefix", "require.coverage"] {
+        assert!(requested.contains(note), "{requested}");
+    }
+}
+
+#[test]
 fn disabled_spec_check_is_reported_as_not_exercised() {
     let tmp = TestDir::empty("disabled-spec");
     for is_enabled in [true, false] {

@@ -126,7 +126,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
 
     // A case's expectations only apply to its own run, without overrides or another seed.
     let case = loaded.case.filter(|case| overrides.is_empty() && case.seed == seed.value);
-    let result = run_and_verify(args, &run, case.as_ref(), &cost, context)?;
+    let result = run_and_verify(args, &run, case.as_ref(), loaded.is_custom, &cost, context)?;
     output::print_result(&match args.output.result.format {
         Format::Human => result.to_text(context.color.on_stdout()),
         Format::Json => format!("{}\n", result.to_json()),
@@ -149,6 +149,7 @@ fn run_and_verify<'a>(
     args: &RunArgs,
     run: &'a PlannedRun,
     case: Option<&Case>,
+    is_custom: bool,
     cost: &OnceLock<Cost>,
     context: &Context,
 ) -> Result<RunResult<'a>, CommandError> {
@@ -179,6 +180,7 @@ fn run_and_verify<'a>(
         html_report: saved.page,
         wall,
         cost: cost.get().cloned(),
+        is_custom,
         is_verbose: args.detail.verbose,
     })
 }

@@ -37,6 +37,8 @@ pub(crate) struct LoadedScenario {
     /// The case that the scenario came from, if any.
     pub(crate) case: Option<Case>,
     pub(crate) is_built_in: bool,
+    /// Whether the file is neither a built-in scenario nor an unmodified copy of one.
+    pub(crate) is_custom: bool,
 }
 
 impl LoadedScenario {
@@ -66,7 +68,13 @@ pub(crate) fn load_scenario(
     if squall_scenario::is_case_file(&file, &bytes) {
         let (case, run) = parse_case(&file, &bytes, overrides, context)?;
         let scenario = case.scenario.clone();
-        return Ok(LoadedScenario { sut: run.sut, scenario, case: Some(case), is_built_in });
+        return Ok(LoadedScenario {
+            sut: run.sut,
+            scenario,
+            case: Some(case),
+            is_built_in,
+            is_custom: true,
+        });
     }
 
     if squall_server::is_description(&bytes) {
@@ -88,7 +96,7 @@ pub(crate) fn load_scenario(
     if !loaded.sut.meets_built_in_expectations() {
         built_in::relax_expectations(&mut loaded.scenario);
     }
-    Ok(LoadedScenario { is_built_in, ..loaded })
+    Ok(LoadedScenario { is_built_in, is_custom: false, ..loaded })
 }
 
 /// Returns the text of a built-in scenario for the server that `overrides` select, if they select
@@ -147,7 +155,7 @@ pub(crate) fn parse(
     }
 
     scenario.add_declared_options(&sut.contract(&scenario).settings);
-    Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false })
+    Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false, is_custom: true })
 }
 
 /// Checks that `server` can run a scenario, and adds its roles. No other kind of system has any.
@@ -242,7 +250,7 @@ pub(crate) fn planned_scenario(
 ) -> Result<LoadedScenario, CommandError> {
     let scenario = planned.parse().map_err(CommandError::bad_input)?;
     let sut = context.systems.select(&scenario, context.color)?;
-    Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false })
+    Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false, is_custom: true })
 }
 
 /// Checks that the system under test supports the node settings in a scenario or case.

@@ -14,8 +14,8 @@ use squall_simulator::{
     Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
 use squall_sweep::caveats::{Caveat, WORKAROUNDS, render_caveats, render_excuses};
-use squall_system::RaftEventKind;
-use squall_trace::{Excuse, UnknownCause, Verdict, Violation};
+use squall_system::{RaftEventKind, ReadMode};
+use squall_trace::{CheckId, Excuse, UnknownCause, Verdict, Violation};
 
 use crate::InjectedBug;
 use crate::cli::execution::case;
@@ -75,6 +75,8 @@ pub(crate) struct RunResult<'a> {
     pub(crate) wall: Duration,
     /// The cost of the run without any reruns, if the system is a server.
     pub(crate) cost: Option<Cost>,
+    /// Whether the scenario is the user's own, and not one of Squall's.
+    pub(crate) is_custom: bool,
     pub(crate) is_verbose: bool,
 }
 
@@ -305,6 +307,7 @@ impl RunResult<'_> {
     }
 
     /// Returns the scenario's keys that apply to a whole sweep, except those that this run satisfies.
+    /// Unless the output is verbose, only the keys that the user has set are included.
     fn unevaluated_keys(&self) -> BTreeSet<&'static str> {
         let scenario = &self.run.plan.scenario;
         let keys = self.judgement().unmet.into_iter().filter_map(|requirement| match requirement {
@@ -315,7 +318,13 @@ impl RunResult<'_> {
         });
 
         let has_percentiles = scenario.recovery != scenario.recovery.for_single_run();
-        keys.chain(has_percentiles.then_some("expect.recovery")).collect()
+        let keys = keys.chain(has_percentiles.then_some("expect.recovery"));
+
+        // An override can name the key, its table or one of its items.
+        let is_overridden = |key: &str| {
+            self.run.overrides.iter().any(|(set, _)| set.starts_with(key) || key.starts_with(set))
+        };
+        keys.filter(|key| self.is_verbose || self.is_custom || is_overridden(key)).collect()
     }
 
     /// Returns a note about the violations that could not be detected because the system doesn't
@@ -347,13 +356,29 @@ impl RunResult<'_> {
         let (exempted, unexpected): (Vec<&str>, Vec<&str>) =
             idle.map(|(check, _)| *check).partition(|check| exempt.contains_key(*check));
 
-        let mut caveats = Vec::from_iter(Caveat::list("not exercised", unexpected));
+        let shown = unexpected.into_iter().filter(|check| self.is_verbose || self.is_due(check));
+        let mut caveats = Vec::from_iter(Caveat::list("not exercised", shown));
         if self.is_verbose {
             let reasons =
                 exempted.iter().map(|check| format!("exempt: {check}: {}", exempt[*check]));
             caveats.extend(reasons.map(Caveat::sentence));
         }
         caveats
+    }
+
+    /// Returns whether this run should have exercised `check`. A check of a feature that the
+    /// scenario doesn't use leaves the user nothing to fix.
+    fn is_due(&self, check: &str) -> bool {
+        let settings = self.run.plan.scenario.node_settings();
+        match CheckId::named(check) {
+            Some(CheckId::Lease) => settings.read_mode == ReadMode::Lease,
+            Some(CheckId::SnapshotPrefix) => settings.portable.snapshot_every > 0,
+            // These need a fault, and a fault that was skipped or had no effect gets its own note.
+            Some(CheckId::ConfigSafety | CheckId::AdminResponses | CheckId::LogPersistence) => {
+                false
+            }
+            _ => true,
+        }
     }
 
     fn workarounds(&self) -> Vec<&'static str> {
