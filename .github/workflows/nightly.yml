@@ -45,6 +45,10 @@ jobs:
             targets: i686-unknown-linux-gnu aarch64-unknown-linux-gnu
           - { task: ecosystem, apt: protobuf-compiler, free-disk: true }
           - { task: track-record, go: true }
+          - { task: findings adapters/ }
+          - { task: findings go/, go: true }
+          - { task: findings vault, conda: vault=2.0.1 }
+          - { task: findings zookeeper, apt: openjdk-17-jdk-headless maven }
           - { task: adapters }
           - { task: shrinking }
 
@@ -125,6 +129,8 @@ jobs:
         include:
           - { task: servers ovsdb, apt: openvswitch-common python3 }
           - { task: servers dqlite, apt: go-dqlite }
+          - { task: findings ovsdb, apt: openvswitch-common strace }
+          - { task: findings dqlite, apt: go-dqlite curl }
     steps:
       - name: Install Rust and the server
         run: |

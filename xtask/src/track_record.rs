@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use xshell::{Shell, cmd};
 
-use crate::repo;
+use crate::repo::{self, Unavailable};
 
 const DATA: &str = "traces/known-bugs/track-record.toml";
 
@@ -18,6 +18,43 @@ const DATA: &str = "traces/known-bugs/track-record.toml";
 struct Record {
     #[serde(rename = "library")]
     libraries: Vec<Library>,
+    serious: Vec<SeriousBug>,
+}
+
+/// One of the most serious bugs. Its fields are described at the top of the data file.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(not(test), allow(dead_code, reason = "a test generates the tables"))]
+struct SeriousBug {
+    report: String,
+    effect: String,
+    version: String,
+    private: bool,
+    needs: Vec<String>,
+    prints: String,
+}
+
+impl SeriousBug {
+    /// Returns the command that reproduces the bug without Squall, in `traces/known-bugs`.
+    fn command(&self) -> String {
+        format!("./reproduce {}", self.report)
+    }
+
+    /// Runs the bug's command, and fails unless its output shows the bug.
+    fn reproduce(&self, sh: &Shell) -> Result<()> {
+        for program in &self.needs {
+            repo::require(sh, program)?;
+        }
+
+        // The exit code can't tell a test that shows its bug from one that doesn't start.
+        let command = self.command();
+        let _directory = sh.push_dir("traces/known-bugs");
+        let output = cmd!(sh, "timeout 10m sh -c {command}").ignore_status().output()?;
+        let bytes = [output.stdout, output.stderr].concat();
+        let text = String::from_utf8_lossy(&bytes);
+        ensure!(text.contains(&self.prints), "expected {:?} in the output:\n{text}", self.prints);
+        Ok(())
+    }
 }
 
 /// The fields of this type and of [`Bug`] are described at the top of the data file.
@@ -105,6 +142,36 @@ fn load(sh: &Shell) -> Result<Record> {
     toml::from_str(&sh.read_file(repo::root().join(DATA))?).context(DATA)
 }
 
+/// Reproduces each of the most serious bugs whose report's name contains `filter`, without Squall.
+///
+/// # Errors
+///
+/// Fails if a bug doesn't show. Otherwise, returns [`Unavailable`] if a test could not run.
+pub(crate) fn reproduce(sh: &Shell, filter: &str) -> Result<()> {
+    let mut bugs = load(sh)?.serious;
+    bugs.retain(|bug| bug.report.contains(filter));
+    ensure!(!bugs.is_empty(), "none of the most serious bugs has `{filter}` in its report's name");
+
+    let mut failures = 0;
+    let mut skipped = Ok(());
+    for bug in bugs {
+        match bug.reproduce(sh) {
+            Ok(()) => println!("found   {}", bug.report),
+            Err(error) if error.is::<Unavailable>() => {
+                println!("skipped {}: {error}", bug.report);
+                skipped = Err(error);
+            }
+            Err(error) => {
+                println!("MISSING {}: {error:#}", bug.report);
+                failures += 1;
+            }
+        }
+    }
+
+    ensure!(failures == 0, "{failures} of the bugs did not reproduce");
+    skipped
+}
+
 /// Runs the command of every bug whose report's name contains `filter`, and fails unless each one
 /// still reports its signature.
 pub(crate) fn rerun(sh: &Shell, filter: &str) -> Result<()> {
@@ -178,8 +245,8 @@ mod tests {
                 Severity::Stall => "Stall",
                 Severity::Minor => "Minor",
             };
-            let kind = if self.kind == Kind::Code { "Code" } else { "Documentation" };
-            let latest = if self.in_latest { "Yes" } else { "No" };
+            let kind = if self.kind == Kind::Code { "" } else { " (documentation)" };
+            let latest = if self.in_latest { "" } else { " (not the latest)" };
             let upstream = match &self.upstream {
                 Upstream::NoReportFound => "No report found".to_owned(),
                 Upstream::Related(url) => format!("No report found ([related]({url}))"),
@@ -194,10 +261,9 @@ mod tests {
             };
             let port = self.same_as.as_ref().map(|other| format!("; the same defect as `{other}`"));
             let bug = format!("{title} (`{report}`{})", port.unwrap_or_default());
-            let severity = &format!("{severity}{}", if self.by_hand { " (by hand)" } else { "" });
+            let proof = if self.by_hand { " (by hand)" } else { "" };
             format!(
-                "| {} |\n",
-                [&bug, severity, kind, affects, latest, &upstream, method].join(" | ")
+                "| {bug} | {severity}{proof}{kind} | {affects}{latest} | {upstream} | {method} |\n"
             )
         }
     }
@@ -237,11 +303,26 @@ mod tests {
         count_row(&link, tested, latest, counts([library]))
     }
 
+    fn ranking(record: &Record) -> String {
+        let mut text = "\n| | Newest version run | Effect | Command | Report |\n\
+            |---|---|---|---|---|\n"
+            .to_owned();
+        for (rank, bug) in (1..).zip(&record.serious) {
+            let SeriousBug { report, effect, version, .. } = bug;
+            let has_bug = |library: &&Library| library.bugs.iter().any(|bug| bug.report == *report);
+            let name = &record.libraries.iter().find(has_bug).expect(report).name;
+            let command = bug.command();
+            let channel = if bug.private { "Privately" } else { "Publicly" };
+            text +=
+                &format!("| {rank} | {name} {version} | {effect} | `{command}` | {channel} |\n");
+        }
+        text
+    }
+
     fn tables(record: &Record) -> String {
-        let mut text =
-            "\n| Library or server | Tested | Latest release | Bugs | Code defects in the \
-            latest release | Of those, no report found |\n|---|---|---|---|---|---|\n"
-                .to_owned();
+        let mut text = ranking(record);
+        text += "\n## Bugs found\n\n| Library or server | Tested | Latest release | Bugs | Code \
+            defects in the latest release | Of those, no report found |\n|---|---|---|---|---|---|\n";
         text.extend(libraries(record).map(library_row));
         text += &count_row("**Widely used libraries**", "", "", counts(widely_used(record)));
         text += &count_row("All libraries", "", "", counts(libraries(record)));
@@ -250,17 +331,9 @@ mod tests {
         for library in &record.libraries {
             text += &format!("\n### {}\n\n", library.name);
             text.extend(library.note.iter().map(|note| format!("{note}\n\n")));
-            text += "| Bug (report) | Severity | Kind | Affects | In latest release | Upstream | \
-                Found by |\n|---|---|---|---|---|---|---|\n";
+            text += "| Bug (report) | Severity | Affects | Upstream | Found by |\n\
+                |---|---|---|---|---|\n";
             text.extend(library.bugs.iter().map(Bug::row));
-            let commands = library.bugs.iter().filter_map(|bug| {
-                let Rerun { command, signature } = bug.rerun.as_ref()?;
-                Some(format!("# {}: {signature}\n{command}\n", bug.title.replace('`', "")))
-            });
-            let commands: String = commands.collect();
-            if !commands.is_empty() {
-                text += &format!("\n```sh\n{commands}```\n");
-            }
         }
         text + "\n"
     }
@@ -283,6 +356,19 @@ mod tests {
             sh.write_file(PAGE, expected).unwrap();
         } else {
             assert!(page == expected, "{PAGE} is out of date; rerun with SQUALL_RECORD=1");
+        }
+    }
+
+    #[test]
+    fn nightly_workflow_reproduces_all_ten_serious_bugs() {
+        let (sh, record) = open();
+        let workflow = sh.read_file(".github/workflows/nightly.yml").unwrap();
+        let jobs = workflow.split("task: findings ").skip(1);
+        let filters: Vec<&str> = jobs.filter_map(|job| job.split([',', ' ']).next()).collect();
+
+        assert_eq!(record.serious.len(), 10);
+        for SeriousBug { report, .. } in &record.serious {
+            assert!(filters.iter().any(|filter| report.contains(filter)), "no job runs {report}");
         }
     }
 

@@ -159,6 +159,8 @@ mod tests {
         for &suite in NIGHTLY {
             let parts: Vec<&str> = match suite {
                 "servers" => servers::SWEEPS.iter().map(|sweep| sweep.0).collect(),
+                // A test of the track record checks these jobs.
+                "findings" => continue,
                 "mutants" => mutants::PACKAGES.iter().map(|package| package.0).collect(),
                 _ => {
                     assert!(tasks.contains(&vec![suite]), "no job runs `{suite}`");
