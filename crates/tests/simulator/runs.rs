@@ -111,9 +111,11 @@ fn chaos_exercises_every_counter() {
     // Disk faults are covered by other scenarios.
     reached.retain(|(name, _)| !name.starts_with("disk-"));
     let never: Vec<_> = reached.iter().filter(|(_, total)| *total == 0).collect();
-    let rare_by_nature = ["ops-failed", "halts", "slow-recoveries", "mostly-unsuccessful"];
+    let rare_by_nature =
+        ["promotions", "ops-failed", "halts", "slow-recoveries", "mostly-unsuccessful"];
     let of_other_scenarios = ["messages-corrupted", "messages-refused", "messages-overflowed"];
-    let of_other_systems = ["faults-unsupported", "faults-missed"];
+    let of_other_systems =
+        ["faults-unsupported", "faults-missed", "replacements", "upgrades", "rollbacks"];
     let not_missed = [&rare_by_nature[..], &of_other_scenarios, &of_other_systems].concat();
     assert!(never.iter().all(|(name, _)| not_missed.contains(name)), "never: {never:?}");
     ok.sort_unstable();

@@ -14,7 +14,7 @@
 use squall_history::linearizability::{DetailedVerdict, SearchLimits, explain};
 use squall_history::{History, OpId, Outcome};
 use squall_system::{
-    DiskFault, EntryFingerprint, HaltReason, MessageKind, MessageSummary, NodeId, NodeSet,
+    DiskFault, EntryFingerprint, HaltReason, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
     RaftEvent, RaftEventKinds, RaftStatus, RaftVariation,
 };
 use squall_trace::{
@@ -50,6 +50,7 @@ use crate::pending_configs::PendingConfigs;
 use crate::per_node::PerNode;
 use crate::prerequisite::Prerequisite;
 use crate::replica::{LogEntry, Replica};
+use crate::replicated::Replicated;
 use crate::requests::Requests;
 use crate::resources::ResourceUsage;
 use crate::state_digests::{Source, StateDigests};
@@ -94,6 +95,7 @@ pub struct Checker {
     resources: ResourceUsage,
     stale_reads: StaleReads,
     formation: Option<Formation>,
+    replicated: Replicated,
     /// The nodes that have exited because they were removed from the cluster, and not restarted.
     removed: NodeSet,
     /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
@@ -107,6 +109,8 @@ struct ForcedMembership {
     seq: u64,
     /// The last log index that was certain to survive the change.
     kept: u64,
+    /// For servers, the time before which completed operations were certain to survive.
+    kept_until: Nanos,
 }
 
 impl Checker {
@@ -182,6 +186,7 @@ impl Checker {
         self.sut.observe(&event.kind);
         if let Some(formation) = &mut self.formation {
             formation.observe(event);
+            self.replicated.observe(event);
         }
 
         // The specification judges a step by the state before it, so it must see the event before
@@ -441,7 +446,9 @@ impl Checker {
         for operation in &mut history.operations {
             let Outcome::Ok { index, .. } = operation.outcome else { continue };
             let may_be_lost = |forced: &ForcedMembership| {
-                operation.invoked_seq < forced.seq && (index == 0 || index > forced.kept)
+                operation.invoked_seq < forced.seq
+                    && (index == 0 || index > forced.kept)
+                    && operation.returned_at >= forced.kept_until
             };
             if self.forced.iter().any(may_be_lost) {
                 operation.outcome = Outcome::Unknown("forced membership".into());
@@ -457,7 +464,7 @@ impl Checker {
         let replicas = voters.iter().map(|node| &self.replicas[node]);
         let started = replicas.filter(|replica| replica.since.durable.is_some());
         let kept = started.map(|replica| replica.commit.min(replica.durable)).min().unwrap_or(0);
-        self.forced.push(ForcedMembership { seq, kept });
+        self.forced.push(ForcedMembership { seq, kept, kept_until: self.replicated.until(voters) });
         self.membership.force(voters, kept);
 
         self.spec.stop();

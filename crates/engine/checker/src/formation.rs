@@ -17,6 +17,8 @@ pub struct Formation {
     has_served: bool,
     ready: NodeSet,
     ever_ready: NodeSet,
+    /// The nodes that have started on their current disk, and those that have done so again.
+    started: NodeSet,
     restarted: NodeSet,
     /// The time at which a node's first start was first interrupted.
     interrupted_at: Option<Nanos>,
@@ -44,8 +46,11 @@ impl Formation {
                 self.ready.insert(*node);
                 self.ever_ready.insert(*node);
             }
-            EventKind::Start { node, incarnation: 1.., .. } => {
-                self.restarted.insert(*node);
+            EventKind::Start { node, .. } => {
+                if self.started.contains(*node) {
+                    self.restarted.insert(*node);
+                }
+                self.started.insert(*node);
                 if let Some(process) = self.troubled_process(*node) {
                     process.until = Some(event.at);
                 }
@@ -67,6 +72,12 @@ impl Formation {
             }
             EventKind::DiskFault { what: DiskFault::BitRot, .. } => {
                 self.damaged_at.get_or_insert(event.at);
+            }
+            // The node's next start is a first start again.
+            EventKind::DiskFault { node, what: DiskFault::Wipe, .. } => {
+                self.ever_ready.remove(*node);
+                self.started.remove(*node);
+                self.restarted.remove(*node);
             }
             EventKind::DamageRead { .. } => self.has_read_damage = true,
             // A failed read has no event other than its fault.

@@ -54,6 +54,7 @@ mod pending_configs;
 mod per_node;
 mod prerequisite;
 mod replica;
+mod replicated;
 mod requests;
 pub mod resources;
 mod state_digests;

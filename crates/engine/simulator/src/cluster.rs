@@ -19,6 +19,7 @@ use std::ops::{Index, IndexMut};
 use std::rc::Rc;
 
 use squall_environment::{Disk, StreamKey};
+use squall_scenario::CrashMode;
 use squall_system::options::OptionValue;
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
@@ -30,7 +31,7 @@ use squall_trace::{
 
 use self::traffic::Activity;
 use crate::erased::{EffectQueue, Instance, Message, Program};
-use crate::operator::Operator;
+use crate::operator::{Operator, Replacement};
 use crate::world::{Arrival, World, initial_learners, initial_voters};
 
 pub(crate) use crashes::{ArmedCrash, CrashLoopState};
@@ -128,7 +129,10 @@ impl Cluster {
 
         if let Some(OptionValue::Int(bits)) = self[id].setup.get(ConfigOverrides::MEMBERS_KEY) {
             let voters = NodeSet::from_bits(bits);
-            self.abandon_non_members(world, voters);
+            match self.operator {
+                Some(_) => self.discard_other_servers(world, voters),
+                None => self.abandon_non_members(world, voters),
+            }
             let detail = format!("n{id} starts with the forced voters {voters}");
             world.excuse(Excuse::new(Exemption::ForcedMembership, [id], detail));
         }
@@ -182,6 +186,31 @@ impl Cluster {
         }
     }
 
+    /// Switches off and wipes the servers that are not among the forced `members`, so that they can't
+    /// form a second cluster. The former voters are replaced later.
+    fn discard_other_servers(&mut self, world: &mut World<'_>, members: NodeSet) {
+        let voters = world.checker().membership().possible_voters();
+        let started = self.ids(|node| node.lifecycle != NodeLifecycle::New);
+
+        for id in started.difference(members).difference(world.role_nodes()).iter() {
+            let node = &mut self[id];
+            if node.is_up() {
+                node.crash(world, CrashMode::Kill, None, 0);
+            }
+            node.destroy(world, 0);
+            node.wipe(false);
+            node.record_disk_faults(world, 0);
+
+            node.down_until = world.now();
+            node.awaits_replacement = voters.contains(id);
+        }
+    }
+
+    /// Returns the way in which the operator replaces a voter, if there is one.
+    pub(crate) fn replacement(&self) -> Option<Replacement> {
+        self.operator.as_ref()?.replacement()
+    }
+
     /// Restarts a crashed node. Does nothing if the node has already been restarted or must stay
     /// down.
     pub(crate) fn restart(&mut self, world: &mut World<'_>, id: NodeId, incarnation: u64) {
@@ -228,7 +257,8 @@ impl Cluster {
 
         let voters = initial_voters(world.plan);
         let learners = initial_learners(world.plan);
-        let start = if voters.union(learners).contains(id) {
+        let has_rejoined = self[id].replaced_by == Some(Replacement::Rejoin);
+        let start = if voters.union(learners).contains(id) && !has_rejoined {
             StartMode::Bootstrap { voters, learners }
         } else {
             StartMode::Join

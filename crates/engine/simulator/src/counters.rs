@@ -139,6 +139,14 @@ counters! {
     /// The number of requested membership changes and leadership transfers that were observed to
     /// complete.
     admin_done = "admin-done",
+    /// The number of completed membership changes that made a learner a voter.
+    promotions = "promotions",
+    /// The number of servers that were replaced after the loss of their disk.
+    replacements = "replacements",
+    /// The number of restarts with the current release.
+    upgrades = "upgrades",
+    /// The number of restarts with the previous release.
+    rollbacks = "rollbacks",
     ;
     /// The number of times a node became leader.
     elections = "elections" from Role,

@@ -113,6 +113,10 @@ impl<S: System + 'static> Operator<Message> for TypedOperator<S> {
         self.0.serving_role()
     }
 
+    fn replacement(&self) -> Option<crate::operator::Replacement> {
+        self.0.replacement()
+    }
+
     fn can_compare(&self) -> bool {
         self.0.can_compare()
     }

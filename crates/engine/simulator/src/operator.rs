@@ -35,11 +35,23 @@ pub trait Operator<M> {
     /// Returns the role that serves the clients, or `None` if the voters do.
     fn serving_role(&self) -> Option<ServingRole>;
 
+    /// Returns the way to replace a voter that has lost its disk, if there is one.
+    fn replacement(&self) -> Option<Replacement>;
+
     /// Returns whether [`Job::Compare`] does anything.
     fn can_compare(&self) -> bool;
 
     /// Returns the reason why the operator has not finished with the `members`, if there is one.
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle>;
+}
+
+/// The way in which the [`Operator`] replaces a voter that has lost its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replacement {
+    /// The member is removed, and its empty machine is added as a new one.
+    Rejoin,
+    /// The node starts on the empty disk, and stays a member.
+    Restart,
 }
 
 /// One of the scenario's `cluster.roles`, which serves the clients in place of the voters.

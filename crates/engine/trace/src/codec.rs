@@ -262,6 +262,7 @@ pub(crate) type MaybeErrorText = Maybe<ErrorText>;
 pub(crate) type DeclaredKinds = Unhashed<NonDefault<KindList>>;
 pub(crate) type HostTexts = Unhashed<Texts>;
 pub(crate) type NonEmptyText = NonDefault<Text>;
+pub(crate) type DeclaredText = Unhashed<NonDefault<Text>>;
 pub(crate) type DeclaredFlag = Unhashed<NonDefault<Flag>>;
 pub(crate) type MaybeNode = NonDefault<Node>;
 pub(crate) type MaybePeer = NonDefault<Peer>;

@@ -16,10 +16,10 @@ use squall_system::{
 };
 
 use crate::codec::{
-    AdminFields, Annotation, ClientOp, Codec, DeclaredFlag, DeclaredKinds, ErrorText, Fault, Flag,
-    Flatten, HostTexts, KindTable, LogEntries, MaybeErrorText, MaybeFault, MaybeFlag, MaybeName,
-    MaybeNode, MaybeNumber, MaybePeer, MaybeText, MessageType, Name, NativeName, Nested, Node,
-    NonEmptyNodes, NonEmptyText, Number, OpAnnotations, OpFields, OpRef, Peer, Received,
+    AdminFields, Annotation, ClientOp, Codec, DeclaredFlag, DeclaredKinds, DeclaredText, ErrorText,
+    Fault, Flag, Flatten, HostTexts, KindTable, LogEntries, MaybeErrorText, MaybeFault, MaybeFlag,
+    MaybeName, MaybeNode, MaybeNumber, MaybePeer, MaybeText, MessageType, Name, NativeName, Nested,
+    Node, NonEmptyNodes, NonEmptyText, Number, OpAnnotations, OpFields, OpRef, Peer, Received,
     ReportedHex, ReportedTerm, Request, Sent, SentTo, StableName, SummaryFields, Text, Texts,
     Variations, ViolationFields, fields, first,
 };
@@ -193,6 +193,8 @@ events! {
             node: NodeId = Node,
             /// The node's role in the description. Absent for a voter.
             role: CowStr = NonEmptyText("server-role"),
+            /// The node's release, `previous` or `current`. Absent unless the run uses both.
+            release: CowStr = DeclaredText,
             /// The program's path on the host, and its arguments.
             command: Vec<String> = HostTexts,
             /// The environment variables that the description sets, as `NAME=VALUE`.

@@ -115,11 +115,17 @@ exemptions! {
     TooLarge = "too-large",
     /// If a scenario forces a new set of voters on the cluster, the writes that not all of them had
     /// committed may be lost, and the `spec` check ends. All later operations are checked as usual.
+    /// A server is known to have a write once it has acknowledged another that began a second later,
+    /// either as the leader or before any fault.
     ForcedMembership = "forced-membership",
     /// A child process may crash before its node has ever listened or been ready, because some
     /// servers probe their environment in that way. The server's own process may not, and neither may
     /// a child at any later time.
     EarlyChildCrash = "early-child-crash",
+    /// A server whose disk was wiped is kept down if its description has no `replace`, if it is not a
+    /// voter, or if other members are lost or in doubt too. Otherwise, it must become a voter again,
+    /// and is then checked like any other.
+    KeptDown = "kept-down",
 }
 
 fields! {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use squall_scenario::{ClusterOptions, RoleName};
+use squall_simulator::operator::Replacement;
 use squall_system::options::OptionValue;
 use squall_system::{Capabilities, Nanos, NodeId, NodeSet, OptionSpec, Role};
 
@@ -40,6 +41,8 @@ pub(crate) struct Description {
     pub(crate) previous_start: Option<Start>,
     /// Whether the description names a previous release that is not installed.
     pub(crate) is_previous_missing: bool,
+    pub(crate) allows_rollback: bool,
+    pub(crate) replacement: Option<Replacement>,
     pub(crate) roles: BTreeMap<RoleName, NodeRole>,
     /// The ID of the simulated user.
     pub(crate) user: u32,
@@ -74,6 +77,7 @@ pub(crate) struct Start {
     pub(crate) first: CommandLine,
     pub(crate) join: CommandLine,
     pub(crate) restart: Option<CommandLine>,
+    pub(crate) recover: Option<CommandLine>,
     pub(crate) setup: Option<CommandLine>,
     pub(crate) join_setup: Option<CommandLine>,
     /// Whether the initial nodes other than n1 join.

@@ -117,11 +117,25 @@ impl Endpoint {
     }
 }
 
-/// The addition or removal of one voter.
+squall_system::named! {
+    /// A kind of membership change, named as in a description and in a client program's input.
+    pub enum ChangeKind {
+        /// Adds a voter.
+        Add = "add",
+        /// Removes a voter or a learner.
+        Remove = "remove",
+        /// Adds a learner.
+        AddLearner = "add-learner",
+        /// Makes a learner a voter.
+        Promote = "promote",
+    }
+}
+
+/// A change to the membership of one node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemberChange {
     pub(crate) node: NodeId,
-    pub(crate) adds: bool,
+    pub(crate) kind: ChangeKind,
 }
 
 /// The request that lists the members of the cluster.
@@ -156,6 +170,8 @@ pub(crate) struct Operations {
     pub(crate) cas: Option<(Endpoint, Endpoint)>,
     /// The requests that add and remove a member.
     pub(crate) changes: Option<(Endpoint, Endpoint)>,
+    /// The requests that add and promote a learner.
+    pub(crate) learners: Option<(Endpoint, Endpoint)>,
     pub(crate) members: Option<MemberList>,
 }
 
@@ -166,6 +182,7 @@ impl Operations {
             append: self.append.is_some(),
             cas: self.cas.is_some(),
             membership: self.changes.is_some(),
+            learners: self.learners.is_some(),
             ..Capabilities::NONE
         }
     }
@@ -184,7 +201,12 @@ impl Operations {
     }
 
     pub(crate) fn change_endpoint(&self, change: MemberChange) -> Option<&Endpoint> {
-        self.changes.as_ref().map(|(add, remove)| if change.adds { add } else { remove })
+        match change.kind {
+            ChangeKind::Add => self.changes.as_ref().map(|(add, _)| add),
+            ChangeKind::Remove => self.changes.as_ref().map(|(_, remove)| remove),
+            ChangeKind::AddLearner => self.learners.as_ref().map(|(add, _)| add),
+            ChangeKind::Promote => self.learners.as_ref().map(|(_, promote)| promote),
+        }
     }
 }
 

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use squall_scenario::{
-    ClusterOptions, Fault, FaultDistribution, Plan, Scenario, ScriptedFault, Trigger,
+    ClusterOptions, Fault, FaultDistribution, FaultTarget, Plan, Scenario, ScriptedFault, Trigger,
 };
 use squall_simulator::{RunReport, UnsupportedFeature};
-use squall_system::options::SECOND;
+use squall_system::options::{OptionValue, SECOND};
 use squall_system::{
     ConfigOverrides, Contract, CrashModel, LinkContract, Nanos, NodeSet, PortableSettings,
     RestartContract, SettingsSupport, Support,
@@ -77,6 +77,11 @@ impl Server {
     pub fn contract(&self, scenario: &Scenario) -> Contract {
         let description = &self.description;
         let KernelOptions { strict_names, .. } = scenario.node_settings().options();
+
+        // A learner can only join a running cluster.
+        let mut capabilities = description.capabilities();
+        capabilities.learners &= scenario.cluster.learners == 0;
+
         Contract {
             link: LinkContract::DATAGRAMS,
             restart: RestartContract::Durable,
@@ -84,10 +89,12 @@ impl Server {
             allows_rejoining: false,
             min_voters: description.min_nodes,
             needs_restart_after_disk_error: description.needs_restart_after_disk_error,
-            capabilities: description.capabilities(),
-            overrides: match description.previous_start {
-                Some(_) => &[ConfigOverrides::RELEASE_KEY],
-                None => &[],
+            capabilities,
+            overrides: match (&description.previous_start, &description.start.recover) {
+                (Some(_), Some(_)) => &[ConfigOverrides::RELEASE_KEY, ConfigOverrides::MEMBERS_KEY],
+                (Some(_), None) => &[ConfigOverrides::RELEASE_KEY],
+                (None, Some(_)) => &[ConfigOverrides::MEMBERS_KEY],
+                (None, None) => &[],
             },
             settings: SettingsSupport {
                 election_timeout: Support::Fixed(description.election_timeout),
@@ -120,6 +127,11 @@ impl Server {
         }
         if self.cluster(scenario).total_nodes() > NodeSet::MAX {
             return error(format!("with its roles, there are more than {} nodes", NodeSet::MAX));
+        }
+
+        let mut faults = scenario.faults.iter().map(|planned| &planned.fault);
+        if self.description.start.recover.is_some() && faults.any(forces_other_nodes) {
+            return error("`setup.members` must list only the `node` that restarts".to_owned());
         }
 
         let scripted = scenario.faults.iter().filter_map(|planned| match &planned.fault {
@@ -293,6 +305,17 @@ fn stall_trigger(planned: &ScriptedFault) -> Option<Query> {
     match (&planned.fault, &planned.when.as_ref()?.trigger) {
         (Fault::ThreadStall(_), Trigger::Event(query)) => Some(query.clone()),
         _ => None,
+    }
+}
+
+/// Returns whether a fault forces any other membership than the one that `recover` creates.
+fn forces_other_nodes(fault: &Fault) -> bool {
+    let Fault::Restart(restart) = fault else { return false };
+    match (restart.setup.get(ConfigOverrides::MEMBERS_KEY), restart.target) {
+        (Some(OptionValue::Int(bits)), FaultTarget::Node(node)) => {
+            NodeSet::from_bits(bits) != NodeSet::from_iter([node])
+        }
+        (members, _) => members.is_some(),
     }
 }
 

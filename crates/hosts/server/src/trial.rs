@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use squall_history::Outcome;
 use squall_scenario::{Scenario, ScriptedOp, format_duration, parse_scenario};
-use squall_simulator::build_plan;
+use squall_simulator::{Counters, build_plan};
 use squall_system::options::{MILLISECOND, OptionValue, SECOND};
 use squall_system::{HaltReason, Nanos, NodeId, Op, Role, Value};
 use squall_trace::{CheckId, EventKind, Phase, UnknownCause};
@@ -145,6 +145,9 @@ impl Trial<'_> {
         self.step("failing over").fail_over()?;
         self.step("stopping the nodes").stop_gracefully();
         self.step("adding and removing a node").change_members()?;
+        self.step("promoting a learner").promote_learner()?;
+        self.step("replacing a node").replace_node()?;
+        self.step("recovering from the loss of a quorum").recover_quorum()?;
         self.step("trying other cluster sizes and settings").start_variants()?;
         self.step("starting the previous release").start_previous_release()?;
 
@@ -182,6 +185,7 @@ impl Trial<'_> {
              cluster = {{ nodes = {nodes}, spares = {spares}, roles = {roles}, clients = 1 }}
              disk = {{ survive = 1, tear = 0 }}
              limits = {{ duration = '{duration}', probe = 0, settle = '{patience}' }}
+             budget = {{ data-loss = 1 }}
              fault = [{faults}]
              [workload]
              keys = 1
@@ -684,6 +688,67 @@ impl Trial<'_> {
         };
         let exchange = run.last_exchange(|id| id.client == 0);
         Err(Problem::new(text, run).with_exchange(exchange).with_log_of(SPARE))
+    }
+
+    /// Checks that a learner can be added and promoted, and then works like any other voter.
+    fn promote_learner(&mut self) -> Result<(), Problem> {
+        if !self.description.capabilities().learners || self.description.is_single_node {
+            return Ok(());
+        }
+
+        let faults =
+            "{ reconfigure = { when = 'k:cluster.formed', for = '60m', learner = ['n4'] } },
+                      { reconfigure = { when = 'k:admin.ok', for = '60m', add = ['n4'] } }";
+        let duration = 2 * self.findings.formation + 4 * self.findings.timescale + 6 * SECOND;
+        let scenario = self.scenario_with_spares(duration, faults, 1);
+        let problem = "n4 could not be added as a learner and promoted; check [add-learner] and \
+                       [promote]";
+        self.try_procedure(scenario, problem, |counters| counters.promotions > 0)
+    }
+
+    /// Checks that a node can be replaced after the loss of its disk.
+    fn replace_node(&mut self) -> Result<(), Problem> {
+        if self.description.replacement.is_none() {
+            return Ok(());
+        }
+
+        let wipe =
+            "{ disk = { when = 'k:cluster.formed', for = '1ms', node = 'n2', what = 'wipe' } }";
+        let scenario = self.scenario(self.findings.formation + 2 * self.findings.timescale, wipe);
+        let problem = "n2 could not be replaced after the loss of its disk; check `replace`";
+        self.try_procedure(scenario, problem, |counters| counters.replacements > 0)
+    }
+
+    /// Checks that one node can become a cluster of its own, which the others then join.
+    fn recover_quorum(&mut self) -> Result<(), Problem> {
+        if self.description.start.recover.is_none() {
+            return Ok(());
+        }
+
+        let force = "{ restart = { when = 'k:cluster.formed', for = '1ms', node = 'n1', \
+                     setup = { members = ['n1'] } } }";
+        let scenario = self.scenario(self.findings.formation + 2 * self.findings.timescale, force);
+        let problem = "the cluster could not be rebuilt from n1 alone; check `recover`";
+        self.try_procedure(scenario, problem, |counters| counters.replacements > 0)
+    }
+
+    /// Runs one of the operator's procedures, and fails with `problem` unless it gets done.
+    fn try_procedure(
+        &mut self,
+        scenario: Scenario,
+        problem: &str,
+        is_done: fn(&Counters) -> bool,
+    ) -> Result<(), Problem> {
+        let run = self.run_steps(scenario, None);
+        if let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
+            return Err(obstacle.explain(self.description, run).in_context(problem));
+        }
+        if is_done(&run.report.counters) {
+            return Ok(());
+        }
+
+        let exchange = run.last_exchange(|id| id.client == 0);
+        Err(Problem::new(problem, run).with_exchange(exchange))
     }
 
     /// Checks that the smallest cluster works, and the other alternatives of the settings.

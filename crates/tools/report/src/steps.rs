@@ -76,9 +76,11 @@ fn describe_step(event: &Event, shown: &BTreeSet<OpId>, has_wire: bool) -> Optio
         EventKind::Invoke { .. } | EventKind::Return { .. } if is_shown && !has_wire => {
             sentence(event)
         }
-        EventKind::Launch { node, role, command, .. } => {
+        EventKind::Launch { node, role, release, command, .. } => {
             let role = if role.is_empty() { String::new() } else { format!(" ({role})") };
-            format!("Run on n{node}{role}: {}", command.join(" "))
+            let release =
+                if release.is_empty() { String::new() } else { format!(" ({release} release)") };
+            format!("Run on n{node}{role}{release}: {}", command.join(" "))
         }
         // The crash itself says more than the fault that causes it.
         EventKind::FaultStart { kind: FaultKind::Crash, .. }
@@ -130,7 +132,13 @@ mod tests {
         let command = vec!["kv".to_owned(), "--fast".to_owned()];
         let mut kinds = vec![
             EventKind::ConfigFile { node: 1, path: "kv.ini".into(), text: "a=1\nb=2\n".into() },
-            EventKind::Launch { node: 1, role: "".into(), command, environment: Vec::new() },
+            EventKind::Launch {
+                node: 1,
+                role: "".into(),
+                release: "".into(),
+                command,
+                environment: Vec::new(),
+            },
             log("checking the version of the data"),
             log("kv Version: 'v1.7.3'"),
         ];

@@ -48,8 +48,9 @@ use crate::cluster::storage::Storage;
 use crate::cluster::submissions::Submissions;
 use crate::cluster::timers::{self, Timers};
 use crate::cluster::traffic::Traffic;
+use crate::cluster::troubles::Troubles;
 use crate::erased::{EffectQueue, Message, Program};
-use crate::operator::OPERATOR;
+use crate::operator::{OPERATOR, Replacement};
 use crate::plan;
 use crate::protocol::{self, Bounds, PathChecker, ProtocolError, ResponseKind};
 use crate::world::{Arrival, ScheduledEvent, ScheduledNodeEvent, World};
@@ -112,6 +113,10 @@ pub(crate) struct SimNode {
     /// Whether a fault has permanently destroyed the node, as opposed to the node halting by
     /// itself.
     pub(crate) is_destroyed: bool,
+    /// Whether the operator has switched the node off, and has yet to begin its replacement.
+    pub(crate) awaits_replacement: bool,
+    /// The way in which the node has been replaced, if it has.
+    pub(crate) replaced_by: Option<Replacement>,
     /// The number of starts so far.
     pub(crate) incarnation: u64,
     /// The settings overridden by the last `restart` fault.
@@ -153,6 +158,8 @@ impl SimNode {
             lifecycle: NodeLifecycle::New,
             down_until: 0,
             is_destroyed: false,
+            awaits_replacement: false,
+            replaced_by: None,
             incarnation: 0,
             setup: ConfigOverrides::default(),
             cause: Event::NO_CAUSE,
@@ -747,6 +754,15 @@ impl SimNode {
     pub(crate) fn wipe(&mut self, unnoticed: bool) {
         self.disk_mut().wipe();
         self.durability.record_wipe(unnoticed);
+    }
+
+    /// Turns a node whose disk has been wiped into a new one, for which no earlier damage is an
+    /// excuse.
+    pub(crate) fn renew(&mut self, how: Replacement) {
+        self.durability = Durability::default();
+        self.storage.troubles = Troubles::default();
+        self.is_destroyed = false;
+        self.replaced_by = Some(how);
     }
 
     /// Returns `true` if a fault may have destroyed durable data on this node.

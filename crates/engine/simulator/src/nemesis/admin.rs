@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use squall_checker::liveness::Liveness;
 use squall_history::OpId;
-use squall_scenario::{Membership, Reconfigure, Transfer};
+use squall_scenario::{MemberChangeKind, Membership, Reconfigure, Transfer};
 use squall_system::{AdminRequest, ConfChange, Nanos, NodeId, NodeSet, Refusal, Reply, Request};
 use squall_trace::{Event, EventKind, FaultDetail, FaultId, Violation};
 
@@ -16,6 +16,7 @@ use super::{Inject, Injection, Injector, StartResult, members};
 use crate::cluster::{NodeLifecycle, SimNode};
 use crate::missed::MissReason;
 use crate::nemesis::members::ClusterMembers;
+use crate::operator::Replacement;
 use crate::phase::Phase;
 use crate::plan;
 use crate::world::{ScheduledEvent, request_id};
@@ -32,6 +33,9 @@ const ADMIN_BACKOFFS: u64 = 5;
 /// attempt that timed out. Such a response therefore doesn't show that the change is stuck.
 pub const UNRECOGNIZED_ERROR: Reply = Reply::Unknown("error response");
 
+/// The error of a request that a forced membership has made obsolete.
+const CANCELLED: &str = "cancelled";
+
 /// The treatment of unfinished requests during a probe.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum ProbeMode {
@@ -44,12 +48,22 @@ enum ProbeMode {
     Retry,
 }
 
+/// The reason for an administrative request.
+#[derive(Clone, Copy)]
+pub(super) enum Origin {
+    Fault(FaultId),
+    /// The [replacement](super::replacement) of this node.
+    Replacement(NodeId),
+}
+
 /// An administrative request and its retry state.
 struct AdminOp {
     admin: AdminRequest,
     /// The requests to send after this one succeeds.
     next: VecDeque<AdminRequest>,
-    fault: FaultId,
+    origin: Origin,
+    /// Whether the request makes a learner a voter.
+    promotes: bool,
     /// The time at which the request was first issued.
     started_at: Nanos,
     deadline: Nanos,
@@ -78,10 +92,10 @@ pub(super) struct AdminRequests {
 
 impl Injector<'_, '_> {
     /// Issues the first of `steps`. The others follow, one at a time, as each succeeds.
-    fn begin_step(
+    pub(super) fn begin_step(
         &mut self,
         mut steps: VecDeque<AdminRequest>,
-        fault: FaultId,
+        origin: Origin,
         deadline: Nanos,
         cause: u64,
     ) {
@@ -91,15 +105,28 @@ impl Injector<'_, '_> {
         let cause =
             self.world.record(cause, EventKind::AdminInvoke { id, admin: Box::new(admin.clone()) });
 
+        if let Origin::Replacement(node) = origin
+            && joiners(&admin).contains(node)
+        {
+            self.cluster[node].renew(Replacement::Rejoin);
+            self.cluster[node].lifecycle = NodeLifecycle::New;
+        }
+
+        let learners = self.world.checker().membership().learners;
+        let promotes = matches!(&admin, AdminRequest::Reconfigure { changes, .. }
+            if learners.iter().any(|node| changes.contains(&ConfChange::AddVoter(node))));
+        let needs_probe =
+            matches!(origin, Origin::Fault(fault) if !plan::fault(self.world.plan, fault).optional);
         self.nemesis.admin.operations.push(AdminOp {
             admin,
             next: steps,
-            fault,
+            origin,
+            promotes,
             started_at: self.world.now(),
             deadline,
             attempt: 0,
             done: false,
-            needs_probe: !plan::fault(self.world.plan, fault).optional,
+            needs_probe,
             last_refusal: None,
             may_be_duplicate: false,
             cause,
@@ -116,16 +143,22 @@ impl Injector<'_, '_> {
             return;
         }
 
-        let is_over = match (self.world.phases.phase(), self.nemesis.admin.probe_mode) {
-            (Phase::Faults, _) => now >= op.deadline,
-            (Phase::Probe, ProbeMode::Suspend) => {
+        let is_over = match (self.world.phases.phase(), self.nemesis.admin.probe_mode, op.origin) {
+            (Phase::Faults, ..) => now >= op.deadline,
+            (Phase::Probe, ProbeMode::Suspend, _) | (Phase::Probe, _, Origin::Replacement(_)) => {
                 return self.world.schedule(now + RETRY, ScheduledEvent::Admin { index });
             }
-            (Phase::Probe, ProbeMode::Retry) => {
+            (Phase::Probe, ProbeMode::Retry, _) => {
                 // A system may decline to change its membership while a member is unreachable.
                 let is_declined = op.last_refusal == Some(Refusal::Overloaded.name())
                     && !self.members().voters.difference(self.world.phases.healed).is_empty();
                 is_declined || op.may_be_duplicate || !self.is_possible(&op.admin)
+            }
+            (Phase::Settle, _, Origin::Replacement(node)) => {
+                // If an earlier attempt has added the node, it becomes ready.
+                let may_be_done =
+                    op.may_be_duplicate && joiners(&op.admin).iter().all(|own| self.is_ready(own));
+                may_be_done || !self.must_accept_replacement(node)
             }
             _ => true,
         };
@@ -192,7 +225,8 @@ impl Injector<'_, '_> {
     fn end_admin(&mut self, index: usize, error: Option<&'static str>, cause: u64) {
         let op = &mut self.nemesis.admin.operations[index];
         op.done = true;
-        let fault = op.fault;
+        let origin = op.origin;
+        let promotes = op.promotes;
         let deadline = op.deadline;
         let repeated = op.attempt > 1;
         let last_refusal = op.last_refusal;
@@ -205,19 +239,42 @@ impl Injector<'_, '_> {
         };
         let cause = self.world.record(cause, kind);
 
-        // A retry may be invalid because an earlier attempt has already made the change.
+        self.world.counters_mut().promotions += u64::from(promotes && error.is_none());
+
+        // A retry may be invalid because an earlier attempt has already made the change. A cluster
+        // may also have removed a lost node by itself.
+        let may_be_redundant = repeated || matches!(origin, Origin::Replacement(_));
         let may_be_done =
-            error.is_none() || repeated && error == Some(Refusal::InvalidChange.name());
+            error.is_none() || may_be_redundant && error == Some(Refusal::InvalidChange.name());
         if may_be_done && !next.is_empty() {
-            return self.begin_step(next, fault, deadline, cause);
+            return self.begin_step(next, origin, deadline, cause);
         }
 
+        let fault = match origin {
+            Origin::Fault(fault) => fault,
+            Origin::Replacement(node) => {
+                self.world.counters_mut().replacements += u64::from(may_be_done);
+                if !next.is_empty() && error != Some(CANCELLED) {
+                    self.keep_down(node, "its removal was not confirmed");
+                }
+                return;
+            }
+        };
         if may_be_done {
             self.world.misses_mut().confirm(fault);
         } else {
             self.world.misses_mut().record(fault, MissReason::Incomplete(last_refusal));
         }
         self.world.record_fault_end(cause, fault);
+    }
+
+    /// Gives up on all unfinished requests.
+    pub(super) fn cancel_requests(&mut self) {
+        for index in 0..self.nemesis.admin.operations.len() {
+            if !self.nemesis.admin.operations[index].done {
+                self.end_admin(index, Some(CANCELLED), Event::NO_CAUSE);
+            }
+        }
     }
 
     /// Returns `true`, once for each request, if a required request will time out by the time `at`.
@@ -242,10 +299,18 @@ impl Injector<'_, '_> {
 
     /// Returns a violation for the oldest request that the probe is still retrying.
     pub(crate) fn unfinished_request(&self) -> Option<Violation> {
-        let AdminRequests { operations, probe_mode, .. } = &self.nemesis.admin;
-        let mut operations = operations.iter().zip(1..);
-        let (op, number) =
-            operations.find(|(op, _)| !op.done && *probe_mode == ProbeMode::Retry)?;
+        let is_retrying = self.nemesis.admin.probe_mode == ProbeMode::Retry;
+        self.oldest_pending(|origin| is_retrying && matches!(origin, Origin::Fault(_)))
+    }
+
+    /// Returns a violation for the unfinished request of a replacement, if there is one.
+    pub(super) fn pending_replacement(&self) -> Option<Violation> {
+        self.oldest_pending(|origin| matches!(origin, Origin::Replacement(_)))
+    }
+
+    fn oldest_pending(&self, is_wanted: impl Fn(Origin) -> bool) -> Option<Violation> {
+        let mut operations = self.nemesis.admin.operations.iter().zip(1..);
+        let (op, number) = operations.find(|(op, _)| !op.done && is_wanted(op.origin))?;
 
         let kind = match op.admin {
             AdminRequest::Transfer { .. } => Liveness::NoTransfer,
@@ -343,7 +408,7 @@ impl Injector<'_, '_> {
 
         let voters = members::voters_after_each(&steps, self.members());
         self.nemesis.admin.requested_voters.extend(voters);
-        self.begin_step(steps.into(), injection.number, deadline, cause);
+        self.begin_step(steps.into(), Origin::Fault(injection.number), deadline, cause);
     }
 }
 
@@ -384,6 +449,11 @@ impl Inject for Transfer {
 
 impl Inject for Membership {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
+        // A server's description has no request that takes a node's vote away.
+        if self.change.kind == MemberChangeKind::Demote && injector.world.has_operator() {
+            return Err(MissReason::NoChange);
+        }
+
         let members = injector.members();
         let steps = members::admin_requests_for(&self.change, members);
 

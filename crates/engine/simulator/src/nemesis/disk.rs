@@ -7,7 +7,7 @@
 //! | `stall`, `slow` | The node waits. |
 //! | `io-error`, `sync-drops`, `sync-keeps`, `full` | The node exits at the first error and is restarted until the fault ends. |
 //! | `bit-rot`, `unreadable` | The node keeps running from memory, and refuses its next start. |
-//! | `wipe` | The node refuses to start on an empty disk, unless the fault is `unnoticed`. |
+//! | `wipe` | The node refuses to start on an empty disk, unless the fault is `unnoticed`. A server is [replaced](super::replacement). |
 //! | `restore`, `lying-sync`, `misdirect` | The node may lose data without noticing, so the simulator keeps it down. |
 //!
 //! At most `budget.data-loss` nodes can lose durable data, and at most `budget.silent-loss` of them
@@ -27,6 +27,7 @@ use super::{Inject, Injection, Injector, StartResult};
 use crate::cluster::{Damage, NodeLifecycle};
 use crate::missed::MissReason;
 use crate::nemesis::pick_one;
+use crate::operator::Replacement;
 use crate::plan;
 
 impl Inject for Disk {
@@ -172,6 +173,10 @@ impl Injector<'_, '_> {
         }
         self.cluster[id].wipe(unnoticed);
         self.cluster[id].record_disk_faults(self.world, number);
+
+        if self.world.has_operator() && !unnoticed {
+            self.plan_replacement(id);
+        }
     }
 
     /// Returns the nodes that a fault may damage without exceeding `budget.data-loss`, and counts
@@ -200,7 +205,11 @@ impl Injector<'_, '_> {
     /// Returns `true` if `budget.data-loss` allows this node to lose durable data. If so, the node
     /// counts toward that limit from now on.
     fn may_lose_data(&mut self, id: NodeId) -> bool {
-        let spent = self.cluster.iter().filter(|node| node.may_have_lost_data()).count() as u64;
+        // Nothing shows when a member that has restarted on an empty disk has its data back.
+        let charged = self.cluster.ids(|node| {
+            node.may_have_lost_data() || node.replaced_by == Some(Replacement::Restart)
+        });
+        let spent = charged.len() as u64;
         let scenario = &self.world.scenario();
         let budget = scenario.budget.data_loss;
         let allows_majority_loss =
@@ -223,7 +232,7 @@ impl Injector<'_, '_> {
     /// data. This must hold in the current configuration and in every requested one.
     ///
     /// The data-loss budget alone doesn't ensure this, because the cluster may have shrunk.
-    fn is_dispensable(&self, id: NodeId) -> bool {
+    pub(super) fn is_dispensable(&self, id: NodeId) -> bool {
         let intact = self.intact_nodes_except(id);
         let Membership { voters, outgoing, .. } = self.world.checker().membership();
         let configurations = self.nemesis.admin.requested_voters.iter().chain([&voters, &outgoing]);

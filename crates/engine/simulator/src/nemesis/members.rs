@@ -83,7 +83,7 @@ fn try_admin_requests(change: &MemberChange, members: ClusterMembers) -> Option<
 }
 
 /// Returns one request for each change.
-fn one_at_a_time(changes: &[ConfChange], is_joint: bool) -> Vec<AdminRequest> {
+pub(super) fn one_at_a_time(changes: &[ConfChange], is_joint: bool) -> Vec<AdminRequest> {
     let transition = if is_joint { ConfTransition::Joint } else { ConfTransition::Auto };
     let request = |one: &ConfChange| AdminRequest::Reconfigure { changes: vec![*one], transition };
     changes.iter().map(request).collect()

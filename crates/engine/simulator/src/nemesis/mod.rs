@@ -14,6 +14,7 @@ mod disk;
 pub(crate) mod members;
 pub(crate) mod network;
 mod process;
+mod replacement;
 mod task;
 mod thread;
 

@@ -103,6 +103,16 @@ impl Inject for Restart {
         let downtime = injection.duration;
         let cause = injector.fault_started(fault, detail);
 
+        // These requests were meant for the old cluster, whose other servers will be wiped.
+        if is_forced && injector.world.has_operator() {
+            injector.cancel_requests();
+        }
+        match self.setup.target_release() {
+            Some(1) => injector.world.counters_mut().rollbacks += 1,
+            Some(_) => injector.world.counters_mut().upgrades += 1,
+            None => {}
+        }
+
         injector.track_downtime(injection, victims);
         for id in victims.iter() {
             let node = &mut injector.cluster[id];

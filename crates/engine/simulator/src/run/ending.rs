@@ -133,7 +133,7 @@ impl Simulator<'_> {
 
         let stalled = self.continue_replica_reads().or(operations);
         let stalled = stalled.map(|stalled| self.blame_leader(stalled));
-        self.unmet_operator_goal().or(stalled)
+        self.unmet_operator_goal().or(stalled).or_else(|| self.injector().unfinished_replacement())
     }
 
     /// Renames a stall after the lack of a stable leader, if there is none.
@@ -333,6 +333,13 @@ impl Simulator<'_> {
                 let first_event = self.world.phases.start_event;
                 self.wait.outage =
                     Some(Outage { start: now - waited, duration: waited, first_event });
+            }
+
+            // No client is waiting while a settling cluster delays the replacement of a server.
+            if failure.is(Liveness::NoMemberChange)
+                && self.injector().unfinished_replacement().is_some()
+            {
+                self.wait.outage = None;
             }
 
             self.make_ideal();

@@ -102,6 +102,7 @@ impl Simulator<'_> {
         }
 
         self.check_formation();
+        self.injector().begin_replacement();
         if self.world.phases.is_fault_phase() {
             self.begin_clients();
         }

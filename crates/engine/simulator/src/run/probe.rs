@@ -554,6 +554,9 @@ impl Simulator<'_> {
         self.heal_nodes(healed);
 
         let damaged = self.cluster.ids(SimNode::may_have_lost_data).intersection(self.members());
+        // The operator has switched these servers off, and reports it if they are not replaced.
+        let retired = self.cluster.ids(|node| node.is_destroyed && self.world.has_operator());
+        let damaged = damaged.difference(retired);
         if !damaged.is_empty() {
             let detail = format!("{damaged} may have lost durable data, and need not recover");
             self.world.excuse(Excuse::new(Exemption::DamagedNode, damaged.iter(), detail));

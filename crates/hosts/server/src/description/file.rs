@@ -96,6 +96,14 @@ impl User {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[schemars(inline)]
+pub(super) enum Replace {
+    Rejoin,
+    Restart,
+}
+
 /// A description of a server for Squall.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -109,6 +117,9 @@ pub(super) struct DescriptionFile {
     /// A program without arguments gets those of `command`. If it is not in PATH, upgrades are
     /// skipped.
     pub(super) previous_command: Option<Vec<Text>>,
+    /// Whether an upgraded node may go back to `previous-command`, which some seeds then do.
+    #[schemars(with = "Option<bool>")]
+    pub(super) rollback: Option<Spanned<bool>>,
     /// Additional arguments for n1, which starts the cluster. With this key, even if it is empty,
     /// all other nodes join.
     pub(super) first: Option<Vec<Text>>,
@@ -118,6 +129,14 @@ pub(super) struct DescriptionFile {
     /// The arguments that replace `first` and `join` once a node has been ready. By default, a node
     /// restarts with the arguments of its first start.
     pub(super) restart: Option<Vec<Text>>,
+    /// The way to replace a voter whose disk is lost: "rejoin" removes the member and adds it again,
+    /// and "restart" only starts it. By default, it is kept down.
+    #[schemars(with = "Option<Replace>")]
+    pub(super) replace: Option<Spanned<Replace>>,
+    /// The arguments that replace `first`, `join` and `restart` to make a survivor the only member,
+    /// after the loss of a quorum. Requires `replace` to be "rejoin".
+    #[schemars(with = "Option<Vec<String>>")]
+    pub(super) recover: Option<Spanned<Vec<Text>>>,
     /// A program and its arguments, which must succeed once on each node before the server first
     /// starts there.
     pub(super) setup: Option<Vec<Text>>,
@@ -147,6 +166,7 @@ pub(super) struct DescriptionFile {
     #[serde(default)]
     pub(super) env: BTreeMap<String, Text>,
     /// The names and contents of files in /squall/config, with the same placeholders as `command`.
+    /// {NAME} includes another of these files.
     #[serde(default)]
     pub(super) files: BTreeMap<String, Text>,
     /// Lists of alternatives, from which each seed of `swarm` draws. The placeholder {NAME} is the
@@ -194,6 +214,10 @@ pub(super) struct DescriptionFile {
     pub(super) add: Option<OperationTable>,
     /// Removes the voter with {id} and {ip}, or the {member} that the `members` table captures.
     pub(super) remove: Option<OperationTable>,
+    /// Adds the node with {id} and {ip} as a learner. Requires the `add` and `promote` tables.
+    pub(super) add_learner: Option<OperationTable>,
+    /// Makes a learner a voter, with the same placeholders as `remove`.
+    pub(super) promote: Option<OperationTable>,
     /// Lists the members. With this table, an added node starts only once it is listed.
     pub(super) members: Option<MembersTable>,
     /// A program that performs the operations, instead of HTTP requests.
@@ -289,6 +313,7 @@ pub(super) enum OptionalOperation {
     Append,
     Cas,
     Membership,
+    Learners,
 }
 
 /// Patterns for lines of the server's output.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Diagnostic, Diagnostics, RoleName};
+use squall_simulator::operator::Replacement;
 use squall_system::options::{MILLISECOND, OptionKind, Options as _, SECOND};
 use squall_system::{
     Capabilities, ConfigOverrides, Nanos, OptionSpec, PortableSettings, Role, SystemOptions as _,
@@ -13,7 +14,7 @@ use squall_system::{
 
 use super::file::{
     ActionTable, Alternative, ClientTable, DescriptionFile, ExpectedExit, ExpectedExitList,
-    MembersTable, NodeCount, OperationTable, OptionalOperation, Patterns, Text,
+    MembersTable, NodeCount, OperationTable, OptionalOperation, Patterns, Replace, Text,
 };
 use super::{
     Action, Actions, CommandLine, Description, ExpectedExits, Interface, LogPatterns, NodeRole,
@@ -146,10 +147,15 @@ impl Reader {
             start,
             is_previous_missing: file.previous_command.is_some() && previous_start.is_none(),
             previous_start,
+            allows_rollback: file.rollback.as_ref().is_some_and(|flag| *flag.get_ref()),
+            replacement: file.replace.as_ref().map(|how| match how.get_ref() {
+                Replace::Rejoin => Replacement::Rejoin,
+                Replace::Restart => Replacement::Restart,
+            }),
             roles,
             user: file.user.id(),
             environment: self.named(&file.env, &NODE_PLACEHOLDERS, Extras::Settings),
-            files: self.named(&file.files, &NODE_PLACEHOLDERS, Extras::Settings),
+            files: self.files(&file.files),
             options: options(&settings),
             settings,
             member,
@@ -171,6 +177,7 @@ impl Reader {
         };
 
         self.check_completeness(file, &description);
+        self.check_procedures(file, &description);
         description
     }
 
@@ -207,6 +214,54 @@ impl Reader {
                 self.error("S014", alternatives.0.span(), message, label);
             }
         }
+    }
+
+    /// Reports each of the operator's procedures that lacks a key that it depends on.
+    fn check_procedures(&mut self, file: &DescriptionFile, description: &Description) {
+        if let Some(rollback) = &file.rollback
+            && description.allows_rollback
+            && file.previous_command.is_none()
+        {
+            self.error("S014", rollback.span(), "`rollback` requires `previous-command`", "");
+        }
+
+        let rejoins = description.replacement == Some(Replacement::Rejoin);
+        if let Some(replace) = &file.replace {
+            let can_change = description.capabilities().membership && description.reports_leader();
+            if file.single_node {
+                self.error("S014", replace.span(), "`replace` contradicts `single-node`", "");
+            } else if rejoins && !can_change {
+                let message = "a node can only rejoin with membership changes and `log.leader`";
+                self.error("S014", replace.span(), message, "see [add] and [remove]");
+            }
+        }
+
+        if let Some(recover) = &file.recover
+            && !rejoins
+        {
+            let message = "`recover` requires `replace = \"rejoin\"`";
+            self.error("S014", recover.span(), message, "the cluster must be able to grow again");
+        }
+    }
+
+    /// Reads the configuration files, each of which may include others that include none.
+    fn files(&mut self, files: &BTreeMap<String, Text>) -> Vec<(String, Template)> {
+        let is_free = |name: &String| {
+            Placeholder::named(name).is_none()
+                && name != VOTERS
+                && !self.settings.contains(name)
+                && self.roles.iter().all(|role| role.as_str() != name)
+        };
+
+        let mut expanded = BTreeMap::new();
+        for (name, Text(text)) in files {
+            let mut text = text.clone();
+            for (other, Text(part)) in files.iter().filter(|(other, _)| is_free(other)) {
+                *text.get_mut() = text.get_ref().replace(&format!("{{{other}}}"), part.get_ref());
+            }
+            expanded.insert(name.clone(), Text(text));
+        }
+        self.named(&expanded, &NODE_PLACEHOLDERS, Extras::Settings)
     }
 
     fn settings(&mut self, file: &DescriptionFile) -> Vec<Setting> {
@@ -316,8 +371,20 @@ impl Reader {
 
         // The other keys are read again for the current release, which reports their errors.
         let errors = self.errors.len();
-        let start = self.start(file, &command);
+        let mut start = self.start(file, &command);
         self.errors.truncate(errors);
+
+        // A release's tools are the server's own program, or are installed next to it.
+        for setup in [&mut start.setup, &mut start.join_setup].into_iter().flatten() {
+            let sibling =
+                command.program.with_file_name(setup.program.file_name().unwrap_or_default());
+            if setup.program == current.program && words.len() == 1 {
+                setup.program.clone_from(&command.program);
+            } else if setup.program.parent() == current.program.parent() && sibling.is_file() {
+                self.programs.push(sibling.clone());
+                setup.program = sibling;
+            }
+        }
         Some(start)
     }
 
@@ -330,6 +397,7 @@ impl Reader {
         };
         let first = with(file.first.as_deref().unwrap_or_default());
         let join = with(&file.join);
+        let recover = file.recover.as_ref().map(|arguments| with(arguments.get_ref()));
         let restart = file.restart.as_deref().map(with);
 
         let mut optional = |words: &Option<Vec<Text>>| {
@@ -338,7 +406,15 @@ impl Reader {
         let setup = optional(&file.setup);
         let join_setup = optional(&file.join_setup).or(setup.clone());
 
-        Start { first, join, restart, setup, join_setup, forms_by_joining: file.first.is_some() }
+        Start {
+            first,
+            join,
+            restart,
+            recover,
+            setup,
+            join_setup,
+            forms_by_joining: file.first.is_some(),
+        }
     }
 
     fn command(
@@ -489,7 +565,8 @@ impl Reader {
 
     fn interface(&mut self, file: &DescriptionFile) -> Interface {
         let tables = [&file.get, &file.put, &file.delete, &file.append, &file.cas, &file.create];
-        let mut tables = tables.into_iter().chain([&file.add, &file.remove]).flatten();
+        let changes = [&file.add, &file.remove, &file.add_learner, &file.promote];
+        let mut tables = tables.into_iter().chain(changes).flatten();
         let first = tables.next().map(|table| &table.request);
         let first = first.or(file.members.as_ref().map(|table| &table.request));
 
@@ -524,8 +601,14 @@ impl Reader {
             append: has(OptionalOperation::Append),
             cas: has(OptionalOperation::Cas),
             membership: has(OptionalOperation::Membership),
+            learners: has(OptionalOperation::Learners),
             ..Capabilities::NONE
         };
+
+        if capabilities.learners && !capabilities.membership {
+            let span = client.command.first().map_or(WHOLE_FILE, |program| program.0.span());
+            self.error("S014", span, "the operation `learners` requires `membership`", "");
+        }
 
         let command = self.command(&client.command, &NODE_PLACEHOLDERS, Extras::SettingsAndFiles);
         Interface::Program(command, capabilities)
@@ -635,6 +718,8 @@ impl Reader {
         let cas = optional("cas", &file.cas, &[key, value, &[Expect, ExpectBase64, Version]]);
         let add = optional("add", &file.add, &[&[Id, Ip]]);
         let remove = optional("remove", &file.remove, &[node]);
+        let add_learner = optional("add-learner", &file.add_learner, &[&[Id, Ip]]);
+        let promote = optional("promote", &file.promote, &[node]);
 
         self.check_dependencies(file, cas.as_ref().is_some_and(Endpoint::sends_version));
 
@@ -645,6 +730,7 @@ impl Reader {
             append,
             cas: cas.zip(create),
             changes: add.zip(remove),
+            learners: add_learner.zip(promote),
             members,
         })
     }
@@ -660,6 +746,13 @@ impl Reader {
         }
         if let (Some(table), None) | (None, Some(table)) = (&file.add, &file.remove) {
             report(table, "[add] and [remove] require each other");
+        }
+        match (&file.add_learner, &file.promote) {
+            (Some(table), None) | (None, Some(table)) => {
+                report(table, "[add-learner] and [promote] require each other");
+            }
+            (Some(table), _) if file.add.is_none() => report(table, "[add-learner] requires [add]"),
+            _ => {}
         }
         if let Some(add) = &file.add
             && file.log.leader.is_none()

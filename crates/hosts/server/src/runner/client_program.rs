@@ -124,7 +124,7 @@ impl ClientProgram {
 
     /// Like [`perform`](Self::perform), for a membership change.
     pub(super) fn change(&mut self, id: RequestId, change: MemberChange) -> Option<Reply> {
-        let f = if change.adds { "add" } else { "remove" };
+        let f = change.kind.name();
         let ip = address_of(change.node);
         self.send(json!({ "f": f, "node": change.node, "ip": ip }), (id, None))
     }

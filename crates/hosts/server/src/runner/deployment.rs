@@ -7,13 +7,14 @@ use squall_linux::{Meter, StoppedProcess};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::Network;
 use squall_simulator::operator::{PlannedStall, Reporter};
-use squall_system::{Key, NodeId, Value};
+use squall_system::{ConfChange, Key, NodeId, NodeSet, Value};
 use squall_trace::{EventKind, Excuse};
 
 use super::client_program::ClientProgram;
 use super::files;
 use crate::config::Config;
 use crate::findings::Usage;
+use crate::operations::{ChangeKind, MemberChange};
 use crate::template::Variables;
 
 /// The length up to which a file of the operator can be used in a request.
@@ -27,6 +28,8 @@ pub(super) struct Deployment {
     /// The files of the operator's machine.
     pub(super) operator_files: RefCell<FileSystem>,
     nodes: RefCell<BTreeMap<NodeId, NodeRecord>>,
+    /// The members, if every requested change has been made.
+    pub(super) members: Cell<NodeSet>,
     pub(super) writes: RefCell<BTreeMap<(Key, Value), WriteRecord>>,
     /// The assertions that have been reported, each with its result.
     pub(super) assertions: RefCell<BTreeSet<(String, bool)>>,
@@ -51,6 +54,12 @@ pub(super) struct NodeRecord {
     /// Whether the server has ever performed an operation.
     pub(super) has_served: bool,
     pub(super) has_been_ready: bool,
+    /// Whether the node has lost a disk with which it had been ready.
+    pub(super) is_replacement: bool,
+    /// Whether the node has been forced to be the only member, and has not worked since.
+    pub(super) is_recovering: bool,
+    /// The latest request to add the node as a learner or to promote it.
+    learner_change: Option<ChangeKind>,
     /// Whether the node has last started with the previous release, or `None` before its first start.
     is_on_previous: Option<bool>,
     /// The latest contents of each configuration file.
@@ -74,6 +83,7 @@ impl Deployment {
     pub(super) fn new(config: Config, reporter: Reporter, meter: Meter, seed: u64) -> Self {
         Deployment {
             operator_files: RefCell::new(files::create(seed, config.findings.epoch)),
+            members: Cell::new(config.initial_members),
             config,
             reporter,
             meter,
@@ -117,6 +127,51 @@ impl Deployment {
         let mut record = self.node(id);
         let chosen = target.map(|release| release == 1).or(record.is_on_previous);
         *record.is_on_previous.insert(chosen.unwrap_or(initial))
+    }
+
+    /// Forgets the progress of a node that starts on an empty disk.
+    pub(super) fn record_new_disk(&self, id: NodeId) {
+        let mut record = self.node(id);
+        record.has_served = false;
+        if std::mem::take(&mut record.has_been_ready) {
+            record.is_replacement = true;
+            record.learner_change = None;
+        }
+    }
+
+    /// Records that a node must become the only member, and must then show again that it works.
+    pub(super) fn begin_recovery(&self, id: NodeId) {
+        self.members.set(NodeSet::from_iter([id]));
+        self.nodes.borrow_mut().values_mut().for_each(|record| record.learner_change = None);
+
+        let mut record = self.node(id);
+        record.is_recovering = true;
+        record.has_served = false;
+    }
+
+    /// Records a request, and returns the change that it means for the server. Returns `None` for
+    /// the demotion of a voter.
+    pub(super) fn request_change(&self, change: ConfChange) -> Option<MemberChange> {
+        let node = change.node();
+        let mut members = self.members.get();
+        let latest = &mut self.node(node).learner_change;
+        let is_voter = members.contains(node) && *latest != Some(ChangeKind::AddLearner);
+
+        let kind = match change {
+            ConfChange::Remove(_) => ChangeKind::Remove,
+            ConfChange::AddVoter(_) if latest.is_none() => ChangeKind::Add,
+            ConfChange::AddVoter(_) => *latest.insert(ChangeKind::Promote),
+            ConfChange::AddLearner(_) if is_voter => return None,
+            ConfChange::AddLearner(_) => *latest.insert(ChangeKind::AddLearner),
+        };
+
+        if kind == ChangeKind::Remove {
+            members.remove(node);
+        } else {
+            members.insert(node);
+        }
+        self.members.set(members);
+        Some(MemberChange { node, kind })
     }
 
     /// Ends the parked client programs, which refer to this deployment.

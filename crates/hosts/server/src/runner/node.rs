@@ -13,9 +13,9 @@ use squall_posix::net::{Network, Packet};
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
 use squall_system::{
-    AdminRequest, BootContext, ConfChange, ConfigOverrides, Contract, DiskFailure, Effect, Effects,
-    Halt, HaltReason, Input, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, Op, Output,
-    Random, Refusal, Reply, Request, RequestId, Response, StartMode, System, Timer,
+    AdminRequest, BootContext, ConfigOverrides, Contract, DiskFailure, Effect, Effects, Halt,
+    HaltReason, Input, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, Op, Output, Random,
+    Refusal, Reply, Request, RequestId, Response, StartMode, System, Timer,
 };
 use squall_trace::{EventKind, Excuse, Exemption};
 
@@ -27,7 +27,7 @@ use super::launch::Launch;
 use super::log::Log;
 use super::requests::{Answer, READINESS_READ, Requests, Wire, as_stale};
 use crate::description::{CommandLine, Description, Interface, Start, Subject};
-use crate::operations::{MemberChange, escape, table_name};
+use crate::operations::{escape, table_name};
 use crate::template::{MissingFile, Variables};
 
 /// The only timer, which is set for the earliest deadline of any thread or connection.
@@ -152,6 +152,12 @@ impl System for ServerNode {
         let NodeConfig { deployment, overrides } = config;
         let is_new = !is_formatted(&effects.disk());
         let files = mount(deployment, &mut boot, effects, is_new)?;
+        if is_new {
+            deployment.record_new_disk(boot.id);
+        }
+        if overrides.get(ConfigOverrides::MEMBERS_KEY).is_some() {
+            deployment.begin_recovery(boot.id);
+        }
 
         let random = SharedRandom::new(boot.random);
         let log = Log::new(deployment, boot.id, None);
@@ -175,6 +181,9 @@ impl System for ServerNode {
             StartMode::Bootstrap { voters, .. } => (voters, false),
             StartMode::Join if deployment.config.role_of(boot.id).is_some() => {
                 (deployment.config.initial_members, false)
+            }
+            StartMode::Join if deployment.node(boot.id).is_replacement => {
+                (deployment.members.get().union(NodeSet::from_iter([boot.id])), true)
             }
             StartMode::Join => (NodeSet::first_n(boot.id), true),
         };
@@ -332,7 +341,7 @@ fn mount(
     if !is_new {
         files.load(data_directory(&files), effects.disk(), now);
     } else if boot.has_prior_state {
-        // An operator would replace such a node instead of restarting it.
+        // A node that the operator has replaced has no prior state.
         return Err(Halt { reason: HaltReason::Corrupt, detail: "its disk was lost".to_owned() });
     }
 
@@ -349,7 +358,8 @@ fn mount(
 /// Starting the server.
 impl ServerNode {
     fn is_joiner(&self, is_added: bool) -> bool {
-        is_added || self.deployment.config.description.start.forms_by_joining && self.id > 1
+        let is_founder = self.id == 1 && !self.deployment.node(self.id).is_replacement;
+        is_added || self.deployment.config.description.start.forms_by_joining && !is_founder
     }
 
     fn launch(&self, command: &CommandLine) -> Result<Launch, MissingFile> {
@@ -400,13 +410,24 @@ impl ServerNode {
         let environment = variables.map(|(name, value)| format!("{name}={value}")).collect();
 
         let role = self.deployment.config.cluster.role_of(node);
+        let release = match role {
+            None if self.is_on_previous_release => "previous",
+            None if self.deployment.config.starts_on_previous => "current",
+            _ => "",
+        };
         let role = role.map(|role| role.to_string()).unwrap_or_default().into();
-        self.deployment.report(EventKind::Launch { node, role, command, environment });
+        self.deployment.report(EventKind::Launch {
+            node,
+            role,
+            release: release.into(),
+            command,
+            environment,
+        });
     }
 
     fn set_up(&mut self, is_added: bool) -> Result<(), Exit> {
         let deployment = Rc::clone(&self.deployment);
-        let start = &deployment.config.description.start;
+        let start = self.commands(&deployment.config.description);
         let setup = match deployment.config.role_of(self.id) {
             Some(role) => &role.setup,
             None if self.is_joiner(is_added) => &start.join_setup,
@@ -466,6 +487,12 @@ impl ServerNode {
         }
 
         let start = self.commands(&config.description);
+        let is_recovering = deployment.node(self.id).is_recovering;
+        if let Some(recover) = start.recover.as_ref().filter(|_| is_recovering) {
+            self.members = NodeSet::from_iter([self.id]);
+            return self.start_command(recover);
+        }
+
         let is_empty = self.kernel.fs.is_empty(data_directory(&self.kernel.fs));
 
         let record = self.deployment.node(self.id);
@@ -479,7 +506,13 @@ impl ServerNode {
         if is_joiner && !has_joined && restart.is_none() {
             let can_ask = matches!(&self.client, Client::Http(client) if client.can_list_members());
             let needs_admission = is_added && can_ask;
-            let retry_at = (needs_admission && is_empty).then_some(0);
+
+            // For a moment, a peer may still list the member that this node replaces.
+            let ask_at = match deployment.node(self.id).is_replacement {
+                true => self.kernel.now() + config.description.election_timeout,
+                false => 0,
+            };
+            let retry_at = (needs_admission && is_empty).then_some(ask_at);
             self.joining = Some(Joining { needs_admission, questions: 0, exits: 0, retry_at });
             if retry_at.is_some() {
                 return Ok(());
@@ -557,9 +590,13 @@ impl ServerNode {
             let config = &self.deployment.config;
             let timeout = config.description.election_timeout;
 
-            // Any possible member but this one.
+            // Any possible member but this one. After a recovery, only the survivor could answer.
             let nodes = config.cluster.raft_nodes();
-            let peer = (self.id + self.random.below(nodes - 1)) % nodes + 1;
+            let others = self.members.difference(NodeSet::from_iter([self.id]));
+            let peer = match others.iter().collect::<Vec<_>>()[..] {
+                [survivor] if self.deployment.node(self.id).is_replacement => survivor,
+                _ => (self.id + self.random.below(nodes - 1)) % nodes + 1,
+            };
             let deadline = now + config.request_timeout.max(timeout);
             client.ask_for_members(&mut self.kernel.net, peer, deadline);
             joining.retry_at = Some(now + timeout);
@@ -618,8 +655,7 @@ impl ServerNode {
                     .answer_at_once(id, Some(Reply::Failed(Refusal::NotLeader { hint: 0 })));
             }
             Request::Admin(AdminRequest::Reconfigure { changes, .. }) => match changes[..] {
-                [ConfChange::AddVoter(node)] => Some(MemberChange { node, adds: true }),
-                [ConfChange::Remove(node)] => Some(MemberChange { node, adds: false }),
+                [change] => self.deployment.request_change(change),
                 _ => None,
             },
             Request::Admin(AdminRequest::Transfer { .. }) | Request::OpenSession => None,
@@ -690,6 +726,7 @@ impl ServerNode {
         if let Some(op) = self.operations.remove(&id) {
             if let Reply::Ok { .. } = reply {
                 self.deployment.node(self.id).has_served = true;
+                self.deployment.node(self.id).is_recovering = false;
                 self.read_at = None;
             }
 

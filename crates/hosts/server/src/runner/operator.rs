@@ -11,7 +11,7 @@ use squall_linux::{Exit, Kernel, Machine, Meter, SharedRandom, monotonic};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::{Network, Packet};
 use squall_simulator::operator::{
-    Job, OPERATOR, Obstacle, Operator, OperatorContext, OperatorTurn, ServingRole,
+    Job, OPERATOR, Obstacle, Operator, OperatorContext, OperatorTurn, Replacement, ServingRole,
 };
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
@@ -271,6 +271,7 @@ impl OperatorMachine {
             if view.stage == Stage::Checking && !self.duties.contains_key(&Purpose::Ready(node)) {
                 view.stage = Stage::Ready;
                 record.has_been_ready = true;
+                record.is_recovering = false;
                 deployment.report(EventKind::Ready { node });
             }
 
@@ -667,6 +668,10 @@ impl Operator<Packet> for OperatorMachine {
         let config = &self.deployment.config;
         let name = config.description.serving_role()?;
         Some(ServingRole { name, serves_everywhere: config.findings.serves_everywhere })
+    }
+
+    fn replacement(&self) -> Option<Replacement> {
+        self.deployment.config.description.replacement
     }
 
     fn can_compare(&self) -> bool {

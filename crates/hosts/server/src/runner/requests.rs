@@ -19,7 +19,8 @@ use super::deployment::Deployment;
 use super::http::{Completion, HttpClient, NoResponse};
 use crate::description::Interface;
 use crate::operations::{
-    CHANGED, Endpoint, HttpRequest, Meaning, MemberChange, Operations, reply, success, unknown,
+    CHANGED, ChangeKind, Endpoint, HttpRequest, Meaning, MemberChange, Operations, reply, success,
+    unknown,
 };
 use crate::template::{Captures, MissingFile, Placeholder, describe_node};
 
@@ -133,7 +134,7 @@ impl Requests {
         deadline: Nanos,
     ) {
         let operations = operations(&self.wire.deployment);
-        let step = match (&operations.changes, &operations.members) {
+        let step = match (operations.change_endpoint(change), &operations.members) {
             (None, _) => return self.answer(id, Reply::Failed(Refusal::Unsupported), ""),
             (_, Some(_)) => Step::Lookup(change),
             (_, None) => Step::Change(change),
@@ -385,10 +386,10 @@ fn look_up(
         return None;
     }
 
-    Some(match (change.adds, list.name_of(change.node, response)) {
-        (true, Some(_)) => Next::Reply(CHANGED),
+    Some(match (change.kind, list.name_of(change.node, response)) {
+        (ChangeKind::Add | ChangeKind::AddLearner, Some(_)) => Next::Reply(CHANGED),
         // The list may be stale, so it doesn't prove that the node has been removed.
-        (false, None) => Next::refusal(Refusal::InvalidChange),
+        (ChangeKind::Remove | ChangeKind::Promote, None) => Next::refusal(Refusal::InvalidChange),
         (_, name) => Next::Step(Step::Change(change), name.unwrap_or_default().to_owned()),
     })
 }

@@ -492,6 +492,7 @@ fn report_of_a_server_has_its_setup_and_logs_but_no_unknown_columns() {
         EventKind::Launch {
             node: 1,
             role: "".into(),
+            release: "previous".into(),
             command: vec!["kv".into()],
             environment: vec!["A=1".into()],
         },
@@ -505,7 +506,9 @@ fn report_of_a_server_has_its_setup_and_logs_but_no_unknown_columns() {
     let mut browser = Browser::start("server");
     browser.open(&write(&input, "server"), "");
     let panel = browser.evaluate("document.querySelector('#server').textContent").to_string();
-    for expected in ["version as: kv version 2.7", "A=1 kv", "sync=never", "initializing"] {
+    for expected in
+        ["version as: kv version 2.7", "A=1 kv", "n1: previous", "sync=never", "initializing"]
+    {
         assert!(panel.contains(expected), "{expected} is not in {panel}");
     }
     assert_eq!(browser.evaluate("squall.draw().programs"), 1);
