@@ -32,6 +32,10 @@ function renderServer({ run }) {
   const until = about.violation?.at ?? Infinity;
   for (const id of [...about.nodes, undefined]) {
     const own = ({ node }) => node === id;
+    const releases = launches.filter((launch) => own(launch) && launch.release);
+    const changes = releases.filter(({ release }, i) => release !== releases[i - 1]?.release);
+    const history = changes.map(({ release, t }) => `${release} from ${shortTime(t)}`).join(', ');
+    if (history) find('#server').append(paragraph(`Release of ${id}: ${history}`));
     const commands = launches.filter(own).map(({ environment, command }) => [...environment, ...command].join(' '));
     const files = events.filter((event) => event.k === 'server.config' && own(event)).map(({ file, text }) => `# ${file}\n${text}`);
     const setup = [...new Set(commands), ...files].join('\n\n');

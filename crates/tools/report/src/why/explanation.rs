@@ -48,10 +48,12 @@ pub struct ExplanationSection {
 impl ExplanationSection {
     pub(super) const TIMELINE: &'static str = "Timeline";
     pub(super) const EXCHANGES: &'static str = "Requests and responses";
+    pub(super) const RELEASES: &'static str = "Releases";
     pub(super) const ERRORS: &'static str = "Errors that the logs keep repeating";
 
     /// The sections that a summary shows, in order.
-    const LEADING: [&'static str; 3] = [Self::ERRORS, Self::EXCHANGES, Self::TIMELINE];
+    const LEADING: [&'static str; 4] =
+        [Self::ERRORS, Self::EXCHANGES, Self::RELEASES, Self::TIMELINE];
 
     /// Returns `true` if a summary shows this section.
     fn is_leading(&self) -> bool {
@@ -141,6 +143,9 @@ impl Explanation {
                 }
                 (EventKind::WireResponse { node, id, text }, _) => {
                     (format!("  {id} < n{node}  "), &**text, 1)
+                }
+                (EventKind::Launch { node, release, command, .. }, _) => {
+                    (format!("  n{node}  {release:<8}  "), command.first()?.as_str(), 1)
                 }
                 (EventKind::Log { node, text, .. }, Claim::Repeated { count, .. }) => {
                     (format!("  n{node}, {count} times: "), without_timestamp(text), 2)

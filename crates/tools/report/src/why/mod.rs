@@ -196,6 +196,7 @@ impl<'a> Builder<'a> {
         }
 
         self.list(ExplanationSection::EXCHANGES, server::exchanges(trace, ops));
+        self.list(ExplanationSection::RELEASES, server::releases(trace, violation.at));
     }
 
     /// Extends `findings` with the likely causes of a violation that is not a stall, and which

@@ -51,6 +51,20 @@ pub(super) fn exchanges<'a>(trace: Trace<'a>, ops: &[OpId]) -> Vec<&'a Event> {
     super::sorted(ops.iter().rev().take(MAX_EXCHANGES).flat_map(last_exchange))
 }
 
+/// Returns the launch with which each node got the release that it has at the time `at`.
+pub(super) fn releases(trace: Trace<'_>, at: Nanos) -> Vec<&Event> {
+    let mut latest = BTreeMap::new();
+    for event in trace.0.iter().take_while(|event| event.at <= at) {
+        if let EventKind::Launch { node, release, .. } = &event.kind
+            && !release.is_empty()
+            && latest.get(node).is_none_or(|(known, _)| *known != release)
+        {
+            latest.insert(*node, (release, event));
+        }
+    }
+    super::sorted(latest.into_values().map(|(_, event)| event))
+}
+
 /// Returns the words of a log line that have no digits, which differ between its occurrences.
 fn constant_words(line: &str) -> Vec<String> {
     let words = line.split(|c: char| !c.is_alphanumeric());

@@ -360,8 +360,9 @@ impl<'a> DataLoss<'a> {
             last => last,
         };
 
-        // The trace of a server shows whether it has read the damage.
-        if fault == DiskFault::BitRot && trace.has_servers() {
+        // The trace of a server shows whether it has read the damage. A wiped server is replaced,
+        // and must get everything back from its peers.
+        if matches!(fault, DiskFault::BitRot | DiskFault::Wipe) && trace.has_servers() {
             return None;
         }
 
