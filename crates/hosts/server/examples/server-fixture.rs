@@ -310,7 +310,7 @@ mod linux {
         eprintln!("the client has started");
         for line in io::stdin().lines() {
             let op: serde_json::Value = serde_json::from_str(&line.unwrap()).unwrap();
-            let (id, key) = (&op["id"], op["key"].as_str().unwrap());
+            let (id, key) = (&op["id"], op["key"].as_str().unwrap_or("members"));
             let Ok(mut stream) = TcpStream::connect((host, 80)) else {
                 println!(r#"{{"id": {id}, "type": "fail", "error": "not listening"}}"#);
                 continue;

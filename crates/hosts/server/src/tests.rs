@@ -4,6 +4,7 @@ mod cost;
 mod exemptions;
 mod host;
 mod operator;
+mod procedures;
 mod roles;
 mod storage;
 mod threads;

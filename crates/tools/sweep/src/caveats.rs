@@ -140,8 +140,15 @@ pub(crate) fn never_happened(summary: &SweepSummary) -> Vec<String> {
 
     let situations = [
         ("membership change (see `add`)", is_counted("admin-done")),
-        ("upgrade (see `previous-command`)", has_struck("restart")),
+        ("upgrade (see `previous-command`)", is_counted("upgrades")),
         ("task (see `tasks`)", has_struck("task")),
+        ("rollback (see `rollback`)", is_counted("rollbacks")),
+        ("promoted learner (see `add-learner`)", is_counted("promotions")),
+        ("replaced node (see `replace`)", is_counted("replacements")),
+        (
+            "recovery from quorum loss (see `recover`)",
+            is_counted(Exemption::ForcedMembership.counter()),
+        ),
         ("full disk", is_counted("disk-full")),
         ("disk error", is_counted("disk-io-error")),
         ("disk stall", is_counted("disk-stall")),

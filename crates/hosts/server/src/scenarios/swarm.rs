@@ -27,6 +27,9 @@ const THINK: Nanos = 60 * MILLISECOND;
 /// The length of the fault phase of the theme with long outages, in the unit of those outages.
 const LONG_DURATION: u64 = 32;
 
+/// The length of the fault phase of the theme with lost nodes, in the unit of long outages.
+const RECOVERY_DURATION: u64 = 20;
+
 /// The length of the fault phase of the theme with file damage, in election timeouts. It ends before
 /// the final crash of the leader, which would often replace the damaged node.
 const DAMAGE_DURATION: u64 = 26;
@@ -81,6 +84,7 @@ struct Variant {
 
 const PAUSES: &str = "pauses";
 const FIRST_START: &str = "first-start";
+const RECOVERY: &str = "recovery";
 const DAMAGE: &str = "damage";
 const LONG_OUTAGES: &str = "long-outages";
 const BUSY: &str = "busy";
@@ -113,6 +117,7 @@ const VARIANTS: &[Variant] = &[
     Variant { theme: FIRST_START, nodes: 1, weight: 2, ..USUAL },
     Variant { theme: FIRST_START, ..USUAL },
     Variant { theme: DAMAGE, keys: 100, weight: 2, ..USUAL },
+    Variant { theme: RECOVERY, keys: 40, weight: 6, ..USUAL },
     Variant { theme: LONG_OUTAGES, ..USUAL },
     Variant { theme: BUSY, keys: 1, weight: 6, ..USUAL },
     Variant { theme: BUSY, keys: 2, weight: 6, ..USUAL },
@@ -145,6 +150,11 @@ pub(super) fn build(description: &Description, findings: &Findings) -> Table {
     append(&mut scenario, "swarm", upgrade_entries(description, findings));
     append(&mut scenario, "swarm", busy_entries(description));
     append(&mut scenario, "swarm", [stall_entry(findings)]);
+    append(&mut scenario, "swarm", recovery_entries(description, findings));
+    append(&mut scenario, "swarm", description.allows_rollback.then(|| rollback_entry(findings)));
+    if description.capabilities().learners {
+        add_learners(&mut scenario);
+    }
 
     let variants = variants(description, findings);
     let has_membership = has_membership(description);
@@ -191,6 +201,7 @@ fn variants(description: &Description, findings: &Findings) -> Vec<Variant> {
         FIRST_START => description.allows_first_start_faults,
         DAMAGE => description.allows_damage,
         BULK => findings.max_value_bytes.is_some(),
+        RECOVERY => description.replacement.is_some(),
         UPGRADE => description.previous_start.is_some(),
         _ => true,
     };
@@ -222,6 +233,7 @@ impl Variant {
         let unit = outage_unit(findings);
         let (duration, think) = match theme {
             FIRST_START => (findings.timescale, scaled(THINK)),
+            RECOVERY => (RECOVERY_DURATION * unit, unit / 2),
             LONG_OUTAGES => (LONG_DURATION * unit, unit),
             STALLS => (STALL_DURATION * unit, unit / 2),
             MAINTENANCE | UPGRADE => (MAINTENANCE_DURATION * unit, unit / 2),
@@ -255,12 +267,14 @@ impl Variant {
         let value_bytes = value_bytes.unwrap_or(Workload::default().value_bytes);
         let mix = self.mix(description);
 
-        // The description's workload is written for the usual cluster.
-        let is_external = nodes as u64 == description.usual_nodes() && !turn.is_multiple_of(3);
+        // The description's workload is written for the usual cluster, which loses no writes.
+        let is_external = nodes as u64 == description.usual_nodes()
+            && !turn.is_multiple_of(3)
+            && theme != RECOVERY;
 
         let share: Value = share.parse().expect("the share is a number");
         let is_first_start = theme == FIRST_START;
-        let damaged = i64::from(theme == DAMAGE);
+        let damaged = i64::from([DAMAGE, RECOVERY].contains(&theme));
         toml! {
             theme = theme
             "cluster.nodes" = nodes
@@ -798,6 +812,79 @@ fn stall_entry(findings: &Findings) -> Table {
         for = duration
         target = ["leader", "leader", "any"]
         what = "stall"
+    }
+}
+
+/// Returns the entries that wipe a node's disk, and that rebuild the cluster from n1 after it has lost
+/// its quorum. The disk of n1 is spared, because many descriptions let new nodes join through it.
+fn recovery_entries(description: &Description, findings: &Findings) -> Vec<Table> {
+    let units = |count| format_duration(count * outage_unit(findings));
+    let formed = |count| toml! { event = "k:cluster.formed" after = (units(count)) };
+
+    let mut entries = vec![toml! {
+        [disk]
+        themes = RECOVERY
+        limit = 1
+        when = (formed(5))
+        for = ["10ms", (units(1))]
+        target = ["n2", "n3"]
+        what = "wipe"
+    }];
+    if description.start.recover.is_none() || description.needs_workload() {
+        return entries;
+    }
+
+    // The survivor then misses some writes, and may have others that were never committed.
+    entries.push(toml! {
+        [partition]
+        themes = RECOVERY
+        on = 0.5
+        limit = 1
+        when = (formed(8))
+        for = (units(2))
+        shape = "isolate-n1"
+    });
+    entries.push(toml! {
+        [restart]
+        themes = RECOVERY
+        on = 0.6
+        limit = 1
+        when = (formed(10))
+        for = ["10ms", "200ms"]
+        target = "n1"
+        how = ["stop", "kill", "power"]
+        setup = { members = ["n1"] }
+    });
+    entries
+}
+
+/// Returns the entry that takes the first upgraded node back to the previous release, either before
+/// or after the others have followed it.
+fn rollback_entry(findings: &Findings) -> Table {
+    let upgraded = [1, 8].map(|count| {
+        let after = format_duration(count * outage_unit(findings));
+        toml! { event = "k:fault.end restart" after = after }
+    });
+    toml! {
+        [restart]
+        themes = UPGRADE
+        on = 0.5
+        limit = 1
+        when = (upgraded.to_vec())
+        for = ["10ms", "200ms"]
+        target = "n1"
+        how = ["stop", "stop", "kill"]
+        setup = { release = 1 }
+    }
+}
+
+/// Lets every entry for membership changes add and promote learners too.
+fn add_learners(scenario: &mut Table) {
+    let entries = list(scenario, "swarm").iter_mut();
+    let lists =
+        entries.filter_map(|own| own.get_mut("membership")?.get_mut("kind")?.as_array_mut());
+    for kinds in lists {
+        kinds.extend(["add-learner", "promote"].map(Value::from));
     }
 }
 

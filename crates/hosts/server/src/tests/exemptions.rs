@@ -15,13 +15,13 @@ const NIL_DEREFERENCE: &str = "echo 'panic: runtime error: nil dereference'";
 
 impl Run {
     #[track_caller]
-    fn assert_excused(&self, exemption: Exemption) {
+    pub(super) fn assert_excused(&self, exemption: Exemption) {
         assert_eq!(self.signature(), "Pass", "{:#?}", self.log);
         assert!(self.report.exemptions().contains_key(&exemption), "{:?}", self.report.excuses);
     }
 
     #[track_caller]
-    fn assert_fails(&self, signature: &str) {
+    pub(super) fn assert_fails(&self, signature: &str) {
         assert_eq!(self.signature(), signature, "{:#?}", self.log);
     }
 }

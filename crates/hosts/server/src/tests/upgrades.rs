@@ -76,6 +76,25 @@ fn previous_release_that_is_not_installed_is_reported() {
 }
 
 #[test]
+fn setup_uses_the_tool_of_the_release_that_each_launch_names() {
+    let old = Directory::new();
+    let program = old.path().join("server");
+    std::os::unix::fs::symlink(fixture_path(), &program).unwrap();
+    let keys =
+        format!("previous-command = [{program:?}]\nsetup = [{:?}, 'client']", fixture_path());
+
+    let run = run_restarts(&(description(&["rename"]) + &keys), &["release = 2"]);
+    let launches = run.events.iter().filter_map(|event| match event {
+        EventKind::Launch { release, command, .. } => {
+            Some((&**release, program == Path::new(&command[0])))
+        }
+        _ => None,
+    });
+    let expected = [("previous", true), ("previous", true), ("current", false), ("current", false)];
+    assert_eq!(launches.collect::<Vec<_>>(), expected);
+}
+
+#[test]
 fn trial_checks_the_previous_release() {
     let error = trial_error(&with_releases("exit 3", SERVE));
     assert!(error.contains("not with `previous-command`"), "{error}");
