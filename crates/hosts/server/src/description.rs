@@ -57,6 +57,7 @@ pub(crate) struct Description {
     pub(crate) election_timeout: Nanos,
     pub(crate) min_nodes: u64,
     pub(crate) is_single_node: bool,
+    pub(crate) joins_automatically: bool,
     pub(crate) allows_first_start_faults: bool,
     pub(crate) allows_damage: bool,
     pub(crate) needs_restart_after_disk_error: bool,

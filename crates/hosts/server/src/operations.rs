@@ -168,8 +168,8 @@ pub(crate) struct Operations {
     pub(crate) append: Option<Endpoint>,
     /// The compare-and-swap requests for an expected value and for an absent key.
     pub(crate) cas: Option<(Endpoint, Endpoint)>,
-    /// The requests that add and remove a member.
-    pub(crate) changes: Option<(Endpoint, Endpoint)>,
+    /// The requests that add and remove a member. Nodes that join by themselves need only the latter.
+    pub(crate) changes: Option<(Option<Endpoint>, Endpoint)>,
     /// The requests that add and promote a learner.
     pub(crate) learners: Option<(Endpoint, Endpoint)>,
     pub(crate) members: Option<MemberList>,
@@ -202,7 +202,7 @@ impl Operations {
 
     pub(crate) fn change_endpoint(&self, change: MemberChange) -> Option<&Endpoint> {
         match change.kind {
-            ChangeKind::Add => self.changes.as_ref().map(|(add, _)| add),
+            ChangeKind::Add => self.changes.as_ref().and_then(|(add, _)| add.as_ref()),
             ChangeKind::Remove => self.changes.as_ref().map(|(_, remove)| remove),
             ChangeKind::AddLearner => self.learners.as_ref().map(|(add, _)| add),
             ChangeKind::Promote => self.learners.as_ref().map(|(_, promote)| promote),

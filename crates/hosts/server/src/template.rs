@@ -174,6 +174,11 @@ fn file_name(text: &str) -> Option<&str> {
 }
 
 impl Template {
+    /// Creates a template without placeholders.
+    pub(crate) fn literal(text: String) -> Self {
+        Template(vec![Part::Text(text)])
+    }
+
     /// Parses a template. Returns the first name that is not in `scope`, if any.
     pub(crate) fn parse<'a>(text: &'a str, scope: Scope<'_>) -> Result<Self, &'a str> {
         let mut parts = Vec::new();

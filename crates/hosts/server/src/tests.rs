@@ -210,6 +210,36 @@ fn setup_runs_once_and_is_durable_even_if_the_first_start_is_interrupted() {
 }
 
 #[test]
+fn node_that_joins_by_itself_is_awaited_and_switched_off_after_its_removal() {
+    let text = description(&["observe"])
+        + "auto-join = true\n\
+           members = { request = 'GET /members', entry = 'n{id}.' }\n\
+           remove = { request = 'PUT /removed/{id}', ok = '204' }";
+    let server = load(&text).unwrap();
+
+    // Returns whether n2 has started, the number of changes, and whether n2 was switched off.
+    let outcome = |members: &str| {
+        let steps = format!(
+            "op = [{{ client = 1, at = '20ms', put = {{ key = 'members', value = '{members}' }} }}]\n\
+             fault = [{{ reconfigure = {{ at = '100ms', for = '100ms', add = ['n2'] }} }},\n\
+                      {{ crash = {{ at = '550ms', for = '150ms', node = 'n2' }} }},\n\
+                      {{ reconfigure = {{ at = '600ms', remove = ['n2'] }} }}]"
+        );
+        let run = run(&server, 1, &steps, &[("cluster.spares", "1"), ("limits.duration", "800ms")]);
+        let is_change = |event: &&EventKind| matches!(event, EventKind::AdminDone { .. });
+        let is_switch_off = |event: &EventKind| matches!(event, EventKind::Halt { node: 2, detail, .. } if detail.contains("switched off"));
+        (
+            run.other_logs.iter().any(|(_, line)| line.starts_with("config n2")),
+            run.events.iter().filter(is_change).count(),
+            run.events.iter().any(is_switch_off),
+        )
+    };
+
+    assert_eq!(outcome("n1."), (true, 0, false));
+    assert_eq!(outcome("n1.n2."), (true, 2, true));
+}
+
+#[test]
 fn joining_node_starts_once_a_peer_lists_it() {
     // The fixture's keys stand in for the membership. Only the name `Y` can be removed.
     let text = description(&["observe"])
@@ -522,6 +552,18 @@ fn invalid_description_is_reported_with_its_location() {
             "port = 80",
             "port = 80\nmembers = { request = 'GET /', entry = 'n' }",
             "not identify a node",
+            4,
+        ),
+        (
+            "port = 80",
+            "port = 80\nadd = { request = 'PUT /{id}', ok = '200' }\nauto-join = true",
+            "replaces [add]",
+            4,
+        ),
+        (
+            "port = 80",
+            "port = 80\nremove = { request = 'PUT /{id}', ok = '200' }\nauto-join = true",
+            "requires [members]",
             4,
         ),
         ("server-fixture", "missing", "cannot find the program", 1),

@@ -113,6 +113,9 @@ pub(super) struct DescriptionFile {
     /// it contains a slash. The arguments may contain {id}, {ip}, {nodes}, {cluster}, {here} and
     /// the names of `settings`.
     pub(super) command: Vec<Text>,
+    /// A program and its arguments, which precede `command` and `previous-command`. It can start a
+    /// helper, and must then execute its remaining arguments.
+    pub(super) wrapper: Option<Vec<Text>>,
     /// The replacement for `command` that runs the previous release, from which some seeds upgrade.
     /// A program without arguments gets those of `command`. If it is not in PATH, upgrades are
     /// skipped.
@@ -154,6 +157,10 @@ pub(super) struct DescriptionFile {
     /// Whether the server doesn't replicate, and runs on one node only, apart from any `roles`.
     #[serde(default)]
     pub(super) single_node: bool,
+    /// Whether a running node joins the cluster by itself. It then needs no `add`, and is switched
+    /// off once it has been removed.
+    #[serde(default)]
+    pub(super) auto_join: bool,
     /// The kinds of node that don't vote, such as brokers or proxies. {NAME} is the addresses of a
     /// role's nodes, {voters} those of the initial voters, and {NAME:PORT} adds a port to each.
     #[serde(default)]

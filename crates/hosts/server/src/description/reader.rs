@@ -163,6 +163,7 @@ impl Reader {
             election_timeout: self.election_timeout(&file.election_timeout),
             min_nodes: file.min_nodes.as_ref().map_or(1, |count| self.min_nodes(count, file)),
             is_single_node: file.single_node,
+            joins_automatically: file.auto_join,
             allows_first_start_faults: file.faults.first_start.unwrap_or(true),
             allows_damage: file.faults.damage.unwrap_or(true),
             needs_restart_after_disk_error: file.restart_after_disk_error,
@@ -388,7 +389,17 @@ impl Reader {
         Some(start)
     }
 
+    /// Returns `command`, preceded by the description's wrapper if it has one.
+    fn wrap(&mut self, file: &DescriptionFile, command: &CommandLine) -> CommandLine {
+        let Some(words) = &file.wrapper else { return command.clone() };
+        let mut wrapper = self.command(words, &NODE_PLACEHOLDERS, Extras::Settings);
+        wrapper.arguments.push(Template::literal(command.program.display().to_string()));
+        wrapper.arguments.extend_from_slice(&command.arguments);
+        wrapper
+    }
+
     fn start(&mut self, file: &DescriptionFile, command: &CommandLine) -> Start {
+        let command = self.wrap(file, command);
         let mut with = |arguments: &[Text]| {
             let mut command = command.clone();
             let template = |text| self.template(text, &NODE_PLACEHOLDERS, Extras::Settings);
@@ -729,7 +740,7 @@ impl Reader {
             delete,
             append,
             cas: cas.zip(create),
-            changes: add.zip(remove),
+            changes: remove.map(|remove| (add, remove)),
             learners: add_learner.zip(promote),
             members,
         })
@@ -744,8 +755,15 @@ impl Reader {
         if let (Some(table), None) | (None, Some(table)) = (&file.cas, &file.create) {
             report(table, "[cas] and [create] require each other");
         }
-        if let (Some(table), None) | (None, Some(table)) = (&file.add, &file.remove) {
-            report(table, "[add] and [remove] require each other");
+        match (&file.add, &file.remove, file.auto_join) {
+            (Some(add), _, true) => report(add, "`auto-join` replaces [add]"),
+            (None, Some(remove), true) if file.members.is_none() => {
+                report(remove, "with `auto-join`, [remove] requires [members]");
+            }
+            (Some(table), None, false) | (None, Some(table), false) => {
+                report(table, "[add] and [remove] require each other");
+            }
+            _ => {}
         }
         match (&file.add_learner, &file.promote) {
             (Some(table), None) | (None, Some(table)) => {
@@ -754,10 +772,10 @@ impl Reader {
             (Some(table), _) if file.add.is_none() => report(table, "[add-learner] requires [add]"),
             _ => {}
         }
-        if let Some(add) = &file.add
+        if let Some(remove) = &file.remove
             && file.log.leader.is_none()
         {
-            report(add, "[add] requires `log.leader`, to find the leader");
+            report(remove, "[remove] requires `log.leader`, to find the leader");
         }
 
         let reads_version = captures_all(file.get.as_ref().map(|get| &get.ok), &[Version]);

@@ -45,6 +45,8 @@ pub(super) struct NodeRecord {
     /// The number of times that the node has booted.
     pub(super) boots: u64,
     pub(super) is_up: bool,
+    /// Whether the node must stay off, because it has been removed and would join again by itself.
+    pub(super) is_retired: bool,
     /// Whether the server has accepted connections since the latest boot.
     pub(super) is_listening: bool,
     /// Whether the server has logged its `ready` line since the latest boot.

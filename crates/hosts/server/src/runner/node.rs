@@ -95,6 +95,8 @@ pub(super) struct ServerNode {
     read_at: Option<Nanos>,
     /// The operations that have not been answered.
     operations: BTreeMap<RequestId, Op>,
+    /// The unanswered requests whose success retires a node.
+    retirements: BTreeMap<RequestId, NodeId>,
     /// The monotonic time for which [`WAKE`] is set.
     wake_at: Option<Nanos>,
     /// The packets and replies that have not left the node yet.
@@ -203,12 +205,15 @@ impl System for ServerNode {
             joining: None,
             read_at: None,
             operations: BTreeMap::new(),
+            retirements: BTreeMap::new(),
             wake_at: None,
             outputs: Vec::new(),
             held: None,
         };
 
         if is_new {
+            // A replacement has the address of the node that was retired.
+            deployment.node(node.id).is_retired = false;
             node.set_up(is_added).map_err(runner_error)?;
         }
         node.connect(boot.incarnation);
@@ -250,6 +255,13 @@ impl System for ServerNode {
     fn flush(&mut self, _: Nanos, effects: &Effects<Packet>) {
         if self.phase == Phase::Mounting {
             return;
+        }
+
+        // A leader that has removed itself must still deliver the reply.
+        let is_idle = self.outputs.is_empty() && self.kernel.is_disk_idle();
+        if is_idle && self.deployment.node(self.id).is_retired {
+            let detail = "it was switched off after its removal".to_owned();
+            return effects.halt(Halt { reason: HaltReason::Removed, detail });
         }
 
         self.test_readiness();
@@ -505,7 +517,7 @@ impl ServerNode {
         let is_joiner = self.is_joiner(is_added);
         if is_joiner && !has_joined && restart.is_none() {
             let can_ask = matches!(&self.client, Client::Http(client) if client.can_list_members());
-            let needs_admission = is_added && can_ask;
+            let needs_admission = is_added && can_ask && !config.description.joins_automatically;
 
             // For a moment, a peer may still list the member that this node replaces.
             let ask_at = match deployment.node(self.id).is_replacement {
@@ -661,6 +673,12 @@ impl ServerNode {
             Request::Admin(AdminRequest::Transfer { .. }) | Request::OpenSession => None,
         };
 
+        if let Some(MemberChange { node, kind: ChangeKind::Remove }) = change
+            && self.deployment.config.description.joins_automatically
+        {
+            self.retirements.insert(id, node);
+        }
+
         self.start_client(id);
         let deadline = self.kernel.now() + self.deployment.config.request_timeout;
         let reply = match (&mut self.client, change) {
@@ -723,6 +741,10 @@ impl ServerNode {
     }
 
     fn answer(&mut self, Answer { id, mut reply, response }: Answer) {
+        if let (Some(node), Reply::Ok { .. }) = (self.retirements.remove(&id), &reply) {
+            self.deployment.node(node).is_retired = true;
+        }
+
         if let Some(op) = self.operations.remove(&id) {
             if let Reply::Ok { .. } = reply {
                 self.deployment.node(self.id).has_served = true;

@@ -390,6 +390,8 @@ fn look_up(
         (ChangeKind::Add | ChangeKind::AddLearner, Some(_)) => Next::Reply(CHANGED),
         // The list may be stale, so it doesn't prove that the node has been removed.
         (ChangeKind::Remove | ChangeKind::Promote, None) => Next::refusal(Refusal::InvalidChange),
+        // The node joins by itself, so a later attempt will find it.
+        _ if operations.change_endpoint(change).is_none() => Next::refusal(Refusal::Overloaded),
         (_, name) => Next::Step(Step::Change(change), name.unwrap_or_default().to_owned()),
     })
 }

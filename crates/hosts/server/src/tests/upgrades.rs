@@ -50,6 +50,16 @@ fn node_starts_on_the_previous_release_only_if_it_is_upgraded() {
 }
 
 #[test]
+fn wrapper_starts_both_releases() {
+    let wrapper = r#"wrapper = ['sh', '-c', 'echo wrapper; exec "$0" "$@"']"#;
+    let text = format!("{wrapper}\n{}", with_releases(SERVE, SERVE));
+
+    let mut log = run_restarts(&text, &["release = 2"]).log;
+    log.retain(|line| line == "wrapper" || line.ends_with("small"));
+    assert_eq!(log[..4], ["wrapper", "old small", "wrapper", "new small"]);
+}
+
+#[test]
 fn restart_changes_a_setting_and_keeps_the_release() {
     assert_eq!(starts(&["release = 2", "size = 2"])[1..], ["new small", "new large", "new large"]);
 }
