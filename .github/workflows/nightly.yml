@@ -127,7 +127,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { task: servers ovsdb, apt: openvswitch-common python3 }
+          - { task: servers ovsdb, apt: openvswitch-common python3 socat }
           - { task: servers dqlite, apt: go-dqlite }
           - { task: findings ovsdb, apt: openvswitch-common strace }
           - { task: findings dqlite, apt: go-dqlite curl }
