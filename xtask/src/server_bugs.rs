@@ -94,7 +94,9 @@ impl ServerBugs {
         let mut found = 0;
         for release in RELEASES.iter().filter(|release| release.name().contains(&self.filter)) {
             let bin = release.install(sh)?;
-            release.install_previous(sh, &bin)?;
+            if let Some(version) = release.previous {
+                install_previous(sh, release.server, version, &bin)?;
+            }
             let _path = sh.push_env("PATH", format!("{}:{}", bin.display(), sh.var("PATH")?));
             let _directory = sh.push_dir(repo::scratch(sh, &release.name())?);
             found += self.sweep(sh, &squall, release)?;
@@ -138,6 +140,22 @@ impl ServerBugs {
     }
 }
 
+/// Installs a release of `server`, which is `nats` or `etcd`, as the previous one in `bin`.
+pub(crate) fn install_previous(
+    sh: &Shell,
+    server: &'static str,
+    version: &'static str,
+    bin: &Path,
+) -> Result<()> {
+    let (program, source) = match server {
+        "nats" => ("nats-server", Source::GoProgram("github.com/nats-io/nats-server/v2")),
+        _ => ("etcd", ETCD.source),
+    };
+
+    let installed = Release { server, version, source, ..ETCD }.install(sh)?;
+    Ok(sh.copy_file(installed.join(program), bin.join(format!("{program}-previous")))?)
+}
+
 fn descriptions() -> PathBuf {
     repo::root().join("crates/third-party/servers")
 }
@@ -157,13 +175,6 @@ impl Release {
             text += &sh.read_file(fixed)?;
         }
         Ok(text)
-    }
-
-    /// Puts the previous release, if there is one, into `bin` under the name in the description.
-    fn install_previous(&self, sh: &Shell, bin: &Path) -> Result<()> {
-        let Some(version) = self.previous else { return Ok(()) };
-        let program = Release { version, ..*self }.install(sh)?.join(self.server);
-        Ok(sh.copy_file(program, bin.join(format!("{}-previous", self.server)))?)
     }
 
     /// Installs the release unless that has been done, and returns the directory of its programs.
