@@ -217,9 +217,8 @@ fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &ValueL
         belong in the same entry";
 
     let has_other_tables = root.get("draw").is_some_and(|tables| tables.items().len() > 1);
-    let affected = affected_by(lines, root);
     for nth in 0..lines[0].1.len() {
-        let mut tree = affected.clone();
+        let mut tree = affected_by(lines, nth, root);
         let mut trial = Reader::new();
         for (key, values) in lines {
             overrides::put(&mut trial, &mut tree, &key.name, key.span, values[nth].clone());
@@ -244,24 +243,42 @@ fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &ValueL
     }
 }
 
-/// Returns a copy of a valid scenario without the parts that drawing `lines` cannot invalidate.
+/// Returns a copy of a valid scenario without the parts that the `nth` choice of `lines` cannot
+/// invalidate.
 ///
 /// A `[[swarm]]` entry depends on the cluster and the theme, because it may name nodes and clients.
 /// A random restart also depends on the settings that it changes.
-fn affected_by(lines: &ValueLists<'_>, root: &Node) -> Node {
+fn affected_by(lines: &ValueLists<'_>, nth: usize, root: &Node) -> Node {
+    let themes = lines.iter().find(|(key, _)| key.name == "theme");
+    let theme = themes.and_then(|(_, themes)| json(&themes[nth].value));
     let changes_cluster =
-        lines.iter().any(|(key, _)| key.name.starts_with("cluster.") || key.name == "theme");
+        theme.is_some() || lines.iter().any(|(key, _)| key.name.starts_with("cluster."));
+    let is_affected = |entry: &&Node| {
+        (changes_cluster || entry.get("restart").is_some())
+            && theme.as_ref().is_none_or(|theme| is_used_in(entry, theme))
+    };
+
     let copy = |field: &Field| {
-        if field.name != "swarm" || changes_cluster {
+        if field.name != "swarm" {
             return field.clone();
         }
-        let restarts = field.node.items().iter().filter(|entry| entry.get("restart").is_some());
-        let node = Node { span: field.node.span, value: Value::List(restarts.cloned().collect()) };
+        let entries = field.node.items().iter().filter(is_affected);
+        let node = Node { span: field.node.span, value: Value::List(entries.cloned().collect()) };
         Field { name: field.name.clone(), span: field.span, node }
     };
 
     let fields = root.fields().iter().filter(|field| field.name != "draw").map(copy);
     Node { span: root.span, value: Value::Table(fields.collect()) }
+}
+
+/// Returns whether a valid `[[swarm]]` entry is used with `theme`.
+fn is_used_in(entry: &Node, theme: &Json) -> bool {
+    let themes = entry.fields().iter().find_map(|kind| kind.node.get("themes"));
+    match themes.and_then(|themes| json(&themes.value)) {
+        Some(Json::Array(themes)) => themes.contains(theme),
+        Some(only) => only == *theme,
+        None => true,
+    }
 }
 
 fn json(value: &Value) -> Option<Json> {
