@@ -138,6 +138,10 @@ pub(crate) fn never_happened(summary: &SweepSummary) -> Vec<String> {
         runs.any(|runs| *runs > 0)
     };
 
+    // Squall only learns of a snapshot from the log. Events that never occur have a list of their own.
+    let rows = tables::coverage_rows(summary);
+    let has_log_event = rows.iter().any(|row| row.name.starts_with("app/") && row.seeds > 0);
+
     let situations = [
         ("membership change (see `add`)", is_counted("admin-done")),
         ("upgrade (see `previous-command`)", is_counted("upgrades")),
@@ -149,6 +153,8 @@ pub(crate) fn never_happened(summary: &SweepSummary) -> Vec<String> {
             "recovery from quorum loss (see `recover`)",
             is_counted(Exemption::ForcedMembership.counter()),
         ),
+        ("logged snapshot (see `settings` and `log.events`)", has_log_event),
+        ("thread stall", has_struck("thread-stall")),
         ("full disk", is_counted("disk-full")),
         ("disk error", is_counted("disk-io-error")),
         ("disk stall", is_counted("disk-stall")),
