@@ -301,7 +301,7 @@ fn add_learners(scenario: &mut Table) {
     let lists =
         entries.filter_map(|own| own.get_mut("membership")?.get_mut("kind")?.as_array_mut());
     for kinds in lists {
-        kinds.extend(["add-learner", "promote"].map(Value::from));
+        kinds.extend(["add-learner", "promote", "promote"].map(Value::from));
     }
 }
 

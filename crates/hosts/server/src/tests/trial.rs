@@ -278,7 +278,10 @@ fn swarm_has_load_and_procedures_and_few_first_starts() {
     let of = |theme| plans.iter().filter(move |plan| plan.scenario.theme.as_deref() == Some(theme));
     let faults = |theme| format!("{:?}", of(theme).map(|plan| &plan.faults).collect::<Vec<_>>());
 
-    assert!(of("first-start").count() + of("damage").count() <= plans.len() / 10);
+    let themes: Vec<String> = scenario.sampled_variants().filter_map(|own| own.theme).collect();
+    let rare = themes.iter().filter(|theme| ["first-start", "damage"].contains(&theme.as_str()));
+    assert!(rare.count() <= themes.len() / 10);
+
     assert_eq!(of("busy").map(|plan| plan.scenario.cluster.clients).min(), Some(12));
     assert!(faults("stalls").contains("Stall"));
     assert!(faults("races").contains("ThreadStall") && faults("aimed").contains("Full"));
