@@ -27,7 +27,7 @@ use super::launch::Launch;
 use super::log::Log;
 use super::requests::{Answer, READINESS_READ, Requests, Wire, as_stale};
 use crate::description::{CommandLine, Description, Interface, Start, Subject};
-use crate::operations::{escape, table_name};
+use crate::operations::{ChangeKind, MemberChange, escape, table_name};
 use crate::template::{MissingFile, Variables};
 
 /// The only timer, which is set for the earliest deadline of any thread or connection.
