@@ -32,8 +32,7 @@ const LONG_DURATION: u64 = 32;
 /// The length of the fault phase of the theme with lost nodes, in the unit of long outages.
 const RECOVERY_DURATION: u64 = 20;
 
-/// The length of the fault phase of the theme with file damage, in election timeouts. It ends before
-/// the final crash of the leader, which would often replace the damaged node.
+/// The length of the fault phase of the theme with file damage, in election timeouts.
 const DAMAGE_DURATION: u64 = 26;
 
 /// The length of the busy theme's burst of requests. They overlap because of the hardware's

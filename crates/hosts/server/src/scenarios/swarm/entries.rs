@@ -7,8 +7,8 @@ use squall_system::options::MILLISECOND;
 use toml::{Table, toml};
 
 use super::{
-    BUSY, BUSY_DURATION, DAMAGE, DAMAGE_DURATION, FIRST_START, LONG_OUTAGES, MAINTENANCE, PAUSES,
-    RACES, RECOVERY, STALLS, UPGRADE, has_membership, outage_unit,
+    BUSY, BUSY_DURATION, DAMAGE, DAMAGE_DURATION, FIRST_START, LONG_OUTAGES, MAINTENANCE,
+    MAINTENANCE_DURATION, PAUSES, RACES, RECOVERY, STALLS, UPGRADE, has_membership, outage_unit,
 };
 use crate::description::Description;
 use crate::findings::Findings;
@@ -22,6 +22,10 @@ const RISKY_WEIGHT: usize = 4;
 /// How often a crash is repeated if the step that triggered it occurs again. A power failure usually
 /// undoes a new file altogether, and only sometimes leaves a partial one.
 const STEP_REPETITIONS: i64 = 3;
+
+/// The time that an operator's membership change may take, in the unit of long outages. Some servers
+/// look for new nodes only every ten seconds.
+const CHANGE_DEADLINE: u64 = 12;
 
 /// Returns the entries whose durations have yet to be stretched to the server's timescale.
 pub(super) fn unscaled(description: &Description) -> Vec<Table> {
@@ -385,7 +389,7 @@ fn maintenance_entries(description: &Description, findings: &Findings) -> Vec<Ta
             themes = MAINTENANCE
             limit = 1
             when = (formed(at))
-            for = (units(4))
+            for = (units(CHANGE_DEADLINE))
             kind = ["add", "add", "remove", "remove-leader"]
             voters = [2, 4]
         }
@@ -424,6 +428,17 @@ fn maintenance_entries(description: &Description, findings: &Findings) -> Vec<Ta
             how = "stop"
         }
     }));
+
+    // The changed cluster must still be able to fail over.
+    entries.push(toml! {
+        [crash]
+        themes = [MAINTENANCE, UPGRADE]
+        limit = 1
+        when = (formed(MAINTENANCE_DURATION - 2))
+        for = (units(MAINTENANCE_DURATION))
+        target = "leader"
+        how = "kill"
+    });
     entries
 }
 
@@ -439,7 +454,7 @@ fn upgrade_entries(description: &Description, findings: &Findings) -> Vec<Table>
         on = 0.8
         limit = 1
         when = (formed(6))
-        for = (units(3))
+        for = (units(CHANGE_DEADLINE))
         kind = ["add", "remove"]
         voters = [2, 4]
     }];
