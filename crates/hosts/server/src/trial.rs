@@ -725,9 +725,14 @@ impl Trial<'_> {
             return Ok(());
         }
 
-        let force = "{ restart = { when = 'k:cluster.formed', for = '1ms', node = 'n1', \
-                     setup = { members = ['n1'] } } }";
-        let scenario = self.scenario(self.findings.formation + 2 * self.findings.timescale, force);
+        // A recovery after a power failure may well run into a bug, which is for the sweep to find.
+        let Findings { formation, timescale, .. } = self.findings;
+        let rest = format_duration(timescale);
+        let force = format!(
+            "{{ restart = {{ when = {{ event = 'k:cluster.formed', after = '{rest}' }}, \
+                for = '1ms', node = 'n1', how = 'stop', setup = {{ members = ['n1'] }} }} }}"
+        );
+        let scenario = self.scenario(formation + 3 * timescale, &force);
         let problem = "the cluster could not be rebuilt from n1 alone; check `recover`";
         self.try_procedure(scenario, problem, |counters| counters.replacements > 0)
     }
@@ -739,8 +744,15 @@ impl Trial<'_> {
         problem: &str,
         is_done: fn(&Counters) -> bool,
     ) -> Result<(), Problem> {
-        let run = self.run_steps(scenario, None);
+        let run = self.run_steps(scenario.clone(), None);
         if let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
+            // A mistake in the description fails with every seed, and a bug usually doesn't.
+            let other = self.run(&scenario, 2);
+            let works = other.obstacle_before(Phase::DurabilityCheck).is_none();
+            if works && is_done(&other.report.counters) {
+                return Ok(());
+            }
+
             return Err(obstacle.explain(self.description, run).in_context(problem));
         }
         if is_done(&run.report.counters) {
