@@ -401,7 +401,7 @@ fn maintenance_entries(description: &Description, findings: &Findings) -> Vec<Ta
         themes = MAINTENANCE
         on = 0.7
         limit = 2
-        when = { event = "k:admin.ok", after = "100ms" }
+        when = { event = "k:admin.ok", after = "100ms", every = "1s" }
         for = ["10ms", "200ms"]
         target = "any"
         how = "stop"
@@ -473,7 +473,7 @@ fn upgrade_entries(description: &Description, findings: &Findings) -> Vec<Table>
         }
     }));
 
-    let upgraded = toml! { event = "k:fault.end restart" after = "200ms" };
+    let upgraded = toml! { event = "k:fault.end restart" after = "200ms" every = "1s" };
     entries.push(toml! {
         [crash]
         themes = UPGRADE
