@@ -336,6 +336,8 @@ mod linux {
         mapping: Option<&'static mut [u8; 512]>,
         syncs: bool,
         syncs_directory: bool,
+        /// The length at which a value is cut off.
+        max_value_bytes: usize,
     }
 
     impl Store {
@@ -364,8 +366,9 @@ mod linux {
                 }
             });
             let syncs_directory = !mode.ends_with("syncs-file");
-            let mut store =
-                Store { text, mapping, syncs: !mode.ends_with("unsynced"), syncs_directory };
+            let syncs = !mode.ends_with("unsynced");
+            let max_value_bytes = if mode == "truncate" { 1000 } else { usize::MAX };
+            let mut store = Store { text, mapping, syncs, syncs_directory, max_value_bytes };
             // The previous process may have been killed before it synced what this one has read.
             if store.syncs && !store.text.is_empty() && store.save().is_err() {
                 process::exit(1);
@@ -382,6 +385,7 @@ mod linux {
                 .text
                 .split_inclusive('\n')
                 .filter(|line| !line.starts_with(&format!("{key}=")));
+            let value = value.map(|value| &value[..value.len().min(self.max_value_bytes)]);
             let own = value.map(|value| format!("{key}={value}\n"));
             self.text = others.chain(own.as_deref()).collect();
             self.save()

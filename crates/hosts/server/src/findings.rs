@@ -41,7 +41,7 @@ pub(crate) struct Findings {
     pub(crate) first_start_steps: Vec<String>,
     /// A pattern for each file that the server writes when it stores a client's value.
     pub(crate) data_files: Vec<String>,
-    /// The length of the largest value that the server has stored and returned, if it takes large ones.
+    /// The length of the largest value that the server doesn't refuse, if it takes large ones.
     pub(crate) max_value_bytes: Option<u32>,
     /// Whether followers serve reads. A node's first read then shows that it has joined.
     pub(crate) serves_everywhere: bool,

@@ -519,27 +519,34 @@ impl Trial<'_> {
             return;
         }
 
-        // A value that is too large may wedge a client or the digest, so the whole run must work.
-        let mut smallest_failure = None;
+        let mut stalled_at = None;
         for count in (1..=VALUE_BYTES.len()).rev() {
             let sizes = &VALUE_BYTES[..count];
+            let largest = sizes[count - 1];
             let run = self.write_values(sizes);
 
-            // A server that loses writes in a restart does so at any size.
-            let restarted_at = run.start_of(Phase::DurabilityCheck).unwrap_or(Nanos::MAX);
-            if let Some(violation) = run.violations().iter().find(|own| own.at < restarted_at) {
-                smallest_failure = Some((sizes[count - 1], violation.signature()));
-            } else if run.obstacle_before(Phase::DurabilityCheck).is_none() {
+            // A server must refuse a value that it can't store, so the sweep is to report anything else.
+            if let Some(signature) = run.unsafe_behavior() {
+                self.note(format!(
+                    "a run with values of up to {largest} bytes fails with `{signature}`; \
+                     `--set workload.value-bytes=16` leaves large values out of a sweep"
+                ));
+                self.findings.max_value_bytes = Some(largest);
+                break;
+            }
+
+            // A stall may be the fault of the client program or of the digest.
+            if run.obstacle_before(Phase::DurabilityCheck).is_none() {
                 let was_read = |bytes: &u32| run.has_read(&large_value(*bytes));
                 self.findings.max_value_bytes = sizes.iter().copied().rfind(was_read);
                 break;
             }
+            stalled_at = Some(largest);
         }
 
-        // A server should refuse a value that it can't store.
-        if let Some((bytes, signature)) = smallest_failure {
+        if let Some(bytes) = stalled_at {
             self.note(format!(
-                "values of up to {bytes} bytes cause `{signature}`, so `swarm` writes smaller ones"
+                "a run with a value of {bytes} bytes does not finish, so `swarm` writes smaller ones"
             ));
         }
     }

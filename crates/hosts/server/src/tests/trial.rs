@@ -312,8 +312,8 @@ fn swarm_writes_values_as_large_as_the_server_allows() {
     // This one refuses a request of more than 64 KiB.
     assert_eq!(largest(&single_node("exec FIXTURE rename")), (60_000, String::new()));
 
-    // This one panics if its data exceeds a sector.
-    let (bytes, notes) = largest(&single_node("exec FIXTURE mmap"));
-    assert_eq!(bytes, 16);
-    assert!(notes.contains("values of up to 3000 bytes cause"), "{notes}");
+    // This one acknowledges a large value and stores a part of it, which the sweep must get to see.
+    let (bytes, notes) = largest(&single_node("exec FIXTURE truncate"));
+    assert_eq!(bytes, 1_000_000);
+    assert!(notes.contains("fails with `linearizable/"), "{notes}");
 }

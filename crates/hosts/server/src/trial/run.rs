@@ -59,6 +59,15 @@ pub(super) enum Obstacle {
 }
 
 impl TrialRun {
+    /// Returns the signature of a crash or a wrong result before the final restart, if there was one.
+    pub(super) fn unsafe_behavior(&self) -> Option<String> {
+        let restarted_at = self.start_of(Phase::DurabilityCheck).unwrap_or(Nanos::MAX);
+        let mut early = self.violations().iter().filter(|violation| violation.at < restarted_at);
+        let found =
+            early.find(|own| own.is_from(CheckId::Linearizable) || own.is_from(CheckId::Sut));
+        found.map(|violation| violation.signature())
+    }
+
     /// Returns whether a read has returned `value`.
     pub(super) fn has_read(&self, value: &Value) -> bool {
         self.report.history.operations.iter().any(|operation| {
