@@ -242,11 +242,13 @@ fn sweep_explains_failures_without_running_each_of_them_twice() {
 #[test]
 fn sweep_says_what_never_happened() {
     let tmp = directory("server-never", |text| text);
-    let sweep = "sweep s.toml --sut server:raftkv.toml --seeds 1..2 --verify none -v";
+    let sweep = "sweep s.toml --sut server:raftkv.toml --seeds 1..2 --verify none";
     let output = crate::sweep::run(&tmp, sweep).stdout;
 
     // The scenario changes the members.
     assert!(output.contains("never happened: upgrade (see `previous-command`), task"), "{output}");
+    let words = output.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(words.contains("large value, thread stall"), "{output}");
 }
 
 #[test]

@@ -8,6 +8,9 @@ use squall_trace::{CrashKind, DropReason, Event, EventKind};
 
 use crate::missed::MissedFault;
 
+/// The length above which a written value counts as large.
+const LARGE_VALUE_BYTES: usize = 2048;
+
 macro_rules! counters {
     (
         $($(#[$doc:meta])* $field:ident = $name:literal,)*
@@ -119,6 +122,8 @@ counters! {
     syncs = "syncs",
     /// The number of client operations started.
     invoked = "ops-invoked",
+    /// The number of client operations that write more than 2 KiB.
+    large_values = "large-values",
     /// The number of client operations that succeeded.
     ok = "ops-ok",
     /// The number of client operations that definitely had no effect.
@@ -202,7 +207,11 @@ impl Counters {
             EventKind::Halt { .. } => self.halts += 1,
             EventKind::FaultStart { .. } => self.faults += 1,
             EventKind::Disk { act: EffectKind::Sync, error: None, .. } => self.syncs += 1,
-            EventKind::Invoke { .. } => self.invoked += 1,
+            EventKind::Invoke { op, .. } => {
+                self.invoked += 1;
+                self.large_values +=
+                    u64::from(op.value().is_some_and(|value| value.len() > LARGE_VALUE_BYTES));
+            }
             EventKind::Attempt { attempt, .. } if *attempt > 1 => self.retries += 1,
             EventKind::Return { outcome, .. } => match **outcome {
                 Outcome::Ok { path, .. } => {

@@ -119,11 +119,14 @@ pub(crate) fn known_failures_of_sweep(summary: &SweepSummary) -> Vec<String> {
     matched.map(|entry| describe(&entry.name, entry.runs)).collect()
 }
 
-/// Returns the known failures and the exemptions of a sweep as one caveat each, followed by its
-/// other caveats.
+/// Returns the known failures, the exemptions and the untested situations of a sweep as one caveat
+/// each, followed by its other caveats.
 pub(crate) fn with_excuses(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> {
-    let lists =
-        [("known", known_failures_of_sweep(summary)), ("excused", excuses_of_sweep(summary))];
+    let lists = [
+        ("known", known_failures_of_sweep(summary)),
+        ("excused", excuses_of_sweep(summary)),
+        ("never happened", summary.never_happened.clone()),
+    ];
     let lists = lists.into_iter().filter(|(_, items)| !items.is_empty());
     let lists =
         lists.map(|(label, items)| Caveat::sentence(format!("{label}: {}", items.join(", "))));
@@ -154,6 +157,7 @@ pub(crate) fn never_happened(summary: &SweepSummary) -> Vec<String> {
             is_counted(Exemption::ForcedMembership.counter()),
         ),
         ("logged snapshot (see `settings` and `log.events`)", has_log_event),
+        ("large value", is_counted("large-values")),
         ("thread stall", has_struck("thread-stall")),
         ("full disk", is_counted("disk-full")),
         ("disk error", is_counted("disk-io-error")),
@@ -177,7 +181,6 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     caveats.extend(Caveat::list(label, broad.map(|entry| &entry.name)));
     let unmatched = summary.known.iter().filter(|entry| entry.runs == 0);
     caveats.extend(Caveat::list("known, but never matched", unmatched.map(|entry| &entry.name)));
-    caveats.extend(Caveat::list("never happened", &summary.never_happened));
     let expected =
         summary.signatures.iter().filter(|group| group.expected && group.known.is_none());
     caveats.extend(Caveat::list("expected failures", expected.map(|group| &group.sig)));

@@ -67,6 +67,10 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
         text += &format!("   known  {}\n", wrap_text(&known.join(", "), TEXT_COLUMN, TEXT_COLUMN));
     }
     text += &render_excuses(&caveats::excuses_of_sweep(summary));
+
+    // This list says what a pass is worth, so it is never shortened.
+    let untested = caveats::Caveat::list("never happened", &summary.never_happened);
+    text += &render_caveats(untested.as_slice(), true);
     text += &render_caveats(&caveats::of_sweep(summary, is_verbose), is_verbose);
     text + &format!("{label}  {}\n", wrap_text(&format_totals(summary), TEXT_COLUMN, TEXT_COLUMN))
 }
