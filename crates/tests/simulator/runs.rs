@@ -113,7 +113,8 @@ fn chaos_exercises_every_counter() {
     let never: Vec<_> = reached.iter().filter(|(_, total)| *total == 0).collect();
     let rare_by_nature =
         ["promotions", "ops-failed", "halts", "slow-recoveries", "mostly-unsuccessful"];
-    let of_other_scenarios = ["messages-corrupted", "messages-refused", "messages-overflowed"];
+    let of_other_scenarios =
+        ["messages-corrupted", "messages-refused", "messages-overflowed", "large-values"];
     let of_other_systems =
         ["faults-unsupported", "faults-missed", "replacements", "upgrades", "rollbacks"];
     let not_missed = [&rare_by_nature[..], &of_other_scenarios, &of_other_systems].concat();

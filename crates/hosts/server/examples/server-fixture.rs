@@ -367,7 +367,7 @@ mod linux {
             });
             let syncs_directory = !mode.ends_with("syncs-file");
             let syncs = !mode.ends_with("unsynced");
-            let max_value_bytes = if mode == "truncate" { 1000 } else { usize::MAX };
+            let max_value_bytes = if mode == "truncate" { 4096 } else { usize::MAX };
             let mut store = Store { text, mapping, syncs, syncs_directory, max_value_bytes };
             // The previous process may have been killed before it synced what this one has read.
             if store.syncs && !store.text.is_empty() && store.save().is_err() {

@@ -525,14 +525,8 @@ impl Trial<'_> {
             let largest = sizes[count - 1];
             let run = self.write_values(sizes);
 
-            // A server must refuse a value that it can't store, so the sweep is to report anything else.
             if let Some(signature) = run.unsafe_behavior() {
-                self.note(format!(
-                    "a run with values of up to {largest} bytes fails with `{signature}`; \
-                     `--set workload.value-bytes=16` leaves large values out of a sweep"
-                ));
-                self.findings.max_value_bytes = Some(largest);
-                break;
+                return self.judge_mishandled_values(largest, &signature);
             }
 
             // A stall may be the fault of the client program or of the digest.
@@ -549,6 +543,26 @@ impl Trial<'_> {
                 "a run with a value of {bytes} bytes does not finish, so `swarm` writes smaller ones"
             ));
         }
+    }
+
+    /// Decides what the sweep does after a run with values of up to `bytes` has failed.
+    ///
+    /// A server that stores large values must refuse those that it can't, so the sweep is to report
+    /// the failure. One that fails even with the smallest was only written for short values.
+    fn judge_mishandled_values(&mut self, bytes: u32, signature: &str) {
+        let smallest = VALUE_BYTES[0];
+        if let Some(signature) = self.write_values(&[smallest]).unsafe_behavior() {
+            return self.note(format!(
+                "a run with a value of only {smallest} bytes fails with `{signature}`, so `swarm` \
+                 writes no large values; `--set workload.value-bytes={smallest}` shows the failure"
+            ));
+        }
+
+        self.findings.max_value_bytes = Some(bytes);
+        self.note(format!(
+            "a run with values of up to {bytes} bytes fails with `{signature}`; \
+             `--set theme=bulk` writes such values"
+        ));
     }
 
     /// Writes a value of each of these sizes to a key of its own. The end of the run reads them.

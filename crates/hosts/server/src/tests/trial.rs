@@ -316,4 +316,9 @@ fn swarm_writes_values_as_large_as_the_server_allows() {
     let (bytes, notes) = largest(&single_node("exec FIXTURE truncate"));
     assert_eq!(bytes, 1_000_000);
     assert!(notes.contains("fails with `linearizable/"), "{notes}");
+
+    // This one has a single sector for all of its data.
+    let (bytes, notes) = largest(&single_node("exec FIXTURE mmap"));
+    assert_eq!(bytes, 16);
+    assert!(notes.contains("3000 bytes"), "{notes}");
 }
