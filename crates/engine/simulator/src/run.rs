@@ -293,6 +293,7 @@ impl<'a> Simulator<'a> {
                     let ends = self.world.now() + plan::fault(self.world.plan, fault).duration;
                     self.probe.faults_until = self.probe.faults_until.max(ends);
                     self.update_health();
+                    self.begin_task(fault);
                 }
             }
             ScheduledEvent::FaultEnd(fault) => {

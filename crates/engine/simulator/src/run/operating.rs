@@ -2,13 +2,14 @@
 
 use squall_checker::liveness::Liveness;
 use squall_system::{Nanos, NodeId, NodeSet};
-use squall_trace::{Event, EventKind, Violation};
+use squall_trace::{Event, EventKind, FaultId, FaultKind, Violation};
 
 use super::Simulator;
 use crate::cluster::NodeLifecycle;
 use crate::erased::Message;
 use crate::operator::{Job, OPERATOR, Obstacle, ServingRole};
 use crate::phase::Phase;
+use crate::plan;
 use crate::world::{ScheduledEvent, initial_voters};
 
 /// The progress of a run with an operator.
@@ -77,6 +78,14 @@ impl Simulator<'_> {
     pub(super) fn notice_formation(&mut self) {
         let formation = self.world.checker().formation();
         if formation.is_some_and(|formation| formation.has_served() && !formation.is_formed()) {
+            self.run_operator();
+        }
+    }
+
+    /// Runs the operator ahead of its next turn if the fault that has just started is a task. The event
+    /// at which the task is aimed may be over by then.
+    pub(super) fn begin_task(&mut self, fault: FaultId) {
+        if plan::fault(self.world.plan, fault).fault.kind() == FaultKind::Task {
             self.run_operator();
         }
     }
