@@ -93,29 +93,30 @@ const VARIANTS: &[Variant] = &[
     Variant { keys: 1, share: "0.6", ..USUAL },
     Variant { share: "0.3", weight: 2, ..USUAL },
     Variant { keys: 12, share: "0.6", ..USUAL },
-    Variant { theme: PAUSES, keys: 1, weight: 7, ..USUAL },
+    Variant { theme: PAUSES, keys: 1, weight: 8, ..USUAL },
     Variant { theme: "aimed", ..USUAL },
-    Variant { theme: "aimed", keys: 12, ..USUAL },
+    Variant { theme: "aimed", keys: 12, weight: 5, ..USUAL },
     Variant {
         theme: "aimed",
         keys: 12,
         share: "0.7",
         value_bytes: Some(LARGE_VALUE_BYTES),
+        weight: 2,
         ..USUAL
     },
-    Variant { theme: "single", nodes: 1, keys: 12, weight: 4, ..USUAL },
+    Variant { theme: "single", nodes: 1, keys: 12, weight: 7, ..USUAL },
     Variant { theme: "single", nodes: 1, keys: 40, share: "0.6", ..USUAL },
     Variant { theme: FIRST_START, nodes: 1, weight: 2, ..USUAL },
-    Variant { theme: FIRST_START, ..USUAL },
+    Variant { theme: FIRST_START, weight: 4, ..USUAL },
     Variant { theme: DAMAGE, keys: 100, weight: 2, ..USUAL },
-    Variant { theme: RECOVERY, keys: 40, weight: 6, ..USUAL },
+    Variant { theme: RECOVERY, keys: 40, weight: 4, ..USUAL },
     Variant { theme: LONG_OUTAGES, ..USUAL },
     Variant { theme: BUSY, keys: 1, weight: 6, ..USUAL },
     Variant { theme: BUSY, keys: 2, weight: 6, ..USUAL },
     Variant { theme: BULK, value_bytes: Some(u32::MAX), weight: 1, ..USUAL },
     Variant { theme: RACES, weight: 2, ..USUAL },
-    Variant { theme: RACES, keys: 12, weight: 8, ..USUAL },
-    Variant { theme: RACES, keys: 12, value_bytes: Some(LARGE_VALUE_BYTES), weight: 2, ..USUAL },
+    Variant { theme: RACES, keys: 12, weight: 10, ..USUAL },
+    Variant { theme: RACES, keys: 12, value_bytes: Some(LARGE_VALUE_BYTES), weight: 1, ..USUAL },
     Variant { theme: MAINTENANCE, ..USUAL },
     Variant { theme: MAINTENANCE, keys: 12, weight: 4, ..USUAL },
     Variant { theme: STALLS, weight: 4, ..USUAL },
@@ -250,10 +251,14 @@ impl Variant {
         let value_bytes = value_bytes.unwrap_or(Workload::default().value_bytes);
         let mix = self.mix(description);
 
-        // The description's workload is written for the usual cluster, which loses no writes.
-        let is_external = nodes as u64 == description.usual_nodes()
-            && !turn.is_multiple_of(3)
-            && theme != RECOVERY;
+        // The description's workload is written for the usual cluster, which loses no writes. Only
+        // that workload can hold the leases that a long stall is meant to outlast.
+        let is_external = match theme {
+            _ if nodes as u64 != description.usual_nodes() => false,
+            RECOVERY => false,
+            STALLS => true,
+            _ => turn % 4 >= 2,
+        };
 
         let share: Value = share.parse().expect("the share is a number");
         let is_first_start = theme == FIRST_START;

@@ -82,7 +82,7 @@ fn aimed_entries(description: &Description) -> Vec<Table> {
                 toml! {
                     [task]
                     themes = ["aimed", RACES]
-                    on = 0.4
+                    on = 0.5
                     limit = 3
                     name = (name.clone())
                     target = "subject"
@@ -161,6 +161,20 @@ fn race_entries(description: &Description) -> Vec<Table> {
             target = ["leader", "any"]
         });
     }
+
+    // The harm that a race does to the files only shows in a restart, unless it is overwritten first.
+    entries.extend(task_starts(description).into_iter().map(|event| {
+        toml! {
+            [crash]
+            themes = RACES
+            on = 0.5
+            every = ["400ms", "1200ms"]
+            for = ["1ms", "20ms"]
+            target = "subject"
+            how = "kill"
+            when = { event = event, after = "150ms", every = "300ms" }
+        }
+    }));
     entries
 }
 
