@@ -176,6 +176,16 @@ impl Deployment {
         Some(MemberChange { node, kind })
     }
 
+    /// Returns the nodes that have last started with the previous release.
+    pub(super) fn nodes_on_previous_release(&self) -> NodeSet {
+        let nodes = self.nodes.borrow();
+        nodes
+            .iter()
+            .filter(|(_, own)| own.is_on_previous == Some(true))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
     /// Ends the parked client programs, which refer to this deployment.
     pub(super) fn close(&self) {
         drop(self.nodes.take());

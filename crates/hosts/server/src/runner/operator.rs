@@ -492,12 +492,14 @@ impl OperatorMachine {
         // A script that has failed to reach the server often prints nothing, and still succeeds.
         let is_empty = result.as_ref().is_ok_and(|digest| digest.trim().is_empty());
         let result = if is_empty { Err("it is empty".to_owned()) } else { result };
-        comparison.results.insert(node, result);
+
+        // Go's protobuf library varies the spaces in JSON from one build to the next, on purpose.
+        comparison.results.insert(node, result.map(|digest| digest.replace(", ", ",")));
 
         if comparison.results.len() == comparison.nodes.len() {
-            let Some(obstacle) = disagreement(&std::mem::take(&mut comparison.results)) else {
-                return;
-            };
+            let results = std::mem::take(&mut comparison.results);
+            let previous = self.deployment.nodes_on_previous_release();
+            let Some(obstacle) = disagreement_of_releases(results, previous) else { return };
 
             comparison.obstacle = obstacle;
             comparison.rounds += 1;
@@ -540,6 +542,26 @@ fn on_machine<T>(
     std::mem::swap(net, &mut kernel.net);
     std::mem::swap(&mut *files, &mut kernel.fs);
     result
+}
+
+/// Like [`disagreement`], for a cluster in which the nodes in `previous` have not been upgraded.
+///
+/// Two releases may format the same state differently, so only a difference within one release
+/// proves that replicas have diverged. Any other makes the run inconclusive.
+fn disagreement_of_releases(
+    results: BTreeMap<NodeId, Result<String, String>>,
+    previous: NodeSet,
+) -> Option<Obstacle> {
+    let obstacle = disagreement(&results)?;
+    let (old, new) = results.into_iter().partition(|(node, _)| previous.contains(*node));
+    let is_within_release = disagreement(&old).is_some() || disagreement(&new).is_some();
+
+    Some(match obstacle {
+        Obstacle::Diverged(_, message) if !is_within_release => Obstacle::Program(format!(
+            "{message}; either the two releases have diverged, or `digest` depends on the release"
+        )),
+        other => other,
+    })
 }
 
 /// Returns the obstacle in a complete round of digests, or `None` if they agree.
@@ -711,5 +733,23 @@ impl Drop for OperatorMachine {
         let is_check_unfinished = self.duties.contains_key(&Purpose::Check);
         self.deployment.survey(|usage| usage.is_check_unfinished |= is_check_unfinished);
         self.deployment.close();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn digests_only_prove_a_divergence_within_one_release() {
+        let compare = |digests: [&str; 3], previous| {
+            let results = (1..).zip(digests.map(|digest| Ok(digest.to_owned()))).collect();
+            disagreement_of_releases(results, NodeSet::first_n(previous))
+        };
+
+        assert_eq!(compare(["a", "a", "a"], 1), None);
+        assert!(matches!(compare(["a", "b", "b"], 1), Some(Obstacle::Program(_))));
+        assert!(matches!(compare(["a", "b", "b"], 0), Some(Obstacle::Diverged(..))));
+        assert!(matches!(compare(["a", "b", "b"], 2), Some(Obstacle::Diverged(..))));
     }
 }
