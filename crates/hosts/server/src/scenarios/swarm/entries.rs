@@ -530,6 +530,17 @@ fn busy_entries(description: &Description) -> Vec<Table> {
         call = [1, 12]
     };
 
+    // A node that keeps taking requests while its messages are late may pair the wrong ones.
+    let clog = toml! {
+        [clog]
+        themes = BUSY
+        on = 0.7
+        every = ["20ms", "100ms"]
+        for = ["10ms", "80ms"]
+        shape = ["deaf-follower", "deaf-any", "mute-any"]
+        in-flight = true
+    };
+
     let midway = toml! { event = "k:cluster.formed" after = (format_duration(BUSY_DURATION / 3)) };
     let restart = toml! {
         [crash]
@@ -546,13 +557,13 @@ fn busy_entries(description: &Description) -> Vec<Table> {
         toml! {
             [task]
             themes = BUSY
-            on = 0.5
-            every = ["300ms", "1s"]
+            on = 0.7
+            every = ["200ms", "600ms"]
             name = name
             target = ["leader", "any"]
         }
     });
-    tasks.chain([pause, stall, restart]).collect()
+    tasks.chain([pause, stall, restart, clog]).collect()
 }
 
 /// Returns the entry that stalls a disk for longer than most leases and sessions last.
