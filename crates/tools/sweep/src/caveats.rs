@@ -160,7 +160,7 @@ pub(crate) fn never_happened(summary: &SweepSummary) -> Vec<String> {
         ("large value", is_counted("large-values")),
         ("thread stall", has_struck("thread-stall")),
         ("full disk", is_counted("disk-full")),
-        ("disk error", is_counted("disk-io-error")),
+        ("I/O error", is_counted("disk-io-error")),
         ("disk stall", is_counted("disk-stall")),
         ("torn write", is_counted("torn-writes")),
         ("flipped bit (see `faults`)", is_counted("disk-bit-rot")),
