@@ -135,6 +135,8 @@ impl Requests {
     ) {
         let operations = operations(&self.wire.deployment);
         let step = match (operations.change_endpoint(change), &operations.members) {
+            // With `auto-join`, only the list tells whether a node has been added.
+            (None, Some(_)) if change.kind == ChangeKind::Add => Step::Lookup(change),
             (None, _) => return self.answer(id, Reply::Failed(Refusal::Unsupported), ""),
             (_, Some(_)) => Step::Lookup(change),
             (_, None) => Step::Change(change),
