@@ -10,7 +10,7 @@
 use libc::*;
 use squall_posix::fs::{Follow, Place};
 
-use super::calls::call_name;
+use super::calls::metered_name;
 use super::objects::descriptor::Object;
 use super::objects::pseudo_files::visible_path;
 use super::{Call, Kernel};
@@ -39,8 +39,8 @@ impl Kernel {
 
         self.calls_until_stall = None;
         self.thread_mut(call).is_stalled = true;
-        let name = call_name(call.number);
-        self.observer.borrow_mut().thread_stalled(call.thread as u64, &name, &path);
+        let name = metered_name(call.number);
+        self.observer.borrow_mut().thread_stalled(call.thread as u64, name, &path);
     }
 
     /// Returns the path on which a call operates, if that is on one of the machine's own volumes.
