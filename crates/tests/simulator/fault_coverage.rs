@@ -52,7 +52,8 @@ fn every_fault_fires_in_a_built_in_scenario() {
         kinds.chain(disk).chain(COUNTERS.map(str::to_owned)).collect();
     // No built-in scenario loops graceful stops. The tests of stops cover that combination.
     missing.remove("crash-loop stop");
-    // Only servers have tasks, and their tests cover them.
+    // Only servers have tasks and threads, and their tests cover them.
+    missing.remove("thread-stall");
     missing.remove("task");
 
     let scenarios = scenarios();

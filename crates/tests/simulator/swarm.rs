@@ -17,6 +17,7 @@ const EXCLUDED: &[(&str, &str)] = &[
     ("cluster.spares", "membership changes vary the number of spares during the run"),
     ("cluster.roles", "only a server has roles, and its description sets their sizes"),
     ("cluster.buggify", "each seed already enables a random subset of the fault points"),
+    ("workload.external", "only a server's description has such a workload"),
     ("workload.model", "it changes the state machine, which the `data-types` scenario tests"),
     ("workload.sessions", "without sessions, a duplicated forwarded write is applied twice"),
     ("net.checksum", "Raft does not tolerate undetected corruption"),
@@ -140,7 +141,8 @@ fn every_kind_of_fault_is_aimed_at_every_event() {
             }
         }
     }
-    // A destroyed node never returns, which the `lost-nodes` scenario tests. Only servers have tasks.
+    // A destroyed node never returns, which the `lost-nodes` scenario tests. Only servers have
+    // tasks and threads.
     let kinds = FAULTS.iter().filter(|spec| spec.supports_swarm).map(|spec| spec.kind);
     let kinds = kinds.filter(|kind| {
         ![FaultKind::Destroy, FaultKind::Task, FaultKind::ThreadStall].contains(kind)
