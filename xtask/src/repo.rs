@@ -89,6 +89,12 @@ pub(crate) fn summary(command: Cmd<'_>) -> Result<Value> {
     Ok(serde_json::from_str(last)?)
 }
 
+/// Returns the names of the known failures that have occurred in a sweep.
+pub(crate) fn matched_failures(summary: &Value) -> Vec<&str> {
+    let entries = summary["known"].as_array().into_iter().flatten();
+    entries.filter(|entry| entry["runs"] != 0).filter_map(|entry| entry["name"].as_str()).collect()
+}
+
 /// Prints the explanations of the failures in the given sweep result directories, and checks every
 /// fact in them against its trace.
 pub(crate) fn verify_explanations(sh: &Shell, sweeps: &[PathBuf]) -> Result<()> {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use xshell::{Shell, cmd};
 
-use crate::{repo, servers};
+use crate::repo;
 
 /// The number of bugs that must be found.
 const REQUIRED: usize = 11;
@@ -122,7 +122,7 @@ impl ServerBugs {
             let summary = repo::summary(sweep.args(flags).quiet())?;
             let seconds = (repo::child_cpu_ticks()? - start) / repo::TICKS_PER_SECOND;
 
-            let found = servers::matched_failures(&summary);
+            let found = repo::matched_failures(&summary);
             missing.retain(|bug| !found.contains(bug));
             if let Some(signature) = summary["signatures"][0]["sig"].as_str() {
                 println!("{name}: seed {seed} after {seconds} CPU-s: {signature} {found:?}");

@@ -120,16 +120,10 @@ fn check_summary(summary: &Value, required: &[&str]) -> Result<()> {
     ensure!(new.is_empty(), "new failures: {}", new.join(", "));
     ensure!(summary["conclusion"] == "pass", "the verdict is {}", summary["conclusion"]);
 
-    let found = matched_failures(summary);
+    let found = repo::matched_failures(summary);
     let missing: Vec<&&str> = required.iter().filter(|name| !found.contains(name)).collect();
     ensure!(missing.is_empty(), "these known failures were not found: {missing:?}");
     Ok(())
-}
-
-/// Returns the names of the known failures that have occurred in a sweep.
-pub(crate) fn matched_failures(summary: &Value) -> Vec<&str> {
-    let entries = summary["known"].as_array().into_iter().flatten();
-    entries.filter(|entry| entry["runs"] != 0).filter_map(|entry| entry["name"].as_str()).collect()
 }
 
 /// Checks that each saved case of a server still has its failure.
