@@ -118,7 +118,7 @@ pub(crate) enum MissReason {
     DamageNotRead,
     /// `budget.first-start` rules out the fault.
     FirstStart,
-    /// An earlier occurrence of the task was still running.
+    /// An earlier occurrence of the task was still running for the same node.
     TaskRunning,
     /// Another `thread-stall` fault was active on the node.
     ThreadStalled,
@@ -173,7 +173,7 @@ impl MissReason {
             MissReason::NoEffect => "the node never reached the configured crash point".to_owned(),
             MissReason::NoOperation => "no disk operation was affected".to_owned(),
             MissReason::DamageNotRead => "no process read the damaged bytes".to_owned(),
-            MissReason::TaskRunning => "the task was still running".to_owned(),
+            MissReason::TaskRunning => "the task was still running for that node".to_owned(),
             MissReason::ThreadStalled => "the node already had a `thread-stall` fault".to_owned(),
             MissReason::NoFileCall => "the node made too few file operations".to_owned(),
             MissReason::FirstStart => {

@@ -609,8 +609,8 @@ impl Operator<Packet> for OperatorMachine {
         match job {
             Job::StartWorkload => self.add_duty(Purpose::Workload, 0),
             Job::Task { name, node } => {
-                let is_same = |own: &Purpose| matches!(own, Purpose::Task(own, _) if *own == name);
-                !self.duties.keys().any(is_same) && self.add_duty(Purpose::Task(name, node), 0)
+                let purpose = Purpose::Task(name, node);
+                !self.duties.contains_key(&purpose) && self.add_duty(purpose, 0)
             }
             Job::StallThread(node, stall) => {
                 self.deployment.node(node).stall = stall;

@@ -249,6 +249,23 @@ fn scenario_can_leave_out_the_workload_with_its_check() {
 }
 
 #[test]
+fn task_runs_for_several_nodes_at_once_but_only_once_for_each() {
+    let server = store("tasks.nap = { command = ['sleep', '0.05'] }");
+    let task = |node| {
+        format!(
+            "[[fault]]\noptional = true\ntask = {{ at = '100ms', name = 'nap', node = '{node}' }}\n"
+        )
+    };
+
+    let run = run(&server, 1, &["n1", "n2", "n1"].map(task).concat(), &[THREE_NODES]);
+    let nodes = run.events.iter().filter_map(|event| match event {
+        EventKind::ProgramStart { about, .. } => Some(*about),
+        _ => None,
+    });
+    assert_eq!(nodes.collect::<Vec<_>>(), [1, 2]);
+}
+
+#[test]
 fn start_of_a_task_triggers_a_fault_on_its_node() {
     let server = store("tasks.mark = { request = 'PUT /mark/1' }");
     let faults = "fault = [{ task = { at = '100ms', name = 'mark', node = 'n3' } },
