@@ -86,14 +86,18 @@ impl Inject for Destroy {
 
 impl Inject for Restart {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        // A node that has exited after its removal can still be forced to become a member again.
+        // A node that has exited after its removal can still be forced to become a member again,
+        // and an operator can replace the program of a server that is down.
         let is_forced = self.setup.get(ConfigOverrides::MEMBERS_KEY).is_some();
+        let changes_program =
+            self.setup.target_release().is_some() && injector.world.has_operator();
+        let is_reachable_offline = |id: NodeId| match injector.cluster[id].lifecycle {
+            NodeLifecycle::Removed => is_forced,
+            NodeLifecycle::Down => changes_program,
+            NodeLifecycle::New | NodeLifecycle::Up | NodeLifecycle::Halted => false,
+        };
         let victims = match self.target {
-            FaultTarget::Node(id)
-                if is_forced && injector.cluster[id].lifecycle == NodeLifecycle::Removed =>
-            {
-                [id].into_iter().collect()
-            }
+            FaultTarget::Node(id) if is_reachable_offline(id) => [id].into_iter().collect(),
             target => injector.victims(target, Some(self.how), &mut injection.stream)?,
         };
 
@@ -119,7 +123,7 @@ impl Inject for Restart {
             node.setup = self.setup.clone();
             if node.is_up() {
                 node.take_down(injector.world, self.how, fault, downtime, cause);
-            } else {
+            } else if node.lifecycle == NodeLifecycle::Removed {
                 node.lifecycle = NodeLifecycle::Down;
                 node.restart_after(injector.world, downtime);
             }
