@@ -47,14 +47,14 @@ const RELEASES: &[Release] = &[
     Release {
         version: "3.4.23",
         source: Source::Debian("etcd-server"),
-        bugs: &["etcd-2877", "etcd-16596", "etcd-20418", "etcd-18055"],
+        bugs: &["etcd-2877", "etcd-16596", "etcd-20418", "etcd-18055", "etcd-20271"],
         ..ETCD
     },
     Release { version: "3.4.16", source: Source::CondaForge, bugs: &["etcd-14370"], ..ETCD },
     Release { version: "3.4.3", source: Source::CondaForge, bugs: &["etcd-10219"], ..ETCD },
     Release {
         version: "3.5.0",
-        bugs: &["etcd-13466", "etcd-18810", "etcd-15247", "etcd-13675", "etcd-20271"],
+        bugs: &["etcd-13466", "etcd-18810", "etcd-15247", "etcd-13675"],
         ..ETCD
     },
     Release { version: "3.5.2", bugs: &["etcd-14685"], ..ETCD },

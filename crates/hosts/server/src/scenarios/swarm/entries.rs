@@ -23,6 +23,9 @@ const RISKY_WEIGHT: usize = 4;
 /// undoes a new file altogether, and only sometimes leaves a partial one.
 const STEP_REPETITIONS: i64 = 3;
 
+/// The mean number of `thread-stall` entries that a seed of the theme with races enables.
+const STALL_ENTRIES_PER_SEED: usize = 3;
+
 /// The time that an operator's membership change may take, in the unit of long outages. Some servers
 /// look for new nodes only every ten seconds.
 const CHANGE_DEADLINE: u64 = 12;
@@ -120,24 +123,29 @@ fn aimed_entries(description: &Description) -> Vec<Table> {
 /// Returns the entries that stall a thread in the middle of a rare procedure, and that start a task
 /// on its node meanwhile. A stall at a random time almost never hits such a procedure.
 fn race_entries(description: &Description) -> Vec<Table> {
-    let mut triggers = [log_events(description), task_starts(description)].concat();
-    triggers.push("k:disk.rename".to_owned());
+    // A procedure often renames several files in a row, and the first must not take every stall.
+    let events = [log_events(description), task_starts(description)].concat();
+    let mut triggers: Vec<_> = events.into_iter().map(|event| (event, 1)).collect();
+    triggers.extend([1, 2].map(|nth| ("k:disk.rename".to_owned(), nth)));
 
-    // A node has one stall at a time, so each event gets only a few, or a frequent one would crowd
-    // out the rare ones. The first calls after an event are the most likely to belong to it.
+    // A node has one stall at a time, so an early step of a procedure crowds out the later ones.
+    // Each seed therefore uses only a few events, however many the description has.
+    let chance = format!("{}%", (50 * STALL_ENTRIES_PER_SEED / triggers.len()).max(1));
+
+    // The first calls after an event are the most likely to belong to it.
     let mut entries = Vec::new();
-    for event in triggers {
+    for (event, nth) in triggers {
         for last_call in [3, 40] {
             entries.push(toml! {
                 [thread-stall]
                 themes = RACES
-                on = 0.35
-                limit = 2
-                every = ["400ms", "1500ms"]
+                on = (chance.clone())
+                limit = 3
+                every = ["300ms", "900ms"]
                 for = ["75ms", "1200ms"]
                 target = "subject"
                 call = [1, last_call]
-                when = { event = (event.clone()), every = "100ms" }
+                when = { event = (event.clone()), nth = nth, every = "100ms" }
             });
         }
     }
@@ -147,10 +155,10 @@ fn race_entries(description: &Description) -> Vec<Table> {
             [task]
             themes = RACES
             on = 0.4
-            every = ["100ms", "400ms"]
+            limit = 6
             name = (name.clone())
             target = "subject"
-            when = "k:thread.stall"
+            when = { event = "k:thread.stall", every = "1ms" }
         });
         entries.push(toml! {
             [task]
