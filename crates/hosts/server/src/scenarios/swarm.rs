@@ -106,8 +106,8 @@ const VARIANTS: &[Variant] = &[
     },
     Variant { theme: "single", nodes: 1, keys: 12, weight: 7, ..USUAL },
     Variant { theme: "single", nodes: 1, keys: 40, share: "0.6", ..USUAL },
-    Variant { theme: FIRST_START, nodes: 1, weight: 2, ..USUAL },
-    Variant { theme: FIRST_START, weight: 4, ..USUAL },
+    Variant { theme: FIRST_START, nodes: 1, weight: 1, ..USUAL },
+    Variant { theme: FIRST_START, weight: 5, ..USUAL },
     Variant { theme: DAMAGE, keys: 100, weight: 2, ..USUAL },
     Variant { theme: RECOVERY, keys: 40, weight: 4, ..USUAL },
     Variant { theme: LONG_OUTAGES, ..USUAL },
@@ -232,7 +232,7 @@ impl Variant {
 
         // Only a patient client sees how a node responds after a pause or an election. But a node
         // only falls behind if the clients soon give up on it, and write elsewhere.
-        let is_patient = turn % 2 == 1;
+        let is_patient = theme == PAUSES || turn % 2 == 1;
         let timeouts = match theme {
             RACES => [150, 300],
             _ if is_patient => [1500, 1500],
@@ -261,6 +261,14 @@ impl Variant {
             _ => turn % 4 >= 2,
         };
 
+        // In a first start, a power failure that loses every unsynced write only starts it over.
+        let (survive, tear) = match turn % 3 {
+            _ if theme == FIRST_START => ("70%", "100%"),
+            0 => ("0%", "30%"),
+            1 => ("30%", "30%"),
+            _ => ("60%", "100%"),
+        };
+
         let share: Value = share.parse().expect("the share is a number");
         let is_first_start = theme == FIRST_START;
         let damaged = i64::from([DAMAGE, RECOVERY].contains(&theme));
@@ -276,6 +284,8 @@ impl Variant {
             "workload.value-bytes" = value_bytes
             "workload.external" = is_external
             "workload.pace" = { closed = { think = think } }
+            "disk.survive" = survive
+            "disk.tear" = tear
             "budget.swarm-share" = share
             "budget.first-start" = is_first_start
             "budget.data-loss" = damaged

@@ -1,7 +1,5 @@
 //! The `[[swarm]]` entries that depend on the description or on the trial. `swarm.toml` has the others.
 
-use std::iter;
-
 use squall_scenario::format_duration;
 use squall_system::options::MILLISECOND;
 use toml::{Table, toml};
@@ -16,12 +14,9 @@ use crate::findings::Findings;
 /// The number of steps into which the formation of the cluster is divided, to time crashes.
 const FORMATION_STEPS: u64 = 12;
 
-/// How much more often a first start is interrupted at a write or a rename than at another operation.
-const RISKY_WEIGHT: usize = 4;
-
 /// How often a crash is repeated if the step that triggered it occurs again. A power failure usually
 /// undoes a new file altogether, and only sometimes leaves a partial one.
-const STEP_REPETITIONS: i64 = 3;
+const STEP_REPETITIONS: i64 = 4;
 
 /// The mean number of `thread-stall` entries that a seed of the theme with races enables.
 const STALL_ENTRIES_PER_SEED: usize = 3;
@@ -249,31 +244,29 @@ fn role_entries(description: &Description) -> Vec<Table> {
 /// Returns the entries that crash each node during its first start: at one of its first file
 /// operations, or while it finds its peers.
 fn first_start_entries(description: &Description, findings: &Findings) -> Vec<Table> {
-    let mut entries = Vec::new();
-    for node in 1..=description.usual_nodes() {
-        // A crash is most likely to do harm while data or a rename is not yet durable.
-        let weight = |step: &String| {
-            let is_risky = ["write", "append", "rename"].map(|act| format!("k:disk.{act} "));
-            if is_risky.iter().any(|kind| step.starts_with(kind)) { RISKY_WEIGHT } else { 1 }
-        };
-        let steps = findings.first_start_steps.iter();
-        let steps = steps.flat_map(|step| iter::repeat_n(step, weight(step)));
+    // A power failure is most likely to do harm while data or a rename is not yet durable. Any
+    // other step leaves the same files each time, so one crash is enough for it.
+    let risky_kinds = ["write", "append", "rename"].map(|act| format!("k:disk.{act} "));
+    let all = findings.first_start_steps.clone();
+    let mut risky = all.clone();
+    risky.retain(|step| risky_kinds.iter().any(|kind| step.starts_with(kind)));
+    let groups =
+        [(risky, STEP_REPETITIONS, vec!["power"]), (all, 1, vec!["power", "kill", "kill"])];
 
-        let trigger = |step| {
-            let event = format!("{step} node:n{node}");
-            toml! { event = event times = STEP_REPETITIONS }
-        };
-        let steps: Vec<Table> = steps.map(trigger).collect();
-        if !steps.is_empty() {
+    let mut entries = Vec::new();
+    for (steps, times, how) in groups.into_iter().filter(|(steps, ..)| !steps.is_empty()) {
+        for node in 1..=description.usual_nodes() {
+            let trigger = |step| toml! { event = (format!("{step} node:n{node}")) times = times };
+            let triggers: Vec<Table> = steps.iter().map(trigger).collect();
             entries.push(toml! {
                 [crash]
                 themes = FIRST_START
-                on = 0.8
+                on = 0.7
                 limit = 3
                 for = ["100us", "1ms"]
                 target = "subject"
-                how = ["power", "power", "kill"]
-                when = steps
+                how = (how.clone())
+                when = triggers
             });
         }
     }
