@@ -179,6 +179,11 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     let broad = summary.known.iter().filter(|entry| entry.hides_wrong_data);
     let label = "without `events`, these entries hide any wrong data";
     caveats.extend(Caveat::list(label, broad.map(|entry| &entry.name)));
+
+    let rows = tables::coverage_rows(summary).into_iter().filter(|row| row.seeds == 0);
+    let unreached = rows.filter_map(|row| Some(row.name.strip_prefix("app/")?.to_owned()));
+    caveats.extend(Caveat::list("never reached", unreached));
+
     let unmatched = summary.known.iter().filter(|entry| entry.runs == 0);
     caveats.extend(Caveat::list("known, but never matched", unmatched.map(|entry| &entry.name)));
     let expected =
@@ -208,10 +213,6 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
         caveats
             .push(Caveat::sentence(format!("optional or random faults without effect: {count}")));
     }
-
-    let rows = tables::coverage_rows(summary).into_iter().filter(|row| row.seeds == 0);
-    let unreached = rows.filter_map(|row| Some(row.name.strip_prefix("app/")?.to_owned()));
-    caveats.extend(Caveat::list("never reached", unreached));
 
     let (unexercised, exempted) = tables::unexercised_check_lists(summary);
     caveats.extend(Caveat::list("not exercised", unexercised));
