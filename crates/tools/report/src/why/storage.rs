@@ -196,6 +196,12 @@ pub(super) fn unreadable_file(trace: Trace<'_>, crash: &Event, end: u64) -> Opti
     for event in trace.at(node, started..crash.seq) {
         last_changes.extend(disk_operation(event).map(|(act, path)| (path, (act, event))));
     }
+
+    // A directory is created in the same way, and is never written.
+    let directories: Vec<&str> =
+        last_changes.keys().filter_map(|path| Some(path.rsplit_once('/')?.0)).collect();
+    last_changes.retain(|path, _| !directories.contains(path));
+
     let emptied = last_changes.into_iter().filter_map(|(path, (act, event))| {
         [EffectKind::Create, EffectKind::Truncate].contains(&act).then_some((path, event))
     });

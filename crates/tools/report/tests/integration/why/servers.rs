@@ -450,3 +450,16 @@ fn failed_start_is_not_blamed_on_another_file_than_the_one_that_its_exit_names()
         assert_eq!(claims(&trace.explain(&[])), expected);
     }
 }
+
+#[test]
+fn failed_start_is_not_blamed_on_a_directory() {
+    let mut trace = servers(1);
+    trace.disk(1, EffectKind::Create, "meta");
+    trace.disk(1, EffectKind::Sync, "meta/id");
+    trace.crash(1, CrashKind::Kill);
+    trace.start(1, 1);
+
+    let detail = "file meta is corrupt".into();
+    trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
+    assert_eq!(claims(&trace.explain(&[])), ["FirstStartInterrupted"]);
+}
