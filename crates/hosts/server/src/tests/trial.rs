@@ -245,7 +245,7 @@ fn swarm_draws_the_themes_and_settings_that_the_description_allows() {
         let scenario = squall_scenario::parse_scenario("swarm.toml", &text, &[])
             .unwrap_or_else(|errors| panic!("{}", errors.render(false)));
         let mut seen = BTreeSet::new();
-        for plan in (0..150).map(|seed| build_plan(&scenario, seed)) {
+        for plan in (0..600).map(|seed| build_plan(&scenario, seed)) {
             let theme = plan.scenario.theme.clone().unwrap();
             seen.extend(plan.faults.iter().map(|own| format!("{theme}: {}", own.fault.kind())));
             seen.insert(format!("{} nodes", plan.scenario.cluster.nodes));

@@ -51,7 +51,7 @@ fn node_starts_on_the_previous_release_only_if_it_is_upgraded() {
 
 #[test]
 fn node_that_is_down_for_its_upgrade_comes_back_with_the_new_release() {
-    let faults = "fault = [{ crash = { at = '60ms', for = '40ms', node = 'n1', how = 'kill' } },
+    let faults = "fault = [{ crash = { at = '60ms', for = '40ms', target = 'any', how = 'kill' } },
         { restart = { at = '70ms', for = '1ms', node = 'n1', setup = { release = 2 } } }]";
 
     let mut log = run(&load(&with_releases(SERVE, SERVE)).unwrap(), 1, faults, &[]).log;
