@@ -26,6 +26,21 @@ fn directory(name: &str, edit: impl Fn(String) -> String) -> TestDir {
     tmp
 }
 
+/// Removes the membership changes from a description, which shortens its trial.
+fn without_membership(description: String) -> String {
+    let is_kept =
+        |line: &&str| !["join ", "add ", "remove "].iter().any(|key| line.starts_with(key));
+    description.split_inclusive('\n').filter(is_kept).collect()
+}
+
+/// Returns a directory like [`directory`], but for a single node, whose trial is much shorter.
+fn with_single_node(name: &str) -> TestDir {
+    let tmp = directory(name, |text| format!("single-node = true\n{}", without_membership(text)));
+    let short = "about = 'Short.'\ncluster = { nodes = 1, clients = 1 }\nlimits.duration = '100ms'";
+    tmp.write("s.toml", short);
+    tmp
+}
+
 #[test]
 fn raftkv_survives_power_failures_and_replays_with_its_log() {
     let tmp = directory("server-replay", |text| text);
@@ -48,7 +63,7 @@ fn raftkv_survives_power_failures_and_replays_with_its_log() {
 
 #[test]
 fn verbose_run_shows_its_cost_and_has_the_same_hash() {
-    let tmp = directory("server-cost", |text| text);
+    let tmp = with_single_node("server-cost");
     let run = ["run", "s.toml", "--sut=server:raftkv.toml", "--seed=1"];
     let plain = tmp.run(&run);
     assert!(plain.code == 0 && !plain.stdout.contains("syscalls"), "{plain:?}");
@@ -78,7 +93,7 @@ fn trial_shows_its_steps_unless_it_is_cached_or_quiet() {
 
 #[test]
 fn built_in_scenarios_adapt_to_the_server_but_overrides_do_not() {
-    let tmp = directory("server-adapt", |text| text);
+    let tmp = with_single_node("server-adapt");
     let run = ["run", "swarm", "--sut", "server:raftkv.toml", "--seed", "1", "--dry-run"];
     let plan = tmp.run(&[&run[..], &["--format", "json", "--set", "limits.settle=7s"]].concat());
     let limits = &plan.json()["scenario"]["limits"];
@@ -173,9 +188,7 @@ fn checked_in_server_schema_is_current() {
 
 #[test]
 fn saved_run_works_from_another_directory_and_break_at_writes_a_core_file() {
-    let tmp = directory("server-core", |text| text);
-    let short = "about = 'Short.'\ncluster = { nodes = 1, clients = 1 }\nlimits.duration = '100ms'";
-    tmp.write("s.toml", short);
+    let tmp = with_single_node("server-core");
     let run = ["run", "s.toml", "--sut=server:raftkv.toml", "--seed=1", "--trace=runs/t.jsonl"];
     assert_eq!(tmp.run(&run).code, 0);
     let elsewhere = TestDir::empty("server-core-elsewhere");
@@ -211,7 +224,8 @@ fn saved_run_works_from_another_directory_and_break_at_writes_a_core_file() {
 fn with_stale_reads(name: &str) -> TestDir {
     let local = "GET /v1/kv/{key}?consistency=local";
     let tmp = directory(name, |text| {
-        format!("stale-reads = false\n{}", text.replace("GET /v1/kv/{key}", local))
+        let text = without_membership(text).replace("GET /v1/kv/{key}", local);
+        format!("stale-reads = false\n{text}")
     });
     tmp.write(
         "lagging.toml",
@@ -273,9 +287,7 @@ fn failure_shrinks_to_a_slice_that_fails_for_most_seeds() {
 
 #[test]
 fn corpus_stores_a_relative_path_to_a_description_in_the_project() {
-    let tmp = directory("server-corpus", |text| text);
-    let short = "about = 'Short.'\ncluster = { nodes = 1, clients = 1 }\nlimits.duration = '100ms'";
-    tmp.write("s.toml", short);
+    let tmp = with_single_node("server-corpus");
     let description = tmp.path("raftkv.toml").canonicalize().expect("the description exists");
     let sut = format!("--sut=server:{}", description.display());
     assert_eq!(tmp.run(&["run", "s.toml", &sut, "--seed=1", "--trace=t.jsonl"]).code, 0);
@@ -290,7 +302,7 @@ fn corpus_stores_a_relative_path_to_a_description_in_the_project() {
 
 #[test]
 fn bug_is_not_called_fixed_if_the_faults_of_its_case_no_longer_take_place() {
-    let tmp = directory("server-late", |text| text);
+    let tmp = with_single_node("server-late");
     let replay = |fault_at: &str| {
         let case = format!(
             "squall-case = '1.2'

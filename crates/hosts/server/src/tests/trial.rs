@@ -197,6 +197,7 @@ fn scenarios_allow_for_a_slow_start() {
 fn scenarios_allow_for_a_slow_failover_but_not_for_a_request_that_hangs() {
     // n1 has the data, but n2 counts as the leader. Each client program asks n2 before it passes on
     // a request, and runs `without_n2` instead once such a question has gone unanswered.
+    // `read` makes a system call for every byte, so `grep` truncates the trial's large values.
     let timescale = |without_n2: &str| {
         let text = format!(
             "command = ['sh', '-c', '[ {{id}} = 2 ] && echo I lead || sleep 0.02; exec FIXTURE mmap']
@@ -205,7 +206,7 @@ fn scenarios_allow_for_a_slow_failover_but_not_for_a_request_that_hangs() {
              stale-reads = false
              log.leader = 'I lead'
              client.command = ['sh', '-c', '''
-               while read -r line; do
+               grep --line-buffered -oE '^.{{1,200}}' | while read -r line; do
                  if [ -e asking ]; then {without_n2}; continue; fi
                  : > asking
                  (FIXTURE request 127.0.0.12 'GET /x' >&2 && rm asking && echo \"$line\") &
