@@ -43,6 +43,9 @@ const FAILURE_WORDS: [&str; 6] = ["panic", "fatal", "assertion", "error", "excep
 /// The number of [`FAILURE_WORDS`], from the start, that mark a line as fatal.
 const FATAL_WORDS: usize = 3;
 
+/// The levels of a line that explains an exit, even if it has none of the [`FAILURE_WORDS`].
+const CRITICAL_LEVELS: [&str; 7] = ["C", "F", "CRIT", "CRITICAL", "EMER", "FTL", "SEVERE"];
+
 /// The phrases with which a program announces its exit, in a line that doesn't give the reason.
 const FAREWELLS: [&str; 4] = ["exiting jvm", "exiting with", "exit code", "shutting down"];
 
@@ -313,7 +316,7 @@ impl Observer for Log {
 ///
 /// A stack trace or a usage message often follows the explanation, and harmless errors often
 /// precede it. So this is the first line that mentions a panic or the like, or else the last one
-/// that mentions a failure, or else the last line.
+/// that mentions a failure or has a critical level, or else the last line.
 fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Option<usize> {
     struct Candidate<'a> {
         position: usize,
@@ -331,7 +334,8 @@ fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Option<usize> {
     let (fatal, other) = FAILURE_WORDS.split_at(FATAL_WORDS);
     let first = |word: &&str| candidates.iter().find(|own| mentions(&own.lower, word));
     let is_failure = |own: &&Candidate<'_>| {
-        !is_stack_frame(own.line) && other.iter().any(|word| own.lower.contains(word))
+        let has_word = other.iter().any(|word| own.lower.contains(word));
+        !is_stack_frame(own.line) && (has_word || is_critical(own.line))
     };
 
     // Go prints a panic that occurs during another one below it.
@@ -349,6 +353,13 @@ fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Option<usize> {
         candidates.iter().rfind(is_failure).or(candidates.last())
     };
     Some(found.map_or(last, |own| own.position))
+}
+
+/// Returns whether the heading of `line` has one of the [`CRITICAL_LEVELS`].
+fn is_critical(line: &str) -> bool {
+    let words = line.split([' ', '\t', '|', '[', ']', ':']);
+    let words = words.filter(|word| word.starts_with(char::is_alphabetic));
+    words.take(HEADING_WORDS).any(|word| CRITICAL_LEVELS.contains(&word))
 }
 
 /// Returns whether `line` has `word`, other than as the name of a source file such as `panic.go`.
@@ -381,8 +392,11 @@ fn signature<'a>(line: &str, mut following: impl Iterator<Item = &'a str>) -> St
 
 /// Returns the simple name of the Java exception with which `line` ends, such as `EOFException`.
 fn exception_without_message(line: &str) -> Option<&str> {
-    let (_, class) = line.split_whitespace().next_back()?.rsplit_once('.')?;
-    (class.ends_with("Exception") || class == "AssertionError").then_some(class)
+    let (package, class) = line.split_whitespace().next_back()?.rsplit_once('.')?;
+
+    // Go has types with that suffix too, such as `net.OpError`, and they appear in messages.
+    let is_error = package.starts_with("java.") && class.ends_with("Error");
+    (is_error || class.ends_with("Exception")).then_some(class)
 }
 
 /// Returns the function in a stack frame of Go or Java, unless it belongs to the runtime.
@@ -461,6 +475,9 @@ mod tests {
         assert_eq!(of(java), "nullpointerexception-in-kv-log-append");
         let cause = "Caused by: java.io.EOFException\n\tat kv.Log.open(Log.java:3)";
         assert_eq!(of(cause), "eofexception-in-kv-log-open");
+        let error = "java.lang.StackOverflowError\n\tat kv.Tree.walk(Tree.java:9)";
+        assert_eq!(of(error), "stackoverflowerror-in-kv-tree-walk");
+        assert!(of("panic: cannot encode *net.OpError").starts_with("cannot-encode"));
     }
 
     #[test]
@@ -468,6 +485,15 @@ mod tests {
         let with = |second| guess_fatal_line(["panic: no space left", second].into_iter());
         assert_eq!(with("\tpanic: runtime error: nil dereference"), Some(1));
         assert_eq!(with("\tpanic: giving up"), Some(0));
+    }
+
+    #[test]
+    fn critical_line_outranks_an_earlier_harmless_failure() {
+        let with = |line| guess_fatal_line(["failed to detect the host", line, "bye"].into_iter());
+        assert_eq!(with("2027-01-01 00:00:00.004 C | main: duplicate url"), Some(1));
+        assert_eq!(with("[7] 2027/01/01 00:00:00 [FTL] no store"), Some(1));
+        assert_eq!(with("2027-01-01T00:00:00Z|00003|raft|EMER|no schema"), Some(1));
+        assert_eq!(with("00:00:00.004 I | main: closed the link to C"), Some(0));
     }
 
     #[test]
