@@ -178,9 +178,9 @@ claims! {
     StoredTwice { op: OpId, later: OpId, path: String }
         "appended the value of op {op} to `{path}` again after that of op {later}, although its \
          client sent it only once, so op {op} may have taken effect twice.",
-    ServedAfterAbsence { op: OpId, absence: &'static str, since: DisplayTime, leader: NodeId, at: DisplayTime }
-        "answered op {op} after it had been {absence} since {since}, while n{leader} became the \
-         leader at {at}.",
+    ServedAfterAbsence { op: OpId, absence: &'static str, since: DisplayTime, until: DisplayTime, leader: NodeId, at: DisplayTime }
+        "answered op {op} after it had been {absence} between {since} and {until}, while \
+         n{leader} became the leader at {at}.",
     ServedAsOldLeader { op: OpId, term: u64, leader: NodeId, leader_term: u64 }
         "received op {op} as the leader of term {term}, although n{leader} had become the leader \
          of term {leader_term}.",

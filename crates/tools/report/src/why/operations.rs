@@ -201,8 +201,9 @@ fn served_after_absence(trace: Trace<'_>, read: &Completed<'_>) -> Option<Fact> 
     }
 
     let since = DisplayTime(start.at);
+    let until = DisplayTime(end.unwrap_or(read.replied).at);
     let at = DisplayTime(elected.at);
-    let claim = Claim::ServedAfterAbsence { op: read.id, absence, since, leader, at };
+    let claim = Claim::ServedAfterAbsence { op: read.id, absence, since, until, leader, at };
     Some(Fact::new(read.replied, claim).citing([start, elected]))
 }
 

@@ -703,7 +703,7 @@ impl<'a> Check<'a> {
                     && (has_value(first, *op) && has_value(second, *later) && has_value(third, *op))
                     && requests.count() == 1
             }
-            &Claim::ServedAfterAbsence { op, absence, since, leader, at } => {
+            &Claim::ServedAfterAbsence { op, absence, since, until, leader, at } => {
                 let EventKind::FaultStart { fault, kind, detail } = &first.kind else {
                     return None;
                 };
@@ -714,9 +714,10 @@ impl<'a> Check<'a> {
                         .any(|link| detail.links.contains(link)),
                 };
                 let end = EventKind::FaultEnd { fault: *fault, kind: *kind };
+                let back = self.before(third.seq).find(|event| event.kind == end).unwrap_or(third);
                 is_absent
                     && is(third, "op.reply", op)
-                    && (first.at, second.at) == (since.0, at.0)
+                    && (first.at, second.at, back.at) == (since.0, at.0, until.0)
                     && self.model(leader, second.seq + 1).is_leader()
                     && !self.before(second.seq).any(|event| event.kind == end)
             }
