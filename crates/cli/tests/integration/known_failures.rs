@@ -25,6 +25,7 @@ fn printed_entries_make_the_sweep_pass() {
     let tmp = sweep_dir("pasted");
     let red = run(&tmp, &format!("{SWEEP} -v"));
     assert_eq!(red.code, 100, "{red:?}");
+    assert!(red.stdout.contains("# Add `events`"), "{red:?}");
     tmp.write("known.toml", pasted_entries(&red.stdout));
 
     // A known failure doesn't stop the sweep early either.

@@ -207,8 +207,9 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
         Caveat::list(&label, scenario.ineffective_faults())
     }));
 
+    // Almost every sweep draws a few faults that don't apply, which calls for no action.
     let dropped = tables::counter_total(summary, "optional-faults-missed");
-    if dropped > 0 {
+    if is_verbose && dropped > 0 {
         let count = format_thousands(dropped);
         caveats
             .push(Caveat::sentence(format!("optional or random faults without effect: {count}")));

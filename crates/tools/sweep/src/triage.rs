@@ -123,6 +123,7 @@ impl FailureGroup {
 
         let mut patterns = failure_patterns(&self.sig);
         patterns.extend(further);
+        let covers_wrong_data = patterns.iter().any(|pattern| pattern.starts_with("durability/*"));
 
         let quoted: Vec<String> = patterns.iter().map(|pattern| quote(pattern)).collect();
         let mut signatures = vec![format!("signatures = [{}]", quoted.join(", "))];
@@ -139,6 +140,10 @@ impl FailureGroup {
             format!("reason = {}", quote(&reason)),
         ];
         lines.extend(signatures);
+        if covers_wrong_data {
+            lines
+                .push("# Add `events`, or this entry also hides other bugs that lose data.".into());
+        }
         lines
     }
 
