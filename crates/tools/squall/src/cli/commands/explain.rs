@@ -1,6 +1,6 @@
 //! The `squall explain` command, which defines the terms in Squall's output: error codes, checks,
 //! signatures, verdicts, exit codes, exemptions, coverage points, injected bugs, variations of Raft,
-//! scenario keys and event kinds.
+//! keys of scenarios and server descriptions, and event kinds.
 
 use serde_json::Value;
 use squall_scenario::RecoveryBounds;
@@ -46,7 +46,7 @@ fn explanation(word: &str, context: &Context) -> Result<String, CommandError> {
 }
 
 /// Explains a name that other commands print without its prefix: a coverage point, an injected bug,
-/// a kind of fault or violation, a node setting, a model or a built-in scenario.
+/// a kind of fault or violation, a node setting, a model, a built-in scenario or a server's key.
 fn bare_name(word: &str, context: &Context) -> Option<String> {
     let bug = context.systems.injected_bugs().find(|(bug, _)| bug.id == word);
     let model = context.systems.models().into_iter().find(|model| model.name() == word);
@@ -58,6 +58,7 @@ fn bare_name(word: &str, context: &Context) -> Option<String> {
         keys::scenario_key(&format!("node.{word}"), context.systems.declared_options()),
         model.map(|model| format!("{word}: {}\n", model.description())),
         built_in_scenario(word, context),
+        description_key(word),
     ];
 
     let meanings: Vec<String> = meanings.into_iter().flatten().collect();
@@ -91,6 +92,24 @@ fn built_in_scenario(word: &str, context: &Context) -> Option<String> {
     built_in::source_text(word)?;
     let about = find::built_in(word, &[], context).ok()?.scenario.description;
     Some(format!("{word}: a built-in scenario. {}\n", format::one_line(&about)))
+}
+
+/// Explains a key of a server description, such as `add` or `log.events`.
+fn description_key(path: &str) -> Option<String> {
+    let schema = squall_server::description_schema();
+    let mut key = &schema;
+    for name in path.split('.') {
+        // The schema of an optional table is a choice between a reference and null.
+        let reference = key["$ref"].as_str().or(key["anyOf"][0]["$ref"].as_str());
+        let table = match reference {
+            Some(reference) => schema.pointer(reference.trim_start_matches('#'))?,
+            None => key,
+        };
+        key = table["properties"].get(name)?;
+    }
+
+    let about = format::one_line(key["description"].as_str()?);
+    Some(format!("{path}: a key of a server description. {about}\n"))
 }
 
 fn error_code(word: &str) -> Option<String> {
@@ -338,7 +357,7 @@ mod tests {
         words.extend(EventKind::all().map(|(kind, _)| kind.to_owned()));
         words.extend(CoveragePoint::ALL.iter().map(|point| format!("coverage/{}", point.name())));
         words.extend(exit::EXIT_CODES.iter().map(|exit| exit.code.to_string()));
-        words.push("S001".to_owned());
+        words.extend(["S001", "previous-command", "log.events", "add.request"].map(String::from));
         assert!(words.len() > 400, "{words:?}");
         for word in words {
             let text =
