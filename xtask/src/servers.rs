@@ -126,15 +126,41 @@ fn check_summary(summary: &Value, required: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Checks that each saved case of a server still has its failure.
+/// Checks that each saved case of a server still has its failure, and that the server's list of
+/// known failures covers it.
 fn run_cases(sh: &Shell, squall: &Path, name: &str) -> Result<()> {
+    let list = format!("known-failures/{name}.toml");
+    let mut problems = Vec::new();
     for case in sh.read_dir(repo::root().join(CASES))? {
         let file = case.file_name().unwrap_or_default().to_string_lossy();
-        if file.starts_with(&format!("{name}-")) && file.ends_with(".case.toml") {
-            let summary = repo::summary(cmd!(sh, "{squall} run {case}"))?;
-            ensure!(summary["expected"] == true, "{file} no longer reproduces: {summary}");
+        if !file.starts_with(&format!("{name}-")) || !file.ends_with(".case.toml") {
+            continue;
+        }
+
+        let run = repo::summary(cmd!(sh, "{squall} run {case}"))?;
+        if run["expected"] != true {
+            problems.push(format!("{file} no longer reproduces: its signature is {}", run["sig"]));
+            continue;
+        }
+
+        // A list belongs to one description, and a variant with other checks has other signatures.
+        if !sh.read_file(&case)?.contains(&format!("servers/{name}.toml")) {
+            println!("{file} has its own description, so {list} does not apply");
+            continue;
+        }
+
+        // Only a sweep applies the list.
+        let seed = run["seed"].to_string();
+        let out = repo::scratch(sh, "case")?;
+        let sweep = cmd!(sh, "{squall} sweep {case} --seed {seed} --seeds 1 --out {out}");
+        let summary = repo::summary(sweep.args(["--verify=none", "--known-failures", &list]))?;
+        match repo::matched_failures(&summary).as_slice() {
+            [] => problems.push(format!("no entry in {list} matches {file}")),
+            entries => println!("{file} is known as {}", entries.join(", ")),
         }
     }
+
+    ensure!(problems.is_empty(), "{}", problems.join("; "));
     Ok(())
 }
 
