@@ -474,8 +474,18 @@ mod tests {
         let parse = |line| {
             let mut fields: Map<String, Value> = serde_json::from_slice(line).ok()?;
             let unhashed = [
-                "contents", "name", "reports", "msg", "detail", "text", "refused", "source",
+                "contents",
+                "name",
+                "reports",
+                "msg",
+                "detail",
+                "text",
+                "refused",
+                "source",
                 "values",
+                "release",
+                "command",
+                "environment",
             ];
             fields.retain(|key, _| !unhashed.contains(&key.as_str()));
             Some(fields)
