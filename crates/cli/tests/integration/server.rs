@@ -80,9 +80,9 @@ fn verbose_run_shows_its_cost_and_has_the_same_hash() {
 #[test]
 fn trial_shows_its_steps_unless_it_is_cached_or_quiet() {
     let plan = ["run", "s.toml", "--sut=server:raftkv.toml", "--dry-run"];
-    let tmp = directory("server-progress", |text| text);
+    let tmp = with_single_node("server-progress");
     let first = tmp.run(&plan);
-    assert!(first.stderr.contains("trial  adding and removing a node\n"), "{first:?}");
+    assert!(first.stderr.contains("trial  stopping the nodes\n"), "{first:?}");
     assert!(!tmp.run(&plan).stderr.contains("trial  "));
 
     // A trial that fails at once is enough for this.

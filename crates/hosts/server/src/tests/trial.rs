@@ -207,9 +207,9 @@ fn scenarios_allow_for_a_slow_failover_but_not_for_a_request_that_hangs() {
              log.leader = 'I lead'
              client.command = ['sh', '-c', '''
                grep --line-buffered -oE '^.{{1,200}}' | while read -r line; do
-                 if [ -e asking ]; then {without_n2}; continue; fi
-                 : > asking
-                 (FIXTURE request 127.0.0.12 'GET /x' >&2 && rm asking && echo \"$line\") &
+                 if [ -s asking ]; then {without_n2}; continue; fi
+                 echo > asking
+                 (FIXTURE request 127.0.0.12 'GET /x' >&2 && : > asking && echo \"$line\") &
                done | FIXTURE client 127.0.0.11''']"
         );
         tried(&text.replace("FIXTURE", &fixture_path())).findings.timescale
