@@ -68,6 +68,7 @@ pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
         sh.write_file("traces/one-node.case.toml", format!("{system}{CASE}"))?;
 
         cmd!(sh, "git init -q").run()?;
+        cmd!(sh, "git add .").run()?;
         cmd!(sh, "git -c user.name=a -c user.email=a@b commit -q --allow-empty -m first").run()?;
         run_job(sh, Path::new(".github/workflows/squall.yml"), job)
             .with_context(|| format!("the workflow of the `{name}` project failed"))?;

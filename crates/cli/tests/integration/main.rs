@@ -35,4 +35,5 @@ mod sweep;
 mod sweep_resume;
 mod test_dir;
 mod third_party;
+mod trust;
 mod why;

@@ -317,7 +317,7 @@ fn bug_is_not_called_fixed_if_the_faults_of_its_case_no_longer_take_place() {
             fault = [{{ optional = true, pause = {{ at = '{fault_at}', for = '1ms', node = 'n1' }} }}]"
         );
         tmp.write("a.case.toml", case);
-        tmp.run(&["replay", "a.case.toml"])
+        tmp.run(&["replay", "a.case.toml", "--trust=server:raftkv.toml"])
     };
 
     let in_time = replay("1400ms");

@@ -81,6 +81,7 @@ impl TestDir {
     pub(crate) fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
         command.current_dir(&self.0);
+        command.env("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR"));
         command.env_remove("RUST_LOG").env_remove("RUST_BACKTRACE");
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();

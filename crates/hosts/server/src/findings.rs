@@ -211,6 +211,13 @@ impl<'a> Cache<'a> {
     /// Returns the stored findings, unless something has changed since their trial.
     pub(crate) fn load(&self) -> Option<Findings> {
         let entry: Entry = serde_json::from_slice(&fs::read(&self.path).ok()?).ok()?;
+
+        // The cache may have come in an archive, so it must not decide which programs run.
+        let allowed = user_path();
+        if !entry.findings.path.iter().all(|directory| allowed.contains(directory)) {
+            return None;
+        }
+
         (entry.fingerprint == self.fingerprint(&entry.inputs)).then_some(entry.findings)
     }
 

@@ -233,6 +233,14 @@ fn result_is_cached_until_a_script_changes_and_the_version_covers_it() {
     std::fs::write(&entry, text.replace("\"notes\":[]", "\"notes\":[\"cached\"]")).unwrap();
     assert_eq!(try_out().notes().count(), 1);
 
+    // A cache from elsewhere must not add to the directories in which programs are found.
+    let text = std::fs::read_to_string(&entry).unwrap();
+    let mut forged: serde_json::Value = serde_json::from_str(&text).unwrap();
+    forged["findings"]["path"] = serde_json::json!([directory.path()]);
+    std::fs::write(&entry, forged.to_string()).unwrap();
+    assert_eq!(try_out().findings.path, first.findings.path);
+    std::fs::write(&entry, text).unwrap();
+
     directory.write("start.sh", &format!("# A change.\n{script}"));
     let changed = try_out();
     assert_eq!(changed.notes().count(), 0);

@@ -24,7 +24,7 @@ mod worker;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
 use crate::cli::args::parse_duration;
@@ -32,6 +32,7 @@ use crate::cli::context::Context;
 use crate::cli::execution::{interrupt, supervisor};
 use crate::cli::exit;
 use crate::cli::input::registry::Systems;
+use crate::cli::input::trust;
 use crate::cli::printing::output::{self, Color, CommandError, Format};
 use crate::cli::printing::progress;
 use crate::cli::variables;
@@ -94,6 +95,37 @@ fn hang_limit() -> Arg {
         .display_order(901)
 }
 
+/// Returns the `--trust` flag, for the commands that open files which can name a program.
+fn trust() -> Arg {
+    Arg::new("trust")
+        .long("trust")
+        .help("Let files start this system: 'exec:COMMAND' or server:FILE")
+        .value_name("SYSTEM")
+        .action(ArgAction::Append)
+        .display_order(902)
+}
+
+/// Allows the systems that the flags of the innermost subcommand name.
+fn choose_systems(matches: &ArgMatches) {
+    if let Some((_, inner)) = matches.subcommand() {
+        return choose_systems(inner);
+    }
+
+    for id in ["sut", "trust"] {
+        let names = matches.try_get_many::<String>(id).unwrap_or_default();
+        names.into_iter().flatten().for_each(|name| trust::choose(name));
+    }
+
+    // The value of an override may be a quoted string.
+    let overrides = matches.try_get_many::<(String, String)>("set").unwrap_or_default();
+    for (_, text) in overrides.into_iter().flatten().filter(|(key, _)| key == "sut") {
+        match text.parse() {
+            Ok(toml::Value::String(name)) => trust::choose(&name),
+            _ => trust::choose(text),
+        }
+    }
+}
+
 impl Args {
     /// Parses the process's arguments and `SQUALL_*` variables. Exits after printing a usage error,
     /// the help text or the version.
@@ -104,6 +136,7 @@ impl Args {
                 progress::silence();
             }
 
+            choose_systems(&matches);
             let mut args = Args::from_arg_matches(&matches)?;
             args.color = flag(&matches, "color").unwrap_or(args.color);
             args.hang_limit = flag(&matches, "hang-limit").unwrap_or(args.hang_limit);
@@ -143,25 +176,25 @@ fn flag<T: Copy + Send + Sync + 'static>(matches: &ArgMatches, id: &str) -> Opti
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run one seed of a scenario, and save its trace if it fails
-    #[command(args = [color(), hang_limit()])]
+    #[command(args = [color(), hang_limit(), trust()])]
     Run(RunArgs),
     /// Rerun a trace or case and compare it with the recording
-    #[command(args = [color(), hang_limit()])]
+    #[command(args = [color(), hang_limit(), trust()])]
     Replay(ReplayArgs),
     /// Minimize a failing run to a small case with the same failure
-    #[command(args = [color(), hang_limit()])]
+    #[command(args = [color(), hang_limit(), trust()])]
     Shrink(ShrinkArgs),
     /// Query a trace for events, cluster state or the cause of a failure
-    #[command(args = [color(), hang_limit()])]
+    #[command(args = [color(), hang_limit(), trust()])]
     Inspect(InspectArgs),
     /// Write an interactive HTML report for a run or history
-    #[command(args = [color(), hang_limit()])]
+    #[command(args = [color(), hang_limit(), trust()])]
     Report(ReportArgs),
     /// Manage saved cases and regression tests
-    #[command(args = [color().global(true), hang_limit().global(true)])]
+    #[command(args = [color().global(true), hang_limit().global(true), trust().global(true)])]
     Corpus(CorpusArgs),
     /// Run many seeds in parallel and group the failures
-    #[command(args = [color(), hang_limit()], args_conflicts_with_subcommands = true)]
+    #[command(args = [color(), hang_limit(), trust()], args_conflicts_with_subcommands = true)]
     Sweep {
         #[command(subcommand)]
         command: Option<SweepCommand>,
@@ -169,7 +202,7 @@ enum Command {
         args: Box<SweepArgs>,
     },
     /// Rerun a short workload with a crash at every possible point
-    #[command(args = [color(), hang_limit()])]
+    #[command(args = [color(), hang_limit(), trust()])]
     CrashTest(CrashTestArgs),
     /// Set up a project with a scenario, a CI workflow or an adapter
     #[command(arg = color())]
@@ -178,10 +211,10 @@ enum Command {
     #[command(args = [color(), hang_limit()])]
     Conformance(ConformanceArgs),
     /// Check a recorded history for linearizability
-    #[command(args = [color(), hang_limit()])]
+    #[command(args = [color(), hang_limit(), trust()])]
     Check(CheckArgs),
     /// Convert a trace or history to another tool's format
-    #[command(args = [color(), hang_limit()])]
+    #[command(args = [color(), hang_limit(), trust()])]
     Export(ExportArgs),
     /// List scenarios, keys, checks, faults, bugs, events and more
     List {
@@ -230,7 +263,7 @@ impl Command {
 #[derive(Debug, Subcommand)]
 enum SweepCommand {
     /// Write a sweep plan that several machines can share
-    #[command(arg = color())]
+    #[command(args = [color(), trust()])]
     Plan(PlanArgs),
     /// Combine the results of a sharded sweep into one verdict
     #[command(arg = color())]

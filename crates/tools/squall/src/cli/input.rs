@@ -5,3 +5,4 @@ pub(crate) mod history;
 pub(crate) mod registry;
 pub(crate) mod signatures;
 pub(crate) mod traces;
+pub(crate) mod trust;

@@ -17,8 +17,8 @@ use squall_trace::{CheckId, Verdict, Violation};
 use crate::cli::context::Context;
 use crate::cli::execution::record::TraceDifference;
 use crate::cli::exit;
-use crate::cli::input::find;
 use crate::cli::input::registry::subprocess::PREFIX;
+use crate::cli::input::{find, trust};
 use crate::cli::printing::output::{self, Color, CommandError, Style};
 use crate::cli::printing::{format, invocation};
 use crate::planned_run::PlannedRun;
@@ -40,7 +40,8 @@ pub(crate) fn conformance(args: &ConformanceArgs, context: &Context) -> Result<u
     let command = command.strip_prefix(PREFIX).unwrap_or(&command);
     let print = |is_ok, step: &str, text: &str| print_step(is_ok, step, text, context.color);
 
-    let sut = match context.systems.subprocess(command) {
+    trust::choose(&format!("{PREFIX}{command}"));
+    let sut = match context.systems.subprocess(command)? {
         Ok(sut) => sut,
         Err(error) if error.has_started() => {
             print(false, "describe", &error.to_string())?;

@@ -204,10 +204,14 @@ fn scenarios(context: &Context) -> String {
     sections.push(("Other", others.map(built_in_row).collect()));
 
     let local_rows = local.iter().map(|file| {
-        let about = match find::load_scenario(&file.display().to_string(), &[], context) {
-            Ok(loaded) => loaded.scenario.description,
-            Err(_) => format!("invalid; for details, use `squall run {}`", file.display()),
-        };
+        // Loading a scenario would start its system.
+        let bytes = lookup::read(file).unwrap_or_default();
+        let about =
+            match squall_scenario::parse_scenario_bytes(&file.to_string_lossy(), &bytes, &[]) {
+                Ok(scenario) => scenario.description,
+                Err(_) if find::is_case(file).unwrap_or(false) => "A saved case.".to_owned(),
+                Err(_) => format!("invalid; for details, use `squall run {}`", file.display()),
+            };
         row(&lookup::stem(file), &about)
     });
     sections.push(("In this directory", local_rows.collect()));

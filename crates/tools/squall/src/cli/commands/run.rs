@@ -22,7 +22,7 @@ use crate::cli::execution::case::{self, CaseOutcome};
 use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::{record, rerun, shrinking};
 use crate::cli::exit;
-use crate::cli::input::{find, traces};
+use crate::cli::input::{find, traces, trust};
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
 use crate::cli::printing::{dry_run, format, invocation};
 use crate::cli::storage::failures::{self, SavedFailure};
@@ -104,6 +104,10 @@ enum TraceOutput<'a> {
 /// Runs `squall run` and returns its exit code.
 pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError> {
     args.log.activate()?;
+    if args.dry_run {
+        trust::begin_dry_run();
+    }
+
     let overrides = args.overrides();
     let loaded = find::load_scenario(&args.scenario, &overrides, context)?;
     let seed = loaded.choose_seed(args.seed.seed);

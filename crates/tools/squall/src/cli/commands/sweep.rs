@@ -154,6 +154,7 @@ fn check_same_build(plan: &SweepPlan, context: &Context) -> Result<(), CommandEr
     for planned in &plan.scenarios {
         chunks::check_same_options(planned, &find::planned_scenario(planned, context)?)?;
     }
+    find::planned_scenario(&plan.canary, context)?;
     Ok(())
 }
 

@@ -16,7 +16,7 @@ use crate::cli::context::Context;
 use crate::cli::execution::chunks::{self, ChunkRunner};
 use crate::cli::execution::{rerun, signals, supervisor};
 use crate::cli::exit;
-use crate::cli::input::find;
+use crate::cli::input::{find, trust};
 use crate::cli::printing::output::CommandError;
 
 /// The time that the worker has to exit by itself once stdin is closed. If it takes longer, it is in
@@ -26,6 +26,7 @@ const EXIT_GRACE: Duration = Duration::from_millis(200);
 /// Serves requests until stdin is closed.
 pub(crate) fn worker(context: &Context) -> Result<u8, CommandError> {
     signals::ignore().map_err(CommandError::environment)?;
+    trust::inherit();
     prefer_for_oom_kill();
     supervisor::start_watchdog(context.hang_limit);
     std::panic::set_hook(Box::new(chunks::record_panic));

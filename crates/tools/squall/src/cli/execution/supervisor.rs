@@ -30,6 +30,7 @@ use squall_sweep::workers::worker::WorkerHandle;
 use squall_sweep::workers::{Death, WorkerLauncher};
 
 use crate::cli::exit::{self, SIGNAL_EXIT_BASE};
+use crate::cli::input::trust;
 use crate::cli::printing::format;
 use crate::cli::printing::output::{self, Color, Format, Style};
 
@@ -47,7 +48,9 @@ pub(crate) fn executable_path() -> io::Result<PathBuf> {
 
 /// Returns a command that starts another instance of this executable.
 pub(crate) fn new_process() -> io::Result<Command> {
-    executable_path().map(Command::new)
+    let mut command = Command::new(executable_path()?);
+    trust::share_with(&mut command);
+    Ok(command)
 }
 
 /// Returns whether this process performs the user's command for a parent.

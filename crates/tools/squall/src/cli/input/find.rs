@@ -9,7 +9,7 @@ use squall_trace::TraceHeader;
 
 use crate::cli::context::Context;
 use crate::cli::input::registry::server::locate_description;
-use crate::cli::input::signatures;
+use crate::cli::input::{signatures, trust};
 use crate::cli::printing::invocation;
 use crate::cli::printing::output::{self, CommandError};
 use crate::lookup::{self, ScenarioFile};
@@ -144,6 +144,7 @@ pub(crate) fn parse(
 ) -> Result<LoadedScenario, CommandError> {
     let mut scenario = squall_scenario::parse_scenario_bytes(file, bytes, overrides)
         .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
+    trust::choose_if_tracked(Path::new(file), bytes);
     let server = context.systems.server(&scenario, context.color)?;
     fit_to_server(file, &mut scenario, server.as_ref())?;
     let sut = context.systems.select(&scenario, context.color)?;
@@ -208,6 +209,7 @@ pub(crate) fn parse_case(
             .map_err(|error| CommandError::bad_input(format!("{file}: {error}")))?;
     }
 
+    trust::choose_if_tracked(Path::new(file), bytes);
     let server = context.systems.server(&case.scenario, context.color)?;
     fit_to_server(file, &mut case.scenario, server.as_ref())?;
     let sut = context.systems.select(&case.scenario, context.color)?;

@@ -116,7 +116,7 @@ impl Systems {
             Some(command) if command.trim().is_empty() => Err(CommandError::bad_input(
                 "missing path after `exec:`; expected exec:PATH [ARGUMENTS]",
             )),
-            Some(command) => self.subprocess(command).map_err(CommandError::bad_input),
+            Some(command) => self.subprocess(command)?.map_err(CommandError::bad_input),
             None => self.find(name).cloned().map_err(CommandError::bad_input),
         }
     }

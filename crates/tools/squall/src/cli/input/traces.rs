@@ -230,7 +230,7 @@ pub(crate) fn select_logs(
     }
 
     let (session, records) = logging::collecting(Some(filter));
-    let run = find::recorded_run(path, &trace.header, context).ok();
+    let run = find::recorded_run(path, &trace.header, context).inspect_err(CommandError::warn).ok();
     let hash = run.map(|run| session.scope(|| run.report()).hash);
 
     if hash.is_some() && hash == trace.footer.as_ref().map(|footer| footer.hash) {

@@ -11,6 +11,7 @@ use squall_trace::Event;
 use super::{Systems, supervised};
 use crate::Sut;
 use crate::cli::execution::logs;
+use crate::cli::input::trust::{self, Program};
 use crate::cli::printing::output::{self, Color, CommandError, Style};
 use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::saved_runs;
@@ -36,6 +37,7 @@ impl Systems {
             return Ok(Some(known.clone()));
         }
 
+        trust::check(&Program::server(Path::new(path))?)?;
         let server = try_out(Path::new(path), color)?;
         self.servers.borrow_mut().insert(path.to_owned(), server.clone());
         Ok(Some(server))

@@ -13,6 +13,8 @@ use squall_system::Model;
 use squall_trace::{UnknownCause, Verdict};
 
 use super::{Systems, supervised};
+use crate::cli::input::trust::{self, Program};
+use crate::cli::printing::output::CommandError;
 use crate::{InjectedBug, Sut};
 
 /// The prefix that marks a system name as a command line.
@@ -20,13 +22,22 @@ pub(crate) const PREFIX: &str = "exec:";
 
 impl Systems {
     /// Returns the system under test for a command line. Only the first call starts the command, to
-    /// query its name and contract.
-    pub(crate) fn subprocess(&self, command: &str) -> Result<Sut, DescribeError> {
+    /// query its name and contract. The outer error means that the user has not chosen it.
+    pub(crate) fn subprocess(
+        &self,
+        command: &str,
+    ) -> Result<Result<Sut, DescribeError>, CommandError> {
         let mut known = self.subprocesses.borrow_mut();
-        if !known.contains_key(command) {
-            known.insert(command.to_owned(), supervised(describe(command, self.hang_limit)?));
+        if let Some(sut) = known.get(command) {
+            return Ok(Ok(sut.clone()));
         }
-        Ok(known[command].clone())
+
+        trust::check(&Program::adapter(command)?)?;
+        let described = describe(command, self.hang_limit).map(supervised);
+        if let Ok(sut) = &described {
+            known.insert(command.to_owned(), sut.clone());
+        }
+        Ok(described)
     }
 }
 
