@@ -133,3 +133,15 @@ fn refusal_has_no_control_characters() {
     let result = shell(&naming(r"exec:touch marker \u001b[2K\rexec:./node"), "squall run s");
     assert!(result.code == 2 && !result.stderr.contains(['\x1b', '\r']), "{result:?}");
 }
+
+#[test]
+fn unpacked_links_do_not_redirect_output() {
+    let tmp = TestDir::empty("trust-links");
+    tmp.write("profile", "mine");
+    let line = "mkdir -p .squall/runs && ln -s ../../profile .squall/runs/unsaved &&
+                ln -s profile report.html &&
+                squall run steady --seed 1 --set limits.duration=10ms --trace t.jsonl;
+                squall report t.jsonl";
+    assert_eq!(shell(&tmp, line).code, 0);
+    assert_eq!(shell(&tmp, "cat profile").stdout, "mine");
+}

@@ -229,6 +229,7 @@ impl<'a> Cache<'a> {
 
         fs::create_dir_all(self.path.with_file_name(""))?;
         let temporary = self.path.with_extension(std::process::id().to_string());
+        let _ = fs::remove_file(&temporary);
         fs::write(&temporary, serde_json::to_vec(&entry)?)?;
         fs::rename(temporary, &self.path)
     }

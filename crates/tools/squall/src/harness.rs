@@ -1,7 +1,7 @@
 //! Runs a simulation as a `cargo test` test, and turns a failure into a panic message.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -212,7 +212,7 @@ impl Simulation {
         let path = directory.join(TRACE_FILE);
         fs::create_dir_all(&directory)?;
 
-        let Some(recording) = report.record_failure(|| File::create(&path))? else {
+        let Some(recording) = report.record_failure(|| recording::create_file(&path))? else {
             fs::remove_file(&path)?;
             return Ok(describe_nondeterminism(report));
         };
@@ -257,7 +257,7 @@ fn save_html(
     let Some(input) = recording.into_report(commands) else { return Ok(String::new()) };
 
     let page = directory.join(recording::REPORT_FILE);
-    squall_report::write_report(&input, &mut File::create(&page)?)?;
+    squall_report::write_report(&input, &mut recording::create_file(&page)?)?;
     Ok(format!("  report     {}\n", shell_quote(&page.to_string_lossy())))
 }
 

@@ -99,7 +99,8 @@ impl StoppedProcess {
 
         // The headers come first in the file but are written last, because a segment's length is
         // only known once it has been copied.
-        let file = File::create(path)?;
+        let _ = std::fs::remove_file(path);
+        let file = File::create_new(path)?;
         let mut end = notes_offset + notes.len() as u64;
         for region in &regions {
             let offset = end.next_multiple_of(PAGE_BYTES);

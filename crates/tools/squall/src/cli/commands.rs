@@ -35,6 +35,7 @@ use crate::cli::input::registry::Systems;
 use crate::cli::input::trust;
 use crate::cli::printing::output::{self, Color, CommandError, Format};
 use crate::cli::printing::progress;
+use crate::cli::storage::destination;
 use crate::cli::variables;
 use check::CheckArgs;
 use conformance::ConformanceArgs;
@@ -105,12 +106,13 @@ fn trust() -> Arg {
         .display_order(902)
 }
 
-/// Allows the systems that the flags of the innermost subcommand name.
-fn choose_systems(matches: &ArgMatches) {
+/// Records the paths and the systems that the arguments of the innermost subcommand name.
+fn record_choices(matches: &ArgMatches) {
     if let Some((_, inner)) = matches.subcommand() {
-        return choose_systems(inner);
+        return record_choices(inner);
     }
 
+    destination::set_arguments(matches);
     for id in ["sut", "trust"] {
         let names = matches.try_get_many::<String>(id).unwrap_or_default();
         names.into_iter().flatten().for_each(|name| trust::choose(name));
@@ -136,7 +138,7 @@ impl Args {
                 progress::silence();
             }
 
-            choose_systems(&matches);
+            record_choices(&matches);
             let mut args = Args::from_arg_matches(&matches)?;
             args.color = flag(&matches, "color").unwrap_or(args.color);
             args.hang_limit = flag(&matches, "hang-limit").unwrap_or(args.hang_limit);

@@ -95,6 +95,7 @@ fn write(path: &Path, counts: &BTreeMap<String, u64>) -> std::io::Result<()> {
     }
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let partial = path.with_file_name(format!(".tmp-{name}-{}", std::process::id()));
+    let _ = fs::remove_file(&partial);
     fs::write(&partial, serde_json::to_string(counts).expect("the counts are serializable"))?;
     fs::rename(partial, path)
 }

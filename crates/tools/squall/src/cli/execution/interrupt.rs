@@ -29,7 +29,7 @@ impl PartialFile {
         // Hold the lock while creating the file, so that an interrupt can't find it created but
         // unregistered.
         let mut files = PARTIAL.lock().unwrap_or_else(PoisonError::into_inner);
-        let file = File::create(path)?;
+        let file = crate::recording::create_file(path)?;
         files.insert(path.to_owned());
         Ok((file, PartialFile(path.to_owned())))
     }

@@ -6,8 +6,23 @@
 
 use std::fs;
 use std::path::{Component, Path, PathBuf};
+use std::sync::OnceLock;
 
 use crate::cli::printing::output::{self, CommandError};
+
+/// The values of the command's arguments and flags.
+static ARGUMENTS: OnceLock<Vec<PathBuf>> = OnceLock::new();
+
+/// Records the values of the command's arguments and flags.
+pub(crate) fn set_arguments(matches: &clap::ArgMatches) {
+    let values = matches.ids().filter_map(|id| matches.try_get_raw(id.as_str()).ok()?).flatten();
+    ARGUMENTS.get_or_init(|| values.map(PathBuf::from).collect());
+}
+
+/// Returns whether `path` is the value of one of the command's arguments or flags.
+pub(crate) fn is_named_by_user(path: &Path) -> bool {
+    ARGUMENTS.get().is_some_and(|values| values.iter().any(|value| value == path))
+}
 
 /// Returns `true` if `path` is `-`, which stands for stdout or stdin.
 pub(crate) fn is_stdio(path: &Path) -> bool {

@@ -13,6 +13,7 @@ use crate::cli::execution::interrupt::PartialFile;
 use crate::cli::printing::format;
 use crate::cli::printing::output::{self, CommandError};
 use crate::cli::storage::destination;
+use crate::recording::create_file;
 pub(crate) use crate::recording::{RUNS_DIRECTORY as DIRECTORY, TRACE_FILE as TRACE};
 
 /// Returns the directory for a run, which is named after the first six hex digits of its trace
@@ -35,8 +36,8 @@ pub(crate) fn write_atomically<T>(
 /// Writes a file atomically, creating its parent directories. If `write` fails, no file is left
 /// behind.
 ///
-/// Symbolic links are followed, and devices and pipes are written directly. The path `-` stands
-/// for stdout.
+/// If the user has named the path, a symbolic link is followed, and a device or pipe is written
+/// directly. Any other may have come in an archive, and is replaced. The path `-` stands for stdout.
 pub(crate) fn try_write_atomically<T>(
     path: &Path,
     write: impl FnOnce(&mut dyn Write) -> io::Result<T>,
@@ -45,8 +46,9 @@ pub(crate) fn try_write_atomically<T>(
         return output::write_stdout(write);
     }
 
-    let path = &*resolve_symlink(path);
-    if path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
+    let is_named = destination::is_named_by_user(path);
+    let path = &*if is_named { resolve_symlink(path) } else { path.into() };
+    if is_named && path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
         return write_through(path, write);
     }
 
@@ -177,12 +179,14 @@ const UNSAVED_FILE: &str = ".squall/runs/unsaved";
 
 /// Makes `latest` refer to a shrunk case. Does nothing unless the runs directory exists.
 pub(crate) fn mark_shrunk(case: &Path) {
-    let _ = fs::write(SHRUNK_FILE, case.to_string_lossy().as_bytes());
+    if let Ok(mut file) = create_file(Path::new(SHRUNK_FILE)) {
+        let _ = file.write_all(case.to_string_lossy().as_bytes());
+    }
 }
 
 /// Makes `latest` warn, unless a failure is saved afterwards.
 pub(crate) fn mark_unsaved() {
-    let _ = File::create(UNSAVED_FILE);
+    let _ = create_file(Path::new(UNSAVED_FILE));
 }
 
 /// The number of most recent runs to retain.
@@ -215,7 +219,7 @@ pub(crate) fn remove_old() {
 pub(crate) fn protect(trace: &Path) {
     if trace.starts_with(DIRECTORY) {
         // Ignore errors: the case is self-contained, so losing the run later is harmless.
-        let _ = File::create(trace.with_file_name(KEEP));
+        let _ = create_file(&trace.with_file_name(KEEP));
     }
 }
 
