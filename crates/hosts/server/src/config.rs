@@ -7,8 +7,8 @@ use squall_scenario::ClusterOptions;
 use squall_system::{Contract, Nanos, NodeId, NodeSet};
 use squall_trace::Query;
 
+use crate::calibration::{Calibration, Survey};
 use crate::description::{Description, NodeRole};
-use crate::findings::{Findings, Survey};
 use crate::options::KernelOptions;
 use crate::template::Pattern;
 
@@ -16,7 +16,7 @@ use crate::template::Pattern;
 #[derive(Clone)]
 pub(crate) struct Config {
     pub(crate) description: Arc<Description>,
-    pub(crate) findings: Arc<Findings>,
+    pub(crate) calibration: Arc<Calibration>,
     pub(crate) contract: Contract,
     pub(crate) cluster: ClusterOptions,
     /// The number of nodes, including spares and the nodes of other roles.
@@ -73,7 +73,7 @@ impl Config {
 
     /// Returns whether a node is only ready once it has served a read.
     pub(crate) fn needs_first_read(&self, node: NodeId) -> bool {
-        self.findings.serves_everywhere
+        self.calibration.serves_everywhere
             && self.serves_clients(node)
             && !self.defines_readiness(node)
     }

@@ -12,11 +12,11 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 #![cfg_attr(not(all(target_os = "linux", target_arch = "x86_64")), allow(dead_code))]
 
+mod calibration;
 mod config;
 mod core_file;
 mod cost;
 mod description;
-mod findings;
 mod operations;
 mod options;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]

@@ -30,12 +30,12 @@ impl Server {
     #[must_use]
     pub fn adapt_scenario(&self, name: &str, text: &str) -> String {
         if name == "swarm" {
-            return swarm::build(&self.description, &self.findings).to_string();
+            return swarm::build(&self.description, &self.calibration).to_string();
         }
 
         let mut scenario: Table = text.parse().expect("a built-in scenario is valid TOML");
         add_defaults(&mut scenario);
-        stretch_sections(&mut scenario, self.findings.timescale);
+        stretch_sections(&mut scenario, self.calibration.timescale);
         if self.description.is_single_node {
             set_default(&mut scenario, "cluster", "nodes", 1.into());
         }

@@ -16,11 +16,11 @@ use squall_system::{
 use squall_trace::{CheckId, Event, EventKind, Query, UnknownCause, Verdict};
 
 use crate::Error;
+use crate::calibration::{Calibration, Survey};
 use crate::config::Config;
 use crate::core_file::CoreFile;
 use crate::cost::Cost;
 use crate::description::Description;
-use crate::findings::{Findings, Survey};
 use crate::options::KernelOptions;
 
 /// The checks that need no Raft events, and thus apply to a server.
@@ -37,7 +37,7 @@ const CHECKS: [CheckId; 6] = [
 #[derive(Clone)]
 pub struct Server {
     pub(crate) description: Arc<Description>,
-    pub(crate) findings: Arc<Findings>,
+    pub(crate) calibration: Arc<Calibration>,
 }
 
 impl Server {
@@ -49,8 +49,8 @@ impl Server {
     /// Returns an error if the file cannot be read, if it is invalid, or if a program doesn't exist.
     pub fn load(path: &Path) -> Result<Self, Error> {
         let description = Description::load(path)?;
-        let findings = Findings::assumed(&description);
-        Ok(Server { description: Arc::new(description), findings: Arc::new(findings) })
+        let calibration = Calibration::assumed(&description);
+        Ok(Server { description: Arc::new(description), calibration: Arc::new(calibration) })
     }
 
     /// Returns the server's name, which is that of its description without the extension.
@@ -64,12 +64,12 @@ impl Server {
     #[must_use]
     pub fn version(&self) -> String {
         let text = crc32fast::hash(self.description.text.as_bytes());
-        format!("{:08x}-{text:08x}", self.findings.checksum)
+        format!("{:08x}-{text:08x}", self.calibration.checksum)
     }
 
     /// Returns the trial's remarks, for example on system calls that Squall doesn't simulate.
     pub fn notes(&self) -> impl Iterator<Item = &str> {
-        self.findings.notes.iter().map(String::as_str)
+        self.calibration.notes.iter().map(String::as_str)
     }
 
     /// Returns the faults that the server tolerates in a scenario, and the operations it supports.
@@ -189,7 +189,7 @@ impl Server {
     /// Returns the default of `limits.settle`. Even an idle server costs CPU time, but some wait for a
     /// minute before they reconnect, however short their election timeout is.
     fn patience(&self) -> Nanos {
-        (60 * SECOND).max(30 * self.findings.timescale)
+        (60 * SECOND).max(30 * self.calibration.timescale)
     }
 
     /// Returns `plan` with the settings that depend on the server.
@@ -281,7 +281,7 @@ impl Server {
 
         Config {
             description: Arc::clone(description),
-            findings: Arc::clone(&self.findings),
+            calibration: Arc::clone(&self.calibration),
             contract: self.contract(scenario),
             nodes: cluster.total_nodes(),
             initial_members: NodeSet::first_n(cluster.nodes),

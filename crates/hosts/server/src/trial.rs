@@ -2,7 +2,7 @@
 //!
 //! A server that cannot start, or whose responses are misread, would otherwise fail every seed. The
 //! trial is a series of runs without random faults, which exercise everything that the description
-//! says. It also establishes the [`Findings`] on which later runs depend.
+//! says. It also establishes the [`Calibration`] on which later runs depend.
 //!
 //! The trial must not reject a server for a real bug, because that would keep a sweep from reporting
 //! it. So it accepts a lost write and a failed failover, unless it can point to the
@@ -23,9 +23,9 @@ use squall_system::options::{MILLISECOND, OptionValue, SECOND};
 use squall_system::{HaltReason, Nanos, NodeId, Op, Role, Value};
 use squall_trace::{CheckId, EventKind, Phase, UnknownCause};
 
+use crate::calibration::{Cache, Calibration, Survey};
 use crate::cost::Cost;
 use crate::description::Description;
-use crate::findings::{Cache, Findings, Survey};
 use crate::operations::escape;
 use crate::runner::can_fix_addresses;
 use crate::{Error, Server};
@@ -94,13 +94,13 @@ impl Server {
         let description = &self.description;
         let cache = cache.map(|directory| Cache::new(directory, description, can_fix_addresses()));
 
-        let findings = match cache.as_ref().and_then(Cache::load) {
-            Some(findings) => findings,
+        let calibration = match cache.as_ref().and_then(Cache::load) {
+            Some(calibration) => calibration,
             None => {
-                let findings = Findings::assumed(description);
+                let calibration = Calibration::assumed(description);
                 let mut trial = Trial {
                     description,
-                    findings,
+                    calibration,
                     survey: Survey::default(),
                     latency: 0,
                     first_digest: None,
@@ -113,19 +113,19 @@ impl Server {
 
                 if let Some(cache) = cache {
                     // The only cost of a cache that cannot be written is another trial.
-                    let _ = cache.store(&trial.findings, &trial.survey.borrow());
+                    let _ = cache.store(&trial.calibration, &trial.survey.borrow());
                 }
-                trial.findings
+                trial.calibration
             }
         };
 
-        Ok(Server { description: Arc::clone(description), findings: Arc::new(findings) })
+        Ok(Server { description: Arc::clone(description), calibration: Arc::new(calibration) })
     }
 }
 
 struct Trial<'a> {
     description: &'a Arc<Description>,
-    findings: Findings,
+    calibration: Calibration,
     survey: Survey,
     /// The time that a write takes.
     latency: Nanos,
@@ -152,9 +152,9 @@ impl Trial<'_> {
         self.step("starting the previous release").start_previous_release()?;
 
         let usage = self.survey.borrow();
-        self.findings.usual_alarms = Some(usage.alarms.clone());
-        self.findings.stop_statuses = usage.stop_statuses.clone();
-        self.findings.checksum = usage.checksum(self.description);
+        self.calibration.usual_alarms = Some(usage.alarms.clone());
+        self.calibration.stop_statuses = usage.stop_statuses.clone();
+        self.calibration.checksum = usage.checksum(self.description);
         Ok(())
     }
 
@@ -218,8 +218,8 @@ impl Trial<'_> {
             (self.progress)(TrialProgress::Step(step));
         }
 
-        let findings = Arc::new(self.findings.clone());
-        let server = Server { description: Arc::clone(self.description), findings };
+        let calibration = Arc::new(self.calibration.clone());
+        let server = Server { description: Arc::clone(self.description), calibration };
         let plan = build_plan(scenario, seed);
 
         // The rest of the survey accumulates over all runs.
@@ -242,7 +242,7 @@ impl Trial<'_> {
         (self.progress)(TrialProgress::Run(&cost));
 
         let run = TrialRun { plan, events, report };
-        self.findings.notes.extend(run.kernel_notes().map(str::to_owned));
+        self.calibration.notes.extend(run.kernel_notes().map(str::to_owned));
         run
     }
 
@@ -262,17 +262,17 @@ impl Trial<'_> {
     /// Raises the timescale to at least `duration`.
     fn allow_for(&mut self, duration: Nanos) {
         let timescale = duration.next_multiple_of(self.description.election_timeout);
-        self.findings.timescale = self.findings.timescale.max(timescale);
+        self.calibration.timescale = self.calibration.timescale.max(timescale);
     }
 
     fn note(&mut self, remark: String) {
-        self.findings.notes.insert(remark);
+        self.calibration.notes.insert(remark);
     }
 
     /// Runs the cluster with the programs that the user would get, and at a date that suits it.
     fn first_run(&mut self) -> TrialRun {
         let scenario = self.start_scenario();
-        self.findings.epoch =
+        self.calibration.epoch =
             certificates::start_date(&self.description.text, &self.survey.borrow());
         let mut run = self.run(&scenario, 1);
 
@@ -280,14 +280,15 @@ impl Trial<'_> {
         // account.
         for _ in 0..MAX_ADJUSTMENTS {
             let usage = self.survey.borrow();
-            let path = self.findings.needed_path(&usage);
+            let path = self.calibration.needed_path(&usage);
             let epoch = certificates::start_date(&self.description.text, &usage);
             drop(usage);
-            if path == self.findings.path && epoch == self.findings.epoch {
+            if path == self.calibration.path && epoch == self.calibration.epoch {
                 break;
             }
 
-            self.findings = Findings { path, epoch, ..Findings::assumed(self.description) };
+            self.calibration =
+                Calibration { path, epoch, ..Calibration::assumed(self.description) };
             run = self.run(&scenario, 1);
         }
         run
@@ -339,7 +340,8 @@ impl Trial<'_> {
             return Ok(());
         }
 
-        let scenario = self.scenario(self.findings.formation + 2 * self.findings.timescale, "");
+        let scenario =
+            self.scenario(self.calibration.formation + 2 * self.calibration.timescale, "");
         for seed in 1..=REPEATED_SEEDS {
             let first = self.run(&scenario, seed);
             if self.run(&scenario, seed).report.hash != first.report.hash {
@@ -376,8 +378,8 @@ impl Trial<'_> {
 
     fn measure(&mut self, run: &TrialRun) {
         let formed_at = run.start_of(Phase::FinalWrites).unwrap_or(run.report.end_time);
-        self.findings.formation = formed_at.next_multiple_of(self.description.election_timeout);
-        self.findings.serves_everywhere =
+        self.calibration.formation = formed_at.next_multiple_of(self.description.election_timeout);
+        self.calibration.serves_everywhere =
             run.serving_nodes() == self.description.usual_serving_nodes();
 
         self.latency = run.write_latency();
@@ -388,12 +390,12 @@ impl Trial<'_> {
         }
 
         let early = run.events.iter().take_while(|event| event.at < formed_at);
-        self.findings.first_start_steps = files::steps(early);
+        self.calibration.first_start_steps = files::steps(early);
 
         let restarted_at = run.start_of(Phase::DurabilityCheck).unwrap_or(formed_at);
         let writing =
             run.events.iter().filter(|event| (formed_at..restarted_at).contains(&event.at));
-        self.findings.data_files = files::most_written(writing);
+        self.calibration.data_files = files::most_written(writing);
     }
 
     /// Fails if the run has lost data that the server kept in its temporary directory.
@@ -442,11 +444,12 @@ impl Trial<'_> {
             return Ok(());
         }
 
-        let script = Script::new(&description, self.findings.timescale, 0);
+        let script = Script::new(&description, self.calibration.timescale, 0);
         let mut result = self.run_script(&script);
         if result.is_err() && description.has_stale_reads() {
             // A replica may take a long time to catch up for the first time.
-            result = self.run_script(&Script::new(&description, self.findings.timescale, MATURITY));
+            result =
+                self.run_script(&Script::new(&description, self.calibration.timescale, MATURITY));
         }
         let run = result?;
 
@@ -506,10 +509,10 @@ impl Trial<'_> {
     }
 
     fn run_script(&mut self, script: &Script<'_>) -> Result<TrialRun, Problem> {
-        let duration = self.findings.formation + script.duration(self.latency);
+        let duration = self.calibration.formation + script.duration(self.latency);
         let mut scenario = self.scenario(duration, &script.faults());
         scenario.workload.script = script.operations();
-        scenario.workload.op_timeout += self.findings.formation;
+        scenario.workload.op_timeout += self.calibration.formation;
         script.judge(self.run_steps(scenario, Some(script)))
     }
 
@@ -532,7 +535,7 @@ impl Trial<'_> {
             // A stall may be the fault of the client program or of the digest.
             if run.obstacle_before(Phase::DurabilityCheck).is_none() {
                 let was_read = |bytes: &u32| run.has_read(&large_value(*bytes));
-                self.findings.max_value_bytes = sizes.iter().copied().rfind(was_read);
+                self.calibration.max_value_bytes = sizes.iter().copied().rfind(was_read);
                 break;
             }
             stalled_at = Some(largest);
@@ -558,7 +561,7 @@ impl Trial<'_> {
             ));
         }
 
-        self.findings.max_value_bytes = Some(bytes);
+        self.calibration.max_value_bytes = Some(bytes);
         self.note(format!(
             "a run with values of up to {bytes} bytes fails with `{signature}`; \
              `--set theme=bulk` writes such values"
@@ -567,7 +570,7 @@ impl Trial<'_> {
 
     /// Writes a value of each of these sizes to a key of its own. The end of the run reads them.
     fn write_values(&mut self, sizes: &[u32]) -> TrialRun {
-        let Findings { formation, timescale, .. } = self.findings;
+        let Calibration { formation, timescale, .. } = self.calibration;
         let write = |(client, bytes): (u64, &u32)| {
             let op = Op::Put { key: format!("k{client}").into(), value: large_value(*bytes) };
             ScriptedOp::new(client, formation + timescale, op)
@@ -604,7 +607,7 @@ impl Trial<'_> {
             self.allow_for(duration / TIMEOUTS_PER_RECOVERY);
             let formed_at = early.formed_at().unwrap_or(0);
             let formed_at = formed_at.next_multiple_of(self.description.election_timeout);
-            self.findings.formation = self.findings.formation.max(formed_at);
+            self.calibration.formation = self.calibration.formation.max(formed_at);
             return Ok(());
         }
 
@@ -617,8 +620,12 @@ impl Trial<'_> {
         }
 
         // If a later failover works, the first one came before the cluster had really formed.
-        if self.lose(target, MATURITY.max(20 * self.findings.timescale)).failover_time().is_none() {
-            self.findings.has_failed_failover = true;
+        if self
+            .lose(target, MATURITY.max(20 * self.calibration.timescale))
+            .failover_time()
+            .is_none()
+        {
+            self.calibration.has_failed_failover = true;
             self.note(
                 "the cluster did not recover from the loss of one node, even without other faults; \
                  if its nodes don't all become voters, that is a mistake in the description"
@@ -639,7 +646,7 @@ impl Trial<'_> {
     /// nothing about the server. If the time would stretch every scenario, it is therefore measured
     /// again, with a client that only writes, and gives up soon.
     fn confirm_failover_time(&mut self, target: &str, measured: Nanos) -> Nanos {
-        let timescale = self.findings.timescale;
+        let timescale = self.calibration.timescale;
         if measured <= TIMEOUTS_PER_RECOVERY * timescale {
             return measured;
         }
@@ -660,7 +667,7 @@ impl Trial<'_> {
 
     /// Returns a scenario that destroys `target` some time `after` the cluster has formed.
     fn loss_scenario(&self, target: &str, after: Nanos) -> Scenario {
-        let duration = self.findings.formation + after + 2 * self.findings.timescale;
+        let duration = self.calibration.formation + after + 2 * self.calibration.timescale;
         let after = format_duration(after);
         let fault = format!(
             "{{ destroy = {{ when = {{ event = 'k:cluster.formed', after = '{after}' }}, target = '{target}' }} }}"
@@ -670,7 +677,7 @@ impl Trial<'_> {
 
     /// Asks all nodes to stop, to learn their exit statuses. A crash is for the sweep to report.
     fn stop_gracefully(&mut self) {
-        let duration = self.findings.formation + 2 * self.findings.timescale;
+        let duration = self.calibration.formation + 2 * self.calibration.timescale;
         let fault =
             "{ crash = { when = 'k:cluster.formed', for = '1ms', target = 'all', how = 'stop' } }";
         self.run_steps(self.scenario(duration, fault), None);
@@ -682,7 +689,7 @@ impl Trial<'_> {
             return Ok(());
         }
 
-        let timescale = self.findings.timescale;
+        let timescale = self.calibration.timescale;
         let pause = format_duration(2 * timescale);
         let faults = format!(
             "{{ reconfigure = {{ when = 'k:cluster.formed', for = '60m', add = ['n4'] }} }},
@@ -691,7 +698,7 @@ impl Trial<'_> {
         );
 
         // Some servers refuse changes until their members have been healthy for a few seconds.
-        let duration = 2 * self.findings.formation + 8 * timescale + 12 * SECOND;
+        let duration = 2 * self.calibration.formation + 8 * timescale + 12 * SECOND;
         let scenario = self.scenario_with_spares(duration, &faults, 1);
         let run = self.run_steps(scenario, None);
 
@@ -720,7 +727,7 @@ impl Trial<'_> {
         let faults =
             "{ reconfigure = { when = 'k:cluster.formed', for = '60m', learner = ['n4'] } },
                       { reconfigure = { when = 'k:admin.ok', for = '60m', add = ['n4'] } }";
-        let duration = 2 * self.findings.formation + 4 * self.findings.timescale + 6 * SECOND;
+        let duration = 2 * self.calibration.formation + 4 * self.calibration.timescale + 6 * SECOND;
         let scenario = self.scenario_with_spares(duration, faults, 1);
         let problem = "n4 could not be added as a learner and promoted; check [add-learner] and \
                        [promote]";
@@ -735,7 +742,8 @@ impl Trial<'_> {
 
         let wipe =
             "{ disk = { when = 'k:cluster.formed', for = '1ms', node = 'n2', what = 'wipe' } }";
-        let scenario = self.scenario(self.findings.formation + 2 * self.findings.timescale, wipe);
+        let scenario =
+            self.scenario(self.calibration.formation + 2 * self.calibration.timescale, wipe);
         let problem = "n2 could not be replaced after the loss of its disk; check `replace`";
         self.try_procedure(scenario, problem, |counters| counters.replacements > 0)
     }
@@ -747,7 +755,7 @@ impl Trial<'_> {
         }
 
         // A recovery after a power failure may well run into a bug, which is for the sweep to find.
-        let Findings { formation, timescale, .. } = self.findings;
+        let Calibration { formation, timescale, .. } = self.calibration;
         let rest = format_duration(timescale);
         let force = format!(
             "{{ restart = {{ when = {{ event = 'k:cluster.formed', after = '{rest}' }}, \

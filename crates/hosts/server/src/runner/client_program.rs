@@ -75,7 +75,7 @@ impl ClientProgram {
         now: Nanos,
         mut random: SharedRandom,
     ) -> Result<Self, Exit> {
-        let epoch = wire.deployment.config.findings.epoch;
+        let epoch = wire.deployment.config.calibration.epoch;
         let wall_time = epoch + now;
         let mut files = files::create(random.next_u64(), wall_time);
         files::add_config_files(&mut files, &launch.files, wall_time);

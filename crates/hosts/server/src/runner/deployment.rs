@@ -12,8 +12,8 @@ use squall_trace::{EventKind, Excuse};
 
 use super::client_program::ClientProgram;
 use super::files;
+use crate::calibration::Usage;
 use crate::config::Config;
-use crate::findings::Usage;
 use crate::operations::{ChangeKind, MemberChange};
 use crate::template::Variables;
 
@@ -84,7 +84,7 @@ pub(super) struct WriteRecord {
 impl Deployment {
     pub(super) fn new(config: Config, reporter: Reporter, meter: Meter, seed: u64) -> Self {
         Deployment {
-            operator_files: RefCell::new(files::create(seed, config.findings.epoch)),
+            operator_files: RefCell::new(files::create(seed, config.calibration.epoch)),
             members: Cell::new(config.initial_members),
             config,
             reporter,

@@ -41,7 +41,7 @@ impl Config {
             }
         }
 
-        let path = self.findings.search_path();
+        let path = self.calibration.search_path();
         let path: Vec<_> = path.iter().map(|directory| directory.to_string_lossy()).collect();
         let mut environment = vec![("PATH".to_owned(), path.join(":"))];
         environment.extend(ENVIRONMENT.map(|(name, value)| (name.to_owned(), value.to_owned())));

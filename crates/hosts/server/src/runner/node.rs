@@ -166,7 +166,7 @@ impl System for ServerNode {
         let machine = Machine {
             id: boot.id,
             user: deployment.config.description.user,
-            epoch: deployment.config.findings.epoch,
+            epoch: deployment.config.calibration.epoch,
             now: 0,
             fs: files,
             net: Network::new(boot.id, 0, 0),
@@ -348,7 +348,7 @@ fn mount(
     effects: &Effects<Packet>,
     is_new: bool,
 ) -> Result<FileSystem, Halt> {
-    let now = deployment.config.findings.epoch + boot.now;
+    let now = deployment.config.calibration.epoch + boot.now;
     let mut files = files::create(boot.random.next_u64(), now);
     if !is_new {
         files.load(data_directory(&files), effects.disk(), now);
@@ -1037,7 +1037,7 @@ impl ServerNode {
         death.is_clean()
             || is_plain_failure
             || config.survey.is_some()
-            || config.findings.stop_statuses.contains(&death.status)
+            || config.calibration.stop_statuses.contains(&death.status)
     }
 }
 

@@ -173,7 +173,7 @@ impl OperatorMachine {
         for name in events.map(|name| name.clone().into()) {
             deployment.report(EventKind::Sometimes { node: OPERATOR, name, reached: false });
         }
-        if deployment.config.findings.has_failed_failover {
+        if deployment.config.calibration.has_failed_failover {
             let detail = "in the trial, the cluster did not recover from the loss of its leader";
             deployment.report(Excuse::new(Exemption::NoFailover, [], detail).into());
         }
@@ -353,7 +353,7 @@ impl OperatorMachine {
         let mut kernel = Kernel::new(Machine {
             id: OPERATOR,
             user: self.deployment.config.description.user,
-            epoch: self.deployment.config.findings.epoch,
+            epoch: self.deployment.config.calibration.epoch,
             now: self.now,
             fs: FileSystem::new(0),
             net: Network::new(OPERATOR, 0, 0),
@@ -640,7 +640,7 @@ impl Operator<Packet> for OperatorMachine {
             Job::Check(disks) => {
                 let exists = self.add_duty(Purpose::Check, 0);
                 if exists {
-                    let wall_time = self.deployment.config.findings.epoch + self.now;
+                    let wall_time = self.deployment.config.calibration.epoch + self.now;
                     files::add_copies(
                         &mut self.deployment.operator_files.borrow_mut(),
                         &disks,
@@ -689,7 +689,7 @@ impl Operator<Packet> for OperatorMachine {
     fn serving_role(&self) -> Option<ServingRole> {
         let config = &self.deployment.config;
         let name = config.description.serving_role()?;
-        Some(ServingRole { name, serves_everywhere: config.findings.serves_everywhere })
+        Some(ServingRole { name, serves_everywhere: config.calibration.serves_everywhere })
     }
 
     fn replacement(&self) -> Option<Replacement> {

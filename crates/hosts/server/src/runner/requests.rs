@@ -242,7 +242,7 @@ impl Requests {
         };
 
         let alarms = endpoint.alarms(meaning, &captures.without_value(response));
-        let known = deployment.config.findings.usual_alarms.as_ref();
+        let known = deployment.config.calibration.usual_alarms.as_ref();
         let is_usual = known.is_none_or(|known| alarms.iter().all(|alarm| known.contains(alarm)));
         deployment.survey(|usage| usage.alarms.extend(alarms));
 

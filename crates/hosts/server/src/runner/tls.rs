@@ -8,7 +8,7 @@ use std::net::SocketAddrV4;
 
 use squall_posix::net::{End, Network};
 
-use crate::findings::{Protocol, Survey};
+use crate::calibration::{Protocol, Survey};
 
 /// A minimal `ClientHello` of TLS 1.2 (RFC 5246 §7.4.1.2).
 const CLIENT_HELLO: &[&[u8]] = &[

@@ -14,8 +14,8 @@ use squall_system::{Capabilities, Nanos};
 use toml::{Table, Value, toml};
 
 use super::{stretch_sections, stretched};
+use crate::calibration::Calibration;
 use crate::description::Description;
-use crate::findings::Findings;
 
 /// The part of the scenario that is the same for every server.
 const COMMON: &str = include_str!("swarm.toml");
@@ -126,16 +126,16 @@ const VARIANTS: &[Variant] = &[
     Variant { theme: UPGRADE, keys: 40, ..USUAL },
 ];
 
-pub(super) fn build(description: &Description, findings: &Findings) -> Table {
+pub(super) fn build(description: &Description, calibration: &Calibration) -> Table {
     let mut scenario: Table = COMMON.parse().expect("the scenario is valid TOML");
     append(&mut scenario, "swarm", entries::unscaled(description));
-    stretch_sections(&mut scenario, findings.timescale);
-    append(&mut scenario, "swarm", entries::scaled(description, findings));
+    stretch_sections(&mut scenario, calibration.timescale);
+    append(&mut scenario, "swarm", entries::scaled(description, calibration));
     if description.capabilities().learners {
         add_learners(&mut scenario);
     }
 
-    let variants = variants(description, findings);
+    let variants = variants(description, calibration);
     let has_membership = has_membership(description);
     let is_used = |(kind, entry): (&String, &Value)| {
         let themes = entry.get("themes").expect("every entry has themes");
@@ -148,7 +148,7 @@ pub(super) fn build(description: &Description, findings: &Findings) -> Table {
 
     let choices = variants.iter().flat_map(|variant| iter::repeat_n(variant, variant.weight));
     let choices =
-        choices.enumerate().map(|(turn, variant)| variant.options(description, findings, turn));
+        choices.enumerate().map(|(turn, variant)| variant.options(description, calibration, turn));
     append(&mut scenario, "draw", [transpose(choices)]);
 
     let settings = description.settings.iter().filter(|setting| setting.alternatives.len() > 1);
@@ -165,7 +165,8 @@ pub(super) fn build(description: &Description, findings: &Findings) -> Table {
     let roles = description.role_counts();
     let cluster = toml! { nodes = nodes spares = spares roles = roles };
     scenario.insert("cluster".to_owned(), cluster.into());
-    let longest = format_duration(findings.formation + stretched(DURATION, findings.timescale));
+    let longest =
+        format_duration(calibration.formation + stretched(DURATION, calibration.timescale));
     scenario.insert("limits".to_owned(), toml! { duration = longest }.into());
     scenario
 }
@@ -176,16 +177,16 @@ fn has_membership(description: &Description) -> bool {
 
 /// Returns the unit of long outages. Clusters react to an outage after a time in seconds, however
 /// short their election timeout is.
-fn outage_unit(findings: &Findings) -> Nanos {
-    findings.timescale.max(SECOND)
+fn outage_unit(calibration: &Calibration) -> Nanos {
+    calibration.timescale.max(SECOND)
 }
 
 /// Returns the variants that suit a server.
-fn variants(description: &Description, findings: &Findings) -> Vec<Variant> {
+fn variants(description: &Description, calibration: &Calibration) -> Vec<Variant> {
     let is_allowed = |variant: &Variant| match variant.theme {
         FIRST_START => description.allows_first_start_faults,
         DAMAGE => description.allows_damage,
-        BULK => findings.max_value_bytes.is_some(),
+        BULK => calibration.max_value_bytes.is_some(),
         RECOVERY => description.replacement.is_some(),
         UPGRADE => description.previous_start.is_some(),
         _ => true,
@@ -211,23 +212,23 @@ fn variants(description: &Description, findings: &Findings) -> Vec<Variant> {
 impl Variant {
     /// Returns the variant's options by their paths. Some of them alternate with the `turn`, which is
     /// the position among all choices.
-    fn options(&self, description: &Description, findings: &Findings, turn: usize) -> Table {
+    fn options(&self, description: &Description, calibration: &Calibration, turn: usize) -> Table {
         let Variant { theme, nodes, keys, share, .. } = *self;
 
-        let scaled = |duration| stretched(duration, findings.timescale);
-        let unit = outage_unit(findings);
+        let scaled = |duration| stretched(duration, calibration.timescale);
+        let unit = outage_unit(calibration);
         let (duration, think) = match theme {
-            FIRST_START => (findings.timescale, scaled(THINK)),
+            FIRST_START => (calibration.timescale, scaled(THINK)),
             RECOVERY => (RECOVERY_DURATION * unit, unit / 2),
             LONG_OUTAGES => (LONG_DURATION * unit, unit),
             STALLS => (STALL_DURATION * unit, unit / 2),
             MAINTENANCE | UPGRADE => (MAINTENANCE_DURATION * unit, unit / 2),
-            BUSY => (BUSY_DURATION, (findings.timescale / BUSY_RATE).max(2 * MILLISECOND)),
-            BULK => (BULK_DURATION * findings.timescale, findings.timescale / 3),
-            DAMAGE => (DAMAGE_DURATION * findings.timescale, findings.timescale),
+            BUSY => (BUSY_DURATION, (calibration.timescale / BUSY_RATE).max(2 * MILLISECOND)),
+            BULK => (BULK_DURATION * calibration.timescale, calibration.timescale / 3),
+            DAMAGE => (DAMAGE_DURATION * calibration.timescale, calibration.timescale),
             _ => (scaled(DURATION), scaled(THINK)),
         };
-        let duration = format_duration(findings.formation + duration);
+        let duration = format_duration(calibration.formation + duration);
         let think = format_duration(think);
 
         // Only a patient client sees how a node responds after a pause or an election. But a node
@@ -248,7 +249,7 @@ impl Variant {
         let [attempt_timeout, op_timeout] =
             timeouts.map(|millis| format_duration(scaled(millis * MILLISECOND)));
 
-        let value_bytes = self.value_bytes.min(findings.max_value_bytes);
+        let value_bytes = self.value_bytes.min(calibration.max_value_bytes);
         let value_bytes = value_bytes.unwrap_or(Workload::default().value_bytes);
         let mix = self.mix(description);
 

@@ -116,7 +116,7 @@ fn proxy_that_never_serves_again_after_a_restart_fails() {
         let script =
             format!("[ -e once -a {{id}} = 3 ] && exec {broken}; touch once; sync; {PROXY}");
         let mut server = load(&with_proxies(&script)).unwrap();
-        server.findings = tried(&with_proxies(PROXY)).findings;
+        server.calibration = tried(&with_proxies(PROXY)).calibration;
 
         let run = run(&server, 1, "", &[("limits.settle", "2s")]);
         assert_eq!(run.signature(), signature);

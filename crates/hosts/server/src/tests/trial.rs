@@ -1,4 +1,4 @@
-//! Tests of the trial, and of the scenario that is built from its findings.
+//! Tests of the trial, and of the scenario that is built from its calibration.
 
 use std::collections::BTreeSet;
 
@@ -98,7 +98,7 @@ fn version_must_identify_a_value() {
 #[test]
 fn nodes_must_form_one_cluster_of_each_size() {
     let server = tried(&cluster());
-    assert!(server.findings.serves_everywhere);
+    assert!(server.calibration.serves_everywhere);
     assert!(server.notes().any(|note| note.contains("did not recover from the loss of one node")));
     let undeclared = cluster().replace("stale-reads = false", "");
     assert_rejected(&undeclared, &["cut off from the others still serves reads", "GET /t2"]);
@@ -186,9 +186,9 @@ fn missing_calls_are_noted() {
 
 #[test]
 fn scenarios_allow_for_a_slow_start() {
-    let findings = |script| tried(&single_node(script)).findings;
-    let fast = findings("exec FIXTURE rename");
-    let slow = findings("sleep 10; exec FIXTURE rename");
+    let calibration = |script| tried(&single_node(script)).calibration;
+    let fast = calibration("exec FIXTURE rename");
+    let slow = calibration("sleep 10; exec FIXTURE rename");
     assert!(fast.formation < SECOND && fast.timescale < SECOND, "{fast:?}");
     assert!(slow.formation > 10 * SECOND && slow.timescale > SECOND, "{slow:?}");
 }
@@ -212,7 +212,7 @@ fn scenarios_allow_for_a_slow_failover_but_not_for_a_request_that_hangs() {
                  (FIXTURE request 127.0.0.12 'GET /x' >&2 && : > asking && echo \"$line\") &
                done | FIXTURE client 127.0.0.11''']"
         );
-        tried(&text.replace("FIXTURE", &fixture_path())).findings.timescale
+        tried(&text.replace("FIXTURE", &fixture_path())).calibration.timescale
     };
     assert!(timescale("echo \"$line\"") < SECOND / 2);
     assert!(timescale("sleep 2; echo \"$line\"") > SECOND / 2);
@@ -236,9 +236,9 @@ fn result_is_cached_until_a_script_changes_and_the_version_covers_it() {
     // A cache from elsewhere must not add to the directories in which programs are found.
     let text = std::fs::read_to_string(&entry).unwrap();
     let mut forged: serde_json::Value = serde_json::from_str(&text).unwrap();
-    forged["findings"]["path"] = serde_json::json!([directory.path()]);
+    forged["calibration"]["path"] = serde_json::json!([directory.path()]);
     std::fs::write(&entry, forged.to_string()).unwrap();
-    assert_eq!(try_out().findings.path, first.findings.path);
+    assert_eq!(try_out().calibration.path, first.calibration.path);
     std::fs::write(&entry, text).unwrap();
 
     directory.write("start.sh", &format!("# A change.\n{script}"));

@@ -14,7 +14,7 @@ use der::{Decode as _, SliceReader, Tag, Tagged as _};
 use squall_system::Nanos;
 use squall_system::options::SECOND;
 
-use crate::findings::{DEFAULT_EPOCH, Usage};
+use crate::calibration::{DEFAULT_EPOCH, Usage};
 
 const MINUTE: u64 = 60;
 const HOUR: u64 = 60 * MINUTE;

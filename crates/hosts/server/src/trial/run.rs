@@ -10,8 +10,8 @@ use squall_system::diagnostics::format_truncated;
 use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op, Output, Value};
 use squall_trace::{CheckId, Event, EventKind, FaultKind, Phase, UnknownCause, Verdict, Violation};
 
+use crate::calibration::{Protocol, Survey};
 use crate::description::{Description, Interface};
-use crate::findings::{Protocol, Survey};
 use crate::operations::table_name;
 use crate::{Error, NOTE_PROGRAM};
 

@@ -8,8 +8,8 @@ use super::{
     BUSY, BUSY_DURATION, DAMAGE, DAMAGE_DURATION, FIRST_START, LONG_OUTAGES, MAINTENANCE,
     MAINTENANCE_DURATION, PAUSES, RACES, RECOVERY, STALLS, UPGRADE, has_membership, outage_unit,
 };
+use crate::calibration::Calibration;
 use crate::description::Description;
-use crate::findings::Findings;
 
 /// The number of steps into which the formation of the cluster is divided, to time crashes.
 const FORMATION_STEPS: u64 = 12;
@@ -32,17 +32,17 @@ pub(super) fn unscaled(description: &Description) -> Vec<Table> {
 }
 
 /// Returns the entries whose durations are already in the server's time.
-pub(super) fn scaled(description: &Description, findings: &Findings) -> Vec<Table> {
-    let mut entries = first_start_entries(description, findings);
-    entries.push(pause_entry(findings));
-    entries.extend(damage_entries(findings));
-    entries.extend(long_outage_entries(findings));
-    entries.extend(maintenance_entries(description, findings));
-    entries.extend(upgrade_entries(description, findings));
+pub(super) fn scaled(description: &Description, calibration: &Calibration) -> Vec<Table> {
+    let mut entries = first_start_entries(description, calibration);
+    entries.push(pause_entry(calibration));
+    entries.extend(damage_entries(calibration));
+    entries.extend(long_outage_entries(calibration));
+    entries.extend(maintenance_entries(description, calibration));
+    entries.extend(upgrade_entries(description, calibration));
     entries.extend(busy_entries(description));
-    entries.push(stall_entry(findings));
-    entries.extend(recovery_entries(description, findings));
-    entries.extend(description.allows_rollback.then(|| rollback_entry(findings)));
+    entries.push(stall_entry(calibration));
+    entries.extend(recovery_entries(description, calibration));
+    entries.extend(description.allows_rollback.then(|| rollback_entry(calibration)));
     entries
 }
 
@@ -243,11 +243,11 @@ fn role_entries(description: &Description) -> Vec<Table> {
 
 /// Returns the entries that crash each node during its first start: at one of its first file
 /// operations, or while it finds its peers.
-fn first_start_entries(description: &Description, findings: &Findings) -> Vec<Table> {
+fn first_start_entries(description: &Description, calibration: &Calibration) -> Vec<Table> {
     // A power failure is most likely to do harm while data or a rename is not yet durable. Any
     // other step leaves the same files each time, so one crash is enough for it.
     let risky_kinds = ["write", "append", "rename"].map(|act| format!("k:disk.{act} "));
-    let all = findings.first_start_steps.clone();
+    let all = calibration.first_start_steps.clone();
     let mut risky = all.clone();
     risky.retain(|step| risky_kinds.iter().any(|kind| step.starts_with(kind)));
     let groups =
@@ -271,9 +271,9 @@ fn first_start_entries(description: &Description, findings: &Findings) -> Vec<Ta
         }
     }
 
-    let step = (findings.formation / FORMATION_STEPS).max(MILLISECOND);
+    let step = (calibration.formation / FORMATION_STEPS).max(MILLISECOND);
     let every = [step, FORMATION_STEPS * step].map(format_duration).to_vec();
-    let downtime = [MILLISECOND, 2 * findings.timescale].map(format_duration).to_vec();
+    let downtime = [MILLISECOND, 2 * calibration.timescale].map(format_duration).to_vec();
     entries.push(toml! {
         [crash]
         themes = FIRST_START
@@ -289,8 +289,8 @@ fn first_start_entries(description: &Description, findings: &Findings) -> Vec<Ta
 
 /// Returns the entry that freezes the leader for longer than an election, mostly while it works on
 /// a request that another node has forwarded. The delays are those of one or two messages.
-fn pause_entry(findings: &Findings) -> Table {
-    let timeouts = |count| format_duration(count * findings.timescale);
+fn pause_entry(calibration: &Calibration) -> Table {
+    let timeouts = |count| format_duration(count * calibration.timescale);
     let every = timeouts(1);
     let duration = vec![timeouts(2), timeouts(6)];
     toml! {
@@ -312,13 +312,13 @@ fn pause_entry(findings: &Findings) -> Table {
 
 /// Returns the entries that flip bits in the files of n2 while it is down. The other nodes then
 /// stop in turn, which makes n2 the leader if it is willing, so that it serves and spreads its data.
-fn damage_entries(findings: &Findings) -> Vec<Table> {
+fn damage_entries(calibration: &Calibration) -> Vec<Table> {
     let after = |delay| {
         let after = format_duration(delay);
         toml! { event = "k:cluster.formed" after = after }
     };
 
-    let timeout = findings.timescale;
+    let timeout = calibration.timescale;
     let stop = |node: &str, at, duration| {
         let when = after(at);
         let duration = format_duration(duration);
@@ -350,10 +350,10 @@ fn damage_entries(findings: &Findings) -> Vec<Table> {
         }
     };
 
-    let any_file_chance = if findings.data_files.is_empty() { "100%" } else { "50%" };
+    let any_file_chance = if calibration.data_files.is_empty() { "100%" } else { "50%" };
     let mut entries = vec![stop("n2", damaged_at - timeout / 2, timeout)];
     entries.push(flip_bits("*", any_file_chance));
-    entries.extend(findings.data_files.iter().map(|files| flip_bits(files, "70%")));
+    entries.extend(calibration.data_files.iter().map(|files| flip_bits(files, "70%")));
 
     for (turn, node) in (0..).zip(["n1", "n3", "n1", "n3"]) {
         entries.push(stop(node, damaged_at + timeout + turn * timeout * 7 / 2, 3 * timeout));
@@ -362,8 +362,8 @@ fn damage_entries(findings: &Findings) -> Vec<Table> {
 }
 
 /// Returns the entries for one long outage, and for another that begins as soon as it ends.
-fn long_outage_entries(findings: &Findings) -> Vec<Table> {
-    let units = |count| format_duration(count * outage_unit(findings));
+fn long_outage_entries(calibration: &Calibration) -> Vec<Table> {
+    let units = |count| format_duration(count * outage_unit(calibration));
     let after = units(3);
     let first = vec![units(12), units(24)];
     let second = vec![units(12), units(24)];
@@ -393,8 +393,8 @@ fn long_outage_entries(findings: &Findings) -> Vec<Table> {
 
 /// Returns the entries that do what an operator does to a healthy cluster: change the members twice,
 /// run each task, and restart every node in turn.
-fn maintenance_entries(description: &Description, findings: &Findings) -> Vec<Table> {
-    let units = |count| format_duration(count * outage_unit(findings));
+fn maintenance_entries(description: &Description, calibration: &Calibration) -> Vec<Table> {
+    let units = |count| format_duration(count * outage_unit(calibration));
     let formed = |count| toml! { event = "k:cluster.formed" after = (units(count)) };
 
     // A server may refuse a change until its peers have been connected for several seconds.
@@ -459,8 +459,8 @@ fn maintenance_entries(description: &Description, findings: &Findings) -> Vec<Ta
 
 /// Returns the entries that let the previous release build up some state, and then upgrade every node
 /// in turn. In some seeds, nodes also crash or are cut off while the releases are mixed.
-fn upgrade_entries(description: &Description, findings: &Findings) -> Vec<Table> {
-    let units = |count| format_duration(count * outage_unit(findings));
+fn upgrade_entries(description: &Description, calibration: &Calibration) -> Vec<Table> {
+    let units = |count| format_duration(count * outage_unit(calibration));
     let formed = |count| toml! { event = "k:cluster.formed" after = (units(count)) };
 
     let mut entries = vec![toml! {
@@ -568,8 +568,8 @@ fn busy_entries(description: &Description) -> Vec<Table> {
 }
 
 /// Returns the entry that stalls a disk for longer than most leases and sessions last.
-fn stall_entry(findings: &Findings) -> Table {
-    let units = |count| format_duration(count * outage_unit(findings));
+fn stall_entry(calibration: &Calibration) -> Table {
+    let units = |count| format_duration(count * outage_unit(calibration));
     let formed = toml! { event = "k:cluster.formed" after = (units(2)) };
     let duration = vec![units(6), units(14)];
     toml! {
@@ -585,8 +585,8 @@ fn stall_entry(findings: &Findings) -> Table {
 
 /// Returns the entries that wipe a node's disk, and that rebuild the cluster from n1 after it has lost
 /// its quorum. The disk of n1 is spared, because many descriptions let new nodes join through it.
-fn recovery_entries(description: &Description, findings: &Findings) -> Vec<Table> {
-    let units = |count| format_duration(count * outage_unit(findings));
+fn recovery_entries(description: &Description, calibration: &Calibration) -> Vec<Table> {
+    let units = |count| format_duration(count * outage_unit(calibration));
     let formed = |count| toml! { event = "k:cluster.formed" after = (units(count)) };
 
     let mut entries = vec![toml! {
@@ -628,9 +628,9 @@ fn recovery_entries(description: &Description, findings: &Findings) -> Vec<Table
 
 /// Returns the entry that takes the first upgraded node back to the previous release, either before
 /// or after the others have followed it.
-fn rollback_entry(findings: &Findings) -> Table {
+fn rollback_entry(calibration: &Calibration) -> Table {
     let upgraded = [1, 8].map(|count| {
-        let after = format_duration(count * outage_unit(findings));
+        let after = format_duration(count * outage_unit(calibration));
         toml! { event = "k:fault.end restart" after = after }
     });
     toml! {

@@ -27,7 +27,7 @@ const SYSTEM_DIRECTORIES: [&str; 5] = ["/usr/", "/lib", "/etc/", "/var/", "/run/
 
 /// The facts about a server that its runs depend on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Findings {
+pub(crate) struct Calibration {
     /// The directories of the user's `PATH` in which scripts look for programs. The others are left
     /// out, so that they can't influence a run.
     pub(crate) path: Vec<PathBuf>,
@@ -56,10 +56,10 @@ pub(crate) struct Findings {
     pub(crate) checksum: u32,
 }
 
-impl Findings {
-    /// Returns the findings for a server that has had no trial.
+impl Calibration {
+    /// Returns the calibration for a server that has had no trial.
     pub(crate) fn assumed(description: &Description) -> Self {
-        Findings {
+        Calibration {
             path: Vec::new(),
             epoch: DEFAULT_EPOCH,
             timescale: description.election_timeout,
@@ -179,7 +179,7 @@ fn checksum_of(path: &Path) -> io::Result<u32> {
 /// The stored result of a successful trial.
 #[derive(Serialize, Deserialize)]
 struct Entry {
-    findings: Findings,
+    calibration: Calibration,
     /// The files that the result depends on.
     inputs: BTreeSet<PathBuf>,
     /// The digest of the description, of `PATH` and of the state of the inputs.
@@ -208,24 +208,24 @@ impl<'a> Cache<'a> {
         }
     }
 
-    /// Returns the stored findings, unless something has changed since their trial.
-    pub(crate) fn load(&self) -> Option<Findings> {
+    /// Returns the stored calibration, unless something has changed since its trial.
+    pub(crate) fn load(&self) -> Option<Calibration> {
         let entry: Entry = serde_json::from_slice(&fs::read(&self.path).ok()?).ok()?;
 
         // The cache may have come in an archive, so it must not decide which programs run.
         let allowed = user_path();
-        if !entry.findings.path.iter().all(|directory| allowed.contains(directory)) {
+        if !entry.calibration.path.iter().all(|directory| allowed.contains(directory)) {
             return None;
         }
 
-        (entry.fingerprint == self.fingerprint(&entry.inputs)).then_some(entry.findings)
+        (entry.fingerprint == self.fingerprint(&entry.inputs)).then_some(entry.calibration)
     }
 
-    /// Replaces the stored findings atomically, because other processes may be reading them.
-    pub(crate) fn store(&self, findings: &Findings, usage: &Usage) -> io::Result<()> {
+    /// Replaces the stored calibration atomically, because other processes may be reading it.
+    pub(crate) fn store(&self, calibration: &Calibration, usage: &Usage) -> io::Result<()> {
         let inputs = usage.opened.union(&usage.executed).map(PathBuf::from).collect();
         let fingerprint = self.fingerprint(&inputs);
-        let entry = Entry { findings: findings.clone(), inputs, fingerprint };
+        let entry = Entry { calibration: calibration.clone(), inputs, fingerprint };
 
         fs::create_dir_all(self.path.with_file_name(""))?;
         let temporary = self.path.with_extension(std::process::id().to_string());
