@@ -338,6 +338,8 @@ mod linux {
         syncs_directory: bool,
         /// The length at which a value is cut off.
         max_value_bytes: usize,
+        /// Whether a large value blocks the server forever.
+        deadlocks: bool,
     }
 
     impl Store {
@@ -368,7 +370,9 @@ mod linux {
             let syncs_directory = !mode.ends_with("syncs-file");
             let syncs = !mode.ends_with("unsynced");
             let max_value_bytes = if mode == "truncate" { 4096 } else { usize::MAX };
-            let mut store = Store { text, mapping, syncs, syncs_directory, max_value_bytes };
+            let deadlocks = mode == "large-value-deadlocks";
+            let mut store =
+                Store { text, mapping, syncs, syncs_directory, max_value_bytes, deadlocks };
             // The previous process may have been killed before it synced what this one has read.
             if store.syncs && !store.text.is_empty() && store.save().is_err() {
                 process::exit(1);
@@ -381,6 +385,12 @@ mod linux {
         }
 
         fn set(&mut self, key: &str, value: Option<&str>) -> io::Result<()> {
+            if self.deadlocks && value.is_some_and(|value| value.len() > 2048) {
+                loop {
+                    std::thread::park();
+                }
+            }
+
             let others = self
                 .text
                 .split_inclusive('\n')

@@ -43,6 +43,8 @@ pub(crate) struct Calibration {
     pub(crate) data_files: Vec<String>,
     /// The length of the largest value that the server doesn't refuse, if it takes large ones.
     pub(crate) max_value_bytes: Option<u32>,
+    /// Whether a value of that length has caused a violation.
+    pub(crate) mishandles_large_values: bool,
     /// Whether followers serve reads. A node's first read then shows that it has joined.
     pub(crate) serves_everywhere: bool,
     /// The words such as "error" that each kind of definite response has had, once that is known.
@@ -67,6 +69,7 @@ impl Calibration {
             first_start_steps: Vec::new(),
             data_files: Vec::new(),
             max_value_bytes: None,
+            mishandles_large_values: false,
             serves_everywhere: false,
             usual_alarms: None,
             stop_statuses: BTreeSet::new(),

@@ -70,6 +70,7 @@ pub(crate) struct Description {
     pub(crate) interface: Interface,
     /// Whether reads may be stale, if the description says.
     pub(crate) stale_reads: Option<bool>,
+    pub(crate) max_value_bytes: Option<u32>,
     pub(crate) actions: Actions,
 }
 

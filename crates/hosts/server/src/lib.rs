@@ -47,6 +47,9 @@ pub const EXAMPLE: &str = include_str!("example.toml");
 /// The `program` of the `log.line` events that are remarks of the simulated kernel.
 pub const NOTE_PROGRAM: &str = "squall";
 
+/// The text of the `wire.response` event for a request without a response.
+const TIMED_OUT: &str = "(the request timed out)";
+
 /// An error indicating that a server cannot be tested.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -6,7 +6,7 @@
 //!
 //! The trial must not reject a server for a real bug, because that would keep a sweep from reporting
 //! it. So it accepts a lost write and a failed failover, unless it can point to the
-//! mistake that explains them.
+//! mistake that explains them. Nor does it steer around one: it learns no limit from a violation.
 
 mod certificates;
 mod files;
@@ -17,7 +17,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use squall_history::Outcome;
-use squall_scenario::{Scenario, ScriptedOp, format_duration, parse_scenario};
+use squall_scenario::{Scenario, ScriptedOp, Workload, format_duration, parse_scenario};
 use squall_simulator::{Counters, build_plan};
 use squall_system::options::{MILLISECOND, OptionValue, SECOND};
 use squall_system::{HaltReason, Nanos, NodeId, Op, Role, Value};
@@ -105,7 +105,8 @@ impl Server {
                     latency: 0,
                     first_digest: None,
                     progress,
-                    next_step: None,
+                    step: "",
+                    is_announced: false,
                 };
                 trial
                     .conduct()
@@ -132,8 +133,9 @@ struct Trial<'a> {
     /// The replicas' digest after a run with hardly any writes.
     first_digest: Option<String>,
     progress: &'a mut dyn FnMut(TrialProgress<'_>),
-    /// The current step, until its first run announces it. A step that doesn't apply has no runs.
-    next_step: Option<&'static str>,
+    step: &'static str,
+    /// Whether a run has announced the step. A step that doesn't apply has no runs.
+    is_announced: bool,
 }
 
 impl Trial<'_> {
@@ -141,7 +143,7 @@ impl Trial<'_> {
         self.step("starting and restarting the cluster").start_and_restart()?;
         self.check_repeatability()?;
         self.step("performing each operation").perform_operations()?;
-        self.step("writing large values").find_value_limit();
+        self.step("writing large values").find_value_limit()?;
         self.step("failing over").fail_over()?;
         self.step("stopping the nodes").stop_gracefully();
         self.step("adding and removing a node").change_members()?;
@@ -160,7 +162,8 @@ impl Trial<'_> {
 
     /// Names the step to which the following runs belong.
     fn step(&mut self, name: &'static str) -> &mut Self {
-        self.next_step = Some(name);
+        self.step = name;
+        self.is_announced = false;
         self
     }
 
@@ -214,8 +217,9 @@ impl Trial<'_> {
         seed: u64,
         mut script: Option<&Script<'_>>,
     ) -> TrialRun {
-        if let Some(step) = self.next_step.take() {
-            (self.progress)(TrialProgress::Step(step));
+        if !self.is_announced {
+            self.is_announced = true;
+            (self.progress)(TrialProgress::Step(self.step));
         }
 
         let calibration = Arc::new(self.calibration.clone());
@@ -243,6 +247,9 @@ impl Trial<'_> {
 
         let run = TrialRun { plan, events, report };
         self.calibration.notes.extend(run.kernel_notes().map(str::to_owned));
+        if let Some(violation) = run.violations().first() {
+            self.note(format!("`{}` occurred while {}", violation.signature(), self.step));
+        }
         run
     }
 
@@ -516,56 +523,40 @@ impl Trial<'_> {
         script.judge(self.run_steps(scenario, Some(script)))
     }
 
-    /// Finds out how large a value may be. The server, its interface or the client may set the limit.
-    fn find_value_limit(&mut self) {
-        if !self.description.has_clients() {
-            return;
+    /// Finds out how large a value may be. Only the description or a refusal sets a limit.
+    fn find_value_limit(&mut self) -> Result<(), Problem> {
+        let limit = self.description.max_value_bytes.unwrap_or(u32::MAX);
+        if !self.description.has_clients() || limit <= Workload::default().value_bytes {
+            return Ok(());
         }
 
-        let mut stalled_at = None;
-        for count in (1..=VALUE_BYTES.len()).rev() {
-            let sizes = &VALUE_BYTES[..count];
-            let largest = sizes[count - 1];
-            let run = self.write_values(sizes);
+        let mut sizes = VALUE_BYTES.map(|bytes| bytes.min(limit)).to_vec();
+        sizes.dedup();
+        let run = self.write_values(&sizes);
 
-            if let Some(signature) = run.unsafe_behavior() {
-                return self.judge_mishandled_values(largest, &signature);
-            }
-
-            // A stall may be the fault of the client program or of the digest.
-            if run.obstacle_before(Phase::DurabilityCheck).is_none() {
-                let was_read = |bytes: &u32| run.has_read(&large_value(*bytes));
-                self.calibration.max_value_bytes = sizes.iter().copied().rfind(was_read);
-                break;
-            }
-            stalled_at = Some(largest);
-        }
-
-        if let Some(bytes) = stalled_at {
+        // The sweep is to report a failure, and the smallest value that causes it is the cheapest.
+        if run.fails_before_restart() {
+            let count = (1..sizes.len())
+                .find(|count| self.write_values(&sizes[..*count]).fails_before_restart());
+            let bytes = sizes[count.unwrap_or(sizes.len()) - 1];
+            self.calibration.max_value_bytes = Some(bytes);
+            self.calibration.mishandles_large_values = true;
             self.note(format!(
-                "a run with a value of {bytes} bytes does not finish, so `swarm` writes smaller ones"
+                "the server fails with a value of {bytes} bytes, so half of the seeds of `swarm` \
+                 write such values; if it need not handle them, set `max-value-bytes`"
             ));
-        }
-    }
-
-    /// Decides what the sweep does after a run with values of up to `bytes` has failed.
-    ///
-    /// A server that stores large values must refuse those that it can't, so the sweep is to report
-    /// the failure. One that fails even with the smallest was only written for short values.
-    fn judge_mishandled_values(&mut self, bytes: u32, signature: &str) {
-        let smallest = VALUE_BYTES[0];
-        if let Some(signature) = self.write_values(&[smallest]).unsafe_behavior() {
-            return self.note(format!(
-                "a run with a value of only {smallest} bytes fails with `{signature}`, so `swarm` \
-                 writes no large values; `--set workload.value-bytes={smallest}` shows the failure"
-            ));
+            return Ok(());
         }
 
-        self.calibration.max_value_bytes = Some(bytes);
-        self.note(format!(
-            "a run with values of up to {bytes} bytes fails with `{signature}`; \
-             `--set theme=bulk` writes such values"
-        ));
+        if let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
+            let context = "the cluster works, but not with large values; check the client program \
+                           and [digest], or set `max-value-bytes`";
+            return Err(obstacle.explain(self.description, run).in_context(context));
+        }
+
+        self.calibration.max_value_bytes =
+            sizes.into_iter().rfind(|bytes| !run.has_refused(&large_value(*bytes)));
+        Ok(())
     }
 
     /// Writes a value of each of these sizes to a key of its own. The end of the run reads them.
@@ -603,6 +594,11 @@ impl Trial<'_> {
     fn fail_over_from(&mut self, target: &str) -> Result<(), Problem> {
         let early = self.lose(target, 0);
         if let Some(duration) = early.failover_time() {
+            // The time that a stall has taken must not stretch the sweep's deadlines.
+            if early.fails_before_restart() {
+                return Ok(());
+            }
+
             let duration = self.confirm_failover_time(target, duration);
             self.allow_for(duration / TIMEOUTS_PER_RECOVERY);
             let formed_at = early.formed_at().unwrap_or(0);

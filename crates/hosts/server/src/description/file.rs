@@ -206,6 +206,9 @@ pub(super) struct DescriptionFile {
     /// written, and every replica must catch up with the acknowledged writes. Required if a node
     /// that is cut off still serves reads.
     pub(super) stale_reads: Option<bool>,
+    /// The length of the largest value that the trial and `swarm` may write, if the server doesn't
+    /// refuse larger ones. Their usual values of 16 bytes must always work.
+    pub(super) max_value_bytes: Option<u32>,
     /// Writes {value} to a key.
     pub(super) put: Option<OperationTable>,
     /// Removes a key.

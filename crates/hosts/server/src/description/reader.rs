@@ -173,6 +173,7 @@ impl Reader {
             headers: self.named(&file.headers, &[], Extras::SettingsAndFiles),
             interface: self.interface(file),
             stale_reads: file.stale_reads,
+            max_value_bytes: file.max_value_bytes,
             actions: self.actions(file),
             programs: std::mem::take(&mut self.programs),
         };

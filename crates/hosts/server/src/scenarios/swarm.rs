@@ -206,6 +206,14 @@ fn variants(description: &Description, calibration: &Calibration) -> Vec<Variant
         let single = |keys, share| Variant { theme: "single", nodes: 1, keys, share, ..USUAL };
         variants.extend([single(1, "1"), single(3, "0.6"), single(12, "0.6")]);
     }
+
+    // Even a short sweep must report a bug that the trial has already seen.
+    let total = variants.iter().map(|variant| variant.weight).sum();
+    if calibration.mishandles_large_values
+        && let Some(bulk) = variants.iter_mut().find(|variant| variant.theme == BULK)
+    {
+        bulk.weight = total;
+    }
     variants
 }
 

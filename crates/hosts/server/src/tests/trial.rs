@@ -323,11 +323,14 @@ fn swarm_writes_values_as_large_as_the_server_allows() {
 
     // This one acknowledges a large value and stores a part of it, which the sweep must get to see.
     let (bytes, notes) = largest(&single_node("exec FIXTURE truncate"));
-    assert_eq!(bytes, 1_000_000);
-    assert!(notes.contains("fails with `linearizable/"), "{notes}");
+    assert_eq!(bytes, 60_000);
+    assert!(notes.contains("`linearizable/") && notes.contains("half of the seeds"), "{notes}");
 
-    // This one has a single sector for all of its data.
-    let (bytes, notes) = largest(&single_node("exec FIXTURE mmap"));
-    assert_eq!(bytes, 16);
-    assert!(notes.contains("3000 bytes"), "{notes}");
+    // This one never responds again.
+    let (bytes, notes) = largest(&single_node("exec FIXTURE large-value-deadlocks"));
+    assert_eq!(bytes, 3000);
+    assert!(notes.contains("`liveness/"), "{notes}");
+
+    let declared = single_node("exec FIXTURE truncate") + "max-value-bytes = 4096";
+    assert_eq!(largest(&declared), (4096, String::new()));
 }

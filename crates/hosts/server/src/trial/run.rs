@@ -13,7 +13,7 @@ use squall_trace::{CheckId, Event, EventKind, FaultKind, Phase, UnknownCause, Ve
 use crate::calibration::{Protocol, Survey};
 use crate::description::{Description, Interface};
 use crate::operations::table_name;
-use crate::{Error, NOTE_PROGRAM};
+use crate::{Error, NOTE_PROGRAM, TIMED_OUT};
 
 /// The number of lines of a log that an error shows.
 const SHOWN_LINES: usize = 15;
@@ -59,21 +59,36 @@ pub(super) enum Obstacle {
 }
 
 impl TrialRun {
-    /// Returns the signature of a crash or a wrong result before the final restart, if there was one.
-    pub(super) fn unsafe_behavior(&self) -> Option<String> {
+    /// Returns whether there was a crash, a stall or wrong data before the final restart.
+    pub(super) fn fails_before_restart(&self) -> bool {
+        use CheckId::{Convergence, Linearizable, Liveness, Sut};
         let restarted_at = self.start_of(Phase::DurabilityCheck).unwrap_or(Nanos::MAX);
-        let mut early = self.violations().iter().filter(|violation| violation.at < restarted_at);
-        let found =
-            early.find(|own| own.is_from(CheckId::Linearizable) || own.is_from(CheckId::Sut));
-        found.map(|violation| violation.signature())
+        self.violations().iter().any(|violation| {
+            violation.at < restarted_at
+                && matches!(violation.check_id(), Some(Convergence | Linearizable | Liveness | Sut))
+        })
     }
 
-    /// Returns whether a read has returned `value`.
-    pub(super) fn has_read(&self, value: &Value) -> bool {
-        self.report.history.operations.iter().any(|operation| {
-            matches!(&operation.outcome,
-                Outcome::Ok { output: Output::Value(Some(read)), .. } if read == value)
-        })
+    /// Returns whether the write of `value` has had no effect, and has ended with an error or a closed
+    /// connection. A request that times out has not been refused.
+    pub(super) fn has_refused(&self, value: &Value) -> bool {
+        let mut is_refused = false;
+        for operation in &self.report.history.operations {
+            let is_write = operation.op.value() == Some(value);
+            match &operation.outcome {
+                Outcome::Ok { output: Output::Value(Some(read)), .. } if read == value => {
+                    return false;
+                }
+                Outcome::Ok { .. } if is_write => return false,
+                _ if is_write => {
+                    let exchange = self.last_exchange(|id| id == operation.id);
+                    let response = exchange.and_then(|exchange| exchange.response);
+                    is_refused = response.is_some_and(|text| text != TIMED_OUT);
+                }
+                _ => {}
+            }
+        }
+        is_refused
     }
 
     pub(super) fn violations(&self) -> &[Violation] {
