@@ -325,3 +325,20 @@ fn bug_is_not_called_fixed_if_the_faults_of_its_case_no_longer_take_place() {
     let too_early = replay("0s");
     assert!(too_early.code == 5 && too_early.stdout.contains("not be fixed"), "{too_early:?}");
 }
+
+#[test]
+fn notes_of_the_trial_are_in_every_format_of_a_summary() {
+    let tmp = with_single_node("server-notes");
+    let text = std::fs::read_to_string(tmp.path("raftkv.toml")).expect("the description exists");
+    tmp.write("raftkv.toml", format!("check.command = ['false']\n{text}"));
+
+    let sweep = "sweep s.toml --sut server:raftkv.toml --seeds 1..2 --verify none --out s \
+                 --set workload.external=false";
+    let merge = "sweep merge s --junit s.xml --summary-md s.md --format json";
+    let printed = [sweep, merge].map(|command| crate::sweep::run(&tmp, command).stdout);
+    let saved = ["s.xml", "s.md", "s/report.html"]
+        .map(|name| std::fs::read_to_string(tmp.path(name)).expect(name));
+    for summary in printed.iter().chain(&saved) {
+        assert!(summary.contains("fails even in a run"), "{summary}");
+    }
+}

@@ -130,7 +130,12 @@ pub(crate) fn with_excuses(summary: &SweepSummary, is_verbose: bool) -> Vec<Cave
     let lists = lists.into_iter().filter(|(_, items)| !items.is_empty());
     let lists =
         lists.map(|(label, items)| Caveat::sentence(format!("{label}: {}", items.join(", "))));
-    lists.chain(of_sweep(summary, is_verbose)).collect()
+    lists.chain(of_trial(summary)).chain(of_sweep(summary, is_verbose)).collect()
+}
+
+/// Returns the notes of a server's trial.
+pub(crate) fn of_trial(summary: &SweepSummary) -> Vec<Caveat> {
+    summary.trial_notes.iter().map(|note| Caveat::sentence(format!("trial: {note}"))).collect()
 }
 
 /// Returns the situations of production that no run of a server's sweep was in.

@@ -186,6 +186,9 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     for entry in &summary.known {
         suite.add_property(Property::new(format!("known/{}", entry.name), entry.runs.to_string()));
     }
+    for note in &summary.trial_notes {
+        suite.add_property(Property::new("trial", &**note));
+    }
     suite.add_property(Property::new("squall", &*summary.squall));
     suite.add_property(Property::new("build", &*summary.build));
     suite.add_property(Property::new("system", &*summary.system));

@@ -124,6 +124,7 @@ fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus
         unknowns: group_inconclusive(plan, &findings),
         nondeterminism: nondeterminism(set, requested, &findings),
         never_happened: Vec::new(),
+        trial_notes: plan.scenarios.iter().flat_map(|one| one.trial_notes.clone()).collect(),
         chunks,
         scenarios,
     };

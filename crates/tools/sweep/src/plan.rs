@@ -9,7 +9,7 @@
 //! is the canary. They are executed in the order 4, 0, 2, 1, 3, so that a sweep that stops early
 //! has covered every scenario.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use schemars::JsonSchema;
@@ -96,6 +96,9 @@ pub struct PlannedScenario {
     /// contents. `None` if the system is part of the executable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<BTreeMap<String, String>>,
+    /// The remarks of a server's trial, such as the violations that it has seen.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub trial_notes: BTreeSet<String>,
     /// Whether the scenario comes from a saved case.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_case: bool,
@@ -117,6 +120,7 @@ impl PlannedScenario {
             scenario: scenario.to_json_document(),
             options: String::new(),
             program: None,
+            trial_notes: BTreeSet::new(),
             is_case: false,
         }
     }

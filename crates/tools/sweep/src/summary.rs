@@ -112,6 +112,9 @@ pub struct SweepSummary {
     /// description that it needs, if there are any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub never_happened: Vec<String>,
+    /// The remarks of a server's trial, such as the violations that it has seen.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub trial_notes: BTreeSet<String>,
     /// The results of each scenario.
     pub scenarios: Vec<ScenarioSummary>,
 }

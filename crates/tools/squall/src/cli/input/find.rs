@@ -152,7 +152,7 @@ pub(crate) fn parse(
     check_settings(file, bytes, overrides, &scenario, &sut, context)?;
     validate_check_names(file, bytes, &scenario)?;
     if let Some(server) = server {
-        server.notes().for_each(|note| output::eprint_line(&format!("note: {note}")));
+        server.notes().for_each(|note| output::eprint_line(&format!("note: trial: {note}")));
     }
 
     scenario.add_declared_options(&sut.contract(&scenario).settings);

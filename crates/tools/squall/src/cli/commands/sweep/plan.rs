@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use squall_scenario::{KnownFailures, Scenario};
+use squall_server::Server;
 use squall_sweep::{BinaryInfo, PlannedScenario, Seeds, SweepPlan};
 use squall_system::Digest;
 
@@ -105,7 +106,9 @@ pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan,
         let entry =
             PlannedScenario::new(argument, &scenario).with_options(sut.config_text(&scenario));
         let program = program_hashes(&scenario);
-        planned.push(PlannedScenario { program, is_case: case.is_some(), ..entry });
+        let server = context.systems.server(&scenario, context.color)?;
+        let trial_notes = server.iter().flat_map(Server::notes).map(str::to_owned).collect();
+        planned.push(PlannedScenario { program, trial_notes, is_case: case.is_some(), ..entry });
     }
 
     let (seeds, description) = seeds(what)?;
