@@ -20,6 +20,7 @@
 
 mod clock;
 mod fs;
+mod outside;
 mod stall;
 mod sys;
 mod thread;

@@ -10,7 +10,10 @@ use squall_system::{BootContext, Nanos};
 /// The simulated time for which a node may block its runtime, or busy-wait on the clock.
 pub(super) const MAX_BLOCKED_SECONDS: u64 = 5;
 
-/// The real-time timeout for waits that are expected to time out, such as after a deadlock.
+/// The time that a thread [outside](super::outside) the simulation has to release a lock.
+pub(super) const LONG_WAIT: Duration = Duration::from_secs(1);
+
+/// The timeout for waits that are expected to time out, such as after a deadlock.
 pub(super) const SHORT_WAIT: Duration = Duration::from_millis(5);
 
 /// Adds up the simulated time for which the runtime's thread waits without returning to its event
@@ -36,7 +39,7 @@ impl BlockedTime {
     }
 }
 
-/// The real-time timeout for a lock that a thread outside the simulation may be holding. All nodes of
+/// The timeout for a lock that a thread outside the simulation may be holding. All nodes of
 /// a run share it.
 ///
 /// Detecting a deadlock means waiting for this timeout to expire. The run then continues, and the
@@ -57,8 +60,8 @@ impl LockTimeout {
         CURRENT.with_borrow(Rc::clone)
     }
 
-    pub(super) fn duration(&self, initial: Duration) -> Duration {
-        if self.has_failed.get() { SHORT_WAIT } else { initial }
+    pub(super) fn duration(&self) -> Duration {
+        if self.has_failed.get() { SHORT_WAIT } else { LONG_WAIT }
     }
 
     pub(super) fn record_failure(&self) {

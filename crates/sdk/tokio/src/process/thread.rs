@@ -10,14 +10,11 @@ use std::time::Duration;
 use squall_system::options::MILLISECOND;
 use squall_system::{DiskError, Effect, FileEffect, Nanos, panics};
 
-use super::Process;
 use super::fs::{File, Files};
-use super::stall::{MAX_BLOCKED_SECONDS, SHORT_WAIT};
+use super::stall::{LONG_WAIT, MAX_BLOCKED_SECONDS, SHORT_WAIT};
 use super::sys::{self, Coroutine, Errno, Futex, NewThread};
+use super::{Process, outside};
 use crate::node::Exit;
-
-/// How long to wait in real time for a lock that a thread outside the simulation may be holding.
-const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// The value of the futex word in a contended [`std::sync::Mutex`].
 const CONTENDED_MUTEX: u32 = 2;
@@ -277,7 +274,7 @@ impl Thread {
         if deadline.is_none()
             && let Some(timeout) = self.time_to_wait_for_outside(futex, is_parking_lot)
         {
-            if futex.wait(Some(timeout)) {
+            if outside::wait(timeout, |timeout| futex.wait(Some(timeout))) {
                 return Ok(());
             }
             if futex.is_static() {
@@ -302,7 +299,7 @@ impl Thread {
         (futex, Rc::as_ptr(&self.process).addr(), self.number)
     }
 
-    /// Returns how long to wait in real time for a lock that a thread outside the simulation may be
+    /// Returns how long to wait for a lock that a thread outside the simulation may be
     /// holding, or `None` if no such wait is needed.
     ///
     /// Parallel tests can share a global lock. Switching to another simulated thread while that
@@ -327,7 +324,7 @@ impl Thread {
         let is_mutex = !is_parking_lot && futex.expected == CONTENDED_MUTEX;
         if self.is_runtime() {
             if is_mutex || process.next_deadline().is_none() {
-                return Some(process.lock_timeout.duration(LONG_WAIT));
+                return Some(process.lock_timeout.duration());
             }
         } else if is_mutex {
             return Some(SHORT_WAIT);

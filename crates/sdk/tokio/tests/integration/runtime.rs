@@ -169,6 +169,23 @@ fn threads_block_and_sleep_in_virtual_time() {
     assert_eq!(threads.log(), ["100", "200", "(true, 250)"]);
 }
 
+/// Keeps the calling thread from running for longer than a node waits for a lock on an idle host.
+/// The parent of a `vfork` is in the same state as a thread that waits for the disk.
+#[expect(unsafe_code)]
+fn be_held_up_by_the_host() {
+    let flags = libc::c_long::from(libc::CLONE_VFORK | libc::CLONE_FILES | libc::SIGCHLD);
+    let duration = libc::timespec { tv_sec: 2, tv_nsec: 500_000_000 };
+    // SAFETY: The child has a copy of the memory, and only makes system calls.
+    unsafe {
+        let child = libc::syscall(libc::SYS_clone, flags, 0_usize, 0_usize, 0_usize, 0_usize);
+        if child == 0 {
+            libc::syscall(libc::SYS_nanosleep, &raw const duration, 0_usize);
+            libc::syscall(libc::SYS_exit, 0_usize);
+        }
+        libc::waitpid(child as libc::pid_t, std::ptr::null_mut(), 0);
+    }
+}
+
 #[test]
 fn lock_shared_with_a_real_thread_does_not_change_the_schedule() {
     static LOCK: Mutex<()> = Mutex::new(());
@@ -178,9 +195,7 @@ fn lock_shared_with_a_real_thread_does_not_change_the_schedule() {
         let _guard = LOCK.lock().unwrap();
         locked.send(()).unwrap();
         released.recv().unwrap();
-        // Give the node time to block; the test also passes if it doesn't. On a busy machine each
-        // yield takes milliseconds, and the node waits for only a second.
-        (0..10).for_each(|_| thread::yield_now());
+        be_held_up_by_the_host();
     });
     is_locked.recv().unwrap();
     let contended = script(move |_, log| {
@@ -430,10 +445,10 @@ fn only_the_first_deadlock_of_a_run_waits_in_real_time() {
     }
     for (call, message) in [(receive_forever as fn(), "forever"), (lock_twice, "mutex_lock")] {
         let start = Instant::now();
-        let exits = blocking(call).nodes(15).run().exits;
-        assert!(exits.len() >= 15 && exits.iter().all(|exit| exit.contains(message)), "{exits:?}");
-        // Waiting for every node would take at least a second each.
-        assert!(start.elapsed() < Duration::from_secs(14));
+        let exits = blocking(call).nodes(30).run().exits;
+        assert!(exits.len() >= 30 && exits.iter().all(|exit| exit.contains(message)), "{exits:?}");
+        // Waiting for every node would take at least two seconds each.
+        assert!(start.elapsed() < Duration::from_secs(59));
     }
 }
 

@@ -406,21 +406,25 @@ fn real_deadline(timeout: Duration) -> timespec {
     timespec { tv_sec: at.as_secs() as _, tv_nsec: at.subsec_nanos().into() }
 }
 
-/// Locks a pthread mutex, waiting up to three seconds in real time.
+/// Locks a pthread mutex.
 ///
-/// That is long enough for a thread outside the simulation to release the mutex. If it is still
+/// This waits long enough for a thread outside the simulation to release the mutex. If it is still
 /// locked, it is assumed to be held by a suspended simulated thread.
 unsafe fn lock(thread: &Thread, mutex: *mut libc::pthread_mutex_t) -> Outcome {
     // SAFETY: `mutex` comes from the caller of `pthread_mutex_lock`.
     unsafe {
-        let result = libc::pthread_mutex_trylock(mutex);
+        let mut result = libc::pthread_mutex_trylock(mutex);
         if result != libc::EBUSY {
             return Some(Ok(result as usize));
         }
 
         let timeout = &thread.process().lock_timeout;
-        let deadline = real_deadline(timeout.duration(Duration::from_secs(3)));
-        match libc::pthread_mutex_timedlock(mutex, &raw const deadline) {
+        crate::process::outside::wait(timeout.duration(), |timeout| {
+            let deadline = real_deadline(timeout);
+            result = libc::pthread_mutex_timedlock(mutex, &raw const deadline);
+            result != libc::ETIMEDOUT
+        });
+        match result {
             libc::ETIMEDOUT => {
                 timeout.record_failure();
                 thread.block_in_libc("pthread_mutex_lock")
