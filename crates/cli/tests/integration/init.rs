@@ -322,3 +322,18 @@ fn gitignore_entry_is_appended_once() {
     assert_eq!(tmp.run(&["init"]).code, 0);
     assert_eq!(ignored(), "target\n/.squall\n", "the entry should not be duplicated");
 }
+
+#[test]
+fn scenario_gives_the_command_that_tests_the_project() {
+    for (template, command) in [
+        ("--system=mine", "cargo run --release -F cli -- sweep basic"),
+        ("--openraft", "--example squall -- sweep basic"),
+        ("--raft-rs", "--example squall -- sweep basic"),
+        ("--hashicorp", "squall sweep basic --sut exec:./node"),
+    ] {
+        let tmp = TestDir::empty("init-command");
+        assert_eq!(tmp.run(&["init", template, "--squall", CHECKOUT, "."]).code, 0);
+        let scenario = fs::read_to_string(tmp.path(WRITTEN[0])).expect("the scenario exists");
+        assert!(scenario.contains(command), "{scenario}");
+    }
+}

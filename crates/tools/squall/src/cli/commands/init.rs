@@ -138,6 +138,26 @@ const OPENRAFT: Application = application!("openraft": "src/log_store.rs", "src/
 
 const RAFT_RS: Application = application!("raft-rs": "src/server.rs", "src/storage.rs");
 
+/// The parts of the commands that test a project's system.
+#[derive(Clone, Copy)]
+struct Usage {
+    /// The comment line with the command that builds the system, if it needs one.
+    setup: &'static str,
+    command: &'static str,
+    /// The flags that select the system, with a trailing space.
+    flags: &'static str,
+}
+
+const BUILT_IN: Usage = Usage { setup: "", command: "squall", flags: "" };
+const ADAPTER: Usage = Usage { command: "cargo run --release -F cli --", ..BUILT_IN };
+const APPLICATION: Usage =
+    Usage { command: "cargo run --profile test -F cli --example squall --", ..BUILT_IN };
+const GO_MODULE: Usage = Usage {
+    setup: "#   go run squall/cmd/squall-go build -o node .\n",
+    flags: "--sut exec:./node ",
+    ..BUILT_IN
+};
+
 /// Runs `squall init`.
 pub(crate) fn init(args: InitArgs, context: &Context) -> Result<u8, CommandError> {
     let args = prompt_if_interactive(args)?;
@@ -176,7 +196,11 @@ fn template_files(
         Template::Histories => history_check_files(squall),
         Template::Reference => {
             let revision = squall.map(Revision::head_of).transpose()?;
-            Ok(repository_files(revision.as_ref().map(workflow::for_reference_node), options))
+            Ok(repository_files(
+                revision.as_ref().map(workflow::for_reference_node),
+                BUILT_IN,
+                options,
+            ))
         }
     }
 }
@@ -281,13 +305,16 @@ fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, Co
     Ok(text)
 }
 
-fn repository_files(workflow: Option<String>, options: &[OptionSpec]) -> Files {
+fn repository_files(workflow: Option<String>, usage: Usage, options: &[OptionSpec]) -> Files {
     let schema = serde_json::to_string_pretty(&squall_scenario::scenario_schema(options))
         .expect("a JSON value is serializable");
-    let mut files = vec![
-        file(SCENARIO, include_str!("init/scenario.toml")),
-        file("scenarios/scenario.schema.json", schema + "\n"),
-    ];
+    let scenario = include_str!("init/scenario.toml")
+        .replace("# SETUP\n", usage.setup)
+        .replace("COMMAND", usage.command)
+        .replace("FLAGS", usage.flags);
+
+    let mut files =
+        vec![file(SCENARIO, scenario), file("scenarios/scenario.schema.json", schema + "\n")];
     if let Some(text) = workflow {
         files.extend([file(WORKFLOW, text), known_failures_file()]);
     }
@@ -330,7 +357,7 @@ fn system_files(name: &str, [squall, kit]: &[String; 2], options: &[OptionSpec])
         .replace("SDK_SOURCE", kit)
         .replace("SOURCE", squall);
 
-    let mut files = repository_files(Some(workflow::for_adapter_crate()), options);
+    let mut files = repository_files(Some(workflow::for_adapter_crate()), ADAPTER, options);
     let one = "# Change this to 3 once your library can elect a leader.\nnodes = 1\n";
     files[0].1 = files[0].1.replace("nodes = 3\n", one);
 
@@ -352,7 +379,7 @@ fn application_files(
 ) -> Result<Files, CommandError> {
     let [squall, assert] = dependency_source(squall.or(own_checkout()), "assert")?;
 
-    let mut files = repository_files(Some(workflow::for_application_crate()), options);
+    let mut files = repository_files(Some(workflow::for_application_crate()), APPLICATION, options);
     files.push(file(
         "Cargo.toml",
         manifest.replace("SDK_SOURCE", &assert).replace("SOURCE", &squall),
@@ -400,7 +427,8 @@ fn go_files(
         text.replace("hashicorp-kv", &name).replace("seeds = 1\n", "seeds = 5\n")
     };
 
-    let mut files = repository_files(revision.as_ref().map(workflow::for_go_module), options);
+    let mut files =
+        repository_files(revision.as_ref().map(workflow::for_go_module), GO_MODULE, options);
     files.extend(sources.map(|(path, text)| file(path, adapt(text))));
     files.extend(sdk);
     Ok(files)

@@ -131,7 +131,7 @@ pub(super) fn for_adapter_crate() -> String {
         header: "# This workflow tests the system that this crate passes to `squall::main`.\n# Remove \
                  `--set cluster.nodes=1` from the sweeps once your library can elect a leader.\n",
         setup: include_str!("workflow/test-crate.yml"),
-        command: "cargo run --release -F cli --",
+        command: super::ADAPTER.command,
         subject: "swarm scenarios/*.toml --set cluster.nodes=1",
         ..Sweep::DEFAULT
     };
@@ -143,7 +143,7 @@ pub(super) fn for_application_crate() -> String {
         header: "# This workflow tests the system that examples/squall.rs passes to `squall::main`.\n",
         setup: include_str!("workflow/test-crate.yml"),
         variables: "CARGO_PROFILE_TEST_OPT_LEVEL=1 ",
-        command: "cargo run --profile test -F cli --example squall --",
+        command: super::APPLICATION.command,
         ..Sweep::DEFAULT
     };
     sweep.render()
