@@ -81,3 +81,19 @@ fn version_trace_and_plan_include_the_revision() {
     tmp.write("other.jsonl", trace.replacen(version, "0.1.0+somebody-else", 1));
     assert_eq!(tmp.run(&["replay", "other.jsonl"]).code, 0);
 }
+
+#[test]
+fn every_header_labels_the_built_in_node() {
+    let tmp = TestDir::empty("built-in-label");
+    tmp.write("s.toml", "about = 'Short.'\ncluster.nodes = 1\nlimits.duration = '400ms'");
+    for command in [
+        "run s.toml --seed 1 --trace t.jsonl",
+        "run s.toml --seed 1 --dry-run",
+        "replay t.jsonl",
+        "sweep s.toml --seeds 0..1",
+        "crash-test s.toml --seed 1 --operations 1",
+    ] {
+        let result = crate::sweep::run(&tmp, command);
+        assert!(format!("{result:?}").contains("(built-in"), "{command}: {result:?}");
+    }
+}

@@ -234,7 +234,7 @@ fn one_binary_tests_several_systems() {
     let arguments = ["run", "s.toml", "--seed", "1", "--sut", "raft-rs", "--trace", "t.jsonl"];
     let result = run(&tmp, "", &arguments);
     assert_eq!(result.code, 0, "{result:?}");
-    assert!(result.stderr.contains("  raft-rs 0.7.0\n"), "{result:?}");
+    assert!(result.stderr.contains("  raft-rs 0.7.0 (built-in node)\n"), "{result:?}");
     // The trace names its system, so any binary that includes that system can replay it.
     assert_eq!(run(&tmp, "", &["replay", "t.jsonl"]).code, 0);
     assert_eq!(tmp.run(&["replay", "t.jsonl"]).code, 0);

@@ -65,7 +65,8 @@ pub enum InjectionPoint {
 /// injection.
 #[must_use]
 pub fn reference_node() -> Sut {
-    Sut::new::<RaftNode>("raft-rs", "0.7.0", node_config)
+    // Every header and report shows the version. Nobody must mistake this node for their system.
+    Sut::new::<RaftNode>("raft-rs", "0.7.0 (built-in node)", node_config)
         .with_injected_bugs::<BuggyNode, _>(all().copied(), |injection, scenario| {
             inject(*injection, scenario)
         })

@@ -94,7 +94,7 @@ pub(crate) fn crash_test(args: &CrashTestArgs, context: &Context) -> Result<u8, 
     .map_err(|error| unsuitable_scenario(error, &args.scenario, seed.value, &overrides))?;
     if !args.output.quiet {
         let label = label("testing", Style::Plain, context.color.on_stderr());
-        output::eprint_line(&format!("{label}  {}", banner(&plan)));
+        output::eprint_line(&format!("{label}  {}", format::header(&banner(&plan), &sut)));
     }
 
     let extent = CrashTestOptions {

@@ -85,10 +85,11 @@ impl ReplayArgs {
     }
 
     /// Prints the opening status line, unless `--quiet` was given.
-    fn announce(&self, scenario: &str, seed: u64, more: &str, color: Color) {
+    fn announce(&self, run: &PlannedRun, more: &str, color: Color) {
         if !self.output.quiet {
             let label = output::label("replay", Style::Plain, color.on_stderr());
-            output::eprint_line(&format!("{label}  {scenario}  seed {seed}  {more}"));
+            let about = format!("{}  seed {}  {more}", run.plan.scenario.name, run.plan.seed);
+            output::eprint_line(&format!("{label}  {}", format::header(&about, &run.sut)));
         }
     }
 }
@@ -102,7 +103,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
 
     let mut recorded = traces::read(&path, context)?;
     let events = format::format_count(recorded.footer.events, "event", "events");
-    args.announce(&recorded.run.plan.scenario.name, recorded.run.plan.seed, &events, context.color);
+    args.announce(&recorded.run, &events, context.color);
 
     args.keep_data(&mut recorded.run, context)?;
     let result = args.debug(&recorded.run, context, || traces::compare(&recorded, context))?;
@@ -240,7 +241,7 @@ fn describe_build_change(recorded: &RecordedRun) -> String {
 /// Runs a case and prints the result. A failure produces exit code 100 even if the case expects it.
 fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, CommandError> {
     let (case, mut run) = find::load_case(path, context)?;
-    args.announce(&case.scenario.name, case.seed, &case.title, context.color);
+    args.announce(&run, &case.title, context.color);
 
     args.keep_data(&mut run, context)?;
     let (mut outcome, report) = args.debug(&run, context, || case::run(&case, &run, context))?;

@@ -299,9 +299,8 @@ fn banner(
     };
 
     let origin = if is_built_in { " (built in)" } else { "" };
-    let system = format!("{} {}", run.sut.name(), run.sut.version());
-    let about = format!("{}{origin}  seed {seed}  {system}", scenario.name);
-    let mut lines = vec![line("run", &format::wrap_after_label(&about))];
+    let about = format!("{}{origin}  seed {seed}", scenario.name);
+    let mut lines = vec![line("run", &format::header(&about, &run.sut))];
 
     if is_verbose {
         let size = format!(

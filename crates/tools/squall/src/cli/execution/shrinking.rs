@@ -140,7 +140,8 @@ pub(crate) fn shrink_and_save(
         let label = output::label("shrink", Style::Plain, context.color.on_stderr());
         let name = &failure.plan.scenario.name;
         let seed = failure.plan.seed;
-        output::eprint_line(&format!("{label}  {name}  seed {seed}  {}", failure.signature));
+        let about = format!("{name}  seed {seed}  {}", failure.signature);
+        output::eprint_line(&format!("{label}  {}", format::header(&about, &failure.sut)));
     }
 
     let mut shrunk = search(&failure, is_file.then_some(&path), budget, signals, quiet)?;

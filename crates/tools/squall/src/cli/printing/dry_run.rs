@@ -34,7 +34,8 @@ fn render_text(PlannedRun { sut, plan, .. }: &PlannedRun) -> String {
     let faults = format::format_count(plan.faults.len() as u64, "fault", "faults");
     let name = &plan.scenario.name;
     let seed = plan.seed;
-    let mut text = format!("    plan  {name}  seed {seed}  {faults} (dry run)");
+    let about = format!("{name}  seed {seed}  {faults} (dry run)");
+    let mut text = format!("    plan  {}", format::header(&about, sut));
 
     for line in format::format_sampled_settings(plan) {
         text.push_str(&format!("\n  {line}"));

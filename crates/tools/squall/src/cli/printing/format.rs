@@ -9,6 +9,11 @@ pub(crate) use squall_sweep::format::{
 };
 pub(crate) use squall_trace::text::shell_quote;
 
+/// Formats the header of a command, which always ends with the system that it tests.
+pub(crate) fn header(about: &str, sut: &crate::Sut) -> String {
+    wrap_after_label(&format!("{about}  {} {}", sut.name(), sut.version()))
+}
+
 /// Maximum number of characters shown of a key or value.
 const MAX_VALUE_SHOWN: usize = 16;
 
