@@ -509,7 +509,11 @@ impl Trial<'_> {
 
         for name in description.actions.tasks.keys() {
             if let Some(failure) = run.persistent_failure(name) {
-                self.note(format!("the task `{name}` did not succeed at any node: {failure}"));
+                let text = format!(
+                    "the task `{name}` did not succeed at any node, so it can't be tested; correct \
+                     or remove [tasks.{name}]: {failure}"
+                );
+                return Err(Problem::new(text, run));
             }
         }
         Ok(())

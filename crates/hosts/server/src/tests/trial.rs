@@ -156,10 +156,8 @@ fn broken_script_is_a_mistake() {
     );
     assert_rejected(&with("on-start", "unsael"), &["`on-start` failed", "unsael: not found"]);
     assert_rejected(&with("ready", "false"), &["[ready] keeps failing"]);
-    for key in ["tasks.compact", "check"] {
-        let server = tried(&with(key, "echo oops; false"));
-        assert!(server.notes().any(|note| note.contains("oops")), "{key}");
-    }
+    assert_rejected(&with("tasks.compact", "echo oops; false"), &["[tasks.compact]", "oops"]);
+    assert!(tried(&with("check", "echo oops; false")).notes().any(|note| note.contains("oops")));
 }
 
 #[test]
