@@ -95,7 +95,8 @@ impl ServerBugs {
         for release in RELEASES.iter().filter(|release| release.name().contains(&self.filter)) {
             let bin = release.install(sh)?;
             if let Some(version) = release.previous {
-                install_previous(sh, release.server, version, &bin)?;
+                let previous = Release { version, ..ETCD }.install(sh)?;
+                sh.copy_file(previous.join("etcd"), bin.join("etcd-previous"))?;
             }
             let _path = sh.push_env("PATH", format!("{}:{}", bin.display(), sh.var("PATH")?));
             let _directory = sh.push_dir(repo::scratch(sh, &release.name())?);
@@ -109,7 +110,13 @@ impl ServerBugs {
     /// Runs one seed after another until all bugs of a release are found, and returns their number.
     fn sweep(&self, sh: &Shell, squall: &Path, release: &Release) -> Result<usize> {
         let name = release.name();
-        let description = descriptions().join(format!("{}.toml", release.server));
+        let mut description = descriptions().join(format!("{}.toml", release.server));
+        if release.previous.is_some() {
+            let text =
+                sh.read_file(&description)?.replace("# previous-command", "previous-command");
+            description = format!("{}.toml", release.server).into();
+            sh.write_file(&description, text.replace("{here}", &descriptions().to_string_lossy()))?;
+        }
         sh.write_file("known-failures.toml", release.known_failures(sh)?)?;
 
         let mut missing = release.bugs.to_vec();
@@ -138,22 +145,6 @@ impl ServerBugs {
         }
         Ok(release.bugs.len() - missing.len())
     }
-}
-
-/// Installs a release of `server`, which is `nats` or `etcd`, as the previous one in `bin`.
-pub(crate) fn install_previous(
-    sh: &Shell,
-    server: &'static str,
-    version: &'static str,
-    bin: &Path,
-) -> Result<()> {
-    let (program, source) = match server {
-        "nats" => ("nats-server", Source::GoProgram("github.com/nats-io/nats-server/v2")),
-        _ => ("etcd", ETCD.source),
-    };
-
-    let installed = Release { server, version, source, ..ETCD }.install(sh)?;
-    Ok(sh.copy_file(installed.join(program), bin.join(format!("{program}-previous")))?)
 }
 
 fn descriptions() -> PathBuf {

@@ -8,7 +8,6 @@ use serde_json::Value;
 use xshell::{Shell, cmd};
 
 use crate::repo::{self, Unavailable};
-use crate::server_bugs;
 
 /// A server's description, a scenario with its flags, the seeds to sweep, and the known failures that
 /// must occur. Any failure that is not in the server's list is an error.
@@ -195,9 +194,6 @@ fn install(sh: &Shell, name: &str, prefix: &Path) -> Result<()> {
         "etcd" | "etcd-gateway" | "nats" => {
             repo::require(sh, "go")?;
             cmd!(sh, "go -C go build -o {bin} ./... github.com/nats-io/nats-server/v2").run()?;
-            let (server, previous) =
-                if name == "nats" { ("nats", "2.14.10") } else { ("etcd", "3.6.18") };
-            server_bugs::install_previous(sh, server, previous, &bin)?;
         }
         "raftexample" => {
             require_path("/usr/share/gocode/src/go.etcd.io/etcd/raft", "golang-etcd-server-dev")?;

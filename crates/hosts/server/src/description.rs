@@ -39,8 +39,6 @@ pub(crate) struct Description {
     pub(crate) start: Start,
     /// The commands of the previous release, if the description names one.
     pub(crate) previous_start: Option<Start>,
-    /// Whether the description names a previous release that is not installed.
-    pub(crate) is_previous_missing: bool,
     pub(crate) allows_rollback: bool,
     pub(crate) replacement: Option<Replacement>,
     pub(crate) roles: BTreeMap<RoleName, NodeRole>,

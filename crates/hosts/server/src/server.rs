@@ -242,13 +242,12 @@ impl Server {
             report.unsupported.retain(|feature, _| feature.item != "node.election-ticks");
         }
 
-        let turned_off = "its description turns these faults off";
+        let reason = "its description turns these faults off";
         let optional = [
-            ("faults.first-start", !self.description.allows_first_start_faults, turned_off),
-            ("faults.damage", !self.description.allows_damage, turned_off),
-            ("upgrades", self.description.is_previous_missing, "`previous-command` is not in PATH"),
+            ("faults.first-start", !self.description.allows_first_start_faults),
+            ("faults.damage", !self.description.allows_damage),
         ];
-        for (item, is_skipped, reason) in optional {
+        for (item, is_skipped) in optional {
             if is_skipped && !plan.scenario.swarm.is_empty() {
                 report.unsupported.insert(UnsupportedFeature { item: item.into(), reason }, 1);
             }

@@ -117,8 +117,7 @@ pub(super) struct DescriptionFile {
     /// helper, and must then execute its remaining arguments.
     pub(super) wrapper: Option<Vec<Text>>,
     /// The replacement for `command` that runs the previous release, from which some seeds upgrade.
-    /// A program without arguments gets those of `command`. If it is not in PATH, upgrades are
-    /// skipped.
+    /// A program without arguments gets those of `command`.
     pub(super) previous_command: Option<Vec<Text>>,
     /// Whether an upgraded node may go back to `previous-command`, which some seeds then do.
     #[schemars(with = "Option<bool>")]

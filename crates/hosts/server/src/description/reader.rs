@@ -145,7 +145,6 @@ impl Reader {
             text: text.to_owned(),
             directory: self.directory.clone(),
             start,
-            is_previous_missing: file.previous_command.is_some() && previous_start.is_none(),
             previous_start,
             allows_rollback: file.rollback.as_ref().is_some_and(|flag| *flag.get_ref()),
             replacement: file.replace.as_ref().map(|how| match how.get_ref() {
@@ -359,14 +358,9 @@ impl Reader {
     fn previous_start(&mut self, file: &DescriptionFile, current: &CommandLine) -> Option<Start> {
         let words = file.previous_command.as_ref()?;
 
-        // Everything else can be tested without a second release, and the result says so.
-        let name = words.first().map(|name| name.0.get_ref());
-        let bare_name = name.filter(|name| !name.is_empty() && !name.contains(['/', '{', ' ']));
-        if bare_name.is_some_and(|name| find_program(&user_path(), Path::new(name)).is_none()) {
-            return None;
-        }
-
-        let mut command = self.command(words, &NODE_PLACEHOLDERS, Extras::Settings);
+        let advice = "; to turn upgrades off, remove `previous-command`";
+        let mut command =
+            self.command_with_advice(words, &NODE_PLACEHOLDERS, Extras::Settings, advice);
         if command.arguments.is_empty() {
             command.arguments.clone_from(&current.arguments);
         }
@@ -435,6 +429,17 @@ impl Reader {
         placeholders: &[Placeholder],
         extras: Extras,
     ) -> CommandLine {
+        self.command_with_advice(words, placeholders, extras, "")
+    }
+
+    /// Reads a command, and appends `advice` to the error for a missing program.
+    fn command_with_advice(
+        &mut self,
+        words: &[Text],
+        placeholders: &[Placeholder],
+        extras: Extras,
+        advice: &str,
+    ) -> CommandLine {
         let Some((name, arguments)) = words.split_first() else {
             self.error("S024", WHOLE_FILE, "a command is empty", "");
             return CommandLine::default();
@@ -453,7 +458,7 @@ impl Reader {
 
         // An invalid name has already been reported, and has expanded to nothing.
         if program.is_none() && self.errors.len() == errors {
-            let message = format!("cannot find the program `{}`", name.0.get_ref());
+            let message = format!("cannot find the program `{}`{advice}", name.0.get_ref());
             let label = if expanded.contains(' ') {
                 "each argument must be a separate string"
             } else {

@@ -85,14 +85,12 @@ fn release_that_discards_the_data_of_the_previous_one_fails() {
 }
 
 #[test]
-fn previous_release_that_is_not_installed_is_reported() {
-    let with =
-        |program| load(&format!("previous-command = ['{program}']\n{}", description(&["rename"])));
-    let faults = "swarm = [{ pause = { every = '50ms', for = '1ms', target = 'any' } }]";
-
-    let run = run(&with("no-such-release").unwrap(), 1, faults, &[]);
-    assert!(run.report.unsupported.keys().any(|feature| feature.item == "upgrades"));
-    assert!(with("./no-such-release").unwrap_err().to_string().contains("cannot find"));
+fn previous_release_that_is_not_installed_is_an_error() {
+    for program in ["no-such-release", "./no-such-release"] {
+        let text = format!("previous-command = ['{program}']\n{}", description(&["rename"]));
+        let error = load(&text).unwrap_err().to_string();
+        assert!(error.contains(&format!("`{program}`; to turn upgrades off")), "{error}");
+    }
 }
 
 #[test]
