@@ -18,6 +18,7 @@ fn help_is_short_and_lists_exit_codes() {
     let run = tmp.run(&["run", "--help"]);
     assert!(run.stdout.lines().count() <= 60, "{}", run.stdout);
     assert!(!run.stdout.contains("timeout"));
+    assert_eq!(tmp.run(&["help", "run"]).stdout, run.stdout);
 }
 
 #[test]

@@ -57,7 +57,7 @@ use sweep::{MergeArgs, PlanArgs, SweepArgs, SweepStatusArgs};
 #[derive(Debug, Parser)]
 #[command(name = "squall", version = crate::VERSION, long_version = crate::cli::BUILD)]
 #[command(help_template = help_template(), after_help = exit::exit_codes_help())]
-#[command(propagate_version = false, disable_help_subcommand = true)]
+#[command(propagate_version = false)]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
