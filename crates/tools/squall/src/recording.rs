@@ -219,7 +219,9 @@ pub(crate) fn differing_parts(lines: [&str; 2]) -> [String; 2] {
 
 /// Creates an empty file. A link at `path` is replaced, because it may have come in an archive.
 pub(crate) fn create_file(path: &std::path::Path) -> io::Result<std::fs::File> {
-    let _ = std::fs::remove_file(path);
+    if path.is_symlink() || path.is_file() {
+        std::fs::remove_file(path)?;
+    }
     std::fs::File::create(path)
 }
 
