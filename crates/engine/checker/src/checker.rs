@@ -133,7 +133,7 @@ impl Checker {
     fn adopt(&mut self, contract: &SystemContract) {
         self.has_late_events = contract.variations.contains(&RaftVariation::LateEvents);
         self.spec = Specification::new(contract);
-        self.formation = contract.has_operator.then(Formation::default);
+        self.formation = contract.is_supervised.then(Formation::default);
     }
 
     /// Returns the readiness of the nodes, if they are servers with an operator.

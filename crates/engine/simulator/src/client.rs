@@ -268,7 +268,7 @@ impl Client {
             _ if self.is_reading_replicas() => now,
             _ if !self.has_required_ops() => return,
             _ if self.last_failure.is_some() => now + Timeouts::of(world).backoff,
-            Phase::DurabilityCheck if world.has_operator() => now + BACKOFF,
+            Phase::DurabilityCheck if world.contract().is_expensive => now + BACKOFF,
             Phase::DurabilityCheck => now + Timeouts::of(world).backoff,
             _ => now,
         };
@@ -885,7 +885,8 @@ impl Timeouts {
         let turns = world.nodes().max(MIN_TURNS);
         let waited = world.now().saturating_sub(world.phases.progress_at);
         let attempt = least.max(waited / turns);
-        let growing = if world.has_operator() { waited / turns } else { waited / turns / turns };
+        let growing =
+            if world.contract().is_expensive { waited / turns } else { waited / turns / turns };
         let backoff = world.backoff().max(growing);
 
         Timeouts {

@@ -101,7 +101,7 @@ impl Cluster {
     /// Returns the node that a fault for the leader should hit. Among servers that don't log their
     /// roles, that is the one with the most [traffic].
     pub(crate) fn presumed_leader(&self, world: &World<'_>) -> Option<NodeId> {
-        if self.reports_roles() || self.operator.is_none() {
+        if self.reports_roles() || !world.contract().is_opaque {
             return self.leader();
         }
 

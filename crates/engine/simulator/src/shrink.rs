@@ -51,7 +51,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario, is_same_failure};
 use squall_system::{Digest, Nanos};
-use squall_trace::{CheckId, Event, EventKind};
+use squall_trace::{CheckId, Event, EventKind, SystemContract};
 
 use crate::RunReport;
 use constraints::{ShrinkConstraints, could_stall_correct_system, is_stall};
@@ -169,7 +169,7 @@ pub fn shrink(
         timing_notes = sensitivity::ranges(&mut search);
     }
 
-    if search.is_server && restriction.is_none() {
+    if search.contract.is_expensive && restriction.is_none() {
         search.reset_unused_options();
     }
 
@@ -387,8 +387,7 @@ struct Search<'a> {
     on_progress: &'a mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
     constraints: ShrinkConstraints,
     original: Scenario,
-    /// Whether the system is a server, whose runs are expensive.
-    is_server: bool,
+    contract: SystemContract,
     /// The facts about a server's original run, until its slices have been tried.
     failed_run: Option<FailedRun>,
     best: Reproduction,
@@ -430,16 +429,16 @@ impl<'a> Search<'a> {
 
         let mut runs = 0;
         let mut events = 0;
-        let mut is_server = false;
+        let mut contract = SystemContract::default();
         let mut failed_run = None;
         let mut reproduce = |candidate: ShrinkCandidate| {
             let plan = crate::build_plan(&candidate.scenario, candidate.seed);
             let mut trace = Vec::new();
             let report = run(&plan, &mut |event| {
-                if let EventKind::Contract { contract } = &event.kind {
-                    is_server = contract.has_operator;
+                if let EventKind::Contract { contract: recorded } = &event.kind {
+                    contract = SystemContract::clone(recorded);
                 }
-                if is_server {
+                if contract.is_expensive {
                     trace.push(event.clone());
                 }
             });
@@ -465,7 +464,7 @@ impl<'a> Search<'a> {
             on_progress,
             constraints,
             original: best.candidate.scenario.clone(),
-            is_server,
+            contract,
             failed_run,
             reliability: None,
             pass: "initial run",
@@ -618,7 +617,8 @@ impl<'a> Search<'a> {
         // Most passing candidates would run far longer than the failure takes.
         let limits = &mut plan.scenario.limits;
         let events = self.best.size.events;
-        let headroom_max = if self.is_server { events / 2 } else { MAX_HEADROOM_EVENTS };
+        let headroom_max =
+            if self.contract.is_expensive { events / 2 } else { MAX_HEADROOM_EVENTS };
         let headroom = weight_max.saturating_sub(self.best.size.weight()).min(headroom_max);
         limits.events_max = limits.events_max.min(events + headroom.max(events / 8) + EXTRA_EVENTS);
         let whole_run_max = limits.events_max;
@@ -627,7 +627,7 @@ impl<'a> Search<'a> {
 
         // In a long run of a library, the linearizability search can take longer than the simulation.
         let skips_search = events > LONG_RUN_EVENTS
-            && !self.is_server
+            && !self.contract.is_expensive
             && CheckId::of_signature(&self.best.signature) != Some(CheckId::Linearizable);
         if skips_search {
             limits.check_max = 1;

@@ -21,8 +21,8 @@ use squall_scenario::{DiskOptions, Plan, Scenario, TriggerCondition};
 use squall_system::diagnostics::{DiagnosticsContext, Turn, format_truncated};
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
-    ClientId, Effect, EffectKind, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
-    Output, RaftEvent, RaftEventKind, ReadPath, Reply, Request, RequestId,
+    ClientId, Contract, Effect, EffectKind, Input, MessageKind, MessageSummary, Nanos, NodeId,
+    NodeSet, Output, RaftEvent, RaftEventKind, ReadPath, Reply, Request, RequestId,
 };
 use squall_trace::text::format_time;
 use squall_trace::{
@@ -206,13 +206,13 @@ impl<'a> World<'a> {
     }
 
     /// Records the assumptions that the checks may make, and starts the fault phase.
-    pub(crate) fn begin(&mut self, has_operator: bool) {
+    pub(crate) fn begin(&mut self, is_supervised: bool) {
         let scenario = self.scenario();
         let disk @ DiskOptions { write, sync, sector_bytes, survive, tear, .. } = scenario.disk;
         let contract = Box::new(SystemContract {
             cpu_bandwidth: scenario.cluster.cpu_bandwidth,
             disk_errors: disk != DiskOptions::fault_free(write, sync, sector_bytes, survive, tear),
-            has_operator,
+            is_supervised,
             ..SystemContract::new(&self.effective_plan.contract, &scenario.node)
         });
         self.record(Event::NO_CAUSE, EventKind::Contract { contract });
@@ -224,15 +224,21 @@ impl<'a> World<'a> {
         self.enter(Phase::Faults);
     }
 
-    /// Returns whether the nodes are servers with an [operator](crate::operator).
-    pub(crate) fn has_operator(&self) -> bool {
+    #[inline]
+    pub(crate) fn contract(&self) -> &Contract {
+        &self.effective_plan.contract
+    }
+
+    /// Returns whether an [operator](crate::operator) forms the cluster, and upgrades and replaces
+    /// its nodes.
+    pub(crate) fn is_supervised(&self) -> bool {
         self.checker().formation().is_some()
     }
 
     /// Returns whether the run has no clients, so that it only tests crashes, readiness and the
     /// operator's programs.
     fn tests_only_the_operator(&self) -> bool {
-        self.has_operator() && self.scenario().cluster.clients == 0
+        self.is_supervised() && self.scenario().cluster.clients == 0
     }
 
     /// Returns the nodes that faults must spare, because they have never been ready.
@@ -245,10 +251,10 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Returns the delay before a rejected attempt is retried. A server's requests are expensive, so
-    /// its clients wait for a part of its election timeout.
+    /// Returns the delay before a rejected attempt is retried. If requests are expensive,
+    /// clients wait for a part of the election timeout.
     pub(crate) fn backoff(&self) -> Nanos {
-        match self.has_operator() {
+        match self.contract().is_expensive {
             true => BACKOFF.max(self.effective_plan.election_timeout() / BACKOFFS_PER_TIMEOUT),
             false => BACKOFF,
         }

@@ -681,8 +681,12 @@ fields! {
         cpu_bandwidth: Option<u64> = MaybeNumber,
         /// Whether disks can fail outside of `disk` faults.
         disk_errors: bool = Flag,
-        /// Whether the nodes are server binaries, and the run has an operator's machine.
-        has_operator: bool = DeclaredFlag("operator"),
+        /// Whether an operator's machine forms the cluster, and decides when a node is ready.
+        is_supervised: bool = DeclaredFlag("operator"),
+        /// Whether requests and runs take much real time.
+        is_expensive: bool = DeclaredFlag("expensive"),
+        /// Whether the nodes reveal nothing about their messages and logs.
+        is_opaque: bool = DeclaredFlag("opaque"),
     }
 }
 
@@ -703,6 +707,8 @@ impl SystemContract {
                 .election_timeout
                 .effective_value(requested.election_timeout()),
             tick: requested.tick,
+            is_expensive: contract.is_expensive,
+            is_opaque: contract.is_opaque,
             ..SystemContract::default()
         }
     }

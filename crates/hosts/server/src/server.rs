@@ -87,6 +87,12 @@ impl Server {
             restart: RestartContract::Durable,
             crash_model: if strict_names { CrashModel::Posix } else { CrashModel::Ext4 },
             allows_rejoining: false,
+            // A description has no request that takes a node's vote away.
+            allows_demotion: false,
+            needs_synchronized_clocks: true,
+            is_expensive: true,
+            is_opaque: true,
+            has_page_cache: true,
             min_voters: description.min_nodes,
             needs_restart_after_disk_error: description.needs_restart_after_disk_error,
             capabilities,

@@ -15,10 +15,10 @@ use squall_kit::replicated_state::ReplicatedState;
 use squall_kit::state_machine::StateMachineFactory;
 use squall_system::{
     AdminRequest, BootContext, Capabilities, ConfChange, ConfTransition, ConfigOverrides, Contract,
-    DecodeError, DiskFailure, Effect, EntryFingerprint, FilePrefixes, Halt, HaltReason, Input, Key,
-    LinkContract, MemoryUsage, MessageSummary, ModelSupport, Nanos, NodeId, NodeSet, NodeStatus,
-    Op, Output, RaftEvent, RaftEventKinds, RaftStatus, Random, ReadMode, ReadPath, Refusal, Reply,
-    Request, RequestId, Response, RestartContract, Role, StartMode, System, Timer, Value,
+    DecodeError, DiskFailure, Effect, EntryFingerprint, Halt, HaltReason, Input, Key, LinkContract,
+    MemoryUsage, MessageSummary, ModelSupport, Nanos, NodeId, NodeSet, NodeStatus, Op, Output,
+    RaftEvent, RaftEventKinds, RaftStatus, Random, ReadMode, ReadPath, Refusal, Reply, Request,
+    RequestId, Response, RestartContract, Role, StartMode, System, Timer, Value,
 };
 
 use crate::chunked_snapshot::{BACKGROUND_TOKEN_BIT, ChunkedSnapshots};
@@ -136,12 +136,6 @@ impl System for RaftNode {
             link: LinkContract::DATAGRAMS,
             restart: RestartContract::Durable,
             raft_events: RaftEventKinds::ALL,
-            stops_on_disk_error: false,
-            needs_restart_after_disk_error: false,
-            allows_rejoining: true,
-            min_voters: 1,
-            crash_model: squall_system::CrashModel::Minimal,
-            files: FilePrefixes::DEFAULT,
             overrides: &[ConfigOverrides::MEMBERS_KEY],
             settings: Config::SUPPORT,
             segment_entries_max: config.segment_entries_max(),
@@ -164,6 +158,7 @@ impl System for RaftNode {
                 // hangs, but may stop applying entries.
                 tolerates_degraded_nodes: !config.async_persist,
             },
+            ..Contract::MINIMAL
         }
     }
 

@@ -40,6 +40,19 @@ pub struct Contract {
     pub needs_restart_after_disk_error: bool,
     /// Whether a node that was removed from the cluster can be added again, with its old disk.
     pub allows_rejoining: bool,
+    /// Whether a `membership` fault may turn a voter into a learner, if learners are supported.
+    pub allows_demotion: bool,
+    /// Whether the system may be stuck until NTP has corrected a clock that is behind the others.
+    pub needs_synchronized_clocks: bool,
+    /// Whether requests and runs take much real time. Clients then retry less often, liveness probes
+    /// are postponed, and the shrinker tries fewer and shorter runs.
+    pub is_expensive: bool,
+    /// Whether the nodes reveal nothing about their messages and logs. The simulator then infers the
+    /// leader and the progress of followers from packets and syncs, and reads from damaged replicas.
+    pub is_opaque: bool,
+    /// Whether nodes read their files through a page cache. Bit rot then only counts from the moment
+    /// at which a restarted node reads the damaged bytes.
+    pub has_page_cache: bool,
     /// The requests and guarantees that the system supports.
     pub capabilities: Capabilities,
     /// The kinds of [`crate::RaftEvent`] that the system reports every time they occur.
@@ -232,6 +245,11 @@ impl Contract {
         stops_on_disk_error: false,
         needs_restart_after_disk_error: false,
         allows_rejoining: true,
+        allows_demotion: true,
+        needs_synchronized_clocks: false,
+        is_expensive: false,
+        is_opaque: false,
+        has_page_cache: false,
         capabilities: Capabilities::NONE,
         raft_events: RaftEventKinds::NONE,
         min_voters: 1,

@@ -243,7 +243,7 @@ impl SimNode {
     fn end_turn(&mut self, world: &mut World<'_>) {
         world.end_turn(self.cause);
         self.storage.notice_errors(world.now());
-        if world.has_operator() {
+        if world.contract().has_page_cache {
             self.storage.record_reads(world, self.incarnation);
         }
 

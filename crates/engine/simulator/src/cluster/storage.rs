@@ -139,7 +139,7 @@ impl Storage {
         self.record_write_back(world, seq);
 
         if let Some(write) = world.last_write
-            && world.has_operator()
+            && world.contract().is_opaque
             && effect.is_sync()
         {
             self.troubles.record_sync(write);
@@ -182,7 +182,7 @@ impl Storage {
     pub(super) fn record_faults(&mut self, world: &mut World<'_>, number: FaultId, cause: u64) {
         let injected = self.disk_mut().take_injected_faults();
         for InjectedDiskFault { kind: what, fault, path, bytes } in injected {
-            let is_tracked = what == DiskFault::BitRot && world.has_operator();
+            let is_tracked = what == DiskFault::BitRot && world.contract().has_page_cache;
             if what.destroys_durable_data() && !is_tracked {
                 self.troubles.record_untracked_damage(world.now());
             }

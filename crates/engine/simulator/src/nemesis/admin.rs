@@ -449,8 +449,9 @@ impl Inject for Transfer {
 
 impl Inject for Membership {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        // A server's description has no request that takes a node's vote away.
-        if self.change.kind == MemberChangeKind::Demote && injector.world.has_operator() {
+        if self.change.kind == MemberChangeKind::Demote
+            && !injector.world.contract().allows_demotion
+        {
             return Err(MissReason::NoChange);
         }
 

@@ -139,7 +139,7 @@ impl Injector<'_, '_> {
             DiskFaultKind::BitRot => {
                 self.cluster[id].disk_mut().flip_bits(stream, fault.count, files);
                 self.cluster[id].record_disk_faults(self.world, number);
-                if self.world.has_operator() {
+                if self.world.contract().has_page_cache {
                     let damage =
                         Damage { fault: number, incarnation: self.cluster[id].incarnation };
                     self.cluster[id].storage.add_damage(damage);
@@ -174,7 +174,7 @@ impl Injector<'_, '_> {
         self.cluster[id].wipe(unnoticed);
         self.cluster[id].record_disk_faults(self.world, number);
 
-        if self.world.has_operator() && !unnoticed {
+        if self.world.is_supervised() && !unnoticed {
             self.plan_replacement(id);
         }
     }

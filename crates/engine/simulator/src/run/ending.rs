@@ -102,7 +102,7 @@ impl Simulator<'_> {
     fn unmet_goal(&mut self) -> Option<Violation> {
         let operations = self.clients.iter().find_map(Client::unfinished_operation);
         match self.world.phases.phase() {
-            _ if self.world.has_operator() => self.unmet_server_goal(operations),
+            _ if self.world.is_supervised() => self.unmet_server_goal(operations),
             Phase::Probe => {
                 let healed = self.world.phases.healed;
                 let leader = self.cluster.leader_of(healed);

@@ -168,7 +168,7 @@ impl Simulator<'_> {
 
         // The other half of the patience is for a cluster that only recovers without its load.
         let limit = self.next_suspicious_outage().saturating_add(self.patience() / 2);
-        self.world.has_operator() && !is_unpredictable && outage.duration < limit
+        self.world.contract().is_expensive && !is_unpredictable && outage.duration < limit
     }
 
     /// Ends the postponement of a probe, and returns its outage unless that is over.
@@ -318,7 +318,7 @@ impl Simulator<'_> {
     /// Raft needs no synchronized clocks, but a server's certificates and tokens do, and NTP
     /// eventually corrects a clock that has jumped.
     pub(super) fn synchronize_clocks(&mut self) -> bool {
-        if !self.world.has_operator() {
+        if !self.world.contract().needs_synchronized_clocks {
             return false;
         }
 
@@ -555,7 +555,7 @@ impl Simulator<'_> {
 
         let damaged = self.cluster.ids(SimNode::may_have_lost_data).intersection(self.members());
         // The operator has switched these servers off, and reports it if they are not replaced.
-        let retired = self.cluster.ids(|node| node.is_destroyed && self.world.has_operator());
+        let retired = self.cluster.ids(|node| node.is_destroyed && self.world.is_supervised());
         let damaged = damaged.difference(retired);
         if !damaged.is_empty() {
             let detail = format!("{damaged} may have lost durable data, and need not recover");

@@ -231,7 +231,7 @@ impl Simulator<'_> {
     fn start_round(&mut self) {
         // A server with damaged files need not respond, but must not return wrong data.
         let damaged = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data());
-        let damaged = if self.world.has_operator() { damaged } else { NodeSet::EMPTY };
+        let damaged = if self.world.contract().is_opaque { damaged } else { NodeSet::EMPTY };
         let damaged = damaged.intersection(self.members()).intersection(self.world.serving);
         let replicas = self.replicas().union(damaged);
 
@@ -307,7 +307,7 @@ impl Simulator<'_> {
 
     fn pause_between_rounds(&self) -> Nanos {
         let waited = self.world.now().saturating_sub(self.world.phases.progress_at);
-        let growing = if self.world.has_operator() { waited / PAUSES_PER_WAIT } else { 0 };
+        let growing = if self.world.contract().is_expensive { waited / PAUSES_PER_WAIT } else { 0 };
         self.longest_election_timeout().max(growing)
     }
 }

@@ -40,7 +40,7 @@ pub(super) fn simplify(search: &mut Search<'_>) {
 
     // Fixed latencies make the trace of a library easier to follow. For a server, they would only be
     // three more keys.
-    if search.is_server {
+    if search.contract.is_opaque {
         return;
     }
 

@@ -312,7 +312,7 @@ impl SimNode {
         self.storage.notice_errors(world.now());
         let troubles = &self.storage.troubles;
         let stops_on_disk_error = world.effective_plan.contract.stops_on_disk_error;
-        let is_server = world.has_operator();
+        let is_server = world.is_supervised();
 
         if troubles.is_disk_error_exit(halt, world.now(), stops_on_disk_error, is_server) {
             Some(Exemption::DiskErrorExit)
@@ -331,7 +331,7 @@ impl SimNode {
         let is_runaway = matches!(reason, HaltReason::Hung | HaltReason::OutOfMemory);
         // The power failure at the end of a run is not counted among the faults.
         let is_provoked = world.counters_mut().faults > 0 || self.incarnation > 1;
-        world.has_operator() && is_runaway && !is_provoked
+        world.is_supervised() && is_runaway && !is_provoked
     }
 
     /// Returns whether a panic reports a disk error that the process has received, and the system's
