@@ -25,6 +25,7 @@ use squall_trace::{
 use crate::committed::Committed;
 use crate::configuration::{Configuration, InitialMembers};
 use crate::exercised::ExercisedChecks;
+use crate::exit::ExitContext;
 use crate::formation::Formation;
 use crate::invariants::admin_responses::AdminAnswers;
 use crate::invariants::commit_monotonic::CommitMonotonic;
@@ -148,6 +149,12 @@ impl Checker {
         self.sut.not_ready(node)
     }
 
+    /// Returns the requests that may justify an exit of `node`.
+    #[must_use]
+    pub fn exit_context(&self, node: NodeId) -> ExitContext {
+        self.sut.context(node, self.membership())
+    }
+
     /// Returns the committed membership of the cluster.
     #[inline]
     #[must_use]
@@ -236,7 +243,8 @@ impl Checker {
                 if *reason == HaltReason::Removed {
                     self.removed.insert(*node);
                 }
-                self.sut.check_halt(seq, *node, *reason, detail, &mut self.violation_log);
+                let context = self.exit_context(*node);
+                self.sut.check_halt(seq, *node, *reason, detail, context, &mut self.violation_log);
             }
             EventKind::DiskFault { node, what, .. } => self.observe_disk_fault(*node, *what),
             EventKind::Panic { node, panic } => {

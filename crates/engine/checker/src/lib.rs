@@ -7,6 +7,7 @@
 //! * [`Checker`] rebuilds each node's log, term and role from the events, and evaluates the
 //!   invariants as each event arrives. When the run ends, it checks durability and linearizability
 //!   and returns a [`Verdict`](squall_trace::Verdict). [`checks`] lists all checks.
+//! * [`exit`] decides whether a process may exit.
 //! * [`liveness`] measures the outages that clients observe, and the time to recover.
 //! * [`resources`] finds needless use of the network and the disk.
 //! * [`ExercisedChecks`] records which checks had anything to examine, so that a check that passed
@@ -45,6 +46,7 @@ mod committed;
 mod configuration;
 pub mod coverage;
 pub mod exercised;
+pub mod exit;
 mod formation;
 mod index_table;
 mod invariants;

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use squall_checker::exit::ExitFacts;
 use squall_environment::{KeyedRng, RngStream, StreamKey};
 use squall_system::{Digest, NodeId};
 use squall_trace::EventKind;
@@ -37,6 +38,8 @@ pub(crate) struct Instrumentation {
 #[derive(Default)]
 struct State {
     events: Vec<EventKind>,
+    /// The latest exit of each server, until its node halts.
+    exits: BTreeMap<NodeId, (ExitFacts, EventKind)>,
     /// The coverage points that have been recorded at least once.
     evaluated: BTreeSet<&'static str>,
     /// The random stream of each fault point on each node, or `None` if the point is disabled.
@@ -90,6 +93,14 @@ impl Instrumentation {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_exit(&self, node: NodeId, facts: ExitFacts, event: EventKind) {
+        self.state().exits.insert(node, (facts, event));
+    }
+
+    pub(crate) fn take_exit(&self, node: NodeId) -> Option<(ExitFacts, EventKind)> {
+        self.state().exits.remove(&node)
     }
 
     pub(crate) fn push(&self, event: EventKind) {

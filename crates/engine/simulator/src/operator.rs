@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use squall_checker::exit::ExitFacts;
 use squall_scenario::RoleName;
 use squall_system::{FileTree, Nanos, NodeId, NodeSet, Random};
 use squall_trace::{EventKind, FaultId};
@@ -131,5 +132,11 @@ impl Reporter {
     /// Queues an event.
     pub fn report(&self, event: EventKind) {
         self.0.push(event);
+    }
+
+    /// Supplies the evidence for the halt that `node` is about to perform, and the
+    /// [`EventKind::ProgramExit`] to record unless the exit turns out to have been requested.
+    pub fn explain_halt(&self, node: NodeId, facts: ExitFacts, event: EventKind) {
+        self.0.set_exit(node, facts, event);
     }
 }

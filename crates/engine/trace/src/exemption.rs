@@ -68,9 +68,9 @@ exemptions! {
     /// A node that has not exited 5 s after it was asked to stop is killed, as by a service manager.
     /// It must recover as from any other crash.
     SlowStop = "slow-stop",
-    /// A server that exits or panics before it has joined the cluster is started again, because many
-    /// give up if they can't reach their peers. It must become ready in the end. A fatal signal or a
-    /// runtime error is never excused.
+    /// A server that exits before it has joined the cluster is started again, because many give up
+    /// if they can't reach their peers. It must become ready in the end. A panic or an abort must
+    /// be listed in `expected-exits`. A memory fault or a runtime error is never excused.
     JoinRetry = "join-retry",
     /// A response has an unknown outcome if it has a status of 2xx but matches no pattern, or if it
     /// contains a word such as "error" or "timeout" that no response of its kind had in the trial.

@@ -94,6 +94,7 @@ impl Server {
             is_opaque: true,
             has_page_cache: true,
             min_voters: description.min_nodes,
+            stops_on_disk_error: true,
             needs_restart_after_disk_error: description.needs_restart_after_disk_error,
             capabilities,
             overrides: match (&description.previous_start, &description.start.recover) {

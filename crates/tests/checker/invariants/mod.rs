@@ -366,6 +366,34 @@ fn halt_needs_an_event_that_supports_its_reason() {
 }
 
 #[test]
+fn added_node_and_node_of_a_role_may_not_leave_unasked() {
+    use squall_system::{AdminRequest, ConfChange, ConfTransition};
+
+    let halt = EventKind::Halt { node: 9, reason: HaltReason::Removed, detail: "".into() };
+    Run::new().event(halt.clone()).assert_ok();
+
+    let id = squall_history::OpId { client: 0, number: 1 };
+    let changes = vec![ConfChange::AddVoter(9)];
+    let admin = Box::new(AdminRequest::Reconfigure { changes, transition: ConfTransition::Auto });
+    let mut checker = squall_checker::Checker::default();
+    for (kind, may_leave) in
+        [(EventKind::AdminInvoke { id, admin }, true), (EventKind::AdminDone { id }, false)]
+    {
+        checker.observe(&squall_trace::Event { seq: 0, at: 0, cause: 0, kind });
+        assert_eq!(checker.exit_context(9).may_leave, may_leave);
+    }
+
+    let launch = EventKind::Launch {
+        node: 9,
+        role: "proxy".into(),
+        release: "".into(),
+        command: Default::default(),
+        environment: Default::default(),
+    };
+    Run::new().event(launch).event(halt).assert_violation("sut/halt#removed");
+}
+
+#[test]
 fn run_without_successful_operation_is_unknown() {
     let verdict = Run::new().checker.finish(&History::default(), SearchLimits::new(1000));
     assert_eq!(verdict.name(), "unknown");

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use squall_system::{AdminRequest, ConfChange, HaltReason, NodeId, NodeSet};
 use squall_trace::{EventKind, Excuse, Exemption, FaultDetail, FaultKind, PanicInfo, Violation};
 
+use crate::exit::{ExitContext, ExitFacts, Judgment, judge};
 use crate::liveness::Liveness;
+use crate::membership::Membership;
 use crate::violation_log::ViolationLog;
 
 invariant! {
@@ -45,18 +47,18 @@ pub(crate) fn report_assertion(
     findings.add(found.with_events(&[(node, seq)]));
 }
 
-/// Checks node halts.
-///
-/// The reason that a node gives is only accepted if an earlier event supports it. Otherwise, nodes
-/// could exit at will, and the resulting loss of the quorum would waive the liveness checks.
+/// Tracks the requests that let a node halt, and reports the halts that are not acceptable.
 #[derive(Debug, Default)]
 pub(crate) struct HaltCheck {
     /// The nodes whose next halt an exemption excuses.
     excused: NodeSet,
     /// The nodes that a fault may have asked to stop.
     asked_to_stop: NodeSet,
-    /// The initial members whose removal has never been requested.
-    permanent_members: NodeSet,
+    /// The nodes whose removal has been requested, or that a forced membership has left out.
+    asked_to_leave: NodeSet,
+    initial_members: NodeSet,
+    /// The nodes of roles, which are never members and so can't be removed.
+    role_nodes: NodeSet,
     /// The latest exit of each server since its node started.
     exits: BTreeMap<NodeId, Exit>,
 }
@@ -70,7 +72,7 @@ struct Exit {
 
 impl HaltCheck {
     pub(crate) fn new(members: NodeSet) -> Self {
-        HaltCheck { permanent_members: members, ..HaltCheck::default() }
+        HaltCheck { initial_members: members, ..HaltCheck::default() }
     }
 
     /// Records the reasons to halt that an event gives to nodes.
@@ -80,6 +82,9 @@ impl HaltCheck {
             EventKind::FaultStart { kind, detail, .. } => self.on_fault_start(*kind, detail),
             EventKind::AdminInvoke { admin, .. } => self.on_admin_request(admin),
             EventKind::Exempt { excuse } => self.on_excuse(excuse),
+            EventKind::Launch { node, role, .. } if !role.is_empty() => {
+                self.role_nodes.insert(*node)
+            }
             EventKind::Start { node, .. } => {
                 self.exits.remove(node);
                 self.excused.remove(*node);
@@ -106,7 +111,8 @@ impl HaltCheck {
         }
 
         if let Some(forced) = detail.forced_members() {
-            self.permanent_members = self.permanent_members.intersection(forced);
+            let others = NodeSet::first_n(NodeSet::MAX).difference(forced);
+            self.asked_to_leave = self.asked_to_leave.union(others);
         }
     }
 
@@ -114,7 +120,7 @@ impl HaltCheck {
         let AdminRequest::Reconfigure { changes, .. } = request else { return };
         for change in changes {
             if let ConfChange::Remove(node) = change {
-                self.permanent_members.remove(*node);
+                self.asked_to_leave.insert(*node);
             }
         }
     }
@@ -128,21 +134,40 @@ impl HaltCheck {
         Violation::new(Liveness::NotReady, message).with_location(summary)
     }
 
-    /// Reports a halt as a violation, unless the node was asked to stop, was removed from the
-    /// cluster, or has been excused.
+    /// Returns the requests that may justify an exit of `node`.
+    pub(crate) fn context(&self, node: NodeId, membership: Membership) -> ExitContext {
+        let is_role = self.role_nodes.contains(node);
+        let was_spare = !is_role && !self.initial_members.contains(node);
+        let is_member = membership.voters.union(membership.learners).contains(node);
+        ExitContext {
+            may_stop: self.asked_to_stop.contains(node),
+            may_leave: !is_role && self.asked_to_leave.contains(node) || was_spare && !is_member,
+            was_spare,
+            ..ExitContext::default()
+        }
+    }
+
+    /// Reports a halt as a violation, unless it has been excused or the `context` justifies it.
     pub(crate) fn check_halt(
         &self,
         seq: u64,
         node: NodeId,
         reason: HaltReason,
         detail: &str,
+        context: ExitContext,
         findings: &mut ViolationLog,
     ) {
+        let exit = ExitFacts { reason, names_disk_error: false, process: None };
+        if self.excused.contains(node) && !reason.is_loss_of_control()
+            || judge(exit, context) != Judgment::Failed
+        {
+            return;
+        }
+
         let events = [(node, seq)];
         let summary = self.exits.get(&node).map(|exit| exit.summary.as_str());
 
         let objection = match reason {
-            HaltReason::Unsupported => return,
             HaltReason::ProtocolError => {
                 let message = format!("n{node} violated the protocol: {detail}");
                 return findings.report(Kind::ProtocolError, &events, message);
@@ -152,22 +177,10 @@ impl HaltCheck {
                 let found = found.with_location(summary.unwrap_or_default());
                 return findings.add(found.with_events(&events));
             }
-
-            HaltReason::Stopped if self.asked_to_stop.contains(node) => return,
             HaltReason::Stopped => ", although it was not asked to",
-            HaltReason::Removed if !self.permanent_members.contains(node) => return,
             HaltReason::Removed => ", although its removal was never requested",
-
-            _ if self.excused.contains(node) => return,
             HaltReason::DiskFailed => ", although its disk had not failed",
-            HaltReason::Corrupt
-            | HaltReason::Inconsistent
-            | HaltReason::Library
-            | HaltReason::Exited
-            | HaltReason::Aborted
-            | HaltReason::Crashed
-            | HaltReason::OutOfMemory
-            | HaltReason::Declared => "",
+            _ => "",
         };
 
         let message = format!("n{node} halted ({}){objection}: {detail}", reason.name());

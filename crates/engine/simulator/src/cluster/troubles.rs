@@ -5,14 +5,11 @@
 //! still be a response. A node that has acknowledged a write which it received after the trouble has
 //! evidently gone back to work, and so has a server that keeps replicating the writes of another.
 
-use squall_system::options::SECOND;
-use squall_system::{DiskError, Halt, HaltReason, Nanos, NodeId, NodeSet};
+use squall_checker::exit::ExitContext;
+use squall_system::{Nanos, NodeId, NodeSet};
 
 use crate::operator::OPERATOR;
 use crate::world::AcknowledgedWrite;
-
-/// The time that a process has to shut down after a disk error, unless it names that error.
-const MAX_SHUTDOWN_TIME: Nanos = 5 * SECOND;
 
 /// The number of writes after which a follower has recovered from damage. The first few may only bring
 /// it the news that makes it use the damaged data.
@@ -116,63 +113,22 @@ impl Troubles {
         self.has_disk_error
     }
 
-    /// Returns whether `halt`, which occurs at the time `now`, is a response to a disk error.
-    /// `stops_on_disk_error` is the flag of that name in the system's contract.
-    pub(super) fn is_disk_error_exit(
-        &self,
-        halt: &Halt,
-        now: Nanos,
-        stops_on_disk_error: bool,
-        is_server: bool,
-    ) -> bool {
-        let is_prompt = self.unhandled_error_at.is_some_and(|at| now <= at + MAX_SHUTDOWN_TIME);
-        // A server's detail may quote an old line. If its last words name the error, its reason is
-        // `DiskFailed`.
-        let is_named = self.has_disk_error && !is_server && DiskError::is_named_in(&halt.detail);
-
-        match halt.reason {
-            HaltReason::DiskFailed => self.has_disk_error,
-            HaltReason::Exited => is_prompt || is_named,
-            HaltReason::Corrupt | HaltReason::Inconsistent | HaltReason::Library => {
-                stops_on_disk_error && (is_prompt || is_named)
-            }
-            HaltReason::Stopped
-            | HaltReason::Removed
-            | HaltReason::ProtocolError
-            | HaltReason::Unsupported
-            | HaltReason::Hung
-            | HaltReason::Aborted
-            | HaltReason::Crashed
-            | HaltReason::OutOfMemory
-            | HaltReason::Declared => false,
-        }
-    }
-
-    /// Returns whether a halt for `reason` is a response to damage.
-    pub(super) fn is_damaged_exit(&self, reason: HaltReason, is_server: bool) -> bool {
-        let is_exposed = self.unhandled_damage_at.is_some() || self.has_mapped_damage;
-        match reason {
-            // The node blames its files, which it may read long after its start.
-            HaltReason::Corrupt | HaltReason::DiskFailed => self.has_untracked_damage,
-            HaltReason::Inconsistent => is_exposed,
-            // Even a crash is better than serving damaged data.
-            HaltReason::Exited | HaltReason::Aborted | HaltReason::Crashed => {
-                is_server && is_exposed
-            }
-            HaltReason::Stopped
-            | HaltReason::Removed
-            | HaltReason::Library
-            | HaltReason::ProtocolError
-            | HaltReason::Unsupported
-            | HaltReason::Hung
-            | HaltReason::OutOfMemory
-            | HaltReason::Declared => false,
+    /// Adds the troubles that the node has at the time `now` to the `context` of its exit.
+    pub(super) fn add_to(&self, context: ExitContext, now: Nanos) -> ExitContext {
+        ExitContext {
+            has_disk_error: self.has_disk_error,
+            disk_error_age: self.unhandled_error_at.map(|at| now - at),
+            has_untracked_damage: self.has_untracked_damage,
+            is_exposed_to_damage: self.unhandled_damage_at.is_some() || self.has_mapped_damage,
+            ..context
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use squall_system::options::SECOND;
+
     use super::*;
 
     /// Returns whether a server may crash after it has read damage, and then synced twice for each of
@@ -187,7 +143,7 @@ mod tests {
                 troubles.record_sync(write);
             }
         }
-        troubles.is_damaged_exit(HaltReason::Crashed, true)
+        troubles.add_to(ExitContext::default(), writes * SECOND).is_exposed_to_damage
     }
 
     #[test]

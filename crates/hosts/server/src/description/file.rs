@@ -339,7 +339,7 @@ pub(super) struct LogTable {
     /// The line with which a node explains that it exits because it was removed from the cluster.
     pub(super) removed: Option<Patterns>,
     /// The line that gives the reason for an exit, if Squall picks the wrong one. It names the
-    /// failure, and may precede the exit by any time.
+    /// failure, and may precede the exit by up to 5 s.
     pub(super) fatal: Option<Patterns>,
     /// Important lines by name, such as those about snapshots. `swarm` aims faults and tasks at
     /// them, and a sweep lists those that never occurred.

@@ -23,7 +23,7 @@ const MAX_VARIABLE_BYTES: u64 = 64 << 10;
 /// The configuration of one simulation, and the records that its machines keep together.
 pub(super) struct Deployment {
     pub(super) config: Config,
-    reporter: Reporter,
+    pub(super) reporter: Reporter,
     pub(super) meter: Meter,
     /// The files of the operator's machine.
     pub(super) operator_files: RefCell<FileSystem>,

@@ -1,4 +1,5 @@
-//! Tells the ways in which a server can end by itself apart.
+//! The evidence that a server's exit status and last output give to the
+//! [judge](squall_simulator::exit).
 //!
 //! Whether an exit is acceptable depends on how deliberate it was. A server that reports a problem
 //! and exits has handled it, one that panics has at least noticed it, and one that dereferences a
@@ -9,6 +10,7 @@
 use squall_linux::Exit;
 use squall_system::{DiskError, HaltReason};
 
+use super::log::matches_any;
 use crate::description::ExpectedExits;
 
 /// The amount that a shell adds to the number of the signal that has killed its child.
@@ -63,66 +65,69 @@ pub(super) struct LastWords {
     pub(super) fatal_message: Vec<String>,
 }
 
-/// The end of a server's main process.
-pub(super) struct Death {
-    /// The exit status, as a shell would report it.
-    pub(super) status: i32,
-    /// [`HaltReason::Exited`], [`HaltReason::Aborted`] or [`HaltReason::Crashed`].
-    pub(super) reason: HaltReason,
-    words: LastWords,
-}
-
-impl Death {
-    /// Classifies an exit, or returns `None` if it was Squall that ended the process. `has_faulted`
-    /// says whether one of the machine's processes has died of a hardware fault.
-    pub(super) fn new(exit: &Exit, has_faulted: bool, words: LastWords) -> Option<Death> {
-        let status = match *exit {
-            Exit::Status(status) => status,
-            Exit::Signal(signal) => SIGNAL_BASE + signal,
-            Exit::Endless(_) | Exit::OutOfMemory(_) | Exit::Unsupported(_) => return None,
-        };
-
+impl LastWords {
+    /// Returns the way in which a process has ended. `has_faulted` says whether one of the machine's
+    /// processes has died of a hardware fault.
+    pub(super) fn reason(&self, exit: &Exit, has_faulted: bool) -> HaltReason {
         // A thread of Java, Python or Rust can fail without ending its process, but not a goroutine.
-        let logged = |is_match: fn(&str) -> bool| words.lines.iter().any(|line| is_match(line));
-        let has_failed = !is_success(status) || logged(is_goroutine_heading);
-        let is_killed = matches!(exit, Exit::Signal(_)) || status == SIGNAL_BASE + libc::SIGABRT;
+        let has_failed = !is_success(shell_status(exit)) || self.has(is_goroutine_heading);
 
-        let reason = if has_faulted || has_failed && logged(is_runtime_error) {
-            HaltReason::Crashed
-        } else if has_failed && (is_killed || logged(is_panic)) {
-            HaltReason::Aborted
-        } else {
-            HaltReason::Exited
-        };
-        Some(Death { status, reason, words })
+        match exit {
+            Exit::Endless(_) => HaltReason::Hung,
+            Exit::OutOfMemory(_) => HaltReason::OutOfMemory,
+            Exit::Unsupported(_) => HaltReason::Unsupported,
+            _ if has_faulted || has_failed && self.has(is_runtime_error) => HaltReason::Crashed,
+            _ if is_abort(exit) || has_failed && self.has(is_panic) => HaltReason::Aborted,
+            Exit::Status(_) | Exit::Signal(_) => HaltReason::Exited,
+        }
     }
 
-    /// Returns whether the server has ended as it should when it is asked to stop.
-    pub(super) fn is_clean(&self) -> bool {
-        self.reason == HaltReason::Exited && is_success(self.status)
+    fn has(&self, is_match: fn(&str) -> bool) -> bool {
+        self.lines.iter().any(|line| is_match(line))
     }
 
-    /// Returns whether the fatal message names a disk error. A Go server often logs a message with its
-    /// error, and then panics with the message alone.
+    /// Returns the fatal message and the lines that repeat it. A Go server often logs a message with
+    /// its error, and then panics with the message alone.
+    fn message(&self) -> impl Iterator<Item = &String> {
+        let panic = self.fatal_message.first().and_then(|line| line.strip_prefix("panic: "));
+        let repeats =
+            self.lines.iter().filter(move |line| panic.is_some_and(|text| line.contains(text)));
+        self.fatal_message.iter().chain(repeats)
+    }
+
     pub(super) fn names_disk_error(&self) -> bool {
-        let LastWords { lines, fatal_message } = &self.words;
-        let panic = fatal_message.first().and_then(|line| line.strip_prefix("panic: "));
-        let repeats = lines.iter().filter(|line| panic.is_some_and(|text| line.contains(text)));
-        fatal_message.iter().chain(repeats).any(|line| DiskError::is_named_in(line))
+        self.message().any(|line| DiskError::is_named_in(line))
     }
 
-    pub(super) fn is_among(&self, expected: &ExpectedExits) -> bool {
-        // Every panic has the same status, so only its message can identify one.
-        let has_panicked = self.words.lines.iter().any(|line| is_panic(line));
-        let mut lines = self.words.lines.iter().chain(self.words.fatal_message.first());
+    pub(super) fn is_among(&self, expected: &ExpectedExits, status: i32) -> bool {
+        // Every panic has the same status and may follow any line, so only its message identifies it.
+        let panic = self.lines.iter().position(|line| is_panic(line));
+        let mut lines = self.lines[panic.unwrap_or(0)..].iter().chain(self.message());
 
-        expected.statuses.contains(&self.status) && !has_panicked
-            || lines.any(|line| expected.lines.iter().any(|own| own.find(line).is_some()))
+        expected.statuses.contains(&status) && panic.is_none()
+            || lines.any(|line| matches_any(&expected.lines, line))
     }
 }
 
-fn is_success(status: i32) -> bool {
+/// Returns an exit status as a shell would report it.
+pub(super) fn shell_status(exit: &Exit) -> i32 {
+    match *exit {
+        Exit::Status(status) => status,
+        Exit::Signal(signal) => SIGNAL_BASE + signal,
+        Exit::Endless(_) | Exit::OutOfMemory(_) | Exit::Unsupported(_) => {
+            SIGNAL_BASE + libc::SIGKILL
+        }
+    }
+}
+
+pub(super) fn is_success(status: i32) -> bool {
     status == 0 || status == SIGNAL_BASE + libc::SIGTERM
+}
+
+/// Returns whether a signal has ended a process that was not shutting down.
+pub(super) fn is_abort(exit: &Exit) -> bool {
+    let status = shell_status(exit);
+    matches!(exit, Exit::Signal(_)) && !is_success(status) || status == SIGNAL_BASE + libc::SIGABRT
 }
 
 pub(super) fn is_runtime_error(line: &str) -> bool {
@@ -133,11 +138,13 @@ fn is_goroutine_heading(line: &str) -> bool {
     line.starts_with("goroutine ") && line.ends_with("]:")
 }
 
-/// Returns whether a line belongs to a panic or an uncaught exception of Go, Rust, Java or Python.
+/// Returns whether a line belongs to a panic or an uncaught exception of Go, Rust, Java or Python,
+/// or to a failed `assert` of C.
 pub(super) fn is_panic(line: &str) -> bool {
     let starts = ["panic: ", "Exception in thread ", "Traceback (most recent call last)"];
     is_goroutine_heading(line)
         || line.contains(" panicked at ")
+        || line.contains(": Assertion `")
         || starts.iter().any(|start| line.starts_with(start))
 }
 
@@ -147,7 +154,7 @@ mod tests {
 
     fn reason(exit: Exit, log: &str) -> HaltReason {
         let lines = log.lines().map(str::to_owned).collect();
-        Death::new(&exit, false, LastWords { lines, fatal_message: Vec::new() }).unwrap().reason
+        LastWords { lines, fatal_message: Vec::new() }.reason(&exit, false)
     }
 
     #[test]
@@ -160,6 +167,7 @@ mod tests {
             (Exit::Status(2), "panic: bad index\ngoroutine 7 [running]:", Aborted),
             (Exit::Status(101), "thread 'main' panicked at src/log.rs:1:2:\nbad index", Aborted),
             (Exit::Signal(libc::SIGABRT), "", Aborted),
+            (Exit::Status(1), "kv: kv.c:7: put: Assertion `n > 0' failed.", Aborted),
             (Exit::Status(134), "", Aborted),
             (Exit::Status(2), nil, Crashed),
             // A launch script has hidden the status.

@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use squall_linux::volumes::DATA;
-use squall_linux::{Observer, PathUse};
+use squall_linux::{Exit, Observer, PathUse};
+use squall_simulator::exit::MAX_SHUTDOWN_TIME;
 use squall_simulator::operator::PlannedStall;
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
@@ -14,7 +15,7 @@ use squall_trace::{Event, EventKind};
 
 use super::assertions;
 use super::deployment::Deployment;
-use super::exit::{LastWords, is_panic, is_runtime_error};
+use super::exit::{LastWords, is_abort, is_panic, is_runtime_error};
 use crate::NOTE_PROGRAM;
 use crate::template::{Pattern, Placeholder};
 
@@ -43,10 +44,7 @@ const FAILURE_WORDS: [&str; 6] = ["panic", "fatal", "assertion", "error", "excep
 /// The number of [`FAILURE_WORDS`], from the start, that mark a line as fatal.
 const FATAL_WORDS: usize = 3;
 
-/// The levels of a line that explains an exit, even if it has none of the [`FAILURE_WORDS`].
-const CRITICAL_LEVELS: [&str; 7] = ["C", "F", "CRIT", "CRITICAL", "EMER", "FTL", "SEVERE"];
-
-/// The phrases with which a program announces its exit, in a line that doesn't give the reason.
+/// The phrases with which a program announces its exit.
 const FAREWELLS: [&str; 4] = ["exiting jvm", "exiting with", "exit code", "shutting down"];
 
 /// The number of words of a fatal message that its summary keeps.
@@ -55,11 +53,43 @@ const SUMMARY_WORDS: usize = 8;
 /// The number of words at the start of a line among which its level is.
 const HEADING_WORDS: usize = 3;
 
-/// The words with which log formats mark a line's level.
-const LEVELS: [&str; 12] = [
-    "trace", "debug", "info", "warn", "warning", "err", "error", "crit", "emer", "fatal", "ftl",
-    "panic",
-];
+/// The severity that a log format gives to a line.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Level {
+    Harmless,
+    Error,
+    Fatal,
+}
+
+impl Level {
+    /// Parses a level's name, its initial, or its initial and a date, as in glog's `F0101`.
+    fn parse(word: &str) -> Option<Level> {
+        let name = match word.as_bytes() {
+            [_] => word.to_owned(),
+            [_, date @ ..] if date.len() >= 4 && date.iter().all(u8::is_ascii_digit) => {
+                word[..1].to_owned()
+            }
+            _ => word.to_lowercase(),
+        };
+        match name.as_str() {
+            "D" | "I" | "W" | "trace" | "debug" | "inf" | "info" | "wrn" | "warn" | "warning" => {
+                Some(Level::Harmless)
+            }
+            "E" | "err" | "error" | "severe" => Some(Level::Error),
+            "C" | "F" | "crit" | "critical" | "emer" | "fatal" | "ftl" | "panic" => {
+                Some(Level::Fatal)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the level in the heading of `line`.
+    fn of(line: &str) -> Option<Level> {
+        let words = line.split([' ', '\t', '|', '[', ']', ':', '"', '=']);
+        let words = words.filter(|word| word.starts_with(char::is_alphabetic));
+        words.take(HEADING_WORDS).find_map(Level::parse)
+    }
+}
 
 /// The observer of a machine's kernel, which reports the output as events. For a server, it also
 /// applies the description's patterns.
@@ -70,7 +100,10 @@ pub(super) struct Log {
     program: Option<String>,
     unfinished: Vec<u8>,
     unfinished_assertion: Vec<u8>,
+    /// The latest lines of the current program.
     recent: VecDeque<(Nanos, String)>,
+    /// The latest time at which the server is known not to have been shutting down.
+    working_at: Nanos,
     pub(super) status: NodeStatus,
     /// Whether the simulated disk has returned an error.
     pub(super) has_disk_error: bool,
@@ -93,6 +126,7 @@ impl Log {
             unfinished: Vec::new(),
             unfinished_assertion: Vec::new(),
             recent: VecDeque::new(),
+            working_at: 0,
             status: NodeStatus::default(),
             has_disk_error: false,
             stall: None,
@@ -165,9 +199,28 @@ impl Log {
         }
     }
 
-    /// Returns whether one of the recent lines matches one of the `patterns`.
-    pub(super) fn contains(&self, patterns: &[Pattern]) -> bool {
-        self.recent.iter().any(|(_, line)| matches_any(patterns, line))
+    /// Forgets the output and the errors of earlier programs, which can't explain the next exit.
+    pub(super) fn begin_program(&mut self, now: Nanos) {
+        self.end_line(now);
+        self.recent.clear();
+        self.has_disk_error = false;
+    }
+
+    /// Records that the server had not begun to shut down at the time `at`.
+    pub(super) fn record_work(&mut self, at: Nanos) {
+        self.working_at = self.working_at.max(at);
+    }
+
+    /// Returns the position of the last line that matches one of the `patterns`, if it may have begun
+    /// a shutdown and is not from before the time `since`.
+    fn announcement(&self, patterns: &[Pattern], since: Nanos) -> Option<usize> {
+        let position = self.recent.iter().rposition(|(_, line)| matches_any(patterns, line))?;
+        (self.recent[position].0 >= since.max(self.working_at)).then_some(position)
+    }
+
+    /// Returns whether the server has logged its `removed` line, and has not worked since.
+    pub(super) fn claims_removal(&self) -> bool {
+        self.announcement(&self.deployment.config.description.log.removed, 0).is_some()
     }
 
     /// Returns the last `count` lines, with a separator between them.
@@ -187,8 +240,14 @@ impl Log {
     }
 
     /// Returns the output with which the process has just ended. It has existed since `started_at`.
-    pub(super) fn last_words(&mut self, started_at: Nanos, now: Nanos) -> LastWords {
+    pub(super) fn last_words(&mut self, exit: &Exit, started_at: Nanos, now: Nanos) -> LastWords {
         self.end_line(now);
+
+        // An abort is sudden, so no older line has announced it.
+        if is_abort(exit) {
+            self.record_work(now.saturating_sub(EXPLANATION_WINDOW));
+        }
+
         let first_own = self.recent.partition_point(|(at, _)| *at < started_at);
         let copy_from = |position| self.lines_from(position).map(str::to_owned).collect();
         LastWords {
@@ -201,12 +260,12 @@ impl Log {
     fn fatal_line(&self, now: Nanos) -> Option<usize> {
         let start = self.window_start(now);
 
-        // A shutdown can take long, so the description's line may be old. A panic overrides it.
+        // A shutdown takes time, so the description's line may be older. A panic overrides it.
         let patterns = &self.deployment.config.description.log.fatal;
         if self.program.is_none()
             && !self.lines_from(start).any(is_panic)
             && let Some(position) =
-                self.recent.iter().rposition(|(_, line)| matches_any(patterns, line))
+                self.announcement(patterns, now.saturating_sub(MAX_SHUTDOWN_TIME))
         {
             return Some(position);
         }
@@ -222,8 +281,8 @@ impl Log {
             Some(position) => position,
             None => {
                 // An old line only explains the exit if it speaks of a failure.
-                let last = self.recent.back()?.1.to_lowercase();
-                if !FAILURE_WORDS.iter().any(|word| last.contains(word)) {
+                let (_, last) = self.recent.back()?;
+                if !is_failure(last) || Level::of(last) == Some(Level::Harmless) {
                     return None;
                 }
                 self.recent.len() - 1
@@ -316,50 +375,62 @@ impl Observer for Log {
 ///
 /// A stack trace or a usage message often follows the explanation, and harmless errors often
 /// precede it. So this is the first line that mentions a panic or the like, or else the last one
-/// that mentions a failure or has a critical level, or else the last line.
+/// that reports an error. A warning or a farewell only counts if there is neither.
 fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Option<usize> {
-    struct Candidate<'a> {
-        position: usize,
-        line: &'a str,
-        lower: String,
-    }
-
-    let mut candidates: Vec<Candidate<'_>> = lines
-        .enumerate()
-        .map(|(position, line)| Candidate { position, line, lower: line.to_lowercase() })
-        .collect();
-    let last = candidates.len().checked_sub(1)?;
-    candidates.retain(|own| !FAREWELLS.iter().any(|phrase| own.lower.contains(phrase)));
-
-    let (fatal, other) = FAILURE_WORDS.split_at(FATAL_WORDS);
-    let first = |word: &&str| candidates.iter().find(|own| mentions(&own.lower, word));
-    let is_failure = |own: &&Candidate<'_>| {
-        let has_word = other.iter().any(|word| own.lower.contains(word));
-        !is_stack_frame(own.line) && (has_word || is_critical(own.line))
-    };
+    let lines: Vec<(usize, &str)> = lines.enumerate().collect();
+    let mut serious = lines.clone();
+    serious.retain(|(_, line)| Level::of(line) != Some(Level::Harmless) && !is_farewell(line));
 
     // Go prints a panic that occurs during another one below it.
-    let is_nested = |own: &&Candidate<'_>| own.line.starts_with("\tpanic: ");
-    let nested_error = candidates.iter().filter(is_nested).find(|own| is_runtime_error(own.line));
+    let mut found =
+        serious.iter().find(|(_, line)| line.starts_with("\tpanic: ") && is_runtime_error(line));
+    for word in &FAILURE_WORDS[..FATAL_WORDS] {
+        found = found.or_else(|| serious.iter().find(|(_, line)| is_marked_as(line, word)));
+    }
 
-    let found = if let Some(fatal) = nested_error.or_else(|| fatal.iter().find_map(first)) {
-        Some(fatal)
-    } else if candidates.last().is_some_and(|own| own.lower.ends_with(" failed"))
-        && let Some(cause) = candidates.iter().rev().take_while(is_failure).last()
+    // A last line such as "startup failed" only sums up the failures that directly precede it. If it
+    // is printed outside the log, those may be warnings.
+    if let Some(&(position, last)) = serious.last()
+        && last.to_lowercase().ends_with(" failed")
     {
-        // A last line such as "startup failed" only sums up the errors that directly precede it.
-        Some(cause)
-    } else {
-        candidates.iter().rfind(is_failure).or(candidates.last())
-    };
-    Some(found.map_or(last, |own| own.position))
+        let causes = lines[..=position].iter().rev().take_while(|(_, line)| is_failure(line));
+        let is_logged = Level::of(last).is_some();
+        found = found.or(causes.filter(|cause| !is_logged || serious.contains(cause)).last());
+    }
+    found = found.or(serious.iter().rfind(|(_, line)| is_failure(line)));
+
+    // Settle for the last line that may be a reason.
+    let fallback = lines.iter().rfind(|(_, line)| match Level::of(line) {
+        Some(Level::Fatal) => true,
+        Some(Level::Harmless) => is_failure(line) && !is_farewell(line),
+        Some(Level::Error) | None => !is_stack_frame(line) && !is_farewell(line),
+    });
+    found.or(fallback).or(lines.last()).map(|(position, _)| *position)
 }
 
-/// Returns whether the heading of `line` has one of the [`CRITICAL_LEVELS`].
-fn is_critical(line: &str) -> bool {
-    let words = line.split([' ', '\t', '|', '[', ']', ':']);
-    let words = words.filter(|word| word.starts_with(char::is_alphabetic));
-    words.take(HEADING_WORDS).any(|word| CRITICAL_LEVELS.contains(&word))
+/// Returns whether `line` mentions `word`, or has a level that means the same.
+fn is_marked_as(line: &str, word: &str) -> bool {
+    mentions(&line.to_lowercase(), word) || word == "fatal" && Level::of(line) == Some(Level::Fatal)
+}
+
+fn is_failure(line: &str) -> bool {
+    let lower = line.to_lowercase();
+    let has_word = FAILURE_WORDS.iter().any(|word| lower.contains(word));
+    !is_stack_frame(line)
+        && (has_word || matches!(Level::of(line), Some(Level::Error | Level::Fatal)))
+}
+
+/// Returns whether `line` announces an exit, and has no other clause that could give the reason.
+fn is_farewell(line: &str) -> bool {
+    let mut message = message_of(line).to_lowercase();
+    for separator in [", ", "; ", ": ", ". ", " because ", " due to "] {
+        message = message.replace(separator, "\n");
+    }
+
+    // A single word is usually the name of a module.
+    let (farewells, others): (Vec<&str>, Vec<&str>) =
+        message.lines().partition(|clause| FAREWELLS.iter().any(|phrase| clause.contains(phrase)));
+    !farewells.is_empty() && others.iter().all(|clause| constant_words(clause).len() < 2)
 }
 
 /// Returns whether `line` has `word`, other than as the name of a source file such as `panic.go`.
@@ -427,34 +498,40 @@ fn is_stack_frame(line: &str) -> bool {
     is_numbered || ["\t", "at ", "File \"", "raise "].iter().any(|start| text.starts_with(start))
 }
 
-fn matches_any(patterns: &[Pattern], line: &str) -> bool {
+pub(super) fn matches_any(patterns: &[Pattern], line: &str) -> bool {
     patterns.iter().any(|pattern| pattern.find(line).is_some())
 }
 
-/// Reduces a fatal message to its first few words, without the time, level, numbers, IDs and paths
-/// that differ between two occurrences of the same failure.
-fn summarize(line: &str) -> String {
-    // A structured line has its message in one field.
-    let message = ["\"msg\":\"", "\"message\":\"", "\"@message\":\"", " msg=\""]
-        .into_iter()
-        .find_map(|key| line.split_once(key)?.1.split('"').next());
+/// Returns the message field of a structured line, or else the whole line.
+fn message_of(line: &str) -> &str {
+    let keys = ["\"msg\":\"", "\"message\":\"", "\"@message\":\"", " msg=\""];
+    keys.into_iter().find_map(|key| line.split_once(key)?.1.split('"').next()).unwrap_or(line)
+}
 
+/// Reduces a fatal line to the first few constant words of its message.
+fn summarize(line: &str) -> String {
+    let mut words = constant_words(message_of(line));
+    words.truncate(SUMMARY_WORDS);
+    words.join("-").replace(['.', '_'], "-")
+}
+
+/// Returns the words of a message, without the time, level, numbers, IDs and paths that differ
+/// between two occurrences of the same failure.
+fn constant_words(message: &str) -> Vec<String> {
     let is_separator = |c: char| c.is_whitespace() || "|[](){}\"'`,;=".contains(c);
-    let words = message.unwrap_or(line).split(is_separator);
+    let words = message.split(is_separator);
     let words = words.map(|word| word.trim_matches(|c: char| ":.!?".contains(c)).to_lowercase());
     let is_constant = |word: &String| {
         word.len() > 1 && word.chars().all(|c| c.is_ascii_alphabetic() || "._-".contains(c))
     };
     let words: Vec<String> = words.filter(is_constant).collect();
 
-    let is_level = |word: &&String| LEVELS.contains(&word.as_str()) || word.ends_with("exception");
+    let is_level = |word: &&String| Level::parse(word).is_some() || word.ends_with("exception");
     // The words before a level name the program or the module.
     let heading = words.iter().take(HEADING_WORDS).position(|word| is_level(&word));
     let start = heading.filter(|position| position + 1 < words.len()).unwrap_or(0);
 
-    let words = words[start..].iter().filter(|word| !is_level(word)).take(SUMMARY_WORDS);
-    let words: Vec<&str> = words.map(String::as_str).collect();
-    words.join("-").replace(['.', '_'], "-")
+    words[start..].iter().filter(|word| !is_level(word)).cloned().collect()
 }
 
 #[cfg(test)]
@@ -493,7 +570,35 @@ mod tests {
         assert_eq!(with("2027-01-01 00:00:00.004 C | main: duplicate url"), Some(1));
         assert_eq!(with("[7] 2027/01/01 00:00:00 [FTL] no store"), Some(1));
         assert_eq!(with("2027-01-01T00:00:00Z|00003|raft|EMER|no schema"), Some(1));
+        assert_eq!(with("F0101 00:00:00.004 7 log.cc:12] bad term"), Some(1));
         assert_eq!(with("00:00:00.004 I | main: closed the link to C"), Some(0));
+    }
+
+    #[test]
+    fn reason_outranks_warnings_and_farewells() {
+        for lines in [
+            ["WARN failed to export", "FATAL bad index, shutting down", "INFO bye"],
+            ["ERROR failed to export", "ERROR shutting down: bad index", "exiting with 1"],
+            ["WARN failed to export", "FATAL shutting down after a bad index", "INFO bye"],
+            ["WARN a non-fatal error", "bad index", "INFO bye"],
+            [r#"{"level":"warn","msg":"no panic handler"}"#, "ERROR bad index", "WARN failed"],
+            ["INFO started", "ERROR bad index", "FATAL main: shutting down"],
+            [
+                "INFO started",
+                "java.io.EOFException",
+                "[a b] ERROR kv.Main - Exiting JVM with code 1",
+            ],
+            ["INFO started", "WARN failed to open kv.db", "kv: configuration failed"],
+            ["WARN failed to export", "ERROR bad index", "ERROR startup failed"],
+            ["INFO started", "WARN failed to write", "INFO bye"],
+            [
+                "E0101 a.cc:1] failed",
+                "F20270101 a.cc:2] bad index",
+                "*** Check failure stack trace:",
+            ],
+        ] {
+            assert_eq!(guess_fatal_line(lines.into_iter()), Some(1), "{lines:?}");
+        }
     }
 
     #[test]

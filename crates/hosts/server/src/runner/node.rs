@@ -10,6 +10,7 @@ use squall_linux::volumes::data_directory;
 use squall_linux::{Exit, FailedChild, Kernel, Machine, SharedRandom, StoppedProcess, WriteBack};
 use squall_posix::fs::{FileSystem, is_formatted};
 use squall_posix::net::{Network, Packet};
+use squall_simulator::exit::{ExitContext, ExitFacts, Judgment, ProcessFacts, Stage, judge};
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
 use squall_system::{
@@ -21,7 +22,7 @@ use squall_trace::{EventKind, Excuse, Exemption};
 
 use super::client_program::ClientProgram;
 use super::deployment::Deployment;
-use super::exit::Death;
+use super::exit::{is_success, shell_status};
 use super::files;
 use super::launch::Launch;
 use super::log::Log;
@@ -93,8 +94,8 @@ pub(super) struct ServerNode {
     joining: Option<Joining>,
     /// The monotonic time of the next read that tests whether the server has joined, if any.
     read_at: Option<Nanos>,
-    /// The operations that have not been answered.
-    operations: BTreeMap<RequestId, Op>,
+    /// The operations that have not been answered, each with the monotonic time of its start.
+    operations: BTreeMap<RequestId, (Op, Nanos)>,
     /// The unanswered requests whose success retires a node.
     retirements: BTreeMap<RequestId, NodeId>,
     /// The monotonic time for which [`WAKE`] is set.
@@ -393,6 +394,7 @@ impl ServerNode {
         let launch = self.launch(command).expect("a node's command contains no file");
         let wall_time = self.kernel.wall_time();
         files::add_config_files(&mut self.kernel.fs, &launch.files, wall_time);
+        self.log.borrow_mut().begin_program(self.kernel.now());
         self.report_launch(&launch);
         self.kernel.start(&launch.program)
     }
@@ -538,10 +540,6 @@ impl ServerNode {
         self.joining.as_ref()?.retry_at
     }
 
-    fn was_removed(&self) -> bool {
-        self.log.borrow().contains(&self.deployment.config.description.log.removed)
-    }
-
     /// Starts the server of a joining node if it is not running and may start.
     fn try_to_join(&mut self) -> Result<(), Exit> {
         let Some(mut joining) = self.joining.take() else { return Ok(()) };
@@ -555,14 +553,16 @@ impl ServerNode {
         {
             let has_joined =
                 self.log.borrow().status.role.is_some() || self.deployment.node(self.id).has_served;
-            let has_given_up = matches!(exit, Exit::Status(_))
-                && self.phase == Phase::Running
-                && self.death(&exit).is_some_and(|death| death.reason != HaltReason::Crashed);
-            if has_joined || !has_given_up || self.was_removed() {
+            if has_joined || self.phase != Phase::Running {
+                return Ok(());
+            }
+            let facts = self.exit_facts(&exit, Stage::Joining, 0);
+            if judge(facts, ExitContext::default()) != Judgment::Excused(Exemption::JoinRetry) {
                 return Ok(());
             }
 
-            let detail = self.report_exit(exit);
+            let detail = self.kernel.explain(exit.clone());
+            self.deployment.report(self.exit_event(&exit, &detail));
             self.excuse(Exemption::JoinRetry, &detail);
             joining.retry_at = Some(now + (timeout << joining.exits.min(MAX_DOUBLINGS)));
             joining.exits += 1;
@@ -697,7 +697,7 @@ impl ServerNode {
             let mut writes = self.deployment.writes.borrow_mut();
             writes.entry((op.key().clone(), value.clone())).or_default().unrefused += 1;
         }
-        self.operations.insert(id, op.clone());
+        self.operations.insert(id, (op.clone(), self.kernel.now()));
 
         self.start_client(id);
         let deadline = self.kernel.now() + self.deployment.config.request_timeout;
@@ -745,11 +745,14 @@ impl ServerNode {
             self.deployment.node(node).is_retired = true;
         }
 
-        if let Some(op) = self.operations.remove(&id) {
+        if let Some((op, started_at)) = self.operations.remove(&id) {
             if let Reply::Ok { .. } = reply {
                 self.deployment.node(self.id).has_served = true;
                 self.deployment.node(self.id).is_recovering = false;
                 self.read_at = None;
+                if !op.is_read() {
+                    self.log.borrow_mut().record_work(started_at);
+                }
             }
 
             if let Err(problem) = self.audit(&op, &reply, &response) {
@@ -921,15 +924,27 @@ impl ServerNode {
     }
 }
 
-/// Judging an exit.
+/// Reporting an exit.
 impl ServerNode {
-    fn death(&self, exit: &Exit) -> Option<Death> {
-        self.death_since(0, exit)
-    }
+    /// Collects the evidence about the exit of a process that has existed since `started_at`.
+    fn exit_facts(&self, exit: &Exit, stage: Stage, started_at: Nanos) -> ExitFacts {
+        let config = &self.deployment.config;
+        let mut log = self.log.borrow_mut();
+        let words = log.last_words(exit, started_at, self.kernel.now());
+        let status = shell_status(exit);
 
-    fn death_since(&self, started_at: Nanos, exit: &Exit) -> Option<Death> {
-        let words = self.log.borrow_mut().last_words(started_at, self.kernel.now());
-        Death::new(exit, self.kernel.fatal_fault().is_some(), words)
+        ExitFacts {
+            reason: words.reason(exit, self.kernel.fatal_fault().is_some()),
+            names_disk_error: log.has_disk_error && words.names_disk_error(),
+            process: Some(ProcessFacts {
+                stage,
+                status: if is_success(status) { 0 } else { status },
+                is_usual_stop_status: config.survey.is_some()
+                    || config.calibration.stop_statuses.contains(&status),
+                is_declared: words.is_among(&config.description.expected_exits, status),
+                claims_removal: log.claims_removal(),
+            }),
+        }
     }
 
     fn excuse(&self, exemption: Exemption, detail: &str) {
@@ -937,10 +952,10 @@ impl ServerNode {
         self.deployment.report(Excuse::new(exemption, [self.id], detail).into());
     }
 
-    /// Records an unexpected exit, and returns its description.
-    fn report_exit(&mut self, exit: Exit) -> String {
+    /// Returns the event that names an unexpected exit.
+    fn exit_event(&self, exit: &Exit, detail: &str) -> EventKind {
         let words = self.log.borrow_mut().signature(self.kernel.now());
-        let summary = match (&exit, self.kernel.fatal_fault(), words) {
+        let summary = match (exit, self.kernel.fatal_fault(), words) {
             (Exit::Endless(_), ..) => "endless-loop".to_owned(),
             (Exit::OutOfMemory(_), ..) => "out-of-memory".to_owned(),
             // Nothing announces a hardware fault, so the last lines don't explain it.
@@ -950,15 +965,13 @@ impl ServerNode {
             (Exit::Status(_) | Exit::Unsupported(_), None, None) => "exit".to_owned(),
         };
 
-        let detail = self.kernel.explain(exit);
-        self.deployment.report(EventKind::ProgramExit {
+        EventKind::ProgramExit {
             node: self.id,
             program: "".into(),
             succeeded: false,
             summary: summary.into(),
-            detail: detail.clone().into(),
-        });
-        detail
+            detail: detail.into(),
+        }
     }
 
     /// Treats the crash or panic of any process as the server's own. Otherwise, a script or a master
@@ -967,77 +980,43 @@ impl ServerNode {
         let Some(FailedChild { exit, started_at }) = self.kernel.take_failed_child() else {
             return;
         };
-        let death = self.death_since(started_at, &exit);
-        let has_crashed = death.is_some_and(|death| death.reason != HaltReason::Exited);
-        if !has_crashed || self.kernel.exit().is_some() {
+        if self.kernel.exit().is_some() {
             return;
         }
 
-        // Until a server first listens, its children may be probes that are expected to fail.
         let record = self.deployment.node(self.id);
         let has_started = record.is_listening || record.has_been_ready;
+        let stage = if has_started { Stage::Child } else { Stage::EarlyChild };
         drop(record);
 
-        if has_started {
-            self.kernel.abort(exit);
-        } else {
-            self.kernel.forget_fatal_fault();
-            let detail = "a child process crashed before the server first listened";
-            self.excuse(Exemption::EarlyChildCrash, detail);
+        match judge(self.exit_facts(&exit, stage, started_at), ExitContext::default()) {
+            Judgment::Finished => {}
+            Judgment::Excused(exemption @ Exemption::EarlyChildCrash) => {
+                self.kernel.forget_fatal_fault();
+                self.excuse(exemption, "a child process crashed before the server first listened");
+            }
+            _ => self.kernel.abort(exit),
         }
     }
 
+    /// Returns the halt for a server's end, and gives the simulator the evidence to judge it.
     fn halt_for(&mut self, exit: Exit) -> Halt {
-        let reason = match (self.death(&exit), &exit) {
-            (Some(death), _) => self.reason_for(&death),
-            (None, Exit::Endless(_)) => HaltReason::Hung,
-            (None, Exit::OutOfMemory(_)) => HaltReason::OutOfMemory,
-            (None, _) => return runner_error(exit),
-        };
-        if !matches!(reason, HaltReason::Stopped | HaltReason::Removed) {
-            return Halt { reason, detail: self.report_exit(exit) };
+        if let Exit::Unsupported(_) = exit {
+            return runner_error(exit);
         }
+        let stage = if self.phase == Phase::Stopping { Stage::Stopping } else { Stage::Running };
+        let facts = self.exit_facts(&exit, stage, 0);
 
-        let is_clean = self.death(&exit).is_some_and(|death| death.is_clean());
-        let detail = self.kernel.explain(exit);
-        if reason == HaltReason::Stopped && !is_clean {
-            self.excuse(Exemption::FailedStop, &detail);
-        }
-        Halt { reason, detail }
-    }
+        // A trial accepts a stop with any status, and records it for later runs.
+        self.deployment.survey(|usage| {
+            if judge(facts, ExitContext::default()) == Judgment::Excused(Exemption::FailedStop) {
+                usage.stop_statuses.insert(shell_status(&exit));
+            }
+        });
 
-    /// Returns the reason to give for a server's end. The simulator decides whether to excuse it.
-    fn reason_for(&self, death: &Death) -> HaltReason {
-        let expected = &self.deployment.config.description.expected_exits;
-        if death.reason == HaltReason::Crashed {
-            HaltReason::Crashed
-        } else if death.reason == HaltReason::Exited && self.was_removed() {
-            HaltReason::Removed
-        } else if self.phase == Phase::Stopping && self.is_acceptable_stop(death) {
-            HaltReason::Stopped
-        } else if self.log.borrow().has_disk_error && death.names_disk_error() {
-            HaltReason::DiskFailed
-        } else if death.is_among(expected) {
-            HaltReason::Declared
-        } else {
-            death.reason
-        }
-    }
-
-    /// Returns whether a server that was asked to stop may end in this way. A trial accepts any
-    /// status, and records it for later runs.
-    fn is_acceptable_stop(&self, death: &Death) -> bool {
-        let config = &self.deployment.config;
-        if !death.is_clean() {
-            self.deployment.survey(|usage| _ = usage.stop_statuses.insert(death.status));
-        }
-
-        // Many servers report a failure if they are stopped while they start or lack a quorum.
-        let is_plain_failure = death.reason == HaltReason::Exited && death.status == 1;
-        death.is_clean()
-            || is_plain_failure
-            || config.survey.is_some()
-            || config.calibration.stop_statuses.contains(&death.status)
+        let detail = self.kernel.explain(exit.clone());
+        self.deployment.reporter.explain_halt(self.id, facts, self.exit_event(&exit, &detail));
+        Halt { reason: facts.reason, detail }
     }
 }
 

@@ -104,17 +104,41 @@ fn script_that_outlives_its_child_hides_no_crash() {
     run(&scripted(&script, ""), 1, "", &[]).assert_excused(Exemption::EarlyChildCrash);
 }
 
-#[test]
-fn description_can_name_the_fatal_line() {
-    let reaction =
-        "echo 'halting: No space left on device'; sleep 0.15; echo cleanup failed; exit 1";
-    after_disk_error(reaction, "").assert_fails("sut/halt#cleanup-failed+disk-error");
+/// Runs a server whose first start runs `steps`, and whose `log` table also has the key `pattern`.
+fn with_log_pattern(pattern: &str, steps: &str, faults: &str) -> Run {
+    let text = format!("command = ['sh', '-c', '''{}''']{INTERFACE}", first_start(steps));
+    let text = text
+        .replace("FIXTURE", &fixture_path())
+        .replace("log = {", &format!("log = {{ {pattern},"));
+    run(&load(&text).unwrap(), 1, faults, &[("limits.settle", "8s")])
+}
 
-    let steps = first_start(&format!("sleep 0.11; {{ echo x > file; }} 2> /dev/null; {reaction}"));
-    let text = format!("command = ['sh', '-c', '''{steps}''']{INTERFACE}");
-    let text =
-        text.replace("FIXTURE", &fixture_path()).replace("log = {", "log = { fatal = 'halting',");
-    run(&load(&text).unwrap(), 1, FULL_DISK, &[]).assert_excused(Exemption::DiskErrorExit);
+#[test]
+fn declared_fatal_line_only_explains_the_exit_that_it_announces() {
+    // The server goes back to work after the error, so only a message can excuse its exit.
+    let with = |ending: &str| {
+        let error = "sleep 0.11; { echo x > file; } 2> /dev/null; sleep 0.05";
+        let steps = format!("{error}; echo 'halting: No space left on device'; {ending}");
+        with_log_pattern("fatal = 'halting'", &steps, FULL_DISK)
+    };
+    with("kill -KILL $!; sleep 0.15; echo cleanup failed; exit 1")
+        .assert_excused(Exemption::DiskErrorExit);
+    with("kill -ABRT $$").assert_excused(Exemption::DiskErrorExit);
+
+    for (ending, summary) in [
+        ("sleep 0.11; echo bad index; exit 1", "bad-index"),
+        ("kill -KILL $!; sleep 5.1; echo bad index; exit 1", "bad-index"),
+        ("kill -KILL $!; sleep 0.15; echo bad index; kill -ABRT $$", "bad-index"),
+        ("echo 'put: Assertion `ok` failed.'; kill -ABRT $$", "put-assertion-ok-failed"),
+    ] {
+        with(ending).assert_fails(&format!("sut/halt#{summary}+disk-error"));
+    }
+}
+
+#[test]
+fn server_may_not_leave_unless_it_was_removed() {
+    let steps = "sleep 0.11; echo WARN failed to export; echo was expelled; exit 1";
+    with_log_pattern("removed = 'expelled'", steps, "").assert_fails("sut/halt#was-expelled");
 }
 
 #[test]
@@ -210,6 +234,8 @@ fn only_declared_exits_are_restarted() {
     with("echo the clock went back; exit 1").assert_excused(Exemption::DeclaredExit);
 
     with("echo 'panic: bad index'; exit 75").assert_fails("sut/halt#bad-index");
+    with("echo the clock went back; echo 'panic: bad index'; exit 2")
+        .assert_fails("sut/halt#bad-index");
     with("exit 76").assert_fails("sut/halt#exit");
     with("echo the clock went back; sleep 0.15; exit 1").assert_fails("sut/halt#exit");
     with(&format!("{NIL_DEREFERENCE}; exit 75")).assert_fails("sut/halt#runtime-nil-dereference");
@@ -254,19 +280,21 @@ fn server_that_ignores_a_stop_is_killed_but_must_recover() {
 }
 
 #[test]
-fn joining_server_is_started_again_unless_it_has_crashed() {
+fn joining_server_is_started_again_unless_it_has_panicked_or_crashed() {
     let with = |failure: &str| {
         let script = format!(
             "[ {{id}} = 1 -o -e once ] || {{ : > once; sync; {failure}; }}; exec FIXTURE proxy {{id}}"
         );
         run(
-            &scripted(&script, "first = []"),
+            &scripted(&script, "first = []\nexpected-exits = ['no seed']"),
             1,
             "",
             &[("cluster.nodes", "2"), ("limits.settle", "2s")],
         )
     };
     with("echo no peer; exit 1").assert_excused(Exemption::JoinRetry);
+    with("echo 'panic: no seed'; exit 2").assert_excused(Exemption::JoinRetry);
+    with("echo 'panic: no peer'; exit 2").assert_fails("sut/halt#no-peer");
     with(&format!("{NIL_DEREFERENCE}; exit 2")).assert_fails("sut/halt#runtime-nil-dereference");
 }
 

@@ -6,6 +6,7 @@
 //!   hasn't exited within [`STOP_TIMEOUT`] is killed.
 //! * A node can also **halt** by itself, **panic**, or be halted for a **protocol error**.
 
+use squall_checker::exit::{ExitContext, ExitFacts, Judgment, judge};
 use squall_environment::PowerLossReport;
 use squall_scenario::{CrashMode, EffectClass, EffectStage};
 use squall_system::diagnostics::format_truncated;
@@ -265,13 +266,28 @@ impl SimNode {
     /// restart.
     pub(in crate::cluster) fn halt(&mut self, world: &mut World<'_>, halt: Halt) {
         let detail = format_truncated(&halt.detail, MAX_DETAIL_BYTES).into_boxed_str();
-        let exemption = self.exemption_for(world, &halt);
-        let reason = match exemption {
-            Some(Exemption::DiskErrorExit) => HaltReason::DiskFailed,
-            _ if self.is_unsuitable_server(world, halt.reason) => HaltReason::Unsupported,
-            _ => halt.reason,
+
+        // Judge the exit. A crash or another halt may have overtaken the one that a host explained.
+        let explained = world.instrumentation.take_exit(self.id);
+        let (facts, event) = explained.filter(|(facts, _)| facts.reason == halt.reason).unzip();
+        let facts = facts.unwrap_or_else(|| stated_exit(halt.reason, &halt.detail));
+        let judgment = judge(facts, self.exit_context(world));
+
+        // Record the judgment.
+        let reason = match judgment {
+            Judgment::Finished | Judgment::Excused(Exemption::FailedStop) => HaltReason::Stopped,
+            Judgment::Removed => HaltReason::Removed,
+            Judgment::Unsupported => HaltReason::Unsupported,
+            Judgment::Excused(Exemption::DiskErrorExit) => HaltReason::DiskFailed,
+            Judgment::Excused(Exemption::DeclaredExit) => HaltReason::Declared,
+            Judgment::Excused(_) | Judgment::Failed => halt.reason,
         };
-        if let Some(exemption) = exemption {
+        if let Some(event) = event
+            && !matches!(reason, HaltReason::Stopped | HaltReason::Removed)
+        {
+            world.record(self.cause, event);
+        }
+        if let Judgment::Excused(exemption) = judgment {
             let detail = format!("n{} stopped: {detail}", self.id);
             world.excuse(Excuse::new(exemption, [self.id], detail));
         }
@@ -294,7 +310,7 @@ impl SimNode {
                 self.restart_after(world, stopping.downtime);
             }
             (HaltReason::DiskFailed | HaltReason::Declared, _)
-                if exemption.is_some() && world.effective_plan.allows_restarts() =>
+                if judgment != Judgment::Failed && world.effective_plan.allows_restarts() =>
             {
                 self.lifecycle = NodeLifecycle::Down;
                 self.restart_after(world, SUPERVISOR_DELAY);
@@ -307,44 +323,26 @@ impl SimNode {
         }
     }
 
-    /// Returns the exemption that excuses a halt, if there is one.
-    fn exemption_for(&mut self, world: &World<'_>, halt: &Halt) -> Option<Exemption> {
+    /// Collects the requests and faults that may justify an exit at this moment.
+    fn exit_context(&mut self, world: &mut World<'_>) -> ExitContext {
         self.storage.notice_errors(world.now());
-        let troubles = &self.storage.troubles;
-        let stops_on_disk_error = world.effective_plan.contract.stops_on_disk_error;
-        let is_server = world.is_supervised();
-
-        if troubles.is_disk_error_exit(halt, world.now(), stops_on_disk_error, is_server) {
-            Some(Exemption::DiskErrorExit)
-        } else if troubles.is_damaged_exit(halt.reason, is_server) {
-            Some(Exemption::DamagedExit)
-        } else if halt.reason == HaltReason::Declared && is_server {
-            Some(Exemption::DeclaredExit)
-        } else {
-            None
+        ExitContext {
+            stops_on_disk_error: world.contract().stops_on_disk_error,
+            // The power failure at the end of a run is not counted among the faults.
+            is_undisturbed: world.counters_mut().faults == 0 && self.incarnation <= 1,
+            ..self.storage.troubles.add_to(world.checker().exit_context(self.id), world.now())
         }
-    }
-
-    /// Returns whether a server spins or exhausts its memory before any fault has provoked that. It
-    /// would do so in every run, so its configuration doesn't suit the simulator.
-    fn is_unsuitable_server(&self, world: &mut World<'_>, reason: HaltReason) -> bool {
-        let is_runaway = matches!(reason, HaltReason::Hung | HaltReason::OutOfMemory);
-        // The power failure at the end of a run is not counted among the faults.
-        let is_provoked = world.counters_mut().faults > 0 || self.incarnation > 1;
-        world.is_supervised() && is_runaway && !is_provoked
     }
 
     /// Returns whether a panic reports a disk error that the process has received, and the system's
     /// contract allows that.
     pub(in crate::cluster) fn is_disk_error_panic(
         &mut self,
-        world: &World<'_>,
+        world: &mut World<'_>,
         panic: &Panic,
     ) -> bool {
-        self.storage.notice_errors(world.now());
-        world.effective_plan.contract.stops_on_disk_error
-            && self.storage.troubles.has_disk_error()
-            && DiskError::is_named_in(&panic.message)
+        let facts = stated_exit(HaltReason::Aborted, &panic.message);
+        judge(facts, self.exit_context(world)) == Judgment::Excused(Exemption::DiskErrorExit)
     }
 
     /// Schedules a check of whether the cluster needs this node, which it has removed, again.
@@ -386,6 +384,11 @@ impl SimNode {
         self.lifecycle = NodeLifecycle::Halted;
         world.record_panic(self.cause, self.id, panic);
     }
+}
+
+/// Returns the facts about the exit of a node that has stated its reason.
+fn stated_exit(reason: HaltReason, message: &str) -> ExitFacts {
+    ExitFacts { reason, names_disk_error: DiskError::is_named_in(message), process: None }
 }
 
 /// Creates the `Halt` that describes a node's panic in response to a disk error.

@@ -1,0 +1,272 @@
+//! The rules that decide whether a process may exit.
+//!
+//! All of them are in [`judge`], and its callers only collect facts. The simulator calls it whenever
+//! a node halts, and records the result. The checker calls it for each recorded halt without an
+//! excuse. The host of a server calls it to find the exits that don't halt the node.
+//!
+//! The reason that a node gives is only accepted if another fact supports it. Otherwise, nodes could
+//! exit at will, and the resulting loss of the quorum would waive the liveness checks.
+
+use squall_system::options::SECOND;
+use squall_system::{HaltReason, Nanos};
+use squall_trace::Exemption;
+
+/// The time that a process has to shut down after the error that makes it give up.
+pub const MAX_SHUTDOWN_TIME: Nanos = 5 * SECOND;
+
+/// The evidence that a process itself gives about its exit.
+#[derive(Clone, Copy, Debug)]
+pub struct ExitFacts {
+    /// The reason that a library's node states, or the way in which a server's process has ended.
+    pub reason: HaltReason,
+    /// Whether the message of this exit names a disk error.
+    pub names_disk_error: bool,
+    /// The further evidence about a process that can't state a reason.
+    pub process: Option<ProcessFacts>,
+}
+
+/// The evidence in the exit status and the last output of a server's process.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ProcessFacts {
+    /// The stage at which the process has exited.
+    pub stage: Stage,
+    /// The exit status, as a shell would report it. Any status that means success is 0.
+    pub status: i32,
+    /// Whether the server has ended a graceful stop with this status in its trial.
+    pub is_usual_stop_status: bool,
+    /// Whether the server's description declares this exit.
+    pub is_declared: bool,
+    /// Whether the process has said that it exits because it was removed from the cluster.
+    pub claims_removal: bool,
+}
+
+/// A stage in the life of a server's process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Stage {
+    /// The process is a child of a server that has never listened or been ready.
+    EarlyChild,
+    /// The process is any other child.
+    Child,
+    /// The server has yet to join the cluster.
+    Joining,
+    /// The server has no reason to exit.
+    #[default]
+    Running,
+    /// The server has been asked to stop.
+    Stopping,
+}
+
+/// The requests and faults that may justify a node's exit. The default justifies none.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ExitContext {
+    /// Whether a fault may have asked the node to stop.
+    pub may_stop: bool,
+    /// Whether the node's removal has been requested, or it is a spare that has not been added.
+    pub may_leave: bool,
+    /// Whether the node began as a spare, so that its log has configurations without it.
+    pub was_spare: bool,
+    /// The flag of this name in the system's contract.
+    pub stops_on_disk_error: bool,
+    /// Whether the process has received a disk error.
+    pub has_disk_error: bool,
+    /// The time since its latest disk error, unless it has gone back to work.
+    pub disk_error_age: Option<Nanos>,
+    /// Whether the node has damage whose reads the simulator doesn't see.
+    pub has_untracked_damage: bool,
+    /// Whether the node may have read damage since it last worked.
+    pub is_exposed_to_damage: bool,
+    /// Whether the run has had no fault and the node no restart.
+    pub is_undisturbed: bool,
+}
+
+/// The decision about an exit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Judgment {
+    /// The process has ended normally: a node on request, or a child without a crash.
+    Finished,
+    /// The node has left a cluster that no longer wants it.
+    Removed,
+    /// The exit is acceptable under an exemption, which the caller must report.
+    Excused(Exemption),
+    /// The node can't be simulated, which is an error in the setup.
+    Unsupported,
+    /// The exit is a violation.
+    Failed,
+}
+
+/// Decides whether an exit is acceptable. The first rule that applies wins.
+#[must_use]
+pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
+    use Exemption::{DamagedExit, DeclaredExit, DiskErrorExit};
+    use HaltReason::{Aborted, Corrupt, Crashed, DiskFailed, Exited, Inconsistent, Library};
+    use Judgment::{Excused, Failed, Finished, Removed, Unsupported};
+
+    let is_process = exit.process.is_some();
+    let process = exit.process.unwrap_or_default();
+    let ProcessFacts { status, is_declared, claims_removal, .. } = process;
+    let is_named = context.has_disk_error && exit.names_disk_error;
+    let is_prompt = context.disk_error_age.is_some_and(|age| age <= MAX_SHUTDOWN_TIME);
+    let ExitContext { stops_on_disk_error, is_exposed_to_damage, .. } = context;
+
+    match (exit.reason, process.stage) {
+        // A server that runs away unprovoked would do so in every run.
+        (HaltReason::Unsupported, _) => Unsupported,
+        (HaltReason::Hung | HaltReason::OutOfMemory, _) if is_process && context.is_undisturbed => {
+            Unsupported
+        }
+
+        // Until a server first listens, its children may be probes that are expected to crash.
+        (Exited, Stage::EarlyChild | Stage::Child) => Finished,
+        (Aborted | Crashed, Stage::EarlyChild) => Excused(Exemption::EarlyChildCrash),
+
+        // A node may do what it was asked to. A library's new member may also apply an older
+        // configuration, and is then started again.
+        (HaltReason::Removed, _) if context.may_leave || context.was_spare => Removed,
+        (Exited, _) if claims_removal && context.may_leave => Removed,
+        (HaltReason::Stopped, _) if context.may_stop => Finished,
+        (Exited, Stage::Stopping) if status == 0 => Finished,
+
+        // Many servers report a failure if they stop or join while they can't reach their peers.
+        (Exited, Stage::Stopping) if status == 1 => Excused(Exemption::FailedStop),
+        (Exited | Aborted, Stage::Stopping) if process.is_usual_stop_status => {
+            Excused(Exemption::FailedStop)
+        }
+        (Exited, Stage::Joining) if !claims_removal => Excused(Exemption::JoinRetry),
+        (Aborted, Stage::Joining) if is_declared => Excused(Exemption::JoinRetry),
+
+        // A deliberate exit may name an error that the process has received, or be declared.
+        (DiskFailed, _) if context.has_disk_error => Excused(DiskErrorExit),
+        (Exited, _) if is_named => Excused(DiskErrorExit),
+        (Aborted | Corrupt | Inconsistent | Library, _) if is_named && stops_on_disk_error => {
+            Excused(DiskErrorExit)
+        }
+        (Exited | Aborted, _) if is_declared => Excused(DeclaredExit),
+
+        // Without a panic, an exit that closely follows a disk error needs no message.
+        (Exited, _) if is_prompt => Excused(DiskErrorExit),
+        (Corrupt | Inconsistent | Library, _) if is_prompt && stops_on_disk_error => {
+            Excused(DiskErrorExit)
+        }
+
+        // A node may blame its files long after its start. For a server, even a crash is better
+        // than serving damaged data.
+        (Corrupt | DiskFailed, _) if context.has_untracked_damage => Excused(DamagedExit),
+        (Inconsistent, _) if is_exposed_to_damage => Excused(DamagedExit),
+        (Exited | Aborted | Crashed, _) if is_process && is_exposed_to_damage => {
+            Excused(DamagedExit)
+        }
+
+        _ => Failed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Exemption::*;
+    use HaltReason::*;
+    use Judgment::{Excused, Failed, Finished};
+
+    /// Each row has a reason, the facts that hold, and the judgment.
+    const TABLE: &[(HaltReason, &str, Judgment)] = &[
+        (Unsupported, "", Judgment::Unsupported),
+        (Hung, "process undisturbed", Judgment::Unsupported),
+        (OutOfMemory, "process undisturbed", Judgment::Unsupported),
+        (Hung, "undisturbed", Failed),
+        (Hung, "process exposed declared recent-error named", Failed),
+        (ProtocolError, "stops recent-error named exposed", Failed),
+        // Children
+        (Exited, "process child", Finished),
+        (Aborted, "process child", Failed),
+        (Crashed, "process early-child", Excused(EarlyChildCrash)),
+        // Removals
+        (Removed, "may-leave", Judgment::Removed),
+        (Removed, "was-spare", Judgment::Removed),
+        (Exited, "process claims-removal was-spare", Failed),
+        (Removed, "may-stop", Failed),
+        (Exited, "process claims-removal may-leave", Judgment::Removed),
+        (Exited, "process claims-removal may-leave joining", Judgment::Removed),
+        (Exited, "process claims-removal", Failed),
+        (Exited, "process claims-removal joining", Failed),
+        (Exited, "process claims-removal declared", Excused(DeclaredExit)),
+        (Exited, "process may-leave", Failed),
+        (Aborted, "process claims-removal may-leave", Failed),
+        // Graceful stops
+        (Stopped, "may-stop", Finished),
+        (Stopped, "may-leave", Failed),
+        (Exited, "process stopping 0", Finished),
+        (Exited, "process may-stop 0", Failed),
+        (Exited, "process stopping 1", Excused(FailedStop)),
+        (Exited, "process stopping 2", Failed),
+        (Aborted, "process stopping 1", Failed),
+        (Aborted, "process stopping 134 usual", Excused(FailedStop)),
+        (Crashed, "process stopping 2 usual", Failed),
+        // Joins and declared exits
+        (Exited, "process joining", Excused(JoinRetry)),
+        (Aborted, "process joining", Failed),
+        (Aborted, "process joining declared", Excused(JoinRetry)),
+        (Aborted, "process joining stops old-error named", Excused(DiskErrorExit)),
+        (Aborted, "process declared", Excused(DeclaredExit)),
+        (Crashed, "process joining declared", Failed),
+        (Declared, "", Failed),
+        // Disk errors
+        (DiskFailed, "old-error", Excused(DiskErrorExit)),
+        (DiskFailed, "named", Failed),
+        (Exited, "recent-error", Excused(DiskErrorExit)),
+        (Exited, "old-error named", Excused(DiskErrorExit)),
+        (Exited, "old-error", Failed),
+        (Exited, "named", Failed),
+        (Library, "stops recent-error", Excused(DiskErrorExit)),
+        (Library, "recent-error named", Failed),
+        (Aborted, "stops old-error named", Excused(DiskErrorExit)),
+        (Aborted, "stops recent-error", Failed),
+        (Crashed, "process stops recent-error named", Failed),
+        // Damage
+        (Corrupt, "untracked", Excused(DamagedExit)),
+        (Inconsistent, "untracked", Failed),
+        (Inconsistent, "exposed", Excused(DamagedExit)),
+        (Crashed, "process exposed", Excused(DamagedExit)),
+        (Crashed, "process untracked", Failed),
+        (Exited, "exposed", Failed),
+    ];
+
+    fn judge_row(reason: HaltReason, facts: &str) -> Judgment {
+        let mut exit = ExitFacts { reason, names_disk_error: false, process: None };
+        let mut process = ProcessFacts::default();
+        let mut context = ExitContext::default();
+        for fact in facts.split_whitespace() {
+            match fact {
+                "process" => {}
+                "named" => exit.names_disk_error = true,
+                "early-child" => process.stage = Stage::EarlyChild,
+                "child" => process.stage = Stage::Child,
+                "joining" => process.stage = Stage::Joining,
+                "stopping" => process.stage = Stage::Stopping,
+                "usual" => process.is_usual_stop_status = true,
+                "declared" => process.is_declared = true,
+                "claims-removal" => process.claims_removal = true,
+                "may-stop" => context.may_stop = true,
+                "may-leave" => context.may_leave = true,
+                "was-spare" => context.was_spare = true,
+                "stops" => context.stops_on_disk_error = true,
+                "recent-error" => context.disk_error_age = Some(MAX_SHUTDOWN_TIME),
+                "old-error" => context.disk_error_age = Some(MAX_SHUTDOWN_TIME + 1),
+                "untracked" => context.has_untracked_damage = true,
+                "exposed" => context.is_exposed_to_damage = true,
+                "undisturbed" => context.is_undisturbed = true,
+                status => process.status = status.parse().unwrap(),
+            }
+        }
+
+        context.has_disk_error = context.disk_error_age.is_some();
+        exit.process = facts.starts_with("process").then_some(process);
+        judge(exit, context)
+    }
+
+    #[test]
+    fn exits_are_judged_by_their_facts() {
+        for (reason, facts, expected) in TABLE {
+            assert_eq!(judge_row(*reason, facts), *expected, "{reason:?}: {facts}");
+        }
+    }
+}
