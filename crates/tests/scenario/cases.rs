@@ -1,6 +1,6 @@
 //! Tests of writing cases.
 
-use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, parse_case, parse_scenario};
+use squall_scenario::{Case, CaseRecording, ExpectedCaseVerdict, parse_case, parse_scenario};
 
 #[test]
 fn case_round_trips() {
@@ -19,7 +19,7 @@ fn case_round_trips() {
         ]
     "#;
     let scenario = parse_scenario("odd.toml", text, &[]).expect("valid scenario");
-    let recorded = CaseOrigin {
+    let recorded = CaseRecording {
         squall: "0.1.0".to_owned(),
         system: "raft-rs 0.7.0".to_owned(),
         hash: "0123456789ab".to_owned(),
@@ -42,7 +42,7 @@ fn case_round_trips() {
 #[test]
 fn fault_free_case_pins_empty_fault_list() {
     let scenario = parse_scenario("s.toml", "about = \"x\"", &[]).expect("valid scenario");
-    let recorded = CaseOrigin {
+    let recorded = CaseRecording {
         squall: String::new(),
         system: String::new(),
         hash: "0123456789ab".to_owned(),

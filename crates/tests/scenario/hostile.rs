@@ -77,7 +77,8 @@ squall-case = "1.1"
 title = "A case."
 expect = { verdict = "fail", sig = "linearizable/stale-read" }
 seed = "18446744073709551615"
-failure-rate = { failed = 10, seeds = 23 }
+origin = { scenario = 'swarm', set = ['cluster.nodes=3'] }
+failure-rate = { failed = 10, seeds = 23, exemptions = ['slow-stop'] }
 recorded = { squall = "0.1.0", system = "raft-rs 0.7.0", hash = "3f9c12e07b1a", events = 1204 }
 
 [workload]

@@ -1,7 +1,7 @@
 //! Tests that the shrinker reduces failures caused by various injected bugs to a few faults and
 //! operations.
 
-use squall_scenario::{Plan, Scenario, parse_scenario};
+use squall_scenario::{Plan, Scenario, Trigger, parse_scenario};
 use squall_simulator::shrink::{DEFAULT_BUDGET, ShrinkResult, shrink};
 
 /// Returns the built-in `swarm` scenario with the given bug injected.
@@ -99,6 +99,21 @@ fn generic_failure_shrinks_to_named_anomaly() {
 }
 
 #[test]
+fn crash_at_a_count_gets_a_trigger_that_names_a_file() {
+    let text = "about = 'x'\ninject-bug = 'entries-not-synced'\nnode.check-spec = false
+        cluster = { nodes = 1, clients = 1 }\nlimits.duration = '600ms'
+        fault = [{ crash = { at = '500ms', for = '1ms', node = 'n1', how = 'power', effect = 3, of = 'write', place = 'after' } }]";
+    let (plan, signature) = failing(&parse_scenario("s.toml", text, &[]).expect("valid scenario"));
+
+    let faults = shrunk(&plan, &signature, DEFAULT_BUDGET).best.scenario.faults;
+    let trigger = faults[0].when.as_ref().map(|when| &when.trigger);
+    assert!(
+        matches!(trigger, Some(Trigger::Event(query)) if query.as_str().contains("wal/")),
+        "{faults:?}"
+    );
+}
+
+#[test]
 fn cancellation_returns_best_so_far() {
     let (plan, signature) = failing(&swarm("send-before-persist"));
     let mut runs = 0;
@@ -119,8 +134,8 @@ fn exhausted_budget_stops_the_search_at_the_same_point() {
     let (plan, signature) = failing(&swarm("send-before-persist"));
     let once = || {
         let small = shrunk(&plan, &signature, BUDGET);
-        // The run that exhausts the budget is allowed to finish.
-        let expected = BUDGET..BUDGET + 2 * small.size[0].events;
+        // The run that exhausts the budget is allowed to finish. Naming the triggers gets extra.
+        let expected = BUDGET..BUDGET + BUDGET / 32 + 3 * small.size[0].events;
         assert!(!small.is_minimal && expected.contains(&small.events), "{}", small.events);
         (small.best, small.runs, small.size)
     };

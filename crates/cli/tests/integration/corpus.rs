@@ -26,13 +26,15 @@ fn with_case(name: &str) -> (TestDir, String) {
 #[test]
 fn repository_corpus_verifies() {
     let tmp = TestDir::with_scenarios("kept");
-    let result = tmp.run(&["corpus", "verify", "--dir", &repository_corpus(), "--format", "json"]);
+    let result = tmp.run(&["corpus", "verify", "--dir", &repository_corpus()]);
     assert_eq!(result.code, 0, "{result:?}");
-    let files = result.stdout.lines().count() - 1;
+
+    // Most of these cases test Squall itself, and only with their recorded runs.
+    assert!(!result.stdout.contains(" changed "), "run `cargo xtask golden`: {result:?}");
+    assert!(!result.stdout.contains("no longer"), "a case needs a new seed: {result:?}");
     for word in ["golden", "known-bugs", "regressions"] {
         assert!(result.stdout.contains(word), "no files from {word} were verified: {result:?}");
     }
-    assert!(files >= 4, "{result:?}");
     for entry in fs::read_dir(Path::new(&repository_corpus()).join("regressions")).unwrap() {
         let path = entry.unwrap().path();
         let has_guard = fs::read_to_string(&path).unwrap().contains("[require]");
@@ -50,7 +52,7 @@ fn drift_names_a_changed_system() {
     {
         tmp.write(&path, text.replace("raft-rs 0.7", version));
         let result = tmp.run(&["corpus", "verify"]);
-        assert!(result.stdout.contains("DRIFTED") && result.stdout.contains(cause), "{result:?}");
+        assert!(result.code == 0 && result.stdout.contains(cause), "{result:?}");
     }
 }
 
@@ -169,6 +171,11 @@ fn invalid_case_is_rejected_with_line_number() {
     fs::create_dir(tmp.path("traces")).expect("cannot create directory");
     let bad = [
         ("seed = -1\n", ":4:", "out of range"),
+        (
+            "seed = 1\norigin = { scenario = 'x', set = ['sut=exec:x'] }\n",
+            ":5:",
+            "invalid override",
+        ),
         ("seed = 1\nsead = 2\n", ":5:", "`seed`"),
         ("seed = 1\n[[fault]]\ncrash = { at = \"1s\" }\n", ":6:", "missing the required key `for`"),
     ];
@@ -241,7 +248,7 @@ fn check_regression_workflow(tmp: &TestDir, budget: &str) {
     let known = add(tmp, "small.case.toml");
     replace_line(tmp, &known, "inject-bug", "");
     let verified = tmp.run(&["corpus", "verify"]);
-    let advice = if verified.code == 7 { "--expect pass" } else { "may not be fixed" };
+    let advice = if verified.code == 7 { "--expect pass" } else { "squall sweep" };
     assert!([5, 7].contains(&verified.code) && verified.stdout.contains(advice), "{verified:?}");
     let fixed = add(tmp, &format!("{known} --expect pass"));
     expect(tmp, 0, "corpus verify");
@@ -327,24 +334,23 @@ fn with_passing_case(name: &str) -> (TestDir, String) {
 }
 
 #[test]
-fn drifted_case_fails_until_it_is_updated() {
+fn changed_hash_is_only_reported_until_it_is_updated() {
     let (tmp, path) = with_passing_case("drift");
     replace_line(&tmp, &path, "name =", "# A comment.\nname = 's'\nworkload.keys = 2\n");
-    let drifted = expect(&tmp, 7, "corpus verify");
-    assert!(drifted.stdout.contains("DRIFTED") && drifted.stdout.contains("corpus update"));
-    expect(&tmp, 0, "corpus verify --allow-drift");
+    assert!(words(&tmp, 0, "corpus verify").contains("the trace changed"));
     assert!(expect(&tmp, 0, "corpus update").stdout.contains("updated"));
-    expect(&tmp, 0, "corpus verify");
+    assert!(!words(&tmp, 0, "corpus verify").contains("the trace changed"));
     assert!(fs::read_to_string(tmp.path(&path)).unwrap().contains("# A comment."));
 }
 
 #[test]
-fn passing_case_must_reach_its_conditions() {
+fn case_without_an_origin_must_reach_its_conditions() {
     let (tmp, path) = with_passing_case("guard");
+    replace_line(&tmp, &path, "origin =", "");
     replace_line(&tmp, &path, "crash =", "pause = { at = '500ms', for = '10ms', node = 'n1' }\n");
     replace_line(&tmp, &path, "expect =", "expect = { verdict = 'pass', checks = ['lease'] }\n");
     let before = fs::read(tmp.path(&path)).unwrap();
-    for command in ["corpus verify --allow-drift", "corpus update", &format!("replay {path}")] {
+    for command in ["corpus verify", "corpus update", &format!("replay {path}")] {
         let stdout = expect(&tmp, 6, command).stdout;
         assert!(stdout.contains("coverage/all-down") && stdout.contains("check/lease"), "{stdout}");
     }
@@ -388,11 +394,9 @@ fn words(tmp: &TestDir, code: i32, command: &str) -> String {
 #[test]
 fn bug_that_moved_to_another_seed_is_not_called_fixed() {
     let (tmp, path) = with_moved_bug("moved");
-    let moved = "its own seed passes, but seed 9 fails with durability/";
-    assert!(words(&tmp, 0, "corpus verify --allow-drift").contains(moved));
+    let moved = "the saved seed doesn't fail, but seed 9 fails with durability/";
+    assert!(words(&tmp, 0, "corpus verify").contains(moved));
     assert!(words(&tmp, 100, &format!("replay {path}")).contains(moved));
-    let drifted = words(&tmp, 7, "corpus verify");
-    assert!(drifted.contains("DRIFTED") && !drifted.contains("--expect pass"), "{drifted}");
 
     // A regression test stays red although its own seed passes.
     let early = words(&tmp, 0, &format!("corpus add {path} --expect pass --dir early"));
@@ -408,28 +412,54 @@ fn bug_that_moved_to_another_seed_is_not_called_fixed() {
 }
 
 #[test]
-fn fix_needs_enough_seeds_for_the_recorded_rate() {
+fn failure_rate_determines_the_number_of_seeds() {
     let (tmp, path) = with_moved_bug("rates");
     replace_line(&tmp, &path, "inject-bug", "");
+    replace_line(&tmp, &path, "failure-rate", "failure-rate = { failed = 10, seeds = 20 }\n");
 
-    for (rate, code, message) in [
-        ("failed = 1, seeds = 100", 5, "too rare to tell"),
-        ("failed = 10, seeds = 20", 7, "fixed: no failure in 9 other seeds"),
-        ("failed = 10, seeds = 100", 7, "fixed: no failure in 56 other seeds"),
-    ] {
-        replace_line(&tmp, &path, "failure-rate", &format!("failure-rate = {{ {rate} }}\n"));
-        let output = words(&tmp, code, "corpus verify");
-        assert!(output.contains(message), "{output}");
-        assert_eq!(output.contains("--expect pass"), code == 7, "{output}");
-    }
+    let output = words(&tmp, 7, "corpus verify");
+    assert!(output.contains("this case no longer fails: 11 seeds passed"), "{output}");
+    assert!(output.contains("cannot find its origin `new`"), "{output}");
+    assert!(output.contains("squall sweep swarm --sut squall-demo"), "{output}");
 
     // The regression test keeps the rate from before the fix.
-    add(&tmp, &format!("{path} --expect pass"));
-    assert!(words(&tmp, 0, "corpus verify").contains("no failure in 56 other seeds"));
+    let added = add(&tmp, &format!("{path} --expect pass"));
+    assert!(fs::read_to_string(tmp.path(&added)).unwrap().contains("seeds = 20"));
 }
 
 #[test]
-fn case_without_a_rate_is_not_called_fixed_until_one_is_measured() {
+fn regression_test_that_no_longer_runs_as_recorded_runs_its_origin() {
+    let tmp = TestDir::empty("origin");
+    let scenario = "about = 'x'\ncluster = { nodes = 1, clients = 1 }\nlimits.duration = '100ms'\n\
+                    draw = [{ theme = ['calm'] }]";
+    tmp.write("s.toml", scenario);
+    let flags = "--set workload.keys=1 --inject-bug lost-writes --sut squall-demo";
+    expect(&tmp, 100, &format!("run s.toml --seed 0 {flags}"));
+    expect(&tmp, 0, "shrink latest --budget 1k");
+    let path = add(&tmp, "latest --expect pass");
+
+    // Without clients, the case misses its check, and can't fail.
+    let text = fs::read_to_string(tmp.path(&path)).unwrap();
+    let head = text.split_once("\n[").expect("the case has tables").0;
+    let head = head.replace("expect = {", "expect = { checks = ['linearizable'],");
+    tmp.write(&path, head + "cluster = { nodes = 1, clients = 0 }\nlimits.duration = '1ms'");
+
+    let back = words(&tmp, 100, "corpus verify");
+    assert!(back.contains("ran `s.toml` instead: seed "), "{back}");
+    assert!(back.contains("squall run s.toml --seed "), "{back}");
+
+    replace_line(&tmp, &path, "inject-bug", "");
+    let fixed = words(&tmp, 0, &format!("replay {path}"));
+    assert!(fixed.contains("ran `s.toml` instead: 20 seeds passed"), "{fixed}");
+    let sweep = "squall sweep s.toml --set workload.keys=1 --set theme=calm --sut squall-demo";
+    assert!(fixed.contains(sweep), "{fixed}");
+
+    tmp.write("s.toml", "invalid");
+    assert!(words(&tmp, 5, "corpus verify").contains("cannot run its origin"));
+}
+
+#[test]
+fn update_measures_a_missing_rate() {
     let tmp = TestDir::empty("no-rate");
     fs::create_dir(tmp.path("traces")).unwrap();
     let path = "traces/own.case.toml";
@@ -439,14 +469,10 @@ fn case_without_a_rate_is_not_called_fixed_until_one_is_measured() {
         words(&tmp, 0, &format!("corpus add {path} --expect pass --dir early")).contains("yet")
     );
 
-    tmp.write(path, UNRELIABLE.replace("inject-bug", "# inject-bug"));
-    let output = words(&tmp, 7, "corpus verify");
-    assert!(output.contains("may not be fixed") && !output.contains("--expect pass"), "{output}");
-
     tmp.write(path, UNRELIABLE);
     expect(&tmp, 0, "corpus update");
     let text = fs::read_to_string(tmp.path(path)).unwrap();
-    assert!(text.contains("seed = 0 # A comment.\nfailure-rate = { failed = 10, "), "{text}");
+    assert!(text.contains("seed = 0 # A comment.\nfailure-rate = { "), "{text}");
     replace_line(&tmp, path, "inject-bug", "");
     assert!(words(&tmp, 7, "corpus verify").contains("--expect pass"));
 }

@@ -280,7 +280,7 @@ fn failure_shrinks_to_a_slice_that_fails_for_most_seeds() {
     assert!(2 * count("failure_rate", "failed") >= count("failure_rate", "seeds"), "{result}");
 
     let case = std::fs::read_to_string(tmp.path("small.case.toml")).expect("the case was saved");
-    for key in ["roam", "pace", "reset-after", "events-max"] {
+    for key in ["roam", "pace", "reset-after =", "events-max"] {
         assert!(!case.contains(key), "{case}");
     }
 }
@@ -301,7 +301,7 @@ fn corpus_stores_a_relative_path_to_a_description_in_the_project() {
 }
 
 #[test]
-fn bug_is_not_called_fixed_if_the_faults_of_its_case_no_longer_take_place() {
+fn case_is_inconclusive_if_its_faults_no_longer_take_place() {
     let tmp = with_single_node("server-late");
     let replay = |fault_at: &str| {
         let case = format!(
@@ -321,9 +321,9 @@ fn bug_is_not_called_fixed_if_the_faults_of_its_case_no_longer_take_place() {
     };
 
     let in_time = replay("1400ms");
-    assert!(in_time.code == 7 && in_time.stdout.contains("fixed: no failure"), "{in_time:?}");
+    assert!(in_time.code == 7 && in_time.stdout.contains("no longer fails:"), "{in_time:?}");
     let too_early = replay("0s");
-    assert!(too_early.code == 5 && too_early.stdout.contains("not be fixed"), "{too_early:?}");
+    assert!(too_early.code == 5 && too_early.stdout.contains("but no seed"), "{too_early:?}");
 }
 
 #[test]

@@ -9,6 +9,7 @@
 //! title = "A partitioned follower serves a stale read"
 //! expect = { verdict = "fail", sig = "linearizable/stale-read" }
 //! seed = 3
+//! origin = { scenario = "partitions", set = ["cluster.nodes=3"] }
 //! failure-rate = { failed = 10, seeds = 23, actions = 1 }
 //! recorded = { squall = "0.1.0", system = "raft-rs 0.7.0", hash = "d90420086854", events = 65957 }
 //!
@@ -24,17 +25,18 @@
 //! * `[[op]]` pins the client operations, as it does in a scenario. In a case with a `recorded`
 //!   key, they are optional by default, because the saved run may have failed before all of them
 //!   started.
-//! * `failure-rate` says how many other seeds failed while the bug was present. It determines how
-//!   many must pass before the bug counts as fixed, and how many faults and scripted operations must
-//!   take place in each.
+//! * `origin` and `theme` identify the sweep that found the failure.
+//! * `failure-rate` says how many other seeds failed while the bug was present, and under which
+//!   conditions. It determines how many seeds verify the case, and which of them count.
 //! * A case that must pass can also state the conditions that it guards: the coverage points in
 //!   `[require]`, and the checks in `expect.checks`. If its run stops reaching them, passing no
 //!   longer shows that the bug is absent.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 
 use serde_json::{Map, Value};
-use squall_trace::CheckId;
+use squall_trace::{CheckId, Exemption};
 
 use crate::expect::SweepExpectation;
 use crate::faults::ScriptedFault;
@@ -64,10 +66,12 @@ pub struct Case {
     pub scenario: Scenario,
     /// The seed to run the scenario with.
     pub seed: u64,
+    /// The scenario that the case came from.
+    pub origin: Option<CaseOrigin>,
     /// The share of other seeds that had the case's failure, if it has been measured.
     pub failure_rate: Option<FailureRate>,
     /// Metadata about the run that the case was saved from.
-    pub recorded: Option<CaseOrigin>,
+    pub recorded: Option<CaseRecording>,
 }
 
 /// The verdict that a case expects.
@@ -110,7 +114,7 @@ impl ExpectedCaseVerdict {
 }
 
 /// The result of running a case with other seeds while its bug was present.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FailureRate {
     /// The number of seeds that had the case's failure. It is at most `seeds`.
     pub failed: u64,
@@ -119,6 +123,9 @@ pub struct FailureRate {
     /// The fewest faults and scripted operations that took place in a seed that failed. A run with
     /// fewer has not tested the case, so its pass is no evidence of a fix.
     pub actions: u64,
+    /// The exemptions that applied in the seeds that failed. A pass with any other is no evidence of
+    /// a fix.
+    pub exemptions: BTreeSet<Exemption>,
 }
 
 impl fmt::Display for FailureRate {
@@ -127,9 +134,32 @@ impl fmt::Display for FailureRate {
     }
 }
 
-/// Metadata about the run that a case was saved from.
+/// The scenario that a case came from. Sweeping it shows whether the case's bug is fixed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CaseOrigin {
+    /// The name or path of the scenario.
+    pub scenario: String,
+    /// The keys that were overridden, as by `--set`.
+    pub overrides: Vec<(String, String)>,
+}
+
+impl CaseOrigin {
+    /// The keys that an origin takes from its case.
+    pub(crate) const INHERITED_KEYS: [&str; 3] = ["sut", "inject-bug", "theme"];
+
+    /// Creates an origin, without the overrides of the system, the injected bug and the theme. The
+    /// case itself has those keys.
+    #[must_use]
+    pub fn new(scenario: &str, overrides: &[(String, String)]) -> Self {
+        let mut overrides = overrides.to_vec();
+        overrides.retain(|(key, _)| !Self::INHERITED_KEYS.contains(&key.as_str()));
+        CaseOrigin { scenario: scenario.to_owned(), overrides }
+    }
+}
+
+/// Metadata about the run that a case was saved from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CaseRecording {
     /// The version of Squall that performed the run.
     pub squall: String,
     /// The name and version of the system under test, such as `raft-rs 0.7.0`.
@@ -149,7 +179,7 @@ impl Case {
         expect: ExpectedCaseVerdict,
         scenario: &Scenario,
         (seed, faults): (u64, &[ScriptedFault]),
-        recorded: CaseOrigin,
+        recorded: CaseRecording,
     ) -> Case {
         // Shrinking can leave a fault that starts just as the fault phase ends. The parser rejects
         // such a fault unless it is optional.
@@ -178,6 +208,7 @@ impl Case {
             required_checks: Vec::new(),
             scenario,
             seed,
+            origin: None,
             failure_rate: None,
             recorded: Some(recorded),
         }
@@ -193,10 +224,21 @@ impl Case {
         write_key(&mut out, "title", &self.title.as_str().into());
         write_key(&mut out, "expect", &expect_document(self));
         write_key(&mut out, "seed", &write_seed(self.seed));
-        if let Some(FailureRate { failed, seeds, actions }) = self.failure_rate {
+        if let Some(CaseOrigin { scenario, overrides }) = &self.origin {
+            let mut origin = serde_json::json!({ "scenario": scenario });
+            if !overrides.is_empty() {
+                origin["set"] =
+                    overrides.iter().map(|(key, value)| format!("{key}={value}")).collect();
+            }
+            write_key(&mut out, "origin", &origin);
+        }
+        if let Some(FailureRate { failed, seeds, actions, exemptions }) = &self.failure_rate {
             let mut rate = serde_json::json!({ "failed": failed, "seeds": seeds });
-            if actions > 0 {
-                rate["actions"] = actions.into();
+            if *actions > 0 {
+                rate["actions"] = (*actions).into();
+            }
+            if !exemptions.is_empty() {
+                rate["exemptions"] = exemptions.iter().map(|exemption| exemption.name()).collect();
             }
             write_key(&mut out, "failure-rate", &rate);
         }
@@ -316,7 +358,7 @@ fn expect_document(case: &Case) -> Value {
     Value::Object(fields)
 }
 
-fn recorded_document(recorded: &CaseOrigin) -> Value {
+fn recorded_document(recorded: &CaseRecording) -> Value {
     serde_json::json!({
         "squall": recorded.squall,
         "system": recorded.system,

@@ -54,7 +54,7 @@ mod trigger;
 pub mod workload;
 
 pub use assertion::Assertion;
-pub use case::{CASE_VERSION, Case, CaseOrigin, ExpectedCaseVerdict, FailureRate};
+pub use case::{CASE_VERSION, Case, CaseOrigin, CaseRecording, ExpectedCaseVerdict, FailureRate};
 pub use diagnostic::{Diagnostic, Diagnostics};
 pub use expect::{RecoveryBounds, SweepExpectation, is_same_failure, signature_matches};
 pub use faults::*;

@@ -146,6 +146,14 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         /// The fewest faults and scripted operations that took place in a seed that failed. A seed
         /// with fewer doesn't count toward a fix.
         "actions": int(0, MAX_INT_OPTION),
+        /// The exemptions that applied in the seeds that failed. A seed with another doesn't count.
+        "exemptions": one_or_more(text()),
+    };
+    let origin = properties! {
+        /// The name or path of the scenario.
+        "scenario": text(),
+        /// The overrides, each as KEY=VALUE.
+        "set": one_or_more(text()),
     };
     let recorded = properties! {
         /// The version of Squall that performed the run.
@@ -166,8 +174,10 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         "expect": table(&["verdict"], expect),
         /// The seed to run the scenario with.
         "seed": seed(),
+        /// The scenario that the case came from. Sweeping it shows whether the bug is fixed.
+        "origin": table(&["scenario"], origin),
         /// The share of other seeds that failed while the bug was present. It determines how many
-        /// seeds must pass before the bug counts as fixed.
+        /// seeds verify the case.
         "failure-rate": table(&["failed", "seeds"], failure_rate),
         /// Metadata about the run that the case was saved from.
         "recorded": table(&["squall", "system", "hash", "events"], recorded),

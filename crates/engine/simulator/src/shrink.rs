@@ -46,6 +46,7 @@ mod sensitivity;
 mod settings;
 mod slice;
 mod times;
+mod triggers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,6 +59,7 @@ use constraints::{ShrinkConstraints, could_stall_correct_system, is_stall};
 pub use deadlines::reset_short_deadline;
 use random::RandomSearch;
 use slice::{FailedRun, ReliabilityTest};
+pub use triggers::TRIGGER_PASS;
 
 /// The default budget of [`shrink`], in simulated events.
 pub const DEFAULT_BUDGET: u64 = 8_000_000;
@@ -161,11 +163,12 @@ pub fn shrink(
         tidy(&mut search);
     }
 
-    // The sensitivity analysis may exhaust the budget, but doesn't change the best run. It only tests
-    // one seed, which says little about a slice.
+    // The sensitivity analysis only tests one seed, which says little about a slice. It may exhaust
+    // the budget, as may naming the triggers, but neither makes the run smaller.
     let is_minimal = !search.is_stopped;
     let mut timing_notes = Vec::new();
     if restriction.is_none() && !is_sliced {
+        triggers::name_events(&mut search);
         timing_notes = sensitivity::ranges(&mut search);
     }
 

@@ -632,6 +632,16 @@ fn format_parameter(name: &str, value: &FaultParameter) -> String {
     }
 }
 
+/// Formats overrides of scenario keys as command-line flags, each preceded by a space.
+#[must_use]
+pub fn format_overrides(overrides: &[(String, String)]) -> String {
+    let flags = overrides.iter().map(|(key, value)| match key.as_str() {
+        "inject-bug" | "sut" => format!(" --{key} {}", shell_quote(value)),
+        _ => format!(" --set {}", shell_quote(&format!("{key}={value}"))),
+    });
+    flags.collect()
+}
+
 /// Quotes an argument for a POSIX shell, if necessary.
 #[must_use]
 pub fn shell_quote(argument: &str) -> String {

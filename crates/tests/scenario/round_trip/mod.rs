@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::json;
 use squall_scenario::{
-    Assertion, Case, CaseOrigin, ClusterOptions, Delay, DiskOptions, ExpectedCaseVerdict,
+    Assertion, Case, CaseRecording, ClusterOptions, Delay, DiskOptions, ExpectedCaseVerdict,
     FaultBudget, HealScope, KeyDistribution, LargeValueOptions, Limits, NetworkOptions,
     OperationMix, Pacing, RecoveryBounds, SampledOptions, Scenario, ScriptedFault, ScriptedOp,
     SweepExpectation, Workload, fault_to_json, parse_case, parse_fault, parse_scenario,
@@ -354,7 +354,7 @@ proptest! {
         let faults = (1..).zip(&scenario.faults);
         let faults: Vec<_> =
             faults.map(|(n, fault)| ScriptedFault { id: format!("f{n}"), ..fault.clone() }).collect();
-        let recorded = CaseOrigin {
+        let recorded = CaseRecording {
             squall: "0".to_owned(),
             system: "x 1".to_owned(),
             hash: "0123456789ab".to_owned(),

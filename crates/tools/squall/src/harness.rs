@@ -6,14 +6,13 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use squall_scenario::{Case, Evidence, ExpectedCaseVerdict, Requirement, SweepExpectation};
+use squall_scenario::{Case, Evidence, Requirement, SweepExpectation};
 use squall_simulator::RunDivergence;
 use squall_trace::text::{format_log_line, shell_quote};
 
-use crate::other_seeds::{self, OtherSeeds};
-use crate::planned_run::PlannedRun;
 use crate::recording::{self, Recording, TRACE_FILE};
 use crate::scenario::ScenarioSource;
+use crate::verification::{self, CaseOutcome, CaseResult};
 
 use crate::{Scenario, Simulation, SimulationReport, Sut, Verdict, logging, seed};
 
@@ -46,9 +45,9 @@ impl Simulation {
     ///
     /// Unsupported settings, and kinds of fault that never had an effect, are printed to stderr.
     ///
-    /// A case file chooses its seeds itself, whatever seeds are requested. Its own seed runs first.
-    /// If that doesn't have the case's bug, further seeds run, as many as its recorded failure rate
-    /// requires to miss the bug less than once in 100 times.
+    /// A case file chooses its seeds itself, whatever seeds are requested. It is verified as by
+    /// `squall corpus verify`: with its saved seed, with others, and with a few seeds of its origin if
+    /// none of those reaches its faults any more.
     ///
     /// Environment variables override the test:
     ///
@@ -80,12 +79,12 @@ impl Simulation {
             simulation.source = name.as_str().into();
         }
         let (scenario, case) = simulation.load().map_err(|error| error.to_string())?;
+        if let Some(case) = case {
+            return simulation.check_case(&Case { scenario, ..case }, selection);
+        }
 
-        let (first, count, expectations) = match &case {
-            Some(case) => (case.seed, 1, case.expectations()),
-            None => (selection.first, selection.count, scenario.expectations()),
-        };
-
+        let Selection { first, count, .. } = *selection;
+        let expectations = scenario.expectations();
         let mut evidence = Evidence::default();
         let mut untested = Untested::default();
         for seed in (0..count).map_while(|n| first.checked_add(n)) {
@@ -100,13 +99,8 @@ impl Simulation {
         }
         untested.report(&scenario, self.sut.name())?;
 
-        let mut note = String::new();
-        if let Some(case) = case {
-            let case = Case { scenario: scenario.clone(), ..case };
-            let own = simulation.plan(&scenario, case.seed);
-            note = self.check_other_seeds(&case, &own, &mut evidence, selection)?;
-        } else if selection.is_reproduction {
-            // Skip the requirements when reproducing a single seed.
+        // Skip the requirements when reproducing a single seed.
+        if selection.is_reproduction {
             return Ok(());
         }
 
@@ -118,7 +112,7 @@ impl Simulation {
             let name = &scenario.name;
             let message = format!("scenario `{name}` {requirement}, which did not occur in {runs}");
             if requirement != Requirement::TimedRecovery {
-                return Err(message + &note);
+                return Err(message);
             }
             eprintln!("warning: {message}");
         }
@@ -126,36 +120,49 @@ impl Simulation {
         Ok(())
     }
 
-    /// Runs a case with other seeds, unless the `evidence` of its `own` run already has its bug.
-    /// Prints the result, and returns it as a suffix for a message.
-    ///
-    /// A seed that has the expected failure is added to the evidence.
-    fn check_other_seeds(
-        &self,
-        case: &Case,
-        own: &PlannedRun,
-        evidence: &mut Evidence,
-        selection: &Selection,
-    ) -> Result<String, String> {
-        let expectations = case.expectations();
-        let is_reproduced = matches!(case.expect, ExpectedCaseVerdict::Fail { .. })
-            && expectations.judge(evidence).missed_failures().next().is_none();
-        let others = if is_reproduced { None } else { other_seeds::search(case, own) };
-        let Some(others) = others else { return Ok(String::new()) };
-
-        let summary = others.to_string();
-        eprintln!("case `{}`: {summary}", case.scenario.name);
-
-        match others {
-            OtherSeeds::Reproduced(failed) => evidence.merge(failed.report.evidence()),
-            OtherSeeds::Unexpected(failed) => {
-                let unexpected = expectations.judge(&failed.report.evidence()).unexpected;
-                let report = SimulationReport::from_parts(failed.run, failed.report);
-                self.check_run(&report, &unexpected, selection)?;
-            }
-            OtherSeeds::RuledOut { .. } | OtherSeeds::Unproven { .. } => {}
+    /// Verifies a case, and prints which seeds have run besides the saved one.
+    fn check_case(&self, case: &Case, selection: &Selection) -> Result<(), String> {
+        let saved = self.run_scenario(&case.scenario, case.seed).checked();
+        let saved = saved.map_err(|error| format!("invalid test setup: {error}"))?;
+        let judgement = verification::judge(case, &saved.report);
+        if !judgement.unexpected.is_empty() {
+            return self.check_run(&saved, &judgement.unexpected, selection);
         }
-        Ok(format!("\n{summary}"))
+
+        let mut untested = Untested::default();
+        untested.add(&saved);
+        untested.report(&case.scenario, self.sut.name())?;
+
+        let result =
+            CaseResult::new(verification::outcome(case, &saved.report), saved.report.clone());
+        let result = result.verify(case, &self.plan(&case.scenario, case.seed), &|origin| {
+            let source = ScenarioSource::from(origin.scenario.as_str());
+            let loaded = source.load_with_overrides(&self.sut, &origin.overrides);
+            loaded.map(|(scenario, _)| scenario).map_err(|error| error.to_string())
+        });
+
+        let name = &case.scenario.name;
+        let mut text = String::new();
+        for unmet in judgement.unmet {
+            text += &format!("case `{name}` {unmet}, which did not occur in seed {}\n", case.seed);
+        }
+        text.extend(result.notes.iter().map(|note| format!("case `{name}`: {note}\n")));
+        if result.outcome == CaseOutcome::AsExpected {
+            eprint!("{text}");
+            return Ok(());
+        }
+
+        // Explain the run that has failed or was inconclusive, or else name the next step.
+        let sweep = result.sweep_command(self.sut.command().unwrap_or("squall"));
+        let report = result
+            .failed
+            .map_or(saved, |failed| SimulationReport::from_parts(failed.run, failed.report));
+        let unexpected = verification::judge(case, &report.report).unexpected;
+        match self.check_run(&report, &unexpected, selection) {
+            Err(message) => text += &message,
+            Ok(()) => text.extend(sweep.map(|command| format!("  sweep      {command}"))),
+        }
+        Err(text)
     }
 
     /// Returns the failure message of a run that is inconclusive, or has one of the `unexpected`

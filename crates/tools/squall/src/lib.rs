@@ -189,7 +189,6 @@ mod logging;
 mod lookup;
 #[cfg(any(feature = "openraft-storage-v1", feature = "openraft-0-10"))]
 mod openraft_modules;
-mod other_seeds;
 mod planned_run;
 #[cfg(feature = "raft-rs")]
 pub mod raft_rs;
@@ -199,6 +198,7 @@ pub mod scenario;
 mod seed;
 mod simulation;
 mod sut;
+mod verification;
 
 pub use bug::InjectedBug;
 #[cfg(feature = "cli")]

@@ -262,7 +262,23 @@ fn case_file_finds_a_bug_that_moved_to_another_seed() {
 
     case("pass").check(0..1);
     let message = panic_message(&case("fail"));
-    assert!(message.contains("fixed: no failure in 9 other seeds"), "{message}");
+    assert!(message.contains("this case no longer fails: 11 seeds passed"), "{message}");
+    assert!(message.contains("squall sweep swarm"), "{message}");
+}
+
+#[test]
+fn case_file_runs_its_origin_if_no_seed_reaches_its_faults() {
+    let text =
+        "squall-case = '1.2'\ntitle = 'x'\nseed = 4\nexpect = { verdict = 'pass', sig = 'sut/*' }
+        origin = { scenario = 'steady', set = ['limits.duration=100ms'] }
+        cluster = { nodes = 1, clients = 0 }\nlimits.duration = '10ms'
+        fault = [{ pause = { when = 'k:node.halt', for = '1ms', node = 'n1' } }]";
+    let case = Simulation::new(demo::sut(), ScenarioSource::toml("origin.case", text))
+        .artifact_dir(Path::new(env!("CARGO_TARGET_TMPDIR")).join("origin"));
+
+    case.check(0..1);
+    let message = panic_message(&case.inject_bug("lost-writes"));
+    assert!(message.contains("ran `steady` instead: seed "), "{message}");
 }
 
 #[test]

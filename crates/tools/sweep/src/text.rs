@@ -27,15 +27,8 @@ pub fn format_run_command(
     seed: u64,
     set: &[(String, String)],
 ) -> String {
-    let mut command = format!("{program} run {} --seed {seed}", shell_quote(scenario));
-    for (key, value) in set {
-        let (flag, text) = match key.as_str() {
-            "inject-bug" | "sut" => (key.as_str(), value.clone()),
-            _ => ("set", format!("{key}={value}")),
-        };
-        command.push_str(&format!(" --{flag} {}", shell_quote(&text)));
-    }
-    command
+    let flags = squall_trace::text::format_overrides(set);
+    format!("{program} run {} --seed {seed}{flags}", shell_quote(scenario))
 }
 
 /// Builds the shell command that reproduces one run of a plan.

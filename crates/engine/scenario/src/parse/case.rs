@@ -2,12 +2,14 @@
 
 use squall_system::Nanos;
 use squall_system::options::{MAX_INT_OPTION, MILLISECOND};
+use squall_trace::Exemption;
 
 use super::draw::{draws, restrict_to_overrides};
 use super::sections::{TOP_KEYS, scenario};
 use super::{decode_text, finish, overrides, parse_tree};
 use crate::case::{
-    CASE_VERSION, Case, CaseOrigin, ExpectedCaseVerdict, FailureRate, apply_expectation,
+    CASE_VERSION, Case, CaseOrigin, CaseRecording, ExpectedCaseVerdict, FailureRate,
+    apply_expectation,
 };
 use crate::diagnostic::Diagnostics;
 use crate::expect::signature;
@@ -17,7 +19,7 @@ use crate::syntax::source::{Field, Node, Value};
 /// The top-level keys that a case file has in addition to those of a scenario. `expect` also exists
 /// in scenarios, but with a different syntax.
 pub(crate) const CASE_KEYS: &[&str] =
-    &["squall-case", "title", "expect", "seed", "failure-rate", "recorded"];
+    &["squall-case", "title", "expect", "seed", "origin", "failure-rate", "recorded"];
 
 /// Returns `true` if a file looks like a case: its name ends in `.case.toml` or `.case.json`, or
 /// its first 4 KiB contain a `squall-case` key.
@@ -83,6 +85,7 @@ fn case(
     let title = reader.required(top, "title", Reader::nonempty);
     let expect = reader.required(top, "expect", expect);
     let seed = reader.required(top, "seed", Reader::seed);
+    let origin = reader.optional(top, "origin", origin);
     let failure_rate = reader.optional(top, "failure-rate", failure_rate);
     let recorded = reader.optional(top, "recorded", recorded);
 
@@ -108,6 +111,7 @@ fn case(
         required_checks,
         scenario,
         seed: seed?,
+        origin,
         failure_rate,
         recorded,
     })
@@ -194,21 +198,47 @@ fn expect(reader: &mut Reader, node: &Node) -> Option<ExpectTable> {
     Some(ExpectTable { verdict, required_checks: checks.unwrap_or_default(), recovery_max })
 }
 
+fn origin(reader: &mut Reader, node: &Node) -> Option<CaseOrigin> {
+    let table = reader.table(node, "`origin`", &["scenario", "set"]);
+    let scenario = reader.required(table, "scenario", Reader::nonempty);
+    let overrides = reader.optional(table, "set", |r, n| r.list(n, origin_override));
+    Some(CaseOrigin { scenario: scenario?, overrides: overrides.unwrap_or_default() })
+}
+
+fn origin_override(reader: &mut Reader, node: &Node) -> Option<(String, String)> {
+    let text = reader.text(node)?;
+    match text.split_once('=') {
+        Some((key, value)) if !CaseOrigin::INHERITED_KEYS.contains(&key.trim()) => {
+            Some((key.trim().to_owned(), value.trim().to_owned()))
+        }
+        _ => {
+            let label = "expected KEY=VALUE, for a key other than `sut`, `inject-bug` and `theme`";
+            reader.reject("S014", format!("invalid override `{text}`"), node.span, label)
+        }
+    }
+}
+
 fn failure_rate(reader: &mut Reader, node: &Node) -> Option<FailureRate> {
-    let table = reader.table(node, "`failure-rate`", &["failed", "seeds", "actions"]);
+    let table = reader.table(node, "`failure-rate`", &["failed", "seeds", "actions", "exemptions"]);
     let seeds = reader.required(table, "seeds", |r, n| r.int(n, 1..=MAX_INT_OPTION))?;
     let failed = reader.required(table, "failed", |r, n| r.int(n, 0..=seeds))?;
     let actions = reader.optional(table, "actions", |r, n| r.int(n, 0..=MAX_INT_OPTION));
-    Some(FailureRate { failed, seeds, actions: actions.unwrap_or(0) })
+
+    let names = Exemption::ALL.map(|exemption| (exemption.name(), exemption));
+    let exemptions = reader.optional(table, "exemptions", |reader, node| {
+        reader.list(node, |r, n| r.keyword(n, "exemption", &names))
+    });
+    let exemptions = exemptions.into_iter().flatten().collect();
+    Some(FailureRate { failed, seeds, actions: actions.unwrap_or(0), exemptions })
 }
 
-fn recorded(reader: &mut Reader, node: &Node) -> Option<CaseOrigin> {
+fn recorded(reader: &mut Reader, node: &Node) -> Option<CaseRecording> {
     let table = reader.table(node, "`recorded`", &["squall", "system", "hash", "events"]);
     let squall = reader.required(table, "squall", Reader::nonempty);
     let system = reader.required(table, "system", Reader::nonempty);
     let hash = reader.required(table, "hash", hash);
     let events = reader.required(table, "events", |r, n| r.int(n, 0..=i64::MAX.unsigned_abs()));
-    Some(CaseOrigin { squall: squall?, system: system?, hash: hash?, events: events? })
+    Some(CaseRecording { squall: squall?, system: system?, hash: hash?, events: events? })
 }
 
 fn hash(reader: &mut Reader, node: &Node) -> Option<String> {

@@ -21,7 +21,10 @@ pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
 
     let mut sentences = Vec::new();
     for (index, fault) in best.scenario.faults.iter().enumerate() {
-        let starts = range(search, fault.at, |scenario, at| scenario.faults[index].at = at);
+        let mut starts = None;
+        if fault.when.is_none() {
+            starts = Some(range(search, fault.at, |scenario, at| scenario.faults[index].at = at));
+        }
         let mut durations = None;
         if fault.duration > 0 {
             let set = |scenario: &mut Scenario, time| scenario.faults[index].duration = time;
@@ -34,10 +37,8 @@ pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
         }
 
         let name = format!("f{} {}", index + 1, fault.fault.kind());
-        sentences.push(sentence(&name, "start at", starts));
-        if let Some(durations) = durations {
-            sentences.push(sentence(&name, "last", durations));
-        }
+        sentences.extend(starts.map(|starts| sentence(&name, "start at", starts)));
+        sentences.extend(durations.map(|durations| sentence(&name, "last", durations)));
     }
 
     sentences

@@ -57,7 +57,6 @@ pub(super) fn reset_unused(scenario: &mut Scenario) {
     let defaults = Scenario::default();
 
     // The faults have already been drawn, and a server has its own timers and snapshots.
-    scenario.theme = None;
     scenario.budget.swarm_share = defaults.budget.swarm_share;
     scenario.node = defaults.node;
     scenario.limits.events_max = Limits::default_events_max(scenario.limits.duration);

@@ -7,14 +7,16 @@
 //! The trace doesn't tell which faults and details matter, so each [`Recipe`] makes different
 //! choices, and each guess has a new seed. A guess that fails is then run with further seeds. The
 //! search prefers a slice that fails for many seeds to a slightly smaller one, because only such a
-//! case can verify a fix. For the same reason, the passes that follow must keep it that reliable.
+//! case survives a rebuild. For the same reason, the passes that follow must keep it that reliable.
 
 mod failed_run;
 mod recipe;
 
 use squall_environment::{KeyedRng, RngStream, StreamKey};
 
-use super::{Reproduction, Search, ShrinkCandidate, cluster, ddmin, operations, settings};
+use super::{
+    Reproduction, Search, ShrinkCandidate, cluster, ddmin, operations, settings, triggers,
+};
 pub(super) use failed_run::FailedRun;
 use recipe::Recipe;
 
@@ -142,6 +144,7 @@ pub(super) fn shrink(search: &mut Search<'_>, failed: &FailedRun) -> bool {
     search.reliability = Some(ReliabilityTest { max_passes: hit.others.passes.max(1), rng });
     ddmin::faults(search);
     ddmin::operations(search);
+    triggers::name_events(search);
     cluster::fewer_clients(search);
     settings::simplify(search);
     cluster::fewer_nodes(search);

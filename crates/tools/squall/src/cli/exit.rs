@@ -22,10 +22,10 @@ pub(crate) const UNKNOWN: u8 = 5;
 ///
 /// For a sweep, this means that it missed the known bug that it runs as a self-test (the canary),
 /// never reached a required coverage point, or didn't meet an expectation.
-/// For a regression case, it means that the run no
+/// For a handwritten case, it means that the run no
 /// longer reaches the required coverage points or checks.
 pub(crate) const VACUOUS: u8 = 6;
-/// A recorded failure no longer reproduces, or a case's trace has changed.
+/// A recorded failure no longer reproduces, or a reference trace has changed.
 pub(crate) const NOT_REPRODUCED: u8 = 7;
 /// Two runs with the same scenario and seed produced different events.
 pub(crate) const NONDETERMINISM: u8 = 8;
@@ -69,11 +69,7 @@ pub(crate) const EXIT_CODES: &[ExitCodeInfo] = &[
         &["VACUOUS"],
         "untrustworthy pass: missed a known bug, an expectation or coverage",
     ),
-    code(
-        NOT_REPRODUCED,
-        &["NO-REPRO", "DRIFTED"],
-        "the recorded failure or trace no longer reproduces",
-    ),
+    code(NOT_REPRODUCED, &["NO-REPRO"], "the recorded failure or trace no longer reproduces"),
     code(
         NONDETERMINISM,
         &["NONDET", "NONDETERMINISTIC"],

@@ -10,30 +10,23 @@
 //! contains a `.corpus` file is a separate corpus, for example for another binary, and is skipped
 //! unless `--dir` names it.
 //!
-//! A case can keep its verdict while its run changes so much that it no longer tests anything. Two
-//! mechanisms expose that. A passing case states the conditions that it guards, which `add` derives
-//! from its run. Every case also records its trace hash, and `verify` fails if the hash has drifted
-//! until `update` has confirmed the verdict and the conditions, and recorded the new hash.
-//!
-//! One seed that passes doesn't show that a bug is fixed, so a case also runs with
-//! [other seeds](crate::other_seeds).
+//! A case is [verified](crate::verification) with several seeds. A changed trace hash is only
+//! reported, and `update` records the new one.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::{Args as ClapArgs, Subcommand, ValueEnum};
-use serde::Deserialize;
 use serde_json::json;
 use squall_scenario::{Case, ExpectedCaseVerdict};
 use squall_simulator::{RunReport, shrink};
 use squall_trace::{CheckId, Verdict};
-use toml::Spanned;
+use toml::de::DeTable;
 
 use crate::cli::args::OutputArgs;
 use crate::cli::context::Context;
-use crate::cli::execution::case::{self, CaseOutcome, CaseResult};
+use crate::cli::execution::case;
 use crate::cli::exit;
 use crate::cli::input::find;
 use crate::cli::input::registry::server::anchor_description;
@@ -41,8 +34,8 @@ use crate::cli::input::traces::{self, RecordedRun};
 use crate::cli::printing::output::{self, CommandError, Format, Style};
 use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::saved_runs;
-use crate::other_seeds::{self, OtherSeeds};
 use crate::planned_run::PlannedRun;
+use crate::verification::{self, CaseOutcome, CaseResult};
 use crate::{Sut, recording};
 
 /// The name of the JSON Schema file for cases. If the corpus directory contains this file, new
@@ -67,7 +60,7 @@ pub(crate) enum CorpusCommand {
     /// Save a run as a case, or change the expected verdict of a case
     Add(CorpusAddArgs),
     /// Run all cases and replay all reference (golden) traces
-    Verify(CorpusVerifyArgs),
+    Verify(OutputArgs),
     /// Re-record the cases and reference traces whose events have changed but whose verdict has not
     Update(OutputArgs),
 }
@@ -87,10 +80,7 @@ const CASE_SUFFIX: &str = ".case.toml";
 pub(crate) fn corpus(args: &CorpusArgs, context: &Context) -> Result<u8, CommandError> {
     match &args.command {
         CorpusCommand::Add(what) => add(what, &args.dir, context),
-        CorpusCommand::Verify(what) => {
-            let policy = if what.allow_drift { OnDrift::Allow } else { OnDrift::Fail };
-            verify(&what.output, policy, &args.dir, context)
-        }
+        CorpusCommand::Verify(what) => verify(what, OnDrift::Report, &args.dir, context),
         CorpusCommand::Update(what) => verify(what, OnDrift::Record, &args.dir, context),
     }
 }
@@ -169,7 +159,9 @@ pub(crate) fn add(
         *outcome == CaseOutcome::Failed && matches!(case.expect, ExpectedCaseVerdict::Pass { .. });
     if *outcome != CaseOutcome::AsExpected && !awaits_fix {
         let reason = describe(&case, &result) + &result.other_seeds_note();
-        let hint = if result.is_fixed() { "; use --expect pass" } else { "" };
+        let is_gone =
+            result.origin.is_some() && matches!(case.expect, ExpectedCaseVerdict::Fail { .. });
+        let hint = if is_gone { "; if the bug is fixed, use --expect pass" } else { "" };
         let message = format!("cannot add {name} to the corpus: {reason}{hint}");
         return Err(CommandError::new(outcome.exit_code(), message));
     }
@@ -192,6 +184,7 @@ pub(crate) fn add(
         text.push_str(&format!("          replaces {name}\n"));
     }
     text.push_str(&format::wrap_lines(&describe_addition(&case, &result, directory)));
+    text.extend(result.next_command(&path).map(|command| format!("          {command}\n")));
 
     output::print_result(&text)?;
     Ok(exit::PASS)
@@ -203,29 +196,29 @@ fn try_out(case: &mut Case, context: &Context) -> Result<CaseResult, CommandErro
     let (run, outcome, report) = round_trip(case, context)?;
 
     // A rate from before the fix must survive, so only a sample with the bug replaces it.
-    let has_bug = case.expect.signature().is_some_and(|sig| other_seeds::has_failure(&report, sig));
+    let has_bug =
+        case.expect.signature().is_some_and(|sig| verification::has_failure(&report, sig));
     if (has_bug || case.failure_rate.is_none())
-        && let Some(rate) = other_seeds::measure(case, &run, &|| true)
-        && (has_bug || rate.failed > 0)
+        && let Some(rate) = verification::measure(case, &run, &|| true)
     {
         case.failure_rate = Some(rate);
     }
 
-    let result = CaseResult::new(case, &run, outcome, report);
-    let Some(OtherSeeds::Reproduced(failed)) = &result.others else { return Ok(result) };
-    case.seed = failed.seed();
+    let result = case::verify(case, &run, CaseResult::new(outcome, report), context);
+    let Some(seed) = result.moved_seed() else { return Ok(result) };
+    case.seed = seed;
     case.recorded = None;
     let (_, outcome, report) = round_trip(case, context)?;
-    Ok(CaseResult { outcome, report, others: None })
+    Ok(CaseResult::new(outcome, report))
 }
 
 /// Returns the lines that say what a newly added case shows.
 fn describe_addition(case: &Case, result: &CaseResult, directory: &Path) -> String {
-    let mut lines = Vec::new();
-    if let Some(others) = &result.others {
-        lines.push(others.to_string());
-    } else if let Some(rate) = case.failure_rate {
-        lines.push(case::describe_rate(rate));
+    let mut lines = result.notes.clone();
+    if lines.is_empty()
+        && let Some(rate) = &case.failure_rate
+    {
+        lines.push(format!("also fails with {rate}"));
     }
 
     if result.outcome == CaseOutcome::Failed {
@@ -256,8 +249,8 @@ fn write_new_case(case: &Case, path: &Path, directory: &Path) -> Result<(), Comm
 /// Nothing is stored for a case that should pass but still fails, because fixing the bug will
 /// change its run. A case that should pass always names its system, so that no other can pass it.
 fn record_run(case: &mut Case, sut: &Sut, outcome: CaseOutcome, report: &RunReport) {
-    let origin = case::origin(sut, report.hash, report.events);
-    case.recorded = (outcome == CaseOutcome::AsExpected).then_some(origin);
+    let recording = case::recording(sut, report.hash, report.events);
+    case.recorded = (outcome == CaseOutcome::AsExpected).then_some(recording);
     if matches!(case.expect, ExpectedCaseVerdict::Pass { .. }) && case.scenario.sut.is_none() {
         case.scenario.sut = Some(sut.name().to_owned());
     }
@@ -293,9 +286,10 @@ fn case_from_trace(
     };
 
     let report = run.report();
-    let recorded = case::origin(&run.sut, report.hash, report.events);
+    let recorded = case::recording(&run.sut, report.hash, report.events);
     let mut case =
         Case::from_run(title, expect, &plan.scenario, (plan.seed, &plan.faults), recorded);
+    case.origin = Some(case::origin(&run));
     case::list_other_violations(&mut case, &report);
     Ok((case, run.sut))
 }
@@ -341,7 +335,7 @@ fn case_from_case(
 
     let report = run.report();
     case::list_other_violations(&mut case, &report);
-    case.recorded = Some(case::origin(&run.sut, report.hash, report.events));
+    case.recorded = Some(case::recording(&run.sut, report.hash, report.events));
     Ok((case, run.sut))
 }
 
@@ -413,22 +407,10 @@ fn replaces_source(source: &Path, directory: &Path, case: &Case) -> bool {
     parent.is_some() && parent == real(&directory.join(old))
 }
 
-/// Arguments of `squall corpus verify`.
-#[derive(Debug, ClapArgs)]
-pub(crate) struct CorpusVerifyArgs {
-    /// Accept a changed trace hash, if the case still has the expected verdict and reaches its
-    /// required coverage points and checks.
-    #[arg(long)]
-    pub(crate) allow_drift: bool,
-    #[command(flatten)]
-    pub(crate) output: OutputArgs,
-}
-
 /// What to do with a file that is still valid, but whose trace has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OnDrift {
-    Fail,
-    Allow,
+    Report,
     Record,
 }
 
@@ -448,8 +430,8 @@ struct VerifiedFile {
     other_seeds: serde_json::Value,
     /// Whether the file was rewritten.
     is_updated: bool,
-    /// A suggested follow-up command, if there is one for this outcome.
-    next: Option<String>,
+    /// The suggested follow-up commands.
+    next: Vec<String>,
 }
 
 /// Runs every case and replays every recorded trace in the corpus, and returns the exit code of the
@@ -511,15 +493,12 @@ fn verify_case(
 ) -> Result<VerifiedFile, CommandError> {
     let (mut case, run) = find::load_case(path, context)?;
     let (outcome, report) = case::run(&case, &run, context)?;
-    let mut result = CaseResult::new(&case, &run, outcome, report);
+    let mut result = case::verify(&case, &run, CaseResult::new(outcome, report), context);
 
     let is_valid = result.outcome == CaseOutcome::AsExpected;
     let is_updated = is_valid
         && on_drift == OnDrift::Record
         && update_case(path, &mut case, run.clone(), &mut result, context)?;
-    if is_valid && on_drift == OnDrift::Fail && case::has_drifted(&case, &result.report) {
-        result.outcome = CaseOutcome::Drifted;
-    }
 
     let CaseResult { outcome, report, .. } = &result;
     let mut message = describe(&case, &result);
@@ -535,10 +514,10 @@ fn verify_case(
         outcome: *outcome,
         actual: case::verdict_label(report),
         message,
-        unreached: case::unreached_guards(&case, report),
-        other_seeds: result.other_seeds_json(),
+        unreached: verification::unreached_guards(&case, report),
+        other_seeds: result.other_seeds_json(path),
         is_updated,
-        next: next_command(path, directory, &result),
+        next: next_commands(path, directory, &result),
     })
 }
 
@@ -546,22 +525,17 @@ fn is_unguarded_regression(case: &Case) -> bool {
     matches!(case.expect, ExpectedCaseVerdict::Pass { .. }) && !case::has_guard(case)
 }
 
-/// Suggests the command to run after verifying the case at `path`, if it needs attention.
-fn next_command(path: &Path, directory: &Path, result: &CaseResult) -> Option<String> {
+/// Suggests the commands to run after verifying the case at `path`, if it needs attention.
+fn next_commands(path: &Path, directory: &Path, result: &CaseResult) -> Vec<String> {
     let quoted = format::quote_path(path);
-    let program = invocation::command_name();
-    Some(match (result.outcome, &result.others) {
-        (CaseOutcome::AsExpected, _) => return None,
-        (CaseOutcome::Drifted, _) => corpus_command("update", directory),
-        (_, Some(OtherSeeds::RuledOut { .. })) => {
-            format!("{} {quoted} --expect pass", corpus_command("add", directory))
+    match (result.outcome, result.next_command(path)) {
+        (CaseOutcome::AsExpected, _) => Vec::new(),
+        (CaseOutcome::NotReproduced, Some(sweep)) => {
+            vec![sweep, format!("{} {quoted} --expect pass", corpus_command("add", directory))]
         }
-        (_, Some(OtherSeeds::Unexpected(failed))) => {
-            invocation::reproduce_command(&path.to_string_lossy(), failed.seed(), &[])
-        }
-        (_, Some(OtherSeeds::Unproven { .. })) => format!("{program} sweep {quoted}"),
-        _ => format!("{program} replay {quoted}"),
-    })
+        (_, Some(command)) => vec![command],
+        (_, None) => vec![format!("{} replay {quoted}", invocation::command_name())],
+    }
 }
 
 /// Describes the outcome of verifying a case.
@@ -569,14 +543,17 @@ fn describe(case: &Case, result: &CaseResult) -> String {
     let expect = case::format_expectation(&case.expect);
     let report = result.decisive_report();
     match (result.outcome, &report.verdict) {
-        (CaseOutcome::AsExpected | CaseOutcome::Drifted, _) => expect,
+        (CaseOutcome::AsExpected, _) => expect,
         (CaseOutcome::Nondeterministic, _) => {
             format!("expected {expect}, but the events differ between runs")
         }
         (CaseOutcome::Failed, _) => case::describe_unlisted(case, report),
         (CaseOutcome::NotReached, _) => {
-            let unreached = case::unreached_guards(case, report).join(", ");
+            let unreached = verification::unreached_guards(case, report).join(", ");
             format!("the case passes, but no longer reaches {unreached}")
+        }
+        (CaseOutcome::Unknown, Verdict::Pass) => {
+            format!("expected {expect}, but the runs were inconclusive")
         }
         (_, Verdict::Unknown(reason)) => {
             format!("expected {expect}, but the run was inconclusive: {reason}")
@@ -600,24 +577,24 @@ fn update_case(
     context: &Context,
 ) -> Result<bool, CommandError> {
     let old = case.clone();
-    if let Some(seed) = result.failing_seed() {
+    if let Some(seed) = result.moved_seed() {
         case.seed = seed;
         case.failure_rate = None;
         run = PlannedRun::new(&run.sut, &case.scenario, seed, &[]);
 
         let (outcome, report) = case::run(case, &run, context)?;
-        *result = CaseResult { outcome, report, others: None };
+        *result = CaseResult::new(outcome, report);
         if outcome != CaseOutcome::AsExpected {
             return Ok(false);
         }
     }
     if matches!(case.expect, ExpectedCaseVerdict::Fail { .. }) && case.failure_rate.is_none() {
-        case.failure_rate = other_seeds::measure(case, &run, &|| true);
+        case.failure_rate = verification::measure(case, &run, &|| true);
     }
 
     let report = &result.report;
     if case::has_drifted(case, report) {
-        case.recorded = Some(case::origin(&run.sut, report.hash, report.events));
+        case.recorded = Some(case::recording(&run.sut, report.hash, report.events));
     }
 
     let text = String::from_utf8_lossy(&crate::lookup::read(path)?).into_owned();
@@ -640,14 +617,6 @@ fn update_case(
 /// `case`. The comments and the layout of a TOML file are preserved.
 fn replace_measurements(text: &str, case: &Case) -> Option<String> {
     const RATE: &str = "failure-rate";
-    type Fields = BTreeMap<String, Spanned<toml::Value>>;
-    #[derive(Deserialize)]
-    #[serde(rename_all = "kebab-case")]
-    struct Spans {
-        seed: Spanned<toml::Value>,
-        failure_rate: Option<Fields>,
-        recorded: Option<Fields>,
-    }
 
     let new: toml::Table = toml::from_str(&case.to_toml()).ok()?;
     if let Ok(mut document) = serde_json::from_str::<serde_json::Value>(text) {
@@ -657,16 +626,23 @@ fn replace_measurements(text: &str, case: &Case) -> Option<String> {
         return Some(format!("{document:#}\n"));
     }
 
-    let Spans { seed, failure_rate, recorded } = toml::from_str(text).ok()?;
-    let mut edits = vec![(seed.span(), new["seed"].to_string())];
-    if let (None, Some(rate)) = (&failure_rate, new.get(RATE)) {
-        let rest = text[seed.span().end..].lines().next().unwrap_or_default();
-        let line_end = seed.span().end + rest.len();
-        edits.push((line_end..line_end, format!("\n{RATE} = {rate}")));
-    }
-    for (table, fields) in [(RATE, failure_rate), ("recorded", recorded)] {
-        for (key, value) in fields.into_iter().flatten() {
-            edits.push((value.span(), new.get(table)?.get(key)?.to_string()));
+    // An inline table is replaced as a whole, because a failure rate can gain or lose keys.
+    let old = DeTable::parse(text).ok()?.into_inner();
+    let seed = old.get("seed")?.span();
+    let line_end = seed.end + text[seed.end..].lines().next().unwrap_or_default().len();
+    let mut edits = vec![(seed, new["seed"].to_string())];
+    for name in [RATE, "recorded"] {
+        let Some(table) = new.get(name) else { continue };
+        match old.get(name) {
+            None => edits.push((line_end..line_end, format!("\n{name} = {table}"))),
+            Some(inline) if text[inline.span()].starts_with('{') => {
+                edits.push((inline.span(), table.to_string()))
+            }
+            Some(section) => {
+                for (key, value) in section.get_ref().as_table()? {
+                    edits.push((value.span(), table.get(&**key.get_ref())?.to_string()));
+                }
+            }
         }
     }
 
@@ -712,7 +688,7 @@ fn verify_trace(
         unreached: Vec::new(),
         other_seeds: serde_json::Value::Null,
         is_updated,
-        next: (outcome != CaseOutcome::AsExpected).then_some(replay),
+        next: if outcome == CaseOutcome::AsExpected { Vec::new() } else { vec![replay] },
     })
 }
 
@@ -727,14 +703,13 @@ fn render_text(verified: &VerifiedFile, color: bool) -> String {
         CaseOutcome::AsExpected if verified.is_updated => ("updated", Style::Success),
         CaseOutcome::AsExpected => ("ok", Style::Success),
         CaseOutcome::NotReproduced => ("NO-REPRO", Style::Warning),
-        CaseOutcome::Drifted => ("DRIFTED", Style::Warning),
         CaseOutcome::NotReached => ("VACUOUS", Style::Warning),
         CaseOutcome::Unknown => ("UNKNOWN", Style::Warning),
         CaseOutcome::Failed => ("FAIL", Style::Failure),
         CaseOutcome::Nondeterministic => ("NONDET", Style::Failure),
     };
 
-    let next = next.as_ref().map_or(String::new(), |command| format!("          {command}\n"));
+    let next: String = next.iter().map(|command| format!("          {command}\n")).collect();
     let message = format::wrap_lines(&format!("          {message}"));
     format!("{}  {path}\n{message}\n{next}", output::label(label, style, color))
 }
@@ -765,7 +740,8 @@ mod tests {
         let case = squall_scenario::parse_case("x.case.toml", case, &[]).unwrap();
 
         let inline = "# Kept.\nrecorded = { hash = 'old', events = 3 } # Too.\nseed = 1 # And.\n";
-        let expected = "# Kept.\nrecorded = { hash = \"0123456789ab\", events = 12 } # Too.\n\
+        let expected = "# Kept.\nrecorded = { events = 12, hash = \"0123456789ab\", \
+                        squall = \"2\", system = 'a \\ b' } # Too.\n\
                         seed = 5 # And.\nfailure-rate = { failed = 1, seeds = 2 }\n";
         assert_eq!(replace_measurements(inline, &case).as_deref(), Some(expected));
 

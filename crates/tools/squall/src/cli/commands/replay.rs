@@ -23,7 +23,7 @@ use squall_trace::{TraceHeader, Verdict};
 use crate::cli::args::OutputArgs;
 use crate::cli::context::Context;
 use crate::cli::execution::breakpoint::{self, Breakpoint};
-use crate::cli::execution::case::{self, CaseOutcome, CaseResult};
+use crate::cli::execution::case;
 use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::rerun;
 use crate::cli::exit;
@@ -33,6 +33,7 @@ use crate::cli::printing::output::{self, Color, CommandError, Format, Style, det
 use crate::cli::printing::{format, invocation};
 use crate::cli::storage::saved_runs;
 use crate::planned_run::PlannedRun;
+use crate::verification::{self, CaseOutcome, CaseResult};
 use crate::{Sut, recording};
 
 /// Arguments of `squall replay`.
@@ -162,7 +163,7 @@ impl ReplayResult<'_> {
                 false => {
                     format!(
                         "does not reproduce: expected {was}, but the verdict is now {now}; a trace \
-                         has only one seed, so it takes a saved case to verify a fix"
+                         has only one seed, so it takes a sweep to verify a fix"
                     )
                 }
             };
@@ -243,6 +244,8 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
     let (case, mut run) = find::load_case(path, context)?;
     args.announce(&run, &case.title, context.color);
 
+    // The other seeds must not overwrite the data of the saved one.
+    let saved = run.clone();
     args.keep_data(&mut run, context)?;
     let (mut outcome, report) = args.debug(&run, context, || case::run(&case, &run, context))?;
     logs::print_backtrace(&report);
@@ -254,7 +257,7 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
         outcome = CaseOutcome::AsExpected;
     }
 
-    let result = CaseResult::new(&case, &run, outcome, report);
+    let result = case::verify(&case, &saved, CaseResult::new(outcome, report), context);
     let code = match (result.outcome, &case.expect) {
         (CaseOutcome::AsExpected, ExpectedCaseVerdict::Fail { .. }) => exit::FAIL,
         (outcome, _) => outcome.exit_code(),
@@ -264,9 +267,8 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
         Format::Human => render_text(&case, &run.sut, &result, context.color.on_stdout()),
         Format::Json => json_line(&case, code, &result, path),
     };
-    if let (Format::Human, Some(seed)) = (args.output.result.format, result.failing_seed()) {
-        let command = invocation::reproduce_command(&path.to_string_lossy(), seed, &[]);
-        text += &detail("reproduce", &command);
+    if let (Format::Human, Some(command)) = (args.output.result.format, result.next_command(path)) {
+        text += &detail(if result.failed.is_some() { "reproduce" } else { "sweep" }, &command);
     }
     output::print_result(&text)?;
     Ok(code)
@@ -284,10 +286,10 @@ fn render_text(case: &Case, sut: &Sut, result: &CaseResult, color: bool) -> Stri
     };
 
     let (word, style, text) = match (result.outcome, &case.expect) {
-        (CaseOutcome::AsExpected | CaseOutcome::Drifted, ExpectedCaseVerdict::Pass { .. }) => {
+        (CaseOutcome::AsExpected, ExpectedCaseVerdict::Pass { .. }) => {
             ("PASS", Style::Success, format!("as expected, {same}"))
         }
-        (CaseOutcome::AsExpected | CaseOutcome::Drifted, ExpectedCaseVerdict::Fail { .. }) => {
+        (CaseOutcome::AsExpected, ExpectedCaseVerdict::Fail { .. }) => {
             ("FAIL", Style::Failure, format!("{now}  as expected, {same}"))
         }
         (CaseOutcome::NotReproduced, _) => {
@@ -300,7 +302,7 @@ fn render_text(case: &Case, sut: &Sut, result: &CaseResult, color: bool) -> Stri
             ("FAIL", Style::Failure, format!("{unlisted}; {same}"))
         }
         (CaseOutcome::NotReached, _) => {
-            let unreached = case::unreached_guards(case, report).join(", ");
+            let unreached = verification::unreached_guards(case, report).join(", ");
             let text = format!("the case passes, but no longer reaches {unreached}");
             ("VACUOUS", Style::Warning, format!("{text}\n          {same}"))
         }
@@ -329,11 +331,11 @@ fn json_line(case: &Case, code: u8, result: &CaseResult, path: &Path) -> String 
         "seed": case.seed,
         "exit": code,
         "outcome": outcome.name(),
-        "unreached": case::unreached_guards(case, report),
+        "unreached": verification::unreached_guards(case, report),
         "expect": { "verdict": case.expect.name(), "sig": case.expect.signature() },
         "recorded": recorded.map(|r| json!({ "hash": r.hash, "events": r.events })),
         "now": report_json(report),
-        "other_seeds": result.other_seeds_json(),
+        "other_seeds": result.other_seeds_json(path),
     });
     format!("{line}\n")
 }

@@ -18,7 +18,6 @@ use squall_trace::Verdict;
 
 use crate::cli::args::{DetailArgs, OutputArgs, OverrideArgs, SeedArgs};
 use crate::cli::context::Context;
-use crate::cli::execution::case::{self, CaseOutcome};
 use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::{record, rerun, shrinking};
 use crate::cli::exit;
@@ -30,6 +29,7 @@ use crate::cli::storage::{destination, saved_runs};
 use crate::lookup;
 use crate::planned_run::PlannedRun;
 use crate::seed::Seed;
+use crate::verification::{self, CaseOutcome};
 
 use result::{RunResult, Verification};
 
@@ -260,7 +260,7 @@ fn execute(
 /// Returns the signature that a case expects, if its run no longer has that failure.
 fn unreproduced_signature(case: &Case, report: &RunReport) -> Option<String> {
     let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
-    let is_gone = case::outcome(case, report) == CaseOutcome::NotReproduced
+    let is_gone = verification::outcome(case, report) == CaseOutcome::NotReproduced
         && !traces::has_panic_moved(case.expect.signature(), events, report);
     if is_gone { case.expect.signature().map(str::to_owned) } else { None }
 }
@@ -272,7 +272,8 @@ fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Op
         return None;
     }
 
-    let unreached = case.map(|case| case::unreached_guards(case, report)).unwrap_or_default();
+    let unreached =
+        case.map(|case| verification::unreached_guards(case, report)).unwrap_or_default();
     if !unreached.is_empty() {
         return Some(format!("the case no longer reaches {}", unreached.join(", ")));
     }

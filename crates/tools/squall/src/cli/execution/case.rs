@@ -2,50 +2,30 @@
 //!
 //! A case is a self-contained scenario plus a seed and an expected verdict.
 
+use std::path::Path;
+
 use serde_json::{Value, json};
-use squall_scenario::{
-    Case, CaseOrigin, ExpectedCaseVerdict, FailureRate, Judgement, Requirement, signature_matches,
-};
+use squall_scenario::{Case, CaseOrigin, CaseRecording, ExpectedCaseVerdict, signature_matches};
 use squall_simulator::RunReport;
-use squall_trace::{Verdict, Violation};
+use squall_trace::Violation;
 
 use crate::cli::context::Context;
 use crate::cli::execution::rerun;
 use crate::cli::exit;
-use crate::cli::printing::format;
+use crate::cli::input::find;
 use crate::cli::printing::output::CommandError;
-use crate::other_seeds::{self, Doubt, OtherSeeds};
+use crate::cli::printing::{format, invocation};
+use crate::lookup::ScenarioFile;
 use crate::planned_run::PlannedRun;
+use crate::verification::{self, CaseOutcome, CaseResult, judge, outcome};
 use crate::{Sut, recording};
-
-/// The result of comparing a saved test case's actual verdict with its expected verdict.
-///
-/// The variants are in increasing order of severity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum CaseOutcome {
-    /// The verdict is the expected one. An expected failure may have moved to another seed.
-    AsExpected,
-    /// The case passed, but its run no longer reaches a required coverage point or exercises a
-    /// required check.
-    NotReached,
-    /// The run was inconclusive, or the failure is gone but was too rare to be ruled out.
-    Unknown,
-    /// The verdict is the expected one, but the trace hash differs from the recorded one.
-    Drifted,
-    /// The case should have failed, but it passed or failed with a different signature.
-    NotReproduced,
-    /// The run has a violation that the case doesn't list.
-    Failed,
-    /// Rerunning the case in a second process produced a different trace hash.
-    Nondeterministic,
-}
 
 impl CaseOutcome {
     /// Returns the exit code that `corpus verify` uses for this outcome.
     pub(crate) fn exit_code(self) -> u8 {
         match self {
             CaseOutcome::AsExpected => exit::PASS,
-            CaseOutcome::NotReproduced | CaseOutcome::Drifted => exit::NOT_REPRODUCED,
+            CaseOutcome::NotReproduced => exit::NOT_REPRODUCED,
             CaseOutcome::NotReached => exit::VACUOUS,
             CaseOutcome::Failed => exit::FAIL,
             CaseOutcome::Unknown => exit::UNKNOWN,
@@ -60,7 +40,6 @@ impl CaseOutcome {
             CaseOutcome::NotReproduced => "not-reproduced",
             CaseOutcome::Failed => "failed",
             CaseOutcome::NotReached => "not-reached",
-            CaseOutcome::Drifted => "drifted",
             CaseOutcome::Unknown => "unknown",
             CaseOutcome::Nondeterministic => "differs",
         }
@@ -84,122 +63,67 @@ pub(crate) fn run(
     Ok((outcome, report))
 }
 
-/// The result of verifying a case, with its own seed and with as many others as it needs.
-pub(crate) struct CaseResult {
-    pub(crate) outcome: CaseOutcome,
-    /// The report of the case's own seed.
-    pub(crate) report: RunReport,
-    /// The result of the other seeds, unless the case's own seed was decisive.
-    pub(crate) others: Option<OtherSeeds>,
+/// Completes the `result` of a case's `saved` seed with as many other seeds as it needs.
+pub(crate) fn verify(
+    case: &Case,
+    saved: &PlannedRun,
+    result: CaseResult,
+    context: &Context,
+) -> CaseResult {
+    result.verify(case, saved, &|origin| {
+        let loaded = find::load_scenario(&origin.scenario, &origin.overrides, context);
+        loaded.map(|loaded| loaded.scenario).map_err(|error| error.message)
+    })
 }
 
 impl CaseResult {
-    /// Completes the `outcome` and `report` of a case's `own` seed. If that seed doesn't have the
-    /// case's bug, others run, because the bug may only have moved.
-    pub(crate) fn new(
-        case: &Case,
-        own: &PlannedRun,
-        outcome: CaseOutcome,
-        report: RunReport,
-    ) -> CaseResult {
-        let has_passed = report.verdict == Verdict::Pass;
-        let is_bug_missing = outcome == CaseOutcome::NotReproduced
-            || (outcome == CaseOutcome::AsExpected && has_passed);
-        let others = if is_bug_missing { other_seeds::search(case, own) } else { None };
-
-        // If the own seed fails in another way, as after a panic has moved, nothing is fixed.
-        let others =
-            others.filter(|others| has_passed || matches!(others, OtherSeeds::Reproduced(_)));
-
-        let outcome = match &others {
-            Some(OtherSeeds::Reproduced(_)) => CaseOutcome::AsExpected,
-            Some(OtherSeeds::Unexpected(_)) => CaseOutcome::Failed,
-            Some(OtherSeeds::Unproven {
-                doubt: Doubt::TooRare(_) | Doubt::Inconclusive | Doubt::NotAsWritten,
-                ..
-            }) if outcome == CaseOutcome::NotReproduced => CaseOutcome::Unknown,
-            Some(OtherSeeds::Unproven { .. } | OtherSeeds::RuledOut { .. }) | None => outcome,
-        };
-        CaseResult { outcome, report, others }
-    }
-
     /// Returns the report that the outcome is based on: that of another seed, if one has failed.
     pub(crate) fn decisive_report(&self) -> &RunReport {
-        match &self.others {
-            Some(OtherSeeds::Reproduced(failed) | OtherSeeds::Unexpected(failed)) => &failed.report,
-            _ => &self.report,
-        }
+        self.failed.as_ref().map_or(&self.report, |failed| &failed.report)
     }
 
-    /// Returns the other seed that has failed, if any.
-    pub(crate) fn failing_seed(&self) -> Option<u64> {
-        match &self.others {
-            Some(OtherSeeds::Reproduced(failed) | OtherSeeds::Unexpected(failed)) => {
-                Some(failed.seed())
-            }
-            _ => None,
-        }
+    /// Returns the seed to which a known bug has moved, if it has.
+    pub(crate) fn moved_seed(&self) -> Option<u64> {
+        let failed = self.failed.as_ref().filter(|_| self.outcome == CaseOutcome::AsExpected)?;
+        Some(failed.run.plan.seed)
     }
 
-    /// Returns `true` if enough seeds have passed to rule out the case's bug.
-    pub(crate) fn is_fixed(&self) -> bool {
-        matches!(self.others, Some(OtherSeeds::RuledOut { .. }))
-    }
-
-    /// Returns a further line of output about the other seeds, or an empty string.
-    pub(crate) fn other_seeds_note(&self) -> String {
-        let Some(others) = &self.others else { return String::new() };
-        if self.failing_seed().is_none() {
-            return format!("\n          {others}");
-        }
-
-        let own = match self.report.verdict.signature() {
-            Some(signature) => format!("fails with {signature}"),
-            None => "passes".to_owned(),
+    /// Returns the command that reproduces the failure of another seed, or else the one that sweeps
+    /// the origin. `path` is the case's file.
+    pub(crate) fn next_command(&self, path: &Path) -> Option<String> {
+        let Some(failed) = &self.failed else {
+            return self.sweep_command(&invocation::command_name());
         };
-        format!("\n          its own seed {own}, but {others}")
+
+        let path = path.to_string_lossy();
+        let scenario = self.origin.as_ref().map_or(&*path, |origin| &origin.scenario);
+        Some(invocation::reproduce_command(scenario, failed.run.plan.seed, &failed.run.overrides))
     }
 
-    /// Returns the result of the other seeds as JSON, which is `null` if none were needed.
-    pub(crate) fn other_seeds_json(&self) -> Value {
-        match &self.others {
-            None => Value::Null,
-            Some(OtherSeeds::Reproduced(failed) | OtherSeeds::Unexpected(failed)) => {
-                let signature = failed.report.verdict.signature();
-                json!({ "fixed": false, "seed": failed.seed(), "sig": signature })
-            }
-            Some(OtherSeeds::RuledOut { seeds }) => json!({ "fixed": true, "passed": seeds }),
-            Some(OtherSeeds::Unproven { seeds, .. }) => json!({ "fixed": null, "passed": seeds }),
-        }
+    /// Returns further lines of output about the other seeds, or an empty string.
+    pub(crate) fn other_seeds_note(&self) -> String {
+        self.notes.iter().map(|note| format!("\n          {note}")).collect()
     }
-}
 
-fn judge(case: &Case, report: &RunReport) -> Judgement {
-    case.expectations().judge(&report.evidence())
-}
-
-/// Compares a run with its case. A run can have several violations, so one of them must match the
-/// expected signature, and the case must list all of the others.
-pub(crate) fn outcome(case: &Case, report: &RunReport) -> CaseOutcome {
-    let judgement = judge(case, report);
-    match report.verdict {
-        Verdict::Unknown(_) => CaseOutcome::Unknown,
-        _ if judgement.missed_failures().next().is_some() => CaseOutcome::NotReproduced,
-        _ if !judgement.unexpected.is_empty() => CaseOutcome::Failed,
-        Verdict::Pass if !unreached_guards(case, report).is_empty() => CaseOutcome::NotReached,
-        Verdict::Pass | Verdict::Fail(_) => CaseOutcome::AsExpected,
+    /// Returns the result of the other seeds as JSON. `path` is the case's file.
+    pub(crate) fn other_seeds_json(&self, path: &Path) -> Value {
+        let failed = self.failed.as_ref();
+        json!({
+            "seed": failed.map(|failed| failed.run.plan.seed),
+            "sig": failed.and_then(|failed| failed.report.verdict.signature()),
+            "notes": self.notes,
+            "next": self.next_command(path),
+        })
     }
 }
 
-/// Returns the coverage points and checks that the case requires but its run did not reach. The
-/// names are in the form that `squall explain` accepts.
-pub(crate) fn unreached_guards(case: &Case, report: &RunReport) -> Vec<String> {
-    let name = |requirement| match requirement {
-        Requirement::Coverage(point) => Some(format!("coverage/{}", point.name())),
-        Requirement::Check(check) => Some(format!("check/{check}")),
-        Requirement::Failure(_) | Requirement::TimedRecovery => None,
-    };
-    judge(case, report).unmet.into_iter().filter_map(name).collect()
+/// Returns the origin for a case that is made from `run`.
+pub(crate) fn origin(run: &PlannedRun) -> CaseOrigin {
+    // A trace has only the scenario's name, which doesn't find a file in the current directory.
+    let name = &run.plan.scenario.name;
+    let file = format!("{name}.toml");
+    let is_file = ScenarioFile::find(name).is_err() && Path::new(&file).is_file();
+    CaseOrigin::new(if is_file { &file } else { name }, &run.overrides)
 }
 
 /// Returns `true` if the case requires its run to reach any coverage point or to exercise any
@@ -210,8 +134,8 @@ pub(crate) fn has_guard(case: &Case) -> bool {
 
 /// Adds requirements to a passing case, so that it keeps testing the same behavior.
 ///
-/// Future runs must reach every coverage point that this run reached, and exercise the check that
-/// used to fail. Does nothing if the case already has requirements.
+/// A future run only counts if it reaches every coverage point that this run reached, and exercises
+/// the check that used to fail. Does nothing if the case already has requirements.
 pub(crate) fn add_guard(case: &mut Case, report: &RunReport) {
     if has_guard(case) {
         return;
@@ -233,7 +157,7 @@ pub(crate) fn has_drifted(case: &Case, report: &RunReport) -> bool {
 /// expected failure.
 pub(crate) fn list_other_violations(case: &mut Case, report: &RunReport) {
     let ExpectedCaseVerdict::Fail { signature, also } = &mut case.expect else { return };
-    if !other_seeds::has_failure(report, signature) {
+    if !verification::has_failure(report, signature) {
         return;
     }
 
@@ -258,9 +182,9 @@ pub(crate) fn describe_unlisted(case: &Case, report: &RunReport) -> String {
 
 /// Returns the provenance to store in a case file: the Squall and system versions, and the run's
 /// trace hash and event count.
-pub(crate) fn origin(sut: &Sut, hash: u64, events: u64) -> CaseOrigin {
+pub(crate) fn recording(sut: &Sut, hash: u64, events: u64) -> CaseRecording {
     let build = recording::build_info(sut);
-    CaseOrigin {
+    CaseRecording {
         squall: build.squall,
         system: format!("{} {}", build.system, build.system_version),
         hash: squall_trace::format_hash(hash),
@@ -282,14 +206,6 @@ pub(crate) fn format_expectation(expect: &ExpectedCaseVerdict) -> String {
     }
 }
 
-/// Describes the failure rate of a case, and its consequence for verifying a fix.
-pub(crate) fn describe_rate(rate: FailureRate) -> String {
-    match other_seeds::required_seeds(rate) {
-        Some(seeds) => format!("also fails with {rate}; a fix must pass {seeds}"),
-        None => format!("fails with only {rate}, which is too rare to verify a fix"),
-    }
-}
-
 /// Returns the signature of a failed run, and `pass` or `unknown` otherwise.
 pub(crate) fn verdict_label(report: &RunReport) -> String {
     report.verdict.signature().unwrap_or_else(|| report.verdict.name().to_owned())
@@ -298,7 +214,7 @@ pub(crate) fn verdict_label(report: &RunReport) -> String {
 /// Returns a further line of output if the trace hash differs from the one stored in the case, and
 /// an empty string otherwise.
 pub(crate) fn hash_change_note(case: &Case, sut: &Sut, report: &RunReport) -> String {
-    let now = origin(sut, report.hash, report.events);
+    let now = recording(sut, report.hash, report.events);
     let cause = match &case.recorded {
         Some(then) if then.system != now.system && then.hash != now.hash => {
             format!("the system changed from {} to {}", then.system, now.system)
@@ -314,7 +230,7 @@ pub(crate) fn hash_change_note(case: &Case, sut: &Sut, report: &RunReport) -> St
 #[cfg(test)]
 mod tests {
     use squall_scenario::Scenario;
-    use squall_trace::UnknownCause;
+    use squall_trace::{UnknownCause, Verdict};
 
     use super::*;
 
@@ -337,6 +253,7 @@ mod tests {
                 required_checks: Vec::new(),
                 scenario: Scenario::default(),
                 seed: 0,
+                origin: None,
                 failure_rate: None,
                 recorded: None,
             };

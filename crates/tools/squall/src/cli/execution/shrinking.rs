@@ -9,16 +9,16 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use squall_scenario::{Case, ExpectedCaseVerdict, Plan, Scenario, fault_to_json};
+use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, Plan, Scenario, fault_to_json};
 use squall_simulator::shrink::{
-    DEFAULT_BUDGET, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult,
+    DEFAULT_BUDGET, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult, TRIGGER_PASS,
 };
 use squall_system::OptionValues;
 use squall_trace::{CheckId, UnknownCause, Verdict};
 
 use crate::cli::args::parse_duration;
 use crate::cli::context::Context;
-use crate::cli::execution::case::{self, CaseOutcome};
+use crate::cli::execution::case;
 use crate::cli::execution::signals::Signals;
 use crate::cli::exit;
 use crate::cli::input::find;
@@ -29,7 +29,8 @@ use crate::cli::printing::output::{self, CommandError, Style};
 use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::{destination, html, saved_runs};
 use crate::planned_run::PlannedRun;
-use crate::{Sut, lookup, other_seeds};
+use crate::verification::{self, CaseOutcome};
+use crate::{Sut, lookup};
 
 /// The maximum number of faults to list in the output. The same limit applies separately to
 /// operations.
@@ -64,7 +65,10 @@ pub(crate) fn parse_budget(text: &str) -> Result<Budget, String> {
 }
 
 /// The percentage of the time budget after which the search ends.
-const SEARCH_END_PERCENT: u32 = 75;
+const SEARCH_END_PERCENT: u32 = 70;
+
+/// The percentage of the time budget after which choosing the faults' triggers ends.
+const TRIGGERS_END_PERCENT: u32 = 80;
 
 /// The percentage of the time budget after which measuring the failure rate ends. The rest is for
 /// the HTML report.
@@ -82,8 +86,7 @@ struct FailingRun {
     signature: String,
     sut: Sut,
     plan: Plan,
-    /// The `[node]` keys that were given with `--set`.
-    overridden_keys: Vec<String>,
+    origin: Option<CaseOrigin>,
 }
 
 /// The result of shrinking a failure.
@@ -160,7 +163,7 @@ pub(crate) fn shrink_and_save(
     // The search may have used up its events, so they don't limit the measurement.
     let deadline = budget.wall / 100 * MEASUREMENT_END_PERCENT;
     let keep_going = || !signals.received() && started.elapsed() < deadline;
-    case.failure_rate = other_seeds::measure(&case, &run, &keep_going);
+    case.failure_rate = verification::measure(&case, &run, &keep_going);
 
     let text = write(&path, &case, &shrunk.timing_notes)?;
 
@@ -192,13 +195,15 @@ fn search(
     signals: &Signals,
     quiet: bool,
 ) -> Result<ShrinkResult, CommandError> {
-    let time_limit = budget.wall / 100 * SEARCH_END_PERCENT;
     let started = Instant::now();
 
     let mut shown = started;
     let mut written = started;
     let mut write_error = None;
     let mut keep_going = |progress: &ShrinkProgress<'_>| {
+        let end =
+            if progress.pass == TRIGGER_PASS { TRIGGERS_END_PERCENT } else { SEARCH_END_PERCENT };
+        let time_limit = budget.wall / 100 * end;
         if !quiet {
             let left = Budget {
                 events: budget.events.saturating_sub(progress.events),
@@ -212,8 +217,7 @@ fn search(
             && written.elapsed() > SAVE_INTERVAL
         {
             written = Instant::now();
-            let case =
-                candidate_case(&failure.sut, &failure.title, progress.signature, progress.best);
+            let case = candidate_case(failure, &failure.title, progress.signature, progress.best);
             write_error = write(path, &case, &[]).err();
         }
 
@@ -255,7 +259,9 @@ fn run_shrink_candidate(
     }
 
     let [old, new] = [&failure.plan, plan].map(|plan| &plan.scenario.system_options);
-    if let Some(key) = failure.overridden_keys.iter().find(|key| old.get(key) != new.get(key)) {
+    let overrides = failure.origin.iter().flat_map(|origin| &origin.overrides);
+    let mut keys = overrides.filter_map(|(key, _)| key.strip_prefix("node."));
+    if let Some(key) = keys.find(|key| old.get(key) != new.get(key)) {
         report.verdict = Verdict::unknown(
             UnknownCause::UnsuitableScenario,
             format!("`node.{key}` must be kept"),
@@ -284,7 +290,7 @@ fn load_failure(source: &Path, context: &Context) -> Result<FailingRun, CommandE
 }
 
 fn failure_of_case(source: &Path, context: &Context) -> Result<FailingRun, CommandError> {
-    let (Case { title, expect, .. }, run) = find::load_case(source, context)?;
+    let (Case { title, expect, origin, .. }, run) = find::load_case(source, context)?;
     let ExpectedCaseVerdict::Fail { signature: expected, .. } = expect else {
         return Err(CommandError::bad_input(format!(
             "cannot use {}: this command needs a failing run, but the case is expected to pass",
@@ -299,12 +305,13 @@ fn failure_of_case(source: &Path, context: &Context) -> Result<FailingRun, Comma
     };
 
     let plan = run.sut.with_minimum_voters(&run.plan).into_owned();
-    Ok(FailingRun { title, signature, sut: run.sut, plan, overridden_keys: Vec::new() })
+    Ok(FailingRun { title, signature, sut: run.sut, plan, origin })
 }
 
 fn failure_of_trace(source: &Path, context: &Context) -> Result<FailingRun, CommandError> {
     let RecordedRun { run, footer, .. } = traces::read(source, context)?;
-    let PlannedRun { sut, plan, overrides } = run;
+    let origin = Some(case::origin(&run));
+    let PlannedRun { sut, plan, .. } = run;
     let Some(signature) = footer.signature else {
         return Err(CommandError::bad_input(format!(
             "cannot use {}: the run did not fail, and this command needs a failure",
@@ -313,21 +320,24 @@ fn failure_of_trace(source: &Path, context: &Context) -> Result<FailingRun, Comm
     };
 
     let title = case::title(&footer.reason);
-    let keys = overrides.iter();
-    let keys = keys.filter_map(|(key, _)| Some(key.strip_prefix("node.")?.to_owned()));
-    Ok(FailingRun { title, signature, sut, plan, overridden_keys: keys.collect() })
+    Ok(FailingRun { title, signature, sut, plan, origin })
 }
 
 /// Converts an intermediate result of shrinking to a case. The case has not been rerun yet, so it
 /// has no recorded trace hash.
-fn candidate_case(sut: &Sut, title: &str, signature: &str, candidate: &ShrinkCandidate) -> Case {
+fn candidate_case(
+    failure: &FailingRun,
+    title: &str,
+    signature: &str,
+    candidate: &ShrinkCandidate,
+) -> Case {
     let expect = ExpectedCaseVerdict::Fail { signature: signature.to_owned(), also: Vec::new() };
     let plan = squall_simulator::build_plan(&candidate.scenario, candidate.seed);
     let run = (candidate.seed, plan.faults.as_slice());
-    let recorded = case::origin(sut, 0, 0);
-    let scenario = without_default_options(sut, &candidate.scenario);
+    let recorded = case::recording(&failure.sut, 0, 0);
+    let scenario = without_default_options(&failure.sut, &candidate.scenario);
     let case = Case::from_run(title.to_owned(), expect, &scenario, run, recorded);
-    Case { recorded: None, ..case }
+    Case { origin: failure.origin.clone(), recorded: None, ..case }
 }
 
 /// Returns `scenario` without the system's own options that a seed has drawn at their defaults.
@@ -350,7 +360,7 @@ fn verified_case(
     shrunk: &ShrinkResult,
     context: &Context,
 ) -> Result<(Case, PlannedRun), CommandError> {
-    let case = candidate_case(&failure.sut, &failure.title, &failure.signature, &shrunk.best);
+    let case = candidate_case(failure, &failure.title, &failure.signature, &shrunk.best);
     let (mut case, run) =
         find::parse_case("the shrunk case", case.to_toml().as_bytes(), &[], context)?;
 
@@ -373,7 +383,7 @@ fn verified_case(
         case.scenario.description.clone_from(&case.title);
     }
 
-    case.recorded = Some(case::origin(&run.sut, report.hash, report.events));
+    case.recorded = Some(case::recording(&run.sut, report.hash, report.events));
     Ok((case, run))
 }
 
@@ -412,7 +422,7 @@ fn save_other_failures(
         }
 
         let title = format!("{signature}, found while shrinking {}", failure.signature);
-        let mut case = candidate_case(&failure.sut, &title, signature, candidate);
+        let mut case = candidate_case(failure, &title, signature, candidate);
         let run = PlannedRun::new(&failure.sut, &case.scenario, case.seed, &[]);
         case::list_other_violations(&mut case, &run.report());
 
@@ -476,9 +486,8 @@ pub(crate) fn render_text(result: &ShrinkOutput, color: bool) -> String {
         let word = if position == 0 { "timing" } else { "" };
         text.push_str(&format!("{}  {range}\n", label(word)));
     }
-    if let Some(rate) = result.case.failure_rate {
-        let rate = format::wrap_after_label(&case::describe_rate(rate));
-        text.push_str(&format!("{}  {rate}\n", label("seeds")));
+    if let Some(rate) = &result.case.failure_rate {
+        text.push_str(&format!("{}  also fails with {rate}\n", label("seeds")));
     }
     if let Some(restriction) = result.shrunk.restriction {
         text.push_str(&format!("{}  {}\n", label("note"), format::wrap_after_label(restriction)));
@@ -556,7 +565,7 @@ pub(crate) fn to_json(result: &ShrinkOutput) -> Value {
         .iter()
         .map(|(signature, path)| json!({ "sig": signature, "case": path.display().to_string() }));
 
-    let rate = result.case.failure_rate;
+    let rate = result.case.failure_rate.as_ref();
     json!({
         "type": "shrink",
         "v": "2.0",

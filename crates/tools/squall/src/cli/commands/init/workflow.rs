@@ -85,7 +85,6 @@ struct Sweep<'a> {
     /// The variables for `command`, as a prefix for a shell command.
     variables: &'a str,
     command: &'a str,
-    verify: &'a str,
     /// The arguments that select the scenarios and the system.
     subject: &'a str,
 }
@@ -97,7 +96,6 @@ impl Sweep<'_> {
         setup: "",
         variables: "",
         command: "squall",
-        verify: "corpus verify",
         subject: "swarm scenarios/*.toml",
     };
 
@@ -105,7 +103,6 @@ impl Sweep<'_> {
         let text = include_str!("workflow/sweep.yml")
             .replace("COMMAND ", &format!("{}{} ", self.variables, self.command))
             .replace("PRINTED", self.command)
-            .replace("VERIFY", self.verify)
             .replace("SUBJECT", self.subject)
             .replace("# HEADER\n", self.header);
         with_setup(&text, self.squall, self.setup)
@@ -167,7 +164,6 @@ pub(super) fn for_server(squall: &Revision) -> String {
                  are verified.\n",
         squall: Some(squall),
         setup: include_str!("workflow/install-server.yml"),
-        verify: "corpus verify --allow-drift",
         subject: "swarm --sut server:server.toml",
         ..Sweep::DEFAULT
     };
