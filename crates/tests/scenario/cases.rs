@@ -27,8 +27,8 @@ fn case_round_trips() {
     };
     for (seed, signature) in [(3, "linearizable/stale-read"), (u64::MAX, "durability/*")] {
         let expect = ExpectedCaseVerdict::Fail {
-            signature: signature.to_owned(),
-            also: vec!["sut/*".to_owned()],
+            signature: signature.parse().unwrap(),
+            also: vec!["sut/*".parse().unwrap()],
         };
         let run = (seed, scenario.faults.as_slice());
         let title = "What it \"shows\".".to_owned();

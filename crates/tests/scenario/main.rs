@@ -5,6 +5,7 @@ mod cases;
 mod draws;
 mod files;
 mod hostile;
+mod judge;
 mod preconditions;
 mod problems;
 mod round_trip;

@@ -60,7 +60,7 @@ fn simulation(stops_on_disk_error: bool, hook: Hook) -> Simulation {
 }
 
 fn signatures(report: &SimulationReport) -> Vec<String> {
-    report.violations().iter().map(|violation| violation.signature()).collect()
+    report.violations().iter().map(|violation| violation.signature.to_string()).collect()
 }
 
 /// Returns the times at which the `buggify!` point named `point` fired.

@@ -14,7 +14,7 @@ const CRASH_LEADER: &str = "fault = [{ crash = { at = '500ms', for = '1s', targe
 fn outcome(assertion: &str) -> String {
     let verdict =
         Run::new(&format!("{CRASH_LEADER}\nassert = [{{ {assertion} }}]"), &[]).report.verdict;
-    verdict.signature().unwrap_or_else(|| verdict.name().to_owned())
+    verdict.signature().as_deref().unwrap_or(verdict.name()).to_owned()
 }
 
 #[test]
@@ -109,8 +109,10 @@ const LEADER_SHOULD_STAY: &str = "
 
 fn shrunk(scenario: &Scenario, signature: &str) -> ShrinkResult {
     let plan = squall_simulator::build_plan(scenario, 1);
-    shrink(&plan, signature, u64::MAX, &mut squall_bugs::run, &mut |progress| progress.runs < 25)
-        .unwrap()
+    shrink(&plan, &signature.parse().unwrap(), u64::MAX, &mut squall_bugs::run, &mut |progress| {
+        progress.runs < 25
+    })
+    .unwrap()
 }
 
 #[test]

@@ -57,7 +57,7 @@ fn run_with(bug: InjectionPoint, text: &str) -> RunReport {
 }
 
 fn signature(report: &RunReport) -> String {
-    report.verdict.signature().unwrap_or_else(|| format!("{:?}", report.verdict))
+    report.verdict.signature().map_or(format!("{:?}", report.verdict), |found| found.to_string())
 }
 
 fn outages(report: &RunReport) -> [Nanos; 2] {
@@ -85,7 +85,7 @@ fn slow_recovery_fails_its_run_and_can_be_shrunk() {
     let mut run = squall_bugs::run;
     let small = squall_simulator::shrink::shrink(
         &plan,
-        "recovery/slow",
+        &"recovery/slow".parse().unwrap(),
         u64::MAX,
         &mut run,
         &mut |progress| progress.runs < 40,

@@ -104,11 +104,11 @@ fn finds_crash_timing_bugs() {
             let part =
                 covered(&plan, CrashTestOptions { max_outcomes: 2, shard: (part, 16), ..OPTIONS });
             found.extend(part.failures.into_keys());
-            if found.contains(signature) {
+            if found.contains(&signature.parse().unwrap()) {
                 break;
             }
         }
-        assert!(found.contains(signature), "{id}: {found:?}");
+        assert!(found.contains(&signature.parse().unwrap()), "{id}: {found:?}");
     }
 }
 

@@ -78,7 +78,7 @@ fn keys(operations: &[Op]) -> Vec<String> {
 fn lost_write_to_scripted_key_fails() {
     let scenario = scenario(LOST_WRITES, ["x", "y"]);
     let signatures: Vec<_> = (0..4).map(|seed| run(&scenario, seed).verdict.signature()).collect();
-    assert!(signatures.contains(&Some("durability/acked-write-lost".into())), "{signatures:?}");
+    assert!(signatures.contains(&"durability/acked-write-lost".parse().ok()), "{signatures:?}");
 }
 
 #[test]
@@ -88,9 +88,10 @@ fn renaming_keys_preserves_verdict_and_signatures() {
             let outcomes = NAMINGS.map(|names| {
                 let report = run(&scenario(text, names), seed);
                 let violations = match &report.verdict {
-                    Verdict::Fail(found) => {
-                        found.iter().map(|found| (found.signature(), found.ops.clone())).collect()
-                    }
+                    Verdict::Fail(found) => found
+                        .iter()
+                        .map(|found| (found.signature.clone(), found.ops.clone()))
+                        .collect(),
                     _ => Vec::new(),
                 };
                 (report.verdict.name(), violations)

@@ -84,7 +84,7 @@ fn first_violation(behavior: Behavior, panics_in: &'static str) -> (String, Stri
     let simulation = Simulation::new(sut, "steady").set("limits.duration", "100ms");
     let report = simulation.set("workload.mix", "{ get = 1 }").run(1).unwrap();
     let violation = report.violations().first().unwrap_or_else(|| panic!("{report}"));
-    (violation.signature(), violation.message.clone())
+    (violation.signature.to_string(), violation.message.clone())
 }
 
 #[test]
@@ -337,7 +337,7 @@ fn random_effects_never_crash_the_simulator() {
         .set("limits.settle", "3s");
     let mut signatures = std::collections::BTreeSet::new();
     for report in simulation.run_seeds(0..100 * scale()).unwrap() {
-        signatures.extend(report.violations().iter().map(squall::Violation::signature));
+        signatures.extend(report.violations().iter().map(|found| found.signature.to_string()));
         if report.seed() % 20 == 0 {
             report.write_html(std::io::sink()).unwrap();
         }
@@ -404,7 +404,7 @@ fn mutated_responses_never_crash_the_simulator() {
         });
         let report = Simulation::new(sut, "steady").set("cluster.nodes", 1).run(1).unwrap();
         let mut violations = report.violations().iter();
-        let error = violations.find(|found| found.signature() == "sut/protocol-error");
+        let error = violations.find(|found| found.signature == "sut/protocol-error");
         let error = error.unwrap_or_else(|| panic!("{response}: {report}"));
         accepted += u64::from(error.message.contains("exited without responding"));
     }

@@ -116,7 +116,7 @@ fn verdict(bug: Option<InjectionPoint>, scenario: &Scenario, seed: u64) -> Verdi
 fn found(verdict: Verdict) -> (String, String) {
     match verdict {
         Verdict::Fail(found) if found.len() == 1 => {
-            (found[0].signature(), found[0].message.clone())
+            (found[0].signature.to_string(), found[0].message.clone())
         }
         other => panic!("{other:?}"),
     }
@@ -398,7 +398,7 @@ fn each_kind_of_operation_must_make_progress() {
         let quiet = scenario(&format!("cluster.clients = 8\n{limits}"));
         for (bug, signature) in [(NO_WRITES, "liveness/no-write"), (NO_READS, "liveness/no-read")] {
             let Verdict::Fail(found) = verdict(bug, &quiet, 1) else { panic!("{signature}") };
-            assert_eq!((&*found[0].signature(), found[0].ops.len()), (signature, 1));
+            assert_eq!((&*found[0].signature, found[0].ops.len()), (signature, 1));
         }
     }
     let readers = scenario("workload.mix = { get = 1 }\nlimits.duration = '2s'");
@@ -511,7 +511,7 @@ fn lagging_node_is_named() {
     let Verdict::Fail(found) = verdict(STARVED_N3, &scenario("limits.duration = '4s'"), 1) else {
         panic!("n3 should never catch up");
     };
-    assert_eq!((&*found[0].signature(), &found[0].nodes[..]), ("liveness/not-converged", &[3][..]));
+    assert_eq!((&*found[0].signature, &found[0].nodes[..]), ("liveness/not-converged", &[3][..]));
     assert!(found[0].message.starts_with("n3 has applied 20 of "), "{}", found[0].message);
 }
 

@@ -113,7 +113,7 @@ fn correct_run_passes_with_any_subset_of_raft_events() {
                 if let Verdict::Fail(found) = recording.check(kinds, declared) {
                     let name = &plan.scenario.name;
                     let found = &found[0];
-                    panic!("{name} with {kinds:?}: {}: {}", found.signature(), found.message);
+                    panic!("{name} with {kinds:?}: {}: {}", found.signature, found.message);
                 }
             }
         }
@@ -125,7 +125,7 @@ fn declaring_a_kind_without_reporting_it_enables_its_checks() {
     let recording = Recording::new(&plan("chaos", 1));
     let kinds = RaftEventKinds::ALL.difference(RaftEventKinds::of(&[RaftEventKind::Commit]));
     let verdict = recording.check(kinds, RaftEventKinds::ALL);
-    let mut signatures = verdict.violations().iter().map(|found| found.signature());
+    let mut signatures = verdict.violations().iter().map(|found| found.signature.to_string());
     assert!(signatures.any(|signature| signature == "apply-order/uncommitted"), "{verdict:?}");
 }
 

@@ -104,7 +104,7 @@ fn run(extra: &str, behavior: fn(&Call<'_>) -> Behavior) -> RunReport {
 fn assert_fails(report: &RunReport, signature: &str, words: &str) {
     let first = report.verdict.violations().first();
     let first = first.unwrap_or_else(|| panic!("{:?}", report.verdict));
-    assert_eq!(first.signature(), signature, "{}", first.message);
+    assert_eq!(first.signature, signature, "{}", first.message);
     assert!(first.message.contains(words), "{}", first.message);
 }
 
@@ -143,7 +143,10 @@ fn follower_that_neither_serves_nor_redirects_fails() {
 fn diverged_replica_fails() {
     let report = run("", |call| if call.node == 3 && call.op.is_read() { Forget } else { Serve });
     let found = report.verdict.violations();
-    assert!(found.iter().any(|violation| violation.check == "linearizable"), "{found:?}");
+    assert!(
+        found.iter().any(|violation| violation.signature.check_name() == "linearizable"),
+        "{found:?}"
+    );
 }
 
 #[test]

@@ -110,7 +110,7 @@ fn reference_node_fails_no_random_scenario() {
             Verdict::Pass => passes += 1,
             Verdict::Unknown(_) => {}
             Verdict::Fail(found) => {
-                let signature = found[0].signature();
+                let signature = &found[0].signature;
                 let message = &found[0].message;
                 failures.push(format!("# seed {seed}, {signature}: {message}\n{text}"));
             }

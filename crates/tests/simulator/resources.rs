@@ -29,7 +29,11 @@ fn signatures(bug: InjectionPoint, settings: &str) -> Vec<String> {
     let limits = SearchLimits::new(1_000_000);
     let found = squall_simulator::check_events(&plan, &mut events.into_iter(), &history, limits);
     assert_eq!(found, report.verdict.violations());
-    found.iter().map(squall_trace::Violation::signature).collect()
+
+    // Each node has a violation of its own.
+    let mut signatures = Vec::from_iter(found.iter().map(|found| found.signature.to_string()));
+    signatures.dedup();
+    signatures
 }
 
 fn is_sent(effect: &NodeEffect, kind: MessageKind) -> bool {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use squall_scenario::{Scenario, SweepExpectation};
 use squall_simulator::Counters;
-use squall_trace::{Inconclusive, UnknownCause, Verdict};
+use squall_trace::{Inconclusive, SignaturePattern, UnknownCause, Verdict};
 
 /// Returns the built-in scenarios, followed by some that break Raft's assumptions on purpose.
 #[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
@@ -49,15 +49,13 @@ fn every_scenario_has_expected_verdict() {
 }
 
 /// Asserts that each signature appears within the first `within` seeds.
-fn fails(scenario: &Scenario, signatures: &[String], within: u64) {
-    let mut missing: Vec<&String> = signatures.iter().collect();
+fn fails(scenario: &Scenario, signatures: &[SignaturePattern], within: u64) {
+    let mut missing: Vec<_> = signatures.iter().collect();
     for seed in 0..within {
         let report = squall_bugs::run(&squall_simulator::build_plan(scenario, seed), &mut |_| {});
         if let Verdict::Fail(violations) = report.verdict {
-            missing.retain(|wanted| {
-                let check = wanted.strip_suffix('*').unwrap_or(wanted);
-                !violations.iter().any(|found| found.signature().starts_with(check))
-            });
+            missing
+                .retain(|wanted| !violations.iter().any(|found| wanted.matches(&found.signature)));
         }
         if missing.is_empty() {
             return;

@@ -3,6 +3,7 @@
 
 use squall_scenario::{Plan, Scenario, Trigger, parse_scenario};
 use squall_simulator::shrink::{DEFAULT_BUDGET, ShrinkResult, shrink};
+use squall_trace::Signature;
 
 /// Returns the built-in `swarm` scenario with the given bug injected.
 fn swarm(bug: &str) -> Scenario {
@@ -14,7 +15,7 @@ fn swarm(bug: &str) -> Scenario {
 }
 
 /// Returns the plan and signature of the first failing seed.
-fn failing(scenario: &Scenario) -> (Plan, String) {
+fn failing(scenario: &Scenario) -> (Plan, Signature) {
     let fails = |seed| {
         let plan = squall_simulator::build_plan(scenario, seed);
         let signature = squall_bugs::run(&plan, &mut |_| {}).verdict.signature()?;
@@ -24,7 +25,8 @@ fn failing(scenario: &Scenario) -> (Plan, String) {
 }
 
 fn shrunk(plan: &Plan, signature: &str, budget: u64) -> ShrinkResult {
-    shrink(plan, signature, budget, &mut squall_bugs::run, &mut |_| true).expect("the run fails")
+    shrink(plan, &signature.parse().unwrap(), budget, &mut squall_bugs::run, &mut |_| true)
+        .expect("the run fails")
 }
 
 #[test]
@@ -94,7 +96,11 @@ fn generic_failure_shrinks_to_named_anomaly() {
     let plan = squall_simulator::build_plan(&scenario, seed);
     let small = shrunk(&plan, unnamed, 400_000);
     assert_ne!(small.signature, unnamed);
-    assert!(squall_scenario::is_same_failure(unnamed, &small.signature), "{}", small.signature);
+    assert!(
+        small.signature.same_failure().matches(&unnamed.parse().unwrap()),
+        "{}",
+        small.signature
+    );
     assert!(small.size[1].operations <= 6, "{:?}", small.size);
 }
 
@@ -145,8 +151,13 @@ fn exhausted_budget_stops_the_search_at_the_same_point() {
 #[test]
 fn wrong_signature_is_rejected() {
     let (plan, _) = failing(&swarm("send-before-persist"));
-    let refused =
-        shrink(&plan, "liveness/no-leader", u64::MAX, &mut squall_bugs::run, &mut |_| true);
+    let refused = shrink(
+        &plan,
+        &Signature::new("liveness", "no-leader"),
+        u64::MAX,
+        &mut squall_bugs::run,
+        &mut |_| true,
+    );
     assert!(
         refused.is_err_and(|now| now.to_string().contains('/')),
         "the error should be the actual signature"

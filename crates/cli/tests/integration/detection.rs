@@ -35,7 +35,7 @@ fn observed_signatures(
 ) -> Vec<String> {
     match squall_bugs::run(&squall_simulator::build_plan(scenario, seed), observer).verdict {
         Verdict::Fail(violations) => {
-            violations.iter().map(squall_trace::Violation::signature).collect()
+            violations.iter().map(|found| found.signature.to_string()).collect()
         }
         _ => Vec::new(),
     }
@@ -70,7 +70,7 @@ fn checked_signatures(scenario: &Scenario, seed: u64, events: &[Event]) -> Vec<S
         &mut events.iter().filter_map(|event| squall_trace::parse_line(&event.to_json()).unwrap());
     let limits = SearchLimits::new(plan.scenario.limits.check_max);
     let found = squall_simulator::check_events(&plan, read, &history.finish(), limits);
-    found.iter().map(squall_trace::Violation::signature).collect()
+    found.iter().map(|found| found.signature.to_string()).collect()
 }
 
 /// The file with a run that detects each bug, as lines of `BUG SCENARIO SEED`. It only saves the
@@ -79,7 +79,8 @@ const DETECTIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/detections.
 
 /// Returns `true` if one of the checks that are expected to detect `bug` fails in this run.
 fn detects(bug: &InjectedBug<InjectionPoint>, scenario: &Scenario, seed: u64) -> bool {
-    let is_expected = |found: &[String]| found.iter().any(|one| bug.is_expected_signature(one));
+    let is_expected =
+        |found: &[String]| found.iter().any(|one| bug.is_expected_signature(&one.parse().unwrap()));
     let mut stopping = scenario.clone();
     stopping.limits.stop_on_violation = true;
     let first = explained_signatures(&stopping, seed);
@@ -131,7 +132,7 @@ fn failing_run(id: &str) -> Vec<Event> {
         let found = observed_signatures(&scenario, seed, &mut |event| events.push(event.clone()));
         found
             .first()
-            .is_some_and(|signature| bug.is_expected_signature(signature))
+            .is_some_and(|signature| bug.is_expected_signature(&signature.parse().unwrap()))
             .then_some(events)
     };
     (0..bug.max_seeds).find_map(run).expect("the bug is detected")
@@ -293,7 +294,11 @@ fn detections_in_affected_runs(bug: &InjectedBug<InjectionPoint>, runs: usize) -
         assert_eq!(control.verdict.signature(), None, "{}, seed {seed}", bug.scenario);
         (report.hash != control.hash).then(|| report.verdict.signature())
     });
-    affected.take(runs).flatten().filter(|signature| bug.is_expected_signature(signature)).count()
+    affected
+        .take(runs)
+        .flatten()
+        .filter(|signature| bug.is_expected_signature(&signature.parse().unwrap()))
+        .count()
 }
 
 #[test]
@@ -353,11 +358,13 @@ fn chunked_snapshots_fit_in_small_frames() {
 #[test]
 fn expected_signatures_exist() {
     let known: Vec<String> =
-        squall_simulator::all_signatures().map(|(signature, _)| signature).collect();
+        squall_simulator::all_signatures().map(|(signature, _)| signature.to_string()).collect();
     for bug in squall_bugs::all().filter(|bug| !bug.only_slows_recovery()) {
         for expected in bug.expected.chunks(1) {
             let single = InjectedBug { expected, ..*bug };
-            let exists = known.iter().any(|signature| single.is_expected_signature(signature))
+            let exists = known
+                .iter()
+                .any(|signature| single.is_expected_signature(&signature.parse().unwrap()))
                 || known.iter().any(|signature| expected[0].starts_with(&format!("{signature}#")));
             assert!(exists, "{} expects {expected:?}", bug.id);
         }

@@ -1,9 +1,11 @@
-//! Tests of `squall sweep --known-failures`.
+//! Tests of `--known-failures`.
 
 use std::fs;
 
+use squall_scenario::KnownFailure;
+
 use crate::sweep::{run, summary, sweep_dir};
-use crate::test_dir::scenarios;
+use crate::test_dir::{TestDir, scenarios};
 
 const SWEEP: &str = "sweep wrong.toml --seeds 0..12 --progress none";
 
@@ -46,9 +48,73 @@ fn entry_applies_only_to_runs_with_its_evidence() {
 
     let [new, failures] = sweep("");
     assert!(new == 0 && failures > 0);
-    assert_eq!(sweep("events = ['k:node.start']"), [0, failures]);
-    assert_eq!(sweep("events = ['k:node.start', 'k:fault.start pause']"), [failures, 0]);
+    assert_eq!(sweep("earlier = ['k:node.start']"), [0, failures]);
+    assert_eq!(sweep("earlier = ['k:node.start', 'k:fault.start pause']"), [failures, 0]);
     assert_eq!(sweep("absent = ['k:node.start']"), [failures, 0]);
+}
+
+/// Returns a directory with a scenario that loses a write on the key `old` and then on `new`, and a
+/// list that knows the first.
+fn two_bugs(name: &str) -> TestDir {
+    let tmp = TestDir::empty(name);
+    tmp.write("known.toml", format!("{ENTRY}events = ['k:check.violation old']"));
+    tmp.write(
+        "two.toml",
+        "about = 'Two lost writes.'
+         sut = 'squall-demo'
+         inject-bug = 'lost-writes'
+         cluster = { nodes = 1, clients = 1 }
+         limits.duration = '500ms'
+         op = [
+           { at = '100ms', client = 1, put = { key = 'old', value = '1' } },
+           { at = '200ms', client = 1, get = { key = 'old' } },
+           { at = '300ms', client = 1, put = { key = 'new', value = '2' } },
+           { at = '400ms', client = 1, get = { key = 'new' } },
+         ]",
+    );
+    tmp
+}
+
+#[test]
+fn every_command_leads_with_the_new_finding_that_follows_a_known_one() {
+    let tmp = two_bugs("new-after-known");
+    let sweep = run(&tmp, "sweep two.toml --seeds 0..1 --known-failures known.toml");
+    assert!(sweep.code == 100 && sweep.stdout.contains("read new"), "{sweep:?}");
+    assert!(sweep.stdout.contains("known  early-reply (1 run)"), "{sweep:?}");
+
+    let reproduce = "run two.toml --seed 0 --known-failures known.toml";
+    assert!(sweep.stdout.contains(reproduce), "{sweep:?}");
+    for command in ["inspect latest --why", reproduce, &format!("{reproduce} --stop-on-violation")]
+    {
+        let text = run(&tmp, command).stdout;
+        assert!(text.contains("read new") && !text.contains("read old"), "{command}: {text}");
+    }
+
+    // The case needs neither the known failure nor its entry.
+    let case = run(&tmp, "shrink latest -o - --budget 20k");
+    assert!(case.code == 0 && !case.stdout.contains("old"), "{case:?}");
+}
+
+#[test]
+fn list_never_tolerates_the_bug_of_a_regression_test() {
+    let tmp = two_bugs("known-in-regression");
+    run(&tmp, "run two.toml --seed 0");
+    run(&tmp, "corpus add latest --expect pass");
+    tmp.write("known.toml", ENTRY);
+    let result = run(&tmp, "corpus verify --known-failures known.toml");
+    assert_eq!(result.code, 100, "{result:?}");
+
+    // For the test of another bug, these failures are not new, but they are no evidence either.
+    let scenario = fs::read_to_string(tmp.path("two.toml")).unwrap();
+    let head = "squall-case = '1.2'\ntitle = 'x'\nseed = 0\norigin.scenario = 'two.toml'";
+    let expect = "expect = { verdict = 'pass', sig = 'sut/halt' }";
+    tmp.write("other.case.toml", format!("{head}\n{expect}\n{scenario}"));
+    assert_eq!(run(&tmp, "replay other.case.toml").code, 100);
+    let result = run(&tmp, "replay other.case.toml --known-failures known.toml");
+    assert!(
+        result.stdout.contains("UNKNOWN") && result.stdout.contains("early-reply"),
+        "{result:?}"
+    );
 }
 
 #[test]
@@ -82,12 +148,19 @@ fn mistakes_in_the_list_are_reported_before_any_seed_runs() {
 }
 
 #[test]
-fn shipped_lists_are_valid() {
+fn lists_are_valid_and_only_those_of_the_benchmark_are_broad() {
     let tmp = sweep_dir("shipped-lists");
-    let lists = fs::read_dir(scenarios().join("../crates/third-party/servers/known-failures"));
-    for list in lists.expect("the directory exists").flatten() {
-        let list = list.path().display().to_string();
-        let result = tmp.run(&["sweep", "plan", "short.toml", "--known-failures", &list]);
-        assert_eq!(result.code, 0, "{result:?}");
+    for (directory, may_be_broad) in [("../crates/third-party/servers", false), ("../xtask", true)]
+    {
+        let lists = fs::read_dir(scenarios().join(directory).join("known-failures"));
+        for list in lists.expect("the directory exists").flatten() {
+            let list = list.path().display().to_string();
+            let result = tmp.run(&["sweep", "plan", "short.toml", "--known-failures", &list]);
+            assert_eq!(result.code, 0, "{result:?}");
+
+            for entry in KnownFailure::parse_list(&list, &fs::read(&list).unwrap()).unwrap() {
+                assert!(may_be_broad || !entry.is_broad(), "{list}: {}", entry.name);
+            }
+        }
     }
 }

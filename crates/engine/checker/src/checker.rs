@@ -11,15 +11,15 @@
 //! voters as a new cluster that inherits the log prefix that all of them held. Writes that were
 //! acknowledged beyond that prefix may be lost.
 
-use squall_history::linearizability::{DetailedVerdict, SearchLimits, explain};
+use squall_history::linearizability::{SearchLimits, explain_each_key};
 use squall_history::{History, OpId, Outcome};
 use squall_system::{
     DiskFault, EntryFingerprint, HaltReason, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
     RaftEvent, RaftEventKinds, RaftStatus, RaftVariation,
 };
 use squall_trace::{
-    CheckId, CrashKind, Event, EventKind, FaultKind, Phase, SystemContract, UnknownCause, Verdict,
-    Violation,
+    CheckId, CrashKind, Event, EventKind, FaultKind, Inconclusive, Phase, SystemContract,
+    UnknownCause, Verdict, Violation,
 };
 
 use crate::committed::Committed;
@@ -302,8 +302,7 @@ impl Checker {
         }
     }
 
-    /// Returns the violations found so far, in order of discovery. Each signature appears at most
-    /// once.
+    /// Returns the violations found so far, in order of discovery.
     #[must_use]
     pub fn violations(&self) -> &[Violation] {
         self.violation_log.found()
@@ -399,7 +398,22 @@ impl Checker {
     ///   such a run proves nothing.
     /// * `Pass` otherwise.
     #[must_use]
-    pub fn finish(mut self, history: &History, limits: SearchLimits) -> Verdict {
+    pub fn finish(self, history: &History, limits: SearchLimits) -> Verdict {
+        match self.into_findings(history, limits) {
+            (found, _) if !found.is_empty() => Verdict::Fail(found),
+            (_, Some(doubt)) => Verdict::Unknown(doubt),
+            (_, None) => Verdict::Pass,
+        }
+    }
+
+    /// Runs the same checks as [`finish`](Self::finish), but leaves the verdict to a judge. Returns
+    /// the violations, and a reason if the checks were incomplete.
+    #[must_use]
+    pub fn into_findings(
+        mut self,
+        history: &History,
+        limits: SearchLimits,
+    ) -> (Vec<Violation>, Option<Inconclusive>) {
         let surviving = self.has_forced_membership().then(|| self.surviving_history(history));
         let history = surviving.as_ref().unwrap_or(history);
 
@@ -407,9 +421,9 @@ impl Checker {
             self.check_writes(history);
         }
         self.stale_reads.check(history, &mut self.violation_log);
-        let clients_saw = explain(history, limits, &mut |_, _| true);
-        if let DetailedVerdict::No(evidence) = &clients_saw {
-            self.violation_log.add(Violation::from(&**evidence));
+        let (counterexamples, undecided) = explain_each_key(history, limits, &mut |_, _| true);
+        for counterexample in &counterexamples {
+            self.violation_log.add(Violation::from(counterexample));
         }
 
         let mut found = self.violation_log.into_sorted();
@@ -417,19 +431,14 @@ impl Checker {
             found.iter_mut().for_each(|violation| formation.qualify(violation));
         }
 
-        if !found.is_empty() {
-            return Verdict::Fail(found);
-        }
-        if let DetailedVerdict::Unknown(reason) = clients_saw {
-            return Verdict::unknown(UnknownCause::SearchLimit, reason);
+        if let Some(reason) = undecided {
+            return (found, Some(Inconclusive::new(UnknownCause::SearchLimit, reason)));
         }
         if !has_success(history) && !self.allows_no_success {
-            return Verdict::unknown(
-                UnknownCause::NothingTested,
-                "no client operation succeeded, so there was nothing to check",
-            );
+            let reason = "no client operation succeeded, so there was nothing to check";
+            return (found, Some(Inconclusive::new(UnknownCause::NothingTested, reason)));
         }
-        Verdict::Pass
+        (found, None)
     }
 
     /// Checks that no acknowledged write was lost, and that no write took effect twice.
@@ -492,6 +501,7 @@ impl Checker {
 
         self.replicas[node].start(seq);
         self.removed.remove(node);
+        self.violation_log.start(node);
 
         let first_unused_term = self.election_safety.start(node, self.term_monotonic.durable(node));
         self.leader_completeness.start(node, first_unused_term);

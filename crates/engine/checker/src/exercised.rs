@@ -11,7 +11,7 @@ use squall_history::{History, Outcome};
 use squall_system::{
     MessageKind, Output, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath, Role,
 };
-use squall_trace::{CrashKind, Event, EventKind, Phase};
+use squall_trace::{CrashKind, Event, EventKind, Phase, Signature};
 
 use crate::invariants::CHECKS;
 use crate::prerequisite::Prerequisite::{
@@ -34,10 +34,10 @@ pub fn describe_prerequisites(check: &str) -> Option<String> {
 /// `signature`, such as `spec/vote-not-durable`. Returns `None` if the signature does not belong to
 /// a check that reads Raft events.
 #[must_use]
-pub fn required_raft_events(signature: &str) -> Option<RaftEventKinds> {
-    let (name, kind) = signature.split_once('/')?;
-    let (check, _, inputs) = CHECKS.iter().find(|(known, ..)| known.name() == name)?;
-    inputs.get(check.kinds.iter().position(|(known, _)| *known == kind)?).copied()
+pub fn required_raft_events(signature: &Signature) -> Option<RaftEventKinds> {
+    let (check, _, inputs) =
+        CHECKS.iter().find(|(check, ..)| Some(check.id) == signature.check())?;
+    inputs.get(check.kinds.iter().position(|(kind, _)| *kind == signature.kind())?).copied()
 }
 
 /// Returns a bit mask of the prerequisites that Raft events of this kind can satisfy.

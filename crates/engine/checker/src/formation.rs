@@ -5,10 +5,13 @@
 //!
 //! Many servers also fail whenever their first start is interrupted, their files are damaged or their
 //! disk returns an error. Such a failure would hide the rarer ones with the same signature, so the
-//! signature names the circumstance, as in `liveness/no-leader#first-start`.
+//! signature names the circumstance, as in `liveness/no-leader#first-start`. A circumstance
+//! lasts only for an episode of one node, and qualifies only the violations that it can explain.
+
+use std::collections::BTreeSet;
 
 use squall_system::{DiskError, DiskFault, HaltReason, Nanos, NodeId, NodeSet, ReadPath};
-use squall_trace::{CheckId, Circumstance, Event, EventKind, Violation};
+use squall_trace::{CheckId, Circumstance, Event, EventKind, Subject, Violation};
 
 /// The readiness of the nodes of a run that has an operator.
 #[derive(Clone, Debug, Default)]
@@ -20,22 +23,37 @@ pub struct Formation {
     /// The nodes that have started on their current disk, and those that have done so again.
     started: NodeSet,
     restarted: NodeSet,
-    /// The time at which a node's first start was first interrupted.
-    interrupted_at: Option<Nanos>,
-    /// The time at which a file was first damaged.
-    damaged_at: Option<Nanos>,
-    has_read_damage: bool,
-    troubled_processes: Vec<TroubledProcess>,
+    episodes: Vec<Episode>,
 }
 
-/// A process that has received a disk error.
+/// A period in which a node is in a circumstance.
+///
+/// An interrupted first start lasts until the node serves a client, and a disk error until its next
+/// start. Damage lasts until its disk is wiped, which ends every episode.
 #[derive(Clone, Copy, Debug)]
-struct TroubledProcess {
+struct Episode {
+    circumstance: Circumstance,
     node: NodeId,
-    /// The time of its first error.
     since: Nanos,
-    /// The time at which its node started again, if it has.
     until: Option<Nanos>,
+}
+
+impl Episode {
+    fn qualifies(&self, violation: &Violation) -> bool {
+        if violation.at < self.since {
+            return false;
+        }
+
+        let is_current = self.until.is_none_or(|until| violation.at < until);
+        match (violation.check_id(), violation.subject()) {
+            (Some(CheckId::Sut), Subject::Node(crashed)) => is_current && crashed == self.node,
+            // A node can pass damaged data on, so the effects may outlast its disk.
+            _ if self.circumstance == Circumstance::Damage => true,
+            // A stall of one node may come from the absence of another.
+            (Some(CheckId::Liveness), _) => is_current,
+            _ => false,
+        }
+    }
 }
 
 impl Formation {
@@ -51,9 +69,7 @@ impl Formation {
                     self.restarted.insert(*node);
                 }
                 self.started.insert(*node);
-                if let Some(process) = self.troubled_process(*node) {
-                    process.until = Some(event.at);
-                }
+                self.end(Circumstance::DiskError, *node, event.at);
             }
             EventKind::Crash { node, .. }
             | EventKind::Halt {
@@ -64,61 +80,56 @@ impl Formation {
                 self.interrupt(*node, event.at);
             }
             EventKind::Halt { node, .. } => self.ready.remove(*node),
-            EventKind::Return { outcome, .. } => {
-                self.has_served |= matches!(
-                    **outcome,
-                    squall_history::Outcome::Ok { path, .. } if path != ReadPath::Stale
-                );
-            }
-            EventKind::DiskFault { what: DiskFault::BitRot, .. } => {
-                self.damaged_at.get_or_insert(event.at);
+            EventKind::Return { outcome, node, .. } => {
+                if let squall_history::Outcome::Ok { path, .. } = **outcome
+                    && path != ReadPath::Stale
+                {
+                    self.has_served = true;
+                    self.end(Circumstance::FirstStart, *node, event.at);
+                }
             }
             // The node's next start is a first start again.
             EventKind::DiskFault { node, what: DiskFault::Wipe, .. } => {
                 self.ever_ready.remove(*node);
                 self.started.remove(*node);
                 self.restarted.remove(*node);
+                for circumstance in Circumstance::ALL {
+                    self.end(circumstance, *node, event.at);
+                }
             }
-            EventKind::DamageRead { .. } => self.has_read_damage = true,
+            EventKind::DamageRead { node, .. } => self.begin(Circumstance::Damage, *node, event.at),
             // A failed read has no event other than its fault.
             EventKind::Disk { node, error: Some(DiskError::Io | DiskError::Full), .. }
             | EventKind::DiskFault { node, what: DiskFault::IoError, .. } => {
-                self.on_disk_error(*node, event.at);
+                self.begin(Circumstance::DiskError, *node, event.at);
             }
             _ => {}
         }
     }
 
-    fn on_disk_error(&mut self, node: NodeId, at: Nanos) {
-        if self.troubled_process(node).is_none() {
-            self.troubled_processes.push(TroubledProcess { node, since: at, until: None });
+    fn begin(&mut self, circumstance: Circumstance, node: NodeId, at: Nanos) {
+        if self.open_episode(circumstance, node).is_none() {
+            self.episodes.push(Episode { circumstance, node, since: at, until: None });
         }
     }
 
-    /// Returns the latest process of `node`, if it has received a disk error.
-    fn troubled_process(&mut self, node: NodeId) -> Option<&mut TroubledProcess> {
-        self.troubled_processes.iter_mut().find(|own| own.node == node && own.until.is_none())
+    fn end(&mut self, circumstance: Circumstance, node: NodeId, at: Nanos) {
+        if let Some(episode) = self.open_episode(circumstance, node) {
+            episode.until = Some(at);
+        }
     }
 
-    /// Returns the time of the disk error that a crashed process had received, or that any running
-    /// one had if `violation` is a stall.
-    fn disk_error_before(&self, violation: &Violation) -> Option<Nanos> {
-        let is_involved = |process: &&TroubledProcess| match violation.check_id() {
-            Some(CheckId::Sut) => violation.nodes.contains(&process.node),
-            Some(CheckId::Liveness) => true,
-            _ => false,
-        };
-
-        let involved = self.troubled_processes.iter().filter(is_involved);
-        let current = involved.filter(|own| own.until.is_none_or(|until| violation.at < until));
-        current.map(|process| process.since).min()
+    fn open_episode(&mut self, circumstance: Circumstance, node: NodeId) -> Option<&mut Episode> {
+        self.episodes.iter_mut().find(|episode| {
+            episode.circumstance == circumstance && episode.node == node && episode.until.is_none()
+        })
     }
 
     fn interrupt(&mut self, node: NodeId, at: Nanos) {
         self.ready.remove(node);
         let is_established = self.is_formed && self.ever_ready.contains(node);
         if !is_established && !self.restarted.contains(node) {
-            self.interrupted_at.get_or_insert(at);
+            self.begin(Circumstance::FirstStart, node, at);
         }
     }
 
@@ -146,20 +157,44 @@ impl Formation {
         self.ever_ready
     }
 
-    /// Adds an earlier interrupted first start, damage that a process has read, and a disk error to
-    /// the signature of a violation.
+    /// Adds the circumstances of a violation to its signature.
     pub fn qualify(&self, violation: &mut Violation) {
-        let circumstances = [
-            (Circumstance::FirstStart, self.interrupted_at),
-            (Circumstance::Damage, self.damaged_at.filter(|_| self.has_read_damage)),
-            (Circumstance::DiskError, self.disk_error_before(violation)),
-        ];
+        let episodes = self.episodes.iter().filter(|episode| episode.qualifies(violation));
+        let circumstances: BTreeSet<_> = episodes.map(|episode| episode.circumstance).collect();
+        for circumstance in circumstances {
+            violation.signature.add_circumstance(circumstance);
+        }
+    }
+}
 
-        for (circumstance, since) in circumstances {
-            if since.is_some_and(|since| since <= violation.at) {
-                let separator = if violation.kind.contains('#') { '+' } else { '#' };
-                violation.kind = format!("{}{separator}{}", violation.kind, circumstance.name());
-            }
+#[cfg(test)]
+mod tests {
+    use squall_trace::Signature;
+
+    use super::*;
+
+    #[test]
+    fn circumstance_qualifies_only_the_violations_that_it_can_explain() {
+        let mut formation = Formation::default();
+        formation.interrupt(1, 10);
+        formation.end(Circumstance::FirstStart, 1, 20);
+        formation.begin(Circumstance::Damage, 2, 30);
+
+        for (at, node, expected) in [
+            (15, 1, "sut/halt#first-start"),
+            (15, 2, "sut/halt"),
+            (25, 1, "sut/halt"),
+            (15, 2, "liveness/not-ready#first-start"),
+            (25, 2, "liveness/not-ready"),
+            (15, 1, "durability/acked-write-lost"),
+            (35, 1, "durability/acked-write-lost#damage"),
+            (35, 1, "sut/halt"),
+            (35, 2, "sut/halt#damage"),
+        ] {
+            let plain = expected.parse::<Signature>().unwrap().without_details();
+            let mut violation = Violation { at, nodes: vec![node], ..Violation::new(plain, "") };
+            formation.qualify(&mut violation);
+            assert_eq!(violation.signature, expected, "n{node} at {at}");
         }
     }
 }

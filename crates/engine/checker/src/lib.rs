@@ -36,7 +36,7 @@
 //!     let kind = EventKind::Raft { node, raft_event };
 //!     checker.observe(&Event { seq, at: 0, cause: Event::NO_CAUSE, kind });
 //! }
-//! assert_eq!(checker.violations()[0].signature(), "election-safety/two-leaders-one-term");
+//! assert_eq!(checker.violations()[0].signature, "election-safety/two-leaders-one-term");
 //! ```
 
 use squall_trace::violation::Check;
@@ -77,4 +77,3 @@ pub use invariants::event_order::RAFT_EVENT_ORDER;
 pub use invariants::spec::{is_ignored_request, rules_turned_off_by};
 pub use membership::Membership;
 pub use replica::{LastChanged, LogView, Replica};
-pub use squall_trace::violation::strip_signature_location;

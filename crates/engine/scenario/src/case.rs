@@ -36,7 +36,7 @@ use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 
 use serde_json::{Map, Value};
-use squall_trace::{CheckId, Exemption};
+use squall_trace::{CheckId, Exemption, SignaturePattern};
 
 use crate::expect::SweepExpectation;
 use crate::faults::ScriptedFault;
@@ -80,15 +80,15 @@ pub enum ExpectedCaseVerdict {
     /// The case must pass.
     Pass {
         /// The signature (`check/kind`) that the case failed with before the bug was fixed, if any.
-        former_signature: Option<String>,
+        former_signature: Option<SignaturePattern>,
     },
     /// The case must fail.
     Fail {
         /// The expected signature: `check/kind`, or `check/*` to accept any violation of that
-        /// check. It is compared with [`is_same_failure`](crate::is_same_failure).
-        signature: String,
+        /// check. Any signature of the [same failure](SignaturePattern::same_failure) counts.
+        signature: SignaturePattern,
         /// The signatures of the other violations that the run may have.
-        also: Vec<String>,
+        also: Vec<SignaturePattern>,
     },
 }
 
@@ -96,11 +96,17 @@ impl ExpectedCaseVerdict {
     /// Returns the failure signature that the case expects. For a case that must pass, returns the
     /// signature that it failed with before the bug was fixed, if one was recorded.
     #[must_use]
-    pub fn signature(&self) -> Option<&str> {
+    pub fn signature(&self) -> Option<&SignaturePattern> {
         match self {
-            ExpectedCaseVerdict::Pass { former_signature } => former_signature.as_deref(),
+            ExpectedCaseVerdict::Pass { former_signature } => former_signature.as_ref(),
             ExpectedCaseVerdict::Fail { signature, .. } => Some(signature),
         }
+    }
+
+    /// Returns the check that the [signature](Self::signature) belongs to.
+    #[must_use]
+    pub fn check(&self) -> Option<CheckId> {
+        self.signature()?.checks().next()
     }
 
     /// Returns the verdict as written in case files: `pass` or `fail`.
@@ -269,8 +275,8 @@ impl Case {
 
     /// Writes the top-level values and the tables of `document` that differ from their defaults.
     fn write_options(&self, out: &mut String, document: &Value) {
-        const WRITTEN_SEPARATELY: [&str; 8] =
-            ["name", "about", "expect", "op", "draw", "swarm", "fault", "assert"];
+        const WRITTEN_SEPARATELY: [&str; 9] =
+            ["name", "about", "expect", "op", "draw", "swarm", "fault", "assert", "failure"];
 
         // The defaults of these limits depend on the length of the fault phase.
         let mut defaults = Scenario::default();
@@ -310,7 +316,7 @@ impl Case {
         }
         write_table_array(out, "op", &operations);
 
-        for name in ["draw", "swarm", "fault", "assert"] {
+        for name in ["draw", "swarm", "fault", "assert", "failure"] {
             if let Some(entries) = document.get(name) {
                 write_table_array(out, name, entries);
             }
@@ -319,12 +325,12 @@ impl Case {
 }
 
 /// Sets the scenario's `[expect]` and `[exempt]` sections to match a case's expected verdict.
-pub(crate) fn apply_expectation(scenario: &mut Scenario, expect: &ExpectedCaseVerdict) {
+pub fn apply_expectation(scenario: &mut Scenario, expect: &ExpectedCaseVerdict) {
     scenario.expect = match expect {
         ExpectedCaseVerdict::Pass { .. } => SweepExpectation::Pass,
         ExpectedCaseVerdict::Fail { signature, also } => SweepExpectation::Fail {
-            signatures: vec![signature.clone()],
-            also: also.clone(),
+            signatures: vec![signature.same_failure()],
+            also: also.iter().map(SignaturePattern::same_failure).collect(),
             within: 1,
         },
     };
@@ -341,12 +347,12 @@ fn expect_document(case: &Case) -> Value {
     fields.insert("verdict".to_owned(), expect.name().into());
 
     if let Some(signature) = expect.signature() {
-        fields.insert("sig".to_owned(), signature.into());
+        fields.insert("sig".to_owned(), serde_json::json!(signature));
     }
     if let ExpectedCaseVerdict::Fail { also, .. } = expect
         && !also.is_empty()
     {
-        fields.insert("also".to_owned(), also.clone().into());
+        fields.insert("also".to_owned(), serde_json::json!(also));
     }
 
     if !case.required_checks.is_empty() {

@@ -3,7 +3,7 @@
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_system::options::{MAX_INT_OPTION, MILLISECOND};
-use squall_trace::CheckCategory;
+use squall_trace::SignaturePattern;
 
 use crate::syntax::quantity::format_duration;
 use crate::syntax::reader::{Reader, Table};
@@ -26,52 +26,24 @@ pub enum SweepExpectation {
     /// first `within` seeds, and every violation must be listed.
     Fail {
         /// The expected signatures, each in the form `check/kind` or `check/*`.
-        signatures: Vec<String>,
+        signatures: Vec<SignaturePattern>,
         /// Further signatures that may occur, but don't have to.
-        also: Vec<String>,
+        also: Vec<SignaturePattern>,
         /// The number of seeds, starting from seed 0, within which all expected failures must
         /// occur.
         within: u64,
     },
 }
 
-/// Returns `true` if `signature` matches `pattern`, in which each `*` stands for any text.
-///
-/// ```
-/// use squall_scenario::signature_matches;
-///
-/// assert!(signature_matches("linearizable/*", "linearizable/stale-read"));
-/// assert!(signature_matches("sut/halt#*page*first-start", "sut/halt#bad-page-7+first-start"));
-/// assert!(!signature_matches("sut/*first-start", "sut/halt#bad-page-7"));
-/// assert!(!signature_matches("sut/halt", "sut/halt#bad-page-7"));
-/// ```
-#[must_use]
-pub fn signature_matches(pattern: &str, signature: &str) -> bool {
-    let Some((prefix, others)) = pattern.split_once('*') else { return pattern == signature };
-    let (middle, suffix) = others.rsplit_once('*').unwrap_or(("", others));
-
-    let inner = signature.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix));
-    let Some(inner) = inner else { return false };
-    middle.split('*').try_fold(inner, |rest, part| Some(rest.split_once(part)?.1)).is_some()
-}
-
-/// Returns `true` if the signature `found` counts as the failure `expected`, which may be a
-/// [pattern](signature_matches).
-///
-/// All anomalies of linearizability and durability count as one failure. A lost write can show as a
-/// stale read, a lost update or a missing entry, depending only on which operation comes next.
-///
-/// ```
-/// use squall_scenario::is_same_failure;
-///
-/// assert!(is_same_failure("linearizable/stale-read", "linearizable/value-reappeared"));
-/// assert!(!is_same_failure("liveness/no-leader", "liveness/no-commit"));
-/// ```
-#[must_use]
-pub fn is_same_failure(expected: &str, found: &str) -> bool {
-    let is_anomaly =
-        |signature| CheckCategory::of_signature(signature) == Some(CheckCategory::DataSafety);
-    signature_matches(expected, found) || (is_anomaly(expected) && is_anomaly(found))
+impl SweepExpectation {
+    /// Returns the patterns of all signatures that may occur.
+    pub fn patterns(&self) -> impl Iterator<Item = &SignaturePattern> {
+        let lists = match self {
+            SweepExpectation::Pass => [&[][..], &[]],
+            SweepExpectation::Fail { signatures, also, .. } => [&signatures[..], also],
+        };
+        lists.into_iter().flatten()
+    }
 }
 
 /// Upper bounds on the distribution of recovery times, in nanoseconds of virtual time.
@@ -169,25 +141,15 @@ fn recovery(reader: &mut Reader, node: &Node) -> Option<RecoveryBounds> {
     Some(RecoveryBounds { p50: bound("p50"), p99: bound("p99"), max: bound("max") })
 }
 
-/// Parses a signature pattern: `check/kind` or `check/*`.
-pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<String> {
-    let text = reader.text(node)?;
-    let word = |word: &str| {
-        !word.is_empty() && word.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
-    };
-    let pattern = |pattern: &str| word(&pattern.replace('*', "-"));
-    // A kind may carry a source location, as in `sut/panic#raft-0.7.0/src/raft_log.rs:292`.
-    let kind = |kind: &str| match kind.split_once('#') {
-        Some((kind, index)) => pattern(kind) && index.bytes().all(|b| b.is_ascii_graphic()),
-        None => pattern(kind),
-    };
-
-    let good = text.split_once('/').is_some_and(|(check, rest)| word(check) && kind(rest));
-    if !good {
-        let message = format!("invalid failure signature `{text}`");
-        reader.error("S028", message, node.span, "expected \"check/kind\" or \"check/*\"");
+/// Parses a signature pattern, such as `check/kind` or `check/*`.
+pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<SignaturePattern> {
+    match SignaturePattern::try_from(reader.text(node)?) {
+        Ok(pattern) => Some(pattern),
+        Err(error) => {
+            let label = "expected \"check/kind\" or \"check/*\"";
+            reader.reject("S028", error.to_string(), node.span, label)
+        }
     }
-    Some(text)
 }
 
 /// Serializes the `[expect]` section.

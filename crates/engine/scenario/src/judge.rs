@@ -1,236 +1,239 @@
-//! Compares the results of runs with the expectations of their scenario or case.
+//! The judge, which decides whether each violation of a run is new, known or expected.
 //!
-//! A single run, a test with several seeds and a sweep all ask the same two questions: did a
-//! violation occur that isn't allowed, and did something required fail to occur? Each of them
-//! summarizes its runs as [`Evidence`], and [`Expectations::judge`] answers both.
+//! Checks only report violations. The judge gives each a [`Status`], which the trace and the verdict
+//! carry to every command.
+//!
+//! # Evidence for a known failure
+//!
+//! Almost every run has an election, so "a stale read after an election" would describe any bug that
+//! causes stale reads. The `events` of a [`KnownFailure`] must therefore all occur on one node that
+//! the violation involves, and at a time when they can explain it:
+//!
+//! | Violation | Node | Time |
+//! |---|---|---|
+//! | About a key | One that received a cited operation | While it handled that operation |
+//! | Any other | One that it names, or any if it names none | Up to the violation |
+//!
+//! With `within`, the period instead starts that long before the operation or the violation. Later
+//! events never count, so the power failure that ends every run explains nothing that came before.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::ops::RangeInclusive;
 
-use squall_trace::{CheckId, CoveragePoint};
+use squall_history::OpId;
+use squall_system::{Nanos, NodeId, NodeSet};
+use squall_trace::query::involves_node;
+use squall_trace::{
+    Event, EventKind, FaultId, Inconclusive, Query, Signature, Status, Subject, UnknownCause,
+    Verdict, Violation,
+};
 
-use crate::case::{Case, ExpectedCaseVerdict};
-use crate::expect::{SweepExpectation, is_same_failure, signature_matches};
+use crate::known_failures::KnownFailure;
 use crate::scenario::Scenario;
 
-/// The results of one or more runs, as far as expectations refer to them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Evidence {
-    /// The distinct signatures of the violations, in the order in which they first occurred.
-    signatures: Vec<String>,
-    coverage: BTreeSet<CoveragePoint>,
-    /// For each check that was enabled, whether any run gave it something to examine.
-    checks: BTreeMap<String, bool>,
+/// The most subjects that a run reports for each signature and status.
+pub const MAX_SUBJECTS: usize = 8;
+
+/// Judges the violations of one run. It must [observe](Self::observe) the run's events first.
+#[derive(Debug)]
+pub struct Judge<'a> {
+    scenario: &'a Scenario,
+    /// Each distinct filter of the known failures, with the events that have matched it.
+    matches: Vec<(&'a Query, Vec<Event>)>,
+    /// The requests of each client operation. Only kept if there are filters.
+    visits: BTreeMap<OpId, Vec<Visit>>,
+    /// The nodes that each fault has struck, which the event for its end doesn't repeat.
+    targets: BTreeMap<FaultId, NodeSet>,
 }
 
-impl Evidence {
-    /// Records the signature of a violation.
-    pub fn add_violation(&mut self, signature: &str) {
-        if self.signatures.iter().all(|known| known != signature) {
-            self.signatures.push(signature.to_owned());
-        }
-    }
-
-    /// Records that a run reached a coverage point.
-    pub fn add_coverage(&mut self, point: CoveragePoint) {
-        self.coverage.insert(point);
-    }
-
-    /// Records that a run had the named check enabled, and whether it was exercised.
-    pub fn add_check(&mut self, name: &str, is_exercised: bool) {
-        *self.checks.entry(name.to_owned()).or_default() |= is_exercised;
-    }
-
-    /// Adds the results of further runs.
-    pub fn merge(&mut self, other: Evidence) {
-        other.signatures.iter().for_each(|signature| self.add_violation(signature));
-        self.coverage.extend(other.coverage);
-        other.checks.iter().for_each(|(name, is_exercised)| self.add_check(name, *is_exercised));
-    }
+/// The time that a node has spent on one request of a client operation.
+#[derive(Debug)]
+struct Visit {
+    node: NodeId,
+    start: Nanos,
+    /// The time at which the node replied or went down, if it has.
+    end: Option<Nanos>,
 }
 
-/// A condition that at least one of the runs must meet.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Requirement {
-    /// A violation occurs whose signature matches the pattern.
-    Failure(String),
-    /// The coverage point is reached.
-    Coverage(CoveragePoint),
-    /// The named check has something to examine.
-    Check(String),
-    /// The recoveries are timed, so that `expect.recovery.max` can be checked.
-    TimedRecovery,
-}
-
-/// Completes a sentence whose subject is the scenario.
-impl fmt::Display for Requirement {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Requirement::Failure(pattern) => write!(f, "expects a failure with {pattern}"),
-            Requirement::Coverage(point) => {
-                write!(f, "requires the coverage point `{}`", point.name())
-            }
-            Requirement::Check(name) => {
-                write!(f, "requires activity for the check `{name}` to examine")
-            }
-            Requirement::TimedRecovery => {
-                write!(f, "needs a timed recovery to check `expect.recovery.max`")
-            }
-        }
-    }
-}
-
-/// The violations that a scenario or case allows, and the conditions that it requires.
-///
-/// The default allows no violation and requires nothing.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Expectations {
-    /// The patterns of the allowed signatures.
-    allowed: Vec<String>,
-    required: Vec<Requirement>,
-    /// Whether signatures are compared with [`is_same_failure`], as they are for a case.
-    merges_anomalies: bool,
-}
-
-/// The differences between [`Expectations`] and [`Evidence`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Judgement {
-    /// The signatures of the violations that aren't allowed, in the order in which they occurred.
-    pub unexpected: Vec<String>,
-    /// The requirements that no run met.
-    pub unmet: Vec<Requirement>,
-}
-
-impl Expectations {
-    fn new(scenario: &Scenario, required_failures: &[String], also: &[String]) -> Self {
-        let failures = required_failures.iter().cloned().map(Requirement::Failure);
-        let points = scenario.required_coverage.iter().copied().map(Requirement::Coverage);
-        let recovery = scenario.recovery.max.map(|_| Requirement::TimedRecovery);
-        Expectations {
-            allowed: [required_failures, also].concat(),
-            required: failures.chain(points).chain(recovery).collect(),
-            merges_anomalies: false,
-        }
-    }
-
-    /// Counts all anomalies of linearizability and durability as one failure, as a case does; see
-    /// [`is_same_failure`].
+impl<'a> Judge<'a> {
+    /// Creates a judge that applies the expectations and the known failures of `scenario`.
     #[must_use]
-    pub fn merging_anomalies(self) -> Self {
-        Expectations { merges_anomalies: true, ..self }
+    pub fn new(scenario: &'a Scenario) -> Self {
+        let mut matches = Vec::new();
+        for filter in scenario.known_failures.iter().flat_map(KnownFailure::filters) {
+            if matches.iter().all(|(other, _)| *other != filter) {
+                matches.push((filter, Vec::new()));
+            }
+        }
+        Judge { scenario, matches, visits: BTreeMap::new(), targets: BTreeMap::new() }
     }
 
-    /// Returns the violations that aren't allowed, and the requirements that aren't met.
+    /// Returns `true` if the scenario lists any known failures.
     #[must_use]
-    pub fn judge(&self, evidence: &Evidence) -> Judgement {
-        let is_allowed =
-            |found: &str| self.allowed.iter().any(|pattern| self.matches(pattern, found));
-        let unexpected = evidence.signatures.iter().filter(|found| !is_allowed(found));
-        let unmet = self.required.iter().filter(|required| !self.is_met(required, evidence));
-        Judgement { unexpected: unexpected.cloned().collect(), unmet: unmet.cloned().collect() }
+    pub fn has_known_failures(&self) -> bool {
+        !self.scenario.known_failures.is_empty()
     }
 
-    fn is_met(&self, requirement: &Requirement, evidence: &Evidence) -> bool {
-        match requirement {
-            Requirement::Failure(pattern) => {
-                evidence.signatures.iter().any(|found| self.matches(pattern, found))
+    /// Examines the next event of the run.
+    #[inline(always)]
+    pub fn observe(&mut self, event: &Event) {
+        if !self.matches.is_empty() {
+            self.collect_evidence(event);
+        }
+    }
+
+    fn collect_evidence(&mut self, event: &Event) {
+        match event.kind {
+            // One violation is no evidence for another.
+            EventKind::Violation { .. } => return,
+            EventKind::Request { node, id } => {
+                let visit = Visit { node, start: event.at, end: None };
+                self.visits.entry(id).or_default().push(visit);
             }
-            Requirement::Coverage(point) => evidence.coverage.contains(point),
-            Requirement::Check(name) => evidence.checks.get(name) == Some(&true),
-            Requirement::TimedRecovery => {
-                evidence.checks.get(CheckId::Recovery.name()) != Some(&false)
+            EventKind::Reply { node, request, .. } => {
+                let visits = self.visits.entry(OpId::from_request_id(request)).or_default();
+                for visit in visits.iter_mut().filter(|visit| visit.node == node) {
+                    visit.end.get_or_insert(event.at);
+                }
+            }
+            EventKind::Crash { node, .. }
+            | EventKind::Halt { node, .. }
+            | EventKind::Panic { node, .. } => {
+                for visit in self.visits.values_mut().flatten().filter(|visit| visit.node == node) {
+                    visit.end.get_or_insert(event.at);
+                }
+            }
+            EventKind::FaultStart { fault, ref detail, .. } => {
+                self.targets.insert(fault, detail.nodes);
+            }
+            _ => {}
+        }
+
+        for (filter, events) in &mut self.matches {
+            if filter.matches(event) {
+                events.push(event.clone());
             }
         }
     }
 
-    fn matches(&self, pattern: &str, signature: &str) -> bool {
-        if self.merges_anomalies {
-            is_same_failure(pattern, signature)
-        } else {
-            signature_matches(pattern, signature)
-        }
+    /// Assigns a status to each violation. Returns the first one for each signature, status and
+    /// subject, up to [`MAX_SUBJECTS`]. Known violations therefore never displace a new one.
+    #[must_use]
+    pub fn judge(&self, mut violations: Vec<Violation>) -> Vec<Violation> {
+        let mut reported: BTreeMap<(Signature, Status), BTreeSet<Subject>> = BTreeMap::new();
+        violations.retain_mut(|violation| {
+            violation.status = self.status(violation);
+            let group = (violation.signature.clone(), violation.status.clone());
+            let subjects = reported.entry(group).or_default();
+            subjects.len() < MAX_SUBJECTS && subjects.insert(violation.subject())
+        });
+        violations
     }
-}
 
-impl Judgement {
-    /// Returns the patterns of the expected failures that didn't occur.
-    pub fn missed_failures(&self) -> impl Iterator<Item = &str> {
-        self.unmet.iter().filter_map(|requirement| match requirement {
-            Requirement::Failure(pattern) => Some(pattern.as_str()),
-            _ => None,
+    /// Returns the status of a violation, given the events so far.
+    #[must_use]
+    pub fn status(&self, violation: &Violation) -> Status {
+        for entry in &self.scenario.known_failures {
+            if entry.accepts(&violation.signature) && self.has_evidence(entry, violation) {
+                return Status::Known(entry.name.clone());
+            }
+        }
+
+        if self.scenario.expect.patterns().any(|pattern| pattern.matches(&violation.signature)) {
+            return Status::Expected;
+        }
+        Status::New
+    }
+
+    fn has_evidence(&self, entry: &KnownFailure, violation: &Violation) -> bool {
+        // A run that took its process down has left no events, so nothing is known to be absent.
+        if violation.core.is_empty() && !entry.absent.is_empty() {
+            return false;
+        }
+
+        // A violation without a time is about the whole run.
+        let end = if violation.at == 0 { Nanos::MAX } else { violation.at };
+        let kind = EventKind::Violation { found: Box::new(violation.clone()) };
+        let report = Event { seq: 0, at: violation.at, cause: Event::NO_CAUSE, kind };
+
+        // Check the conditions on the run as a whole.
+        for (filters, is_required) in [(&entry.earlier, true), (&entry.absent, false)] {
+            for filter in filters {
+                let has_occurred = self.matching(filter).any(|event| event.at <= end);
+                if (has_occurred || filter.matches(&report)) != is_required {
+                    return false;
+                }
+            }
+        }
+
+        // Look for one node that has all the evidence that the violation doesn't give itself.
+        let filters: Vec<_> =
+            entry.events.iter().filter(|filter| !filter.matches(&report)).collect();
+        (0..=self.scenario.cluster.total_nodes()).any(|node| {
+            let periods = self.periods(node, violation, entry.within, end);
+            filters.iter().all(|filter| {
+                self.matching(filter).any(|event| {
+                    self.is_on(node, event)
+                        && periods.iter().any(|period| period.contains(&event.at))
+                })
+            })
         })
     }
-}
 
-impl Scenario {
-    /// Returns the expectations in the scenario's `[expect]` and `[require]` tables.
-    #[must_use]
-    pub fn expectations(&self) -> Expectations {
-        match &self.expect {
-            SweepExpectation::Pass => Expectations::new(self, &[], &[]),
-            SweepExpectation::Fail { signatures, also, .. } => {
-                Expectations::new(self, signatures, also)
+    /// Returns the periods up to `end` in which an event on `node` is about `violation`.
+    fn periods(
+        &self,
+        node: NodeId,
+        violation: &Violation,
+        within: Option<Nanos>,
+        end: Nanos,
+    ) -> Vec<RangeInclusive<Nanos>> {
+        let mut periods = Vec::new();
+        if violation.key.is_some() {
+            let visits = violation.ops.iter().filter_map(|id| self.visits.get(id)).flatten();
+            for visit in visits.filter(|visit| visit.node == node) {
+                let start = visit.start.saturating_sub(within.unwrap_or(0));
+                periods.push(start..=visit.end.unwrap_or(end).min(end));
             }
+        } else if violation.nodes.is_empty() || violation.nodes.contains(&node) {
+            periods.push(within.map_or(0, |within| end.saturating_sub(within))..=end);
+        }
+        periods
+    }
+
+    fn is_on(&self, node: NodeId, event: &Event) -> bool {
+        match &event.kind {
+            EventKind::FaultEnd { fault, .. } => {
+                self.targets.get(fault).is_some_and(|targets| targets.contains(node))
+            }
+            kind => involves_node(kind, node),
         }
     }
-}
 
-impl Case {
-    /// Returns the case's expected failure, if any, and the conditions that its run must meet.
-    #[must_use]
-    pub fn expectations(&self) -> Expectations {
-        let mut expectations = match &self.expect {
-            ExpectedCaseVerdict::Pass { .. } => Expectations::new(&self.scenario, &[], &[]),
-            ExpectedCaseVerdict::Fail { signature, also } => {
-                Expectations::new(&self.scenario, std::slice::from_ref(signature), also)
-            }
-        };
-        expectations.required.extend(self.required_checks.iter().cloned().map(Requirement::Check));
-        expectations.merging_anomalies()
+    fn matching(&self, filter: &Query) -> impl Iterator<Item = &Event> {
+        let found = self.matches.iter().find(|(other, _)| *other == filter);
+        found.expect("the filter belongs to the scenario").1.iter()
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Returns the verdict of a run with the given judged `violations`. The `doubts` are the reasons why
+/// its checks may be incomplete, most important first.
+///
+/// Violations outweigh doubts, which they often cause. But a known failure doesn't make a run
+/// conclusive if a limit has kept the checks from looking for a new one.
+#[must_use]
+pub fn decide(mut violations: Vec<Violation>, doubts: Vec<Inconclusive>) -> Verdict {
+    violations.sort_by_key(Violation::precedence);
+    let mut doubts = doubts.into_iter();
+    let Some(first) = violations.first() else {
+        return doubts.next().map_or(Verdict::Pass, Verdict::Unknown);
+    };
 
-    fn expectations(text: &str) -> Expectations {
-        let scenario = crate::parse_scenario("s", &format!("about = 's'\n{text}"), &[]);
-        scenario.expect("the scenario is valid").expectations()
+    let limits = [UnknownCause::RunLimit, UnknownCause::SearchLimit];
+    if let Status::Known(name) = &first.status
+        && let Some(doubt) = doubts.find(|doubt| limits.contains(&doubt.cause))
+    {
+        return Verdict::unknown(doubt.cause, format!("after the known failure `{name}`, {doubt}"));
     }
-
-    fn failures(signatures: &[&str]) -> Evidence {
-        let mut evidence = Evidence::default();
-        signatures.iter().for_each(|signature| evidence.add_violation(signature));
-        evidence
-    }
-
-    #[test]
-    fn listed_failures_are_required_and_others_are_unexpected() {
-        let expectations =
-            expectations("expect = { verdict = 'fail', signatures = ['a/*'], also = ['b/one'] }");
-        assert_eq!(expectations.judge(&failures(&["a/any"])), Judgement::default());
-
-        let evidence = failures(&["c/new", "b/one", "b/two", "c/new"]);
-        let judgement = expectations.judge(&evidence);
-        assert_eq!(judgement.unexpected, ["c/new", "b/two"]);
-        assert!(judgement.missed_failures().eq(["a/*"]));
-    }
-
-    #[test]
-    fn one_run_is_enough_to_meet_a_requirement() {
-        let point = CoveragePoint::ALL[0];
-        let text = format!("require.coverage = ['{}']\nexpect.recovery.max = '1s'", point.name());
-        let expectations = expectations(&text);
-        let mut idle = Evidence::default();
-        idle.add_check("recovery", false);
-        let unmet = expectations.judge(&idle).unmet;
-        assert_eq!(unmet, [Requirement::Coverage(point), Requirement::TimedRecovery]);
-
-        let mut all = Evidence::default();
-        all.add_check("recovery", true);
-        all.add_coverage(point);
-        all.merge(idle);
-        assert_eq!(expectations.judge(&all), Judgement::default());
-    }
+    Verdict::Fail(violations)
 }

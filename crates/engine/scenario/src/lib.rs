@@ -16,6 +16,7 @@
 //! * [`plan`] defines the [`Plan`]: a scenario with the random choices of one seed resolved.
 //! * [`case`] defines the [`Case`]: a saved run that serves as a regression test.
 //! * [`known_failures`] defines the list of bugs that don't fail a sweep.
+//! * [`judge`] decides whether a violation is new, and [`requirements`] whether anything is missing.
 //! * [`preconditions`] decides which coverage points a scenario can reach.
 //!
 //! # Examples
@@ -46,6 +47,7 @@ pub mod known_failures;
 pub mod parse;
 pub mod plan;
 pub mod preconditions;
+pub mod requirements;
 mod role;
 pub mod scenario;
 pub mod schema;
@@ -56,10 +58,10 @@ pub mod workload;
 pub use assertion::Assertion;
 pub use case::{CASE_VERSION, Case, CaseOrigin, CaseRecording, ExpectedCaseVerdict, FailureRate};
 pub use diagnostic::{Diagnostic, Diagnostics};
-pub use expect::{RecoveryBounds, SweepExpectation, is_same_failure, signature_matches};
+pub use expect::{RecoveryBounds, SweepExpectation};
 pub use faults::*;
-pub use judge::{Evidence, Expectations, Judgement, Requirement};
-pub use known_failures::{KnownFailure, KnownFailures};
+pub use judge::Judge;
+pub use known_failures::KnownFailure;
 pub use parse::case::{is_case_file, parse_case, parse_case_bytes};
 pub use parse::quantity::format_duration;
 pub use parse::settings::check_settings;
@@ -67,6 +69,7 @@ pub use parse::{
     InvalidFault, MAX_SCENARIO_BYTES, parse_fault, parse_scenario, parse_scenario_bytes,
 };
 pub use plan::*;
+pub use requirements::{Evidence, Requirement};
 pub use role::RoleName;
 pub use scenario::*;
 pub use schema::{case_schema, scenario_schema};

@@ -28,6 +28,7 @@ use crate::assertion::Assertion;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::expect::expect_document;
 use crate::faults::{LinkOptions, ScriptedFault, fault_to_json, scripted, swarm_document};
+use crate::known_failures::KnownFailure;
 use crate::scenario::Scenario;
 use crate::syntax::codec::Section as _;
 pub use crate::syntax::quantity;
@@ -238,6 +239,9 @@ impl Scenario {
             fields["assert"] = self.assertions.iter().map(Assertion::document).collect();
         }
 
+        if !self.known_failures.is_empty() {
+            fields["failure"] = self.known_failures.iter().map(KnownFailure::document).collect();
+        }
         if !self.exempt.is_empty() {
             fields["exempt"] = json!(self.exempt);
         }

@@ -14,6 +14,7 @@ use squall_trace::CoveragePoint;
 use crate::assertion::Assertion;
 use crate::expect::{RecoveryBounds, SweepExpectation};
 use crate::faults::{LinkOptions, RandomFaultGenerator, ScriptedFault};
+use crate::known_failures::KnownFailure;
 use crate::role::{RoleCounts, RoleName};
 use crate::syntax::codec::{Choice, Nodes, section};
 use crate::workload::Workload;
@@ -70,6 +71,8 @@ pub struct Scenario {
     pub limits: Limits,
     /// The expected verdict.
     pub expect: SweepExpectation,
+    /// The bugs that are tolerated, from the `[[failure]]` tables.
+    pub known_failures: Vec<KnownFailure>,
     /// Bounds on recovery times.
     pub recovery: RecoveryBounds,
     /// The checks that a sweep is not required to exercise, each mapped to the reason for the

@@ -11,6 +11,7 @@ use squall_trace::CoveragePoint;
 use crate::assertion::Assertion;
 use crate::expect::expect_schema;
 use crate::faults::{LinkOptions, endpoint_schemas, fault_schema, swarm_schema};
+use crate::known_failures::KnownFailure;
 use crate::parse::draw::DRAW_SECTIONS;
 use crate::scenario::{ClusterOptions, DiskOptions, FaultBudget, Limits};
 use crate::syntax::codec::{Section as _, ValueCodec};
@@ -75,6 +76,8 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
         "require": table(&[], require),
         "limits": Limits::schema(),
         "expect": expect_schema(),
+        /// Known failures. `--known-failures` adds the entries of a separate file.
+        "failure": list(KnownFailure::schema()),
         /// Checks that a sweep does not need to exercise, as a table that maps each check's name to
         /// the reason. Violations of these checks still fail the run.
         "exempt": json!({ "type": "object", "additionalProperties": reason }),

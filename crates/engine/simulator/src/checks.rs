@@ -5,9 +5,9 @@ use squall_checker::liveness::{Liveness, Recovery};
 use squall_checker::resources::Resources;
 use squall_history::History;
 use squall_history::linearizability::SearchLimits;
-use squall_scenario::Plan;
+use squall_scenario::{Judge, Plan};
 use squall_trace::violation::{Check, ViolationKind};
-use squall_trace::{CheckCategory, CheckId, Event, Verdict, Violation};
+use squall_trace::{CheckCategory, CheckId, Event, Signature, Violation};
 
 use crate::assertions::{AssertionFailure, AssertionMonitor};
 use crate::world::initial_members;
@@ -36,10 +36,10 @@ pub fn all_checks() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 /// Returns every failure signature (`check/kind`) with its description.
-pub fn all_signatures() -> impl Iterator<Item = (String, &'static str)> {
+pub fn all_signatures() -> impl Iterator<Item = (Signature, &'static str)> {
     all().flat_map(|check| {
         let kinds = check.kinds.iter();
-        kinds.map(move |(kind, about)| (format!("{}/{kind}", check.name()), *about))
+        kinds.map(move |(kind, about)| (Signature::new(check.name(), kind), *about))
     })
 }
 
@@ -60,6 +60,7 @@ pub fn check_events(
 ) -> Vec<Violation> {
     let mut checker = Checker::new(initial_members(plan));
     let mut assertions = AssertionMonitor::new(plan);
+    let mut judge = Judge::new(&plan.scenario);
     let mut outcomes = Vec::new();
 
     for event in events {
@@ -71,12 +72,11 @@ pub fn check_events(
         }
         checker.observe(&event);
         assertions.observe(&event);
+        judge.observe(&event);
     }
 
-    outcomes.sort_by_key(|found| !found.is_from(CheckId::Liveness));
-    let found = match checker.finish(history, limits) {
-        Verdict::Fail(found) => found,
-        Verdict::Pass | Verdict::Unknown(_) => Vec::new(),
-    };
-    [found, outcomes, assertions.finish().violations].concat()
+    let (found, _) = checker.into_findings(history, limits);
+    let mut violations = judge.judge([found, outcomes, assertions.finish().violations].concat());
+    violations.sort_by_key(Violation::precedence);
+    violations
 }

@@ -46,7 +46,7 @@ use squall_scenario::{
 };
 use squall_system::options::MILLISECOND;
 use squall_system::{EffectKind, Nanos, NodeId, NodeSet};
-use squall_trace::{EventKind, Phase, Query, Verdict};
+use squall_trace::{EventKind, Phase, Query, Signature, Verdict};
 
 use crate::shrink::operations::fault_phase_operations;
 use crate::shrink::{RunFn, ShrinkCandidate};
@@ -100,7 +100,7 @@ pub struct CrashTestReport {
     pub inconclusive: (u64, String),
     /// For each failure signature, the number of runs that failed with it and the plan of the first
     /// such run.
-    pub failures: BTreeMap<String, (u64, Plan)>,
+    pub failures: BTreeMap<Signature, (u64, Plan)>,
     /// Whether the progress callback cancelled the test.
     pub is_cancelled: bool,
 }
@@ -118,7 +118,7 @@ impl CrashTestReport {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CrashTestPlanError {
     /// The run fails even without an added crash. Holds the failure's signature.
-    AlreadyFails(String),
+    AlreadyFails(Signature),
     /// The clients issue no operations.
     NoOperations,
 }
@@ -383,8 +383,8 @@ impl Search<'_, '_> {
         });
 
         match (&report.verdict, site) {
-            (Verdict::Fail(_), _) => {
-                let signature = report.verdict.signature().unwrap_or_default();
+            (Verdict::Fail(violations), _) => {
+                let signature = violations[0].signature.clone();
                 self.report.failures.entry(signature).or_insert((0, plan)).0 += 1;
             }
             (Verdict::Unknown(why), Some(_)) => {

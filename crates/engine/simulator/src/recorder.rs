@@ -4,12 +4,15 @@
 //! caller's observer. None of these see anything else, so a trace contains all the evidence for its
 //! verdict.
 
+use std::collections::BTreeSet;
+
 use squall_checker::liveness::AvailabilityMeter;
 use squall_checker::{Checker, CoverageTracker, ExercisedChecks, InitialMembers};
-use squall_history::linearizability::has_violation;
-use squall_history::{HistoryBuilder, OpId};
+use squall_history::linearizability::{DetailedVerdict, has_violation, linearizable};
+use squall_history::{History, HistoryBuilder, OpId};
+use squall_scenario::Judge;
 use squall_system::{
-    FilePrefixes, MessageKind, MessageName, MessageSummary, Nanos, NodeId, RaftEvent,
+    FilePrefixes, Key, MessageKind, MessageName, MessageSummary, Nanos, NodeId, RaftEvent,
 };
 use squall_trace::{Event, EventKind, Excuse, MessageId, RunHash, Violation};
 
@@ -32,6 +35,7 @@ const EARLY_CHECK_BUDGET: u64 = 20_000;
 pub(crate) struct Recorder<'a> {
     pub(crate) events: EventLog<'a>,
     pub(crate) checker: Checker,
+    pub(crate) judge: Judge<'a>,
     pub(crate) coverage: CoverageTracker,
     pub(crate) exercised: ExercisedChecks,
     pub(crate) history: HistoryBuilder,
@@ -48,6 +52,10 @@ pub(crate) struct Recorder<'a> {
     answered: Option<OpId>,
     /// The number of completed client operations.
     answers: u64,
+    /// The number of the checker's first violations that have turned out to be known failures.
+    known_violations: usize,
+    /// The keys whose first anomaly has turned out to be a known failure.
+    known_keys: BTreeSet<Key>,
 }
 
 /// Numbers and hashes events, and holds the caller's observer.
@@ -121,6 +129,7 @@ impl EventLog<'_> {
 impl<'a> Recorder<'a> {
     pub(crate) fn new(
         members: InitialMembers,
+        judge: Judge<'a>,
         files: FilePrefixes,
         availability: AvailabilityMeter,
         observer: &'a mut dyn FnMut(&Event),
@@ -135,6 +144,7 @@ impl<'a> Recorder<'a> {
                 already_observed: 0,
             },
             checker: Checker::new(members),
+            judge,
             coverage: CoverageTracker::new(members).with_file_prefixes(files),
             exercised: ExercisedChecks::default(),
             history: HistoryBuilder::default(),
@@ -147,6 +157,8 @@ impl<'a> Recorder<'a> {
             written_values: None,
             answered: None,
             answers: 0,
+            known_violations: 0,
+            known_keys: BTreeSet::new(),
         }
     }
 
@@ -215,6 +227,7 @@ impl<'a> Recorder<'a> {
         self.exercised.observe(&event);
         self.conditions.observe(&event, &self.coverage);
         self.assertions.observe(&event);
+        self.judge.observe(&event);
 
         if matches!(event.kind, EventKind::Invoke { .. } | EventKind::Return { .. }) {
             squall_trace::client_history::add_to_history(&mut self.history, &event);
@@ -246,12 +259,18 @@ impl<'a> Recorder<'a> {
     }
 
     /// Returns `true` if an invariant or an assertion has been violated, or if the latest response
-    /// is not linearizable.
+    /// is not linearizable. Known failures don't count, because a new one may follow.
     ///
     /// A linearizability check takes time proportional to the history, so long runs check only a
     /// sample of the responses. A violation may therefore be noticed slightly late.
     pub(crate) fn has_violation(&mut self, check_max: u64) -> bool {
-        if !self.checker.violations().is_empty() || self.assertions.is_violated() {
+        while let Some(violation) = self.checker.violations().get(self.known_violations) {
+            if !self.is_known(violation.clone()) {
+                return true;
+            }
+            self.known_violations += 1;
+        }
+        if self.assertions.is_violated() {
             return true;
         }
         if self.checker.has_forced_membership() {
@@ -267,7 +286,31 @@ impl<'a> Recorder<'a> {
             return false;
         }
 
-        let operations: Vec<_> = self.history.operations_on_key(operation.op.key()).collect();
-        has_violation(&operations, check_max.min(EARLY_CHECK_BUDGET))
+        let key = operation.op.key();
+        let budget = check_max.min(EARLY_CHECK_BUDGET);
+        let operations: Vec<_> = self.history.operations_on_key(key).collect();
+        if self.known_keys.contains(key) || !has_violation(&operations, budget) {
+            return false;
+        }
+
+        // The judge needs a counterexample, which is expensive.
+        if self.judge.has_known_failures() {
+            let operations = operations.into_iter().cloned().collect();
+            if let DetailedVerdict::No(proof) =
+                linearizable(&History { initial: None, operations }, budget)
+                && self.is_known(Violation::from(&*proof))
+            {
+                self.known_keys.insert(key.clone());
+                return false;
+            }
+        }
+        true
+    }
+
+    fn is_known(&self, mut violation: Violation) -> bool {
+        if let Some(formation) = self.checker.formation() {
+            formation.qualify(&mut violation);
+        }
+        self.judge.status(&violation).known_as().is_some()
     }
 }

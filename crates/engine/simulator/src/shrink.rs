@@ -2,8 +2,8 @@
 //!
 //! A failing run typically has dozens of faults and thousands of operations, of which only a few
 //! matter. The shrinker repeatedly proposes a simpler [`ShrinkCandidate`] and runs it. The candidate
-//! replaces the current best run only if it has the [same failure](is_same_failure), so the best run is a
-//! valid reproduction at all times.
+//! replaces the current best run only if its first new violation is the
+//! [same failure](Signature::same_failure), so the best run is a valid reproduction at all times.
 //!
 //! # Algorithm
 //!
@@ -50,9 +50,9 @@ mod triggers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario, is_same_failure};
+use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario, SweepExpectation};
 use squall_system::{Digest, Nanos};
-use squall_trace::{CheckId, Event, EventKind, SystemContract};
+use squall_trace::{CheckId, Event, EventKind, Signature, SystemContract};
 
 use crate::RunReport;
 use constraints::{ShrinkConstraints, could_stall_correct_system, is_stall};
@@ -101,7 +101,7 @@ pub struct ShrinkResult {
     pub best: ShrinkCandidate,
     /// The failure signature of `best`. It equals the original one, unless both are anomalies of
     /// linearizability or durability.
-    pub signature: String,
+    pub signature: Signature,
     /// The size of the run before and after shrinking.
     pub size: [RunSize; 2],
     /// Human-readable notes on how much the fault timings can change while still reproducing the
@@ -111,7 +111,7 @@ pub struct ShrinkResult {
     pub restriction: Option<&'static str>,
     /// Other failures encountered while shrinking: each failure signature, with the first candidate
     /// that produced it.
-    pub other_failures: Vec<(String, ShrinkCandidate)>,
+    pub other_failures: Vec<(Signature, ShrinkCandidate)>,
     /// The number of runs performed.
     pub runs: u64,
     /// The number of simulated events that counted against the budget.
@@ -127,13 +127,14 @@ pub struct ShrinkResult {
 pub enum NotReproduced {
     /// The run fails with this other signature.
     #[error("{0}")]
-    OtherFailure(String),
+    OtherFailure(Signature),
     /// The run doesn't fail. Holds the name of its verdict.
     #[error("{0}")]
     NoFailure(&'static str),
 }
 
-/// Minimizes a plan that fails with `signature`.
+/// Minimizes a plan that fails with `signature`. The plan's known failures never count as that
+/// failure, even if they have the same signature.
 ///
 /// The search stops early once it has simulated `budget` events (see [`DEFAULT_BUDGET`]). The
 /// progress callback is called after each candidate, and can stop it too by returning `false`. The
@@ -144,7 +145,7 @@ pub enum NotReproduced {
 /// Returns an error with the actual result if the plan doesn't fail with `signature`.
 pub fn shrink(
     plan: &Plan,
-    signature: &str,
+    signature: &Signature,
     budget: u64,
     run: &mut RunFn<'_>,
     on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
@@ -190,10 +191,20 @@ pub fn shrink(
 }
 
 /// Returns `plan` without the requirements that the failure `signature` doesn't depend on.
-fn relaxed(plan: &Plan, signature: &str) -> Plan {
+fn relaxed(plan: &Plan, signature: &Signature) -> Plan {
     let mut plan = plan.clone();
-    let check = CheckId::of_signature(signature);
-    if signature != RecoveryBounds::FAILURE_SIGNATURE {
+
+    // The search looks for a new violation, so the failure itself must not be expected.
+    if let SweepExpectation::Fail { signatures, also, .. } = &mut plan.scenario.expect {
+        also.append(signatures);
+        also.retain(|pattern| !pattern.same_failure().matches(signature));
+        if also.is_empty() {
+            plan.scenario.expect = SweepExpectation::Pass;
+        }
+    }
+
+    let check = signature.check();
+    if check != Some(CheckId::Recovery) {
         // A slow recovery would stop candidates before they reach the failure.
         plan.scenario.recovery = RecoveryBounds::default();
     }
@@ -345,7 +356,7 @@ pub struct ShrinkProgress<'a> {
     /// The smallest failing candidate so far.
     pub best: &'a ShrinkCandidate,
     /// The failure signature of the best candidate.
-    pub signature: &'a str,
+    pub signature: &'a Signature,
     /// Whether the candidate that was just tried became the smallest failing one.
     pub is_new_best: bool,
 }
@@ -354,7 +365,7 @@ pub struct ShrinkProgress<'a> {
 #[derive(Clone)]
 struct Reproduction {
     candidate: ShrinkCandidate,
-    signature: String,
+    signature: Signature,
     hash: u64,
     size: RunSize,
     steps: u64,
@@ -365,7 +376,12 @@ struct Reproduction {
 }
 
 impl Reproduction {
-    fn new(candidate: ShrinkCandidate, signature: String, plan: &Plan, report: &RunReport) -> Self {
+    fn new(
+        candidate: ShrinkCandidate,
+        signature: Signature,
+        plan: &Plan,
+        report: &RunReport,
+    ) -> Self {
         let size = RunSize::of(&plan.scenario, plan.faults.len(), report);
         let stretch = (report.election_timeout / plan.scenario.node.election_timeout()).max(1);
         Reproduction {
@@ -378,6 +394,11 @@ impl Reproduction {
             stretch,
         }
     }
+}
+
+/// Returns the signature of a run's first new violation, if it has one.
+fn new_failure(report: &RunReport) -> Option<Signature> {
+    Some(report.verdict.new_violations().next()?.signature.clone())
 }
 
 /// Returns the highest weight that is not significantly more than `weight`.
@@ -406,7 +427,7 @@ struct Search<'a> {
     /// The value of `events` and the weight of the best run when it last shrank significantly.
     progress_at: u64,
     progress_weight: u64,
-    other_failures: BTreeMap<String, ShrinkCandidate>,
+    other_failures: BTreeMap<Signature, ShrinkCandidate>,
     /// The fingerprints of the candidates that the systematic passes have tried.
     tried: BTreeSet<u64>,
     /// Whether the budget has run out or the progress callback has cancelled the search.
@@ -418,7 +439,7 @@ impl<'a> Search<'a> {
     /// still reproduces with it.
     fn new(
         plan: &Plan,
-        signature: &str,
+        signature: &Signature,
         budget: u64,
         run: &'a mut RunFn<'_>,
         on_progress: &'a mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
@@ -448,11 +469,11 @@ impl<'a> Search<'a> {
             runs += 1;
             events += report.events;
 
-            let Some(violation) = report.verdict.violations().first() else {
+            let Some(violation) = report.verdict.new_violations().next() else {
                 return Err(NotReproduced::NoFailure(report.verdict.name()));
             };
-            let found = violation.signature();
-            if !is_same_failure(signature, &found) {
+            let found = violation.signature.clone();
+            if !signature.same_failure().matches(&found) {
                 return Err(NotReproduced::OtherFailure(found));
             }
 
@@ -534,7 +555,7 @@ impl<'a> Search<'a> {
 
         let plan = crate::build_plan(&candidate.scenario, candidate.seed);
         let report = self.simulate(&plan, &mut |_| {});
-        if report.verdict.signature().as_ref() == Some(&self.best.signature) {
+        if new_failure(&report).as_ref() == Some(&self.best.signature) {
             self.best = Reproduction::new(candidate, self.best.signature.clone(), &plan, &report);
         }
     }
@@ -631,7 +652,7 @@ impl<'a> Search<'a> {
         // In a long run of a library, the linearizability search can take longer than the simulation.
         let skips_search = events > LONG_RUN_EVENTS
             && !self.contract.is_expensive
-            && CheckId::of_signature(&self.best.signature) != Some(CheckId::Linearizable);
+            && self.best.signature.check() != Some(CheckId::Linearizable);
         if skips_search {
             limits.check_max = 1;
         }
@@ -645,7 +666,7 @@ impl<'a> Search<'a> {
             limits.events_max = whole_run_max;
             report = self.simulate(&plan, &mut |_| {});
         }
-        let found = report.verdict.signature()?;
+        let found = new_failure(&report)?;
 
         let limits = &plan.scenario.limits;
         let is_cut_off = report.events > limits.events_max || report.steps > limits.steps_max;
@@ -656,8 +677,9 @@ impl<'a> Search<'a> {
         let patient = deadlines::restored(&candidate.scenario, &self.original);
         let patient = patient.filter(|_| is_stall(&found));
 
-        if !is_same_failure(&self.best.signature, &found) {
-            let is_new = !self.other_failures.keys().any(|other| is_same_failure(other, &found));
+        if !self.best.signature.same_failure().matches(&found) {
+            let is_new =
+                !self.other_failures.keys().any(|other| other.same_failure().matches(&found));
             if patient.is_none() && is_new {
                 self.other_failures.insert(found, candidate);
             }
@@ -674,9 +696,8 @@ impl<'a> Search<'a> {
         if skips_search || patient.is_some() {
             let ShrinkCandidate { scenario, seed } = &failure.candidate;
             let plan = crate::build_plan(patient.as_ref().unwrap_or(scenario), *seed);
-            let verdict = self.simulate(&plan, &mut |_| {}).verdict;
-            let confirmed = verdict.signature()?;
-            if !is_same_failure(&failure.signature, &confirmed) {
+            let confirmed = new_failure(&self.simulate(&plan, &mut |_| {}))?;
+            if !failure.signature.same_failure().matches(&confirmed) {
                 return None;
             }
             failure.signature = confirmed;

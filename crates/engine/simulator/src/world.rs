@@ -17,7 +17,7 @@ use squall_environment::network::MessageInfo;
 use squall_environment::{EventQueue, KeyedRng, LossCause, Network};
 use squall_history::linearizability::has_violation;
 use squall_history::{OpId, Operation, Outcome};
-use squall_scenario::{DiskOptions, Plan, Scenario, TriggerCondition};
+use squall_scenario::{DiskOptions, Judge, Plan, Scenario, TriggerCondition};
 use squall_system::diagnostics::{DiagnosticsContext, Turn, format_truncated};
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
@@ -157,7 +157,8 @@ impl<'a> World<'a> {
             plan.scenario.recovery.max,
         );
         meter.require(cluster.role_nodes());
-        let mut recorder = Recorder::new(members, contract.files, meter, observer);
+        let judge = Judge::new(&plan.scenario);
+        let mut recorder = Recorder::new(members, judge, contract.files, meter, observer);
 
         if plan.scenario.exempt.contains_key(CheckId::Linearizable.name()) {
             recorder.checker.allow_zero_successful_ops();
@@ -879,9 +880,16 @@ impl<'a> World<'a> {
             violation.message += &format!("; n{node} has the role `{role}`");
         }
 
-        self.record(Event::NO_CAUSE, EventKind::Violation { found: Box::new(violation.clone()) });
+        let violation = self.record_violation(violation);
         self.liveness.get_or_insert(violation);
         self.phases.enter(Phase::Finished);
+    }
+
+    /// Judges and records a violation that the simulator has found by experiment, and returns it.
+    fn record_violation(&mut self, mut violation: Violation) -> Violation {
+        violation.status = self.recorder.judge.status(&violation);
+        self.record(Event::NO_CAUSE, EventKind::Violation { found: Box::new(violation.clone()) });
+        violation
     }
 
     /// Records that the final durability check had to read the keys back, but no quorum was left.
@@ -892,7 +900,7 @@ impl<'a> World<'a> {
     /// Records a violation if a recovery has exceeded `expect.recovery.max`. The run continues.
     pub(crate) fn check_recovery_time(&mut self) {
         let Some(violation) = self.recorder.availability.take_slow_recovery() else { return };
-        self.record(Event::NO_CAUSE, EventKind::Violation { found: Box::new(violation.clone()) });
+        let violation = self.record_violation(violation);
         self.slow_recovery = Some(violation);
     }
 

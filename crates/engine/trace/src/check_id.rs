@@ -26,11 +26,10 @@ pub enum CheckCategory {
 }
 
 impl CheckCategory {
-    /// Returns the category of a failure signature such as `liveness/no-leader`, or `None` if it
-    /// doesn't belong to a known check.
+    /// Returns `true` if a failure of this category means that data is lost or wrong.
     #[must_use]
-    pub fn of_signature(signature: &str) -> Option<CheckCategory> {
-        CheckId::of_signature(signature).map(CheckId::category)
+    pub fn is_wrong_data(self) -> bool {
+        matches!(self, CheckCategory::DataSafety | CheckCategory::Divergence)
     }
 }
 
@@ -91,22 +90,4 @@ check_ids! {
 
     Adapter = "adapter" in Harness,
     Determinism = "determinism" in Harness,
-}
-
-impl CheckId {
-    /// Returns the check that a failure signature belongs to, or `None` if the check is unknown.
-    ///
-    /// ```
-    /// use squall_trace::{CheckCategory, CheckId};
-    ///
-    /// let check = CheckId::of_signature("sut/panic#src/log.rs:12");
-    /// assert_eq!(check, Some(CheckId::Sut));
-    /// assert_eq!(CheckId::Sut.category(), CheckCategory::Crash);
-    /// assert_eq!(CheckId::of_signature("spelling/typo"), None);
-    /// ```
-    #[must_use]
-    pub fn of_signature(signature: &str) -> Option<CheckId> {
-        let (name, _kind) = signature.split_once('/')?;
-        CheckId::named(name)
-    }
 }

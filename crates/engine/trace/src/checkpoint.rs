@@ -15,6 +15,7 @@ use crate::codec::{
 use crate::event::{Event, EventKind};
 use crate::json::Line;
 use crate::kinds::events;
+use crate::signature::Signature;
 use crate::verdict::UnknownCause;
 
 events! {
@@ -95,7 +96,7 @@ fields! {
         /// A one-sentence explanation of the verdict. May be empty.
         reason: String = NonEmptyText,
         /// The signature (`check/kind`) of the first violation, if the run failed.
-        signature: Option<String> = MaybeText("sig"),
+        signature: Option<Signature> = MaybeText("sig"),
         /// The number of events of each kind, and of sent messages of each type (for example
         /// `msg.send:Append`).
         counts: BTreeMap<String, u64> = Counts,

@@ -25,8 +25,9 @@ use crate::json::{
     ClientText, Data, DigestText, FLAT, FaultText, Line, LinkText, MessageText, NodeList, NodeText,
     OpText, Word, present, read,
 };
+use crate::signature::Signature;
 use crate::subject::{EventSubject, FaultId, MessageId};
-use crate::violation::Violation;
+use crate::violation::{Status, Violation};
 
 /// Stores a field of type `T` in a line under a key.
 pub(crate) trait Codec<T> {
@@ -229,9 +230,11 @@ codecs! {
     for AdminFields: Box<AdminRequest> => AdminWire, at FLAT {
         |request| AdminWire::new(request), |wire| wire.into_request()?.into()
     }
+    for Text: Signature => String { |signature| signature, |wire| parse_signature(wire)? }
+    // The status is not hashed, so a run keeps its hash when a failure becomes known or expected.
     for ViolationFields: Box<Violation> => ViolationWire, at FLAT {
         |found| ViolationWire::new(found), |wire| wire.into_violation()?.into(),
-        hash: (found.signature(), found.at, &found.ops, &found.nodes, &found.indexes, &found.core)
+        hash: (&found.signature, found.at, &found.ops, &found.nodes, &found.indexes, &found.core)
     }
 }
 
@@ -773,6 +776,11 @@ struct ViolationWire {
     check: CowStr,
     /// The signature of the violation, in the form `check/kind`.
     sig: String,
+    /// Whether the violation is new, expected or a known failure.
+    status: Status,
+    /// The key whose data is wrong.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
     /// A one-sentence description of the violation.
     msg: String,
     /// The virtual time at which the violation became certain, in nanoseconds.
@@ -789,19 +797,28 @@ struct ViolationWire {
 
 impl ViolationWire {
     fn new(found: &Violation) -> Self {
-        let Violation { check, message: msg, at, ops, nodes, indexes, core, .. } = found.clone();
-        let sig = found.signature();
+        let Violation { signature, status, key, message: msg, at, ops, nodes, indexes, core } =
+            found.clone();
+        let check = signature.check_name().to_owned().into();
+        let sig = signature.to_string();
         let ops = map(ops, OpText);
         let nodes = map(nodes, NodeText);
-        ViolationWire { check, sig, msg, at, ops, nodes, indexes, core }
+        ViolationWire { check, sig, status, key, msg, at, ops, nodes, indexes, core }
     }
 
     fn into_violation(self) -> Result<Violation, String> {
-        let ViolationWire { check, sig, msg: message, at, ops, nodes, indexes, core } = self;
-        let kind = sig.strip_prefix(&format!("{check}/"));
-        let kind = kind.ok_or("field `sig`: expected the form `check/kind`")?.to_owned();
+        let ViolationWire { check, sig, status, key, msg, at, ops, nodes, indexes, core } = self;
+        let signature = parse_signature(sig)?;
+        if signature.check_name() != &*check {
+            return Err(format!("field `sig`: expected a signature of the check `{check}`"));
+        }
+
         let ops = map(ops, |op| op.0);
         let nodes = map(nodes, |node| node.0);
-        Ok(Violation { check, kind, message, at, ops, nodes, indexes, core })
+        Ok(Violation { signature, status, key, message: msg, at, ops, nodes, indexes, core })
     }
+}
+
+fn parse_signature(text: String) -> Result<Signature, &'static str> {
+    text.try_into().map_err(|_| "field `sig`: expected the form `check/kind`")
 }

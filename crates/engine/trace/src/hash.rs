@@ -96,7 +96,7 @@ mod tests {
     fn error_text_is_not_hashed_but_its_location_is() {
         let hashes = |place: &str, text: &str| {
             let panic = Box::new(PanicInfo { place: place.into(), message: text.into() });
-            let found = Box::new(Violation { message: text.into(), ..Violation::default() });
+            let found = Box::new(Violation::new(crate::Signature::new("sut", "halt"), text));
             let disk = Box::new(DiskContents { refused: Some(text.into()), ..Default::default() });
             let kinds = [
                 EventKind::Panic { node: 1, panic },

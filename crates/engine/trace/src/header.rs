@@ -12,7 +12,7 @@ use crate::hash::format_hash;
 use crate::json::{ClientText, FLAT, Line, NodeText, read};
 
 /// The trace format version that this build writes. It is the only version that it reads.
-pub const TRACE_VERSION: &str = "6.0";
+pub const TRACE_VERSION: &str = "7.0";
 
 /// Identifies the binary that wrote a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -61,7 +61,7 @@ pub mod logs;
 pub mod quantity;
 pub mod query;
 pub mod read;
-
+mod signature;
 mod subject;
 mod suggest;
 pub mod text;
@@ -87,13 +87,13 @@ pub use json::Word;
 pub use line::{LineError, parse_line, write_line};
 pub use query::{Query, QueryError};
 pub use read::{LoadedTrace, MAX_LINE_BYTES, TraceError, TraceLine, TraceReader, open_trace};
-
+pub use signature::{Circumstance, InvalidSignature, Signature, SignaturePattern};
 pub use subject::{EventSubject, FaultId, MessageId};
 pub use suggest::closest_match;
 #[cfg(feature = "schema")]
 pub use trace_schema::trace_schema;
 pub use verdict::{Inconclusive, UnknownCause, Verdict};
-pub use violation::{Circumstance, Violation};
+pub use violation::{Status, Subject, Violation};
 #[cfg(feature = "zstd")]
 pub use write::zstd_encoder;
 pub use write::{CHECKPOINT_INTERVAL, TraceWriter};

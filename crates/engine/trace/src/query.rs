@@ -358,7 +358,9 @@ impl Predicate {
     }
 }
 
-fn involves_node(kind: &EventKind, id: u64) -> bool {
+/// Returns `true` if an event involves the node `id`, which is the meaning of `node:` in a filter.
+#[must_use]
+pub fn involves_node(kind: &EventKind, id: u64) -> bool {
     match kind {
         EventKind::Attempt { to, .. } => *to == id,
         EventKind::Return { node, .. } => *node == id,

@@ -458,7 +458,7 @@ mod tests {
             verdict: "fail".into(),
             cause: None,
             reason: "a check failed".into(),
-            signature: Some("linearizable/stale-read".into()),
+            signature: "linearizable/stale-read".parse().ok(),
             counts: [].into(),
         };
         for event in events {
@@ -544,7 +544,7 @@ mod tests {
         assert_eq!(recording.footer, Some(footer(&events)));
         let text = String::from_utf8(bytes).expect("traces are UTF-8");
         assert_eq!(text.lines().count(), 1 + 2500 + 2 + 1);
-        assert!(text.starts_with(r#"{"squall":"trace","v":"6.0","run":""#));
+        assert!(text.starts_with(r#"{"squall":"trace","v":"7.0","run":""#));
     }
 
     #[test]
@@ -625,10 +625,10 @@ mod tests {
     #[test]
     fn non_trace_files_get_specific_errors() {
         let bytes = written(&ticks(1));
-        let other = change(&bytes, r#""v":"6.0""#, r#""v":"2.0""#);
+        let other = change(&bytes, r#""v":"7.0""#, r#""v":"2.0""#);
         assert_eq!(
             single_error(&other),
-            "line 1: unsupported trace version 2.0; this build reads version 6.0. To record it \
+            "line 1: unsupported trace version 2.0; this build reads version 7.0. To record it \
              again, use `squall run` with the scenario and seed from its first line"
         );
         let cases: [(&[u8], &str); 7] = [

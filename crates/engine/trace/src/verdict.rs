@@ -2,14 +2,16 @@
 
 use std::fmt;
 
-use crate::violation::Violation;
+use crate::signature::Signature;
+use crate::violation::{Status, Violation};
 
 /// The overall result of checking a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// No check found a violation.
     Pass,
-    /// At least one check failed. The first violation determines the signature of the failure.
+    /// At least one check failed. The violations are in order of
+    /// [precedence](Violation::precedence), so the first is new if any is. It names the failure.
     Fail(Vec<Violation>),
     /// The run is inconclusive, for example because a limit was reached or there was nothing to
     /// check.
@@ -97,9 +99,20 @@ impl Verdict {
         if let Verdict::Fail(violations) = self { violations } else { &[] }
     }
 
+    /// Returns the violations that are neither known nor expected.
+    pub fn new_violations(&self) -> impl Iterator<Item = &Violation> {
+        self.violations().iter().filter(|violation| violation.status == Status::New)
+    }
+
+    /// Returns `true` if any violation is neither known nor expected.
+    #[must_use]
+    pub fn has_new_violation(&self) -> bool {
+        self.new_violations().next().is_some()
+    }
+
     /// Returns the signature of the first violation, or `None` if the run didn't fail.
     #[must_use]
-    pub fn signature(&self) -> Option<String> {
-        self.violations().first().map(Violation::signature)
+    pub fn signature(&self) -> Option<Signature> {
+        Some(self.violations().first()?.signature.clone())
     }
 }

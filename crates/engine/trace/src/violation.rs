@@ -1,10 +1,14 @@
 //! The macro and types for declaring checks, and the [`Violation`] that a failed check reports.
 
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
 use squall_history::linearizability::{AnomalyKind, Counterexample};
-use squall_history::{CowStr, OpId, Operation, Outcome};
+use squall_history::{OpId, Operation, Outcome};
 use squall_system::{Nanos, NodeId};
 
 use crate::check_id::{CheckCategory, CheckId};
+use crate::signature::Signature;
 
 /// The description of a check, as declared with [`check!`](crate::check!).
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +55,7 @@ pub trait ViolationKind: Copy {
 /// }
 ///
 /// let violation = squall_trace::Violation::new(Election::TwoLeaders, "n1 and n2 lead term 3");
-/// assert_eq!(violation.signature(), "election-safety/two-leaders");
+/// assert_eq!(violation.signature, "election-safety/two-leaders");
 /// ```
 #[macro_export]
 macro_rules! check {
@@ -91,15 +95,62 @@ impl ViolationKind for AnomalyKind {
     }
 }
 
-/// A failed check, with references to the events that prove the failure.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The judge's decision about a violation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum Status {
+    /// Nothing accounts for the violation. This is also its status until it is judged.
+    #[default]
+    New,
+    /// The scenario or the case expects the violation.
+    Expected,
+    /// The violation is a known failure.
+    Known(
+        /// The name of the entry.
+        String,
+    ),
+}
+
+impl Status {
+    /// Returns the name of the known failure, if the violation is one.
+    #[must_use]
+    pub fn known_as(&self) -> Option<&str> {
+        if let Status::Known(name) = self { Some(name) } else { None }
+    }
+}
+
+/// The part of a system that a violation is about.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subject {
+    /// The data under one key.
+    Key(String),
+    /// A single node.
+    Node(NodeId),
+    /// Several nodes, or none in particular.
+    Cluster,
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Subject::Key(key) => write!(f, "key {key}"),
+            Subject::Node(node) => write!(f, "n{node}"),
+            Subject::Cluster => write!(f, "cluster"),
+        }
+    }
+}
+
+/// A finding of a check: a signature, a [subject](Self::subject), the events that prove it, and a
+/// status.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The name of the check, such as `election-safety`. A trace may name a check that this version
-    /// doesn't have, so this is text. [`check_id`](Self::check_id) returns the typed form.
-    pub check: CowStr,
-    /// The kind of violation, such as `two-leaders-one-term`. It may be followed by `#` and a
-    /// source location, as in `panic#log.rs:12`.
-    pub kind: String,
+    /// The check that failed, and the way in which it did.
+    pub signature: Signature,
+    /// Whether the violation is new. Only the judge changes this.
+    pub status: Status,
+    /// The key whose data is wrong, if any. Bytes other than printable ASCII are escaped.
+    pub key: Option<String>,
     /// A one-sentence description of what happened.
     pub message: String,
     /// The virtual time of the last event that proves the violation, in nanoseconds.
@@ -116,20 +167,25 @@ pub struct Violation {
 
 impl Violation {
     /// Creates a violation that has no evidence attached yet.
-    pub fn new<K: ViolationKind>(kind: K, message: impl Into<String>) -> Violation {
+    pub fn new(signature: impl Into<Signature>, message: impl Into<String>) -> Violation {
         Violation {
-            check: K::CHECK.name().into(),
-            kind: kind.name().to_owned(),
+            signature: signature.into(),
+            status: Status::New,
+            key: None,
             message: message.into(),
-            ..Violation::default()
+            at: 0,
+            ops: Vec::new(),
+            nodes: Vec::new(),
+            indexes: Vec::new(),
+            core: Vec::new(),
         }
     }
 
-    /// Appends `#` and a source location to the kind. Does nothing if the location is empty.
+    /// Appends `#` and a source location to the signature. Does nothing if the location is empty.
     #[must_use]
     pub fn with_location(mut self, location: &str) -> Violation {
         if !location.is_empty() {
-            self.kind = format!("{}#{location}", self.kind);
+            self.signature.push_detail(location);
         }
         self
     }
@@ -144,11 +200,12 @@ impl Violation {
     }
 
     /// Adds operations as evidence, including their invocations, returns and log indexes. Advances
-    /// [`at`](Self::at) to their latest return.
+    /// [`at`](Self::at) to their latest return, and makes their key the subject.
     #[must_use]
     pub fn with_operations(mut self, operations: &[&Operation]) -> Violation {
         self.ops.extend(operations.iter().map(|operation| operation.id));
         for operation in operations {
+            self.key = Some(operation.op.key().escape_ascii().to_string());
             self.at = self.at.max(operation.returned_at);
             if let Outcome::Ok { index: index @ 1.., .. } = operation.outcome {
                 self.indexes.push(index);
@@ -170,31 +227,46 @@ impl Violation {
     /// Returns the check that failed, or `None` if it is unknown.
     #[must_use]
     pub fn check_id(&self) -> Option<CheckId> {
-        CheckId::named(&self.check)
+        self.signature.check()
     }
 
     /// Returns the category of the check that failed, or `None` if the check is unknown.
     #[must_use]
     pub fn category(&self) -> Option<CheckCategory> {
-        self.check_id().map(CheckId::category)
+        self.signature.category()
     }
 
     /// Returns `true` if `check` reported this violation.
     #[must_use]
     pub fn is_from(&self, check: CheckId) -> bool {
-        self.check == check.name()
+        self.signature.check_name() == check.name()
     }
 
     /// Returns `true` if this is a violation of the given kind, whatever follows its `#`.
     #[must_use]
     pub fn is<K: ViolationKind>(&self, kind: K) -> bool {
-        self.is_from(K::CHECK.id) && strip_signature_location(&self.kind) == kind.name()
+        self.is_from(K::CHECK.id) && self.signature.kind() == kind.name()
     }
 
-    /// Returns `check/kind`, the string by which failures are grouped.
+    /// Returns the key, the node or the cluster that the violation is about.
     #[must_use]
-    pub fn signature(&self) -> String {
-        format!("{}/{}", self.check, self.kind)
+    pub fn subject(&self) -> Subject {
+        match (&self.key, &self.nodes[..]) {
+            (Some(key), _) => Subject::Key(key.clone()),
+            (None, [node]) => Subject::Node(*node),
+            (None, _) => Subject::Cluster,
+        }
+    }
+
+    /// Returns the sort key that puts the violations of a trace in the order of its verdict.
+    ///
+    /// New violations come first, and known ones last. Within a status, stalls and the scenario's
+    /// assertions follow the other violations, which usually caused them.
+    #[must_use]
+    pub fn precedence(&self) -> impl Ord + use<> {
+        let consequences = [CheckId::Liveness, CheckId::Recovery, CheckId::Assertion];
+        let position = consequences.iter().position(|check| self.is_from(*check));
+        (self.status != Status::New, self.status.known_as().is_some(), position)
     }
 }
 
@@ -210,39 +282,4 @@ impl From<&Counterexample> for Violation {
         let violation = Violation::new(proof.claim.kind(), &proof.message).with_operations(&cited);
         Violation { core: proof.events(), ..violation }
     }
-}
-
-squall_system::named! {
-    /// An earlier event that makes many servers fail in one way or another. A signature ends with
-    /// the circumstances of its failure, as in `liveness/no-leader#first-start`.
-    pub enum Circumstance {
-        /// A node's first start was interrupted.
-        FirstStart = "first-start",
-        /// A process has read a damaged file.
-        Damage = "damage",
-        /// A process has received a disk error.
-        DiskError = "disk-error",
-    }
-}
-
-impl Circumstance {
-    /// Returns the circumstances that a signature names.
-    ///
-    /// ```
-    /// use squall_trace::Circumstance;
-    ///
-    /// let found = Circumstance::of_signature("sut/halt#invalid-page+first-start");
-    /// assert_eq!(found, [Circumstance::FirstStart]);
-    /// assert_eq!(Circumstance::of_signature("sut/halt#no-damage-found"), []);
-    /// ```
-    #[must_use]
-    pub fn of_signature(signature: &str) -> Vec<Circumstance> {
-        signature.split(['#', '+']).skip(1).filter_map(Circumstance::named).collect()
-    }
-}
-
-/// Strips the `#` and source location from a signature, if it has them.
-#[must_use]
-pub fn strip_signature_location(signature: &str) -> &str {
-    signature.split('#').next().unwrap_or(signature)
 }

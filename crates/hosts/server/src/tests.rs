@@ -88,7 +88,8 @@ impl Run {
     }
 
     fn signature(&self) -> String {
-        self.report.verdict.signature().unwrap_or_else(|| format!("{:?}", self.report.verdict))
+        let verdict = &self.report.verdict;
+        verdict.signature().map_or(format!("{verdict:?}"), |signature| signature.to_string())
     }
 }
 

@@ -248,7 +248,7 @@ impl Trial<'_> {
         let run = TrialRun { plan, events, report };
         self.calibration.notes.extend(run.kernel_notes().map(str::to_owned));
         if let Some(violation) = run.violations().first() {
-            self.note(format!("`{}` occurred while {}", violation.signature(), self.step));
+            self.note(format!("`{}` occurred while {}", violation.signature, self.step));
         }
         run
     }

@@ -171,8 +171,8 @@ fn successful_transfer_must_elect_its_target() {
     // A third node has become leader by the time the response arrives.
     begun().lead(2, 6).lead(3, 7).end_transfer(1, 2, true).done().assert_ok();
     begun().lead(3, 6).end_transfer(1, 2, false).assert_ok();
-    // The node's report and the response are both wrong, but yield a single violation.
-    begun().lead(3, 6).end_transfer(1, 2, true).done().assert_violation(NOT_MOVED);
+    // The node's report and the response are both wrong, and involve different nodes.
+    begun().lead(3, 6).end_transfer(1, 2, true).done().assert_violations(&[NOT_MOVED; 2]);
     begun().lead(3, 6).end_transfer(1, 2, true).assert_violation(NOT_MOVED);
     begun().lead(3, 6).done().assert_violation(NOT_MOVED);
     begun().end_transfer(1, 2, true).lead(2, 6).assert_violation(NOT_MOVED);

@@ -175,7 +175,7 @@ fn verdict_includes_linearizability() {
     let Verdict::Fail(found) = Run::new().checker.finish(&history, SearchLimits::new(1000)) else {
         panic!("the lost write was not detected");
     };
-    let found: Vec<String> = found.iter().map(|found| found.signature()).collect();
+    let found: Vec<String> = found.iter().map(|found| found.signature.to_string()).collect();
     assert!(found.iter().any(|found| found.starts_with("linearizable/")), "{found:?}");
 }
 
@@ -186,7 +186,11 @@ fn committed_run() -> Run {
 }
 
 fn signature(run: Run, index: u64) -> Option<String> {
-    run.checker.finish(&acknowledged(index), SearchLimits::new(1000)).signature()
+    run.checker
+        .finish(&acknowledged(index), SearchLimits::new(1000))
+        .signature()
+        .as_deref()
+        .map(str::to_owned)
 }
 
 #[test]
@@ -198,7 +202,7 @@ fn acknowledged_write_must_be_on_quorum_of_disks() {
     let mut run = committed_run();
     run.final_disk(1, &[(1, 101)]).final_disk(2, &[]).final_disk(3, &[]);
     let verdict = run.checker.finish(&acknowledged(1), SearchLimits::new(1000));
-    assert_eq!(verdict.signature(), lost);
+    assert_eq!(verdict.signature().as_deref(), lost.as_deref());
     let Verdict::Fail(found) = verdict else {
         unreachable!("a verdict with a signature is a failure")
     };
@@ -250,7 +254,7 @@ fn diverged_state_machine_does_not_count_as_a_lost_write() {
         panic!("the divergence was not detected");
     };
     assert_eq!(
-        found.iter().map(|found| &*found.check).collect::<Vec<_>>(),
+        found.iter().map(|found| found.signature.check_name()).collect::<Vec<_>>(),
         ["state-machine-safety"]
     );
 }
@@ -283,7 +287,7 @@ fn write_may_survive_only_on_a_removed_node_if_a_fault_corrupted_a_voter() {
     assert_eq!(verdict(DiskFault::Misdirect, &[(1, 101)]), Verdict::Pass);
     for failed in [verdict(DiskFault::Stall, &[(1, 101)]), verdict(DiskFault::Misdirect, &[])] {
         let Verdict::Fail(found) = failed else { panic!("{failed:?}") };
-        assert_eq!(found[0].signature(), "durability/unreadable");
+        assert_eq!(found[0].signature, "durability/unreadable");
         assert!(found[0].message.contains("recovered on no voter"), "{}", found[0].message);
     }
 }
@@ -333,7 +337,7 @@ fn wiped_node_is_a_new_node_if_it_was_removed_while_it_was_down() {
         let what = DiskFault::Wipe;
         run.event(EventKind::DiskFault { node: 3, fault: 1, what, path: "".into(), bytes: 0 });
         run.start(3).recover(3, 0, 0);
-        run.checker.violations().iter().map(|found| found.signature()).collect::<Vec<_>>()
+        run.checker.violations().iter().map(|found| found.signature.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(wiped(&[1, 2]), [""; 0]);
     assert!(wiped(&[1, 2, 3]).contains(&"vote-persistence/forgotten".to_owned()));

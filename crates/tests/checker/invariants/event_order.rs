@@ -40,7 +40,7 @@ fn found(turns: &[&[RaftEvent]]) -> Vec<String> {
         // Leave a gap, as if an unrelated event occurred between the two steps.
         seq += 1;
     }
-    run.checker.violations().iter().map(squall_trace::Violation::signature).collect()
+    run.checker.violations().iter().map(|found| found.signature.to_string()).collect()
 }
 
 #[test]

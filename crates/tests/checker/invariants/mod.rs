@@ -312,7 +312,8 @@ fn replicas_must_converge_after_healing() {
     Run::new().apply(1, 1, 1, 5).apply(2, 1, 1, 5).apply(2, 2, 1, 6).event(phase()).assert_ok();
     let mut run = Run::new();
     run.apply(1, 1, 1, 5).apply(2, 1, 1, 6).event(phase());
-    let found: Vec<String> = run.checker.violations().iter().map(|v| v.signature()).collect();
+    let found: Vec<String> =
+        run.checker.violations().iter().map(|v| v.signature.to_string()).collect();
     assert_eq!(found, ["state-machine-safety/apply-mismatch", "convergence/diverged"]);
 }
 

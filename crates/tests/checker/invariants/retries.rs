@@ -51,14 +51,14 @@ impl HistoryScript {
 
     /// Returns the kinds of the `exactly-once` violations in the history.
     fn found(&self) -> Vec<String> {
-        self.violations().into_iter().map(|found| found.kind).collect()
+        self.violations().into_iter().map(|found| found.signature.kind().to_owned()).collect()
     }
 
     fn violations(&self) -> Vec<Violation> {
         let history = History { initial: None, operations: self.0.clone() };
         let verdict = Run::new().checker.finish(&history, SearchLimits::new(100_000));
         let squall_trace::Verdict::Fail(found) = verdict else { return Vec::new() };
-        found.into_iter().filter(|v| v.check == "exactly-once").collect()
+        found.into_iter().filter(|v| v.signature.check_name() == "exactly-once").collect()
     }
 }
 

@@ -225,7 +225,8 @@ impl Run {
     }
 
     pub(crate) fn assert_violations(&self, signatures: &[&str]) {
-        let found: Vec<String> = self.checker.violations().iter().map(|v| v.signature()).collect();
+        let found: Vec<String> =
+            self.checker.violations().iter().map(|v| v.signature.to_string()).collect();
         assert_eq!(found, signatures);
     }
 

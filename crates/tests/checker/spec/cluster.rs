@@ -311,9 +311,10 @@ impl Cluster {
     /// Returns the rules that have been broken, and checks that each violation cites the events
     /// that lead up to it.
     pub(super) fn broken_rules(&self) -> Vec<&str> {
-        let violations = self.checker.violations().iter().filter(|found| found.check == "spec");
+        let violations =
+            self.checker.violations().iter().filter(|found| found.signature.check_name() == "spec");
         let cited = violations.inspect(|found| assert!(found.core.len() > 1, "{found:?}"));
-        cited.map(|found| &*found.kind).collect()
+        cited.map(|found| found.signature.kind()).collect()
     }
 
     #[track_caller]

@@ -226,8 +226,8 @@ fn end() -> impl Strategy<Value = (Limits, SweepExpectation)> {
         Just(SweepExpectation::Pass),
         (vec("[a-z-]{1,9}/([a-z-]{1,9}|\\*)", 1..3), 1..=INT_MAX).prop_map(
             |(signatures, within)| SweepExpectation::Fail {
-                also: signatures[1..].to_vec(),
-                signatures,
+                also: signatures[1..].iter().map(|text| text.parse().unwrap()).collect(),
+                signatures: signatures.iter().map(|text| text.parse().unwrap()).collect(),
                 within
             }
         ),
@@ -293,6 +293,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                     ..fault
                 });
                 Scenario {
+                    known_failures: Vec::new(),
                     name,
                     description,
                     theme: correct.then(|| "theme-1".to_owned()),
@@ -360,7 +361,7 @@ proptest! {
             hash: "0123456789ab".to_owned(),
             events: seed >> 1,
         };
-        let expect = ExpectedCaseVerdict::Pass { former_signature: Some("a/b".to_owned()) };
+        let expect = ExpectedCaseVerdict::Pass { former_signature: Some("a/b".parse().unwrap()) };
         // Add a fault that starts as the fault phase ends, as shrinking can produce.
         let last = |fault: &ScriptedFault| ScriptedFault {
             id: "last".to_owned(), at: scenario.limits.duration, optional: false, ..fault.clone()

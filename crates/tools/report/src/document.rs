@@ -111,7 +111,7 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
     let first = input.violations.first();
     let violation = first.map(|found| {
         json!({
-            "kind": found.kind,
+            "kind": found.signature.detailed_kind(),
             "msg": found.message,
             "ops": found.ops.iter().map(ToString::to_string).collect::<Vec<_>>(),
             "nodes": found.nodes.iter().map(|id| format!("n{id}")).collect::<Vec<_>>(),
@@ -124,9 +124,9 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
     let build = header.map(|header| &header.build);
     json!({
         "verdict": input.verdict,
-        "signature": first.map_or(String::new(), squall_trace::Violation::signature),
+        "signature": first.map_or("", |found| &found.signature),
         "sentence": first.map_or(&input.reason, |found| &found.message),
-        "others": input.violations.iter().skip(1).map(|found| found.signature()).collect::<Vec<_>>(),
+        "others": input.violations.iter().skip(1).map(|found| &found.signature).collect::<Vec<_>>(),
         "name": input.name,
         "seed": header.map(|header| header.seed.to_string()),
         "system": build.map(|build| format!("{} {}", build.system, build.system_version)),
@@ -158,7 +158,7 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
 
 /// Returns the explanation of the first violation, or null if there is none.
 fn explanation(input: &ReportInput) -> Value {
-    let target = ExplainTarget::Violation(input.violations.first().map(Violation::signature));
+    let target = ExplainTarget::Violation(None);
     explain_failure(&input.events, &target).map_or(Value::Null, |explanation| explanation.to_json())
 }
 

@@ -51,11 +51,7 @@ impl ReportInput {
         let LoadedTrace { header, events, logs, footer } = recording;
         let mut violations: Vec<Violation> =
             events.iter().filter_map(|event| event.kind.violation()).cloned().collect();
-
-        // Put the violation named in the verdict first. A liveness failure is recorded before the
-        // other violations, although they usually caused it.
-        let verdict = footer.as_ref().and_then(|footer| footer.signature.as_ref());
-        violations.sort_by_key(|violation| Some(&violation.signature()) != verdict);
+        violations.sort_by_key(Violation::precedence);
 
         let (verdict, reason) = match &footer {
             Some(footer) => (footer.verdict.as_str(), footer.reason.as_str()),

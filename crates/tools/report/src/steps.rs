@@ -40,7 +40,7 @@ pub(crate) fn describe_steps(events: &[Event], violation: &Violation) -> String 
     for (number, step) in (1..).zip(&steps[skipped..]) {
         let _ = writeln!(text, "{number}. {}", step.replace('\n', "\n   "));
     }
-    let _ = writeln!(text, "\nResult ({}): {}", violation.signature(), violation.message);
+    let _ = writeln!(text, "\nResult ({}): {}", violation.signature, violation.message);
 
     let others = all.len() - shown.len();
     if skipped + others > 0 {
@@ -162,11 +162,8 @@ mod tests {
         let event = |(seq, kind)| Event { seq, at: 0, cause: Event::NO_CAUSE, kind };
         let events: Vec<Event> = (0..).zip(kinds).map(event).collect();
         let violation = Violation {
-            check: "sut".into(),
-            kind: "halt".to_owned(),
-            message: "n1 halted".to_owned(),
             ops: vec![OpId { client: 1, number: operations }],
-            ..Violation::default()
+            ..Violation::new(squall_trace::Signature::new("sut", "halt"), "n1 halted")
         };
         describe_steps(&events, &violation)
     }

@@ -1,6 +1,7 @@
 //! Deliberate bugs that can be injected into a system to verify that the checks detect them.
 
 use squall_scenario::RecoveryBounds;
+use squall_trace::{Signature, SignaturePattern};
 
 /// A deliberate bug that a scenario can turn on in a system under test.
 ///
@@ -57,10 +58,12 @@ impl<I> InjectedBug<I> {
 
     /// Returns true if a failure signature matches one of the [`expected`](Self::expected) entries.
     #[must_use]
-    pub fn is_expected_signature(&self, signature: &str) -> bool {
-        self.expected.iter().any(|expected| {
-            let rest = signature.strip_prefix(expected);
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '#']))
+    pub fn is_expected_signature(&self, signature: &Signature) -> bool {
+        self.expected.iter().any(|expected| match expected.parse::<SignaturePattern>() {
+            Ok(pattern) => {
+                pattern.matches(signature) || pattern.matches(&signature.without_details())
+            }
+            Err(_) => *expected == signature.check_name(),
         })
     }
 
@@ -92,10 +95,10 @@ mod tests {
         let bug = InjectedBug { expected, ..InjectedBug::new("bug", "a bug", ()) };
         for signature in ["durability/acknowledged-lost", "liveness/no-leader", "sut/halt#corrupt"]
         {
-            assert!(bug.is_expected_signature(signature), "{signature}");
+            assert!(bug.is_expected_signature(&signature.parse().unwrap()), "{signature}");
         }
         for signature in ["liveness/no-progress", "durability-of-another-kind/x", "sut/halted"] {
-            assert!(!bug.is_expected_signature(signature), "{signature}");
+            assert!(!bug.is_expected_signature(&signature.parse().unwrap()), "{signature}");
         }
     }
 }

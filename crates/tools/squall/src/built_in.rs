@@ -5,6 +5,7 @@
 //! dropped for other systems.
 
 use squall_scenario::{RecoveryBounds, Scenario, SweepExpectation};
+use squall_trace::{CheckId, SignaturePattern};
 
 /// The name and TOML source of each built-in scenario, sorted by name. The build script generates
 /// this list.
@@ -39,7 +40,7 @@ pub(crate) fn relax_expectations(scenario: &mut Scenario) {
     scenario.recovery = RecoveryBounds::default();
     if let SweepExpectation::Fail { signatures, also, .. } = &mut scenario.expect {
         signatures.clear();
-        *also = squall_simulator::all_checks().map(|(check, _)| format!("{check}/*")).collect();
+        *also = CheckId::ALL.map(|check| SignaturePattern::any_of([check])).to_vec();
     }
 }
 

@@ -84,17 +84,13 @@ impl Simulation {
         }
 
         let Selection { first, count, .. } = *selection;
-        let expectations = scenario.expectations();
         let mut evidence = Evidence::default();
         let mut untested = Untested::default();
         for seed in (0..count).map_while(|n| first.checked_add(n)) {
             let report = simulation.run_scenario(&scenario, seed).checked();
             let report = report.map_err(|error| format!("invalid test setup: {error}"))?;
             evidence.merge(report.report.evidence());
-
-            // An unexpected violation in an earlier seed would have ended the test.
-            let unexpected = expectations.judge(&evidence).unexpected;
-            self.check_run(&report, &unexpected, selection)?;
+            self.check_run(&report, selection)?;
             untested.add(&report);
         }
         untested.report(&scenario, self.sut.name())?;
@@ -108,7 +104,7 @@ impl Simulation {
             1 => format!("seed {first}"),
             _ => format!("any of the {count} seeds"),
         };
-        for requirement in expectations.judge(&evidence).unmet {
+        for requirement in scenario.unmet_requirements(&evidence) {
             let name = &scenario.name;
             let message = format!("scenario `{name}` {requirement}, which did not occur in {runs}");
             if requirement != Requirement::TimedRecovery {
@@ -124,9 +120,8 @@ impl Simulation {
     fn check_case(&self, case: &Case, selection: &Selection) -> Result<(), String> {
         let saved = self.run_scenario(&case.scenario, case.seed).checked();
         let saved = saved.map_err(|error| format!("invalid test setup: {error}"))?;
-        let judgement = verification::judge(case, &saved.report);
-        if !judgement.unexpected.is_empty() {
-            return self.check_run(&saved, &judgement.unexpected, selection);
+        if saved.verdict().has_new_violation() {
+            return self.check_run(&saved, selection);
         }
 
         let mut untested = Untested::default();
@@ -143,7 +138,7 @@ impl Simulation {
 
         let name = &case.scenario.name;
         let mut text = String::new();
-        for unmet in judgement.unmet {
+        for unmet in case.unmet_requirements(&saved.report.evidence()) {
             text += &format!("case `{name}` {unmet}, which did not occur in seed {}\n", case.seed);
         }
         text.extend(result.notes.iter().map(|note| format!("case `{name}`: {note}\n")));
@@ -157,36 +152,20 @@ impl Simulation {
         let report = result
             .failed
             .map_or(saved, |failed| SimulationReport::from_parts(failed.run, failed.report));
-        let unexpected = verification::judge(case, &report.report).unexpected;
-        match self.check_run(&report, &unexpected, selection) {
+        match self.check_run(&report, selection) {
             Err(message) => text += &message,
             Ok(()) => text.extend(sweep.map(|command| format!("  sweep      {command}"))),
         }
         Err(text)
     }
 
-    /// Returns the failure message of a run that is inconclusive, or has one of the `unexpected`
-    /// signatures.
-    fn check_run(
-        &self,
-        report: &SimulationReport,
-        unexpected: &[String],
-        selection: &Selection,
-    ) -> Result<(), String> {
-        let violations = report.violations();
-        let new = violations.iter().find(|found| unexpected.contains(&found.signature()));
-        if new.is_none() && !matches!(report.verdict(), Verdict::Unknown(_)) {
-            return Ok(());
+    /// Returns the failure message of a run that is inconclusive or has a new violation.
+    fn check_run(&self, report: &SimulationReport, selection: &Selection) -> Result<(), String> {
+        let verdict = report.verdict();
+        if verdict.has_new_violation() || matches!(verdict, Verdict::Unknown(_)) {
+            return Err(self.failure_message(report, &selection.command(report.seed())));
         }
-
-        // The message is about the first violation, which may be an expected one.
-        let note = match new {
-            Some(new) if *new != violations[0] => {
-                format!("{} is not expected: {}\n\n", new.signature(), new.message)
-            }
-            _ => String::new(),
-        };
-        Err(note + &self.failure_message(report, &selection.command(report.seed())))
+        Ok(())
     }
 
     fn failure_message(&self, report: &SimulationReport, reproduce: &str) -> String {

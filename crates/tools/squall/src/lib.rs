@@ -105,7 +105,7 @@
 //!     .run_seeds(0..10)?
 //!     .find(|report| !report.passed())
 //!     .expect("lost writes are detected");
-//! assert_eq!(failure.violations()[0].check, "linearizable");
+//! assert_eq!(failure.violations()[0].signature.check_name(), "linearizable");
 //! # Ok::<(), squall::Error>(())
 //! ```
 //!
@@ -213,8 +213,8 @@ pub use squall_scenario::Scenario;
 #[cfg(feature = "tokio")]
 #[doc(inline)]
 pub use squall_tokio as tokio;
-pub use squall_trace::Violation;
 pub use squall_trace::{Inconclusive, UnknownCause, Verdict};
+pub use squall_trace::{Signature, SignaturePattern, Status, Subject, Violation};
 pub use sut::Sut;
 
 /// The interface that a system under test implements. Start at [`System`](system::System).

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use squall_scenario::{Plan, Scenario};
 use squall_simulator::{RunDivergence, RunReport};
 use squall_system::diagnostics::LogFilter;
-use squall_trace::{Event, TraceHeader};
+use squall_trace::{Event, Signature, TraceHeader};
 
 use crate::Sut;
 use crate::recording::{self, Recording};
@@ -74,7 +74,7 @@ impl PlannedRun {
     pub(crate) fn record_failure<W: Write>(
         &self,
         logs: Option<&LogFilter>,
-        expected: (u64, &str),
+        expected: (u64, &Signature),
         create: impl Fn() -> io::Result<W>,
     ) -> io::Result<Option<(Recording, W)>> {
         let simulate = |observer: &mut dyn FnMut(&Event)| self.observe(observer);

@@ -9,7 +9,9 @@ use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::Plan;
 use squall_simulator::RunReport;
 use squall_system::diagnostics::{DiagnosticsContext, LogFilter};
-use squall_trace::{BuildInfo, Event, LoadedTrace, TraceFooter, TraceHeader, TraceWriter, Verdict};
+use squall_trace::{
+    BuildInfo, Event, LoadedTrace, Signature, TraceFooter, TraceHeader, TraceWriter, Verdict,
+};
 
 use crate::{Sut, logging};
 
@@ -141,7 +143,7 @@ impl Recording {
     pub(crate) fn of_failure<W: Write>(
         header: &TraceHeader,
         logs: Option<&LogFilter>,
-        (hash, signature): (u64, &str),
+        (hash, signature): (u64, &Signature),
         create: impl Fn() -> io::Result<W>,
         run: Simulate<'_>,
     ) -> io::Result<Option<(Recording, W)>> {
@@ -152,7 +154,7 @@ impl Recording {
             let recording = Recording::new(header, logs, &mut out, run)?;
 
             let RunReport { hash: found, verdict, .. } = &recording.report;
-            if *found == hash || verdict.violations().iter().any(|one| one.signature() == signature)
+            if *found == hash || verdict.violations().iter().any(|one| one.signature == *signature)
             {
                 let has_diverged = recording.has_diverged || attempt > 0 || *found != hash;
                 return Ok(Some((Recording { has_diverged, ..recording }, out)));
@@ -195,7 +197,7 @@ fn explain(events: &[Event], report: &RunReport) -> Vec<String> {
     const COLUMNS: usize = 78;
 
     let Some(signature) = report.verdict.signature() else { return Vec::new() };
-    match explain_failure(events, &ExplainTarget::Violation(Some(signature))) {
+    match explain_failure(events, &ExplainTarget::Violation(Some(signature.into()))) {
         Ok(why) => why.summary(COLUMNS).lines().map(str::to_owned).collect(),
         Err(_) => vec!["The run is too long to explain here; use `inspect --why`.".to_owned()],
     }

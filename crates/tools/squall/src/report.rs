@@ -234,8 +234,8 @@ impl SimulationReport {
         create: impl Fn() -> io::Result<W>,
     ) -> io::Result<Option<Recording>> {
         let logs = logging::filter_from_env().ok().flatten();
-        let signature = self.report.verdict.signature();
-        let expected = (self.report.hash, signature.as_deref().unwrap_or_default());
+        let Some(signature) = self.report.verdict.signature() else { return Ok(None) };
+        let expected = (self.report.hash, &signature);
         let recorded = self.run.record_failure(logs.as_ref(), expected, create)?;
         Ok(recorded.map(|(recording, _)| recording))
     }
@@ -278,7 +278,7 @@ impl fmt::Display for SimulationReport {
             }
             Verdict::Unknown(reason) => write!(f, "inconclusive: {reason}"),
             Verdict::Fail(violations) => {
-                write!(f, "failed with {}: {}", violations[0].signature(), violations[0].message)
+                write!(f, "failed with {}: {}", violations[0].signature, violations[0].message)
             }
         }
     }

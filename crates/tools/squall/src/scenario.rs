@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 
 pub use squall_scenario::{
     Assertion, ClusterOptions, Delay, DiskOptions, FaultBudget, HealScope, KeyDistribution,
-    LargeValueOptions, Limits, LinkOptions, ModelRef, NetworkOptions, OperationMix, Pacing,
-    RecoveryBounds, SampledOptions, ScriptedOp, SweepExpectation, Workload,
+    KnownFailure, LargeValueOptions, Limits, LinkOptions, ModelRef, NetworkOptions, OperationMix,
+    Pacing, RecoveryBounds, SampledOptions, ScriptedOp, SweepExpectation, Workload,
 };
 pub use squall_system::options::{MICROSECOND, MILLISECOND, SECOND};
 

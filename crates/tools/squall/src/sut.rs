@@ -8,7 +8,7 @@ use squall_scenario::{ModelRef, Plan, Scenario};
 use squall_simulator::{RunReport, UnsupportedFeature};
 use squall_system::options::OptionValue;
 use squall_system::{Contract, Model, ModelSupport, System, model};
-use squall_trace::{CheckId, Event};
+use squall_trace::{CheckId, Event, SignaturePattern};
 
 use crate::{Error, InjectedBug};
 
@@ -387,15 +387,15 @@ impl From<Sut> for Vec<Sut> {
 }
 
 fn validate_disabled_rules(rules: &[&str]) -> Result<(), Error> {
-    let exists = |rule: &str| {
-        CheckId::of_signature(rule) == Some(CheckId::Spec)
-            && (rule == "spec/*"
-                || squall_simulator::all_signatures().any(|(name, _)| name == rule))
-    };
-    match rules.iter().find(|rule| !exists(rule)) {
-        Some(&name) => Err(Error::UnknownRule { name: name.to_owned() }),
-        None => Ok(()),
+    let mut declared = Vec::from_iter(squall_simulator::all_signatures().map(|(name, _)| name));
+    declared.retain(|signature| signature.check() == Some(CheckId::Spec));
+    for &rule in rules {
+        match rule.parse::<SignaturePattern>() {
+            Ok(pattern) if declared.iter().any(|signature| pattern.matches(signature)) => {}
+            _ => return Err(Error::UnknownRule { name: rule.to_owned() }),
+        }
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -13,11 +13,11 @@
 //! else. That takes a sweep of the origin.
 
 use squall_scenario::{
-    Case, CaseOrigin, ExpectedCaseVerdict, FailureRate, Judgement, Requirement, Scenario,
+    Case, CaseOrigin, ExpectedCaseVerdict, FailureRate, Requirement, Scenario, SweepExpectation,
 };
 use squall_simulator::{RunReport, shrink};
 use squall_trace::text::{format_overrides, shell_quote};
-use squall_trace::{CheckId, Exemption, UnknownCause, Verdict};
+use squall_trace::{CheckId, Exemption, Status, UnknownCause, Verdict};
 
 use crate::lookup::ScenarioFile;
 use crate::planned_run::PlannedRun;
@@ -91,7 +91,9 @@ impl CaseResult {
         load: &dyn Fn(&CaseOrigin) -> Result<Scenario, String>,
     ) -> Self {
         let is_open = match (self.outcome, &self.report.verdict) {
-            (CaseOutcome::AsExpected | CaseOutcome::NotReached, Verdict::Pass) => true,
+            (CaseOutcome::AsExpected | CaseOutcome::NotReached, _) => {
+                !has_own_violation(&self.report)
+            }
             (CaseOutcome::Unknown, Verdict::Unknown(why)) => why.cause == UnknownCause::MissedStep,
             (outcome, _) => outcome == CaseOutcome::NotReproduced,
         };
@@ -113,7 +115,7 @@ impl CaseResult {
             None => return self,
         };
         let passed = u64::from(deviation.is_none()) + self.run_other_seeds(case, saved, seeds);
-        if self.failed.is_some() || matches!(self.report.verdict, Verdict::Fail(_)) {
+        if self.failed.is_some() || has_own_violation(&self.report) {
             return self;
         }
 
@@ -126,7 +128,7 @@ impl CaseResult {
             ));
             if must_pass {
                 match load(&origin) {
-                    Ok(scenario) => self.run_origin(case, saved, &origin, &scenario),
+                    Ok(scenario) => self.run_origin(saved, &origin, &scenario),
                     Err(error) => self.notes.push(format!("cannot run its origin: {error}")),
                 }
             }
@@ -143,11 +145,12 @@ impl CaseResult {
     /// Looks for a failure in up to `seeds` other seeds. Returns how many have passed as recorded.
     fn run_other_seeds(&mut self, case: &Case, saved: &PlannedRun, seeds: u64) -> u64 {
         let must_pass = matches!(case.expect, ExpectedCaseVerdict::Pass { .. });
-        let saved_signature = self.report.verdict.signature();
+        let saved_signature =
+            self.report.verdict.new_violations().next().map(|new| new.signature.clone());
 
         let mut passed = 0;
         for (run, report) in sample(saved, &patient_scenario(case), &saved.overrides, seeds) {
-            let is_new = !judge(case, &report).unexpected.is_empty();
+            let is_new = report.verdict.has_new_violation();
             if is_new && self.failed.is_none() && saved_signature.is_none() {
                 self.outcome = CaseOutcome::Failed;
                 self.failed = Some(FailedSeed { run, report });
@@ -176,18 +179,15 @@ impl CaseResult {
     }
 
     /// Runs a few seeds of `scenario`, the origin of a regression test, in place of the test.
-    fn run_origin(
-        &mut self,
-        case: &Case,
-        saved: &PlannedRun,
-        origin: &CaseOrigin,
-        scenario: &Scenario,
-    ) {
+    fn run_origin(&mut self, saved: &PlannedRun, origin: &CaseOrigin, scenario: &Scenario) {
         let ran = format!("ran `{}` instead", origin.scenario);
+
+        // The origin may still expect the failure that the test guards against.
+        let scenario = &Scenario { expect: SweepExpectation::Pass, ..scenario.clone() };
 
         let mut passed = 0;
         for (run, report) in sample(saved, scenario, &origin.overrides, ORIGIN_SEEDS) {
-            if !judge(case, &report).unexpected.is_empty() {
+            if report.verdict.has_new_violation() {
                 let failed = FailedSeed { run, report };
                 self.notes.push(format!("{ran}: {}", failed.describe()));
                 self.outcome = CaseOutcome::Failed;
@@ -234,7 +234,7 @@ impl CaseResult {
 
 impl FailedSeed {
     fn describe(&self) -> String {
-        let signature = self.report.verdict.signature().unwrap_or_default();
+        let signature = self.report.verdict.signature().expect("the seed has failed");
         format!("seed {} fails with {signature}", self.run.plan.seed)
     }
 }
@@ -243,19 +243,20 @@ fn count_seeds(count: u64) -> String {
     if count == 1 { "1 seed".to_owned() } else { format!("{count} seeds") }
 }
 
-/// Compares a run with the expectations of a case.
-pub(crate) fn judge(case: &Case, report: &RunReport) -> Judgement {
-    case.expectations().judge(&report.evidence())
+/// Returns `true` if a run has a violation other than a known failure, which is about another bug.
+fn has_own_violation(report: &RunReport) -> bool {
+    report.verdict.violations().iter().any(|violation| violation.status.known_as().is_none())
 }
 
 /// Compares a run with its case. A run can have several violations, so one of them must match the
 /// expected signature, and the case must list all of the others.
 pub(crate) fn outcome(case: &Case, report: &RunReport) -> CaseOutcome {
-    let judgement = judge(case, report);
+    let unmet = case.unmet_requirements(&report.evidence());
+    let is_missed = unmet.iter().any(|unmet| matches!(unmet, Requirement::Failure(_)));
     match report.verdict {
         Verdict::Unknown(_) => CaseOutcome::Unknown,
-        _ if judgement.missed_failures().next().is_some() => CaseOutcome::NotReproduced,
-        _ if !judgement.unexpected.is_empty() => CaseOutcome::Failed,
+        _ if is_missed => CaseOutcome::NotReproduced,
+        _ if report.verdict.has_new_violation() => CaseOutcome::Failed,
         Verdict::Pass if !unreached_guards(case, report).is_empty() => CaseOutcome::NotReached,
         Verdict::Pass | Verdict::Fail(_) => CaseOutcome::AsExpected,
     }
@@ -264,7 +265,7 @@ pub(crate) fn outcome(case: &Case, report: &RunReport) -> CaseOutcome {
 /// Returns the coverage points and checks that the case requires but its run did not reach. The
 /// names are in the form that `squall explain` accepts.
 pub(crate) fn unreached_guards(case: &Case, report: &RunReport) -> Vec<String> {
-    let unmet = judge(case, report).unmet.into_iter();
+    let unmet = case.unmet_requirements(&report.evidence()).into_iter();
     let names = unmet.filter_map(|requirement| match requirement {
         Requirement::Coverage(point) => Some(format!("coverage/{}", point.name())),
         Requirement::Check(check) => Some(format!("check/{check}")),
@@ -278,6 +279,13 @@ pub(crate) fn unreached_guards(case: &Case, report: &RunReport) -> Vec<String> {
 fn deviation(case: &Case, report: &RunReport) -> Option<String> {
     if let Verdict::Unknown(reason) = &report.verdict {
         return Some(reason.to_string());
+    }
+    for violation in report.verdict.violations() {
+        if let Status::Known(name) = &violation.status
+            && case.scenario.known_failures.iter().all(|entry| entry.name != *name)
+        {
+            return Some(format!("it has the known failure `{name}`"));
+        }
     }
 
     let rate = case.failure_rate.as_ref();
@@ -362,18 +370,19 @@ pub(crate) fn measure(
     Some(rate)
 }
 
-/// Returns whether any violation of a run counts as the failure `signature`.
+/// Returns whether any violation of a run, except known ones, is the same failure as `pattern`.
 #[cfg(feature = "cli")]
-pub(crate) fn has_failure(report: &RunReport, signature: &str) -> bool {
-    let mut violations = report.verdict.violations().iter();
-    violations.any(|violation| squall_scenario::is_same_failure(signature, &violation.signature()))
+pub(crate) fn has_failure(report: &RunReport, pattern: &squall_trace::SignaturePattern) -> bool {
+    report.evidence().meets(&Requirement::Failure(pattern.same_failure()))
 }
 
 /// Returns the scenario for a case's other seeds, with which even a correct system may miss the short
 /// deadline of a shrunk stall.
 fn patient_scenario(case: &Case) -> Scenario {
+    // The expected verdict may have changed since the case was read.
     let mut scenario = case.scenario.clone();
-    if case.expect.signature().and_then(CheckId::of_signature) == Some(CheckId::Liveness) {
+    squall_scenario::case::apply_expectation(&mut scenario, &case.expect);
+    if case.expect.check() == Some(CheckId::Liveness) {
         shrink::reset_short_deadline(&mut scenario);
     }
     scenario
@@ -394,7 +403,8 @@ fn sample(
         }
 
         let seed = saved.plan.seed.wrapping_add(offset);
-        let run = PlannedRun::new(&saved.sut, scenario, seed, overrides);
+        let mut run = PlannedRun::new(&saved.sut, scenario, seed, overrides);
+        run.plan.scenario.add_known_failures(saved.plan.scenario.known_failures.clone());
         let report = run.report();
         events += report.events;
         Some((run, report))

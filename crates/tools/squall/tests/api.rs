@@ -80,7 +80,7 @@ fn systems_with_different_models_of_the_same_name_run_in_parallel() {
 fn custom_model_detects_a_bug() {
     let simulation = short(demo::sut().with_models(&[&Adder(1)])).set("workload.model", "adder");
     let report = simulation.inject_bug("lost-writes").run(0).unwrap();
-    assert_eq!(report.violations()[0].check, "linearizable");
+    assert_eq!(report.violations()[0].signature.check_name(), "linearizable");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn workload_key_that_a_script_replaces_is_an_error() {
 fn assertions_can_be_added_in_rust() {
     let with = |assertion| short(demo::sut()).assert(assertion).run(0);
     let never = Assertion::never("k:op.ok").unwrap().named("idle");
-    assert_eq!(with(never).unwrap().violations()[0].signature(), "assertion/too-many#idle");
+    assert_eq!(with(never).unwrap().violations()[0].signature, "assertion/too-many#idle");
     assert!(with(Assertion::eventually("k:op.ok").unwrap()).unwrap().passed());
     let unbounded = with(Assertion::count("k:op.ok").unwrap()).unwrap_err();
     assert!(unbounded.to_string().contains("can never fail"), "{unbounded}");

@@ -193,7 +193,7 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     caveats.extend(Caveat::list("known, but never matched", unmatched.map(|entry| &entry.name)));
     let expected =
         summary.signatures.iter().filter(|group| group.expected && group.known.is_none());
-    caveats.extend(Caveat::list("expected failures", expected.map(|group| &group.sig)));
+    caveats.extend(Caveat::list("expected failures", expected.map(|group| &*group.sig)));
 
     let weak_runs = [
         ("slow-recoveries", "a healthy quorum had a long outage"),

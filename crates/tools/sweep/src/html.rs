@@ -141,7 +141,7 @@ fn failures(summary: &SweepSummary, known: bool, pages: &BTreeMap<String, String
     let groups = summary.signatures.iter().filter(|group| group.expected == known);
     let cards = groups.enumerate().map(|(position, group)| {
         let open = if !known && position < MAX_EXPANDED { " open" } else { "" };
-        let link = pages.get(&group.sig).filter(|_| !known).map_or(String::new(), |page| {
+        let link = pages.get(&*group.sig).filter(|_| !known).map_or(String::new(), |page| {
             format!(" <a href=\"{}\">Open the report</a>", escape(page))
         });
         let scenarios: Vec<&str> = group.scenarios.keys().map(String::as_str).collect();
@@ -156,7 +156,7 @@ fn failures(summary: &SweepSummary, known: bool, pages: &BTreeMap<String, String
              </p>{explanation}<p class=\"note\">The earliest failure is seed {} of {}.{link}</p>\
              <pre><code class=\"language-sh\">{}</code></pre>{}</div><div>{}{}</div></div></details>\n",
             if known { "known" } else { "new" },
-            escape(group.known.as_ref().unwrap_or(&group.sig)),
+            escape(group.known.as_deref().unwrap_or(&group.sig)),
             escape(&scenarios.join(", ")),
             format_count(group.seeds, "run", "runs"),
             format_percent((group.seeds, summary.run)),
@@ -179,7 +179,7 @@ fn triage(summary: &SweepSummary, group: &FailureGroup) -> String {
 
     let mut html = String::new();
     if group.known.is_some() || group.signatures.len() > 1 {
-        let signatures: Vec<&str> = group.signatures.keys().map(String::as_str).collect();
+        let signatures: Vec<&str> = group.signatures.keys().map(|signature| &**signature).collect();
         html += &note(&format!("Signatures: {}", signatures.join(", ")));
     }
 

@@ -5,7 +5,7 @@
 
 use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
 use squall_scenario::RecoveryBounds;
-use squall_trace::CheckId;
+use squall_trace::{CheckId, Signature};
 
 use crate::format::format_count;
 use crate::summary::{
@@ -225,7 +225,7 @@ fn skipped_case(name: &str, class: &str, reason: &str) -> TestCase {
 
 /// Returns the name of the check that each of a group's signatures belongs to.
 fn failed_checks(group: &FailureGroup) -> impl Iterator<Item = &str> {
-    group.signatures.keys().filter_map(|signature| signature.split('/').next())
+    group.signatures.keys().map(Signature::check_name)
 }
 
 /// Formats a failure's description, ending with the command that reproduces it.

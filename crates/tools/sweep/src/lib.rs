@@ -68,4 +68,4 @@ pub use stop_condition::StopCondition;
 pub use summary::SweepSummary;
 pub use summary::WORKER_FAILURE_SIGNATURES;
 pub use summary::summary_schema;
-pub use triage::{ExpectedFailures, failure_patterns};
+pub use triage::FailureId;

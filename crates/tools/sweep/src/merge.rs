@@ -7,10 +7,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use squall_scenario::{
-    Evidence, Judgement, KnownFailure, RecoveryBounds, Requirement, Scenario, SweepExpectation,
-};
-use squall_trace::{CoveragePoint, Histogram};
+use squall_scenario::{Evidence, RecoveryBounds, Requirement, Scenario, SweepExpectation};
+use squall_trace::{CoveragePoint, Histogram, Signature, Status};
 
 use crate::caveats;
 use crate::format::format_thousands;
@@ -25,7 +23,7 @@ use crate::summary::{
     ScenarioSummary, SweepSummary, SweepVerdict,
 };
 use crate::text::format_reproduce_command;
-use crate::triage::{ExpectedFailures, failure_patterns};
+use crate::triage::FailureId;
 
 const NANOS_PER_BUCKET: u64 = FAILURE_TIME_BUCKET_MILLIS * 1_000_000;
 
@@ -68,19 +66,15 @@ pub fn merge_available_records(set: &RecordSet<'_>, requested: &[u64]) -> SweepS
 
 fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus) -> SweepSummary {
     let plan = set.plan();
-    let expectations = ExpectedFailures::of(plan);
 
     let mut canary = None;
     let mut sums = vec![ChunkRecord::default(); plan.scenarios.len()];
     let mut completed = vec![Vec::new(); plan.scenarios.len()];
-    for mut record in requested.iter().filter_map(|chunk| set.get(*chunk)) {
+    for record in requested.iter().filter_map(|chunk| set.get(*chunk)) {
         match plan.chunk_spec(record.footer.chunk).expect("the chunk is in the plan") {
             ChunkSpec::Canary => canary = Some(summarize_canary(&record)),
             ChunkSpec::Seeds { scenario, from, .. } => {
                 completed[scenario].push(from..from + record.footer.run);
-                let findings = record.findings.into_iter();
-                record.findings =
-                    findings.map(|found| expectations.lead_with_unexpected(found)).collect();
                 sums[scenario].append(record);
             }
         }
@@ -91,9 +85,7 @@ fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus
         .scenarios
         .iter()
         .zip(sums.iter().zip(&completed))
-        .map(|(planned, (sum, completed))| {
-            summarize_scenario(plan, planned, sum, completed, &expectations)
-        })
+        .map(|(planned, (sum, completed))| summarize_scenario(plan, planned, sum, completed))
         .collect();
 
     let total = |count: fn(&ScenarioSummary) -> u64| scenarios.iter().map(count).sum();
@@ -120,7 +112,7 @@ fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus
         differed: sums.iter().map(|sum| sum.footer.differed).sum(),
         digest: scenarios.iter().fold("0".repeat(16), |sum, one| add_digests(&sum, &one.digest)),
         canary,
-        signatures: group_failures(plan, &findings, &expectations),
+        signatures: group_failures(plan, &findings),
         unknowns: group_inconclusive(plan, &findings),
         nondeterminism: nondeterminism(set, requested, &findings),
         never_happened: Vec::new(),
@@ -171,13 +163,11 @@ fn summarize_scenario(
     planned: &PlannedScenario,
     sum: &ChunkRecord,
     completed: &[Range<u64>],
-    expectations: &ExpectedFailures,
 ) -> ScenarioSummary {
     let scenario = planned.parse().expect("the plan's scenarios were validated");
     let footer = &sum.footer;
-    let expected =
-        sum.findings.iter().filter(|found| expectations.is_expected(found)).count() as u64;
-    let judgement = planned.expectations().judge(&evidence(sum));
+    let expected = sum.findings.iter().filter(|found| found.is_tolerated()).count() as u64;
+    let unmet = scenario.unmet_requirements(&evidence(sum));
 
     let recoveries =
         Histogram::from_buckets(footer.recoveries.clone(), footer.slowest.map_or(0, |run| run.t));
@@ -185,7 +175,7 @@ fn summarize_scenario(
         0 => (Vec::new(), Vec::new()),
         _ => recovery::check_recovery_bounds(scenario.recovery, &recoveries),
     };
-    if judgement.unmet.contains(&Requirement::TimedRecovery) {
+    if unmet.contains(&Requirement::TimedRecovery) {
         unchecked.push("max was not checked: no run timed all of its recoveries".to_owned());
     }
 
@@ -208,12 +198,12 @@ fn summarize_scenario(
         pass: footer.pass,
         fail: footer.fail - expected,
         expected,
-        missed: missed_failure(&planned.name, sum, &scenario.expect, &judgement),
+        missed: missed_failure(&planned.name, sum, &scenario.expect, &unmet),
         unknown: footer.unknown,
         digest: add_digests(&footer.digest, ""),
         counters: footer.counters.clone(),
         require: scenario.required_coverage.iter().map(|known| known.name().to_owned()).collect(),
-        unreached: judgement.unmet.iter().filter_map(coverage_name).collect(),
+        unreached: unmet.iter().filter_map(coverage_name).collect(),
         unreachable: unreachable_coverage(&scenario, footer),
         coverage: footer.coverage.clone(),
         checks: footer.checks.clone(),
@@ -270,7 +260,7 @@ fn coverage_growth(
 /// Returns the results of a scenario's runs that its expectations refer to.
 fn evidence(sum: &ChunkRecord) -> Evidence {
     let mut evidence = Evidence::default();
-    for signature in sum.findings.iter().flat_map(SeedFinding::signatures) {
+    for (signature, _) in sum.findings.iter().flat_map(SeedFinding::violations) {
         evidence.add_violation(signature);
     }
     for point in sum.footer.coverage.keys().filter_map(|name| CoveragePoint::from_name(name)) {
@@ -295,10 +285,15 @@ fn missed_failure(
     name: &str,
     sum: &ChunkRecord,
     expect: &SweepExpectation,
-    judgement: &Judgement,
+    unmet: &[Requirement],
 ) -> Option<String> {
     let SweepExpectation::Fail { within, .. } = expect else { return None };
-    let missed: Vec<&str> = judgement.missed_failures().collect();
+    let mut missed = Vec::new();
+    for requirement in unmet {
+        if let Requirement::Failure(pattern) = requirement {
+            missed.push(pattern.to_string());
+        }
+    }
     if missed.is_empty() {
         return None;
     }
@@ -341,10 +336,11 @@ fn knobs(sum: &ChunkRecord) -> BTreeMap<String, KnobStats> {
     let mut knobs: BTreeMap<String, KnobStats> =
         sampled.map(|(name, seeds)| (name.clone(), knob(seeds))).collect();
 
-    for finding in sum.findings.iter().filter(|f| f.verdict == FindingVerdict::Fail) {
+    for finding in &sum.findings {
+        let Some(signature) = &finding.sig else { continue };
         for name in &finding.knobs {
             let knob = knobs.entry(name.clone()).or_default();
-            *knob.failing.entry(finding.sig.clone()).or_default() += 1;
+            *knob.failing.entry(signature.clone()).or_default() += 1;
         }
     }
     knobs
@@ -356,7 +352,7 @@ fn summarize_canary(record: &ChunkRecord) -> CanaryResult {
         scenario: record.footer.scenario.clone(),
         seeds: record.footer.run,
         caught: caught.is_some(),
-        sig: caught.map(|finding| finding.sig.clone()).unwrap_or_default(),
+        sig: caught.and_then(|finding| finding.sig.as_deref()).unwrap_or_default().to_owned(),
         seed: caught.map(|finding| finding.seed),
     }
 }
@@ -414,74 +410,53 @@ fn to_ranges(numbers: &[u64]) -> Vec<(u64, u64)> {
 
 /// Counts the runs that match each entry in the plan's list of known failures.
 fn count_known_failures(plan: &SweepPlan, findings: &[&SeedFinding]) -> Vec<KnownFailureCount> {
-    // Any bug that loses data has one of these signatures in some runs.
-    const WRONG_DATA: [&str; 2] = ["linearizable/stale-read", "durability/acked-write-lost"];
-
-    let count = |entry: &KnownFailure| {
-        let has_entry = |found: &&&SeedFinding| found.known.values().any(|own| *own == entry.name);
-        KnownFailureCount {
-            name: entry.name.clone(),
-            reason: entry.reason.clone(),
-            runs: findings.iter().filter(has_entry).count() as u64,
-            hides_wrong_data: entry.events.is_empty()
-                && WRONG_DATA.iter().any(|signature| entry.accepts(signature)),
+    let mut counts: Vec<KnownFailureCount> = Vec::new();
+    let scenarios = plan.scenarios.iter().flat_map(PlannedScenario::parse);
+    for entry in scenarios.flat_map(|scenario| scenario.known_failures) {
+        if counts.iter().any(|count| count.name == entry.name) {
+            continue;
         }
-    };
-    plan.known_failures().entries().iter().map(count).collect()
-}
 
-/// The property that the runs of a [`FailureGroup`] share.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum GroupKey<'a> {
-    /// A new failure, with its signature patterns.
-    New(Vec<String>),
-    /// The name of a known failure.
-    Known(&'a str),
-    /// A signature that the scenario expects.
-    Expected(&'a str),
+        let runs = findings.iter().filter(|finding| {
+            finding.violations().any(|(_, status)| status.known_as() == Some(&entry.name))
+        });
+        counts.push(KnownFailureCount {
+            runs: runs.count() as u64,
+            hides_wrong_data: entry.is_broad(),
+            name: entry.name,
+            reason: entry.reason,
+        });
+    }
+    counts
 }
 
 /// Groups the failed runs. New failures come first, ordered by severity and then by frequency.
-fn group_failures(
-    plan: &SweepPlan,
-    findings: &[&SeedFinding],
-    expectations: &ExpectedFailures,
-) -> Vec<FailureGroup> {
-    let mut groups: BTreeMap<GroupKey<'_>, Vec<&SeedFinding>> = BTreeMap::new();
-    for finding in findings.iter().filter(|finding| finding.verdict == FindingVerdict::Fail) {
-        let key = match finding.known.get(&finding.sig) {
-            _ if !expectations.is_expected(finding) => {
-                GroupKey::New(failure_patterns(&finding.sig))
-            }
-            Some(name) => GroupKey::Known(name),
-            None => GroupKey::Expected(&finding.sig),
-        };
-        groups.entry(key).or_default().push(finding);
+fn group_failures(plan: &SweepPlan, findings: &[&SeedFinding]) -> Vec<FailureGroup> {
+    let mut groups: BTreeMap<FailureId, Vec<&SeedFinding>> = BTreeMap::new();
+    for finding in findings {
+        if let Some(failure) = finding.failure() {
+            groups.entry(failure).or_default().push(finding);
+        }
     }
 
-    let groups =
-        groups.into_iter().map(|(key, runs)| failure_group(plan, &key, runs, expectations));
+    let groups = groups.into_values().map(|runs| failure_group(plan, runs));
     let mut groups: Vec<FailureGroup> = groups.collect();
     groups.sort_by_key(|group| (group.expected, group.severity(), Reverse(group.seeds)));
     groups
 }
 
-fn failure_group(
-    plan: &SweepPlan,
-    key: &GroupKey<'_>,
-    mut group: Vec<&SeedFinding>,
-    expectations: &ExpectedFailures,
-) -> FailureGroup {
+fn failure_group(plan: &SweepPlan, mut group: Vec<&SeedFinding>) -> FailureGroup {
     group.sort_by_key(|finding| run_id(finding));
 
     let mut scenarios: BTreeMap<String, u64> = BTreeMap::new();
-    let mut signatures: BTreeMap<String, u64> = BTreeMap::new();
+    let mut signatures: BTreeMap<Signature, u64> = BTreeMap::new();
     let mut also = BTreeSet::new();
     let mut times: BTreeMap<u64, u64> = BTreeMap::new();
     for finding in &group {
         *scenarios.entry(finding.scenario.clone()).or_default() += 1;
-        *signatures.entry(finding.sig.clone()).or_default() += 1;
-        also.extend(expectations.new_signatures(finding));
+        *signatures.entry(finding.sig.clone().expect("the run failed")).or_default() += 1;
+        let new = finding.also.iter().filter(|(_, status)| *status == Status::New);
+        also.extend(new.map(|(signature, _)| signature.clone()));
         if let Some(t) = finding.t {
             *times.entry(t / NANOS_PER_BUCKET * FAILURE_TIME_BUCKET_MILLIS).or_default() += 1;
         }
@@ -493,10 +468,10 @@ fn failure_group(
     let earliest = timed.min_by_key(|finding| finding.t).unwrap_or(&group[0]);
 
     FailureGroup {
-        sig: earliest.sig.clone(),
+        sig: earliest.sig.clone().expect("the run failed"),
         seeds: group.len() as u64,
-        expected: !matches!(key, GroupKey::New(_)),
-        known: if let GroupKey::Known(name) = key { Some((*name).to_owned()) } else { None },
+        expected: earliest.is_tolerated(),
+        known: earliest.status.known_as().map(str::to_owned),
         scenarios,
         signatures,
         also,

@@ -15,7 +15,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use squall_scenario::{Expectations, KnownFailures, Scenario, SweepExpectation};
+use squall_scenario::{Scenario, SweepExpectation};
 use squall_system::Digest;
 use squall_trace::BuildInfo;
 
@@ -70,9 +70,9 @@ pub struct SweepPlan {
     /// A scenario with a known bug, run to verify that the checks work. If the sweep doesn't detect
     /// the bug, its passing results can't be trusted.
     pub canary: PlannedScenario,
-    /// The text of the list of known failures, or an empty string if there is none.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    known_failures: String,
+    /// The path of the list of known failures, whose entries have been added to the scenarios.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub known_failures: Option<String>,
     /// A fault to inject into the workers, for testing the sweep itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker_fault: Option<String>,
@@ -99,9 +99,6 @@ pub struct PlannedScenario {
     /// The remarks of a server's trial, such as the violations that it has seen.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub trial_notes: BTreeSet<String>,
-    /// Whether the scenario comes from a saved case.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_case: bool,
 }
 
 /// The error returned for an invalid sweep plan.
@@ -121,7 +118,6 @@ impl PlannedScenario {
             options: String::new(),
             program: None,
             trial_notes: BTreeSet::new(),
-            is_case: false,
         }
     }
 
@@ -142,16 +138,6 @@ impl PlannedScenario {
             let messages: Vec<&str> = problems.list.iter().map(|p| &*p.message).collect();
             SweepPlanError(format!("scenario {}: {}", self.name, messages.join("; ")))
         })
-    }
-
-    /// Returns the violations that the scenario allows, and the conditions that it requires.
-    ///
-    /// # Panics
-    ///
-    /// Panics if the scenario is invalid.
-    pub(crate) fn expectations(&self) -> Expectations {
-        let expectations = self.parse().expect("the scenario was validated").expectations();
-        if self.is_case { expectations.merging_anomalies() } else { expectations }
     }
 
     /// Returns the number of seeds within which this scenario must fail when it is used as the
@@ -203,7 +189,7 @@ impl SweepPlan {
             chunk,
             verify,
             canary,
-            known_failures: String::new(),
+            known_failures: None,
             worker_fault: None,
         };
 
@@ -220,28 +206,12 @@ impl SweepPlan {
         self
     }
 
-    /// Sets the text of the list of known failures, and recomputes the plan's ID. The list is part
-    /// of the plan because only the workers see the events that it refers to.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the list is invalid.
-    pub fn with_known_failures(mut self, text: String) -> Result<Self, SweepPlanError> {
-        self.known_failures = text;
-        self.parse_known_failures()?;
-        self.plan = self.hash();
-        Ok(self)
-    }
-
-    /// Returns the list of known failures.
+    /// Sets the path of the list of known failures, and recomputes the plan's ID.
     #[must_use]
-    pub fn known_failures(&self) -> KnownFailures {
-        self.parse_known_failures().expect("the list was validated")
-    }
-
-    fn parse_known_failures(&self) -> Result<KnownFailures, SweepPlanError> {
-        KnownFailures::parse("the plan's known failures", self.known_failures.as_bytes())
-            .map_err(|errors| SweepPlanError(errors.render(false)))
+    pub fn with_known_failures(mut self, path: Option<String>) -> Self {
+        self.known_failures = path;
+        self.plan = self.hash();
+        self
     }
 
     /// Replaces the build ID, and recomputes the plan's ID.
@@ -326,7 +296,6 @@ impl SweepPlan {
             return problem(format!("scenario `{name}` is listed twice"));
         }
 
-        self.parse_known_failures()?;
         self.canary.canary_seed_limit().map(|_| ())
     }
 

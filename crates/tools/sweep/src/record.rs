@@ -11,15 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use squall_scenario::KnownFailures;
 use squall_system::Digest;
-use squall_trace::Histogram;
+use squall_trace::{Histogram, Signature, Status};
 
 use crate::recovery::{AvailabilityStats, SlowestRun};
 
 /// The format version of plans, records and summaries. A plan with a different major version is
 /// rejected.
-pub const SWEEP_FORMAT_VERSION: &str = "3.0";
+pub const SWEEP_FORMAT_VERSION: &str = "4.0";
 
 /// Totals for one coverage point across many runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -332,16 +331,14 @@ pub struct SeedFinding {
     pub seed: u64,
     /// Whether the run failed, was inconclusive or was nondeterministic.
     pub verdict: FindingVerdict,
-    /// The signature of the first violation, as `check/kind`. Empty unless the run failed.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub sig: String,
-    /// The signatures of the run's other violations.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub also: Vec<String>,
-    /// The name of the known failure that each violation is, by signature. New violations are left
-    /// out.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub known: BTreeMap<String, String>,
+    /// The signature of the first violation, which is new if any is. `None` unless the run failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sig: Option<Signature>,
+    /// The status of the first violation.
+    pub status: Status,
+    /// The distinct signatures and statuses of the run's other violations.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub also: BTreeSet<(Signature, Status)>,
     /// The violation message, or the reason for the verdict.
     pub message: String,
     /// The simulated time of the failure in nanoseconds, or `None` if the run didn't complete.
@@ -384,11 +381,10 @@ impl SeedFinding {
         }
     }
 
-    /// Marks the failure of a run whose events are lost as known, if an entry of `list` needs none.
-    pub fn match_without_events(&mut self, list: &KnownFailures) {
-        if let Some(entry) = list.find_unconditional(&self.sig) {
-            self.known.insert(self.sig.clone(), entry.name.clone());
-        }
+    /// Returns `true` if the run failed, but has no new violation.
+    #[must_use]
+    pub fn is_tolerated(&self) -> bool {
+        self.sig.is_some() && self.status != Status::New
     }
 
     /// Returns `true` if a rerun of the seed produced different events, whether or not it failed.
@@ -397,9 +393,10 @@ impl SeedFinding {
         self.verdict == FindingVerdict::Nondeterministic || self.verified == Some(false)
     }
 
-    /// Returns the signatures of all of the run's violations.
-    pub fn signatures(&self) -> impl Iterator<Item = &String> {
-        std::iter::once(&self.sig).chain(&self.also).filter(|signature| !signature.is_empty())
+    /// Returns the signature and the status of each of the run's violations.
+    pub fn violations(&self) -> impl Iterator<Item = (&Signature, &Status)> {
+        let others = self.also.iter().map(|(signature, status)| (signature, status));
+        self.sig.iter().map(|signature| (signature, &self.status)).chain(others)
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::{ChunkRecord, ChunkSpec, ExpectedFailures, RecordSet, SweepPlan, failure_patterns};
+use crate::{ChunkRecord, ChunkSpec, FailureId, RecordSet, SeedFinding, SweepPlan};
 
 /// The reason a sweep stopped before running all of its seeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,9 +26,8 @@ pub struct StopCondition {
     /// The number of chunks at the start of `order` that have completed and been examined for
     /// failures.
     prefix: usize,
-    expectations: ExpectedFailures,
-    /// The signature patterns of each unexpected failure in the chunks examined so far.
-    signatures: BTreeSet<Vec<String>>,
+    /// The new failures in the chunks examined so far.
+    signatures: BTreeSet<FailureId>,
     /// The number of distinct failure signatures after which to stop, or 0 for no limit.
     signatures_max: u64,
     /// The number of chunks that had been examined when the `--max-fail` limit was reached, or
@@ -46,7 +45,6 @@ impl StopCondition {
         let mut condition = StopCondition {
             order,
             prefix: 0,
-            expectations: ExpectedFailures::of(set.plan()),
             signatures: BTreeSet::new(),
             signatures_max,
             cutoff: None,
@@ -69,8 +67,7 @@ impl StopCondition {
                 continue;
             }
 
-            let failed = self.expectations.unexpected_findings(&record);
-            self.signatures.extend(failed.map(|found| failure_patterns(&found.sig)));
+            self.signatures.extend(record.findings.iter().filter_map(SeedFinding::new_failure));
             let found = self.signatures.len() as u64;
             if self.signatures_max > 0 && found >= self.signatures_max {
                 self.cutoff = Some(self.prefix);

@@ -7,7 +7,7 @@ use schemars::generate::SchemaSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_scenario::RecoveryBounds;
-use squall_trace::Histogram;
+use squall_trace::{Histogram, Signature};
 
 use crate::format::format_count;
 use crate::plan::Seeds;
@@ -191,7 +191,7 @@ pub struct KnownFailureCount {
     pub reason: String,
     /// The number of runs with a violation that matched the entry.
     pub runs: u64,
-    /// Whether the entry accepts wrong or lost data without any evidence or circumstance.
+    /// Whether the entry accepts wrong or lost data without any evidence about that finding.
     pub hides_wrong_data: bool,
 }
 
@@ -200,17 +200,20 @@ pub struct KnownFailureCount {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FailureGroup {
     /// The signature of the earliest failure, as `check/kind`.
-    pub sig: String,
+    #[schemars(with = "String")]
+    pub sig: Signature,
     /// The number of runs in the group.
     pub seeds: u64,
     /// The number of runs in the group, by scenario.
     pub scenarios: BTreeMap<String, u64>,
     /// The number of runs in the group, by the signature of their first unexpected violation, or of
     /// their first violation if all are expected.
-    pub signatures: BTreeMap<String, u64>,
+    #[schemars(with = "BTreeMap<String, u64>")]
+    pub signatures: BTreeMap<Signature, u64>,
     /// The signatures of the further unexpected violations in these runs.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub also: BTreeSet<String>,
+    #[schemars(with = "BTreeSet<String>")]
+    pub also: BTreeSet<Signature>,
     /// Whether the scenarios expect this failure, or the `--known-failures` file lists it. Such
     /// failures don't fail the sweep.
     pub expected: bool,
@@ -449,7 +452,8 @@ pub struct KnobStats {
     /// The number of seeds that made this choice.
     pub seeds: u64,
     /// The number of seeds that made this choice and failed, by failure signature.
-    pub failing: BTreeMap<String, u64>,
+    #[schemars(with = "BTreeMap<String, u64>")]
+    pub failing: BTreeMap<Signature, u64>,
 }
 
 impl SweepSummary {

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_trace::CoveragePoint;
 use squall_trace::text::format_time;
+use squall_trace::{CoveragePoint, Signature};
 
 use crate::format::{format_count, format_thousands};
 use crate::recovery::{AvailabilityStats, SlowestRun};
@@ -147,7 +147,7 @@ pub struct KnobCorrelation {
     /// The name of the scenario.
     pub scenario: String,
     /// The failure signature.
-    pub sig: String,
+    pub sig: Signature,
     /// The label of the random choice; see [`crate::enabled_knobs`].
     pub knob: String,
     /// The `(failed, total)` counts for seeds that made this random choice.

@@ -37,6 +37,13 @@ pub fn format_reproduce_command(plan: &SweepPlan, scenario: &str, seed: u64) -> 
     let planned = plan.scenarios.iter().find(|planned| planned.name == scenario);
     let argument = planned.map_or(scenario, |planned| &planned.argument);
     format_run_command(&plan.program, argument, seed, &plan.set)
+        + &format_known_failures_flag(plan.known_failures.as_deref())
+}
+
+/// Returns the arguments to append to a command so that it uses the list of known failures at `path`.
+#[must_use]
+pub fn format_known_failures_flag(path: Option<&str>) -> String {
+    path.map_or(String::new(), |path| format!(" --known-failures {}", shell_quote(path)))
 }
 
 /// Renders the summary as plain text, wrapped to 80 columns. The last line has the verdict, for

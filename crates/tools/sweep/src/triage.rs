@@ -1,13 +1,11 @@
-//! Triage of failed runs: whether a failure is new, which runs share it, and how serious it is.
+//! Triage of failed runs: which runs share a failure, and how serious it is.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use squall_scenario::{Evidence, Expectations};
-use squall_trace::{CheckCategory, Circumstance};
+use squall_trace::{CheckCategory, Circumstance, Signature, SignaturePattern, Status};
 
 use crate::format::COLUMNS;
-use crate::plan::{PlannedScenario, SweepPlan};
-use crate::record::{ChunkRecord, FindingVerdict, SeedFinding};
+use crate::record::SeedFinding;
 use crate::summary::{FailureGroup, SweepSummary};
 
 /// The widest line of an entry to paste, which leaves room for its indentation in a terminal.
@@ -16,114 +14,63 @@ const ENTRY_COLUMNS: usize = COLUMNS - 4;
 /// The most characters in the suggested name of an entry.
 const MAX_NAME_CHARS: usize = 44;
 
-/// The failures that don't fail a sweep: those that its scenarios expect, and the known ones.
-#[derive(Clone, Debug)]
-pub struct ExpectedFailures {
-    /// The expectations of each scenario, by name.
-    scenarios: BTreeMap<String, Expectations>,
+/// The property that the runs of one failure share.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FailureId {
+    /// The signatures of a new failure, and its circumstances.
+    New(SignaturePattern, Vec<Circumstance>),
+    /// The name of a known failure.
+    Known(String),
+    /// A signature that the scenario expects.
+    Expected(Signature),
 }
 
-impl ExpectedFailures {
-    /// Returns the expected failures of a sweep.
-    ///
-    /// # Panics
-    ///
-    /// Panics if one of the plan's scenarios is invalid.
+impl SeedFinding {
+    /// Returns the failure of the run's first violation, or `None` if the run didn't fail.
     #[must_use]
-    pub fn of(plan: &SweepPlan) -> Self {
-        let read = |planned: &PlannedScenario| (planned.name.clone(), planned.expectations());
-        ExpectedFailures { scenarios: plan.scenarios.iter().map(read).collect() }
+    pub fn failure(&self) -> Option<FailureId> {
+        let signature = self.sig.as_ref()?;
+        Some(match &self.status {
+            Status::New => FailureId::New(signature.same_failure(), signature.circumstances()),
+            Status::Known(name) => FailureId::Known(name.clone()),
+            Status::Expected => FailureId::Expected(signature.clone()),
+        })
     }
 
-    /// Returns `true` if the run failed, and each of its violations is allowed by its scenario or is
-    /// a known failure.
+    /// Returns the run's failure, if that is new.
     #[must_use]
-    pub fn is_expected(&self, finding: &SeedFinding) -> bool {
-        finding.verdict == FindingVerdict::Fail && self.new_signatures(finding).is_empty()
-    }
-
-    /// Returns the signatures of a run's violations that are neither allowed nor known.
-    pub(crate) fn new_signatures(&self, finding: &SeedFinding) -> Vec<String> {
-        let mut evidence = Evidence::default();
-        for signature in finding.signatures().filter(|own| !finding.known.contains_key(*own)) {
-            evidence.add_violation(signature);
-        }
-
-        let none = Expectations::default();
-        let expectations = self.scenarios.get(&finding.scenario).unwrap_or(&none);
-        expectations.judge(&evidence).unexpected
-    }
-
-    /// Names a failure after its first unexpected violation, so that a known violation earlier in
-    /// the run doesn't hide it.
-    #[must_use]
-    pub fn lead_with_unexpected(&self, mut finding: SeedFinding) -> SeedFinding {
-        let Some(new) = self.new_signatures(&finding).into_iter().next() else { return finding };
-        if new == finding.sig {
-            return finding;
-        }
-
-        // The message and the explanation describe the known violation.
-        finding.message = format!(
-            "this violation follows a known one, {}; to explain it, pass `--why {new}` to `inspect`",
-            finding.sig
-        );
-        finding.explanation.clear();
-
-        finding.also.retain(|other| *other != new);
-        finding.also.push(std::mem::replace(&mut finding.sig, new));
-        finding
-    }
-
-    /// Returns the failures in `record` that are not expected.
-    pub fn unexpected_findings(&self, record: &ChunkRecord) -> impl Iterator<Item = SeedFinding> {
-        let failed = record.findings.iter().filter(|found| found.verdict == FindingVerdict::Fail);
-        let unexpected = failed.filter(|found| !self.is_expected(found));
-        unexpected.map(|found| self.lead_with_unexpected(found.clone()))
+    pub fn new_failure(&self) -> Option<FailureId> {
+        self.failure().filter(|_| self.status == Status::New)
     }
 }
 
-/// Returns the signature patterns of the failure that `signature` belongs to. Runs with the same
-/// patterns count as one failure.
-///
-/// Usually, the only pattern is the signature itself. But a lost write shows as any anomaly of
-/// linearizability or durability, depending on the operation that follows it. Only their
-/// circumstances tell such anomalies apart.
-#[must_use]
-pub fn failure_patterns(signature: &str) -> Vec<String> {
-    if CheckCategory::of_signature(signature) != Some(CheckCategory::DataSafety) {
-        return vec![signature.to_owned()];
-    }
+fn is_wrong_data(signature: &Signature) -> bool {
+    signature.category().is_some_and(CheckCategory::is_wrong_data)
+}
 
-    let circumstances = Circumstance::of_signature(signature).into_iter().map(Circumstance::name);
-    let suffix = circumstances.collect::<Vec<_>>().join("+");
-    vec![format!("linearizable/*{suffix}"), format!("durability/*{suffix}")]
+/// Returns a key that sorts the most serious failures first: wrong or lost data, then crashes and
+/// stalls. Within both classes, those after an interrupted first start or file damage come last.
+fn severity(signature: &Signature) -> impl Ord + use<> {
+    let circumstances = signature.circumstances();
+    let is_provoked = circumstances.contains(&Circumstance::FirstStart)
+        || circumstances.contains(&Circumstance::Damage);
+    (!is_wrong_data(signature), is_provoked, signature.category())
 }
 
 impl FailureGroup {
-    /// Returns a key that sorts the most serious failures first: wrong or lost data, then crashes and
-    /// stalls, and last the failures after an interrupted first start or file damage.
+    /// Returns the [`severity`] of the group's most serious signature.
     pub(crate) fn severity(&self) -> impl Ord + use<> {
-        let of_signature = |signature: &String| {
-            let circumstances = Circumstance::of_signature(signature);
-            let is_minor = circumstances.contains(&Circumstance::FirstStart)
-                || circumstances.contains(&Circumstance::Damage);
-            (is_minor, CheckCategory::of_signature(signature))
-        };
-        self.signatures.keys().chain(&self.also).map(of_signature).min()
+        self.signatures.keys().chain(&self.also).map(severity).min()
     }
 
     /// Returns the lines of an entry for the list of known failures that matches this group's runs.
     pub(crate) fn entry(&self, summary: &SweepSummary) -> Vec<String> {
         // A further violation that other runs have by itself is probably another bug.
-        let others: BTreeSet<String> =
-            summary.failures().flat_map(|group| failure_patterns(&group.sig)).collect();
-        let further = self.also.iter().flat_map(|signature| failure_patterns(signature));
-        let further: BTreeSet<String> = further.filter(|own| !others.contains(own)).collect();
-
-        let mut patterns = failure_patterns(&self.sig);
-        patterns.extend(further);
-        let covers_wrong_data = patterns.iter().any(|pattern| pattern.starts_with("durability/*"));
+        let further = self.also.iter().filter(|signature| {
+            summary.failures().all(|group| !group.signatures.contains_key(signature))
+        });
+        let patterns: BTreeSet<&Signature> = self.signatures.keys().chain(further).collect();
+        let covers_wrong_data = patterns.iter().copied().any(is_wrong_data);
 
         let quoted: Vec<String> = patterns.iter().map(|pattern| quote(pattern)).collect();
         let mut signatures = vec![format!("signatures = [{}]", quoted.join(", "))];
@@ -158,7 +105,7 @@ impl FailureGroup {
 
     /// Returns the words of the signature after its check, joined by hyphens.
     fn suggested_name(&self) -> String {
-        let (_, kind) = self.sig.split_once('/').unwrap_or(("", &self.sig));
+        let kind = self.sig.detailed_kind();
         let words =
             kind.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
         let name = words.collect::<Vec<_>>().join("-");

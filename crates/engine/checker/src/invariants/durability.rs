@@ -19,7 +19,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_history::{History, OpId, Operation, Outcome};
-use squall_system::{ClientId, NodeId, NodeSet, Op, Output};
+use squall_system::{ClientId, Key, NodeId, NodeSet, Op, Output};
 use squall_trace::{DiskContents, Violation};
 
 use crate::committed::{Committed, CommittedEntry};
@@ -111,7 +111,7 @@ impl Durability {
         }
 
         let configuration = membership.configuration();
-        let mut lost: BTreeMap<Kind, (Vec<&Operation>, String)> = BTreeMap::new();
+        let mut lost: BTreeMap<(Kind, &Key), (Vec<&Operation>, String)> = BTreeMap::new();
         for operation in &history.operations {
             let Some(index) = acknowledged_at(operation) else { continue };
             let found = if self.committed_too_late(operation.returned_seq, index, committed, states)
@@ -121,11 +121,15 @@ impl Durability {
                 self.check_index(index, configuration, committed, states)
             };
             let Some((kind, message)) = found else { continue };
-            let entry = lost.entry(kind).or_insert_with(|| (Vec::new(), message));
+            let entry =
+                lost.entry((kind, operation.op.key())).or_insert_with(|| (Vec::new(), message));
             entry.0.push(operation);
         }
 
-        for (kind, (operations, message)) in lost {
+        // All of these violations end with the disks' contents, so order them by their first write.
+        let mut lost = Vec::from_iter(lost);
+        lost.sort_by_key(|((kind, _), (operations, _))| (*kind, operations[0].invoked_seq));
+        for ((kind, _), (operations, message)) in lost {
             if findings.is_enabled(kind) {
                 findings.add(self.violation(kind, &operations, &message));
             }

@@ -59,8 +59,8 @@ pub(crate) fn find(history: &History, findings: &mut ViolationLog) {
         }
     }
 
-    // Only the first violation of each kind is kept. Check the reads in the order in which they
-    // returned, so that the verdict doesn't depend on key names.
+    // Only the first violation of each kind on a key is kept, so check the reads in the order in
+    // which they returned.
     let reads =
         keys.values().flat_map(|writers| writers.reads.iter().map(move |read| (writers, *read)));
     let mut reads: Vec<_> = reads.collect();

@@ -21,8 +21,7 @@ use crate::violation_log::ViolationLog;
 
 type KeyOperations<'a> = Vec<&'a Operation>;
 
-/// Reports a violation if the final value of some key doesn't reflect the last acknowledged write
-/// to that key. If several keys are affected, only the earliest loss is reported.
+/// Reports a violation for each key whose final value doesn't reflect its last acknowledged write.
 ///
 /// Only operations invoked before sequence number `end` are considered.
 pub(crate) fn find(history: &History, end: u64, findings: &mut ViolationLog) {
@@ -33,9 +32,7 @@ pub(crate) fn find(history: &History, end: u64, findings: &mut ViolationLog) {
         }
     }
 
-    // Report the loss that was visible first, so that the verdict doesn't depend on key names.
-    let losses = keys.values().filter_map(|operations| find_lost_write(operations));
-    if let Some(violation) = losses.min_by_key(|violation| violation.core.last().copied()) {
+    for violation in keys.values().filter_map(|operations| find_lost_write(operations)) {
         findings.add(violation);
     }
 }
@@ -161,7 +158,7 @@ mod tests {
     fn lost_acknowledged_write_is_detected() {
         let found =
             check(vec![put(1, "a", (0, 1)), put(2, "b", (2, 3)), read(3, Some("a"), (4, 5))]);
-        assert_eq!(found[0].signature(), "durability/acked-write-lost");
+        assert_eq!(found[0].signature, "durability/acked-write-lost");
         assert!(found[0].message.contains("the put to key x (op c1.2)"), "{}", found[0].message);
         let found = check(vec![put(1, "a", (0, 1)), read(2, None, (4, 5))]);
         assert_eq!(found.len(), 1);

@@ -25,7 +25,7 @@ impl StaleReads {
         }
     }
 
-    /// Reports the first read whose value no write accounts for.
+    /// Reports the reads whose values no write accounts for.
     pub(crate) fn check(&self, history: &History, findings: &mut ViolationLog) {
         for (id, value) in &self.0 {
             let Some(read) = history.operations.iter().find(|read| read.id == *id) else {
@@ -51,7 +51,7 @@ impl StaleReads {
                     display_bytes(read.op.key())
                 );
                 let violation = Violation::new(AnomalyKind::ValueNeverWritten, message);
-                return findings.add(violation.with_operations(&[read]));
+                findings.add(violation.with_operations(&[read]));
             }
         }
     }

@@ -105,6 +105,22 @@ pub fn explain(
     limits: SearchLimits,
     progress: &mut dyn FnMut(u64, u64) -> bool,
 ) -> DetailedVerdict {
+    let (counterexamples, unknown) = explain_each_key(history, limits, progress);
+    match (counterexamples.into_iter().min_by_key(|proof| proof.events().pop()), unknown) {
+        (Some(proof), _) => DetailedVerdict::No(Box::new(proof)),
+        (None, Some(reason)) => DetailedVerdict::Unknown(reason),
+        (None, None) => DetailedVerdict::Yes,
+    }
+}
+
+/// Returns a counterexample for each key of `history` that is not linearizable, and a reason if any
+/// other key remained undecided. See [`explain`] for `progress`.
+#[must_use]
+pub fn explain_each_key(
+    history: &History,
+    limits: SearchLimits,
+    progress: &mut dyn FnMut(u64, u64) -> bool,
+) -> (Vec<Counterexample>, Option<String>) {
     let (failed_keys, unknown) = check_keys(history, limits, false, progress);
 
     let initial = history.initial.as_deref();
@@ -115,13 +131,7 @@ pub fn explain(
             operations,
         ),
     });
-    let first = shown.min_by_key(|proof| proof.events().pop());
-
-    match (first, unknown) {
-        (Some(proof), _) => DetailedVerdict::No(Box::new(proof)),
-        (None, Some(reason)) => DetailedVerdict::Unknown(reason),
-        (None, None) => DetailedVerdict::Yes,
-    }
+    (shown.collect(), unknown)
 }
 
 /// Checks whether `history` is linearizable, without building a counterexample.

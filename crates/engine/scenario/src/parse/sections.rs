@@ -12,6 +12,7 @@ use crate::faults::{
     Fault, FaultDistribution, LinkOptions, Restart, RestartSettingChoices, ScriptedFault, scripted,
     swarm,
 };
+use crate::known_failures::KnownFailure;
 use crate::scenario::{ClusterOptions, DEFAULT_PROFILE, Limits, NetworkOptions, Scenario};
 use crate::syntax::codec::Section;
 use crate::syntax::reader::{Reader, Table};
@@ -43,6 +44,7 @@ pub(crate) const TOP_KEYS: &[&str] = &[
     "require",
     "limits",
     "expect",
+    "failure",
     "exempt",
 ];
 
@@ -111,6 +113,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         required_coverage: require.unwrap_or_default(),
         limits,
         expect,
+        known_failures: KnownFailure::read_list(reader, top),
         recovery,
         exempt,
     };

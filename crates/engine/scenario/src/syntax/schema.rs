@@ -94,7 +94,7 @@ pub(crate) fn matching(pattern: &str) -> Value {
 
 /// Returns the schema of a failure signature.
 pub(crate) fn signature() -> Value {
-    matching("^[A-Za-z0-9-]+/[A-Za-z0-9*-]+(#[!-~]*)?$")
+    matching("^[A-Za-z0-9|-]+/[A-Za-z0-9*-]+(#.*)?$")
 }
 
 /// Returns a schema that accepts whatever one of `schemas` accepts.

@@ -13,9 +13,9 @@
 //!   cluster, its settings, the workload and the scripted faults stay as they are.
 //! * If there were too few, removing anything could be the reason, so it changes nothing.
 
-use squall_scenario::{Plan, RecoveryBounds, Scenario, ScriptedFault};
+use squall_scenario::{Plan, Scenario, ScriptedFault};
 use squall_system::options::Delay;
-use squall_trace::CheckCategory;
+use squall_trace::{CheckCategory, CheckId, Signature};
 
 use super::ShrinkCandidate;
 use crate::assertions::{AssertionFailure, violation};
@@ -29,14 +29,14 @@ pub(super) struct ShrinkConstraints {
     assertion: Option<(ShrinkCandidate, AssertionFailure)>,
     /// The faults that the scenario's author wrote, as opposed to generated ones.
     scripted_faults: Vec<ScriptedFault>,
-    signature: String,
+    signature: Signature,
 }
 
 impl ShrinkConstraints {
-    pub(super) fn new(plan: &Plan, signature: &str) -> Self {
+    pub(super) fn new(plan: &Plan, signature: &Signature) -> Self {
         let failed = |kind: &AssertionFailure| {
             let mut assertions = plan.scenario.assertions.iter();
-            assertions.any(|assertion| violation(*kind, assertion, "").signature() == signature)
+            assertions.any(|assertion| violation(*kind, assertion, "").signature == *signature)
         };
         let kind = [AssertionFailure::TooMany, AssertionFailure::TooFew].into_iter().find(failed);
         let assertion = kind.map(|kind| (ShrinkCandidate::from_plan(plan), kind));
@@ -56,7 +56,7 @@ impl ShrinkConstraints {
                 assertion.at_least = 0;
             }
             let has_bound = assertion.at_least > 0 || assertion.at_most.is_some();
-            has_bound && violation(kind, assertion, "").signature() == self.signature
+            has_bound && violation(kind, assertion, "").signature == self.signature
         });
     }
 
@@ -103,8 +103,8 @@ impl ShrinkConstraints {
 }
 
 /// Returns `true` if the signature means that the system was too slow, as opposed to wrong.
-pub(super) fn is_stall(signature: &str) -> bool {
-    CheckCategory::of_signature(signature) == Some(CheckCategory::Liveness)
+pub(super) fn is_stall(signature: &Signature) -> bool {
+    signature.category() == Some(CheckCategory::Liveness)
 }
 
 /// Returns `true` if the changes from `original` to `scenario` could make even a correct system fail
@@ -114,14 +114,14 @@ pub(super) fn is_stall(signature: &str) -> bool {
 pub(super) fn could_stall_correct_system(
     scenario: &Scenario,
     original: &Scenario,
-    signature: &str,
+    signature: &Signature,
 ) -> bool {
     let damage = scenario.net.loss + scenario.net.corrupt;
     if damage >= UNUSABLE_LOSS && damage > original.net.loss + original.net.corrupt {
         return true;
     }
 
-    signature == RecoveryBounds::FAILURE_SIGNATURE && is_harsher(scenario, original)
+    signature.check() == Some(CheckId::Recovery) && is_harsher(scenario, original)
 }
 
 /// Returns `true` if the network, disks or timers of `scenario` are worse than those of `original`.
@@ -159,8 +159,12 @@ mod tests {
         let mut scenario = Scenario::default();
         scenario.net.loss = 200_000;
         scenario.net.corrupt = 100_000;
-        assert!(could_stall_correct_system(&scenario, &Scenario::default(), "sut/panic"));
-        assert!(!could_stall_correct_system(&scenario, &scenario, "sut/panic"));
+        assert!(could_stall_correct_system(
+            &scenario,
+            &Scenario::default(),
+            &Signature::new("sut", "panic")
+        ));
+        assert!(!could_stall_correct_system(&scenario, &scenario, &Signature::new("sut", "panic")));
     }
 
     #[test]
@@ -176,7 +180,11 @@ mod tests {
             let text = format!("about = 'x'\n{change}");
             let scenario = squall_scenario::parse_scenario("s.toml", &text, &[]).expect(change);
             let found = ["liveness/no-leader", "recovery/slow", "sut/panic"].map(|signature| {
-                could_stall_correct_system(&scenario, &Scenario::default(), signature)
+                could_stall_correct_system(
+                    &scenario,
+                    &Scenario::default(),
+                    &signature.parse().unwrap(),
+                )
             });
             assert_eq!(found, [liveness, recovery, false], "{change}");
         }

@@ -13,7 +13,7 @@ use crate::ideal::{SUSPICIOUS_TIMEOUTS, default_patience};
 
 /// Shortens `limits.settle` if that makes the best run end sooner.
 pub(super) fn shorten(search: &mut Search<'_>) {
-    if CheckId::of_signature(&search.best.signature) != Some(CheckId::Liveness) {
+    if search.best.signature.check() != Some(CheckId::Liveness) {
         return;
     }
 

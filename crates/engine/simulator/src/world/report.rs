@@ -9,9 +9,9 @@ use squall_checker::{ExercisedChecks, ReachedPoint};
 use squall_environment::StreamKey;
 use squall_history::History;
 use squall_history::linearizability::SearchLimits;
-use squall_scenario::Evidence;
+use squall_scenario::{Evidence, judge};
 use squall_system::{EffectKind, Nanos, NodeSet, RaftEventKinds};
-use squall_trace::{CheckId, Excuse, Exemption, Inconclusive, UnknownCause, Verdict, Violation};
+use squall_trace::{CheckId, Excuse, Exemption, Inconclusive, UnknownCause, Verdict};
 
 use super::World;
 use crate::contract::UnsupportedFeature;
@@ -47,22 +47,17 @@ impl World<'_> {
         let undetectable = self.recorder.checker.undetectable_signatures().collect();
 
         let limits = self.check_limits();
-        let (mut violations, unchecked) = match self.recorder.checker.finish(&history, limits) {
-            Verdict::Pass => (Vec::new(), None),
-            Verdict::Fail(found) => (found, None),
-            Verdict::Unknown(reason) => (Vec::new(), Some(reason)),
-        };
+        let (found, unchecked) = self.recorder.checker.into_findings(&history, limits);
         let assertions = std::mem::take(&mut self.recorder.assertions).finish();
         if !self.plan.scenario.assertions.is_empty() {
             checks.push((CheckId::Assertion.name(), assertions.undecided.is_none()));
         }
 
         // Liveness violations and slow recoveries were added to the trace when they were found.
+        let mut violations = self.recorder.judge.judge([found, assertions.violations].concat());
         self.recorder.events.add_violations(&violations);
-        self.recorder.events.add_violations(&assertions.violations);
         violations.extend(self.liveness);
         violations.extend(self.slow_recovery);
-        violations.extend(assertions.violations);
 
         let because = |cause, reason: Option<String>| Some(Inconclusive::new(cause, reason?));
         let doubts = [
@@ -76,7 +71,7 @@ impl World<'_> {
         ];
 
         let report = RunReport {
-            verdict: decide(violations, doubts),
+            verdict: judge::decide(violations, doubts.into_iter().flatten().collect()),
             hash: self.recorder.events.hash(),
             events: self.recorder.events.count(),
             steps: self.steps.total,
@@ -177,22 +172,6 @@ impl World<'_> {
     }
 }
 
-/// Returns a run's verdict. Any violation fails the run. Otherwise, the first of the `doubts` that
-/// is present makes it inconclusive.
-fn decide(
-    violations: Vec<Violation>,
-    doubts: impl IntoIterator<Item = Option<Inconclusive>>,
-) -> Verdict {
-    if !violations.is_empty() {
-        return Verdict::Fail(violations);
-    }
-
-    match doubts.into_iter().flatten().next() {
-        Some(doubt) => Verdict::Unknown(doubt),
-        None => Verdict::Pass,
-    }
-}
-
 /// The verdict and statistics of a run.
 #[derive(Clone, Debug)]
 pub struct RunReport {
@@ -276,7 +255,10 @@ impl RunReport {
     pub fn evidence(&self) -> Evidence {
         let mut evidence = Evidence::default();
         for violation in self.verdict.violations() {
-            evidence.add_violation(&violation.signature());
+            // A known failure is another bug than the one that is expected.
+            if violation.status.known_as().is_none() {
+                evidence.add_violation(&violation.signature);
+            }
         }
         for reached in &self.coverage {
             evidence.add_coverage(reached.point);

@@ -21,12 +21,13 @@ use crate::codec::DISK_KINDS;
 use crate::event::{CrashKind, DropReason, Event, EventKind, Phase, ReplyKind};
 use crate::exemption::Exemption;
 use crate::fault::{FaultKind, FaultParameter};
+use crate::signature::Signature;
 use crate::subject::MessageId;
 use crate::verdict::UnknownCause;
-use crate::violation::Violation;
+use crate::violation::{Status, Violation};
 
 any_fields!(OpId { client, number });
-any_fields!(Violation { check, kind, message, at, ops, nodes, indexes, core });
+any_fields!(Violation { signature, status, key, message, at, ops, nodes, indexes, core });
 any_fields!(MessageSummary { kind, name, reject, entries, bytes, term, index, log_term, commit });
 
 macro_rules! any {
@@ -66,6 +67,12 @@ any! { source;
         _ => FaultParameter::Nodes(source.any()),
     };
     for RaftVariation: source.choose(&RaftVariation::ALL);
+    for Signature: Signature::new("check", &format!("kind#{}", text(source)));
+    for Status: match source.below(3) {
+        0 => Status::New,
+        1 => Status::Expected,
+        _ => Status::Known(source.any()),
+    };
     for ReplyKind: source.choose(&ReplyKind::ALL);
     for Level: source.choose(&Level::ALL);
     for Role: source.choose(&Role::ALL);

@@ -113,7 +113,7 @@ fn missing_syncs_lose_acknowledged_writes() {
             let plan = plan(SCENARIO, seed);
             let report =
                 squall_simulator::run_system::<TokioNode<Store>>(&plan, &store, &mut |_| {});
-            matches!(report.verdict, Verdict::Fail(found) if found[0].check == "linearizable")
+            matches!(report.verdict, Verdict::Fail(found) if found[0].signature.check_name() == "linearizable")
         });
         assert!(is_found, "{store:?}");
     }

@@ -30,9 +30,10 @@ use squall_checker::liveness::Liveness;
 use squall_checker::resources::Resources;
 use squall_history::OpId;
 use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent};
-use squall_trace::violation::{ViolationKind, strip_signature_location};
+use squall_trace::violation::ViolationKind;
 use squall_trace::{
-    CheckCategory, CheckId, Event, EventKind, FaultKind, Phase, ReplyKind, Violation, text,
+    CheckCategory, CheckId, Event, EventKind, FaultKind, Phase, ReplyKind, SignaturePattern,
+    Violation, text,
 };
 
 pub use explanation::{Explanation, ExplanationSection};
@@ -103,7 +104,7 @@ pub fn explain_failure(
     let mut builder = Builder { trace: Trace(events), explanation: Explanation::default() };
     match target {
         ExplainTarget::Violation(signature) => {
-            let (event, violation) = find_violation(events, signature.as_deref())?;
+            let (event, violation) = find_violation(events, signature.as_ref())?;
             builder.explain_violation(event, violation);
         }
         _ => {
@@ -113,32 +114,33 @@ pub fn explain_failure(
     Ok(builder.finish())
 }
 
-/// Returns the violation with the given signature, and the event that reported it.
-///
-/// If `signature` is `None`, returns the violation that occurred first.
+/// Returns the violations of a run, each with the event that reported it.
+fn violations(events: &[Event]) -> impl Iterator<Item = (&Event, &Violation)> {
+    events.iter().filter_map(|event| Some((event, event.kind.violation()?)))
+}
+
+/// Returns the verdict's first violation that matches `pattern`, if there is one, and the event that
+/// reported it. The pattern may omit the location and the circumstances.
 fn find_violation<'a>(
     events: &'a [Event],
-    signature: Option<&str>,
+    pattern: Option<&SignaturePattern>,
 ) -> Result<(&'a Event, &'a Violation), ExplainError> {
-    let all = || events.iter().filter_map(|event| Some((event, event.kind.violation()?)));
-    let Some(signature) = signature else {
-        // The evidence for a stall is from its start, so use the time of the report instead.
-        let first = all().min_by_key(|(event, found)| match found.core.last() {
-            Some(last) if !is_stall(found) => *last,
-            _ => event.seq,
-        });
-        return first.ok_or(ExplainError::NoViolation);
+    let mut all = Vec::from_iter(violations(events));
+    all.sort_by_key(|(_, found)| found.precedence());
+    let Some(pattern) = pattern else {
+        return all.first().copied().ok_or(ExplainError::NoViolation);
     };
 
-    let is_wanted =
-        |whole: String| whole == signature || strip_signature_location(&whole) == signature;
-    all().find(|(_, found)| is_wanted(found.signature())).ok_or_else(|| {
-        let names: BTreeSet<String> = all().map(|(_, found)| found.signature()).collect();
-        ExplainError::UnknownSignature {
-            signature: signature.to_owned(),
-            found: names.into_iter().collect(),
+    let mut others = BTreeSet::new();
+    for (event, found) in all {
+        if pattern.matches(&found.signature) || pattern.matches(&found.signature.without_details())
+        {
+            return Ok((event, found));
         }
-    })
+        others.insert(found.signature.to_string());
+    }
+    let found = others.into_iter().collect();
+    Err(ExplainError::UnknownSignature { signature: pattern.to_string(), found })
 }
 
 /// Returns `true` if `violation` is a liveness failure.
@@ -648,10 +650,11 @@ fn last_step<'a>(cited: &[&'a Event], violation: &Violation) -> Option<&'a Event
 
 /// Returns a fact about the run's first violation, if it preceded `violation`.
 fn earlier_violation(trace: Trace<'_>, violation: &Violation, cited: &[&Event]) -> Option<Fact> {
-    let (_, first) = find_violation(trace.0, None).ok()?;
-    if is_stall(first) {
-        return None;
-    }
+    // Wrong data on one key is a symptom, and says nothing about the cause of another finding.
+    let causes = violations(trace.0)
+        .map(|(_, found)| found)
+        .filter(|found| !is_stall(found) && (found.key.is_none() || found.key == violation.key));
+    let first = causes.min_by_key(|found| found.core.last().unwrap_or(&u64::MAX))?;
 
     let step = trace.event(*first.core.last()?)?;
     let is_earlier = step.seq < cited.last()?.seq || is_stall(violation) && step.at < violation.at;
@@ -659,8 +662,10 @@ fn earlier_violation(trace: Trace<'_>, violation: &Violation, cited: &[&Event]) 
         return None;
     }
 
-    let claim =
-        Claim::EarlierViolation { signature: first.signature(), message: first.message.clone() };
+    let claim = Claim::EarlierViolation {
+        signature: first.signature.to_string(),
+        message: first.message.clone(),
+    };
     Some(Fact { node: None, ..Fact::new(step, claim) })
 }
 

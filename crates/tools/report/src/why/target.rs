@@ -5,14 +5,14 @@ use std::fmt;
 use squall_history::OpId;
 use squall_history::line::{parse_canonical_number, parse_op_id, parse_prefixed_number};
 use squall_system::NodeId;
-use squall_trace::{FaultId, MessageId};
+use squall_trace::{FaultId, MessageId, SignaturePattern};
 
 /// The violation, event or other item in a trace that the user wants explained.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExplainTarget {
-    /// The violation with this signature, such as `vote-persistence/forgotten`, or the first
-    /// violation if `None`.
-    Violation(Option<String>),
+    /// The violation with this signature, such as `vote-persistence/forgotten`, or the one that
+    /// names the verdict if `None`.
+    Violation(Option<SignaturePattern>),
     /// The event with this sequence number.
     Event(u64),
     /// A fault and its effects, written as `f3`.
@@ -47,8 +47,8 @@ impl ExplainTarget {
     pub fn parse(text: &str) -> Result<ExplainTarget, ParseTargetError> {
         let target = if text == "violation" {
             ExplainTarget::Violation(None)
-        } else if text.contains('/') {
-            ExplainTarget::Violation(Some(text.to_owned()))
+        } else if let Ok(pattern) = text.parse() {
+            ExplainTarget::Violation(Some(pattern))
         } else if let Some(seq) = parse_canonical_number(text) {
             ExplainTarget::Event(seq)
         } else if let Some(number) = parse_prefixed_number(text, 'f')

@@ -300,7 +300,7 @@ fn logs_are_centered_on_the_failing_index() {
     let at = input.events.last().map_or(0, |event| event.at);
     let violation = &failing().violations[0];
     input.violations = vec![squall_trace::Violation {
-        check: "log-matching".into(),
+        signature: "log-matching/diverged".parse().unwrap(),
         indexes: vec![8],
         core: Vec::new(),
         at,

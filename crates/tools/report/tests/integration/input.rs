@@ -1,7 +1,7 @@
 //! Tests of the conversion from a trace to the input of a report.
 
 use squall_report::{ReportInput, SuggestedCommands};
-use squall_trace::{EventKind, Violation};
+use squall_trace::{EventKind, Signature, Status, Violation};
 
 use crate::browser::golden;
 
@@ -11,13 +11,15 @@ fn report_leads_with_the_violation_that_the_verdict_names() {
     let verdict = trace.footer.as_ref().unwrap().signature.clone().unwrap();
     let first = trace.events.iter().position(|event| event.kind.violation().is_some()).unwrap();
     let mut stall = trace.events[first].clone();
-    let check = "liveness".into();
-    let kind = "not-converged".into();
-    let found = Box::new(Violation { check, kind, ..Violation::default() });
-    stall.kind = EventKind::Violation { found };
-    trace.events.insert(first, stall);
+    let found = Violation::new(Signature::new("liveness", "not-converged"), "");
+    trace.events.insert(first, stall.clone());
 
-    let violations = ReportInput::from_trace(trace, SuggestedCommands::default()).violations;
-    assert_eq!(violations[0].signature(), verdict);
-    assert!(violations.iter().any(|violation| violation.check == "liveness"));
+    // The scenario expects the trace's own violations.
+    for (status, expected) in [(Status::Expected, &verdict), (Status::New, &found.signature)] {
+        stall.kind =
+            EventKind::Violation { found: Box::new(Violation { status, ..found.clone() }) };
+        trace.events[first] = stall.clone();
+        let input = ReportInput::from_trace(trace.clone(), SuggestedCommands::default());
+        assert_eq!(input.violations[0].signature, *expected);
+    }
 }

@@ -3,6 +3,7 @@
 //! A node that runs in Squall's own process can take that process down in ways that no panic
 //! handler sees. Its parent then only has the exit status, and every parent interprets it here.
 
+use squall_trace::Signature;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -63,10 +64,10 @@ impl Death {
 
     /// Returns the signature of the failure, or `None` if the run isn't to blame.
     #[must_use]
-    pub fn signature(self) -> Option<&'static str> {
+    pub fn signature(self) -> Option<Signature> {
         match self {
-            Death::Hung => Some("sut/hung"),
-            Death::Aborted(_) => Some("sut/aborted"),
+            Death::Hung => Some(Signature::new("sut", "hung")),
+            Death::Aborted(_) => Some(Signature::new("sut", "aborted")),
             Death::TimedOut | Death::Killed(_) => None,
         }
     }

@@ -7,6 +7,8 @@
 //! A process that is killed from outside proves nothing about the seed. If that happens on the
 //! final attempt, the run is inconclusive.
 
+use squall_scenario::Judge;
+use squall_trace::{Signature, Violation};
 use std::io;
 
 use crate::record::RunRecord;
@@ -86,7 +88,7 @@ enum SeedResult {
     Record(Box<ChunkRecord>),
     /// The process died. Holds a failure signature (or `None` if the seed isn't to blame) and a
     /// description of the cause.
-    Died(Option<&'static str>, String),
+    Died(Option<Signature>, String),
     /// The sweep was canceled.
     Canceled,
 }
@@ -129,7 +131,7 @@ fn record_for_dead_process(
     plan: &SweepPlan,
     chunk: u64,
     seed: u64,
-    sig: Option<&str>,
+    sig: Option<Signature>,
     cause: &str,
 ) -> RunRecord {
     let work = plan.chunk_spec(chunk).expect("the chunk is in the plan");
@@ -139,8 +141,10 @@ fn record_for_dead_process(
 
     let verdict = if sig.is_some() { FindingVerdict::Fail } else { FindingVerdict::Unknown };
     let mut finding = SeedFinding::new(chunk, &planned.name, seed, verdict, cause);
-    sig.unwrap_or_default().clone_into(&mut finding.sig);
+    if let Some(signature) = sig.clone() {
+        finding.status = Judge::new(&scenario).status(&Violation::new(signature, cause));
+    }
+    finding.sig = sig;
     finding.knobs.clone_from(&knobs);
-    finding.match_without_events(&plan.known_failures());
     RunRecord { finding: Some(finding), ..RunRecord::new(seed, knobs) }
 }

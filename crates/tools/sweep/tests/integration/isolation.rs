@@ -108,7 +108,10 @@ fn seed_fails_only_after_two_crashes() {
         let record = run_isolated(deaths, &mut |_, _| {});
         let counts = (record.footer.run, record.footer.pass, record.footer.fail);
         assert_eq!(counts, (3, 3 - failed, failed), "{deaths} deaths");
-        let found = record.findings.iter().map(|finding| (finding.seed, &*finding.sig));
+        let found = record
+            .findings
+            .iter()
+            .map(|finding| (finding.seed, finding.sig.as_deref().unwrap_or_default()));
         assert!(found.eq((0..failed).map(|_| (1, "sut/aborted"))), "{:?}", record.findings);
     }
 }

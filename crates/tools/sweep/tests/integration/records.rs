@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use squall_scenario::{Scenario, SweepExpectation};
+use squall_scenario::{Judge, KnownFailure, Scenario, SweepExpectation};
 use squall_sweep::record::RunRecord;
 use squall_sweep::record_set::RecordError;
 use squall_sweep::summary::SweepVerdict;
@@ -14,7 +14,7 @@ use squall_sweep::{
     BinaryInfo, ChunkRecord, ChunkSpec, CoverageHits, FindingVerdict, PlannedScenario, RecordSet,
     SeedFinding, Seeds, Shard, SweepPlan, SweepSummary, VerifyPolicy,
 };
-use squall_trace::{BuildInfo, Histogram};
+use squall_trace::{BuildInfo, Histogram, Status, Violation};
 
 fn planned(name: &str, expect: SweepExpectation) -> PlannedScenario {
     let name = name.to_owned();
@@ -34,7 +34,7 @@ fn plan(scenarios: &[&str], seeds: Seeds, chunk: u64) -> SweepPlan {
         build: "0123456789abcdef".to_owned(),
     };
     let scenarios = scenarios.iter().map(|name| planned(name, SweepExpectation::Pass)).collect();
-    let signatures = vec!["linearizable/*".to_owned()];
+    let signatures = vec!["linearizable/*".parse().unwrap()];
     let canary =
         planned("canary", SweepExpectation::Fail { signatures, also: Vec::new(), within: 9 });
     SweepPlan::new(&program, scenarios, &[], seeds, Some(chunk), VerifyPolicy::Sample, canary)
@@ -44,7 +44,7 @@ fn plan(scenarios: &[&str], seeds: Seeds, chunk: u64) -> SweepPlan {
 /// Returns a fake run result. Like a real result, it depends only on the scenario and seed.
 fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
     let found = |verdict, sig: &str| SeedFinding {
-        sig: sig.to_owned(),
+        sig: sig.parse().ok(),
         t: Some(seed % 7 * 400_000_000),
         knobs: BTreeSet::from(["crash".to_owned()]),
         ..SeedFinding::new(chunk, scenario, seed, verdict, &format!("seed {seed} failed"))
@@ -294,7 +294,7 @@ fn failures_are_grouped_by_signature() {
     let counts = (summary.run, summary.pass, summary.fail, summary.unknown);
     assert_eq!(counts, (220, 220 - 30 - 20, 30, 20));
     let [stale, halted] = &summary.signatures[..] else { panic!("{:?}", summary.signatures) };
-    assert_eq!((stale.sig.as_str(), stale.seeds), ("linearizable/stale-read", 20));
+    assert_eq!((&*stale.sig, stale.seeds), ("linearizable/stale-read", 20));
     assert_eq!((stale.first.seed, stale.first.scenario.as_str()), (3, "a"));
     // Seed 14 is the lowest that both fails (14 % 11 == 3) and does so at time 0 (14 % 7 == 0).
     assert_eq!((stale.earliest.seed, stale.t), (14, Some(0)));
@@ -305,7 +305,7 @@ fn failures_are_grouped_by_signature() {
     assert_eq!((halted.seeds, halted.scenarios.len()), (10, 1));
     assert_eq!((summary.unknowns.len(), summary.unknowns[0].seeds), (1, 20));
     let crash = &summary.scenarios[1].knobs["crash"];
-    assert_eq!((crash.seeds, crash.failing["sut/halted"]), (110, 10));
+    assert_eq!((crash.seeds, crash.failing[&"sut/halted".parse().unwrap()]), (110, 10));
     // Each seed has `seed % 3` recoveries, which adds up to 109, with durations of up to 109 ms.
     let recovery = summary.scenarios[0].recovery.as_ref().expect("the runs had recoveries");
     assert_eq!(recovery.count, 109);
@@ -328,7 +328,7 @@ fn failures_are_grouped_by_signature() {
 /// Summarizes a sweep of one scenario that expects the signature `expected` within `within` seeds.
 fn summarize_expecting(expected: &str, within: u64) -> SweepSummary {
     let whole = plan(&["b"], Seeds::Range { first: 0, end: 22 }, 5);
-    let signatures = vec![expected.to_owned()];
+    let signatures = vec![expected.parse().unwrap()];
     let scenario = planned("b", SweepExpectation::Fail { signatures, also: Vec::new(), within });
     let program = BinaryInfo {
         command: "squall".to_owned(),
@@ -345,8 +345,17 @@ fn summarize_expecting(expected: &str, within: u64) -> SweepSummary {
         whole.canary.clone(),
     );
     let plan = plan.expect("the plan is valid");
-    let texts: Vec<String> =
-        (0..plan.chunk_count()).map(|chunk| record(&plan, chunk).to_json_lines()).collect();
+
+    let scenario = plan.scenarios[0].parse().expect("the scenario is valid");
+    let mut texts = Vec::new();
+    for chunk in 0..plan.chunk_count() {
+        let mut record = record(&plan, chunk);
+        for finding in &mut record.findings {
+            let Some(signature) = finding.sig.clone() else { continue };
+            finding.status = Judge::new(&scenario).status(&Violation::new(signature, ""));
+        }
+        texts.push(record.to_json_lines());
+    }
     summarize(&plan, &texts)
 }
 
@@ -355,7 +364,7 @@ fn expected_failures_are_counted_separately() {
     // Seeds 3 and 14 fail with a stale read, and seeds 7 and 18 with a halt.
     let one = summarize_expecting("linearizable/*", 10);
     assert_eq!((one.fail, one.expected, one.conclusion), (2, 2, SweepVerdict::Failure));
-    assert_eq!(one.failures().map(|s| s.sig.as_str()).collect::<Vec<_>>(), ["sut/halted"]);
+    assert_eq!(one.failures().map(|s| &*s.sig).collect::<Vec<_>>(), ["sut/halted"]);
     let halts = summarize_expecting("sut/halted", 10);
     assert_eq!((halts.fail, halts.expected), (2, 2));
     assert_eq!(halts.scenarios[0].missed, None);
@@ -548,7 +557,7 @@ fn failures_are_ordered_by_severity_and_anomalies_count_as_one() {
     let mut record = plan.empty_record(0, 0);
     for (seed, signature) in (0..).zip(signatures) {
         let finding = SeedFinding::new(0, "a", seed, FindingVerdict::Fail, "failed");
-        let finding = Some(SeedFinding { sig: signature.to_owned(), ..finding });
+        let finding = Some(SeedFinding { sig: signature.parse().ok(), ..finding });
         record.push_run(RunRecord { finding, ..RunRecord::new(seed, BTreeSet::new()) });
     }
 
@@ -556,34 +565,36 @@ fn failures_are_ordered_by_severity_and_anomalies_count_as_one() {
     let groups: Vec<_> = summary.failures().map(|group| (&*group.sig, group.seeds)).collect();
     let expected = [
         ("linearizable/stale-read", 2),
+        ("durability/acked-write-lost#damage", 1),
         ("sut/halt#disk-error", 1),
         ("liveness/no-leader", 2),
-        ("durability/acked-write-lost#damage", 1),
         ("sut/halt#torn+first-start", 2),
     ];
     assert_eq!(groups, expected);
 
     let text = render_summary(&summary, "FAIL", true);
     assert!(text.contains("stale-read and 1 similar anomaly in 2 runs"), "{text}");
-    assert!(text.contains(r#"["linearizable/*damage", "durability/*damage"]"#), "{text}");
+    assert!(text.contains(r#"["durability/acked-write-lost#damage"]"#), "{text}");
 }
 
 #[test]
 fn suggested_entry_leaves_out_another_bug_and_the_names_that_are_taken() {
     let list = "[[failure]]\nname = 'stale-read'\nreason = 'Old.'\nsignatures = ['sut/hung']";
-    let plan = plan(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
-    let plan = plan.with_known_failures(list.to_owned()).expect("the list is valid");
+    let mut plan = plan(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
+    let mut scenario = plan.scenarios[0].parse().unwrap();
+    scenario.add_known_failures(KnownFailure::parse_list("list", list.as_bytes()).unwrap());
+    plan.scenarios[0] = PlannedScenario::new("a", &scenario);
 
     let runs = [("linearizable/stale-read", &["sut/halt", "lease/deposed"][..]), ("sut/halt", &[])];
     let mut record = plan.empty_record(0, 0);
     for (seed, (signature, also)) in (0..).zip(runs) {
-        let also = also.iter().map(ToString::to_string).collect();
+        let also = also.iter().map(|other| (other.parse().unwrap(), Status::New)).collect();
         let finding = SeedFinding::new(0, "a", seed, FindingVerdict::Fail, "failed");
-        let finding = Some(SeedFinding { sig: signature.to_owned(), also, ..finding });
+        let finding = Some(SeedFinding { sig: signature.parse().ok(), also, ..finding });
         record.push_run(RunRecord { finding, ..RunRecord::new(seed, BTreeSet::new()) });
     }
 
     let text = render_summary(&summarize(&plan, &[record.to_json_lines()]), "FAIL", true);
-    assert!(text.contains(r#"["linearizable/*", "durability/*", "lease/deposed"]"#), "{text}");
+    assert!(text.contains(r#"["lease/deposed", "linearizable/stale-read"]"#), "{text}");
     assert!(text.contains(r#"name = "stale-read-0""#), "{text}");
 }

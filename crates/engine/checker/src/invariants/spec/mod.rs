@@ -25,7 +25,8 @@ use squall_system::{
 };
 use squall_trace::violation::ViolationKind as _;
 use squall_trace::{
-    Event, EventKind, FaultDetail, FaultId, FaultKind, MessageId, SystemContract, Violation,
+    Event, EventKind, FaultDetail, FaultId, FaultKind, MessageId, Signature, SignaturePattern,
+    SystemContract, Violation,
 };
 
 use self::knowledge::{Knowledge, Message, Moment, TurnsWithoutDiskIo};
@@ -278,11 +279,12 @@ impl SystemProfile {
             profile.disable(&[Kind::CampaignOverdue]);
         }
 
-        for (position, (rule, _)) in Kind::CHECK.kinds.iter().enumerate() {
-            let is_rule = |signature: &String| {
-                signature.strip_prefix("spec/").is_some_and(|name| name == *rule || name == "*")
-            };
-            profile.disabled |= u64::from(contract.disabled_rules.iter().any(is_rule)) << position;
+        for pattern in contract.disabled_rules.iter().flat_map(|rule| rule.parse()) {
+            for (position, (rule, _)) in Kind::CHECK.kinds.iter().enumerate() {
+                if SignaturePattern::matches(&pattern, &Signature::new(Kind::CHECK.name(), rule)) {
+                    profile.disabled |= 1 << position;
+                }
+            }
         }
         profile
     }

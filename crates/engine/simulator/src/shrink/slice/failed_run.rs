@@ -74,7 +74,7 @@ impl FailedRun {
         timeout: Nanos,
     ) -> Option<FailedRun> {
         let formed_at = events.iter().find(|event| event.kind == EventKind::Formed {})?.at;
-        if Circumstance::of_signature(&violation.signature()).contains(&Circumstance::FirstStart) {
+        if violation.signature.circumstances().contains(&Circumstance::FirstStart) {
             return None;
         }
 

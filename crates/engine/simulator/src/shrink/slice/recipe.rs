@@ -132,7 +132,7 @@ impl Recipe {
         let slack = if run.cites_operations() { run.timeout / 2 } else { 3 * run.timeout };
         scenario.limits.duration = last.unwrap_or(run.formed_at) + slack;
         // A probe only looks for stalls, and finds them sooner than an outage does.
-        scenario.limits.probe = if is_stall(&run.violation.signature()) { MILLION } else { 0 };
+        scenario.limits.probe = if is_stall(&run.violation.signature) { MILLION } else { 0 };
         // With another seed, the cluster may form after the time of the first fault.
         scenario.budget.first_start = false;
 

@@ -6,7 +6,9 @@ use squall_system::{
     DiskError, DiskFault, EffectKind, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, Op,
     Output, RaftEvent, ReadPath, Role,
 };
-use squall_trace::{CrashKind, DropReason, Event, EventKind, MessageId, ReplyKind, Violation};
+use squall_trace::{
+    CrashKind, DropReason, Event, EventKind, MessageId, ReplyKind, Signature, Violation,
+};
 
 /// Builds a trace in which events are one millisecond apart.
 #[derive(Debug, Default)]
@@ -227,18 +229,12 @@ impl TraceBuilder {
 
     /// Appends a violation that cites the events `core`.
     pub(crate) fn violation(&mut self, check: &str, kind: &str, core: &[u64], ops: &[OpId]) {
-        let check = check.to_owned().into();
-        let kind = kind.to_owned();
-        let message = "a check failed".into();
         let at = self.events.len() as u64 * 1_000_000;
         let found = Violation {
-            check,
-            kind,
-            message,
             at,
             core: core.into(),
             ops: ops.into(),
-            ..Violation::default()
+            ..Violation::new(Signature::new(check, kind), "a check failed")
         };
         self.add(EventKind::Violation { found: Box::new(found) });
     }
@@ -249,11 +245,8 @@ impl TraceBuilder {
         let last = self.events.last().expect("the trace is not empty");
         let at = last.at;
         let core = vec![last.seq];
-        let check = "custom".into();
-        let kind = "broken".into();
-        let message = "a check failed".into();
-        let found =
-            Violation { check, kind, message, at, core, ops: ops.into(), ..Violation::default() };
+        let found = Violation::new(Signature::new("custom", "broken"), "a check failed");
+        let found = Violation { at, core, ops: ops.into(), ..found };
         self.add(EventKind::Violation { found: Box::new(found) });
         self.verified()
     }

@@ -89,7 +89,7 @@ fn targets(events: &[Event]) -> Vec<ExplainTarget> {
         targets.extend(about.message.map(ExplainTarget::Message));
         targets.extend(about.op.map(ExplainTarget::Operation));
         if let EventKind::Violation { found } = &event.kind {
-            targets.push(ExplainTarget::Violation(Some(found.signature())));
+            targets.push(ExplainTarget::Violation(Some(found.signature.clone().into())));
         }
     }
     targets.sort_by_cached_key(ToString::to_string);

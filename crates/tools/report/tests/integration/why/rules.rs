@@ -286,11 +286,9 @@ fn explain_as(mut trace: TraceBuilder, (check, kind): (&str, &str), core: &[u64]
 }
 
 #[test]
-fn default_violation_is_the_one_that_was_established_first() {
+fn default_violation_is_not_a_stall_that_was_recorded_first() {
     let mut trace = TraceBuilder::cluster(1);
-    let [written, panicked, lost] = [1, 2, 3].map(|index| trace.append(1, index));
-    // The evidence for a lost write starts at its acknowledgment, but ends after the panic.
-    trace.violation("durability", "unreadable", &[written, lost], &[]);
+    let [written, panicked] = [1, 2].map(|index| trace.append(1, index));
     trace.violation("liveness", "not-converged", &[written], &[]);
     let explanation = explain_as(trace, ("sut", "panic"), &[panicked]);
     assert!(explanation.about.starts_with("sut/panic"), "{}", explanation.about);

@@ -4,7 +4,8 @@ use squall_history::{OpId, Outcome};
 use squall_report::why::Explanation;
 use squall_system::{DiskFault, EffectKind, HaltReason, Op, Output, RaftEvent, ReadPath, Role};
 use squall_trace::{
-    CrashKind, EventKind, FaultDetail, FaultKind, Phase, ReplyKind, SystemContract, Violation,
+    CrashKind, EventKind, FaultDetail, FaultKind, Phase, ReplyKind, Signature, SystemContract,
+    Violation,
 };
 
 use crate::why::builder::TraceBuilder;
@@ -269,11 +270,9 @@ fn divergence_shows_the_faults_of_the_majority_too() {
     trace.crash(2, CrashKind::Kill);
     let compared = trace.add(EventKind::Phase { name: Phase::Probe });
     let violation = Violation {
-        check: "convergence".into(),
-        kind: "diverged".to_owned(),
         nodes: vec![2],
         core: vec![compared],
-        ..Violation::default()
+        ..Violation::new(Signature::new("convergence", "diverged"), "")
     };
     trace.add(EventKind::Violation { found: Box::new(violation) });
     let summary = trace.verified().summary(78);

@@ -65,7 +65,7 @@ pub fn verify_violations(events: &[Event]) -> Result<Vec<Explanation>, VerifyErr
         let explanation = explain_failure(events, &ExplainTarget::Event(event.seq))?;
         let end = events[..event.seq as usize].partition_point(|event| event.at <= violation.at);
         if let Some(fact) = explanation.facts().find(|fact| !fact_holds(events, end as u64, fact)) {
-            let signature = violation.signature();
+            let signature = violation.signature.to_string();
             return Err(VerifyError::FalseFact { signature, fact: Box::new(fact.clone()) });
         }
         explanations.push(explanation);
@@ -283,7 +283,7 @@ impl<'a> Check<'a> {
             Claim::Happened {} => true,
             Claim::EarlierViolation { signature, message } => {
                 self.events.iter().filter_map(|event| event.kind.violation()).any(|found| {
-                    (&found.signature(), &found.message) == (signature, message)
+                    (&found.signature.to_string(), &found.message) == (signature, message)
                         && found.core.last() == Some(&self.step.seq)
                 })
             }

@@ -132,7 +132,7 @@ fn check(run: &PlannedRun) -> Result<RunReport, String> {
         && let Some(violation) = violations.iter().find(|found| is_adapter_bug(found))
     {
         let message = format::wrap_text(&violation.message, 2, 2);
-        let mut text = format!("{}\n\n  {message}\n", violation.signature());
+        let mut text = format!("{}\n\n  {message}\n", violation.signature);
         let exchanges = exchanges.lock().unwrap_or_else(PoisonError::into_inner);
         // A node keeps running after misordered events, so its last exchange is not relevant.
         let stopped = violation.nodes.first().filter(|_| violation.is_from(CheckId::Sut));

@@ -21,7 +21,7 @@ use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 use serde_json::json;
 use squall_scenario::{Case, ExpectedCaseVerdict};
 use squall_simulator::{RunReport, shrink};
-use squall_trace::{CheckId, Verdict};
+use squall_trace::{CheckId, SignaturePattern, Verdict};
 use toml::de::DeTable;
 
 use crate::cli::args::OutputArgs;
@@ -29,6 +29,7 @@ use crate::cli::context::Context;
 use crate::cli::execution::case;
 use crate::cli::exit;
 use crate::cli::input::find;
+use crate::cli::input::known_failures::KnownFailureArgs;
 use crate::cli::input::registry::server::anchor_description;
 use crate::cli::input::traces::{self, RecordedRun};
 use crate::cli::printing::output::{self, CommandError, Format, Style};
@@ -60,9 +61,18 @@ pub(crate) enum CorpusCommand {
     /// Save a run as a case, or change the expected verdict of a case
     Add(CorpusAddArgs),
     /// Run all cases and replay all reference (golden) traces
-    Verify(OutputArgs),
+    Verify(CorpusVerifyArgs),
     /// Re-record the cases and reference traces whose events have changed but whose verdict has not
-    Update(OutputArgs),
+    Update(CorpusVerifyArgs),
+}
+
+/// Arguments of `squall corpus verify` and `squall corpus update`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct CorpusVerifyArgs {
+    #[command(flatten)]
+    known_failures: KnownFailureArgs,
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 /// The subdirectory for cases that must pass.
@@ -274,9 +284,9 @@ fn case_from_trace(
     path: &Path,
     context: &Context,
 ) -> Result<(Case, Sut), CommandError> {
-    let RecordedRun { run, footer, .. } = traces::read(path, context)?;
+    let RecordedRun { run, footer, .. } = traces::read(path, context)?.focus_on_first_violation();
     let plan = &run.plan;
-    let expect = expectation(args, footer.signature.clone())?;
+    let expect = expectation(args, footer.signature.map(SignaturePattern::from))?;
 
     let reason = case::title(&footer.reason);
     let title = match &args.title {
@@ -290,6 +300,7 @@ fn case_from_trace(
     let mut case =
         Case::from_run(title, expect, &plan.scenario, (plan.seed, &plan.faults), recorded);
     case.origin = Some(case::origin(&run));
+    case::drop_unused_known_failures(&mut case, &report);
     case::list_other_violations(&mut case, &report);
     Ok((case, run.sut))
 }
@@ -298,11 +309,13 @@ fn case_from_trace(
 /// then goes unnoticed.
 fn relax_deadline(case: &mut Case, run: &mut PlannedRun) {
     let signature = case.expect.signature();
-    if signature.and_then(CheckId::of_signature) != Some(CheckId::Liveness) {
+    if case.expect.check() != Some(CheckId::Liveness) {
         return;
     }
 
-    let stalls = |run: &PlannedRun| run.report().verdict.signature().as_deref() == signature;
+    let stalls = |run: &PlannedRun| {
+        run.report().verdict.signature().map(SignaturePattern::from).as_ref() == signature
+    };
     let mut patient = run.clone();
     if shrink::reset_short_deadline(&mut patient.plan.scenario)
         && (stalls(&patient) || !stalls(run))
@@ -322,7 +335,7 @@ fn case_from_case(
     relax_deadline(&mut case, &mut run);
 
     if args.expect.is_some() {
-        case.expect = expectation(args, case.expect.signature().map(str::to_owned))?;
+        case.expect = expectation(args, case.expect.signature().cloned())?;
     }
     if matches!(case.expect, ExpectedCaseVerdict::Fail { .. }) {
         // The signature is all that a failing case has to reach.
@@ -341,7 +354,7 @@ fn case_from_case(
 
 fn expectation(
     args: &CorpusAddArgs,
-    signature: Option<String>,
+    signature: Option<SignaturePattern>,
 ) -> Result<ExpectedCaseVerdict, CommandError> {
     match (args.expect, signature) {
         (Some(ExpectedVerdict::Pass), was) | (None, was @ None) => {
@@ -382,10 +395,9 @@ fn case_path(case: &Case, report: &RunReport) -> PathBuf {
         ExpectedCaseVerdict::Fail { .. } => KNOWN_BUGS,
     };
 
-    let kind = case.expect.signature().and_then(|signature| signature.split_once('/'));
-    let kind = match kind {
-        Some((check, "*")) => check,
-        Some((_, kind)) => kind.split('#').next().unwrap_or_default(),
+    let kind = match case.expect.signature().map(SignaturePattern::kind) {
+        Some("*") => case.expect.check().map_or("fail", CheckId::name),
+        Some(kind) => kind,
         None => "pass",
     };
 
@@ -437,7 +449,7 @@ struct VerifiedFile {
 /// Runs every case and replays every recorded trace in the corpus, and returns the exit code of the
 /// most severe outcome.
 fn verify(
-    args: &OutputArgs,
+    args: &CorpusVerifyArgs,
     on_drift: OnDrift,
     directory: &Path,
     context: &Context,
@@ -453,14 +465,14 @@ fn verify(
     for (done, path) in entries.iter().enumerate() {
         progress::VERIFIED.set(done as u64, entries.len() as u64);
         let verified = match is_case(path) {
-            true => verify_case(path, on_drift, directory, context)?,
+            true => verify_case(path, &args.known_failures, on_drift, directory, context)?,
             false => verify_trace(path, on_drift, context)?,
         };
         outcomes.push(verified.outcome);
 
         let is_routine = verified.outcome == CaseOutcome::AsExpected && !verified.is_updated;
-        let text = match args.result.format {
-            Format::Human if args.quiet && is_routine => continue,
+        let text = match args.output.result.format {
+            Format::Human if args.output.quiet && is_routine => continue,
             Format::Human => render_text(&verified, context.color.on_stdout()),
             Format::Json => json_line(&verified),
         };
@@ -469,7 +481,7 @@ fn verify(
 
     let code = worst_exit_code(&outcomes);
     let passed = outcomes.iter().filter(|outcome| **outcome == CaseOutcome::AsExpected).count();
-    let text = match args.result.format {
+    let text = match args.output.result.format {
         Format::Human => format!(
             "{}  {passed} of {} verified in {}\n",
             output::label("corpus", Style::Plain, context.color.on_stdout()),
@@ -487,11 +499,12 @@ fn verify(
 
 fn verify_case(
     path: &Path,
+    known_failures: &KnownFailureArgs,
     on_drift: OnDrift,
     directory: &Path,
     context: &Context,
 ) -> Result<VerifiedFile, CommandError> {
-    let (mut case, run) = find::load_case(path, context)?;
+    let (mut case, run) = known_failures.load_case(path, context)?;
     let (outcome, report) = case::run(&case, &run, context)?;
     let mut result = case::verify(&case, &run, CaseResult::new(outcome, report), context);
 
@@ -580,7 +593,9 @@ fn update_case(
     if let Some(seed) = result.moved_seed() {
         case.seed = seed;
         case.failure_rate = None;
+        let known_failures = run.plan.scenario.known_failures;
         run = PlannedRun::new(&run.sut, &case.scenario, seed, &[]);
+        run.plan.scenario.add_known_failures(known_failures);
 
         let (outcome, report) = case::run(case, &run, context)?;
         *result = CaseResult::new(outcome, report);

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use squall_scenario::{Crash, CrashMode, CrashPoint, Fault, FaultTarget, Plan};
 use squall_simulator::crash_test::{CrashTestOptions, CrashTestPlanError, CrashTestReport};
 use squall_sweep::Shard;
-use squall_trace::Event;
+use squall_trace::{Event, Signature};
 
 use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, parse_duration};
 use crate::cli::context::Context;
@@ -64,7 +64,7 @@ pub(crate) struct CrashTestArgs {
 
 /// A failure signature, with the saved trace of the first run that produced it.
 struct SavedFailure {
-    signature: String,
+    signature: Signature,
     count: u64,
     crash: String,
     trace: PathBuf,
@@ -180,7 +180,7 @@ fn banner(plan: &Plan) -> String {
 
 /// Reruns a failing plan to save its trace.
 fn save_failure(
-    signature: &str,
+    signature: &Signature,
     count: u64,
     sut: &Sut,
     plan: &Plan,

@@ -5,7 +5,7 @@
 use serde_json::Value;
 use squall_scenario::RecoveryBounds;
 use squall_system::RaftVariation;
-use squall_trace::{CheckId, CoveragePoint, EventKind, Exemption};
+use squall_trace::{CheckId, CoveragePoint, EventKind, Exemption, Signature};
 
 use crate::cli::context::Context;
 use crate::cli::exit;
@@ -183,9 +183,9 @@ fn check(word: &str) -> Option<String> {
 }
 
 fn signature(word: &str) -> Option<String> {
-    let plain = squall_checker::strip_signature_location(word);
-    let (signature, about) = signatures::all().into_iter().find(|(known, _)| known == plain)?;
-    let check = signature.split('/').next().unwrap_or(&signature);
+    let plain = word.parse::<Signature>().ok()?.without_details();
+    let (signature, about) = signatures::all().into_iter().find(|(known, _)| *known == plain)?;
+    let check = signature.check_name();
     let (_, check_about) = squall_simulator::all_checks().find(|(known, _)| *known == check)?;
 
     let required = squall_checker::exercised::required_raft_events(&signature);
@@ -207,10 +207,10 @@ fn signature(word: &str) -> Option<String> {
 
 /// Returns a line listing the variations of Raft that turn off the rule `signature`, or an empty
 /// string if there are none.
-fn variations_line(signature: &str) -> String {
+fn variations_line(signature: &Signature) -> String {
     let turns_off = |variation: &RaftVariation| {
         squall_checker::rules_turned_off_by(*variation)
-            .any(|rule| signature.strip_prefix("spec/") == Some(rule))
+            .any(|rule| *signature == Signature::new("spec", rule))
     };
     let variations = RaftVariation::ALL.into_iter().filter(turns_off);
     let names: Vec<&str> = variations.map(RaftVariation::name).collect();
@@ -349,7 +349,8 @@ mod tests {
         let context = Context::for_test();
         let mut words: Vec<String> = Vec::new();
         words.extend(squall_simulator::all_checks().map(|(check, _)| check.to_owned()));
-        words.extend(squall_simulator::all_signatures().map(|(signature, _)| signature));
+        words
+            .extend(squall_simulator::all_signatures().map(|(signature, _)| signature.to_string()));
         words.extend(squall_sweep::WORKER_FAILURE_SIGNATURES.iter().map(|one| one.0.to_owned()));
         words.extend(
             keys::all_key_docs(context.systems.declared_options()).into_iter().map(|key| key.path),

@@ -32,7 +32,7 @@ pub(crate) struct InspectArgs {
     pub(crate) at: Option<String>,
     /// Explain WHAT, with the events that led to it. WHAT is a violation's signature, an event
     /// number, a fault (f3), a node (n2), a message (n1>n3#42), a log entry (n3@17) or an operation
-    /// (c2.5). Defaults to the first violation.
+    /// (c2.5). Defaults to the first new violation.
     #[arg(
         long,
         value_name = "WHAT",

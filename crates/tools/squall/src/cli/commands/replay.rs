@@ -28,6 +28,7 @@ use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::rerun;
 use crate::cli::exit;
 use crate::cli::input::find;
+use crate::cli::input::known_failures::KnownFailureArgs;
 use crate::cli::input::traces::{self, RecordedRun, ReplayResult};
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style, detail};
 use crate::cli::printing::{format, invocation};
@@ -50,6 +51,8 @@ pub(crate) struct ReplayArgs {
     /// the end.
     #[arg(long, value_name = "DIR")]
     keep_data: Option<PathBuf>,
+    #[command(flatten)]
+    known_failures: KnownFailureArgs,
     #[command(flatten)]
     log: LogArgs,
     #[command(flatten)]
@@ -100,6 +103,11 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     let path = saved_runs::resolve(&args.target)?;
     if find::is_case(&path)? {
         return replay_case(args, &path, context);
+    }
+    if args.known_failures.path().is_some() {
+        let message =
+            "--known-failures needs a case; a trace keeps the list that it was recorded with";
+        return Err(CommandError::bad_input(message));
     }
 
     let mut recorded = traces::read(&path, context)?;
@@ -241,7 +249,7 @@ fn describe_build_change(recorded: &RecordedRun) -> String {
 
 /// Runs a case and prints the result. A failure produces exit code 100 even if the case expects it.
 fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, CommandError> {
-    let (case, mut run) = find::load_case(path, context)?;
+    let (case, mut run) = args.known_failures.load_case(path, context)?;
     args.announce(&run, &case.title, context.color);
 
     // The other seeds must not overwrite the data of the saved one.

@@ -21,6 +21,7 @@ use crate::cli::context::Context;
 use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::{record, rerun, shrinking};
 use crate::cli::exit;
+use crate::cli::input::known_failures::KnownFailureArgs;
 use crate::cli::input::{find, traces, trust};
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
 use crate::cli::printing::{dry_run, format, invocation};
@@ -43,6 +44,8 @@ pub(crate) struct RunArgs {
     seed: SeedArgs,
     #[command(flatten)]
     overrides: OverrideArgs,
+    #[command(flatten)]
+    known_failures: KnownFailureArgs,
     /// Write the trace to PATH (compressed if it ends in .zst), to stdout for `-`, or nowhere for
     /// `none`. By default, only the trace of a failure is saved, in .squall/runs.
     #[arg(long, value_name = "PATH")]
@@ -109,7 +112,8 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     }
 
     let overrides = args.overrides();
-    let loaded = find::load_scenario(&args.scenario, &overrides, context)?;
+    let mut loaded = find::load_scenario(&args.scenario, &overrides, context)?;
+    loaded.scenario.add_known_failures(args.known_failures.read(context)?);
     let seed = loaded.choose_seed(args.seed.seed);
     let mut run = loaded.plan(seed.value, &overrides);
     if args.dry_run {
@@ -129,7 +133,8 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     }
 
     // A case's expectations only apply to its own run, without overrides or another seed.
-    let case = loaded.case.filter(|case| overrides.is_empty() && case.seed == seed.value);
+    let is_unchanged = overrides.is_empty() && args.known_failures.path().is_none();
+    let case = loaded.case.filter(|case| is_unchanged && case.seed == seed.value);
     let result = run_and_verify(args, &run, case.as_ref(), loaded.is_custom, &cost, context)?;
     output::print_result(&match args.output.result.format {
         Format::Human => result.to_text(context.color.on_stdout()),
@@ -164,7 +169,8 @@ fn run_and_verify<'a>(
     let wall = started.elapsed();
     logs::print_backtrace(&report);
 
-    let reproduce = invocation::reproduce_command(&args.scenario, run.plan.seed, &run.overrides);
+    let reproduce = invocation::reproduce_command(&args.scenario, run.plan.seed, &run.overrides)
+        + &squall_sweep::text::format_known_failures_flag(args.known_failures.path());
     let saved = gather_evidence(args.trace_output(), run, &report, explanation, &reproduce);
     let verified = match report.verdict {
         Verdict::Fail(_) if !saved.is_same => divergence(run, context)?,
@@ -262,7 +268,7 @@ fn unreproduced_signature(case: &Case, report: &RunReport) -> Option<String> {
     let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
     let is_gone = verification::outcome(case, report) == CaseOutcome::NotReproduced
         && !traces::has_panic_moved(case.expect.signature(), events, report);
-    if is_gone { case.expect.signature().map(str::to_owned) } else { None }
+    if is_gone { case.expect.signature().map(ToString::to_string) } else { None }
 }
 
 /// Returns a message if a passing run missed, or couldn't evaluate, an expectation that applies to a
@@ -278,8 +284,8 @@ fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Op
         return Some(format!("the case no longer reaches {}", unreached.join(", ")));
     }
 
-    let judgement = plan.scenario.expectations().judge(&report.evidence());
-    if judgement.unmet.contains(&Requirement::TimedRecovery) {
+    let unmet = plan.scenario.unmet_requirements(&report.evidence());
+    if unmet.contains(&Requirement::TimedRecovery) {
         let message = "`expect.recovery.max` was not checked, because a recovery was not timed";
         return Some(message.to_owned());
     }

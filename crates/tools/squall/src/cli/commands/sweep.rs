@@ -21,7 +21,7 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use squall_sweep::stop_condition::{StopCondition, StopReason};
-use squall_sweep::{ChunkRecord, ChunkSpec, ExpectedFailures, RecordSet, Shard, SweepPlan};
+use squall_sweep::{ChunkRecord, ChunkSpec, RecordSet, Shard, SweepPlan};
 
 pub(crate) use args::{MergeArgs, PlanArgs, SweepArgs, SweepStatusArgs};
 pub(crate) use merge::{merge, status};
@@ -299,8 +299,7 @@ fn run(
 ) -> Result<(), CommandError> {
     let plan = set.plan();
     let (total, found) = stop.run_counts(plan, set);
-    let mut progress =
-        SweepProgress::begin(args.progress, color, ExpectedFailures::of(plan), (total, found));
+    let mut progress = SweepProgress::begin(args.progress, color, (total, found));
     if found > 0 {
         progress.println(&format!(" resumed  {found} of {total} runs were already complete"));
     }

@@ -2,12 +2,13 @@
 //!
 //! A case is a self-contained scenario plus a seed and an expected verdict.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use squall_scenario::{Case, CaseOrigin, CaseRecording, ExpectedCaseVerdict, signature_matches};
+use squall_scenario::{Case, CaseOrigin, CaseRecording, ExpectedCaseVerdict};
 use squall_simulator::RunReport;
-use squall_trace::Violation;
+use squall_trace::CheckId;
 
 use crate::cli::context::Context;
 use crate::cli::execution::rerun;
@@ -17,7 +18,7 @@ use crate::cli::printing::output::CommandError;
 use crate::cli::printing::{format, invocation};
 use crate::lookup::ScenarioFile;
 use crate::planned_run::PlannedRun;
-use crate::verification::{self, CaseOutcome, CaseResult, judge, outcome};
+use crate::verification::{self, CaseOutcome, CaseResult, outcome};
 use crate::{Sut, recording};
 
 impl CaseOutcome {
@@ -142,7 +143,7 @@ pub(crate) fn add_guard(case: &mut Case, report: &RunReport) {
     }
 
     case.scenario.required_coverage = report.coverage.iter().map(|hit| hit.point).collect();
-    let check = case.expect.signature().and_then(|signature| signature.split('/').next());
+    let check = case.expect.check().map(CheckId::name);
     case.required_checks
         .extend(check.filter(|check| report.exercised.contains(&(check, true))).map(str::to_owned));
 }
@@ -161,17 +162,34 @@ pub(crate) fn list_other_violations(case: &mut Case, report: &RunReport) {
         return;
     }
 
-    // Other anomalies are listed too, because a sweep of the case compares exact signatures.
-    for found in report.verdict.violations().iter().map(Violation::signature) {
-        if !also.iter().chain([&*signature]).any(|listed| signature_matches(listed, &found)) {
-            also.push(found);
+    for found in report.verdict.violations() {
+        let is_listed = also
+            .iter()
+            .chain([&*signature])
+            .any(|pattern| pattern.same_failure().matches(&found.signature));
+        if !is_listed && found.status.known_as().is_none() {
+            also.push(found.signature.clone().into());
         }
     }
 }
 
+/// Removes the known failures that the run of a new case doesn't have.
+pub(crate) fn drop_unused_known_failures(case: &mut Case, report: &RunReport) {
+    let violations = report.verdict.violations().iter();
+    let used: BTreeSet<&str> = violations.filter_map(|found| found.status.known_as()).collect();
+    case.scenario.known_failures.retain(|entry| used.contains(&*entry.name));
+}
+
 /// Describes the violations that make a case fail although it doesn't list them.
 pub(crate) fn describe_unlisted(case: &Case, report: &RunReport) -> String {
-    let unlisted = judge(case, report).unexpected.join(", ");
+    let mut unlisted: Vec<&str> = Vec::new();
+    for violation in report.verdict.new_violations() {
+        if !unlisted.contains(&&*violation.signature) {
+            unlisted.push(&violation.signature);
+        }
+    }
+
+    let unlisted = unlisted.join(", ");
     match case.expect {
         ExpectedCaseVerdict::Pass { .. } => format!("expected pass, got {unlisted}"),
         ExpectedCaseVerdict::Fail { .. } => {
@@ -208,7 +226,7 @@ pub(crate) fn format_expectation(expect: &ExpectedCaseVerdict) -> String {
 
 /// Returns the signature of a failed run, and `pass` or `unknown` otherwise.
 pub(crate) fn verdict_label(report: &RunReport) -> String {
-    report.verdict.signature().unwrap_or_else(|| report.verdict.name().to_owned())
+    report.verdict.signature().as_deref().unwrap_or(report.verdict.name()).to_owned()
 }
 
 /// Returns a further line of output if the trace hash differs from the one stored in the case, and
@@ -229,41 +247,31 @@ pub(crate) fn hash_change_note(case: &Case, sut: &Sut, report: &RunReport) -> St
 
 #[cfg(test)]
 mod tests {
-    use squall_scenario::Scenario;
-    use squall_trace::{UnknownCause, Verdict};
+    use squall_scenario::{Judge, parse_case};
+    use squall_trace::{Signature, UnknownCause, Verdict, Violation};
 
     use super::*;
 
     fn failure(signatures: &[&str]) -> Verdict {
-        let violation = |signature: &&str| {
-            let (check, kind) = signature.split_once('/').unwrap();
-            Violation { check: check.to_owned().into(), kind: kind.into(), ..Violation::default() }
-        };
-        Verdict::Fail(signatures.iter().map(violation).collect())
+        let signatures = signatures.iter().map(|text| text.parse::<Signature>().unwrap());
+        Verdict::Fail(signatures.map(|signature| Violation::new(signature, "")).collect())
     }
 
     #[test]
     fn verdict_is_compared_with_expectation() {
         let simulation = crate::Simulation::new(crate::demo::sut(), "steady");
         let run = simulation.set("limits.duration", "200ms").run(0).unwrap();
-        let compare = |expect: &ExpectedCaseVerdict, verdict| {
-            let case = Case {
-                title: String::new(),
-                expect: expect.clone(),
-                required_checks: Vec::new(),
-                scenario: Scenario::default(),
-                seed: 0,
-                origin: None,
-                failure_rate: None,
-                recorded: None,
-            };
+        let compare = |expect: &String, mut verdict| {
+            let text =
+                format!("squall-case = '1.2'\ntitle = 'x'\nseed = 0\nexpect = {{ {expect} }}");
+            let case = parse_case("x.case.toml", &text, &[]).unwrap();
+            if let Verdict::Fail(violations) = verdict {
+                verdict = Verdict::Fail(Judge::new(&case.scenario).judge(violations));
+            }
             outcome(&case, &RunReport { verdict, ..run.report.clone() })
         };
-        let fail = |signature: &str| ExpectedCaseVerdict::Fail {
-            signature: signature.to_owned(),
-            also: vec!["sut/halted".to_owned()],
-        };
-        let pass = ExpectedCaseVerdict::Pass { former_signature: None };
+        let fail = |sig| format!("verdict = 'fail', sig = '{sig}', also = ['sut/halted']");
+        let pass = "verdict = 'pass'".to_owned();
         let stale_read = "linearizable/stale-read";
         let stale = fail(stale_read);
         let stall = fail("liveness/no-leader");

@@ -6,16 +6,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::{Command, abort};
 use std::time::Instant;
 
-use squall_scenario::{KnownFailures, Scenario};
+use squall_scenario::Scenario;
 use squall_simulator::RunReport;
 use squall_sweep::caveats::WORKAROUNDS;
 use squall_sweep::record::RunRecord;
 use squall_sweep::workers::protocol::{Job, RunName, SeedsRequest};
 use squall_sweep::{
-    ChunkRecord, ChunkSpec, CoverageHits, Divergence, ExpectedFailures, FindingVerdict,
-    PlannedScenario, SeedFinding, SweepPlan,
+    ChunkRecord, ChunkSpec, CoverageHits, Divergence, FindingVerdict, PlannedScenario, SeedFinding,
+    SweepPlan,
 };
-use squall_trace::Event;
+use squall_trace::{Signature, Status};
 
 use crate::cli::context::Context;
 use crate::cli::execution::record::TraceDifference;
@@ -24,7 +24,6 @@ use crate::cli::input::find::{self, LoadedScenario};
 use crate::cli::printing::format;
 use crate::cli::printing::output::CommandError;
 use crate::planned_run::PlannedRun;
-use crate::recording;
 
 /// Checks that the configuration of the system under test for a scenario hasn't changed since the
 /// sweep plan was created.
@@ -66,8 +65,6 @@ pub(crate) struct ChunkRunner<'a> {
     plan: SweepPlan,
     scenarios: Vec<LoadedScenario>,
     canary: LoadedScenario,
-    known_failures: KnownFailures,
-    expected: ExpectedFailures,
     fault: WorkerFault,
 }
 
@@ -84,8 +81,6 @@ impl<'a> ChunkRunner<'a> {
             context,
             scenarios: plan.scenarios.iter().map(load).collect::<Result<_, _>>()?,
             canary: find::planned_scenario(&plan.canary, context)?,
-            known_failures: plan.known_failures(),
-            expected: ExpectedFailures::of(&plan),
             fault: WorkerFault::parse(plan.worker_fault.as_deref())
                 .map_err(CommandError::bad_input)?,
             plan,
@@ -146,24 +141,17 @@ impl<'a> ChunkRunner<'a> {
         let mut run = RunRecord::new(seed, squall_sweep::enabled_knobs(&planned.plan));
 
         let is_expensive = self.plan.tests_external_program();
-        let mut matcher = self.known_failures.matcher();
         let done = catch_unwind(AssertUnwindSafe(|| {
             self.fault.trigger(seed);
-            let mut simulate = |observer: &mut dyn FnMut(&Event)| {
-                planned.observe(&mut |event| {
-                    matcher.observe(event);
-                    observer(event);
-                })
-            };
             match is_expensive {
-                true => recording::run_and_explain(simulate),
-                false => (simulate(&mut |_| {}), Vec::new()),
+                true => planned.explain(),
+                false => (planned.report(), Vec::new()),
             }
         }));
         let Ok((report, explanation)) = done else {
             let mut panicked =
                 SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Fail, &PANIC.take());
-            "simulator/panicked".clone_into(&mut panicked.sig);
+            panicked.sig = Some(Signature::new("simulator", "panicked"));
             panicked.knobs.clone_from(&run.knobs);
             run.finding = Some(panicked);
             return Ok(run);
@@ -171,14 +159,13 @@ impl<'a> ChunkRunner<'a> {
         crate::error::check_setup(&report)?;
 
         let hash = self.fault.hash(seed, report.hash);
-        let known = matcher.classify(report.verdict.violations());
         let found = finding(chunk, scenario, seed, &report);
-        run.finding = found.map(|found| SeedFinding { known, explanation, ..found });
+        run.finding = found.map(|found| SeedFinding { explanation, ..found });
 
         run.repeated = match &run.finding {
             // An inconclusive run may have reached a limit on CPU time, which isn't repeatable.
             Some(found) if found.verdict == FindingVerdict::Unknown => false,
-            Some(found) if !is_expensive && !self.expected.is_expected(found) => true,
+            Some(found) if !is_expensive && !found.is_tolerated() => true,
             _ => self.plan.verify.should_verify(index),
         };
         if run.repeated {
@@ -257,20 +244,21 @@ fn finding(chunk: u64, scenario: &Scenario, seed: u64, report: &RunReport) -> Op
     Some(SeedFinding { t, hash: format!("{:016x}", report.hash), ..found })
 }
 
-/// Summarizes a run with the given signatures and messages. Returns `None` if there are none.
+/// Summarizes a run with the given signatures, statuses and messages. Returns `None` if there are none.
 fn failure(
     chunk: u64,
     scenario: &Scenario,
     seed: u64,
-    violations: &[(String, String)],
+    violations: &[(Signature, Status, String)],
 ) -> Option<SeedFinding> {
-    let (sig, message) = violations.first()?;
-    let others = violations.iter().map(|(other, _)| other).filter(|other| *other != sig);
-    let also = others.cloned().collect::<BTreeSet<_>>().into_iter().collect();
+    let (sig, status, message) = violations.first()?;
+    let all = violations.iter().map(|(sig, status, _)| (sig.clone(), status.clone()));
+    let mut also = BTreeSet::from_iter(all);
+    also.remove(&(sig.clone(), status.clone()));
 
     let message = format::one_line(message);
     let found = SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Fail, &message);
-    Some(SeedFinding { sig: sig.clone(), also, ..found })
+    Some(SeedFinding { sig: Some(sig.clone()), status: status.clone(), also, ..found })
 }
 
 /// Copies a report's hash, coverage and counters into a run record.

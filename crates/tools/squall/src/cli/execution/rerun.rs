@@ -10,6 +10,7 @@ use squall_simulator::RunReport;
 use squall_sweep::workers::protocol::{Job, Reply, Request};
 use squall_sweep::workers::worker::WorkerHandle;
 use squall_system::Nanos;
+use squall_trace::{Signature, Status};
 
 use crate::cli::context::Context;
 use crate::cli::execution::breakpoint::Breakpoint;
@@ -24,17 +25,17 @@ pub(crate) struct Rerun {
     /// The virtual time of the first violation, or of the end of the run.
     pub(crate) at: Nanos,
     pub(crate) explanation: Vec<String>,
-    /// The signature and message of each violation.
-    pub(crate) violations: Vec<(String, String)>,
+    /// The signature, status and message of each violation.
+    pub(crate) violations: Vec<(Signature, Status, String)>,
 }
 
-/// Returns the signature and message of each violation.
-pub(crate) fn violations(report: &RunReport) -> Vec<(String, String)> {
+/// Returns the signature, status and message of each violation.
+pub(crate) fn violations(report: &RunReport) -> Vec<(Signature, Status, String)> {
     report
         .verdict
         .violations()
         .iter()
-        .map(|found| (found.signature(), found.message.clone()))
+        .map(|found| (found.signature.clone(), found.status.clone(), found.message.clone()))
         .collect()
 }
 

@@ -14,7 +14,7 @@ use squall_simulator::shrink::{
     DEFAULT_BUDGET, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult, TRIGGER_PASS,
 };
 use squall_system::OptionValues;
-use squall_trace::{CheckId, UnknownCause, Verdict};
+use squall_trace::{CheckId, Signature, Status, UnknownCause, Verdict};
 
 use crate::cli::args::parse_duration;
 use crate::cli::context::Context;
@@ -83,7 +83,7 @@ pub(crate) const SHRUNK_CASE_FILE: &str = "shrunk.case.toml";
 /// A failing run: the plan that reproduces it, and the signature of its violation.
 struct FailingRun {
     title: String,
-    signature: String,
+    signature: Signature,
     sut: Sut,
     plan: Plan,
     origin: Option<CaseOrigin>,
@@ -97,7 +97,7 @@ pub(crate) struct ShrinkOutput {
     path: PathBuf,
     /// Unrelated failures found while shrinking: the signature of each, and the path of the case
     /// file saved for it.
-    other_failures: Vec<(String, PathBuf)>,
+    other_failures: Vec<(Signature, PathBuf)>,
     /// The path of the HTML report.
     html_report: Option<PathBuf>,
     wall: Duration,
@@ -152,9 +152,7 @@ pub(crate) fn shrink_and_save(
         failure.plan.scenario.sut.as_ref().is_some_and(|name| name.starts_with(subprocess::PREFIX));
     if is_subprocess && signals.received() {
         // The signal also reaches the nodes, which then appear to have crashed.
-        shrunk
-            .other_failures
-            .retain(|(signature, _)| CheckId::of_signature(signature) != Some(CheckId::Sut));
+        shrunk.other_failures.retain(|(signature, _)| signature.check() != Some(CheckId::Sut));
     }
 
     failure.signature.clone_from(&shrunk.signature);
@@ -298,10 +296,16 @@ fn failure_of_case(source: &Path, context: &Context) -> Result<FailingRun, Comma
         )));
     };
 
-    // A case can expect a pattern, such as `linearizable/*`, so prefer the run's own signature.
-    let signature = match run.report().verdict.signature() {
-        Some(actual) if squall_scenario::is_same_failure(&expected, &actual) => actual,
-        _ => expected,
+    // Shrink a new violation if the case has gained one, and otherwise the one that it expects.
+    let report = run.report();
+    let violation = report.verdict.violations().iter().find(|found| match found.status {
+        Status::New => true,
+        Status::Expected => expected.same_failure().matches(&found.signature),
+        Status::Known(_) => false,
+    });
+    let violation = violation.filter(|_| verification::has_failure(&report, &expected));
+    let Some(signature) = violation.map(|found| found.signature.clone()) else {
+        return Err(not_reproduced_error(&expected, &case::verdict_label(&report)));
     };
 
     let plan = run.sut.with_minimum_voters(&run.plan).into_owned();
@@ -309,7 +313,7 @@ fn failure_of_case(source: &Path, context: &Context) -> Result<FailingRun, Comma
 }
 
 fn failure_of_trace(source: &Path, context: &Context) -> Result<FailingRun, CommandError> {
-    let RecordedRun { run, footer, .. } = traces::read(source, context)?;
+    let RecordedRun { run, footer, .. } = traces::read(source, context)?.focus_on_first_violation();
     let origin = Some(case::origin(&run));
     let PlannedRun { sut, plan, .. } = run;
     let Some(signature) = footer.signature else {
@@ -328,10 +332,11 @@ fn failure_of_trace(source: &Path, context: &Context) -> Result<FailingRun, Comm
 fn candidate_case(
     failure: &FailingRun,
     title: &str,
-    signature: &str,
+    signature: &Signature,
     candidate: &ShrinkCandidate,
 ) -> Case {
-    let expect = ExpectedCaseVerdict::Fail { signature: signature.to_owned(), also: Vec::new() };
+    let expect =
+        ExpectedCaseVerdict::Fail { signature: signature.clone().into(), also: Vec::new() };
     let plan = squall_simulator::build_plan(&candidate.scenario, candidate.seed);
     let run = (candidate.seed, plan.faults.as_slice());
     let recorded = case::recording(&failure.sut, 0, 0);
@@ -366,6 +371,7 @@ fn verified_case(
 
     let (outcome, report) = case::run(&case, &run, context)?;
     case::list_other_violations(&mut case, &report);
+    case::drop_unused_known_failures(&mut case, &report);
     if !matches!(outcome, CaseOutcome::AsExpected | CaseOutcome::Failed) {
         let code = outcome.exit_code();
         let message = format!(
@@ -377,7 +383,7 @@ fn verified_case(
 
     // Use the shrunk run's message as the title, because node names and times may have changed.
     if let squall_trace::Verdict::Fail(found) = &report.verdict
-        && let Some(first) = found.iter().find(|found| found.signature() == failure.signature)
+        && let Some(first) = found.iter().find(|found| found.signature == failure.signature)
     {
         case.title = case::title(&first.message);
         case.scenario.description.clone_from(&case.title);
@@ -412,7 +418,7 @@ fn save_other_failures(
     shrunk: &ShrinkResult,
     sibling: &Path,
     source: &Path,
-) -> Result<Vec<(String, PathBuf)>, CommandError> {
+) -> Result<Vec<(Signature, PathBuf)>, CommandError> {
     let mut written = Vec::new();
     for (signature, candidate) in &shrunk.other_failures {
         let name = format::slugify(signature);
@@ -424,7 +430,9 @@ fn save_other_failures(
         let title = format!("{signature}, found while shrinking {}", failure.signature);
         let mut case = candidate_case(failure, &title, signature, candidate);
         let run = PlannedRun::new(&failure.sut, &case.scenario, case.seed, &[]);
-        case::list_other_violations(&mut case, &run.report());
+        let report = run.report();
+        case::list_other_violations(&mut case, &report);
+        case::drop_unused_known_failures(&mut case, &report);
 
         write(&to, &case, &[])?;
         written.push((signature.clone(), to));

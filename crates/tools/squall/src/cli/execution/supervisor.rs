@@ -115,7 +115,7 @@ pub(crate) fn supervise(
     };
 
     let cause = death.describe(workers.hang_limit);
-    let text = describe_failure(signature, &cause, run.as_ref(), format, color);
+    let text = describe_failure(&signature, &cause, run.as_ref(), format, color);
     match format {
         Some(_) => drop(output::print_result(&text)),
         None => output::eprint_line(text.trim_end()),

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use squall_scenario::{Case, Plan, Scenario, SweepExpectation};
+use squall_scenario::{Case, Plan, Scenario};
 use squall_server::Server;
 use squall_sweep::PlannedScenario;
 use squall_trace::TraceHeader;
@@ -281,15 +281,11 @@ fn check_settings(
 /// Checks that every signature in `[expect]` and every check named in `[exempt]` exists. A
 /// misspelled name would otherwise be ignored silently.
 fn validate_check_names(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), CommandError> {
-    let expected: &[&[String]] = match &scenario.expect {
-        SweepExpectation::Fail { signatures, also, .. } => &[signatures, also],
-        SweepExpectation::Pass => &[],
-    };
-    let expected = expected.concat();
+    let known = scenario.known_failures.iter().flat_map(|entry| &entry.signatures);
+    signatures::validate(scenario.expect.patterns().chain(known), file, bytes)?;
 
     let is_check = |name: &str| squall_simulator::all_checks().any(|(check, _)| check == name);
-    let mut wrong = expected.iter().filter(|signature| !signatures::is_signature(signature));
-    let wrong = wrong.next().or_else(|| scenario.exempt.keys().find(|name| !is_check(name)));
+    let wrong = scenario.exempt.keys().find(|name| !is_check(name));
     wrong.map_or(Ok(()), |wrong| Err(signatures::unknown_error(wrong, file, bytes)))
 }
 

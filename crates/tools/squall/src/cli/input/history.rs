@@ -390,7 +390,7 @@ impl CheckResult<'_> {
         {
             let label = output::label("FAIL", Style::Failure, color);
             let message = format::wrap_text(&violation.message, 2, 2);
-            out += &format!("{label}  {}\n\n  {message}\n\n", violation.signature());
+            out += &format!("{label}  {}\n\n  {message}\n\n", violation.signature);
         }
 
         out
@@ -401,7 +401,7 @@ impl CheckResult<'_> {
         let mut out = format!(
             "{}  {}   wall {}\n\n  {}\n\n",
             output::label("FAIL", Style::Failure, color),
-            violation.signature(),
+            violation.signature,
             format::format_wall_time(self.wall),
             format::wrap_text(&format!("{}.", violation.message), 2, 2)
         );
@@ -422,12 +422,12 @@ impl CheckResult<'_> {
         let is_object = matches!(self.input.model, HistoryModel::Object(_));
         if self.input.history.initial.is_none()
             && !is_object
-            && violation.kind == AnomalyKind::ValueNeverWritten.name()
+            && violation.is(AnomalyKind::ValueNeverWritten)
         {
             out += &detail("hint", "if keys have an initial value, pass it with --initial VALUE");
         }
         out += &detail("notation", "c1.2 is the 2nd operation of client (or process) 1");
-        let meaning = format!("{} explain {}", invocation::command_name(), violation.signature());
+        let meaning = format!("{} explain {}", invocation::command_name(), violation.signature);
         out + &detail("explain", &meaning)
     }
 
@@ -445,8 +445,8 @@ impl CheckResult<'_> {
             .iter()
             .map(|violation| {
                 json!({
-                    "sig": violation.signature(),
-                    "check": violation.check,
+                    "sig": violation.signature,
+                    "check": violation.signature.check_name(),
                     "message": violation.message,
                     "ops": violation.ops.iter().map(|id| id.to_string()).collect::<Vec<_>>(),
                     "core": violation.core,

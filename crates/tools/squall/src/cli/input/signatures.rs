@@ -1,27 +1,26 @@
 //! The failure signatures that a run can have, and suggestions for misspelled ones.
 
+use squall_trace::{Signature, SignaturePattern};
+
 use crate::cli::printing::output::CommandError;
 
-/// The failure signatures for a run that crashes its process, each with a description.
-const WORKER_SIGNATURES: &[(&str, &str)] =
-    &[("sut/aborted", "a node aborted the process, overflowed the stack or called `exit`")];
-
 /// Returns every signature that a single run can fail with, and its description.
-pub(crate) fn all() -> Vec<(String, &'static str)> {
-    let others = WORKER_SIGNATURES.iter();
-    let others = others.map(|(signature, about)| ((*signature).to_owned(), *about));
-    squall_simulator::all_signatures().chain(others).collect()
+pub(crate) fn all() -> Vec<(Signature, &'static str)> {
+    let about = "a node aborted the process, overflowed the stack or called `exit`";
+    squall_simulator::all_signatures().chain([(Signature::new("sut", "aborted"), about)]).collect()
 }
 
-/// Returns whether `text` is a known signature, or a pattern such as `sut/*` that matches one.
-pub(crate) fn is_signature(text: &str) -> bool {
-    let text = squall_checker::strip_signature_location(text);
-
-    // After a `*`, the pattern may be about a location or a circumstance, which could be any text.
-    all().iter().any(|(known, _)| match text.split_once('*') {
-        Some((prefix, _)) => known.starts_with(prefix),
-        None => known == text,
-    })
+/// Checks that each of the `patterns` in a file with the contents `bytes` can match a signature.
+pub(crate) fn validate<'a>(
+    mut patterns: impl Iterator<Item = &'a SignaturePattern>,
+    file: &str,
+    bytes: &[u8],
+) -> Result<(), CommandError> {
+    let declared: Vec<Signature> = all().into_iter().map(|(signature, _)| signature).collect();
+    match patterns.find(|pattern| !pattern.is_satisfiable(&declared)) {
+        Some(wrong) => Err(unknown_error(wrong, file, bytes)),
+        None => Ok(()),
+    }
 }
 
 /// Returns the error for the unknown signature or check `wrong` in a file with the contents `bytes`.
@@ -42,18 +41,17 @@ pub(crate) fn hint(word: &str) -> Option<String> {
         return Some("this signature applies to a whole sweep, not to a single run".to_owned());
     }
 
-    let known: Vec<String> = all().into_iter().map(|(signature, _)| signature).collect();
-    let known: Vec<&str> = known.iter().map(String::as_str).collect();
+    let declared = all();
+    let known: Vec<&str> = declared.iter().map(|(signature, _)| &**signature).collect();
 
     // The word may be a kind of violation without its check.
-    let has_kind =
-        |signature: &&str| signature.split_once('/').is_some_and(|(_, kind)| kind == word);
-    let with_kind: Vec<&str> = known.iter().copied().filter(has_kind).collect();
+    let with_kind = declared.iter().filter(|(signature, _)| signature.kind() == word);
+    let with_kind: Vec<&str> = with_kind.map(|(signature, _)| &**signature).collect();
     if !with_kind.is_empty() {
         return Some(format!("did you mean `{}`?", with_kind.join("` or `")));
     }
 
-    let plain = squall_checker::strip_signature_location(word);
+    let plain = word.split('#').next().unwrap_or(word);
     if let Some(near) = squall_trace::closest_match(plain, &known) {
         return Some(format!("did you mean `{near}`?"));
     }

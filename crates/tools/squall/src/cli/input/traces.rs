@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::Path;
 
 use squall_simulator::RunReport;
-use squall_trace::{LoadedTrace, TraceFooter, TraceHeader};
+use squall_trace::{LoadedTrace, SignaturePattern, TraceFooter, TraceHeader, Violation};
 
 use crate::cli::context::Context;
 use crate::cli::execution::record::{self, TraceDifference};
@@ -28,8 +28,24 @@ pub(crate) struct RecordedRun {
 }
 
 impl RecordedRun {
+    /// Returns the violation that names the recorded verdict, if the run failed.
+    pub(crate) fn first_violation(&self) -> Option<&Violation> {
+        self.footer.signature.as_ref()?;
+        let violations = self.events.iter().filter_map(|event| event.kind.violation());
+        violations.min_by_key(|violation| violation.precedence())
+    }
+
+    /// Drops the run's known failures if it has no other violation, so that a case can be about one.
+    pub(crate) fn focus_on_first_violation(mut self) -> Self {
+        if self.first_violation().is_some_and(|first| first.status.known_as().is_some()) {
+            self.run.plan.scenario.known_failures.clear();
+        }
+        self
+    }
+
     pub(crate) fn has_panic_moved(&self, report: &RunReport) -> bool {
-        has_panic_moved(self.footer.signature.as_deref(), self.footer.events, report)
+        let recorded = self.footer.signature.clone().map(SignaturePattern::from);
+        has_panic_moved(recorded.as_ref(), self.footer.events, report)
     }
 }
 
@@ -117,8 +133,12 @@ pub(crate) fn compare<'a>(
     let difference = difference.map(TraceDifference::from);
     crate::error::check_setup(&report)?;
 
-    let is_same_failure = match (&recorded.footer.signature, report.verdict.signature()) {
-        (Some(was), Some(now)) => squall_scenario::is_same_failure(was, &now),
+    // A known failure with the same signature doesn't reproduce a new one.
+    let is_same_failure = match (recorded.first_violation(), report.verdict.violations().first()) {
+        (Some(was), Some(now)) => {
+            was.signature.same_failure().matches(&now.signature)
+                && was.status.known_as() == now.status.known_as()
+        }
         _ => false,
     };
 
@@ -141,15 +161,15 @@ pub(crate) fn compare<'a>(
 ///
 /// `recorded` is the signature of the recorded panic, and `events` is the recorded number of
 /// events.
-pub(crate) fn has_panic_moved(recorded: Option<&str>, events: u64, report: &RunReport) -> bool {
-    fn file(signature: &str) -> Option<&str> {
-        Some(signature.strip_prefix("sut/panic#")?.rsplit_once(':')?.0)
-    }
-
-    let now = report.verdict.signature();
-    let was = recorded.unwrap_or_default();
-    let now = now.as_deref().unwrap_or_default();
-    was != now && events == report.events && file(was).is_some() && file(was) == file(now)
+pub(crate) fn has_panic_moved(
+    recorded: Option<&SignaturePattern>,
+    events: u64,
+    report: &RunReport,
+) -> bool {
+    let (Some(was), Some(now)) = (recorded, report.verdict.signature()) else { return false };
+    events == report.events
+        && !was.matches(&now)
+        && was.panic_on_any_line().is_some_and(|pattern| pattern.matches(&now))
 }
 
 /// Reads the events of a trace, or runs a case to produce them. A truncated trace is read as far as

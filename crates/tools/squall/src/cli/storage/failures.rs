@@ -1,5 +1,6 @@
 //! Saves the trace and the HTML report of a failed run.
 
+use squall_trace::Signature;
 use std::path::PathBuf;
 
 use crate::cli::execution::record;
@@ -20,7 +21,7 @@ pub(crate) struct SavedFailure {
 /// at the two `paths`, or else in a new run directory. A file that can't be written is only a warning.
 pub(crate) fn save(
     run: &PlannedRun,
-    (hash, signature): (u64, &str),
+    (hash, signature): (u64, &Signature),
     paths: Option<(PathBuf, PathBuf)>,
     reproduce: Option<&str>,
 ) -> SavedFailure {

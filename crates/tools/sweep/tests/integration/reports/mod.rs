@@ -71,7 +71,7 @@ fn markdown_report_matches_golden_file() {
 #[test]
 fn markdown_report_confines_untrusted_text_to_code_blocks() {
     let mut summary = failing();
-    summary.signatures[0].sig = "<img src=x>".to_owned();
+    summary.signatures[0].sig = "sut/halt#<img src=x>".parse().unwrap();
     let text = render_markdown(&summary);
     let parts: Vec<&str> = text.split("```").collect();
     assert!(parts.len() % 2 == 1 && parts[1].contains("<img src=x>"), "{text}");
@@ -98,7 +98,7 @@ fn html_report_leads_with_new_failures_and_then_known_ones() {
     let mut summary = failing();
     summary.signatures.truncate(1);
     let mut known = summary.signatures[0].clone();
-    known.sig = "old/bug".to_owned();
+    known.sig = "old/bug".parse().unwrap();
     known.expected = true;
     summary.signatures.insert(0, known);
     let page = render_html(&summary, &BTreeMap::new());
@@ -240,7 +240,7 @@ fn correlation_that_chance_explains_is_left_out() {
         scenario.run = 100;
         let knob = scenario.knobs.get_mut("crash").unwrap();
         knob.seeds = seeds;
-        knob.failing.insert("linearizable/stale-read".to_owned(), failed);
+        knob.failing.insert("linearizable/stale-read".parse().unwrap(), failed);
         scenario.knobs.retain(|name, _| name == "crash");
         tables::knob_correlations(&summary).iter().any(|one| one.sig == "linearizable/stale-read")
     };

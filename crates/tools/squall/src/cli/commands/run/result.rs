@@ -8,14 +8,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use squall_scenario::{Judgement, Requirement};
+use squall_scenario::Requirement;
 use squall_server::{CallCount, Cost, ProgramCost};
 use squall_simulator::{
     Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
 use squall_sweep::caveats::{Caveat, WORKAROUNDS, render_caveats, render_excuses};
 use squall_system::{RaftEventKind, ReadMode};
-use squall_trace::{CheckId, Excuse, UnknownCause, Verdict, Violation};
+use squall_trace::{CheckId, Excuse, Status, UnknownCause, Verdict, Violation};
 
 use crate::InjectedBug;
 use crate::cli::execution::case;
@@ -90,17 +90,13 @@ impl RunResult<'_> {
         }
     }
 
-    /// Returns whether the run failed, and the scenario's `[expect]` table allows every violation.
+    /// Returns whether the run failed, but has no new violation.
     pub(crate) fn is_expected(&self) -> bool {
-        matches!(self.report.verdict, Verdict::Fail(_)) && self.judgement().unexpected.is_empty()
+        self.report.verdict.violations().first().is_some_and(|first| first.status != Status::New)
     }
 
     fn injected_bug(&self) -> Option<&InjectedBug> {
         self.run.sut.injected_bug(self.run.plan.scenario.injected_bug.as_ref()?).ok()
-    }
-
-    fn judgement(&self) -> Judgement {
-        self.run.plan.scenario.expectations().judge(&self.report.evidence())
     }
 
     /// Formats the result as human-readable text.
@@ -256,9 +252,10 @@ impl RunResult<'_> {
         let mut caveats = Caveat::skipped(skipped.chain(avoided), self.is_verbose);
 
         if let [first, rest @ ..] = self.report.verdict.violations() {
-            let mut others: BTreeSet<String> = rest.iter().map(Violation::signature).collect();
-            others.remove(&first.signature());
-            caveats.extend(Caveat::list("also violated", others));
+            let known = rest.iter().filter_map(|other| other.status.known_as());
+            let known = known.filter(|name| first.status.known_as() != Some(name));
+            caveats.extend(Caveat::list("also violated", other_violations(first, rest)));
+            caveats.extend(Caveat::list("known", BTreeSet::from_iter(known)));
         } else {
             let bug = self.run.plan.scenario.injected_bug.iter();
             let undetected = bug.map(|bug| format!("the injected bug `{bug}` was not detected"));
@@ -310,7 +307,8 @@ impl RunResult<'_> {
     /// Unless the output is verbose, only the keys that the user has set are included.
     fn unevaluated_keys(&self) -> BTreeSet<&'static str> {
         let scenario = &self.run.plan.scenario;
-        let keys = self.judgement().unmet.into_iter().filter_map(|requirement| match requirement {
+        let unmet = self.run.plan.scenario.unmet_requirements(&self.report.evidence());
+        let keys = unmet.into_iter().filter_map(|requirement| match requirement {
             Requirement::Failure(_) => Some("expect.signatures"),
             Requirement::Coverage(_) | Requirement::Check(_) => Some("require.coverage"),
             // This one applies to every run.
@@ -413,9 +411,11 @@ impl RunResult<'_> {
     /// next steps.
     fn format_failure(&self, first: &Violation, color: bool) -> String {
         let label = output::verdict(&self.report.verdict, color);
-        let mut head = format!("{label}  {:<40} {}\n", first.signature(), self.format_times());
-        if self.is_expected() {
-            head += "          the scenario expects this failure\n";
+        let mut head = format!("{label}  {:<40} {}\n", first.signature, self.format_times());
+        match &first.status {
+            Status::New => {}
+            Status::Expected => head += "          the scenario expects this failure\n",
+            Status::Known(name) => head += &format!("          known failure: {name}\n"),
         }
         if let Some(bug) = self.injected_bug() {
             let injected = format!("injected bug: {}: {}", bug.id, bug.description);
@@ -620,6 +620,21 @@ fn evidence(violation: &Violation) -> String {
     if parts.is_empty() { String::new() } else { detail("evidence", &parts.join("   ")) }
 }
 
+/// Names the violations that follow the `first`, except known ones. Its own signature is only
+/// repeated for other keys.
+fn other_violations(first: &Violation, rest: &[Violation]) -> Vec<String> {
+    let mut signatures = BTreeSet::new();
+    let mut subjects = Vec::new();
+    for other in rest.iter().filter(|other| other.status.known_as().is_none()) {
+        if other.signature != first.signature {
+            signatures.insert(other.signature.to_string());
+        } else if other.key.is_some() {
+            subjects.push(format!("{} ({})", other.signature, other.subject()));
+        }
+    }
+    signatures.into_iter().chain(subjects).collect()
+}
+
 fn excuse_json(Excuse { exemption, nodes, detail }: &Excuse) -> Value {
     let nodes: Vec<String> = nodes.iter().map(|node| format!("n{node}")).collect();
     json!({ "name": exemption.name(), "nodes": nodes, "detail": detail })
@@ -651,9 +666,11 @@ fn skipped_json((left, times): (&UnsupportedFeature, &u64)) -> Value {
 
 fn violation_json(violation: &Violation) -> Value {
     json!({
-        "sig": violation.signature(),
-        "check": violation.check,
-        "kind": violation.kind,
+        "sig": violation.signature,
+        "check": violation.signature.check_name(),
+        "kind": violation.signature.detailed_kind(),
+        "subject": violation.subject().to_string(),
+        "status": violation.status,
         "msg": violation.message,
         "ops": violation.ops.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "nodes": violation.nodes.iter().map(|node| format!("n{node}")).collect::<Vec<_>>(),

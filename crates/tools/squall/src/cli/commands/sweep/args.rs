@@ -8,6 +8,7 @@ use squall_sweep::{Shard, VerifyPolicy};
 
 use super::reports::SweepReportArgs;
 use crate::cli::args::{DetailArgs, FormatArgs, OverrideArgs, parse_duration};
+use crate::cli::input::known_failures::KnownFailureArgs;
 use crate::lookup;
 use crate::seed::{self, Seed};
 
@@ -28,9 +29,8 @@ pub(crate) struct PlanContentArgs {
     pub(crate) seed: Option<Seed>,
     #[command(flatten)]
     pub(crate) overrides: OverrideArgs,
-    /// A TOML list of known failures. They are counted by name, and don't fail the sweep.
-    #[arg(long, value_name = "FILE")]
-    pub(crate) known_failures: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) known_failures: KnownFailureArgs,
     /// Number of seeds per chunk. A chunk is the unit of work that is saved, resumed and assigned
     /// to a shard.
     #[arg(long, value_name = "S")]
@@ -54,7 +54,10 @@ impl PlanContentArgs {
     pub(super) fn input_files(&self) -> Vec<PathBuf> {
         let seed_file = self.seeds.as_deref().and_then(|seeds| seeds.strip_prefix('@'));
         let scenarios = self.scenarios.iter().filter_map(|name| lookup::path_of(name));
-        scenarios.chain(seed_file.map(PathBuf::from)).chain(self.known_failures.clone()).collect()
+        scenarios
+            .chain(seed_file.map(PathBuf::from))
+            .chain(self.known_failures.path().map(PathBuf::from))
+            .collect()
     }
 
     /// Returns `true` if the first seed will be chosen at random because the arguments don't

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use squall_scenario::{KnownFailures, Scenario};
+use squall_scenario::Scenario;
 use squall_server::Server;
 use squall_sweep::{BinaryInfo, PlannedScenario, Seeds, SweepPlan};
 use squall_system::Digest;
@@ -15,12 +15,11 @@ use crate::cli::execution::chunks::WorkerFault;
 use crate::cli::execution::supervisor;
 use crate::cli::exit;
 use crate::cli::input::find::{self, LoadedScenario};
-use crate::cli::input::signatures;
 use crate::cli::printing::output::{self, CommandError};
 use crate::cli::printing::{format, invocation};
 use crate::cli::storage::{destination, saved_runs};
+use crate::recording;
 use crate::seed::Seed;
-use crate::{lookup, recording};
 
 /// The default number of seeds.
 const DEFAULT_SEED_COUNT: u64 = 1000;
@@ -91,24 +90,22 @@ impl NewPlan {
 /// Loads the scenarios and creates a plan for this build.
 pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan, CommandError> {
     let set = what.overrides.to_pairs();
-    let known_failures = match &what.known_failures {
-        Some(path) => read_known_failures(path, context)?,
-        None => String::new(),
-    };
+    let known_failures = what.known_failures.read(context)?;
 
     // The plan records the build information of the first scenario's system.
     let mut version = None;
     let mut planned = Vec::new();
     for argument in &what.scenarios {
-        let LoadedScenario { sut, scenario, case, .. } =
+        let LoadedScenario { sut, mut scenario, .. } =
             find::load_scenario(argument, &set, context)?;
+        scenario.add_known_failures(known_failures.clone());
         version.get_or_insert_with(|| recording::build_info(&sut));
         let entry =
             PlannedScenario::new(argument, &scenario).with_options(sut.config_text(&scenario));
         let program = program_hashes(&scenario);
         let server = context.systems.server(&scenario, context.color)?;
         let trial_notes = server.iter().flat_map(Server::notes).map(str::to_owned).collect();
-        planned.push(PlannedScenario { program, trial_notes, is_case: case.is_some(), ..entry });
+        planned.push(PlannedScenario { program, trial_notes, ..entry });
     }
 
     let (seeds, description) = seeds(what)?;
@@ -119,24 +116,9 @@ pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan,
     let program = BinaryInfo { command: invocation::command_name(), version, build: build_id()? };
     let verify = what.verify.into();
     let plan = SweepPlan::new(&program, planned, &set, seeds, what.chunk, verify, canary);
-    let plan = plan.and_then(|plan| plan.with_known_failures(known_failures));
     let plan = plan.map_err(CommandError::bad_input)?.with_worker_fault(what.worker_fault.clone());
+    let plan = plan.with_known_failures(what.known_failures.path().map(str::to_owned));
     Ok(NewPlan { plan, seeds: description })
-}
-
-/// Validates a list of known failures, and returns its text.
-fn read_known_failures(path: &Path, context: &Context) -> Result<String, CommandError> {
-    let file = path.display().to_string();
-    let bytes = lookup::read(path)?;
-    let list = KnownFailures::parse(&file, &bytes)
-        .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
-
-    // A misspelled pattern would never match.
-    let mut patterns = list.entries().iter().flat_map(|entry| &entry.signatures);
-    if let Some(wrong) = patterns.find(|pattern| !signatures::is_signature(pattern)) {
-        return Err(signatures::unknown_error(wrong, &file, &bytes));
-    }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 fn canary(what: &PlanContentArgs, context: &Context) -> Result<PlannedScenario, CommandError> {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{FormattedDuration, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use squall_sweep::workers::WorkerActivity;
-use squall_sweep::{ChunkRecord, ExpectedFailures, FindingVerdict, SeedFinding, failure_patterns};
+use squall_sweep::{ChunkRecord, FailureId, FindingVerdict, SeedFinding};
 
 use super::args::ProgressArg;
 use crate::cli::printing::format;
@@ -42,9 +42,8 @@ pub(crate) struct SweepProgress {
     resumed: u64,
     /// The number of runs whose results have been saved.
     done: u64,
-    expectations: ExpectedFailures,
-    /// The signature patterns of each new failure so far.
-    signatures: BTreeSet<Vec<String>>,
+    /// The new failures so far. `None` stands for nondeterminism.
+    signatures: BTreeSet<Option<FailureId>>,
     failing: u64,
 }
 
@@ -57,12 +56,7 @@ enum ProgressDisplay {
 impl SweepProgress {
     /// Starts a progress display for `total` runs. `found` is the number that were completed before
     /// the sweep was resumed.
-    pub(crate) fn begin(
-        how: ProgressArg,
-        color: Color,
-        expectations: ExpectedFailures,
-        (total, found): (u64, u64),
-    ) -> Self {
+    pub(crate) fn begin(how: ProgressArg, color: Color, (total, found): (u64, u64)) -> Self {
         let terminal = std::io::stderr().is_terminal();
         let plain = ProgressDisplay::Plain { at: Instant::now(), share: 0 };
         let shown = match how {
@@ -79,7 +73,6 @@ impl SweepProgress {
             total,
             resumed: found,
             done: found,
-            expectations,
             signatures: BTreeSet::new(),
             failing: 0,
         }
@@ -94,23 +87,25 @@ impl SweepProgress {
 
         self.done += record.footer.run;
         for finding in &record.findings {
-            self.report_finding(&self.expectations.lead_with_unexpected(finding.clone()));
+            self.report_finding(finding);
         }
     }
 
     /// Counts the failures in results that were saved before the sweep was resumed, without
     /// printing them.
     pub(crate) fn count_resumed_failures(&mut self, record: &ChunkRecord) {
-        for finding in self.expectations.unexpected_findings(record) {
+        for failure in record.findings.iter().filter_map(SeedFinding::new_failure) {
             self.failing += 1;
-            self.signatures.insert(failure_patterns(&finding.sig));
+            self.signatures.insert(Some(failure));
         }
     }
 
     fn report_finding(&mut self, finding: &SeedFinding) {
         let (word, style, what) = match finding.verdict {
-            FindingVerdict::Fail if self.expectations.is_expected(finding) => return,
-            FindingVerdict::Fail => ("found", Style::Failure, finding.sig.as_str()),
+            FindingVerdict::Fail if finding.is_tolerated() => return,
+            FindingVerdict::Fail => {
+                ("found", Style::Failure, finding.sig.as_deref().unwrap_or_default())
+            }
             FindingVerdict::Nondeterministic => {
                 ("NONDET", Style::Failure, finding.message.as_str())
             }
@@ -118,8 +113,7 @@ impl SweepProgress {
         };
 
         self.failing += 1;
-        if self.signatures.insert(failure_patterns(what)) && self.signatures.len() <= MAX_ANNOUNCED
-        {
+        if self.signatures.insert(finding.failure()) && self.signatures.len() <= MAX_ANNOUNCED {
             let label = output::label(word, style, self.color);
             self.println(&format!("{label}  {what} in {} seed {}", finding.scenario, finding.seed));
         }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use squall_sweep::summary::RunId;
 use squall_sweep::{RecordSet, SeedFinding, SweepPlan, SweepSummary};
+use squall_trace::Signature;
 
 use super::args::SweepArgs;
 use super::store::ResultsDir;
@@ -120,7 +121,7 @@ pub(crate) fn save(
             copy_to_saved_runs(&path, hash);
         }
         if path.with_file_name(&page).is_file() {
-            saved.html_report_paths.insert(signature.sig.clone(), format!("{TRACES}/{page}"));
+            saved.html_report_paths.insert(signature.sig.to_string(), format!("{TRACES}/{page}"));
         }
         announce_and_shrink(&path, &signature.sig, args, context);
     }
@@ -172,7 +173,7 @@ fn record_failure(
     sweep: &SweepPlan,
     scenario: &str,
     seed: u64,
-    expected: (u64, &str),
+    expected: (u64, &Signature),
     paths: (PathBuf, PathBuf),
     context: &Context,
 ) -> failures::SavedFailure {

@@ -1,0 +1,333 @@
+//! Signatures, which name the ways in which a run can fail, and the patterns that select them.
+//!
+//! ```text
+//! sut/halt#invalid-page+first-start
+//! |   |    |            |
+//! |   kind location     circumstances
+//! check
+//! ```
+//!
+//! This is the only module that knows that syntax.
+
+use std::fmt;
+use std::ops::Deref;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::check_id::{CheckCategory, CheckId};
+use crate::violation::ViolationKind;
+
+/// The name of a failure, such as `linearizable/stale-read`. It dereferences to that text.
+///
+/// ```
+/// use squall_trace::{CheckId, Circumstance, Signature};
+///
+/// let signature: Signature = "sut/halt#invalid-page+first-start".parse()?;
+/// assert_eq!(signature.check(), Some(CheckId::Sut));
+/// assert_eq!(signature.kind(), "halt");
+/// assert_eq!(signature.circumstances(), [Circumstance::FirstStart]);
+/// # Ok::<(), squall_trace::InvalidSignature>(())
+/// ```
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Signature(String);
+
+squall_system::named! {
+    /// An earlier event that makes many servers fail in one way or another. A signature ends with
+    /// the circumstances of its failure, as in `liveness/no-leader#first-start`.
+    pub enum Circumstance {
+        /// A node's first start was interrupted.
+        FirstStart = "first-start",
+        /// A process has read a damaged file.
+        Damage = "damage",
+        /// A process has received a disk error.
+        DiskError = "disk-error",
+    }
+}
+
+/// The error for text that is not a [`Signature`] or a [`SignaturePattern`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid failure signature `{0}`")]
+pub struct InvalidSignature(String);
+
+impl Signature {
+    /// Creates a signature from the names of a check and of one of its kinds of violation.
+    #[must_use]
+    pub fn new(check: &str, kind: &str) -> Signature {
+        Signature(format!("{check}/{kind}"))
+    }
+
+    /// Appends a location or a circumstance.
+    pub(crate) fn push_detail(&mut self, detail: &str) {
+        self.0.push(if self.0.contains('#') { '+' } else { '#' });
+        self.0.push_str(detail);
+    }
+
+    /// Appends a circumstance.
+    pub fn add_circumstance(&mut self, circumstance: Circumstance) {
+        self.push_detail(circumstance.name());
+    }
+
+    /// Returns the check that failed, or `None` if this version of Squall doesn't have it.
+    #[must_use]
+    pub fn check(&self) -> Option<CheckId> {
+        CheckId::named(self.check_name())
+    }
+
+    /// Returns the name of the check that failed.
+    #[must_use]
+    pub fn check_name(&self) -> &str {
+        split_check(&self.0).0
+    }
+
+    /// Returns the category of the check that failed, or `None` if the check is unknown.
+    #[must_use]
+    pub fn category(&self) -> Option<CheckCategory> {
+        self.check().map(CheckId::category)
+    }
+
+    /// Returns the kind of violation, such as `halt`.
+    #[must_use]
+    pub fn kind(&self) -> &str {
+        strip_details(self.detailed_kind())
+    }
+
+    /// Returns the kind of violation with its location and circumstances, such as `halt#corrupt`.
+    #[must_use]
+    pub fn detailed_kind(&self) -> &str {
+        split_check(&self.0).1
+    }
+
+    /// Returns the circumstances of the failure.
+    #[must_use]
+    pub fn circumstances(&self) -> Vec<Circumstance> {
+        self.0.split(['#', '+']).skip(1).filter_map(Circumstance::named).collect()
+    }
+
+    /// Returns the signature without its location and circumstances.
+    #[must_use]
+    pub fn without_details(&self) -> Signature {
+        Signature(strip_details(&self.0).to_owned())
+    }
+
+    /// Returns the pattern of the signatures that count as the same failure as this one; see
+    /// [`SignaturePattern::same_failure`].
+    #[must_use]
+    pub fn same_failure(&self) -> SignaturePattern {
+        SignaturePattern::from(self.clone()).same_failure()
+    }
+}
+
+impl<K: ViolationKind> From<K> for Signature {
+    fn from(kind: K) -> Signature {
+        Signature::new(K::CHECK.name(), kind.name())
+    }
+}
+
+impl TryFrom<String> for Signature {
+    type Error = InvalidSignature;
+
+    fn try_from(text: String) -> Result<Signature, InvalidSignature> {
+        match strip_details(&text).split_once('/') {
+            Some((check, kind)) if is_word(check) && is_word(kind) => Ok(Signature(text)),
+            _ => Err(InvalidSignature(text)),
+        }
+    }
+}
+
+/// A set of signatures. `|` separates several checks, and after the `/`, each `*` stands for any
+/// text.
+///
+/// ```
+/// use squall_trace::SignaturePattern;
+///
+/// let pattern: SignaturePattern = "sut|liveness/*page*first-start".parse()?;
+/// assert!(pattern.matches(&"sut/halt#bad-page-7+first-start".parse()?));
+/// assert!(!pattern.matches(&"sut/halt#bad-page-7".parse()?));
+/// # Ok::<(), squall_trace::InvalidSignature>(())
+/// ```
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct SignaturePattern(String);
+
+impl SignaturePattern {
+    /// Returns the pattern of every signature of the given checks.
+    pub fn any_of(checks: impl IntoIterator<Item = CheckId>) -> SignaturePattern {
+        let names: Vec<&str> = checks.into_iter().map(CheckId::name).collect();
+        SignaturePattern(format!("{}/*", names.join("|")))
+    }
+
+    /// Returns `true` if the whole of `signature` matches.
+    #[must_use]
+    pub fn matches(&self, signature: &Signature) -> bool {
+        self.check_names().any(|check| check == signature.check_name())
+            && matches_wildcards(split_check(&self.0).1, signature.detailed_kind())
+    }
+
+    /// Widens the pattern to every signature that counts as the same failure.
+    ///
+    /// All anomalies of linearizability and durability are one failure. A lost write can show as a
+    /// stale read, a lost update or a missing entry, depending only on which operation comes next.
+    #[must_use]
+    pub fn same_failure(&self) -> SignaturePattern {
+        let checks = CheckId::ALL.into_iter();
+        let anomalies =
+            Self::any_of(checks.filter(|id| id.category() == CheckCategory::DataSafety));
+        if anomalies.covers(self) { anomalies } else { self.clone() }
+    }
+
+    /// Widens the pattern of a panic to every line of its file. Returns `None` for other patterns.
+    #[must_use]
+    pub fn panic_on_any_line(&self) -> Option<SignaturePattern> {
+        let (file, _line) = self.0.strip_prefix("sut/panic#")?.rsplit_once(':')?;
+        Some(SignaturePattern(format!("sut/panic#{file}:*")))
+    }
+
+    /// Returns the checks that the pattern names, except unknown ones.
+    pub fn checks(&self) -> impl Iterator<Item = CheckId> {
+        self.check_names().filter_map(CheckId::named)
+    }
+
+    fn check_names(&self) -> impl Iterator<Item = &str> {
+        split_check(&self.0).0.split('|')
+    }
+
+    /// Returns the part of the pattern that selects the kind of violation, such as `halt` or `*`.
+    #[must_use]
+    pub fn kind(&self) -> &str {
+        strip_details(split_check(&self.0).1)
+    }
+
+    /// Returns `true` if the pattern matches every signature that `other` does. If `other` has a `*`,
+    /// this pattern needs one there too.
+    #[must_use]
+    pub fn covers(&self, other: &SignaturePattern) -> bool {
+        let kind = split_check(&other.0).1;
+        other.check_names().all(|check| self.matches(&Signature::new(check, kind)))
+    }
+
+    /// Returns `true` if, for each of its checks, the pattern can match one of the `declared`
+    /// signatures with some location or circumstances.
+    #[must_use]
+    pub fn is_satisfiable(&self, declared: &[Signature]) -> bool {
+        // After a `*`, the pattern may be about a location, which could be any text.
+        let kind = self.kind();
+        let kind = kind.split_inclusive('*').next().unwrap_or(kind);
+        self.check_names().all(|check| {
+            let mut candidates = declared.iter().filter(|other| other.check_name() == check);
+            candidates.any(|candidate| matches_wildcards(kind, candidate.kind()))
+        })
+    }
+}
+
+impl From<Signature> for SignaturePattern {
+    fn from(signature: Signature) -> SignaturePattern {
+        SignaturePattern(signature.0)
+    }
+}
+
+impl TryFrom<String> for SignaturePattern {
+    type Error = InvalidSignature;
+
+    fn try_from(text: String) -> Result<SignaturePattern, InvalidSignature> {
+        match strip_details(&text).split_once('/') {
+            Some((checks, kind))
+                if checks.split('|').all(is_word) && is_word(&kind.replace('*', "-")) =>
+            {
+                Ok(SignaturePattern(text))
+            }
+            _ => Err(InvalidSignature(text)),
+        }
+    }
+}
+
+/// Implements the traits that parse, print and compare a type as text.
+macro_rules! text_traits {
+    ($($Type:ident),*) => {$(
+        impl FromStr for $Type {
+            type Err = InvalidSignature;
+
+            fn from_str(text: &str) -> Result<Self, InvalidSignature> {
+                text.to_owned().try_into()
+            }
+        }
+
+        impl Deref for $Type {
+            type Target = str;
+
+            fn deref(&self) -> &str {
+                &self.0
+            }
+        }
+
+        impl PartialEq<&str> for $Type {
+            fn eq(&self, text: &&str) -> bool {
+                self.0 == *text
+            }
+        }
+
+        impl fmt::Display for $Type {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.pad(&self.0)
+            }
+        }
+
+        impl fmt::Debug for $Type {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                fmt::Debug::fmt(&self.0, f)
+            }
+        }
+    )*};
+}
+
+text_traits!(Signature, SignaturePattern);
+
+fn split_check(text: &str) -> (&str, &str) {
+    text.split_once('/').expect("signatures and patterns start with a check")
+}
+
+fn strip_details(text: &str) -> &str {
+    text.split('#').next().unwrap_or(text)
+}
+
+fn is_word(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+}
+
+/// Returns `true` if `text` matches `pattern`, in which each `*` stands for any text.
+fn matches_wildcards(pattern: &str, text: &str) -> bool {
+    let Some((prefix, others)) = pattern.split_once('*') else { return pattern == text };
+    let (middle, suffix) = others.rsplit_once('*').unwrap_or(("", others));
+
+    let inner = text.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix));
+    let Some(inner) = inner else { return false };
+    middle.split('*').try_fold(inner, |rest, part| Some(rest.split_once(part)?.1)).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_anomalies_of_data_count_as_the_same_failure() {
+        for (first, second, expected) in [
+            ("linearizable/stale-read", "durability/acked-write-lost#damage", true),
+            ("linearizable/stale-read", "convergence/diverged", false),
+            ("liveness/no-leader", "liveness/no-commit", false),
+            ("sut/halt", "sut/halt#bad-page", false),
+            ("sut/panic#src/a|b.rs:1", "sut/panic#src/a|b.rs:1", true),
+        ] {
+            let pattern = first.parse::<Signature>().unwrap().same_failure();
+            assert_eq!(pattern.matches(&second.parse().unwrap()), expected, "{first}, {second}");
+            assert_eq!(pattern.parse(), Ok(pattern));
+        }
+    }
+
+    #[test]
+    fn malformed_text_is_rejected() {
+        for text in ["", "sut", "/halt", "sut/", "sut#a/b", "*/halt", "sut|/halt", "sut/a b"] {
+            assert!(text.parse::<Signature>().is_err(), "{text}");
+            assert!(text.parse::<SignaturePattern>().is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The `--known-failures` flag.
+
+use std::path::Path;
+
+use squall_scenario::{Case, KnownFailure};
+
+use crate::cli::context::Context;
+use crate::cli::input::{find, signatures};
+use crate::cli::printing::output::CommandError;
+use crate::lookup;
+use crate::planned_run::PlannedRun;
+
+/// The flag that names a list of known failures.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct KnownFailureArgs {
+    /// A TOML list of known failures. They are reported by name, and don't count as new.
+    #[arg(long, value_name = "FILE")]
+    known_failures: Option<String>,
+}
+
+impl KnownFailureArgs {
+    pub(crate) fn path(&self) -> Option<&str> {
+        self.known_failures.as_deref()
+    }
+
+    /// Reads and validates the list, which is empty without the flag.
+    pub(crate) fn read(&self, context: &Context) -> Result<Vec<KnownFailure>, CommandError> {
+        let Some(file) = self.path() else { return Ok(Vec::new()) };
+        let bytes = lookup::read(Path::new(file))?;
+        let entries = KnownFailure::parse_list(file, &bytes)
+            .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
+
+        signatures::validate(entries.iter().flat_map(|entry| &entry.signatures), file, &bytes)?;
+        Ok(entries)
+    }
+
+    /// Reads a case, and returns it with a run that has the known failures. Entries that could be
+    /// about the case's own bug are left out, because the case says whether that may occur.
+    pub(crate) fn load_case(
+        &self,
+        path: &Path,
+        context: &Context,
+    ) -> Result<(Case, PlannedRun), CommandError> {
+        let mut entries = self.read(context)?;
+        let (case, mut run) = find::load_case(path, context)?;
+        if let Some(bug) = case.expect.signature() {
+            entries.retain(|entry| {
+                let mut patterns = entry.signatures.iter();
+                !patterns.any(|pattern| pattern.same_failure().covers(bug) || bug.covers(pattern))
+            });
+        }
+
+        run.plan.scenario.add_known_failures(entries);
+        Ok((case, run))
+    }
+}
