@@ -147,6 +147,19 @@ impl ServerBugs {
     }
 }
 
+/// Returns the shipped list of a server's known failures, followed by the entries that are too broad
+/// to ship. Either may be missing.
+pub(crate) fn known_failures(sh: &Shell, server: &str) -> Result<String> {
+    let mut text = String::new();
+    for directory in [descriptions(), repo::root().join("xtask")] {
+        let list = directory.join(format!("known-failures/{server}.toml"));
+        if sh.path_exists(&list) {
+            text += &sh.read_file(list)?;
+        }
+    }
+    Ok(text)
+}
+
 fn descriptions() -> PathBuf {
     repo::root().join("crates/third-party/servers")
 }
@@ -158,14 +171,8 @@ impl Release {
 
     /// Returns the server's list of open bugs, followed by that of its fixed ones, if it has one.
     fn known_failures(&self, sh: &Shell) -> Result<String> {
-        let lists = descriptions().join("known-failures");
-        let mut text = sh.read_file(lists.join(format!("{}.toml", self.server)))?;
-
-        let fixed = lists.join(format!("{}-fixed.toml", self.server));
-        if sh.path_exists(&fixed) {
-            text += &sh.read_file(fixed)?;
-        }
-        Ok(text)
+        let fixed = format!("{}-fixed", self.server);
+        Ok(known_failures(sh, self.server)? + &known_failures(sh, &fixed)?)
     }
 
     /// Installs the release unless that has been done, and returns the directory of its programs.

@@ -8,9 +8,10 @@ use serde_json::Value;
 use xshell::{Shell, cmd};
 
 use crate::repo::{self, Unavailable};
+use crate::server_bugs;
 
 /// A server's description, a scenario with its flags, the seeds to sweep, and the known failures that
-/// must occur. Any failure that is not in the server's list is an error.
+/// must occur. Any failure that is not in the server's lists is an error.
 type Sweep = (&'static str, &'static str, &'static str, &'static [&'static str]);
 
 pub(crate) const SWEEPS: &[Sweep] = &[
@@ -101,14 +102,12 @@ fn test_each(
 fn run_sweep(sh: &Shell, squall: &Path, (name, scenario, seeds, required): &Sweep) -> Result<()> {
     let out = repo::scratch(sh, name)?;
     let scenario = scenario.split(' ');
-    let list = Some(format!("known-failures/{name}.toml")).filter(|list| sh.path_exists(list));
-    let list = list.map(|list| format!("--known-failures={list}"));
+    let list = repo::scratch(sh, "known-failures")?.join("list.toml");
+    sh.write_file(&list, server_bugs::known_failures(sh, name)?)?;
 
     let sweep = cmd!(sh, "{squall} sweep {scenario...} --sut server:{name}.toml --seeds {seeds}");
-    check_summary(
-        &repo::summary(sweep.args(list).args(["--verify=all", "--out"]).arg(out))?,
-        required,
-    )
+    let sweep = sweep.arg("--known-failures").arg(list).args(["--verify=all", "--out"]).arg(out);
+    check_summary(&repo::summary(sweep)?, required)
 }
 
 fn check_summary(summary: &Value, required: &[&str]) -> Result<()> {
