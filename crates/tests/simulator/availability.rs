@@ -182,7 +182,7 @@ fn losing_the_quorum_requires_no_progress() {
         { destroy = { at = '1s', node = 'n1' } }, { destroy = { at = '1s', node = 'n2' } }]";
     let report = run(text, 1);
     assert_eq!(report.verdict, Verdict::Pass);
-    assert_eq!(crate::exemptions(&report), ["no-quorum"]);
+    assert_eq!(crate::gaps(&report)[0], "service not checked (no-quorum)");
     assert!(!is_exercised(&report, "liveness"));
 
     let text = "limits.duration = '2s'\nfault = [{ destroy = { at = '1s', target = 'leader' } }]";
@@ -197,7 +197,7 @@ fn partial_heal_requires_no_progress_if_the_quorum_needs_a_damaged_node() {
         { reconfigure = { at = '1s', for = '500ms', remove = ['n3'] } }]";
     let report = run(text, 1);
     assert_eq!(report.verdict, Verdict::Pass);
-    assert_eq!(crate::exemptions(&report), ["damaged-node", "no-quorum"]);
+    assert_eq!(crate::exemptions(&report), ["damaged-node"]);
 }
 
 #[test]

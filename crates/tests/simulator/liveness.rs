@@ -278,7 +278,7 @@ fn deaf_leader_that_never_steps_down_is_a_partial_partition() {
     // With this setting, the contract makes no promise.
     let report = run(NOTHING, &faulty_leader("node.check-quorum = false", deaf), 1, &mut |_| {});
     assert_eq!(report.verdict, Verdict::Pass);
-    assert_eq!(crate::exemptions(&report), ["isolated-faulty-node"]);
+    assert_eq!(report.excuses, []);
 }
 
 #[test]

@@ -44,3 +44,9 @@ fn scaled(size: u64) -> u64 {
 fn exemptions(report: &squall_simulator::RunReport) -> Vec<&'static str> {
     report.exemptions().into_keys().map(squall_trace::Exemption::name).collect()
 }
+
+/// Describes the obligations that a run could not check.
+fn gaps(report: &squall_simulator::RunReport) -> Vec<String> {
+    let gaps = report.health.iter().filter(|assessment| assessment.outcome.is_gap());
+    gaps.map(ToString::to_string).collect()
+}

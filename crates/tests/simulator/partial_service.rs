@@ -9,7 +9,7 @@ use squall_system::{
     BootContext, Capabilities, Contract, Effects, Halt, Input, Key, NodeId, Op, ReadPath, Refusal,
     Reply, Request, Response, RestartContract, System, Value,
 };
-use squall_trace::{Exemption, Inconclusive, UnknownCause, Verdict};
+use squall_trace::{HealthOutcome, Inconclusive, UnknownCause, Verdict};
 
 /// The circumstances of a request.
 struct Call<'a> {
@@ -129,6 +129,37 @@ fn replica_that_does_not_serve_the_final_reads_fails() {
 }
 
 #[test]
+fn reads_that_may_have_been_forwarded_compare_nothing() {
+    let report = run("", |_| Serve);
+    assert_eq!(report.health[0].outcome, HealthOutcome::Met);
+    assert_eq!(crate::gaps(&report), ["contents not checked (no-digest)"]);
+}
+
+#[test]
+fn replica_that_refuses_one_kind_of_write_until_it_restarts_fails() {
+    let report = run("", |call| match (call.node, call.incarnation, call.op) {
+        (3, 0, Op::Cas { .. }) => Refuse(Refusal::Overloaded),
+        _ => Serve,
+    });
+    assert_fails(&report, "liveness/no-write", "n3 is running but does not serve any cas");
+
+    let health: Vec<String> = report.health.iter().map(ToString::to_string).collect();
+    let expected = [
+        "service violated at {n3}",
+        "membership not checked (no-change)",
+        "contents not checked (ended-early)",
+        "upgrade not checked (one-release)",
+    ];
+    assert_eq!(health, expected);
+}
+
+#[test]
+fn system_that_writes_only_at_its_leader_passes() {
+    let report = run("", |call| if call.node == 1 || call.op.is_read() { Serve } else { FOLLOWER });
+    assert_eq!(report.verdict, Verdict::Pass);
+}
+
+#[test]
 fn follower_that_neither_serves_nor_redirects_fails() {
     let report = run("", |call| match call.node {
         1 => Serve,
@@ -166,8 +197,8 @@ fn system_that_reads_only_at_its_leader_passes_with_a_note() {
     ];
     for behavior in behaviors {
         let report = run("", behavior);
-        let excused = [(Exemption::UncomparedReplicas, [2, 3].into_iter().collect())];
-        assert_eq!((report.exemptions(), report.verdict), (excused.into(), Verdict::Pass));
+        assert_eq!(crate::gaps(&report)[0], "service not checked (leader-only) at {n2 n3}");
+        assert_eq!(report.verdict, Verdict::Pass);
     }
 }
 
@@ -179,8 +210,8 @@ fn change_of_leader_during_the_reads_is_not_a_stuck_replica() {
         2 if call.now > 2_000_000_000 => Serve,
         _ => FOLLOWER,
     });
-    let excused = [(Exemption::UncomparedReplicas, [3].into_iter().collect())];
-    assert_eq!((report.exemptions(), report.verdict), (excused.into(), Verdict::Pass));
+    assert_eq!(crate::gaps(&report)[0], "service not checked (leader-only) at {n3}");
+    assert_eq!(report.verdict, Verdict::Pass);
 }
 
 #[test]
@@ -219,9 +250,9 @@ fn stall_names_the_operation_and_each_reply() {
 }
 
 #[test]
-fn operation_that_only_one_node_refuses_is_tried_elsewhere() {
+fn operation_that_only_one_node_accepts_is_tried_elsewhere() {
     let report = run("", |call| match call.op {
-        Op::Cas { .. } if call.node == 1 => Refuse(Refusal::Unsupported),
+        Op::Cas { .. } if call.node != 3 => Refuse(Refusal::Unsupported),
         _ => Serve,
     });
     assert_eq!(report.verdict, Verdict::Pass);
@@ -241,7 +272,7 @@ fn consistent_size_limit_passes() {
 #[test]
 fn required_operation_that_is_too_large_is_excused() {
     let report = run("", |call| if call.op.is_read() { Serve } else { Refuse(Refusal::TooLarge) });
-    assert_eq!(crate::exemptions(&report), ["too-large"]);
+    assert_eq!(crate::gaps(&report)[0], "service not checked (too-large)");
     assert_eq!(report.verdict.signature(), None);
 }
 

@@ -169,6 +169,12 @@ impl Checker {
         !self.forced.is_empty()
     }
 
+    /// Returns `true` if two settled replicas have reported digests for the same index.
+    #[must_use]
+    pub fn has_compared_replicas(&self) -> bool {
+        self.has_compared_replicas
+    }
+
     /// Returns `true` if the nodes' recovered logs are enough to verify that every acknowledged
     /// write is durable. Otherwise, clients have to read the data back after a power failure.
     #[must_use]

@@ -24,7 +24,7 @@ use squall_system::{
     RequestId, Response, SessionSeq,
 };
 use squall_trace::text::format_bytes;
-use squall_trace::{Event, EventKind, Excuse, Exemption, FaultId, Violation};
+use squall_trace::{Event, EventKind, FaultId, HealthOutcome, Obligation, Violation};
 
 use crate::conditions::Action;
 use crate::contract::OPERATION;
@@ -73,8 +73,8 @@ pub(crate) struct Client {
     last_write: Option<Op>,
     /// The latest required operation, if it failed.
     last_failure: Option<Failure>,
-    /// The reads to try at particular replicas. The first may be in flight.
-    replica_reads: VecDeque<ReplicaRead>,
+    /// The operations to try at particular replicas. The first may be in flight.
+    replica_ops: VecDeque<ReplicaOp>,
     replica_results: Vec<ReplicaResult>,
 }
 
@@ -101,19 +101,19 @@ impl fmt::Display for Failure {
     }
 }
 
-/// A read that only `node` may serve. It is attempted once.
+/// An operation that only `node` may serve. It is attempted once, and a write gets a new value.
 #[derive(Clone)]
-pub(crate) struct ReplicaRead {
+pub(crate) struct ReplicaOp {
     pub(crate) node: NodeId,
     pub(crate) op: Op,
 }
 
-/// A [`ReplicaRead`] that has ended.
+/// A [`ReplicaOp`] that has ended.
 pub(crate) struct ReplicaResult {
-    pub(crate) read: ReplicaRead,
+    pub(crate) request: ReplicaOp,
     pub(crate) id: OpId,
     pub(crate) is_served: bool,
-    /// Whether the node refused the read because it is not the leader.
+    /// Whether the node refused the operation because it is not the leader.
     pub(crate) is_redirected: bool,
     /// Whether the node returned an outdated value, which the system allows for a while.
     pub(crate) is_stale: bool,
@@ -139,7 +139,7 @@ struct Operation {
     attempt: u32,
     /// Whether the operation belongs to a phase after the fault phase, and must succeed.
     is_required: bool,
-    /// The node that must serve the operation, if it is a [`ReplicaRead`].
+    /// The node that must serve the operation, if it is a [`ReplicaOp`].
     replica: Option<NodeId>,
     /// The replies so far, if the operation is required.
     replies: Replies,
@@ -186,7 +186,7 @@ impl Client {
             pending_reads: VecDeque::new(),
             last_write: None,
             last_failure: None,
-            replica_reads: VecDeque::new(),
+            replica_ops: VecDeque::new(),
             replica_results: Vec::new(),
         }
     }
@@ -265,7 +265,7 @@ impl Client {
                 },
                 None => self.pace_next_op(world),
             },
-            _ if self.is_reading_replicas() => now,
+            _ if self.is_visiting_replicas() => now,
             _ if !self.has_required_ops() => return,
             _ if self.last_failure.is_some() => now + Timeouts::of(world).backoff,
             Phase::DurabilityCheck if world.contract().is_expensive => now + BACKOFF,
@@ -363,8 +363,11 @@ impl Client {
 
     /// Returns the next operation that a phase after the fault phase requires.
     fn next_required_op(&mut self, workload: &Workload) -> Option<Op> {
-        if let Some(read) = self.replica_reads.front() {
-            return Some(read.op.clone());
+        if let Some(ReplicaOp { op, .. }) = self.replica_ops.front() {
+            return Some(match op.is_read() {
+                true => op.clone(),
+                false => self.generator.repeat(workload, op, self.number + 1),
+            });
         }
 
         // Reads and writes take turns, so that a stall of one doesn't hide the other.
@@ -400,7 +403,7 @@ impl Client {
             deadline,
             attempt: 0,
             is_required: !world.phases.is_fault_phase(),
-            replica: self.replica_reads.front().map(|read| read.node),
+            replica: self.replica_ops.front().map(|request| request.node),
             replies: Replies::new(),
             ambiguous: false,
             waiting_for: WaitingFor::Reply,
@@ -633,12 +636,11 @@ impl Client {
             world.outcomes.observe_required(&op, &outcome);
             if matches!(&outcome, Outcome::Failed(reason) if world.outcomes.is_justified(&op, reason))
             {
-                let detail = format!("op {id} had to succeed, but was refused as too large");
-                world.excuse(Excuse::new(Exemption::TooLarge, [], detail));
+                world.assess(Obligation::Service, HealthOutcome::TooLarge, NodeSet::EMPTY);
             }
 
             match replica {
-                Some(node) => self.end_replica_read(world, id, ReplicaRead { node, op }, &outcome),
+                Some(node) => self.end_replica_op(world, id, ReplicaOp { node, op }, &outcome),
                 None if is_done(world, &op, &outcome) => self.complete_required(world, &op),
                 None => {
                     let contradiction = describe_contradiction(&op, &outcome);
@@ -678,24 +680,30 @@ impl Client {
         }
     }
 
-    /// Records the result of a read at one replica. A failure cancels that replica's other reads.
-    fn end_replica_read(
+    /// Records the result of an operation at one replica. A failure cancels that replica's others.
+    fn end_replica_op(
         &mut self,
         world: &World<'_>,
         id: OpId,
-        read: ReplicaRead,
+        request: ReplicaOp,
         outcome: &Outcome,
     ) {
-        let is_served = is_done(world, &read.op, outcome);
-        self.replica_reads.pop_front();
+        let is_served = is_done(world, &request.op, outcome);
+        self.replica_ops.pop_front();
         if !is_served {
-            self.replica_reads.retain(|other| other.node != read.node);
+            self.replica_ops.retain(|other| other.node != request.node);
         }
 
         let redirect = Refusal::NotLeader { hint: 0 }.name();
         let is_redirected = matches!(outcome, Outcome::Failed(reason) if *reason == redirect);
         let is_stale = matches!(outcome, Outcome::Ok { path: ReadPath::Stale, .. });
-        self.replica_results.push(ReplicaResult { read, id, is_served, is_redirected, is_stale });
+        self.replica_results.push(ReplicaResult {
+            request,
+            id,
+            is_served,
+            is_redirected,
+            is_stale,
+        });
     }
 
     /// Returns a violation if the client has an operation in flight, or has yet to complete a
@@ -720,15 +728,15 @@ impl Client {
         Some(Violation { ops, ..Violation::new(kind, message) })
     }
 
-    /// Makes an idle client try each of `reads` once.
-    pub(crate) fn read_replicas(&mut self, world: &mut World<'_>, reads: Vec<ReplicaRead>) {
+    /// Makes an idle client try each of `requests` once.
+    pub(crate) fn visit_replicas(&mut self, world: &mut World<'_>, requests: Vec<ReplicaOp>) {
         assert!(self.is_idle(), "the required operations have ended");
-        self.replica_reads = reads.into();
+        self.replica_ops = requests.into();
         self.schedule_next_op(world);
     }
 
-    pub(crate) fn is_reading_replicas(&self) -> bool {
-        !self.replica_reads.is_empty()
+    pub(crate) fn is_visiting_replicas(&self) -> bool {
+        !self.replica_ops.is_empty()
     }
 
     pub(crate) fn take_replica_results(&mut self) -> Vec<ReplicaResult> {
@@ -744,7 +752,7 @@ impl Client {
         self.pending_reads = reads.into();
         self.last_write = None;
         self.last_failure = None;
-        self.replica_reads.clear();
+        self.replica_ops.clear();
         self.replica_results.clear();
 
         if !world.phases.healed.contains(self.preferred_node) {

@@ -109,12 +109,20 @@ impl<S: System + 'static> Operator<Message> for TypedOperator<S> {
         self.0.is_initialized()
     }
 
-    fn serving_role(&self) -> Option<crate::operator::ServingRole> {
+    fn serving_role(&self) -> Option<squall_scenario::RoleName> {
         self.0.serving_role()
     }
 
     fn replacement(&self) -> Option<crate::operator::Replacement> {
         self.0.replacement()
+    }
+
+    fn common_operations(&self) -> Option<Vec<squall_system::OpKind>> {
+        self.0.common_operations()
+    }
+
+    fn previous_release(&self) -> NodeSet {
+        self.0.previous_release()
     }
 
     fn can_compare(&self) -> bool {

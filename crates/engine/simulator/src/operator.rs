@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use squall_checker::exit::ExitFacts;
 use squall_scenario::RoleName;
-use squall_system::{FileTree, Nanos, NodeId, NodeSet, Random};
+use squall_system::{FileTree, Nanos, NodeId, NodeSet, OpKind, Random};
 use squall_trace::{EventKind, FaultId};
 
 use crate::instrumentation::Instrumentation;
@@ -34,7 +34,14 @@ pub trait Operator<M> {
     fn is_initialized(&self) -> bool;
 
     /// Returns the role that serves the clients, or `None` if the voters do.
-    fn serving_role(&self) -> Option<ServingRole>;
+    fn serving_role(&self) -> Option<RoleName>;
+
+    /// Returns the kinds of operation that every serving node performs in a cluster without faults,
+    /// or `None` if they are unknown.
+    fn common_operations(&self) -> Option<Vec<OpKind>>;
+
+    /// Returns the nodes that have last started with the previous release.
+    fn previous_release(&self) -> NodeSet;
 
     /// Returns the way to replace a voter that has lost its disk, if there is one.
     fn replacement(&self) -> Option<Replacement>;
@@ -55,15 +62,6 @@ pub enum Replacement {
     Restart,
 }
 
-/// One of the scenario's `cluster.roles`, which serves the clients in place of the voters.
-#[derive(Clone, Copy, Debug)]
-pub struct ServingRole {
-    /// The role's name.
-    pub name: RoleName,
-    /// Whether each of its nodes is known to serve reads, and not only a primary.
-    pub serves_everywhere: bool,
-}
-
 /// A piece of work for the [`Operator`].
 #[derive(Debug)]
 pub enum Job {
@@ -80,7 +78,8 @@ pub enum Job {
     StallThread(NodeId, Option<PlannedStall>),
     /// Waits for the workload to exit.
     AwaitWorkload,
-    /// Asks these nodes for a digest of their state, until they agree.
+    /// Asks these nodes for a digest of their state, until those of each release agree. This
+    /// replaces an unfinished comparison.
     Compare(NodeSet),
     /// Runs the user's final check, on a copy of each node's disk.
     Check(Vec<(NodeId, FileTree)>),

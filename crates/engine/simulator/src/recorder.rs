@@ -14,7 +14,7 @@ use squall_scenario::Judge;
 use squall_system::{
     FilePrefixes, Key, MessageKind, MessageName, MessageSummary, Nanos, NodeId, RaftEvent,
 };
-use squall_trace::{Event, EventKind, Excuse, MessageId, RunHash, Violation};
+use squall_trace::{Assessment, Event, EventKind, Excuse, MessageId, RunHash, Violation};
 
 use crate::assertions::AssertionMonitor;
 use crate::conditions::Conditions;
@@ -45,6 +45,7 @@ pub(crate) struct Recorder<'a> {
     pub(crate) conditions: Conditions,
     pub(crate) assertions: AssertionMonitor,
     pub(crate) excuses: Vec<Excuse>,
+    pub(crate) health: Vec<Assessment>,
     /// The values to look for in disk writes, if the trace needs them.
     pub(crate) written_values: Option<WrittenValues>,
     /// The most recently completed operation. Cleared once the recorder has decided whether to
@@ -153,6 +154,7 @@ impl<'a> Recorder<'a> {
             misses: MissTracker::default(),
             conditions: Conditions::default(),
             assertions: AssertionMonitor::default(),
+            health: Vec::new(),
             excuses: Vec::new(),
             written_values: None,
             answered: None,
@@ -240,6 +242,9 @@ impl<'a> Recorder<'a> {
         if let EventKind::Return { id, .. } = &event.kind {
             self.answered = Some(*id);
             self.answers += 1;
+        }
+        if let EventKind::Health { assessment } = &event.kind {
+            self.health.push(**assessment);
         }
         if let EventKind::Exempt { excuse } = &event.kind {
             self.excuses.push(Excuse::clone(excuse));

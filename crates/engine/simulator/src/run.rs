@@ -16,12 +16,13 @@
 //!    [`probe`], in which a quorum must make progress while the other nodes stay faulty.
 //! 2. **Settle.** All faults end. The cluster must elect a leader, commit its log and converge.
 //! 3. **Final reads.** Clients read every key, which exposes lost writes to the linearizability
-//!    checker. If the nodes don't report what they have applied, [each of them](replicas) must
-//!    serve these reads. With `limits.idle`, a pause for the
-//!    [resource check](squall_checker::resources) follows.
-//! 4. **Final writes.** Each client writes to a fresh key, which proves that the cluster can still
-//!    commit without overwriting evidence. Every accepted request must also have been answered,
-//!    and the workload's least successful operation must succeed.
+//!    checker. Membership changes with an unknown outcome are then repeated. If the nodes don't
+//!    report what they have applied, [each of them](replicas) must serve the reads. With
+//!    `limits.idle`, a pause for the [resource check](squall_checker::resources) follows.
+//! 4. **Final writes.** Such nodes must also serve each kind of write. Each client then writes to a
+//!    fresh key, which proves that the cluster can still commit without overwriting evidence. Every
+//!    accepted request must have been answered, the workload's least successful operation must
+//!    succeed, and the digests of servers must agree. This completes the [`health`] check.
 //! 5. **Final durability check.** All nodes lose power. If the system exposes its log, each disk is
 //!    recovered and compared with the committed entries. If that can't verify every acknowledged
 //!    write, the nodes restart and clients read every key again, and then write.
@@ -38,6 +39,7 @@
 //! the last simulation.
 
 mod ending;
+mod health;
 mod operating;
 mod probe;
 mod replicas;
@@ -48,7 +50,7 @@ use squall_checker::liveness::Liveness;
 use squall_environment::StreamKey;
 use squall_scenario::Plan;
 use squall_system::{ClientId, Contract, MemoryLimit, MemoryUsage, Nanos, NodeSet, System};
-use squall_trace::{Event, Excuse, RunHash, UnknownCause, Verdict, Violation};
+use squall_trace::{Event, Excuse, HealthOutcome, RunHash, UnknownCause, Verdict, Violation};
 
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -195,6 +197,7 @@ fn simulate(run: &mut Simulator<'_>) {
         }
     });
     run.cluster.report_query_failures(&mut run.world);
+    run.record_health(HealthOutcome::EndedEarly);
 }
 
 /// The complete state of a running simulation.
@@ -207,7 +210,9 @@ struct Simulator<'a> {
     probe: probe::Probe,
     wait: ending::Wait,
     operating: operating::Operating,
-    replica_reads: Option<replicas::ReplicaReads>,
+    tours: replicas::Tours,
+    /// Whether the clients have been told to perform their final writes.
+    has_begun_final_writes: bool,
 }
 
 impl<'a> Simulator<'a> {
@@ -223,7 +228,8 @@ impl<'a> Simulator<'a> {
             probe: probe::Probe::default(),
             wait: ending::Wait::default(),
             operating: operating::Operating::default(),
-            replica_reads: None,
+            tours: replicas::Tours::default(),
+            has_begun_final_writes: false,
             world,
         }
     }

@@ -165,11 +165,6 @@ impl WorkloadGenerator {
         owner: ClientId,
         number: u64,
     ) -> Option<Op> {
-        let has = |kind: &OpKind| match &workload.script[..] {
-            [] => workload.mix.weight(*kind) > 0,
-            script => script.iter().any(|scripted| scripted.op.kind() == *kind),
-        };
-
         self.value_bytes = workload.value_bytes as usize;
         self.is_small = false;
         let key = final_write_key(workload, owner);
@@ -177,7 +172,9 @@ impl WorkloadGenerator {
             return Some(self.call(model, key, false, number));
         }
 
-        let kinds = OpKind::ALL.into_iter().filter(|kind| *kind != OpKind::Call).filter(has);
+        let kinds = OpKind::ALL
+            .into_iter()
+            .filter(|kind| *kind != OpKind::Call && has_kind(workload, *kind));
         let ops = kinds.map(|kind| self.op(kind, key.clone(), None, number));
 
         // Prefer an unconditional write that leaves a value, because its loss is easiest to detect.
@@ -272,6 +269,14 @@ pub fn final_reads<'a>(
     let mut seen = BTreeSet::new();
     let ops = workload.script.iter().map(|scripted| &scripted.op);
     ops.filter(|op| seen.insert(op.key())).map(read_of).collect()
+}
+
+/// Returns whether the workload has operations of this kind.
+pub(crate) fn has_kind(workload: &Workload, kind: OpKind) -> bool {
+    match &workload.script[..] {
+        [] => workload.mix.weight(kind) > 0,
+        script => script.iter().any(|scripted| scripted.op.kind() == kind),
+    }
 }
 
 /// Returns an operation that reads back the end-of-run write of `client`.

@@ -26,8 +26,9 @@ use squall_system::{
 };
 use squall_trace::text::format_time;
 use squall_trace::{
-    CheckId, DropReason, Event, EventKind, Excuse, FaultDetail, FaultId, FaultKind, Inconclusive,
-    MessageId, PanicInfo, ReplyKind, SystemContract, UnknownCause, Violation,
+    Assessment, CheckId, DropReason, Event, EventKind, Excuse, FaultDetail, FaultId, FaultKind,
+    HealthOutcome, Inconclusive, MessageId, Obligation, PanicInfo, ReplyKind, SystemContract,
+    UnknownCause, Violation,
 };
 
 use crate::assertions::AssertionMonitor;
@@ -126,6 +127,8 @@ pub(crate) struct World<'a> {
     /// Whether the final durability check was unable to verify some acknowledged writes, either on
     /// the disks or by reading them back.
     is_durability_unverified: bool,
+    /// The outcome so far of each obligation of the health check.
+    assessments: [Option<Assessment>; Obligation::ALL.len()],
     /// Whether a node has violated its interface with the simulator, which ends the run after the
     /// current step.
     pub(crate) has_protocol_error: bool,
@@ -196,6 +199,7 @@ impl<'a> World<'a> {
             liveness: None,
             slow_recovery: None,
             cut_off: None,
+            assessments: Default::default(),
             is_durability_unverified: false,
             last_write: None,
             has_protocol_error: false,
@@ -307,6 +311,27 @@ impl<'a> World<'a> {
     /// Records that an exemption applies.
     pub(crate) fn excuse(&mut self, excuse: Excuse) {
         self.record(Event::NO_CAUSE, excuse.into());
+    }
+
+    /// Notes the outcome of an obligation, and returns the one that stands. Only a violation replaces
+    /// an earlier outcome.
+    pub(crate) fn assess(
+        &mut self,
+        obligation: Obligation,
+        outcome: HealthOutcome,
+        nodes: NodeSet,
+    ) -> Assessment {
+        let assessment = Assessment { obligation, outcome, nodes };
+        let noted = &mut self.assessments[obligation as usize];
+        match outcome {
+            HealthOutcome::Violated => *noted.insert(assessment),
+            _ => *noted.get_or_insert(assessment),
+        }
+    }
+
+    /// Returns the outcome of each obligation, or nothing until the health check has ended.
+    pub(crate) fn recorded_health(&self) -> &[Assessment] {
+        &self.recorder.health
     }
 
     /// Returns the exemptions that have applied so far, in order.

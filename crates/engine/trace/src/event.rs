@@ -25,6 +25,7 @@ use crate::codec::{
 };
 use crate::exemption::Excuse;
 use crate::fault::{FaultDetail, FaultKind};
+use crate::health::Assessment;
 use crate::kinds::events;
 use crate::subject::{EventSubject, FaultId, MessageId};
 use crate::violation::Violation;
@@ -541,6 +542,11 @@ events! {
         Exempt "check.exempt" {
             /// The rule, and the behavior that it excuses.
             excuse: Box<Excuse> = Flatten,
+        },
+        /// An obligation of the health check is met, violated or not checked.
+        Health "check.health" {
+            /// The obligation and its outcome.
+            assessment: Box<Assessment> = Flatten,
         },
     }
 }

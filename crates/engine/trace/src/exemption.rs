@@ -54,9 +54,11 @@ exemptions! {
     /// as `corrupt`, or as `inconsistent` before it has acknowledged a write since its start. An
     /// endless loop or the exhaustion of memory is never excused.
     DamagedExit = "damaged-exit",
-    /// A member whose durable data a fault may have destroyed doesn't count toward a quorum. It need
-    /// not keep its log, start again, serve the final reads or have the same digest as the others.
-    /// Every response that it does give is checked.
+    /// A member whose durable data a fault has destroyed doesn't count toward a quorum, and need not
+    /// keep its log, start again or pass the health check. Every response that it does give is
+    /// checked. A server's flipped bit only counts once the server has read it. A wiped server is only
+    /// excused if it can't be replaced: its description has no `replace`, it is not a voter, or other
+    /// members are lost or in doubt too.
     DamagedNode = "damaged-node",
     /// A server may exit in a way that `expected-exits` in its description lists, and is restarted.
     /// A panic must be listed by its message. A memory fault or a runtime error is never excused,
@@ -82,37 +84,13 @@ exemptions! {
     /// A background task may fail, be unable to reach its node, or be cancelled at the end of the
     /// run. Its effects on the server are checked as usual.
     FailedTask = "failed-task",
-    /// In the server's trial, the cluster did not recover from the loss of its leader. That doesn't
-    /// keep it from being tested, and only the runs in which a failover fails again report it as a
-    /// violation.
-    NoFailover = "no-failover",
     /// If a cluster of servers is stuck, each clock that is more than an election timeout behind
     /// another or the true time is stepped forward, as by NTP, and the cluster must then recover.
     ClockCorrection = "clock-correction",
-    /// If faults have destroyed or damaged so many nodes that the others are no quorum, or if the
-    /// cluster has yet to form, it need not make progress, and the final reads and writes are
-    /// skipped. The history until then is still checked.
-    NoQuorum = "no-quorum",
-    /// If only one node serves the final reads, and the system reports neither applied indexes nor
-    /// digests, nothing shows whether the others have caught up. If a second node serves or
-    /// redirects reads, all must. Voters without digests are not compared either if another role
-    /// serves the clients. All nodes of that role must serve reads if they did so in the trial.
-    UncomparedReplicas = "uncompared-replicas",
-    /// If it is unknown whether a node's addition or removal has taken effect, that node need not
-    /// become ready, serve the final reads or have the same digest as the others. The other members
-    /// still must.
-    UncertainMember = "uncertain-member",
-    /// A liveness probe isolates the nodes that stay degraded or partially connected, unless the
-    /// system's contract promises to tolerate such nodes. The quorum must then make progress.
-    IsolatedFaultyNode = "isolated-faulty-node",
     /// If the cluster is stuck, a removed node that still considers itself a voter is isolated,
     /// unless the system's contract promises that no node can disrupt a leader. The cluster must
     /// then recover.
     IsolatedFormerMember = "isolated-former-member",
-    /// An operation that must succeed at the end of a run may be refused as too large, unless one
-    /// with as long a key and as many bytes of values has succeeded. An append or a call may always
-    /// be refused in this way.
-    TooLarge = "too-large",
     /// If a scenario forces a new set of voters on the cluster, the writes that not all of them had
     /// committed may be lost, and the `spec` check ends. All later operations are checked as usual.
     /// A server is known to have a write once it has acknowledged another that began a second later,
@@ -122,10 +100,6 @@ exemptions! {
     /// servers probe their environment in that way. The server's own process may not, and neither may
     /// a child at any later time.
     EarlyChildCrash = "early-child-crash",
-    /// A server whose disk was wiped is kept down if its description has no `replace`, if it is not a
-    /// voter, or if other members are lost or in doubt too. Otherwise, it must become a voter again,
-    /// and is then checked like any other.
-    KeptDown = "kept-down",
 }
 
 fields! {

@@ -170,6 +170,7 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::WireResponse { id, text, .. } => {
             format!("response to op {id}: {}", escape_controls(text))
         }
+        EventKind::Health { assessment } => format!("health check: {assessment}"),
         EventKind::Exempt { excuse } => {
             format!("excused by {}: {}", excuse.exemption.name(), escape_controls(&excuse.detail))
         }

@@ -11,7 +11,7 @@ use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Serialize};
 use squall_system::options::SECOND;
-use squall_system::{Digest, Key, Nanos, NodeSet, Value};
+use squall_system::{Digest, Key, Nanos, NodeSet, OpKind, Value};
 
 use crate::description::{Description, find_program, user_path};
 
@@ -45,14 +45,12 @@ pub(crate) struct Calibration {
     pub(crate) max_value_bytes: Option<u32>,
     /// Whether a value of that length has caused a violation.
     pub(crate) mishandles_large_values: bool,
-    /// Whether followers serve reads. A node's first read then shows that it has joined.
-    pub(crate) serves_everywhere: bool,
+    /// The names of the kinds of operation that every serving node performs, once that is known.
+    pub(crate) common_operations: Option<BTreeSet<String>>,
     /// The words such as "error" that each kind of definite response has had, once that is known.
     pub(crate) usual_alarms: Option<BTreeSet<String>>,
     /// The exit statuses, other than those for success, with which the server has stopped on request.
     pub(crate) stop_statuses: BTreeSet<i32>,
-    /// Whether the cluster did not recover from the loss of its leader.
-    pub(crate) has_failed_failover: bool,
     pub(crate) notes: BTreeSet<String>,
     /// The checksum of the programs, scripts and other files that belong to the server.
     pub(crate) checksum: u32,
@@ -70,13 +68,17 @@ impl Calibration {
             data_files: Vec::new(),
             max_value_bytes: None,
             mishandles_large_values: false,
-            serves_everywhere: false,
+            common_operations: None,
             usual_alarms: None,
             stop_statuses: BTreeSet::new(),
-            has_failed_failover: false,
             notes: BTreeSet::new(),
             checksum: 0,
         }
+    }
+
+    /// Returns whether every serving node is known to perform this kind of operation.
+    pub(crate) fn serves_everywhere(&self, kind: OpKind) -> bool {
+        self.common_operations.as_ref().is_some_and(|names| names.contains(kind.name()))
     }
 
     pub(crate) fn search_path(&self) -> Vec<PathBuf> {

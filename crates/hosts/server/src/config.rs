@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use squall_scenario::ClusterOptions;
-use squall_system::{Contract, Nanos, NodeId, NodeSet};
+use squall_system::{Contract, Nanos, NodeId, NodeSet, OpKind};
 use squall_trace::Query;
 
 use crate::calibration::{Calibration, Survey};
@@ -73,7 +73,7 @@ impl Config {
 
     /// Returns whether a node is only ready once it has served a read.
     pub(crate) fn needs_first_read(&self, node: NodeId) -> bool {
-        self.calibration.serves_everywhere
+        self.calibration.serves_everywhere(OpKind::Get)
             && self.serves_clients(node)
             && !self.defines_readiness(node)
     }

@@ -18,9 +18,9 @@ use std::sync::Arc;
 
 use squall_history::Outcome;
 use squall_scenario::{Scenario, ScriptedOp, Workload, format_duration, parse_scenario};
-use squall_simulator::{Counters, build_plan};
+use squall_simulator::{Counters, Liveness, build_plan};
 use squall_system::options::{MILLISECOND, OptionValue, SECOND};
-use squall_system::{HaltReason, Nanos, NodeId, Op, Role, Value};
+use squall_system::{HaltReason, Nanos, NodeId, Op, OpKind, Role, Value};
 use squall_trace::{CheckId, EventKind, Phase, UnknownCause};
 
 use crate::calibration::{Cache, Calibration, Survey};
@@ -386,8 +386,15 @@ impl Trial<'_> {
     fn measure(&mut self, run: &TrialRun) {
         let formed_at = run.start_of(Phase::FinalWrites).unwrap_or(run.report.end_time);
         self.calibration.formation = formed_at.next_multiple_of(self.description.election_timeout);
-        self.calibration.serves_everywhere =
-            run.serving_nodes() == self.description.usual_serving_nodes();
+
+        // The health check has taken each kind of operation to every node, if there are several.
+        let nodes = self.description.usual_serving_nodes();
+        let common = OpKind::ALL.into_iter().filter(|kind| match nodes.len() {
+            1 => self.description.has_clients() && self.description.capabilities().supports(*kind),
+            _ => run.serving_nodes(*kind) == nodes,
+        });
+        self.calibration.common_operations =
+            Some(common.map(|kind| kind.name().to_owned()).collect());
 
         self.latency = run.write_latency();
         self.allow_for(self.latency);
@@ -625,7 +632,6 @@ impl Trial<'_> {
             .failover_time()
             .is_none()
         {
-            self.calibration.has_failed_failover = true;
             self.note(
                 "the cluster did not recover from the loss of one node, even without other faults; \
                  if its nodes don't all become voters, that is a mistake in the description"
@@ -702,7 +708,10 @@ impl Trial<'_> {
         let scenario = self.scenario_with_spares(duration, &faults, 1);
         let run = self.run_steps(scenario, None);
 
-        if let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
+        // A change that never completes has a better explanation below.
+        let is_stuck = !run.report.missed.is_empty()
+            && run.violations().iter().any(|violation| violation.is(Liveness::NoMemberChange));
+        if !is_stuck && let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
             let context = "the cluster works, but not once n4 is added and removed; check `join`, \
                            [add] and [remove], and set `log.removed` if a removed node exits";
             return Err(obstacle.explain(self.description, run).in_context(context));

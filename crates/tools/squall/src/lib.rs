@@ -240,7 +240,8 @@ pub mod trace {
     pub use squall_history::{History, OpId, Operation, Outcome};
     pub use squall_simulator::Counters;
     pub use squall_trace::{
-        CoveragePoint, CrashKind, DropReason, Event, EventKind, Excuse, Exemption, Phase,
+        Assessment, CoveragePoint, CrashKind, DropReason, Event, EventKind, Excuse, Exemption,
+        HealthOutcome, Obligation, Phase,
     };
 }
 

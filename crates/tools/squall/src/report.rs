@@ -11,7 +11,7 @@ use squall_system::diagnostics::{LogFilter, LogRecord};
 
 use crate::planned_run::PlannedRun;
 use crate::recording::Recording;
-use crate::trace::{Counters, CoveragePoint, Event, Excuse, History};
+use crate::trace::{Assessment, Counters, CoveragePoint, Event, Excuse, History};
 use crate::{Scenario, Verdict, Violation, logging};
 
 /// The result of running one seed of a [`Simulation`](crate::Simulation).
@@ -127,6 +127,12 @@ impl SimulationReport {
     /// Returns the findings of the liveness check that didn't fail the run, such as a slow recovery.
     pub fn liveness_notes(&self) -> impl Iterator<Item = &LivenessNote> {
         self.report.availability.notes.iter()
+    }
+
+    /// Returns the outcome of each obligation of the health check.
+    #[must_use]
+    pub fn health(&self) -> &[Assessment] {
+        &self.report.health
     }
 
     /// Returns every application of a rule that has excused a failure or skipped a check.

@@ -101,6 +101,17 @@ pub fn render_excuses(excuses: &[String]) -> String {
     format!(" excused  {}\n", wrap_text(&excuses.join(", "), TEXT_COLUMN, TEXT_COLUMN))
 }
 
+/// Formats lines about the health check for a terminal.
+#[must_use]
+pub fn render_health(lines: &[String]) -> String {
+    let mut text = String::new();
+    for line in lines {
+        let label = if text.is_empty() { "health" } else { "" };
+        text += &format!("{label:>8}  {}\n", wrap_text(line, TEXT_COLUMN, TEXT_COLUMN));
+    }
+    text
+}
+
 /// Returns the name of each exemption that has applied in a sweep, with its number of runs.
 pub(crate) fn excuses_of_sweep(summary: &SweepSummary) -> Vec<String> {
     let describe = |exemption: Exemption| match tables::counter_total(summary, exemption.counter())
@@ -119,8 +130,8 @@ pub(crate) fn known_failures_of_sweep(summary: &SweepSummary) -> Vec<String> {
     matched.map(|entry| describe(&entry.name, entry.runs)).collect()
 }
 
-/// Returns the known failures, the exemptions and the untested situations of a sweep as one caveat
-/// each, followed by its other caveats.
+/// Returns the obligations, known failures, exemptions and untested situations of a sweep as
+/// caveats, followed by its other caveats.
 pub(crate) fn with_excuses(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> {
     let lists = [
         ("known", known_failures_of_sweep(summary)),
@@ -130,7 +141,9 @@ pub(crate) fn with_excuses(summary: &SweepSummary, is_verbose: bool) -> Vec<Cave
     let lists = lists.into_iter().filter(|(_, items)| !items.is_empty());
     let lists =
         lists.map(|(label, items)| Caveat::sentence(format!("{label}: {}", items.join(", "))));
-    lists.chain(of_trial(summary)).chain(of_sweep(summary, is_verbose)).collect()
+    let health = crate::health::describe(summary, is_verbose).into_iter();
+    let health = health.map(|line| Caveat::sentence(format!("health {line}")));
+    health.chain(lists).chain(of_trial(summary)).chain(of_sweep(summary, is_verbose)).collect()
 }
 
 /// Returns the notes of a server's trial.

@@ -170,6 +170,12 @@ const DETERMINISM: &str = CheckId::Determinism.name();
 /// whether the known bug in the self-test (canary) scenario was detected.
 fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     let mut suite = TestSuite::new("sweep");
+    for line in crate::health::describe(summary, true) {
+        suite.add_property(Property::new("health", line));
+    }
+    if let Some(message) = crate::health::all_known_message(summary) {
+        suite.add_test_case(test_case("final checks", "sweep", summary::ALL_KNOWN, &[message]));
+    }
 
     let mut uncaught = Vec::new();
     if let Some(CanaryResult { caught: false, scenario, seeds, .. }) = &summary.canary {

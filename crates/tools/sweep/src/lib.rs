@@ -32,6 +32,7 @@ pub mod caveats;
 pub mod environment;
 pub mod format;
 pub mod github;
+mod health;
 pub mod html;
 pub mod junit;
 pub mod knobs;

@@ -146,6 +146,7 @@ impl SweepSummary {
         } else if self.run == 0 {
             SweepVerdict::Nothing
         } else if !self.missed_coverage().is_empty()
+            || crate::health::all_known_message(self).is_some()
             || self.scenarios.iter().any(ScenarioSummary::has_unmet_expectation)
             || self.scenarios.iter().any(ScenarioSummary::skipped_every_fault)
         {

@@ -68,6 +68,10 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
         let message = "the system supports none of the faults";
         found.push(Problem::new("all faults skipped", &scenario.name, message));
     }
+    if let Some(message) = crate::health::all_known_message(summary) {
+        let title = "every run ended at a known failure".to_owned();
+        found.push(Problem { title, message, ..Problem::default() });
+    }
 
     // Failed or missing runs explain missing coverage, so it would only distract from them.
     if summary.conclusion == SweepVerdict::Vacuous {

@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_system::Digest;
-use squall_trace::{Histogram, Signature, Status};
+use squall_trace::{Assessment, Histogram, Signature, Status};
 
 use crate::recovery::{AvailabilityStats, SlowestRun};
 
@@ -202,6 +202,10 @@ impl ChunkRecord {
             ..ChunkFooter::default()
         };
 
+        for Assessment { obligation, outcome, .. } in run.health {
+            let name = crate::health::counter(obligation, outcome);
+            footer.counters.insert(name, CounterDistribution::from_value(1));
+        }
         for (name, value) in run.counters {
             footer.counters.insert(name.to_owned(), CounterDistribution::from_value(value));
         }
@@ -422,6 +426,8 @@ pub struct RunRecord {
     pub hash: Option<u64>,
     /// Whether the run was repeated in a fresh process.
     pub repeated: bool,
+    /// The outcome of each obligation of the health check.
+    pub health: Vec<Assessment>,
     /// The run's counters, such as elections or crashes, by name.
     pub counters: Vec<(&'static str, u64)>,
     /// The coverage points that the run reached.

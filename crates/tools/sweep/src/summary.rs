@@ -34,11 +34,15 @@ pub(crate) const CANARY: &str = "canary/not-caught";
 /// The failure signature reported when the system supports none of a scenario's faults.
 pub(crate) const ALL_FAULTS_SKIPPED: &str = "faults/all-skipped";
 
+/// The failure signature reported when every run has ended at a known failure.
+pub(crate) const ALL_KNOWN: &str = "known/every-run";
+
 /// Every sweep-level failure signature, with its description.
 pub const WORKER_FAILURE_SIGNATURES: &[(&str, &str)] = &[
     (RecoveryBounds::FAILURE_SIGNATURE, "a recovery time exceeded the limit in `expect.recovery`"),
     (MISSED, "no seed produced one of the failures in `expect.signatures`"),
     (NOT_REACHED, "a coverage point listed in `[require]` was not reached by any seed"),
+    (ALL_KNOWN, "every run ended at a known failure, before its final checks"),
     (ALL_FAULTS_SKIPPED, "the system supports none of the scenario's faults, so none was injected"),
     (
         CANARY,
@@ -135,7 +139,8 @@ pub enum SweepVerdict {
     Unknown,
     /// No run failed unexpectedly, but the result can't be trusted. The sweep missed the known bug
     /// in its self-test (canary) scenario, an expected failure or a required coverage point, couldn't
-    /// check a recovery bound, or skipped all of a scenario's faults.
+    /// check a recovery bound, skipped all of a scenario's faults, or ended every run at a known
+    /// failure.
     Vacuous,
     /// There were no seeds to run.
     Nothing,

@@ -62,6 +62,7 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
         text.push('\n');
     }
 
+    text += &caveats::render_health(&crate::health::describe(summary, is_verbose));
     let known = caveats::known_failures_of_sweep(summary);
     if !known.is_empty() {
         text += &format!("   known  {}\n", wrap_text(&known.join(", "), TEXT_COLUMN, TEXT_COLUMN));

@@ -7,6 +7,8 @@ pub(crate) struct Durability {
     /// Whether the node has persisted or recovered a nonzero term on its current disk.
     has_durable_term: bool,
     may_have_lost_data: bool,
+    /// Whether the faults have healed, so that they can do no further damage.
+    is_healed: bool,
     allows_silent_loss: bool,
 }
 
@@ -41,9 +43,15 @@ impl Durability {
         }
     }
 
-    /// Returns `true` if a fault may have destroyed durable data on this node.
-    pub(super) fn may_have_lost_data(&self) -> bool {
-        self.may_have_lost_data
+    /// Returns `true` if a fault may destroy durable data on this node or, once the faults have
+    /// healed, if the node `has_met_damage`.
+    pub(super) fn may_have_lost_data(&self, has_met_damage: bool) -> bool {
+        self.may_have_lost_data && (has_met_damage || !self.is_healed)
+    }
+
+    /// Records that the faults have healed.
+    pub(crate) fn record_healing(&mut self) {
+        self.is_healed = true;
     }
 
     /// Lets faults destroy the node's durable data. The node counts toward `budget.data-loss` from

@@ -767,7 +767,7 @@ impl SimNode {
 
     /// Returns `true` if a fault may have destroyed durable data on this node.
     pub(crate) fn may_have_lost_data(&self) -> bool {
-        self.durability.may_have_lost_data()
+        self.durability.may_have_lost_data(self.storage.troubles.has_met_damage())
     }
 
     /// Returns `true` if a graceful stop is in progress.

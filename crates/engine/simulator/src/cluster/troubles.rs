@@ -34,6 +34,8 @@ pub(crate) struct Troubles {
     unhandled_error_at: Option<Nanos>,
     /// Whether a fault has caused damage whose reads the simulator doesn't see.
     has_untracked_damage: bool,
+    /// Whether the node may ever have read damage.
+    has_met_damage: bool,
     /// The latest time at which the node may have read damage, until it goes back to work.
     unhandled_damage_at: Option<Nanos>,
     /// Whether the current process has mapped damaged bytes, which it can then read at any time.
@@ -70,6 +72,7 @@ impl Troubles {
     }
 
     fn expose_to_damage(&mut self, now: Nanos) {
+        self.has_met_damage = true;
         self.unhandled_damage_at = Some(now);
         self.replication = Replication { since: now, ..Replication::default() };
     }
@@ -106,6 +109,11 @@ impl Troubles {
         if replication.writes == REPLICATED_WRITES {
             self.unhandled_damage_at = None;
         }
+    }
+
+    /// Returns whether the node has read damage, or may have done so unnoticed.
+    pub(super) fn has_met_damage(&self) -> bool {
+        self.has_met_damage
     }
 
     /// Returns whether the current process has received a disk error.

@@ -3,14 +3,16 @@
 //! The nemesis acts as an operator with client id 0. It sends each request to the leader and
 //! retries until the request succeeds, is rejected as invalid, or runs out of time. Nodes that are
 //! about to join are started first.
+//!
+//! The health check repeats the changes whose outcome is still unknown, without a deadline.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use squall_checker::liveness::Liveness;
 use squall_history::OpId;
 use squall_scenario::{MemberChangeKind, Membership, Reconfigure, Transfer};
 use squall_system::{AdminRequest, ConfChange, Nanos, NodeId, NodeSet, Refusal, Reply, Request};
-use squall_trace::{Event, EventKind, FaultDetail, FaultId, Violation};
+use squall_trace::{Event, EventKind, FaultDetail, FaultId, HealthOutcome, Obligation, Violation};
 
 use super::{Inject, Injection, Injector, StartResult, members};
 use crate::cluster::{NodeLifecycle, SimNode};
@@ -33,6 +35,10 @@ const ADMIN_BACKOFFS: u64 = 5;
 /// attempt that timed out. Such a response therefore doesn't show that the change is stuck.
 pub const UNRECOGNIZED_ERROR: Reply = Reply::Unknown("error response");
 
+/// The number of [`UNRECOGNIZED_ERROR`]s after which a repeated change may be a duplicate.
+/// Fewer may all have come from followers.
+const MAX_UNRECOGNIZED_ERRORS: u32 = 8;
+
 /// The error of a request that a forced membership has made obsolete.
 const CANCELLED: &str = "cancelled";
 
@@ -54,6 +60,8 @@ pub(super) enum Origin {
     Fault(FaultId),
     /// The [replacement](super::replacement) of this node.
     Replacement(NodeId),
+    /// The health check, which repeats a change of this node.
+    Repetition(NodeId),
 }
 
 /// An administrative request and its retry state.
@@ -69,12 +77,13 @@ struct AdminOp {
     deadline: Nanos,
     attempt: u32,
     done: bool,
+    has_succeeded: bool,
     /// Whether the run would be inconclusive if the request timed out, and no probe has tested it.
     needs_probe: bool,
     /// The name of the most recent error with which a node rejected the request.
     last_refusal: Option<&'static str>,
-    /// Whether the most recent reply was [`UNRECOGNIZED_ERROR`], and not to the only attempt.
-    may_be_duplicate: bool,
+    /// The number of recent replies to retries that were [`UNRECOGNIZED_ERROR`].
+    unrecognized_errors: u32,
     cause: u64,
     /// The node for the next attempt, or 0 to use the current leader.
     hint: NodeId,
@@ -85,6 +94,7 @@ struct AdminOp {
 pub(super) struct AdminRequests {
     operations: Vec<AdminOp>,
     probe_mode: ProbeMode,
+    has_repeated_changes: bool,
     /// The voters of every configuration requested so far. Requests that timed out are included,
     /// because they can still take effect.
     pub(super) requested_voters: Vec<NodeSet>,
@@ -126,9 +136,10 @@ impl Injector<'_, '_> {
             deadline,
             attempt: 0,
             done: false,
+            has_succeeded: false,
             needs_probe,
             last_refusal: None,
-            may_be_duplicate: false,
+            unrecognized_errors: 0,
             cause,
             hint: 0,
         });
@@ -152,13 +163,18 @@ impl Injector<'_, '_> {
                 // A system may decline to change its membership while a member is unreachable.
                 let is_declined = op.last_refusal == Some(Refusal::Overloaded.name())
                     && !self.members().voters.difference(self.world.phases.healed).is_empty();
-                is_declined || op.may_be_duplicate || !self.is_possible(&op.admin)
+                is_declined || op.unrecognized_errors > 0 || !self.is_possible(&op.admin)
             }
             (Phase::Settle, _, Origin::Replacement(node)) => {
                 // If an earlier attempt has added the node, it becomes ready.
-                let may_be_done =
-                    op.may_be_duplicate && joiners(&op.admin).iter().all(|own| self.is_ready(own));
+                let may_be_done = op.unrecognized_errors > 0
+                    && joiners(&op.admin).iter().all(|own| self.is_ready(own));
                 may_be_done || !self.must_accept_replacement(node)
+            }
+            (Phase::FinalReads, _, Origin::Repetition(_)) => {
+                let may_be_done = op.unrecognized_errors >= MAX_UNRECOGNIZED_ERRORS
+                    && joiners(&op.admin).iter().all(|node| self.is_ready(node));
+                may_be_done || !self.must_accept_changes()
             }
             _ => true,
         };
@@ -176,6 +192,13 @@ impl Injector<'_, '_> {
     fn attempt_admin(&mut self, index: usize) {
         let op = &mut self.nemesis.admin.operations[index];
         let to = match std::mem::take(&mut op.hint) {
+            // The presumed leader may be the node that has left, so the voters get every other attempt.
+            0 if matches!(op.origin, Origin::Repetition(_))
+                && (op.attempt % 2 == 1 || self.cluster.leader().is_none()) =>
+            {
+                let voters = self.world.checker().membership().voters;
+                voters.iter().nth(op.attempt as usize / 2 % voters.len().max(1))
+            }
             0 => self.cluster.leader_of(self.world.phases.healed).or(self.cluster.leader()),
             hint => Some(hint),
         };
@@ -204,7 +227,13 @@ impl Injector<'_, '_> {
             return;
         }
 
-        op.may_be_duplicate = op.attempt > 1 && reply == UNRECOGNIZED_ERROR;
+        let may_be_duplicate = op.attempt > 1 && reply == UNRECOGNIZED_ERROR;
+        match op.origin {
+            _ if may_be_duplicate => op.unrecognized_errors += 1,
+            // A repetition also goes to followers, which may refuse what the leader calls a duplicate.
+            Origin::Repetition(_) => {}
+            _ => op.unrecognized_errors = 0,
+        }
         match reply {
             Reply::Ok { .. } => self.end_admin(index, None, cause),
             Reply::Failed(refusal @ Refusal::NotLeader { hint }) => {
@@ -225,6 +254,7 @@ impl Injector<'_, '_> {
     fn end_admin(&mut self, index: usize, error: Option<&'static str>, cause: u64) {
         let op = &mut self.nemesis.admin.operations[index];
         op.done = true;
+        op.has_succeeded = error.is_none();
         let origin = op.origin;
         let promotes = op.promotes;
         let deadline = op.deadline;
@@ -252,6 +282,7 @@ impl Injector<'_, '_> {
 
         let fault = match origin {
             Origin::Fault(fault) => fault,
+            Origin::Repetition(_) => return,
             Origin::Replacement(node) => {
                 self.world.counters_mut().replacements += u64::from(may_be_done);
                 if !next.is_empty() && error != Some(CANCELLED) {
@@ -266,6 +297,101 @@ impl Injector<'_, '_> {
             self.world.misses_mut().record(fault, MissReason::Incomplete(last_refusal));
         }
         self.world.record_fault_end(cause, fault);
+    }
+
+    /// Returns whether any membership change has been requested.
+    pub(crate) fn has_requested_change(&self) -> bool {
+        let mut operations = self.nemesis.admin.operations.iter();
+        operations.any(|op| matches!(op.admin, AdminRequest::Reconfigure { .. }))
+    }
+
+    /// Returns the latest change of each node, if its outcome is unknown. The configurations that a
+    /// system reports show whether a change was completed or undone.
+    fn unconfirmed_changes(&self) -> Vec<ConfChange> {
+        let mut latest = BTreeMap::new();
+        for op in &self.nemesis.admin.operations {
+            if let AdminRequest::Reconfigure { changes, .. } = &op.admin {
+                latest.extend(changes.iter().map(|change| (change.node(), (*change, op))));
+            }
+        }
+
+        let checker = self.world.checker();
+        let membership = checker.membership();
+        latest.retain(|node, (change, op)| match (change, op.origin) {
+            // A healed cluster has declared that the node is not a member.
+            (ConfChange::Remove(_), Origin::Repetition(_))
+                if op.last_refusal == Some(Refusal::InvalidChange.name()) =>
+            {
+                false
+            }
+            _ if membership.uncertain.contains(*node) => true,
+            // A learner has no vote to be uncertain about, and a server may allow only one.
+            (ConfChange::AddLearner(_), _) => {
+                self.world.is_supervised()
+                    && !op.has_succeeded
+                    && membership.learners.is_empty()
+                    && !checker.has_forced_membership()
+            }
+            _ => false,
+        });
+        latest.into_values().map(|(change, _)| change).collect()
+    }
+
+    /// Returns whether the healed cluster must complete the unconfirmed changes. It may decline them
+    /// while a node that is meant to be a member is lost.
+    fn must_accept_changes(&self) -> bool {
+        let membership = self.world.checker().membership();
+        let able = self.cluster.ids(SimNode::is_intact).intersection(self.world.phases.healed);
+
+        let mut staying = membership.voters.union(membership.learners);
+        for change in self.unconfirmed_changes() {
+            if !matches!(change, ConfChange::Remove(_)) {
+                staying.insert(change.node());
+            }
+        }
+        !membership.voters.is_empty()
+            && membership.is_quorum(able)
+            && staying.difference(able).is_empty()
+    }
+
+    /// Repeats the unconfirmed membership changes, once per run. If there is nothing more to repeat,
+    /// notes the outcome of that obligation and returns `false`.
+    pub(crate) fn repeat_changes(&mut self) -> bool {
+        let changes = self.unconfirmed_changes();
+        let outcome = if !self.has_requested_change() {
+            HealthOutcome::NoChange
+        } else if changes.is_empty() {
+            HealthOutcome::Met
+        } else if !self.must_accept_changes() {
+            HealthOutcome::LostMember
+        } else if self.nemesis.admin.has_repeated_changes {
+            HealthOutcome::Unconfirmed
+        } else {
+            // Any of the changes may be blocking the others, so none waits for its turn.
+            self.nemesis.admin.has_repeated_changes = true;
+            self.cancel_requests();
+            for change in changes {
+                let steps = members::one_at_a_time(&[change], false).into();
+                self.begin_step(
+                    steps,
+                    Origin::Repetition(change.node()),
+                    Nanos::MAX,
+                    Event::NO_CAUSE,
+                );
+            }
+            return true;
+        };
+
+        let nodes = changes.iter().map(|change| change.node()).collect();
+        self.world.assess(Obligation::Membership, outcome, nodes);
+        false
+    }
+
+    /// Returns a violation if the healed cluster has yet to complete a repeated change or a
+    /// replacement.
+    pub(crate) fn unfinished_change(&self) -> Option<Violation> {
+        let repeated = self.oldest_pending(|origin| matches!(origin, Origin::Repetition(_)));
+        repeated.or_else(|| self.unfinished_replacement())
     }
 
     /// Gives up on all unfinished requests.
@@ -322,7 +448,15 @@ impl Injector<'_, '_> {
         let since = squall_trace::text::format_time(op.started_at);
         let message =
             format!("the request \"{what}\" has been pending since {since}{last_refusal}");
-        Some(Violation { ops: vec![OpId { client: 0, number }], ..Violation::new(kind, message) })
+        let nodes = match op.origin {
+            Origin::Repetition(node) => vec![node],
+            Origin::Fault(_) | Origin::Replacement(_) => Vec::new(),
+        };
+        Some(Violation {
+            nodes,
+            ops: vec![OpId { client: 0, number }],
+            ..Violation::new(kind, message)
+        })
     }
 
     /// Returns `true` if the healed nodes are sufficient to complete the request.

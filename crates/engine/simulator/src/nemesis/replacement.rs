@@ -36,7 +36,7 @@ impl Injector<'_, '_> {
     pub(super) fn keep_down(&mut self, id: NodeId, reason: &str) {
         self.cluster[id].destroy(self.world, 0);
         let detail = format!("n{id} has lost its disk, and is kept down because {reason}");
-        self.world.excuse(Excuse::new(Exemption::KeptDown, [id], detail));
+        self.world.excuse(Excuse::new(Exemption::DamagedNode, [id], detail));
     }
 
     /// Begins the next replacement, if one is due and the cluster has a leader and ready voters.
@@ -98,7 +98,7 @@ impl Injector<'_, '_> {
     }
 
     /// Returns a violation if the cluster is settling, and a node has yet to be replaced.
-    pub(crate) fn unfinished_replacement(&self) -> Option<Violation> {
+    pub(super) fn unfinished_replacement(&self) -> Option<Violation> {
         if self.world.phases.phase() != Phase::Settle {
             return None;
         }

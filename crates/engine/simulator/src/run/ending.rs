@@ -11,7 +11,7 @@ use squall_history::OpId;
 use squall_scenario::CrashMode;
 use squall_system::{Nanos, NodeId, NodeSet, NodeStatus, Op};
 use squall_trace::text::format_time;
-use squall_trace::{Event, EventKind, Excuse, Exemption, Inconclusive, UnknownCause, Violation};
+use squall_trace::{Event, EventKind, HealthOutcome, Inconclusive, UnknownCause, Violation};
 
 use super::Simulator;
 use crate::client::Client;
@@ -67,6 +67,10 @@ impl Simulator<'_> {
     pub(super) fn check_phase(&mut self) {
         self.world.check_recovery_time();
         self.cluster.report_query_failures(&mut self.world);
+        if self.world.phases.phase() >= Phase::Settle {
+            self.excuse_damaged_nodes();
+            self.update_comparison();
+        }
 
         if let Some(outage) = self.probe.loaded {
             self.check_loaded_probe(outage);
@@ -117,9 +121,12 @@ impl Simulator<'_> {
             }
             Phase::Settle => self.unsettled().or(operations),
             Phase::FinalWrites => {
-                operations.or_else(|| self.unsettled()).or_else(|| self.unanswered_request())
+                let stalled = self.continue_tour().or(operations);
+                stalled.or_else(|| self.unsettled()).or_else(|| self.unanswered_request())
             }
-            _ => self.continue_replica_reads().or(operations),
+            _ => {
+                self.continue_tour().or(operations).or_else(|| self.injector().unfinished_change())
+            }
         }
     }
 
@@ -131,9 +138,9 @@ impl Simulator<'_> {
             return Some(self.blame_leader(stalled));
         }
 
-        let stalled = self.continue_replica_reads().or(operations);
+        let stalled = self.continue_tour().or(operations);
         let stalled = stalled.map(|stalled| self.blame_leader(stalled));
-        self.unmet_operator_goal().or(stalled).or_else(|| self.injector().unfinished_replacement())
+        self.unmet_operator_goal().or(stalled).or_else(|| self.injector().unfinished_change())
     }
 
     /// Renames a stall after the lack of a stable leader, if there is none.
@@ -177,22 +184,25 @@ impl Simulator<'_> {
             Phase::Settle => {
                 self.world.phases.recovery = Some(self.world.now() - self.world.phases.healed_at);
                 self.world.enter(Phase::FinalReads);
-                self.excuse_uncertain_members();
-                self.excuse_unread_voters();
                 self.read_keys(&self.final_reads());
             }
-            Phase::FinalReads if self.begin_replica_reads(Self::final_reads) => {}
+            Phase::FinalReads if self.injector().repeat_changes() => {}
+            Phase::FinalReads if self.begin_read_tour(Self::final_reads) => {}
             Phase::FinalReads if self.stay_idle() => {}
             Phase::FinalReads => {
                 self.world.enter(Phase::FinalWrites);
-                for client in &mut self.clients {
-                    client.require(&mut self.world, true, Vec::new());
-                }
-                self.repeat_worst_failure();
+                self.continue_final_writes();
             }
-            Phase::FinalWrites if self.assign_next_job() => {}
-            Phase::FinalWrites => self.begin_durability_check(),
-            Phase::DurabilityCheck if self.begin_replica_reads(Self::durability_reads) => {}
+            Phase::FinalWrites if !self.has_begun_final_writes => self.continue_final_writes(),
+            Phase::FinalWrites => {
+                self.assess_service();
+                if !self.assign_next_job() {
+                    self.assess_contents();
+                    self.record_health(HealthOutcome::Met);
+                    self.begin_durability_check();
+                }
+            }
+            Phase::DurabilityCheck if self.begin_read_tour(Self::durability_reads) => {}
             Phase::DurabilityCheck if self.assign_next_job() => {}
             _ => self.read_disks(),
         }
@@ -200,13 +210,18 @@ impl Simulator<'_> {
         self.restart_wait();
     }
 
-    /// Records that the remaining phases ignore the nodes that may or may not be members.
-    fn excuse_uncertain_members(&mut self) {
-        let uncertain = self.world.checker().membership().uncertain;
-        if !uncertain.is_empty() {
-            let detail = format!("it is unknown whether {uncertain} is a member");
-            self.world.excuse(Excuse::new(Exemption::UncertainMember, uncertain.iter(), detail));
+    /// Starts the next tour or, after the last, the writes that are read back after the power failure.
+    /// Those come last, because a later write could make them durable.
+    fn continue_final_writes(&mut self) {
+        if self.begin_write_tour() {
+            return;
         }
+
+        self.has_begun_final_writes = true;
+        for client in &mut self.clients {
+            client.require(&mut self.world, true, Vec::new());
+        }
+        self.repeat_worst_failure();
     }
 
     /// Starts the idle period if the scenario has one. Returns `true` until that period is over.
@@ -335,9 +350,8 @@ impl Simulator<'_> {
                     Some(Outage { start: now - waited, duration: waited, first_event });
             }
 
-            // No client is waiting while a settling cluster delays the replacement of a server.
-            if failure.is(Liveness::NoMemberChange)
-                && self.injector().unfinished_replacement().is_some()
+            // No client is waiting while a healed cluster delays a membership change.
+            if failure.is(Liveness::NoMemberChange) && self.injector().unfinished_change().is_some()
             {
                 self.wait.outage = None;
             }
@@ -387,6 +401,8 @@ impl Simulator<'_> {
         failure.core = vec![self.world.phases.start_event];
 
         if !self.isolate_suspects(&failure) && !self.recall_retired_nodes(&failure) {
+            self.assess_stall(&failure);
+            self.record_health(HealthOutcome::EndedEarly);
             self.world.fail_liveness(failure);
         }
     }
@@ -395,33 +411,21 @@ impl Simulator<'_> {
     fn skip_goal(&mut self) {
         match self.world.phases.phase() {
             Phase::Probe => {
-                self.excuse_missing_quorum("a probe");
                 for client in &mut self.clients {
                     client.dismiss(&mut self.world);
                 }
                 self.end_probe();
             }
             Phase::DurabilityCheck => {
-                self.excuse_missing_quorum("the reads after the final power failure");
                 self.world.mark_durability_unverified();
                 self.read_disks();
             }
             _ => {
-                self.excuse_missing_quorum("the final reads and writes");
+                self.skip_health_check();
                 self.begin_durability_check();
                 self.restart_wait();
             }
         }
-    }
-
-    fn excuse_missing_quorum(&mut self, skipped: &str) {
-        // A node that has crashed has failed the run, so nothing is being excused.
-        if !self.world.checker().violations().is_empty() {
-            return;
-        }
-
-        let detail = format!("too few intact nodes were left for {skipped}");
-        self.world.excuse(Excuse::new(Exemption::NoQuorum, [], detail));
     }
 
     /// Returns a violation unless there is a `leader` that has left any joint configuration. A
@@ -553,7 +557,6 @@ impl Simulator<'_> {
         } else if self.world.checker().membership().is_quorum(can_serve) {
             self.read_back();
         } else {
-            self.excuse_missing_quorum("the final power failure");
             self.world.mark_durability_unverified();
             self.read_disks();
         }

@@ -1,13 +1,14 @@
 //! The part of a run that concerns its [operator](crate::operator), if it has one.
 
 use squall_checker::liveness::Liveness;
+use squall_scenario::RoleName;
 use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::{Event, EventKind, FaultId, FaultKind, Violation};
 
 use super::Simulator;
 use crate::cluster::NodeLifecycle;
 use crate::erased::Message;
-use crate::operator::{Job, OPERATOR, Obstacle, ServingRole};
+use crate::operator::{Job, OPERATOR, Obstacle};
 use crate::phase::Phase;
 use crate::plan;
 use crate::world::{ScheduledEvent, initial_voters};
@@ -20,6 +21,8 @@ pub(super) struct Operating {
     have_clients_begun: bool,
     /// The latest phase that has assigned jobs, and the number of them.
     assigned: Option<(Phase, usize)>,
+    /// The nodes of the latest comparison of digests.
+    compared: NodeSet,
 }
 
 impl Simulator<'_> {
@@ -30,11 +33,11 @@ impl Simulator<'_> {
         }
 
         if let Some(role) = self.serving_role() {
-            self.world.serving = self.world.scenario().cluster.nodes_of(role.name);
+            self.world.serving = self.world.scenario().cluster.nodes_of(role);
         }
     }
 
-    pub(super) fn serving_role(&self) -> Option<ServingRole> {
+    pub(super) fn serving_role(&self) -> Option<RoleName> {
         self.cluster.operator.as_ref()?.serving_role()
     }
 
@@ -164,6 +167,28 @@ impl Simulator<'_> {
         members.intersection(intact).intersection(self.world.phases.healed)
     }
 
+    /// Returns the healed nodes that are certain to be voters, and that have all their data.
+    pub(super) fn required_voters(&self) -> NodeSet {
+        self.required_members().difference(self.world.role_nodes())
+    }
+
+    /// Returns whether the operator is waiting for the digests to agree.
+    pub(super) fn is_comparing(&self) -> bool {
+        matches!(self.obstacle(), Some(Obstacle::NoDigest(..) | Obstacle::Diverged(..)))
+    }
+
+    /// Starts the comparison over if one of its nodes has since read damage, or has crashed.
+    pub(super) fn update_comparison(&mut self) {
+        let remaining = self.operating.compared.intersection(self.required_voters());
+        if remaining != self.operating.compared
+            && self.is_comparing()
+            && let Some(operator) = &mut self.cluster.operator
+        {
+            self.operating.compared = remaining;
+            operator.assign(Job::Compare(remaining));
+        }
+    }
+
     fn obstacle(&self) -> Option<Obstacle> {
         self.cluster.operator.as_ref()?.obstacle(self.required_members())
     }
@@ -211,7 +236,8 @@ impl Simulator<'_> {
             let job = match (phase, count) {
                 (Phase::FinalWrites, 0) => Job::AwaitWorkload,
                 (Phase::FinalWrites, 1) | (Phase::DurabilityCheck, 0) => {
-                    Job::Compare(self.required_members().difference(self.world.role_nodes()))
+                    self.operating.compared = self.required_voters();
+                    Job::Compare(self.operating.compared)
                 }
                 (Phase::DurabilityCheck, 1) => {
                     let started =

@@ -541,7 +541,10 @@ impl Simulator<'_> {
         self.world.network_mut().heal_all();
         self.injector().freeze_faults();
         let now = self.world.now();
-        self.cluster.iter_mut().for_each(|node| node.clear_faults(now));
+        for node in self.cluster.iter_mut() {
+            node.clear_faults(now);
+            node.durability.record_healing();
+        }
 
         let all = NodeSet::first_n(self.cluster.len());
         let healed = match self.world.scenario().limits.heal {
@@ -552,15 +555,7 @@ impl Simulator<'_> {
         self.probe.isolated = all.difference(healed);
         self.world.phases.healed = NodeSet::EMPTY;
         self.heal_nodes(healed);
-
-        let damaged = self.cluster.ids(SimNode::may_have_lost_data).intersection(self.members());
-        // The operator has switched these servers off, and reports it if they are not replaced.
-        let retired = self.cluster.ids(|node| node.is_destroyed && self.world.is_supervised());
-        let damaged = damaged.difference(retired);
-        if !damaged.is_empty() {
-            let detail = format!("{damaged} may have lost durable data, and need not recover");
-            self.world.excuse(Excuse::new(Exemption::DamagedNode, damaged.iter(), detail));
-        }
+        self.excuse_damaged_nodes();
     }
 
     /// Ends the faults of `nodes`, restarts those that are down, and connects them to the nodes that
@@ -579,11 +574,9 @@ impl Simulator<'_> {
             }
         }
 
-        let exempt = self.exempt_nodes();
-        if !exempt.is_empty() {
-            let detail = format!("{exempt} stayed degraded or partially connected in a probe");
-            self.world.excuse(Excuse::new(Exemption::IsolatedFaultyNode, exempt.iter(), detail));
-            self.isolate(exempt);
+        let intolerable = self.intolerable_nodes();
+        if !intolerable.is_empty() {
+            self.isolate(intolerable);
         }
 
         // Let paused nodes process their mailboxes.
@@ -699,16 +692,16 @@ impl Simulator<'_> {
     }
 
     /// Returns the interfering nodes whose faults the system doesn't promise to tolerate.
-    fn exempt_nodes(&self) -> NodeSet {
+    fn intolerable_nodes(&self) -> NodeSet {
         let capabilities = self.world.effective_plan.contract.capabilities;
-        let is_exempt = |&id: &NodeId| {
+        let is_intolerable = |&id: &NodeId| {
             let may_campaign = self.blocked_links(id) > 0
                 || self.has_degraded_links(id)
                 || self.cluster[id].clock.fault.is_some();
             may_campaign && !self.tolerates_disruption()
                 || self.degradation(id).is_some() && !capabilities.tolerates_degraded_nodes
         };
-        self.interfering_nodes().iter().filter(is_exempt).collect()
+        self.interfering_nodes().iter().filter(is_intolerable).collect()
     }
 
     /// Isolates the next group of nodes that may be the cause of `failure`, and waits again. Returns

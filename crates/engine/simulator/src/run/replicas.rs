@@ -1,51 +1,68 @@
-//! The final reads at every replica, for a system that doesn't report what its nodes have applied.
+//! The operations at every replica, for a system that doesn't report what its nodes have applied.
 //!
-//! An ordinary read asks whichever node answers, so it never notices a member that is stuck or has
-//! never joined. Each running voter must therefore serve the final reads itself, and the
-//! linearizability check compares the results.
+//! An ordinary operation goes to whichever node answers, so it never notices a member that is stuck.
+//! A *tour* therefore takes one kind of operation to each running voter: first the final reads, and
+//! then each kind of write. If a role serves the clients, its nodes take the place of the voters.
 //!
-//! Many systems serve reads only at the leader, and from the outside, a follower of such a system
-//! looks like a stuck replica. The reads are sent in *rounds* to tell the two apart. In a round,
-//! each member is sent the reads that it has yet to serve, until one fails. A member that has served
-//! all of them is sent one more, as a control.
+//! A tour has *rounds*. In a round, each member is sent the operations that it has yet to serve,
+//! until one fails. A member that has served all of them is sent one more, as a control.
 //!
-//! * If several members serve reads in a round, the system doesn't need the leader for that, and the
+//! If every node has served that kind in a server's trial, every node must do so now. Otherwise, the
+//! system may serve it only at the leader, and from the outside, a follower of such a system looks
+//! like a stuck replica. The rounds tell the two apart:
+//!
+//! * If several members serve in a round, the system doesn't need the leader for that, and the
 //!   others must follow. The run fails if they still haven't under ideal conditions.
-//! * If one member serves reads and another redirects them to the leader, the others must do one or
-//!   the other, in the same way.
-//! * After [`MAX_LONE_ROUNDS`] consecutive rounds that show neither, the replicas can't be compared,
-//!   and the result says so.
+//! * If one member serves and another redirects to the leader, the others must do one or the other,
+//!   in the same way.
+//! * After [`MAX_LONE_ROUNDS`] consecutive rounds that show neither, the tour ends.
 //!
 //! A change of leader can make one round look like the first case, but not every round.
-//!
-//! If a role serves the clients, its nodes take the place of the voters. Two nodes are too few to
-//! show a stuck one in this way, so all must serve if they are known to do so without faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_checker::liveness::Liveness;
 use squall_history::OpId;
-use squall_system::{Key, Nanos, NodeId, NodeSet, Op};
-use squall_trace::{Excuse, Exemption, Violation};
+use squall_system::{Key, Nanos, NodeId, NodeSet, Op, OpKind, Value};
+use squall_trace::{HealthOutcome, Obligation, Violation};
 
 use super::Simulator;
-use crate::client::{Client, ReplicaRead, ReplicaResult};
+use crate::client::{Client, ReplicaOp, ReplicaResult};
 use crate::phase::Phase;
+use crate::workload::{final_write_read, has_kind};
 
-/// The number of rounds in which followers get the chance to serve a read.
+/// The number of rounds in which followers get the chance to serve an operation.
 const MAX_LONE_ROUNDS: u32 = 3;
 
 /// A server's requests are expensive, so the pause between rounds grows to this fraction of the time
 /// without progress.
 const PAUSES_PER_WAIT: u64 = 8;
 
-/// The state of one phase's reads at every replica.
-pub(super) struct ReplicaReads {
+/// The kinds of write that get a tour, in an order in which each changes a key that starts absent.
+const WRITES: [OpKind; 4] = [OpKind::Cas, OpKind::Put, OpKind::Append, OpKind::Delete];
+
+/// The tours of a run.
+#[derive(Default)]
+pub(super) struct Tours {
+    latest: Option<Tour>,
+    /// The number of [`WRITES`] that have had their turn.
+    writes: usize,
+    /// Whether the final reads were only served by the leader.
+    is_leader_only: bool,
+}
+
+/// The state of one kind of operation at every replica.
+struct Tour {
     phase: Phase,
-    reads: Vec<Op>,
+    /// The kind of the operations, which is [`OpKind::Get`] for any reads.
+    kind: OpKind,
+    /// Whether every node is known to serve this kind without faults.
+    all_must_serve: bool,
+    /// The operations for each node.
+    operations: BTreeMap<NodeId, Vec<Op>>,
     /// The keys that each member has served.
     served: BTreeMap<NodeId, BTreeSet<Key>>,
-    /// The latest read that each member failed to serve.
+    /// The latest operation that each member failed to serve.
     failed: BTreeMap<NodeId, OpId>,
     /// The number of consecutive rounds in which no member stood out.
     lone_rounds: u32,
@@ -68,7 +85,7 @@ struct Round {
 struct Outliers {
     nodes: NodeSet,
     peers: NodeSet,
-    /// The verb for what the peers did with their reads.
+    /// The verb for what the peers did with their operations.
     verb: &'static str,
 }
 
@@ -99,25 +116,26 @@ impl Round {
 enum Step {
     /// The next round starts at this time.
     Waiting(Nanos),
-    Reading,
-    Compared,
-    Incomparable,
+    Visiting,
+    Ended,
 }
 
-impl ReplicaReads {
+impl Tour {
     fn unserved(&self, node: NodeId) -> impl Iterator<Item = &Op> {
         let served = self.served.get(&node);
-        self.reads.iter().filter(move |read| served.is_none_or(|keys| !keys.contains(read.key())))
+        self.operations[&node]
+            .iter()
+            .filter(move |op| served.is_none_or(|keys| !keys.contains(op.key())))
     }
 
     fn lagging(&self, replicas: NodeSet) -> NodeSet {
         replicas.iter().filter(|node| self.unserved(*node).next().is_some()).collect()
     }
 
-    /// Adds a read's result to the current round. Returns `true` if the replica has served that key
+    /// Adds an operation's result to the current round. Returns `true` if the replica has served that key
     /// for the first time.
     fn add_result(&mut self, result: &ReplicaResult) -> bool {
-        let node = result.read.node;
+        let node = result.request.node;
         if result.is_redirected {
             self.round.redirecting.insert(node);
         }
@@ -131,17 +149,21 @@ impl ReplicaReads {
         }
 
         self.round.serving.insert(node);
-        self.served.entry(node).or_default().insert(result.read.op.key().clone())
+        self.served.entry(node).or_default().insert(result.request.op.key().clone())
     }
 
-    /// Returns the violation to report if the lagging replicas never serve their reads.
+    /// Returns the violation to report if the lagging replicas never serve their operations.
     fn violation(&self, replicas: NodeSet) -> Violation {
         let lagging =
             Outliers { nodes: self.lagging(replicas), peers: NodeSet::EMPTY, verb: "serve" };
         let Outliers { nodes, peers, verb } = self.outliers.unwrap_or(lagging);
         let node = nodes.iter().next().unwrap_or_default();
 
-        let mut message = format!("n{node} is running but does not {verb} the final reads");
+        let (kind, operations) = match self.kind {
+            OpKind::Get => (Liveness::NotConverged, "the final reads".to_owned()),
+            write => (Liveness::NoWrite, format!("any {}", write.name())),
+        };
+        let mut message = format!("n{node} is running but does not {verb} {operations}");
         if !peers.is_empty() {
             message += &format!(", unlike {peers}");
         }
@@ -149,7 +171,7 @@ impl ReplicaReads {
         Violation {
             nodes: nodes.iter().collect(),
             ops: self.failed.get(&node).copied().into_iter().collect(),
-            ..Violation::new(Liveness::NotConverged, message)
+            ..Violation::new(kind, message)
         }
     }
 }
@@ -167,42 +189,72 @@ impl Simulator<'_> {
         members.intersection(running).intersection(self.world.phases.healed)
     }
 
-    /// Records that nothing compares the voters, if another role serves the reads in their place.
-    pub(super) fn excuse_unread_voters(&mut self) {
-        let voters = self.world.checker().membership().voters;
-        if self.serving_role().is_some() && voters.len() > 1 && !self.has_digests() {
-            let detail = format!("{voters} did not serve the final reads, and have no digests");
-            self.world.excuse(Excuse::new(Exemption::UncomparedReplicas, voters.iter(), detail));
-        }
+    fn common_operations(&self) -> Option<Vec<OpKind>> {
+        self.cluster.operator.as_ref()?.common_operations()
     }
 
-    /// Returns whether the operator compares the voters' digests.
-    fn has_digests(&self) -> bool {
-        self.cluster.operator.as_ref().is_some_and(|operator| operator.can_compare())
+    /// Returns whether only a tour can show that each of several replicas works.
+    fn has_opaque_replicas(&self) -> bool {
+        let replicas = self.replicas();
+        replicas.len() > 1
+            && replicas.iter().any(|node| self.cluster.status(node).applied.is_none())
     }
 
     /// Makes every replica serve `reads`. Returns `false` if the current phase has already done so,
     /// or if that would show nothing new.
-    pub(super) fn begin_replica_reads(&mut self, reads: fn(&Self) -> Vec<Op>) -> bool {
+    pub(super) fn begin_read_tour(&mut self, reads: fn(&Self) -> Vec<Op>) -> bool {
         let phase = self.world.phases.phase();
-        let replicas = self.replicas();
-        let is_known =
-            |state: &ReplicaReads| state.phase == phase || state.step == Step::Incomparable;
-        if self.replica_reads.as_ref().is_some_and(is_known)
-            || replicas.len() < 2
-            || replicas.iter().all(|node| self.cluster.status(node).applied.is_some())
+        if self.tours.latest.as_ref().is_some_and(|tour| tour.phase == phase)
+            || self.tours.is_leader_only
+            || !self.has_opaque_replicas()
             || self.clients.is_empty()
         {
             return false;
         }
 
+        let reads = reads(self);
+        self.begin_tour(OpKind::Get, |_| reads.clone());
+        true
+    }
+
+    /// Makes every replica serve the next kind of write. Returns `false` if none is left.
+    pub(super) fn begin_write_tour(&mut self) -> bool {
+        let workload = &self.world.scenario().workload;
+        let clients = self.clients.len() as u64;
+        let writes_values = final_write_read(workload, 1).kind() == OpKind::Get
+            && WRITES.iter().any(|kind| has_kind(workload, *kind));
+
+        while let Some(&kind) = WRITES.get(self.tours.writes) {
+            self.tours.writes += 1;
+            let is_due = match self.common_operations() {
+                Some(kinds) => kinds.contains(&kind),
+                None => {
+                    self.world.contract().capabilities.supports(kind) && self.has_opaque_replicas()
+                }
+            };
+
+            if is_due && writes_values && clients > 0 {
+                // Each node gets an unused key, so that no evidence of a lost write is overwritten.
+                self.begin_tour(kind, |node| {
+                    let key = final_write_read(workload, clients + 1 + node).key().clone();
+                    vec![kind.to_op(key, None, Value::new())]
+                });
+                return true;
+            }
+        }
+        false
+    }
+
+    fn begin_tour(&mut self, kind: OpKind, operations: impl Fn(NodeId) -> Vec<Op>) {
         let now = self.world.now();
-        // A read that a follower refuses is not an outage.
+        // An operation that a follower refuses is not an outage.
         self.world.availability_mut().set_probing(now, true);
 
-        self.replica_reads = Some(ReplicaReads {
-            phase,
-            reads: reads(self),
+        self.tours.latest = Some(Tour {
+            phase: self.world.phases.phase(),
+            kind,
+            all_must_serve: self.common_operations().is_some_and(|kinds| kinds.contains(&kind)),
+            operations: self.cluster.iter().map(|node| (node.id, operations(node.id))).collect(),
             served: BTreeMap::new(),
             failed: BTreeMap::new(),
             lone_rounds: 0,
@@ -211,20 +263,19 @@ impl Simulator<'_> {
             step: Step::Waiting(now),
         });
         self.start_round();
-        true
     }
 
-    /// Ends or starts a round if that is due. Returns a violation until the reads have ended.
-    pub(super) fn continue_replica_reads(&mut self) -> Option<Violation> {
+    /// Ends or starts a round if that is due. Returns a violation until the tour has ended.
+    pub(super) fn continue_tour(&mut self) -> Option<Violation> {
         let phase = self.world.phases.phase();
-        match self.replica_reads.as_ref().filter(|state| state.phase == phase)?.step {
+        match self.tours.latest.as_ref().filter(|state| state.phase == phase)?.step {
             Step::Waiting(until) if until <= self.world.now() => self.start_round(),
-            Step::Reading => self.collect_results(),
-            Step::Waiting(_) | Step::Compared | Step::Incomparable => {}
+            Step::Visiting => self.collect_results(),
+            Step::Waiting(_) | Step::Ended => {}
         }
 
-        let state = self.replica_reads.as_ref()?;
-        let is_active = matches!(state.step, Step::Waiting(_) | Step::Reading);
+        let state = self.tours.latest.as_ref()?;
+        let is_active = matches!(state.step, Step::Waiting(_) | Step::Visiting);
         is_active.then(|| state.violation(self.replicas()))
     }
 
@@ -233,25 +284,26 @@ impl Simulator<'_> {
         let damaged = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data());
         let damaged = if self.world.contract().is_opaque { damaged } else { NodeSet::EMPTY };
         let damaged = damaged.intersection(self.members()).intersection(self.world.serving);
-        let replicas = self.replicas().union(damaged);
+        let replicas = self.replicas();
 
-        let Some(state) = &mut self.replica_reads else { return };
-        state.step = Step::Reading;
+        let Some(state) = &mut self.tours.latest else { return };
+        state.step = Step::Visiting;
         state.round = Round::default();
+        let replicas = if state.kind == OpKind::Get { replicas.union(damaged) } else { replicas };
 
         let mut shares = vec![Vec::new(); self.clients.len()];
         for (turn, node) in replicas.iter().enumerate() {
-            let mut reads: Vec<&Op> = state.unserved(node).collect();
-            if reads.is_empty() {
-                // A member that has served every read is sent one more, as a control.
-                reads.extend(state.reads.first());
+            let mut operations: Vec<&Op> = state.unserved(node).collect();
+            if operations.is_empty() {
+                // A member that has served everything is sent one more, as a control.
+                operations.extend(state.operations[&node].first());
             }
             let share = &mut shares[turn % self.clients.len()];
-            share.extend(reads.into_iter().map(|op| ReplicaRead { node, op: op.clone() }));
+            share.extend(operations.into_iter().map(|op| ReplicaOp { node, op: op.clone() }));
         }
 
         for (client, share) in self.clients.iter_mut().zip(shares) {
-            client.read_replicas(&mut self.world, share);
+            client.visit_replicas(&mut self.world, share);
         }
     }
 
@@ -260,24 +312,23 @@ impl Simulator<'_> {
         let now = self.world.now();
         let replicas = self.replicas();
         let pause = self.pause_between_rounds();
-        let role = self.serving_role();
-        let Some(state) = &mut self.replica_reads else { return };
+        let Some(state) = &mut self.tours.latest else { return };
 
         for result in self.clients.iter_mut().flat_map(Client::take_replica_results) {
             // A damaged server is only read for the sake of the linearizability check.
-            if self.cluster[result.read.node].may_have_lost_data() {
+            if self.cluster[result.request.node].may_have_lost_data() {
                 continue;
             }
             if state.add_result(&result) {
                 self.world.phases.progress_at = self.world.phases.progress_at.max(now);
             }
         }
-        if self.clients.iter().any(Client::is_reading_replicas) {
+        if self.clients.iter().any(Client::is_visiting_replicas) {
             return;
         }
 
         let lagging = state.lagging(replicas);
-        match state.round.outliers(lagging, role.is_some_and(|role| role.serves_everywhere)) {
+        match state.round.outliers(lagging, state.all_must_serve) {
             Some(outliers) => {
                 state.outliers = Some(outliers);
                 state.lone_rounds = 0;
@@ -285,23 +336,16 @@ impl Simulator<'_> {
             None => state.lone_rounds += 1,
         }
 
-        let meter = self.world.availability_mut();
-        if lagging.is_empty() {
-            state.step = Step::Compared;
-            meter.set_probing(now, false);
-        } else if state.lone_rounds >= MAX_LONE_ROUNDS {
-            state.step = Step::Incomparable;
-            meter.set_probing(now, false);
-            if !self.has_digests() || role.is_some() {
-                let detail = format!("{lagging} did not serve the final reads");
-                self.world.excuse(Excuse::new(
-                    Exemption::UncomparedReplicas,
-                    lagging.iter(),
-                    detail,
-                ));
-            }
-        } else {
+        if !lagging.is_empty() && state.lone_rounds < MAX_LONE_ROUNDS {
             state.step = Step::Waiting(now + pause);
+            return;
+        }
+
+        state.step = Step::Ended;
+        self.world.availability_mut().set_probing(now, false);
+        if !lagging.is_empty() && state.kind == OpKind::Get {
+            self.tours.is_leader_only = true;
+            self.world.assess(Obligation::Service, HealthOutcome::LeaderOnly, lagging);
         }
     }
 

@@ -11,7 +11,7 @@ use squall_history::History;
 use squall_history::linearizability::SearchLimits;
 use squall_scenario::{Evidence, judge};
 use squall_system::{EffectKind, Nanos, NodeSet, RaftEventKinds};
-use squall_trace::{CheckId, Excuse, Exemption, Inconclusive, UnknownCause, Verdict};
+use squall_trace::{Assessment, CheckId, Excuse, Exemption, Inconclusive, UnknownCause, Verdict};
 
 use super::World;
 use crate::contract::UnsupportedFeature;
@@ -87,6 +87,7 @@ impl World<'_> {
             history,
             recovery: self.phases.recovery.unwrap_or(0),
             availability,
+            health: self.recorder.health,
             excuses: self.recorder.excuses,
             missed: misses.faults,
             missed_operations: misses.operations,
@@ -211,6 +212,8 @@ pub struct RunReport {
     pub recovery: Nanos,
     /// The outages and recoveries that the clients observed.
     pub availability: Availability,
+    /// The outcome of each obligation of the health check.
+    pub health: Vec<Assessment>,
     /// Every application of an exemption, in order.
     pub excuses: Vec<Excuse>,
     /// The planned faults that had no effect.

@@ -21,6 +21,7 @@ use crate::codec::DISK_KINDS;
 use crate::event::{CrashKind, DropReason, Event, EventKind, Phase, ReplyKind};
 use crate::exemption::Exemption;
 use crate::fault::{FaultKind, FaultParameter};
+use crate::health::{HealthOutcome, Obligation};
 use crate::signature::Signature;
 use crate::subject::MessageId;
 use crate::verdict::UnknownCause;
@@ -87,6 +88,8 @@ any! { source;
     for UnknownCause: source.choose(&UnknownCause::ALL);
     for CrashKind: source.choose(&CrashKind::ALL);
     for Exemption: source.choose(&Exemption::ALL);
+    for Obligation: source.choose(&Obligation::ALL);
+    for HealthOutcome: source.choose(&HealthOutcome::ALL);
     for DropReason: source.choose(&DropReason::ALL);
     for Phase: source.choose(&Phase::ALL);
     for MessageId: MessageId {

@@ -10,12 +10,13 @@ use std::rc::Rc;
 use squall_linux::{Exit, Kernel, Machine, Meter, SharedRandom, monotonic};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::{Network, Packet};
+use squall_scenario::RoleName;
 use squall_simulator::operator::{
-    Job, OPERATOR, Obstacle, Operator, OperatorContext, OperatorTurn, Replacement, ServingRole,
+    Job, OPERATOR, Obstacle, Operator, OperatorContext, OperatorTurn, Replacement,
 };
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
-use squall_system::{Nanos, NodeId, NodeSet};
+use squall_system::{Nanos, NodeId, NodeSet, OpKind};
 use squall_trace::{EventKind, Excuse, Exemption};
 
 use super::deployment::Deployment;
@@ -172,10 +173,6 @@ impl OperatorMachine {
         let events = deployment.config.description.log.events.keys();
         for name in events.map(|name| name.clone().into()) {
             deployment.report(EventKind::Sometimes { node: OPERATOR, name, reached: false });
-        }
-        if deployment.config.calibration.has_failed_failover {
-            let detail = "in the trial, the cluster did not recover from the loss of its leader";
-            deployment.report(Excuse::new(Exemption::NoFailover, [], detail).into());
         }
 
         OperatorMachine {
@@ -547,21 +544,13 @@ fn on_machine<T>(
 /// Like [`disagreement`], for a cluster in which the nodes in `previous` have not been upgraded.
 ///
 /// Two releases may format the same state differently, so only a difference within one release
-/// proves that replicas have diverged. Any other makes the run inconclusive.
+/// proves that replicas have diverged.
 fn disagreement_of_releases(
     results: BTreeMap<NodeId, Result<String, String>>,
     previous: NodeSet,
 ) -> Option<Obstacle> {
-    let obstacle = disagreement(&results)?;
     let (old, new) = results.into_iter().partition(|(node, _)| previous.contains(*node));
-    let is_within_release = disagreement(&old).is_some() || disagreement(&new).is_some();
-
-    Some(match obstacle {
-        Obstacle::Diverged(_, message) if !is_within_release => Obstacle::Program(format!(
-            "{message}; either the two releases have diverged, or `digest` depends on the release"
-        )),
-        other => other,
-    })
+    disagreement(&old).or_else(|| disagreement(&new))
 }
 
 /// Returns the obstacle in a complete round of digests, or `None` if they agree.
@@ -627,6 +616,8 @@ impl Operator<Packet> for OperatorMachine {
                 self.duties.contains_key(&Purpose::Workload)
             }
             Job::Compare(nodes) => {
+                self.cancel(|purpose| matches!(purpose, Purpose::Digest(_)));
+                self.comparison = None;
                 if !self.can_compare() {
                     return false;
                 }
@@ -686,10 +677,17 @@ impl Operator<Packet> for OperatorMachine {
         !has_init || self.has_begun_init && !self.duties.contains_key(&Purpose::Init)
     }
 
-    fn serving_role(&self) -> Option<ServingRole> {
-        let config = &self.deployment.config;
-        let name = config.description.serving_role()?;
-        Some(ServingRole { name, serves_everywhere: config.calibration.serves_everywhere })
+    fn serving_role(&self) -> Option<RoleName> {
+        self.deployment.config.description.serving_role()
+    }
+
+    fn common_operations(&self) -> Option<Vec<OpKind>> {
+        let names = self.deployment.config.calibration.common_operations.as_ref()?;
+        Some(OpKind::ALL.into_iter().filter(|kind| names.contains(kind.name())).collect())
+    }
+
+    fn previous_release(&self) -> NodeSet {
+        self.deployment.nodes_on_previous_release()
     }
 
     fn replacement(&self) -> Option<Replacement> {
@@ -748,7 +746,7 @@ mod tests {
         };
 
         assert_eq!(compare(["a", "a", "a"], 1), None);
-        assert!(matches!(compare(["a", "b", "b"], 1), Some(Obstacle::Program(_))));
+        assert_eq!(compare(["a", "b", "b"], 1), None);
         assert!(matches!(compare(["a", "b", "b"], 0), Some(Obstacle::Diverged(..))));
         assert!(matches!(compare(["a", "b", "b"], 2), Some(Obstacle::Diverged(..))));
     }

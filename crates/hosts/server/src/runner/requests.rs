@@ -296,10 +296,7 @@ impl Requests {
         match next {
             Some(Next::Step(step, known)) => self.send(net, id, step, &known, deadline),
             Some(Next::Reply(reply)) => self.answer(id, reply, response),
-            None if matches!(step, Step::Change(_)) => {
-                self.answer(id, UNRECOGNIZED_ERROR, response)
-            }
-            None => self.answer(id, step.unknown("error response"), response),
+            None => self.answer(id, step.unrecognized(operations), response),
         }
     }
 
@@ -366,6 +363,22 @@ impl Next {
 }
 
 impl Step {
+    /// Returns the reply for a response that matches no pattern.
+    fn unrecognized(&self, operations: &Operations) -> Reply {
+        match self {
+            // A list of the members rules out a duplicate, but doesn't show who is a learner.
+            Step::Change(change)
+                if operations.members.is_none() || change.kind == ChangeKind::Promote =>
+            {
+                UNRECOGNIZED_ERROR
+            }
+            Step::Change(_) | Step::Lookup(_) => self.unknown("failed change"),
+            Step::Operation { .. } | Step::VersionRead { .. } | Step::Admission => {
+                self.unknown("error response")
+            }
+        }
+    }
+
     /// Returns the reply if the server hasn't revealed the step's outcome.
     fn unknown(&self, reason: &'static str) -> Reply {
         match self {

@@ -1,7 +1,7 @@
 //! Tests of the exemptions that concern servers. Each shows a server that is excused, and one just
 //! outside the bounds that is not.
 
-use squall_trace::{Exemption, UnknownCause};
+use squall_trace::{Exemption, HealthOutcome, UnknownCause};
 
 use super::operator::{THREE_NODES, scripted, shell, store};
 use super::{INTERFACE, Run, fixture_path, load, run};
@@ -212,13 +212,15 @@ fn damage_excuses_an_exit_only_until_the_server_has_recovered() {
     let refused = with("read x < data; kill -SEGV $$");
     refused.assert_excused(Exemption::DamagedExit);
     refused.assert_excused(Exemption::DamagedNode);
-    refused.assert_excused(Exemption::NoQuorum);
+    assert_eq!(refused.report.health[0].outcome, HealthOutcome::NoQuorum);
     with("FIXTURE map data & FIXTURE rename & sleep 0.15; exit 1")
         .assert_excused(Exemption::DamagedExit);
 
     let wrong = with("read x < data; echo k0=x > store; exec FIXTURE rename").signature();
     assert!(wrong.starts_with("linearizable/"), "{wrong}");
     with("exit 1").assert_fails("sut/halt#exit");
+    assert_eq!(with("exec FIXTURE rename").report.excuses, [], "the damage is never read");
+    with("exec sleep 999").assert_fails("liveness/not-ready");
     with("read x < data; FIXTURE rename & sleep 0.15; kill -SEGV $$")
         .assert_fails("sut/halt#signal-11+damage");
     with("read x < data; exec FIXTURE loop").assert_fails("sut/hung#endless-loop+damage");
@@ -338,7 +340,7 @@ fn failed_task_is_reported_but_does_not_excuse_a_crash() {
 }
 
 #[test]
-fn failover_is_aimed_at_the_busiest_server_and_a_failed_one_shows_in_every_run() {
+fn failover_is_aimed_at_the_busiest_server_and_a_failed_one_is_noted() {
     // Only n1 has the data, and no pattern reveals that.
     let text = format!(
         "command = ['{}', 'proxy', '{{id}}']\nstale-reads = false{}",
@@ -346,7 +348,7 @@ fn failover_is_aimed_at_the_busiest_server_and_a_failed_one_shows_in_every_run()
         INTERFACE.replace("log = {", "# {")
     );
     let server = load(&text).unwrap().try_out(None).unwrap();
-    run(&server, 1, "", &[THREE_NODES]).assert_excused(Exemption::NoFailover);
+    assert!(server.notes().any(|note| note.contains("did not recover from the loss")));
 
     let fault = "[[fault]]\ndestroy = { at = '200ms', target = 'leader' }";
     let settings =
@@ -380,7 +382,7 @@ fn endless_loop_after_a_fault_is_a_failure_unless_something_could_end_it() {
 }
 
 #[test]
-fn node_need_not_become_ready_only_if_its_addition_is_uncertain() {
+fn node_must_join_even_if_its_addition_was_not_confirmed() {
     let with = |ok: &str| {
         let keys = format!(
             "add = {{ request = 'PUT /added/{{id}}', ok = '{ok}' }}\n\
@@ -390,6 +392,6 @@ fn node_need_not_become_ready_only_if_its_addition_is_uncertain() {
         let fault = "[[fault]]\noptional = true\nreconfigure = { at = '100ms', add = ['n2'] }";
         run(&server, 1, fault, &[("cluster.spares", "1"), ("limits.settle", "2s")])
     };
-    with("200").assert_excused(Exemption::UncertainMember);
+    with("200").assert_fails("liveness/no-member-change");
     with("204").assert_fails("liveness/not-ready");
 }

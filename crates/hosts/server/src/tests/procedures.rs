@@ -79,7 +79,7 @@ fn client_program_adds_and_promotes_a_learner() {
 #[test]
 fn wiped_node_is_kept_down_without_a_way_to_replace_it() {
     let run = operate(&cluster("", CHANGES), WIPE);
-    run.assert_excused(Exemption::KeptDown);
+    run.assert_excused(Exemption::DamagedNode);
     assert_eq!(run.starts_of("n2"), [""]);
 }
 

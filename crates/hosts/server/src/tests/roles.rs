@@ -143,7 +143,7 @@ fn voters_behind_a_role_are_compared_by_their_digests_or_not_at_all() {
 
     let unchecked = run_with("");
     assert_eq!(unchecked.report.verdict, Verdict::Pass);
-    assert!(format!("{:?}", unchecked.events).contains("UncomparedReplicas"));
+    assert!(format!("{:?}", unchecked.events).contains("NoDigest"));
 
     let checked = run_with("digest = { request = 'GET /k0', ok = ['2{digest}', '4{digest}'] }");
     assert!(checked.signature().starts_with("convergence/"), "{}", checked.signature());

@@ -98,7 +98,7 @@ fn version_must_identify_a_value() {
 #[test]
 fn nodes_must_form_one_cluster_of_each_size() {
     let server = tried(&cluster());
-    assert!(server.calibration.serves_everywhere);
+    assert!(server.calibration.serves_everywhere(squall_system::OpKind::Put));
     assert!(server.notes().any(|note| note.contains("did not recover from the loss of one node")));
     let undeclared = cluster().replace("stale-reads = false", "");
     assert_rejected(&undeclared, &["cut off from the others still serves reads", "GET /t2"]);

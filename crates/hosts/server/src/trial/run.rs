@@ -7,7 +7,7 @@ use squall_scenario::Plan;
 use squall_simulator::operator::OPERATOR;
 use squall_simulator::{Liveness, RunReport};
 use squall_system::diagnostics::format_truncated;
-use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op, Output, Value};
+use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op, OpKind, Output, Value};
 use squall_trace::{CheckId, Event, EventKind, FaultKind, Phase, UnknownCause, Verdict, Violation};
 
 use crate::calibration::{Protocol, Survey};
@@ -256,11 +256,13 @@ impl TrialRun {
         })
     }
 
-    /// Returns the nodes that have served an operation before the restart, within a single round of
-    /// the final reads.
-    pub(super) fn serving_nodes(&self) -> NodeSet {
+    /// Returns the nodes that have served this kind of operation before the restart.
+    pub(super) fn serving_nodes(&self, kind: OpKind) -> NodeSet {
         let limit = self.start_of(Phase::DurabilityCheck).unwrap_or(Nanos::MAX);
-        self.successes().filter(|(event, ..)| event.at < limit).map(|(_, _, node)| node).collect()
+        let served = self.successes().filter(|(event, id, _)| {
+            event.at < limit && self.op(*id).is_some_and(|op| op.kind() == kind)
+        });
+        served.map(|(_, _, node)| node).collect()
     }
 
     pub(super) fn first_success_after(&self, time: Nanos) -> Option<Nanos> {

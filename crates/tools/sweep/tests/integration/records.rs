@@ -66,6 +66,7 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
         faults: BTreeSet::from(["crash".to_owned()]),
     };
     RunRecord {
+        health: Vec::new(),
         unreported: Vec::new(),
         seed,
         hash: Some(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)),

@@ -457,7 +457,7 @@ fn maintenance_entries(description: &Description, calibration: &Calibration) -> 
     entries
 }
 
-/// Returns the entries that let the previous release build up some state, and then upgrade every node
+/// Returns the entries that let the previous release build up some state, and then upgrade the nodes
 /// in turn. In some seeds, nodes also crash or are cut off while the releases are mixed.
 fn upgrade_entries(description: &Description, calibration: &Calibration) -> Vec<Table> {
     let units = |count| format_duration(count * outage_unit(calibration));
@@ -476,9 +476,13 @@ fn upgrade_entries(description: &Description, calibration: &Calibration) -> Vec<
 
     let nodes = description.usual_nodes() + u64::from(has_membership(description));
     entries.extend((1..=nodes).map(|node| {
+        // Most seeds leave one node out, so that the health check finds the releases mixed.
+        let is_last = node > 1 && node == description.usual_nodes();
+        let chance = if is_last { 0.4 } else { 1.0 };
         toml! {
             [restart]
             themes = UPGRADE
+            on = chance
             limit = 1
             when = (formed(7 + 3 * node))
             for = ["10ms", (units(2))]

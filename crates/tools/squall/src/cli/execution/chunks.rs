@@ -265,6 +265,7 @@ fn failure(
 fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
     run.hash = Some(hash);
     run.exercised.clone_from(&report.exercised);
+    run.health.clone_from(&report.health);
     run.faults.clone_from(&report.fault_kinds);
     run.skipped = report.unsupported.keys().map(|left| (left.item.clone(), left.reason)).collect();
 

@@ -306,3 +306,48 @@ fn validate(schema: &Value, value: &Value, at: &str) -> Result<(), String> {
         validate(schema, value, &at)
     })
 }
+
+/// Returns a passing summary whose runs all have this outcome for the obligation `contents`.
+fn with_contents(outcome: &str) -> SweepSummary {
+    let mut summary = passing();
+    let runs =
+        squall_sweep::CounterDistribution { sum: 7, least: 1, most: 1, bits: [(1, 7)].into() };
+    summary.scenarios[0].counters.insert(format!("health/contents/{outcome}"), runs);
+    summary
+}
+
+#[test]
+fn every_report_counts_the_outcomes_of_the_health_check() {
+    for (outcome, expected) in
+        [("met", "met: contents 7"), ("no-digest", "not checked: contents 7 (no-digest)")]
+    {
+        let summary = with_contents(outcome);
+        let reports = [
+            render_summary(&summary, "", false),
+            render_markdown(&summary),
+            render_html(&summary, &BTreeMap::new()),
+            render_junit(&summary, &CHECKS),
+        ];
+        for report in reports {
+            assert!(report.contains(expected), "{report}");
+        }
+    }
+}
+
+#[test]
+fn sweep_is_vacuous_if_known_failures_end_every_run_before_its_final_checks() {
+    for (outcome, verdict) in [("met", SweepVerdict::Pass), ("ended-early", SweepVerdict::Vacuous)]
+    {
+        let mut group = failing().signatures.remove(0);
+        group.expected = true;
+        group.known = Some("crash".to_owned());
+
+        let mut summary = with_contents(outcome);
+        summary.signatures = vec![group];
+        summary.expected = summary.run;
+        assert_eq!(summary.conclude(), verdict);
+
+        let is_reported = render_junit(&summary, &CHECKS).contains("known/every-run");
+        assert_eq!(is_reported, verdict == SweepVerdict::Vacuous);
+    }
+}

@@ -13,9 +13,9 @@ use squall_server::{CallCount, Cost, ProgramCost};
 use squall_simulator::{
     Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
-use squall_sweep::caveats::{Caveat, WORKAROUNDS, render_caveats, render_excuses};
+use squall_sweep::caveats::{Caveat, WORKAROUNDS, render_caveats, render_excuses, render_health};
 use squall_system::{RaftEventKind, ReadMode};
-use squall_trace::{CheckId, Excuse, Status, UnknownCause, Verdict, Violation};
+use squall_trace::{Assessment, CheckId, Excuse, Status, UnknownCause, Verdict, Violation};
 
 use crate::InjectedBug;
 use crate::cli::execution::case;
@@ -268,7 +268,14 @@ impl RunResult<'_> {
             caveats.extend(Caveat::list("evaluated only by a sweep", self.unevaluated_keys()));
         }
 
-        self.format_excuses() + &render_caveats(&caveats, self.is_verbose)
+        self.format_health() + &self.format_excuses() + &render_caveats(&caveats, self.is_verbose)
+    }
+
+    /// Lists the obligations that could not be checked or, if the output is verbose, all of them.
+    fn format_health(&self) -> String {
+        let assessments = self.report.health.iter();
+        let shown = assessments.filter(|assessment| self.is_verbose || assessment.outcome.is_gap());
+        render_health(&shown.map(Assessment::to_string).collect::<Vec<_>>())
     }
 
     /// Names the exemptions that have applied or, if the output is verbose, describes the first
@@ -525,6 +532,7 @@ impl RunResult<'_> {
             "missed_operations": report.missed_operations.iter().map(missed_operation_json).collect::<Vec<_>>(),
             "skipped": report.unsupported.iter().map(skipped_json).collect::<Vec<_>>(),
             "workarounds": self.workarounds(),
+            "health": report.health.iter().map(assessment_json).collect::<Vec<_>>(),
             "excused": report.excuses.iter().map(excuse_json).collect::<Vec<_>>(),
             "checks": self.check_states(),
             "raft_events": report.raft_events.iter().map(RaftEventKind::name).collect::<Vec<_>>(),
@@ -633,6 +641,11 @@ fn other_violations(first: &Violation, rest: &[Violation]) -> Vec<String> {
         }
     }
     signatures.into_iter().chain(subjects).collect()
+}
+
+fn assessment_json(Assessment { obligation, outcome, nodes }: &Assessment) -> Value {
+    let nodes: Vec<String> = nodes.iter().map(|node| format!("n{node}")).collect();
+    json!({ "name": obligation.name(), "outcome": outcome.name(), "nodes": nodes })
 }
 
 fn excuse_json(Excuse { exemption, nodes, detail }: &Excuse) -> Value {

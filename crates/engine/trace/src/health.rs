@@ -1,0 +1,97 @@
+//! The obligations of the health check, and their outcomes.
+//!
+//! Once the faults have healed, the cluster must be as healthy as it was without them. Every run
+//! records one [`EventKind::Health`](crate::EventKind::Health) event for each [`Obligation`].
+
+use std::fmt;
+
+use squall_system::NodeSet;
+
+use crate::codec::{Name, NonEmptyNodes, fields};
+
+squall_system::named! {
+    /// A property that a healed cluster must have before the final power failure.
+    pub enum Obligation {
+        /// Every node serves the operations that it would serve without faults.
+        Service = "service",
+        /// Every membership change has been completed or undone.
+        Membership = "membership",
+        /// The replicas of each release have the same contents.
+        Contents = "contents",
+        /// The nodes also serve while they run different releases.
+        Upgrade = "upgrade",
+    }
+}
+
+squall_system::named! {
+    /// Whether an [`Obligation`] was met or violated, or else the reason why it was not checked.
+    pub enum HealthOutcome {
+        /// The obligation was met.
+        Met = "met",
+        /// The obligation was violated, which has failed the run.
+        Violated = "violated",
+        /// A failure or a limit has ended the run before the check.
+        EndedEarly = "ended-early",
+        /// Faults have destroyed or damaged so many nodes that the others are no quorum.
+        NoQuorum = "no-quorum",
+        /// The run has no clients.
+        NoClients = "no-clients",
+        /// Only the leader serves reads, so a follower looks the same as a stuck node.
+        LeaderOnly = "leader-only",
+        /// An operation was refused as too large, and none of that size has succeeded.
+        TooLarge = "too-large",
+        /// No membership change was requested.
+        NoChange = "no-change",
+        /// The cluster may decline the change, because a member is lost or no voter might be left.
+        LostMember = "lost-member",
+        /// The repeated change got an error, which may mean that it had already been made.
+        Unconfirmed = "unconfirmed",
+        /// The system doesn't reveal the state of a single replica.
+        NoDigest = "no-digest",
+        /// No two intact replicas run the same release.
+        OneReplica = "one-replica",
+        /// All members run the same release.
+        OneRelease = "one-release",
+    }
+}
+
+impl HealthOutcome {
+    /// Returns whether a run has reached its end with something to check, but could not check it.
+    #[must_use]
+    pub fn is_gap(self) -> bool {
+        use HealthOutcome::*;
+        match self {
+            NoQuorum | NoClients | LeaderOnly | TooLarge | LostMember | Unconfirmed | NoDigest => {
+                true
+            }
+            Met | Violated | EndedEarly | NoChange | OneReplica | OneRelease => false,
+        }
+    }
+}
+
+fields! {
+    /// The outcome of one [`Obligation`] in a run.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    Assessment {
+        /// The obligation.
+        obligation: Obligation = Name("name"),
+        /// `met`, `violated`, or the reason why the obligation was not checked.
+        outcome: HealthOutcome = Name,
+        /// The nodes that have violated it, or were not checked. Absent for the whole cluster.
+        nodes: NodeSet = NonEmptyNodes,
+    }
+}
+
+impl fmt::Display for Assessment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ", self.obligation.name())?;
+        match self.outcome {
+            HealthOutcome::Met | HealthOutcome::Violated => f.write_str(self.outcome.name())?,
+            reason => write!(f, "not checked ({})", reason.name())?,
+        }
+        if !self.nodes.is_empty() {
+            write!(f, " at {}", self.nodes)?;
+        }
+        Ok(())
+    }
+}
