@@ -46,7 +46,10 @@ fn is_known(violation: &Violation, evidence: &str, lines: &[(u64, NodeId, &str)]
         (7, EventKind::Reply { node: 1, request, result: ReplyKind::Ok, error: None }),
     ];
     for &(second, node, text) in lines {
-        events.push((second, EventKind::Log { node, program: "".into(), text: text.into() }));
+        events.push((
+            second,
+            EventKind::Log { node, program: "".into(), text: text.into(), unusual: false },
+        ));
     }
     events.sort_by_key(|(second, _)| *second);
 

@@ -40,10 +40,19 @@ struct State {
     events: Vec<EventKind>,
     /// The latest exit of each server, until its node halts.
     exits: BTreeMap<NodeId, (ExitFacts, EventKind)>,
+    /// The forbidden lines that have yet to be judged.
+    forbidden_lines: BTreeMap<NodeId, Vec<ForbiddenLine>>,
     /// The coverage points that have been recorded at least once.
     evaluated: BTreeSet<&'static str>,
     /// The random stream of each fault point on each node, or `None` if the point is disabled.
     fault_points: BTreeMap<(&'static str, NodeId), Option<RngStream>>,
+}
+
+/// A line that a server must not log unless its files are damaged.
+pub(crate) struct ForbiddenLine {
+    /// The name of the rule that forbids the line.
+    pub(crate) name: String,
+    pub(crate) text: String,
 }
 
 impl Instrumentation {
@@ -101,6 +110,14 @@ impl Instrumentation {
 
     pub(crate) fn take_exit(&self, node: NodeId) -> Option<(ExitFacts, EventKind)> {
         self.state().exits.remove(&node)
+    }
+
+    pub(crate) fn add_forbidden_line(&self, node: NodeId, line: ForbiddenLine) {
+        self.state().forbidden_lines.entry(node).or_default().push(line);
+    }
+
+    pub(crate) fn take_forbidden_lines(&self, node: NodeId) -> Vec<ForbiddenLine> {
+        self.state().forbidden_lines.remove(&node).unwrap_or_default()
     }
 
     pub(crate) fn push(&self, event: EventKind) {

@@ -12,7 +12,7 @@ use squall_scenario::RoleName;
 use squall_system::{FileTree, Nanos, NodeId, NodeSet, OpKind, Random};
 use squall_trace::{EventKind, FaultId};
 
-use crate::instrumentation::Instrumentation;
+use crate::instrumentation::{ForbiddenLine, Instrumentation};
 
 /// The node ID with which messages are sent to the operator, and arrive from it.
 pub const OPERATOR: NodeId = 0;
@@ -131,6 +131,12 @@ impl Reporter {
     /// Queues an event.
     pub fn report(&self, event: EventKind) {
         self.0.push(event);
+    }
+
+    /// Reports that `node` has logged a line that fails the assertion `name`, unless the node has
+    /// read damaged data.
+    pub fn report_forbidden_line(&self, node: NodeId, name: String, text: String) {
+        self.0.add_forbidden_line(node, ForbiddenLine { name, text });
     }
 
     /// Supplies the evidence for the halt that `node` is about to perform, and the

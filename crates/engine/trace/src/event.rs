@@ -227,6 +227,8 @@ events! {
             program: CowStr = NonEmptyText,
             /// The line, without its end.
             text: Box<str> = ErrorText,
+            /// Whether this is a line of a server whose trial had no line with the same words.
+            unusual: bool = DeclaredFlag,
         },
         /// The operator starts a program or sends a request.
         ProgramStart "program.start" {

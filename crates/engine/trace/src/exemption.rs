@@ -58,7 +58,7 @@ exemptions! {
     /// keep its log, start again or pass the health check. Every response that it does give is
     /// checked. A server's flipped bit only counts once the server has read it. A wiped server is only
     /// excused if it can't be replaced: its description has no `replace`, it is not a voter, or other
-    /// members are lost or in doubt too.
+    /// members are lost or in doubt too. An excused server may log its `log.forbidden` lines.
     DamagedNode = "damaged-node",
     /// A server may exit in a way that `expected-exits` in its description lists, and is restarted.
     /// A panic must be listed by its message. A memory fault or a runtime error is never excused,

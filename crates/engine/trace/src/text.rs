@@ -654,6 +654,14 @@ pub fn shell_quote(argument: &str) -> String {
     }
 }
 
+/// Returns the words of a log line that have no digits, which differ between its occurrences.
+#[must_use]
+pub fn constant_words(line: &str) -> Vec<String> {
+    let words = line.split(|c: char| !c.is_alphanumeric());
+    let words = words.filter(|word| !word.is_empty() && word.chars().all(char::is_alphabetic));
+    words.map(str::to_lowercase).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

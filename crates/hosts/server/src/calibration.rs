@@ -49,6 +49,8 @@ pub(crate) struct Calibration {
     pub(crate) common_operations: Option<BTreeSet<String>>,
     /// The words such as "error" that each kind of definite response has had, once that is known.
     pub(crate) usual_alarms: Option<BTreeSet<String>>,
+    /// The [`wording`] of each line that the server has logged, once that is known.
+    pub(crate) usual_lines: Option<BTreeSet<u32>>,
     /// The exit statuses, other than those for success, with which the server has stopped on request.
     pub(crate) stop_statuses: BTreeSet<i32>,
     pub(crate) notes: BTreeSet<String>,
@@ -70,6 +72,7 @@ impl Calibration {
             mishandles_large_values: false,
             common_operations: None,
             usual_alarms: None,
+            usual_lines: None,
             stop_statuses: BTreeSet::new(),
             notes: BTreeSet::new(),
             checksum: 0,
@@ -113,6 +116,11 @@ impl Calibration {
     }
 }
 
+/// Returns a checksum of the words of a log line that are the same in all of its occurrences.
+pub(crate) fn wording(line: &str) -> u32 {
+    crc32fast::hash(squall_trace::text::constant_words(line).join(" ").as_bytes())
+}
+
 /// What the programs of a trial have done outside the simulation, shared with their kernels.
 pub(crate) type Survey = Rc<RefCell<Usage>>;
 
@@ -142,6 +150,8 @@ pub(crate) struct Usage {
     pub(crate) contacted: NodeSet,
     /// The words such as "error" that each kind of definite response has had.
     pub(crate) alarms: BTreeSet<String>,
+    /// The [`wording`] of each line that a server has logged in a run without a violation.
+    pub(crate) lines: BTreeSet<u32>,
     /// The exit statuses, other than those for success, with which a server has stopped on request.
     pub(crate) stop_statuses: BTreeSet<i32>,
 }

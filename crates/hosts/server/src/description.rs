@@ -123,6 +123,7 @@ pub(crate) struct LogPatterns {
     pub(crate) ready: Vec<Pattern>,
     pub(crate) removed: Vec<Pattern>,
     pub(crate) fatal: Vec<Pattern>,
+    pub(crate) forbidden: BTreeMap<String, Vec<Pattern>>,
     pub(crate) events: BTreeMap<String, Vec<Pattern>>,
 }
 

@@ -3,6 +3,7 @@
 mod cost;
 mod exemptions;
 mod host;
+mod log;
 mod operator;
 mod procedures;
 mod roles;
@@ -535,6 +536,7 @@ fn invalid_description_is_reported_with_its_location() {
         ("port = 80", "client.command = ['sh']", "replaces the HTTP interface", 6),
         ("port = 80", "port = 80\nmin-nodes = 0", "expected 1, 2 or 3", 4),
         ("port = 80", "port = 80\nexpected-exits = [1, '*']", "matches almost any line", 4),
+        ("log = {", "log = { forbidden.bad = '*',", "matches almost any line", 4),
         ("= 80", "= 0", "invalid value", 3),
         ("100ms", "fast", "invalid election timeout `fast`", 2),
         ("{ip}", "{address}", "unknown placeholder `{address}`", 5),

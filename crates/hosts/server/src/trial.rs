@@ -23,7 +23,7 @@ use squall_system::options::{MILLISECOND, OptionValue, SECOND};
 use squall_system::{HaltReason, Nanos, NodeId, Op, OpKind, Role, Value};
 use squall_trace::{CheckId, EventKind, Phase, UnknownCause};
 
-use crate::calibration::{Cache, Calibration, Survey};
+use crate::calibration::{Cache, Calibration, Survey, wording};
 use crate::cost::Cost;
 use crate::description::Description;
 use crate::operations::escape;
@@ -155,6 +155,7 @@ impl Trial<'_> {
 
         let usage = self.survey.borrow();
         self.calibration.usual_alarms = Some(usage.alarms.clone());
+        self.calibration.usual_lines = Some(usage.lines.clone());
         self.calibration.stop_statuses = usage.stop_statuses.clone();
         self.calibration.checksum = usage.checksum(self.description);
         Ok(())
@@ -249,6 +250,8 @@ impl Trial<'_> {
         self.calibration.notes.extend(run.kernel_notes().map(str::to_owned));
         if let Some(violation) = run.violations().first() {
             self.note(format!("`{}` occurred while {}", violation.signature, self.step));
+        } else {
+            self.survey.borrow_mut().lines.extend(run.server_lines().map(wording));
         }
         run
     }

@@ -106,7 +106,7 @@ pub(crate) fn logged_version(events: &[Event]) -> Option<&str> {
     };
 
     events.iter().find_map(|event| {
-        let EventKind::Log { node: 1.., program, text } = &event.kind else { return None };
+        let EventKind::Log { node: 1.., program, text, .. } = &event.kind else { return None };
         let has_version = text.to_lowercase().split("version").skip(1).any(starts_with_number);
         (program.is_empty() && has_version).then(|| text.trim())
     })
@@ -128,7 +128,12 @@ mod tests {
     use super::*;
 
     fn steps(operations: u64) -> String {
-        let log = |text: &str| EventKind::Log { node: 1, program: "".into(), text: text.into() };
+        let log = |text: &str| EventKind::Log {
+            node: 1,
+            program: "".into(),
+            text: text.into(),
+            unusual: false,
+        };
         let command = vec!["kv".to_owned(), "--fast".to_owned()];
         let mut kinds = vec![
             EventKind::ConfigFile { node: 1, path: "kv.ini".into(), text: "a=1\nb=2\n".into() },

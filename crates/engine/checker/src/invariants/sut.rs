@@ -17,7 +17,7 @@ invariant! {
         Panic = "panic" from [],
         /// a node halted or refused to start; the signature ends in `#` and the reason, or a server's fatal message
         Halt = "halt" from [],
-        /// an `always!` condition was false; the signature ends in `#` and its name
+        /// an `always!` condition was false, or a server logged a forbidden line; the signature ends in `#` and its name
         Assertion = "assertion" from [],
         /// a node's output was invalid or exceeded a limit
         ProtocolError = "protocol-error" from [],

@@ -245,6 +245,7 @@ impl SimNode {
         self.storage.notice_errors(world.now());
         if world.contract().has_page_cache {
             self.storage.record_reads(world, self.incarnation);
+            self.storage.judge_forbidden_lines(world, self.cause);
         }
 
         self.system.set_bounds(world.bounds());

@@ -8,10 +8,11 @@ use std::rc::Rc;
 
 use squall_environment::{Disk, InjectedDiskFault, PowerLossReport, SharedDisk};
 use squall_system::{CrashModel, DiskError, DiskFault, Effect, FilePath, Nanos, NodeId};
-use squall_trace::{Event, EventKind, FaultId};
+use squall_trace::{Event, EventKind, Excuse, Exemption, FaultId};
 
 use crate::cluster::troubles::Troubles;
 use crate::erased::{EffectQueue, Program};
+use crate::instrumentation::ForbiddenLine;
 use crate::protocol;
 use crate::world::World;
 
@@ -222,6 +223,22 @@ impl Storage {
             self.troubles.record_damage_read(world.now(), is_mapped);
             world.record(Event::NO_CAUSE, EventKind::DamageRead { node: self.node, path });
             exposed().for_each(|damage| world.misses_mut().confirm(damage.fault));
+        }
+    }
+
+    /// Records each forbidden line of a server's latest turn as a failed assertion, or excuses it.
+    /// The reads of that turn must have been recorded.
+    pub(super) fn judge_forbidden_lines(&self, world: &mut World<'_>, cause: u64) {
+        let node = self.node;
+        for ForbiddenLine { name, text } in world.instrumentation.take_forbidden_lines(node) {
+            if self.troubles.has_met_damage() {
+                let detail = format!("n{node} logged `{name}` after it had read damaged data");
+                world.excuse(Excuse::new(Exemption::DamagedNode, [node], detail));
+            } else {
+                let message = format!("it logged a forbidden line: {text}").into();
+                world
+                    .record(cause, EventKind::AssertionFailed { node, name: name.into(), message });
+            }
         }
     }
 

@@ -341,6 +341,10 @@ pub(super) struct LogTable {
     /// The line that gives the reason for an exit, if Squall picks the wrong one. It names the
     /// failure, and may precede the exit by up to 5 s.
     pub(super) fatal: Option<Patterns>,
+    /// Lines by name that a node must never log, unless it has read damaged data. Each fails the
+    /// run as `sut/assertion#NAME`.
+    #[serde(default)]
+    pub(super) forbidden: BTreeMap<String, Patterns>,
     /// Important lines by name, such as those about snapshots. `swarm` aims faults and tasks at
     /// them, and a sweep lists those that never occurred.
     #[serde(default)]

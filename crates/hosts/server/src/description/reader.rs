@@ -486,11 +486,18 @@ impl Reader {
             events.insert(name.clone(), self.patterns(Some(patterns), &[]));
         }
 
+        let mut forbidden = BTreeMap::new();
+        for (name, patterns) in &log.forbidden {
+            self.check_name(name, patterns.0.span());
+            let patterns = patterns.texts().iter().map(|text| self.failure_pattern(text)).collect();
+            forbidden.insert(name.clone(), patterns);
+        }
+
         let ready = self.patterns(log.ready.as_ref(), &[Term]);
         let removed = self.patterns(log.removed.as_ref(), &[]);
         let fatal = log.fatal.as_ref().map(Patterns::texts).unwrap_or_default();
-        let fatal = fatal.iter().map(|text| self.exit_pattern(text)).collect();
-        LogPatterns { roles, ready, removed, fatal, events }
+        let fatal = fatal.iter().map(|text| self.failure_pattern(text)).collect();
+        LogPatterns { roles, ready, removed, fatal, forbidden, events }
     }
 
     fn expected_exits(&mut self, file: &DescriptionFile) -> ExpectedExits {
@@ -502,17 +509,17 @@ impl Reader {
                 ExpectedExit::Status(status) => exits.statuses.push(i32::from(*status)),
                 ExpectedExit::Line(line) => {
                     let text = Text(toml::Spanned::new(list.span(), line.clone()));
-                    exits.lines.push(self.exit_pattern(&text));
+                    exits.lines.push(self.failure_pattern(&text));
                 }
             }
         }
         exits
     }
 
-    /// Reads a pattern for a line that explains an exit.
-    fn exit_pattern(&mut self, text: &Text) -> Pattern {
+    /// Reads a pattern for a line that reports a failure or explains an exit.
+    fn failure_pattern(&mut self, text: &Text) -> Pattern {
         if !text.0.get_ref().contains(char::is_alphanumeric) {
-            let label = "expected words that tell this exit from others";
+            let label = "expected words that tell this line from others";
             self.error("S017", text.0.span(), "the pattern matches almost any line", label);
         }
         self.template(text, &[], Extras::None).into()

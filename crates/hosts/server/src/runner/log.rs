@@ -1,7 +1,7 @@
 //! The standard output and standard error of a machine's processes.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use squall_linux::volumes::DATA;
@@ -17,6 +17,7 @@ use super::assertions;
 use super::deployment::Deployment;
 use super::exit::{LastWords, is_abort, is_panic, is_runtime_error};
 use crate::NOTE_PROGRAM;
+use crate::calibration::wording;
 use crate::template::{Pattern, Placeholder};
 
 /// The length at which a line is split.
@@ -104,6 +105,8 @@ pub(super) struct Log {
     recent: VecDeque<(Nanos, String)>,
     /// The latest time at which the server is known not to have been shutting down.
     working_at: Nanos,
+    /// The names of the forbidden lines that have been reported.
+    forbidden: BTreeSet<String>,
     pub(super) status: NodeStatus,
     /// Whether the simulated disk has returned an error.
     pub(super) has_disk_error: bool,
@@ -127,6 +130,7 @@ impl Log {
             unfinished_assertion: Vec::new(),
             recent: VecDeque::new(),
             working_at: 0,
+            forbidden: BTreeSet::new(),
             status: NodeStatus::default(),
             has_disk_error: false,
             stall: None,
@@ -160,7 +164,15 @@ impl Log {
     }
 
     fn report_line(&mut self, program: String, line: &str) {
-        self.report(EventKind::Log { node: self.node, program: program.into(), text: line.into() });
+        let usual = self.deployment.config.calibration.usual_lines.as_ref();
+        let unusual =
+            program.is_empty() && usual.is_some_and(|usual| !usual.contains(&wording(line)));
+        self.report(EventKind::Log {
+            node: self.node,
+            program: program.into(),
+            text: line.into(),
+            unusual,
+        });
     }
 
     fn report(&mut self, kind: EventKind) {
@@ -196,6 +208,13 @@ impl Log {
         for (name, _) in patterns.events.iter().filter(|(_, own)| matches_any(own, line)) {
             let name = name.clone().into();
             self.report(EventKind::Sometimes { node: self.node, name, reached: true });
+        }
+
+        for (name, forbidden) in &patterns.forbidden {
+            if matches_any(forbidden, line) && self.forbidden.insert(name.clone()) {
+                let text = format_truncated(line, MAX_EXPLANATION_BYTES);
+                deployment.reporter.report_forbidden_line(self.node, name.clone(), text);
+            }
         }
     }
 

@@ -154,7 +154,7 @@ impl TrialRun {
 
     fn log(&self) -> impl DoubleEndedIterator<Item = (NodeId, &str, &str)> {
         self.events.iter().filter_map(|event| match &event.kind {
-            EventKind::Log { node, program, text } => Some((*node, &**program, &**text)),
+            EventKind::Log { node, program, text, .. } => Some((*node, &**program, &**text)),
             _ => None,
         })
     }
@@ -174,6 +174,11 @@ impl TrialRun {
             lines.push(format!("  {prefix}{}", format_truncated(text, MAX_SHOWN_BYTES)));
         }
         lines
+    }
+
+    /// Returns the lines that the servers have logged.
+    pub(super) fn server_lines(&self) -> impl Iterator<Item = &str> {
+        self.log().filter(|(_, program, _)| program.is_empty()).map(|(_, _, text)| text)
     }
 
     /// Returns the remarks of the simulated kernel.

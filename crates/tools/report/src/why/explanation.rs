@@ -53,6 +53,7 @@ impl ExplanationSection {
     pub(super) const EXCHANGES: &'static str = "Requests and responses";
     pub(super) const RELEASES: &'static str = "Releases";
     pub(super) const ERRORS: &'static str = "Errors that the logs keep repeating";
+    pub(super) const UNUSUAL: &'static str = "Errors and warnings that the trial never saw";
 
     /// The sections that a summary shows, in order.
     const LEADING: [&'static str; 4] =
@@ -84,7 +85,8 @@ impl Explanation {
     }
 
     /// Formats the explanation for an 80-column terminal: the violation, the findings and the
-    /// timeline. `max_rows` adds all other sections, with at most that many rows each.
+    /// timeline. A server's unusual errors follow. `max_rows` adds all other sections, with at most
+    /// that many rows each.
     #[must_use]
     pub fn render(&self, max_rows: Option<usize>) -> String {
         const COLUMNS: usize = 80;
@@ -95,9 +97,12 @@ impl Explanation {
         blocks.extend(self.conclusions(COLUMNS));
 
         blocks.extend(self.leading().map(|section| self.section(section, usize::MAX, COLUMNS)));
-        if let Some(max_rows) = max_rows {
-            let others = self.sections.iter().filter(|section| !section.is_leading());
-            blocks.extend(others.map(|section| self.section(section, max_rows, COLUMNS)));
+        for section in self.sections.iter().filter(|section| !section.is_leading()) {
+            if section.title == ExplanationSection::UNUSUAL {
+                blocks.push(self.section(section, usize::MAX, COLUMNS));
+            } else if let Some(max_rows) = max_rows {
+                blocks.push(self.section(section, max_rows, COLUMNS));
+            }
         }
         blocks.join("\n\n") + "\n"
     }

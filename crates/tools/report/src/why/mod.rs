@@ -199,6 +199,10 @@ impl<'a> Builder<'a> {
 
         self.list(ExplanationSection::EXCHANGES, server::exchanges(trace, ops));
         self.list(ExplanationSection::RELEASES, server::releases(trace, violation.at));
+
+        // Any of these lines may name the cause, so the section has them all.
+        let unusual = server::unusual_errors(trace, violation.at);
+        self.section(ExplanationSection::UNUSUAL, unusual.into_iter().map(Fact::event).collect());
     }
 
     /// Extends `findings` with the likely causes of a violation that is not a stall, and which

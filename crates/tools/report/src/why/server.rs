@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use squall_history::OpId;
 use squall_system::{DiskFault, HaltReason, Nanos, NodeId, NodeSet};
+use squall_trace::text::constant_words;
 use squall_trace::{Event, EventKind};
 
 use super::fact::{Claim, DisplayTime, Fact};
@@ -27,7 +28,19 @@ const MAX_STOPS: usize = 8;
 /// The words that mark a log line as a problem, in groups of decreasing severity. Spaces stand for
 /// any punctuation. `e` and `w` are the levels of several logging libraries.
 const PROBLEM_WORDS: [&[&str]; 2] = [
-    &["error", "err", "e", "fatal", "panic", "exception", "severe", "crit"],
+    &[
+        "error",
+        "err",
+        "e",
+        "fatal",
+        "panic",
+        "exception",
+        "severe",
+        "crit",
+        "critical",
+        "emer",
+        "ftl",
+    ],
     &["warn", "warning", "wrn", "w", "failed", "failure", "cannot", "unable", "timeout", "refused"],
 ];
 
@@ -65,13 +78,6 @@ pub(super) fn releases(trace: Trace<'_>, at: Nanos) -> Vec<&Event> {
     super::sorted(latest.into_values().map(|(_, event)| event))
 }
 
-/// Returns the words of a log line that have no digits, which differ between its occurrences.
-fn constant_words(line: &str) -> Vec<String> {
-    let words = line.split(|c: char| !c.is_alphanumeric());
-    let words = words.filter(|word| !word.is_empty() && word.chars().all(char::is_alphabetic));
-    words.map(str::to_lowercase).collect()
-}
-
 /// Returns the position in [`PROBLEM_WORDS`] of the most severe of `words`, if any marks a problem.
 fn severity(words: &[String]) -> Option<usize> {
     PROBLEM_WORDS.iter().position(|marks| words.iter().any(|word| marks.contains(&&**word)))
@@ -96,7 +102,7 @@ pub(super) fn repeated_errors(
 ) -> Vec<Fact> {
     let mut groups: BTreeMap<(NodeId, Vec<String>), Vec<&Event>> = BTreeMap::new();
     for event in trace.between(0..end).iter().filter(|event| event.at >= start) {
-        if let EventKind::Log { node: node @ 1..=NodeSet::MAX, program, text } = &event.kind
+        if let EventKind::Log { node: node @ 1..=NodeSet::MAX, program, text, .. } = &event.kind
             && program.is_empty()
             && nodes.contains(*node)
         {
@@ -119,6 +125,21 @@ pub(super) fn repeated_errors(
         problems.into_iter().partition(|(_, node, ..)| quoted.insert(*node));
     let chosen = first.into_iter().chain(others).take(MAX_ERRORS);
     chosen.filter_map(|(.., lines)| repeated(lines)).collect()
+}
+
+/// Returns the first occurrence, until the time `at`, of each warning or error that the server's
+/// trial never saw.
+pub(super) fn unusual_errors(trace: Trace<'_>, at: Nanos) -> Vec<&Event> {
+    let mut seen = BTreeSet::new();
+    let mut first = Vec::new();
+    for event in trace.0.iter().take_while(|event| event.at <= at) {
+        let EventKind::Log { text, unusual: true, .. } = &event.kind else { continue };
+        let words = constant_words(text);
+        if severity(&words).is_some() && seen.insert(words) {
+            first.push(event);
+        }
+    }
+    first
 }
 
 /// Returns the log lines of a server before the event `end`, latest first.

@@ -485,7 +485,12 @@ fn report_opens_on_the_span_from_cause_to_symptom() {
 #[ignore = "needs Chromium"]
 fn report_of_a_server_has_its_setup_and_logs_but_no_unknown_columns() {
     let reports = squall_system::RaftEventKinds::NONE;
-    let log = |node, text: &str| EventKind::Log { node, program: "".into(), text: text.into() };
+    let log = |node, text: &str| EventKind::Log {
+        node,
+        program: "".into(),
+        text: text.into(),
+        unusual: false,
+    };
     let kinds = [
         EventKind::Start { node: 1, incarnation: 0, reports },
         EventKind::ConfigFile { node: 1, path: "kv.ini".into(), text: "sync=never".into() },

@@ -210,7 +210,12 @@ fn stall_quotes_repeated_errors_and_shows_the_faults() {
     let mut trace = servers(2);
     trace.crash(2, CrashKind::Kill);
     let mut log = |text: String| {
-        trace.add(EventKind::Log { node: 1, program: "".into(), text: text.into() });
+        trace.add(EventKind::Log {
+            node: 1,
+            program: "".into(),
+            text: text.into(),
+            unusual: false,
+        });
     };
     log("00:00:00 [ERROR] happens only once".to_owned());
     for second in 1..=4 {
@@ -222,6 +227,25 @@ fn stall_quotes_repeated_errors_and_shows_the_faults() {
     assert!(summary.contains("n1, 4 times: [ERROR] no route to peer, attempt 4"), "{summary}");
     assert!(!summary.contains("once") && !summary.contains("well"), "{summary}");
     assert!(summary.contains("n2  crashes"), "{summary}");
+}
+
+#[test]
+fn first_occurrence_of_each_unusual_error_is_shown() {
+    let mut trace = servers(2);
+    for (node, text, unusual) in [
+        (1, "[WRN] no route", false),
+        (1, "[INF] catching up", true),
+        (2, "[WRN] Snapshot 7 corrupt", true),
+        (1, "[WRN] Snapshot 8 corrupt", true),
+        (1, "[ERR] bad index", true),
+    ] {
+        trace.add(EventKind::Log { node, program: "".into(), text: text.into(), unusual });
+    }
+
+    let text = lost_write(trace, "put ok").render(None);
+    let (_, section) = text.split_once("that the trial never saw:\n").unwrap();
+    let lines: Vec<_> = section.lines().filter_map(|line| line.split("logs: ").nth(1)).collect();
+    assert_eq!(lines, ["[WRN] Snapshot 7 corrupt", "[ERR] bad index"]);
 }
 
 #[test]
@@ -463,7 +487,12 @@ fn failed_start_is_traced_to_the_unsynced_file_that_the_log_complains_about() {
         trace.disk(1, EffectKind::Write, "state/node-id");
         trace.crash(1, CrashKind::Power);
         trace.start(1, 1);
-        trace.add(EventKind::Log { node: 1, program: "".into(), text: line.into() });
+        trace.add(EventKind::Log {
+            node: 1,
+            program: "".into(),
+            text: line.into(),
+            unusual: false,
+        });
         let detail = "exit status 1".into();
         trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
 

@@ -1,0 +1,45 @@
+//! Tests of forbidden and unusual log lines.
+
+use squall_trace::{EventKind, Exemption};
+
+use super::{INTERFACE, fixture_path, load, run};
+use crate::Server;
+
+/// Returns a server that runs a shell script before each start.
+fn preceded_by(script: &str) -> Server {
+    let command = ["sh", "-c", &format!("{script}; exec {} rename", fixture_path())];
+    let interface = INTERFACE.replace("log = {", "log = { forbidden.corrupt = 'is corrupt',");
+    load(&format!("single-node = true\ncommand = {command:?}{interface}")).unwrap()
+}
+
+#[test]
+fn forbidden_line_fails_unless_the_node_has_read_damage() {
+    let faults = "fault = [\
+        { disk = { at = '80ms', for = '1ms', node = 'n1', what = 'bit-rot', files = 'data' } },\
+        { crash = { at = '81ms', for = '1ms', node = 'n1', how = 'kill' } }]";
+    let budget = [("budget.data-loss", "1"), ("budget.silent-loss", "1")];
+    let script = "if [ -e data ]; then READ; echo it is corrupt; else echo intact > data; sync; fi";
+
+    let unread = run(&preceded_by(&script.replace("READ", ":")), 1, faults, &budget);
+    unread.assert_fails("sut/assertion#corrupt");
+
+    let read = run(&preceded_by(&script.replace("READ", "read x < data")), 1, faults, &budget);
+    read.assert_excused(Exemption::DamagedNode);
+    assert!(read.report.excuses.iter().any(|excuse| excuse.detail.contains("logged `corrupt`")));
+}
+
+#[test]
+fn only_lines_that_the_trial_never_saw_are_unusual() {
+    let fault =
+        "[[fault]]\ndisk = { at = '100ms', for = '190ms', node = 'n1', what = 'full', room = 0 }";
+    let server = preceded_by("echo warning: it is $(date +%N)").try_out(None).unwrap();
+
+    let mut unusual = Vec::new();
+    for event in run(&server, 7, fault, &[("workload.mix", "{ put = 1 }")]).events {
+        if let EventKind::Log { text, unusual: true, .. } = event {
+            unusual.push(text.into_string());
+        }
+    }
+    unusual.dedup();
+    assert_eq!(unusual, ["fatal: No space left on device (os error 28)"]);
+}
