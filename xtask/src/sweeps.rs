@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use xshell::{Shell, cmd};
 
-use crate::repo;
+use crate::{fixture, repo};
 
 /// The third-party libraries.
 pub(crate) const ADAPTERS: [&str; 4] = ["raft-0.7", "openraft-0.9", "omnipaxos-0.2", "noraft-0.7"];
@@ -30,7 +30,8 @@ pub(crate) fn crash_test(sh: &Shell, seeds: u64) -> Result<()> {
 }
 
 /// Checks that a sweep detects each injected bug, with other seeds than `cargo test` uses. Detection
-/// is a matter of chance, so a sweep may run three times the bug's seed limit.
+/// is a matter of chance, so a sweep may run three times the bug's seed limit. Then does the same
+/// for the defects of a server.
 pub(crate) fn detection(sh: &Shell) -> Result<()> {
     let squall = repo::squall(sh)?;
     let list = cmd!(sh, "{squall} list bugs").read()?;
@@ -53,6 +54,10 @@ pub(crate) fn detection(sh: &Shell) -> Result<()> {
         }
     }
     ensure!(missed.is_empty(), "not detected: {}", missed.join(", "));
+
+    if cfg!(all(target_os = "linux", target_arch = "x86_64")) {
+        fixture::sweep_defects(sh, &squall)?;
+    }
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! A small key-value server for the runner's tests. Its first argument selects how it stores data,
-//! or something else for it to do on the side.
+//! or something else for it to do on the side. Defects that test the checks belong in
+//! `replicated-fixture`.
 
 #![allow(unsafe_code, clippy::disallowed_types, clippy::disallowed_methods)]
 
@@ -44,7 +45,6 @@ mod linux {
             "network" => exchange(other.to_owned()),
             "proxy" if args.get(3).is_some_and(|nodes| nodes == "1") => process::exit(1),
             "proxy" if other != "1" => return forward_to_first_node(),
-            "cache" => return forward_with_cache(),
             "request" => return request(other, &args[3]),
             "print" => println!("{:?}", fs::read_to_string(other)),
             "client" => {
@@ -276,27 +276,6 @@ mod linux {
         }
     }
 
-    /// Passes requests on to n1, but answers a read from memory if it has seen it since the last write.
-    fn forward_with_cache() {
-        let mut cache = std::collections::BTreeMap::<String, String>::new();
-        for mut stream in TcpListener::bind("0.0.0.0:80").unwrap().incoming().flatten() {
-            let Some(Ok(line)) = BufReader::new(&stream).lines().next() else { continue };
-            if !line.starts_with("GET") {
-                cache.clear();
-            }
-
-            let response = cache.entry(line.clone()).or_insert_with(|| {
-                let Ok(mut first) = TcpStream::connect("127.0.0.11:80") else {
-                    return String::new();
-                };
-                let _ = writeln!(first, "{line}").and(first.shutdown(Shutdown::Write));
-                io::read_to_string(first).unwrap_or_default()
-            });
-            let _ = stream.write_all(response.as_bytes());
-            cache.retain(|_, response| !response.is_empty());
-        }
-    }
-
     /// Sends a request line to a server, and prints the body of the response.
     fn request(host: &str, line: &str) {
         let mut stream = TcpStream::connect((host, 80)).unwrap();
@@ -336,10 +315,6 @@ mod linux {
         mapping: Option<&'static mut [u8; 512]>,
         syncs: bool,
         syncs_directory: bool,
-        /// The length at which a value is cut off.
-        max_value_bytes: usize,
-        /// Whether a large value blocks the server forever.
-        deadlocks: bool,
     }
 
     impl Store {
@@ -369,10 +344,7 @@ mod linux {
             });
             let syncs_directory = !mode.ends_with("syncs-file");
             let syncs = !mode.ends_with("unsynced");
-            let max_value_bytes = if mode == "truncate" { 4096 } else { usize::MAX };
-            let deadlocks = mode == "large-value-deadlocks";
-            let mut store =
-                Store { text, mapping, syncs, syncs_directory, max_value_bytes, deadlocks };
+            let mut store = Store { text, mapping, syncs, syncs_directory };
             // The previous process may have been killed before it synced what this one has read.
             if store.syncs && !store.text.is_empty() && store.save().is_err() {
                 process::exit(1);
@@ -385,17 +357,10 @@ mod linux {
         }
 
         fn set(&mut self, key: &str, value: Option<&str>) -> io::Result<()> {
-            if self.deadlocks && value.is_some_and(|value| value.len() > 2048) {
-                loop {
-                    std::thread::park();
-                }
-            }
-
             let others = self
                 .text
                 .split_inclusive('\n')
                 .filter(|line| !line.starts_with(&format!("{key}=")));
-            let value = value.map(|value| &value[..value.len().min(self.max_value_bytes)]);
             let own = value.map(|value| format!("{key}={value}\n"));
             self.text = others.chain(own.as_deref()).collect();
             self.save()

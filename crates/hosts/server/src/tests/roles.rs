@@ -125,14 +125,6 @@ fn proxy_that_never_serves_again_after_a_restart_fails() {
 }
 
 #[test]
-fn proxy_that_serves_stale_data_fails() {
-    let server = load(&with_proxies("exec $0 cache")).unwrap();
-    let settings = [("workload.roam", "1"), ("workload.keys", "1"), ("limits.duration", "1s")];
-    let signature = run(&server, 1, "", &settings).signature();
-    assert!(signature.starts_with("linearizable/"), "{signature}");
-}
-
-#[test]
 fn voters_behind_a_role_are_compared_by_their_digests_or_not_at_all() {
     // The proxies only use n1, so the other voters never have its data.
     let text = with_proxies(PROXY).replace("single-node = true", "");

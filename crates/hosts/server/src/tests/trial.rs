@@ -6,6 +6,7 @@ use squall_simulator::build_plan;
 use squall_system::options::SECOND;
 use squall_trace::{Event, EventKind};
 
+use super::defects::single_node_with;
 use super::{Directory, INTERFACE, description, fixture_path, load, trial_error};
 use crate::{Error, Server};
 
@@ -320,15 +321,15 @@ fn swarm_writes_values_as_large_as_the_server_allows() {
     assert_eq!(largest(&single_node("exec FIXTURE rename")), (60_000, String::new()));
 
     // This one acknowledges a large value and stores a part of it, which the sweep must get to see.
-    let (bytes, notes) = largest(&single_node("exec FIXTURE truncate"));
+    let (bytes, notes) = largest(&single_node_with("truncates-values"));
     assert_eq!(bytes, 60_000);
     assert!(notes.contains("`linearizable/") && notes.contains("half of the seeds"), "{notes}");
 
     // This one never responds again.
-    let (bytes, notes) = largest(&single_node("exec FIXTURE large-value-deadlocks"));
+    let (bytes, notes) = largest(&single_node_with("large-value-deadlocks"));
     assert_eq!(bytes, 3000);
     assert!(notes.contains("`liveness/"), "{notes}");
 
-    let declared = single_node("exec FIXTURE truncate") + "max-value-bytes = 4096";
+    let declared = single_node_with("truncates-values").replace("70_000", "4096");
     assert_eq!(largest(&declared), (4096, String::new()));
 }
