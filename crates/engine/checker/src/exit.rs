@@ -127,8 +127,7 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         (Exited, Stage::Stopping) if status == 0 => Finished,
 
         // Many servers report a failure if they stop or join while they can't reach their peers.
-        (Exited, Stage::Stopping) if status == 1 => Excused(Exemption::FailedStop),
-        (Exited | Aborted, Stage::Stopping) if process.is_usual_stop_status => {
+        (Exited, Stage::Stopping) if status == 1 || process.is_usual_stop_status => {
             Excused(Exemption::FailedStop)
         }
         (Exited, Stage::Joining) if !claims_removal => Excused(Exemption::JoinRetry),
@@ -199,7 +198,8 @@ mod tests {
         (Exited, "process stopping 1", Excused(FailedStop)),
         (Exited, "process stopping 2", Failed),
         (Aborted, "process stopping 1", Failed),
-        (Aborted, "process stopping 134 usual", Excused(FailedStop)),
+        (Aborted, "process stopping 134 usual", Failed),
+        (Exited, "process stopping 2 usual", Excused(FailedStop)),
         (Crashed, "process stopping 2 usual", Failed),
         // Joins and declared exits
         (Exited, "process joining", Excused(JoinRetry)),

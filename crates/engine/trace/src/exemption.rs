@@ -65,7 +65,7 @@ exemptions! {
     /// and the cluster must still recover.
     DeclaredExit = "declared-exit",
     /// A server that was asked to stop may report a failure, with a status that its trial has seen
-    /// or, unless it panics, with status 1. A memory fault or a runtime error is never excused.
+    /// or with status 1. This never excuses a panic.
     FailedStop = "failed-stop",
     /// A node that has not exited 5 s after it was asked to stop is killed, as by a service manager.
     /// It must recover as from any other crash.
