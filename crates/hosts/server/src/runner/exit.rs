@@ -10,7 +10,7 @@
 use squall_linux::Exit;
 use squall_system::{DiskError, HaltReason};
 
-use super::log::matches_any;
+use super::log::{has_fatal_level, matches_any};
 use crate::description::ExpectedExits;
 
 /// The amount that a shell adds to the number of the signal that has killed its child.
@@ -102,7 +102,10 @@ impl LastWords {
     pub(super) fn is_among(&self, expected: &ExpectedExits, status: i32) -> bool {
         // Every panic has the same status and may follow any line, so only its message identifies it.
         let panic = self.lines.iter().position(|line| is_panic(line));
-        let mut lines = self.lines[panic.unwrap_or(0)..].iter().chain(self.message());
+
+        // The lines before a panic or a fatal line don't belong to the exit.
+        let first = panic.or_else(|| self.lines.iter().position(|line| has_fatal_level(line)));
+        let mut lines = self.lines[first.unwrap_or(0)..].iter().chain(self.message());
 
         expected.statuses.contains(&status) && panic.is_none()
             || lines.any(|line| matches_any(&expected.lines, line))

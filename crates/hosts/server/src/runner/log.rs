@@ -92,6 +92,11 @@ impl Level {
     }
 }
 
+/// Returns whether `line` has a level with which servers announce their exit.
+pub(super) fn has_fatal_level(line: &str) -> bool {
+    matches!(Level::of(line), Some(Level::Fatal))
+}
+
 /// The observer of a machine's kernel, which reports the output as events. For a server, it also
 /// applies the description's patterns.
 pub(super) struct Log {

@@ -238,6 +238,8 @@ fn only_declared_exits_are_restarted() {
     with("echo 'panic: bad index'; exit 75").assert_fails("sut/halt#bad-index");
     with("echo the clock went back; echo 'panic: bad index'; exit 2")
         .assert_fails("sut/halt#bad-index");
+    with("echo the clock went back; echo FATAL bad index; kill -ABRT $$")
+        .assert_fails("sut/halt#bad-index");
     with("exit 76").assert_fails("sut/halt#exit");
     with("echo the clock went back; sleep 0.15; exit 1").assert_fails("sut/halt#exit");
     with(&format!("{NIL_DEREFERENCE}; exit 75")).assert_fails("sut/halt#runtime-nil-dereference");
