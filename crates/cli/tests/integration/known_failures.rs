@@ -104,6 +104,13 @@ fn list_never_tolerates_the_bug_of_a_regression_test() {
     let result = run(&tmp, "corpus verify --known-failures known.toml");
     assert_eq!(result.code, 100, "{result:?}");
 
+    // Nor does the case pass if it has such an entry itself.
+    let path =
+        fs::read_dir(tmp.path("traces/regressions")).unwrap().next().unwrap().unwrap().path();
+    fs::write(&path, fs::read_to_string(&path).unwrap() + ENTRY).unwrap();
+    let result = run(&tmp, "corpus verify");
+    assert!(result.code != 0 && result.stdout.contains("early-reply"), "{result:?}");
+
     // For the test of another bug, these failures are not new, but they are no evidence either.
     let scenario = fs::read_to_string(tmp.path("two.toml")).unwrap();
     let head = "squall-case = '1.2'\ntitle = 'x'\nseed = 0\norigin.scenario = 'two.toml'";

@@ -145,13 +145,12 @@ impl CaseResult {
     /// Looks for a failure in up to `seeds` other seeds. Returns how many have passed as recorded.
     fn run_other_seeds(&mut self, case: &Case, saved: &PlannedRun, seeds: u64) -> u64 {
         let must_pass = matches!(case.expect, ExpectedCaseVerdict::Pass { .. });
-        let saved_signature =
-            self.report.verdict.new_violations().next().map(|new| new.signature.clone());
+        let has_saved_failed = self.report.verdict.has_new_violation();
 
         let mut passed = 0;
         for (run, report) in sample(saved, &patient_scenario(case), &saved.overrides, seeds) {
             let is_new = report.verdict.has_new_violation();
-            if is_new && self.failed.is_none() && saved_signature.is_none() {
+            if is_new && self.failed.is_none() && !has_saved_failed {
                 self.outcome = CaseOutcome::Failed;
                 self.failed = Some(FailedSeed { run, report });
 
@@ -160,8 +159,19 @@ impl CaseResult {
                     break;
                 }
             } else if !must_pass && outcome(case, &report) == CaseOutcome::AsExpected {
+                let moved = FailedSeed { run, report };
+
+                // The bug is still there, but that doesn't account for the saved seed's failure.
+                if has_saved_failed {
+                    self.outcome = CaseOutcome::Failed;
+                    self.notes.push(format!("its own bug remains: {}", moved.describe()));
+                    return passed;
+                }
+
                 self.outcome = CaseOutcome::AsExpected;
-                self.failed = Some(FailedSeed { run, report });
+                if let Some(other) = self.failed.replace(moved) {
+                    self.notes.push(format!("{}, which the case doesn't list", other.describe()));
+                }
                 break;
             } else if deviation(case, &report).is_none() {
                 passed += 1;
@@ -169,11 +179,7 @@ impl CaseResult {
         }
 
         if let Some(failed) = &self.failed {
-            let saved = match saved_signature {
-                Some(signature) => format!("fails with {signature}"),
-                None => "doesn't fail".to_owned(),
-            };
-            self.notes.push(format!("the saved seed {saved}, but {}", failed.describe()));
+            self.notes.push(format!("the saved seed doesn't fail, but {}", failed.describe()));
         }
         passed
     }
@@ -280,10 +286,10 @@ fn deviation(case: &Case, report: &RunReport) -> Option<String> {
     if let Verdict::Unknown(reason) = &report.verdict {
         return Some(reason.to_string());
     }
+
+    // A known failure may have ended the run, or may be the case's own bug with misleading evidence.
     for violation in report.verdict.violations() {
-        if let Status::Known(name) = &violation.status
-            && case.scenario.known_failures.iter().all(|entry| entry.name != *name)
-        {
+        if let Status::Known(name) = &violation.status {
             return Some(format!("it has the known failure `{name}`"));
         }
     }
@@ -413,9 +419,26 @@ fn sample(
 
 #[cfg(test)]
 mod tests {
-    use squall_trace::Excuse;
+    use squall_trace::{Excuse, Signature, Violation};
 
     use super::*;
+
+    #[test]
+    fn bug_in_another_seed_does_not_excuse_a_new_failure_of_the_saved_one() {
+        let text = "squall-case = '1.2'\ntitle = 'x'\nseed = 1\nlimits.duration = '200ms'\n\
+            inject-bug = 'lost-writes'\nexpect = { verdict = 'fail', sig = 'linearizable/*' }";
+        let case = squall_scenario::parse_case("x.case.toml", text, &[]).unwrap();
+        let saved = PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]);
+
+        let crash = Verdict::Fail(vec![Violation::new(Signature::new("sut", "halt"), "")]);
+        for (verdict, expected) in
+            [(Verdict::Pass, CaseOutcome::AsExpected), (crash, CaseOutcome::Failed)]
+        {
+            let report = RunReport { verdict, ..saved.report() };
+            let result = CaseResult::new(outcome(&case, &report), report);
+            assert_eq!(result.verify(&case, &saved, &|_| Err(String::new())).outcome, expected);
+        }
+    }
 
     #[test]
     fn failed_task_or_new_exemption_is_no_evidence_of_a_fix() {
