@@ -196,16 +196,17 @@ fn scenarios_allow_for_a_slow_start() {
 fn scenarios_allow_for_a_slow_failover_but_not_for_a_request_that_hangs() {
     // n1 has the data, but n2 counts as the leader. Each client program asks n2 before it passes on
     // a request, and runs `without_n2` instead once such a question has gone unanswered.
-    // `read` makes a system call for every byte, so `grep` truncates the trial's large values.
+    // `read` makes a system call for every byte, so the values are small.
     let timescale = |without_n2: &str| {
         let text = format!(
             "command = ['sh', '-c', '[ {{id}} = 2 ] && echo I lead || sleep 0.02; exec FIXTURE mmap']
              election-timeout = '100ms'
              min-nodes = 3
              stale-reads = false
+             max-value-bytes = 16
              log.leader = 'I lead'
              client.command = ['sh', '-c', '''
-               grep --line-buffered -oE '^.{{1,200}}' | while read -r line; do
+               while read -r line; do
                  if [ -s asking ]; then {without_n2}; continue; fi
                  echo > asking
                  (FIXTURE request 127.0.0.12 'GET /x' >&2 && : > asking && echo \"$line\") &
