@@ -172,6 +172,7 @@ struct Frontend {
     /// Whether a write through this process has had an unknown outcome.
     has_failed_write: AtomicBool,
     writers: AtomicUsize,
+    previous_read: Mutex<Option<Response>>,
     cache: Mutex<BTreeMap<String, Response>>,
 }
 
@@ -200,6 +201,11 @@ impl Frontend {
 
     fn read(&self, request: &Request) -> Response {
         let response = self.ask_leader(request);
+        if has("crosses-responses") && self.has_failed_write.load(SeqCst) {
+            let mut previous = self.previous_read.lock().unwrap();
+            return previous.replace(response.clone()).unwrap_or(response);
+        }
+
         let caches = has("stale-cache") || has("proxy-stale-cache");
         if caches && self.has_failed_write.load(SeqCst) && response.status == OK {
             let mut cache = self.cache.lock().unwrap();
@@ -621,6 +627,10 @@ impl Node {
             path if path == Message::path() => {
                 self.on_message(&Message::decode(&request.body)).encode()
             }
+            "propose" if has("leader-hangs") && self.was_paused && self.role == Role::Leader => {
+                mem::forget(client);
+                return Ok(());
+            }
             "propose" | "add" | "remove" => match self.command_for(request) {
                 Ok(command) => {
                     self.append(&command);
@@ -646,6 +656,10 @@ impl Node {
 
     /// Returns the command to append for a request, or else the response that rejects it.
     fn command_for(&self, request: &Request) -> Result<String, Response> {
+        if has("refuses-reads") && self.was_paused && request.body.starts_with("GET") {
+            return Err(Response::new(REFUSED, "not ready"));
+        }
+
         if self.role != Role::Leader {
             let leader = self.current_leader().map(|leader| leader.to_string());
             return Err(Response::new(REFUSED, leader.unwrap_or_default()));
@@ -774,6 +788,12 @@ impl Node {
         self.leader = Some((message.from, Instant::now()));
         if message.matched > self.storage.last_index() {
             println!("ERROR acknowledged entries are missing");
+        }
+
+        // The node answers heartbeats, but stores no further entries.
+        if has("never-catches-up") && self.was_paused {
+            thread::sleep(HEARTBEAT);
+            return Reply { term: message.term, is_accepted: false, index: self.commit };
         }
 
         // After a mismatch, go back to the end of the log, or to before the conflicting term.
