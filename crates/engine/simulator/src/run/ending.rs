@@ -532,7 +532,7 @@ impl Simulator<'_> {
     }
 
     /// Distributes `reads` round-robin among the clients.
-    fn read_keys(&mut self, reads: &[Op]) {
+    pub(super) fn read_keys(&mut self, reads: &[Op]) {
         let count = self.clients.len();
         for (index, client) in self.clients.iter_mut().enumerate() {
             let share = reads.iter().skip(index).step_by(count).cloned().collect();

@@ -39,7 +39,8 @@ const MAX_LONE_ROUNDS: u32 = 3;
 const PAUSES_PER_WAIT: u64 = 8;
 
 /// The kinds of write that get a tour, in an order in which each changes a key that starts absent.
-const WRITES: [OpKind; 4] = [OpKind::Cas, OpKind::Put, OpKind::Append, OpKind::Delete];
+/// The second put overwrites a value.
+const WRITES: [OpKind; 5] = [OpKind::Cas, OpKind::Put, OpKind::Put, OpKind::Append, OpKind::Delete];
 
 /// The tours of a run.
 #[derive(Default)]
@@ -47,6 +48,8 @@ pub(super) struct Tours {
     latest: Option<Tour>,
     /// The number of [`WRITES`] that have had their turn.
     writes: usize,
+    /// The reads that have yet to show whether the latest tour's writes took effect.
+    read_back: Vec<Op>,
     /// Whether the final reads were only served by the leader.
     is_leader_only: bool,
 }
@@ -217,8 +220,15 @@ impl Simulator<'_> {
         true
     }
 
-    /// Makes every replica serve the next kind of write. Returns `false` if none is left.
+    /// Makes every replica serve the next kind of write, once the clients have read back the previous
+    /// one. Returns `false` if nothing is left to do.
     pub(super) fn begin_write_tour(&mut self) -> bool {
+        let reads = std::mem::take(&mut self.tours.read_back);
+        if !reads.is_empty() {
+            self.read_keys(&reads);
+            return true;
+        }
+
         let workload = &self.world.scenario().workload;
         let clients = self.clients.len() as u64;
         let writes_values = final_write_read(workload, 1).kind() == OpKind::Get
@@ -239,6 +249,9 @@ impl Simulator<'_> {
                     let key = final_write_read(workload, clients + 1 + node).key().clone();
                     vec![kind.to_op(key, None, Value::new())]
                 });
+                for node in self.replicas().iter() {
+                    self.tours.read_back.push(final_write_read(workload, clients + 1 + node));
+                }
                 return true;
             }
         }

@@ -656,6 +656,17 @@ impl Node {
 
     /// Returns the command to append for a request, or else the response that rejects it.
     fn command_for(&self, request: &Request) -> Result<String, Response> {
+        if self.was_paused
+            && let Some(rest) = request.body.strip_prefix("PUT ")
+        {
+            if has("acknowledges-without-writing") {
+                return Err(Response::new(OK, ""));
+            }
+            let key = rest.split(' ').next().unwrap_or(rest);
+            if has("refuses-overwrites") && self.data.contains_key(key) {
+                return Err(Response::new(REFUSED, "the key exists"));
+            }
+        }
         if has("refuses-reads") && self.was_paused && request.body.starts_with("GET") {
             return Err(Response::new(REFUSED, "not ready"));
         }
