@@ -215,7 +215,7 @@ fn scenarios_allow_for_a_slow_failover_but_not_for_a_request_that_hangs() {
         tried(&text.replace("FIXTURE", &fixture_path())).calibration.timescale
     };
     assert!(timescale("echo \"$line\"") < SECOND / 2);
-    assert!(timescale("sleep 2; echo \"$line\"") > SECOND / 2);
+    assert!(timescale("[ -e waited ] || sleep 3; : > waited; echo \"$line\"") > SECOND / 2);
 }
 
 #[test]
