@@ -20,10 +20,7 @@ use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_trace::{Query, Signature, SignaturePattern};
 
-use crate::diagnostic::Diagnostics;
 use crate::expect::signature;
-use crate::parse::{decode_text, finish, parse_tree};
-use crate::scenario::Scenario;
 use crate::syntax::quantity::format_duration;
 use crate::syntax::reader::{Reader, Table};
 use crate::syntax::schema::{self, list, one_or_more, properties, reference, table, text};
@@ -50,22 +47,6 @@ pub struct KnownFailure {
 }
 
 impl KnownFailure {
-    /// Parses a list of entries from the contents of a file. `file_name` appears in diagnostics.
-    ///
-    /// # Errors
-    ///
-    /// Returns diagnostics for invalid TOML, or else for every invalid key, pattern and filter, and
-    /// for every repeated name.
-    pub fn parse_list(file_name: &str, bytes: &[u8]) -> Result<Vec<KnownFailure>, Diagnostics> {
-        let text = decode_text(file_name, bytes)?;
-        let root = parse_tree(file_name, text)?;
-
-        let mut reader = Reader::new();
-        let top = reader.table(&root, "the list of known failures", &["failure"]);
-        let entries = KnownFailure::read_list(&mut reader, top);
-        finish(reader, Some(entries), file_name, text, &[])
-    }
-
     /// Parses the `[[failure]]` entries of a file's top-level table.
     pub(crate) fn read_list(reader: &mut Reader, top: Table<'_>) -> Vec<KnownFailure> {
         let mut names = BTreeSet::new();
@@ -159,14 +140,6 @@ impl KnownFailure {
     /// Returns all of the entry's filters.
     pub(crate) fn filters(&self) -> impl Iterator<Item = &Query> {
         self.events.iter().chain(&self.earlier).chain(&self.absent)
-    }
-}
-
-impl Scenario {
-    /// Adds known failures, which replace any with the same names.
-    pub fn add_known_failures(&mut self, entries: Vec<KnownFailure>) {
-        self.known_failures.retain(|old| entries.iter().all(|entry| entry.name != old.name));
-        self.known_failures.extend(entries);
     }
 }
 

@@ -255,3 +255,21 @@ impl Scenario {
         fields
     }
 }
+
+impl KnownFailure {
+    /// Parses a list of entries from the contents of a file. `file_name` appears in diagnostics.
+    ///
+    /// # Errors
+    ///
+    /// Returns diagnostics for invalid TOML, or else for every invalid key, pattern and filter, and
+    /// for every repeated name.
+    pub fn parse_list(file_name: &str, bytes: &[u8]) -> Result<Vec<KnownFailure>, Diagnostics> {
+        let text = decode_text(file_name, bytes)?;
+        let root = parse_tree(file_name, text)?;
+
+        let mut reader = Reader::new();
+        let top = reader.table(&root, "the list of known failures", &["failure"]);
+        let entries = KnownFailure::read_list(&mut reader, top);
+        finish(reader, Some(entries), file_name, text, &[])
+    }
+}

@@ -80,6 +80,14 @@ pub struct Scenario {
     pub exempt: BTreeMap<String, String>,
 }
 
+impl Scenario {
+    /// Adds known failures, which replace any with the same names.
+    pub fn add_known_failures(&mut self, entries: Vec<KnownFailure>) {
+        self.known_failures.retain(|old| entries.iter().all(|entry| entry.name != old.name));
+        self.known_failures.extend(entries);
+    }
+}
+
 /// The value of the `profile` key that selects a system's normal behavior.
 pub(crate) const DEFAULT_PROFILE: &str = "correct";
 

@@ -16,7 +16,6 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::check_id::{CheckCategory, CheckId};
-use crate::violation::ViolationKind;
 
 /// The name of a failure, such as `linearizable/stale-read`. It dereferences to that text.
 ///
@@ -116,12 +115,6 @@ impl Signature {
     #[must_use]
     pub fn same_failure(&self) -> SignaturePattern {
         SignaturePattern::from(self.clone()).same_failure()
-    }
-}
-
-impl<K: ViolationKind> From<K> for Signature {
-    fn from(kind: K) -> Signature {
-        Signature::new(K::CHECK.name(), kind.name())
     }
 }
 

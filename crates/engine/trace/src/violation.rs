@@ -38,6 +38,12 @@ pub trait ViolationKind: Copy {
     fn name(self) -> &'static str;
 }
 
+impl<K: ViolationKind> From<K> for Signature {
+    fn from(kind: K) -> Signature {
+        Signature::new(K::CHECK.name(), kind.name())
+    }
+}
+
 /// Declares a check as an enum with one variant per kind of violation. The enum's name is followed
 /// by the check's [`CheckId`].
 ///

@@ -4,20 +4,15 @@ use std::collections::BTreeMap;
 
 use squall_trace::{HealthOutcome, Obligation};
 
-use crate::caveats::Caveat;
 use crate::format::format_thousands;
+use crate::record::health_counter;
 use crate::summary::SweepSummary;
 use crate::tables::counter_total;
-
-/// Returns the name of the counter for the runs in which an obligation had this outcome.
-pub(crate) fn counter(obligation: Obligation, outcome: HealthOutcome) -> String {
-    format!("health/{}/{}", obligation.name(), outcome.name())
-}
 
 /// Returns the number of runs with each outcome that an obligation has had.
 fn outcomes(summary: &SweepSummary, obligation: Obligation) -> BTreeMap<HealthOutcome, u64> {
     let counts = HealthOutcome::ALL
-        .map(|outcome| (outcome, counter_total(summary, &counter(obligation, outcome))));
+        .map(|outcome| (outcome, counter_total(summary, &health_counter(obligation, outcome))));
     counts.into_iter().filter(|(_, runs)| *runs > 0).collect()
 }
 
@@ -47,7 +42,8 @@ pub(crate) fn describe(summary: &SweepSummary, is_verbose: bool) -> Vec<String> 
     }
 
     let lists = [("met", met), ("violated", violated), ("not checked", unchecked)].into_iter();
-    lists.filter_map(|(label, items)| Some(Caveat::list(label, items)?.full())).collect()
+    let lists = lists.filter(|(_, items)| !items.is_empty());
+    lists.map(|(label, items)| format!("{label}: {}", items.join(", "))).collect()
 }
 
 /// Returns a message if every run has ended at a known failure, before its final checks.

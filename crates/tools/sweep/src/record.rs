@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_system::Digest;
-use squall_trace::{Assessment, Histogram, Signature, Status};
+use squall_trace::{Assessment, HealthOutcome, Histogram, Obligation, Signature, Status};
 
 use crate::recovery::{AvailabilityStats, SlowestRun};
 
@@ -203,7 +203,7 @@ impl ChunkRecord {
         };
 
         for Assessment { obligation, outcome, .. } in run.health {
-            let name = crate::health::counter(obligation, outcome);
+            let name = health_counter(obligation, outcome);
             footer.counters.insert(name, CounterDistribution::from_value(1));
         }
         for (name, value) in run.counters {
@@ -275,6 +275,11 @@ impl ChunkRecord {
         text.push_str(&json(&ChunkFooter { check, ..self.footer.clone() }));
         text
     }
+}
+
+/// Returns the name of the counter for the runs in which an obligation had this outcome.
+pub(crate) fn health_counter(obligation: Obligation, outcome: HealthOutcome) -> String {
+    format!("health/{}/{}", obligation.name(), outcome.name())
 }
 
 /// Merges `more` into `sum`, combining the values of shared keys with `add`.

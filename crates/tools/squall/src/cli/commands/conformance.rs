@@ -17,7 +17,7 @@ use squall_trace::{CheckId, Verdict, Violation};
 use crate::cli::context::Context;
 use crate::cli::execution::record::TraceDifference;
 use crate::cli::exit;
-use crate::cli::input::registry::subprocess::PREFIX;
+use crate::cli::input::trust::EXEC_PREFIX;
 use crate::cli::input::{find, trust};
 use crate::cli::printing::output::{self, Color, CommandError, Style};
 use crate::cli::printing::{format, invocation};
@@ -37,10 +37,10 @@ pub(crate) struct ConformanceArgs {
 /// Runs `squall conformance` and returns its exit code.
 pub(crate) fn conformance(args: &ConformanceArgs, context: &Context) -> Result<u8, CommandError> {
     let command = args.command.join(" ");
-    let command = command.strip_prefix(PREFIX).unwrap_or(&command);
+    let command = command.strip_prefix(EXEC_PREFIX).unwrap_or(&command);
     let print = |is_ok, step: &str, text: &str| print_step(is_ok, step, text, context.color);
 
-    trust::choose(&format!("{PREFIX}{command}"));
+    trust::choose(&format!("{EXEC_PREFIX}{command}"));
     let sut = match context.systems.subprocess(command)? {
         Ok(sut) => sut,
         Err(error) if error.has_started() => {
@@ -65,7 +65,7 @@ pub(crate) fn conformance(args: &ConformanceArgs, context: &Context) -> Result<u
         }
 
         let overrides = [
-            ("sut", &*format!("{PREFIX}{command}")),
+            ("sut", &*format!("{EXEC_PREFIX}{command}")),
             ("limits.duration", duration),
             ("workload.pace", "{ closed = { think = '50ms' } }"),
         ];

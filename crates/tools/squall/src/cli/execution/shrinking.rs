@@ -23,8 +23,8 @@ use crate::cli::execution::signals::Signals;
 use crate::cli::exit;
 use crate::cli::input::find;
 use crate::cli::input::registry::server::anchor_description;
-use crate::cli::input::registry::subprocess;
 use crate::cli::input::traces::{self, RecordedRun};
+use crate::cli::input::trust::EXEC_PREFIX;
 use crate::cli::printing::output::{self, CommandError, Style};
 use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::{destination, html, saved_runs};
@@ -149,7 +149,7 @@ pub(crate) fn shrink_and_save(
 
     let mut shrunk = search(&failure, is_file.then_some(&path), budget, signals, quiet)?;
     let is_subprocess =
-        failure.plan.scenario.sut.as_ref().is_some_and(|name| name.starts_with(subprocess::PREFIX));
+        failure.plan.scenario.sut.as_ref().is_some_and(|name| name.starts_with(EXEC_PREFIX));
     if is_subprocess && signals.received() {
         // The signal also reaches the nodes, which then appear to have crashed.
         shrunk.other_failures.retain(|(signature, _)| signature.check() != Some(CheckId::Sut));

@@ -13,6 +13,7 @@ use squall_server::Server;
 use squall_system::{Model, OptionSpec};
 
 use crate::cli::execution::{logs, supervisor};
+use crate::cli::input::trust::{EXEC_PREFIX, SERVER_PREFIX};
 use crate::cli::printing::output::{Color, CommandError};
 use crate::cli::printing::progress;
 use crate::{InjectedBug, Sut, demo};
@@ -112,7 +113,7 @@ impl Systems {
             return Ok(server::sut(&server, None));
         }
 
-        match name.strip_prefix(subprocess::PREFIX) {
+        match name.strip_prefix(EXEC_PREFIX) {
             Some(command) if command.trim().is_empty() => Err(CommandError::bad_input(
                 "missing path after `exec:`; expected exec:PATH [ARGUMENTS]",
             )),
@@ -127,7 +128,7 @@ impl Systems {
             let names: Vec<&str> = self.included.iter().map(Sut::name).collect();
             let hint = match squall_trace::closest_match(name, &names) {
                 _ if name.ends_with(".toml") => {
-                    format!("for a server's description, use `--sut {}{name}`", server::PREFIX)
+                    format!("for a server's description, use `--sut {}{name}`", SERVER_PREFIX)
                 }
                 Some(near) => format!("did you mean `{near}`?"),
                 None => format!("available systems: {}", names.join(", ")),

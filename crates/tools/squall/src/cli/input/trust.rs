@@ -19,9 +19,14 @@ use std::{env, io};
 use squall_system::Digest;
 use squall_trace::text::shell_quote;
 
-use crate::cli::input::registry::{server, subprocess};
 use crate::cli::printing::output::CommandError;
 use crate::lookup;
+
+/// The prefix that marks a system name as the path of a server description.
+pub(crate) const SERVER_PREFIX: &str = "server:";
+
+/// The prefix that marks a system name as a command line.
+pub(crate) const EXEC_PREFIX: &str = "exec:";
 
 /// The variable in which a worker receives the identities of its parent's systems, one on each line.
 const WORKER_VARIABLE: &str = "__SQUALL_CHOSEN";
@@ -112,11 +117,11 @@ impl Program {
     fn refusal(&self, reason: &str) -> CommandError {
         let (action, name) = match self {
             Program::Adapter { command, .. } => {
-                ("run this command", format!("{}{command}", subprocess::PREFIX))
+                ("run this command", format!("{}{command}", EXEC_PREFIX))
             }
             Program::Server { path, .. } => (
                 "run the commands in this new or changed description",
-                format!("{}{}", server::PREFIX, path.display()),
+                format!("{}{}", SERVER_PREFIX, path.display()),
             ),
         };
 
@@ -132,8 +137,8 @@ impl Program {
 /// Allows the system that the command line names, as in `--sut`. Ignores an invalid name, which the
 /// registry reports.
 pub(crate) fn choose(name: &str) {
-    let adapter = name.strip_prefix(subprocess::PREFIX).map(Program::adapter);
-    let server = name.strip_prefix(server::PREFIX).map(|path| Program::server(Path::new(path)));
+    let adapter = name.strip_prefix(EXEC_PREFIX).map(Program::adapter);
+    let server = name.strip_prefix(SERVER_PREFIX).map(|path| Program::server(Path::new(path)));
     if let Some(Ok(program)) = adapter.or(server) {
         program.choose();
     }
@@ -151,7 +156,7 @@ pub(crate) fn choose_if_tracked(file: &Path, bytes: &[u8]) {
     // In an unrelated directory, the same command would start another program.
     let (Ok(path), Ok(directory)) = (file.canonicalize(), env::current_dir()) else { return };
     let is_dry_run = choices().is_dry_run;
-    if name.starts_with(subprocess::PREFIX)
+    if name.starts_with(EXEC_PREFIX)
         && !is_dry_run
         && path.starts_with(directory)
         && is_tracked(file)

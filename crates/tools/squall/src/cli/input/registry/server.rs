@@ -11,14 +11,11 @@ use squall_trace::Event;
 use super::{Systems, supervised};
 use crate::Sut;
 use crate::cli::execution::logs;
-use crate::cli::input::trust::{self, Program};
+use crate::cli::input::trust::{self, Program, SERVER_PREFIX};
 use crate::cli::printing::output::{self, Color, CommandError, Style};
 use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::saved_runs;
 use crate::recording::{self, Recording};
-
-/// The prefix that marks a system name as the path of a server description.
-pub(crate) const PREFIX: &str = "server:";
 
 /// The directory with the results of successful trials, and the traces of failed ones.
 const TRIALS_DIRECTORY: &str = ".squall/trials";
@@ -30,7 +27,8 @@ impl Systems {
         scenario: &Scenario,
         color: Color,
     ) -> Result<Option<Server>, CommandError> {
-        let Some(path) = scenario.sut.as_ref().and_then(|name| name.strip_prefix(PREFIX)) else {
+        let Some(path) = scenario.sut.as_ref().and_then(|name| name.strip_prefix(SERVER_PREFIX))
+        else {
             return Ok(None);
         };
         if let Some(known) = self.servers.borrow().get(path) {
@@ -189,7 +187,7 @@ pub(crate) fn locate_description(scenario: &mut Scenario, saved: &Path) {
     let Some(path) = description_path(scenario).filter(|path| path.is_relative()) else { return };
     let Some(found) = find_near(path, saved) else { return };
     if path.canonicalize().ok() != found.canonicalize().ok() {
-        scenario.sut = Some(format!("{PREFIX}{}", found.display()));
+        scenario.sut = Some(format!("{SERVER_PREFIX}{}", found.display()));
     }
 }
 
@@ -206,11 +204,11 @@ pub(crate) fn anchor_description(scenario: &mut Scenario, destination: &Path) {
     let found = find_near(relative, destination).and_then(|found| found.canonicalize().ok());
 
     let anchored = if found.as_ref() == Some(&absolute) { relative } else { &absolute };
-    scenario.sut = Some(format!("{PREFIX}{}", anchored.display()));
+    scenario.sut = Some(format!("{SERVER_PREFIX}{}", anchored.display()));
 }
 
 fn description_path(scenario: &Scenario) -> Option<&Path> {
-    scenario.sut.as_ref()?.strip_prefix(PREFIX).map(Path::new)
+    scenario.sut.as_ref()?.strip_prefix(SERVER_PREFIX).map(Path::new)
 }
 
 /// Looks for the relative `path` in the directory of `file` and in its ancestors.

@@ -17,9 +17,6 @@ use crate::cli::input::trust::{self, Program};
 use crate::cli::printing::output::CommandError;
 use crate::{InjectedBug, Sut};
 
-/// The prefix that marks a system name as a command line.
-pub(crate) const PREFIX: &str = "exec:";
-
 impl Systems {
     /// Returns the system under test for a command line. Only the first call starts the command, to
     /// query its name and contract. The outer error means that the user has not chosen it.
