@@ -140,8 +140,9 @@ fn exhausted_budget_stops_the_search_at_the_same_point() {
     let (plan, signature) = failing(&swarm("send-before-persist"));
     let once = || {
         let small = shrunk(&plan, &signature, BUDGET);
-        // The run that exhausts the budget is allowed to finish. Naming the triggers gets extra.
-        let expected = BUDGET..BUDGET + BUDGET / 32 + 3 * small.size[0].events;
+        // The run that exhausts the budget is allowed to finish, and may have 2,000 more events
+        // than the best one. Naming the triggers gets a little extra.
+        let expected = BUDGET..BUDGET + BUDGET / 32 + small.size[0].events + 2_000;
         assert!(!small.is_minimal && expected.contains(&small.events), "{}", small.events);
         (small.best, small.runs, small.size)
     };
