@@ -124,6 +124,32 @@ fn failed_trial_prints_its_log_and_saves_a_trace() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the test signals a real process")]
+fn stuck_trial_logs_at_once_and_shows_its_status_when_interrupted() {
+    use std::io::{BufRead, BufReader};
+    use std::process::{Command, Stdio};
+
+    let tmp = TestDir::empty("server-stuck");
+    tmp.write(
+        "stuck.toml",
+        "command = ['sh', '-c', 'sleep 2; echo no peer; while :; do sleep 0.001; done']
+         single-node = true\nelection-timeout = '10s'\nlog.ready = 'ready'",
+    );
+    let args = ["run", "steady", "--sut=server:stuck.toml", "--log=info"];
+    let mut squall = tmp.squall(&args).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(squall.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line.contains("logs: no peer")));
+
+    Command::new("sh").args(["-c", &format!("kill -INT {}", squall.id())]).status().unwrap();
+    let rest: String = lines.collect();
+    assert_eq!(squall.wait().unwrap().code(), Some(130));
+    for part in ["status  sim ", "matches `log.ready`", "busiest  `s", "n1: no peer"] {
+        assert!(rest.contains(part), "{part}: {rest}");
+    }
+    assert!(tmp.run(&["inspect", ".squall/interrupted.jsonl", "k:log"]).stdout.contains("no peer"));
+}
+
+#[test]
 fn misplaced_description_leads_to_the_right_command() {
     let tmp = directory("server-misplaced", |text| text);
     for args in [["sweep", "--sut=raftkv.toml"], ["run", "raftkv.toml"]] {

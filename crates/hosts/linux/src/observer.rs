@@ -1,5 +1,7 @@
 //! The interface through which a kernel reports what its programs do.
 
+use std::net::SocketAddrV4;
+
 use squall_system::Nanos;
 
 /// The device whose output goes to [`Observer::write_assertions`].
@@ -32,6 +34,19 @@ pub trait Observer {
 
     /// Records that a process has used a path outside the machine's own volumes.
     fn path_used(&mut self, _path: &str, _usage: PathUse) {}
+
+    /// Records that a process has asked for a system call, a type of socket or a file of the kernel
+    /// that is not simulated. Most programs can do without it.
+    fn feature_refused(&mut self, _feature: &str) {}
+
+    /// Records that a TCP socket has begun to listen.
+    fn listening(&mut self, _address: SocketAddrV4) {}
+
+    /// Records that a TCP socket is about to connect.
+    fn connecting(&mut self, _to: SocketAddrV4) {}
+
+    /// Records that a thread is about to run until its next system call.
+    fn thread_resumed(&mut self, _thread: i32, _name: &str) {}
 
     /// Returns the line of output that most likely explains why the program has just failed. The
     /// kernel quotes it in its error messages.

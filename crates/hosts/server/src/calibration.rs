@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Read};
-use std::net::SocketAddrV4;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::UNIX_EPOCH;
@@ -14,6 +13,7 @@ use squall_system::options::SECOND;
 use squall_system::{Digest, Key, Nanos, NodeSet, OpKind, Value};
 
 use crate::description::{Description, find_program, user_path};
+use crate::monitor::Clues;
 
 /// The wall-clock time at which a run normally starts: midnight UTC on 1 January 2027. The time of
 /// day in a server's log is thus the virtual time.
@@ -131,10 +131,8 @@ pub(crate) struct Usage {
     pub(crate) probed: BTreeSet<String>,
     pub(crate) opened: BTreeSet<String>,
     pub(crate) executed: BTreeSet<String>,
-    /// The read-only paths that a program tried to change.
-    pub(crate) refused: BTreeSet<String>,
-    /// The addresses on which a server has listened.
-    pub(crate) listening: BTreeSet<SocketAddrV4>,
+    /// The clues of the latest run.
+    pub(crate) clues: Clues,
     /// The protocol of each port that has ended a request.
     pub(crate) protocols: BTreeMap<u16, Protocol>,
     /// The files that a server left in its temporary directory, with the start of their contents.

@@ -9,6 +9,7 @@ use squall_trace::Query;
 
 use crate::calibration::{Calibration, Survey};
 use crate::description::{Description, NodeRole};
+use crate::monitor::SharedActivity;
 use crate::options::KernelOptions;
 use crate::template::Pattern;
 
@@ -18,6 +19,7 @@ pub(crate) struct Config {
     pub(crate) description: Arc<Description>,
     pub(crate) calibration: Arc<Calibration>,
     pub(crate) contract: Contract,
+    pub(crate) activity: SharedActivity,
     pub(crate) cluster: ClusterOptions,
     /// The number of nodes, including spares and the nodes of other roles.
     pub(crate) nodes: NodeId,

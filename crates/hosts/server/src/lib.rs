@@ -17,6 +17,7 @@ mod config;
 mod core_file;
 mod cost;
 mod description;
+mod monitor;
 mod operations;
 mod options;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
@@ -35,6 +36,7 @@ use std::path::PathBuf;
 pub use core_file::{CoreError, CoreFile};
 pub use cost::{CallCount, Cost, ProgramCost};
 pub use description::{description_schema, is_description};
+pub use monitor::{Monitor, RunStatus};
 pub use options::KernelOptions;
 pub use server::Server;
 pub use trial::{TrialProgress, TrialRun};

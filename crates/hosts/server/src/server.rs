@@ -21,6 +21,7 @@ use crate::config::Config;
 use crate::core_file::CoreFile;
 use crate::cost::Cost;
 use crate::description::Description;
+use crate::monitor::{Monitor, SharedActivity};
 use crate::options::KernelOptions;
 
 /// The checks that need no Raft events, and thus apply to a server.
@@ -38,6 +39,7 @@ const CHECKS: [CheckId; 6] = [
 pub struct Server {
     pub(crate) description: Arc<Description>,
     pub(crate) calibration: Arc<Calibration>,
+    pub(crate) monitor: Option<Monitor>,
 }
 
 impl Server {
@@ -50,7 +52,17 @@ impl Server {
     pub fn load(path: &Path) -> Result<Self, Error> {
         let description = Description::load(path)?;
         let calibration = Calibration::assumed(&description);
-        Ok(Server { description: Arc::new(description), calibration: Arc::new(calibration) })
+        Ok(Server {
+            description: Arc::new(description),
+            calibration: Arc::new(calibration),
+            monitor: None,
+        })
+    }
+
+    /// Returns this server with a monitor, which can watch its runs and those of its trial.
+    #[must_use]
+    pub fn monitored_by(self, monitor: Monitor) -> Self {
+        Server { monitor: Some(monitor), ..self }
     }
 
     /// Returns the server's name, which is that of its description without the extension.
@@ -227,8 +239,12 @@ impl Server {
         let mut has_faults = false;
         let (mut report, cost) = crate::runner::run(&plan, &config, &mut |event| {
             has_faults |= matches!(event.kind, EventKind::FaultStart { .. });
+            config.activity.update(|activity| activity.record_event(event));
             observer(event);
         });
+        if let Some(survey) = &config.survey {
+            config.activity.update(|activity| survey.borrow_mut().clues = activity.clues.clone());
+        }
 
         // If a server does what can't be simulated only after a fault, its setup is sound. The run
         // gets a trace, and other seeds can still reach a verdict.
@@ -289,6 +305,10 @@ impl Server {
             description: Arc::clone(description),
             calibration: Arc::clone(&self.calibration),
             contract: self.contract(scenario),
+            activity: match &self.monitor {
+                Some(monitor) => monitor.begin_run(plan, survey.is_some()),
+                None => SharedActivity::default(),
+            },
             nodes: cluster.total_nodes(),
             initial_members: NodeSet::first_n(cluster.nodes),
             cluster,

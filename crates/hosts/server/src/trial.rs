@@ -21,11 +21,12 @@ use squall_scenario::{Scenario, ScriptedOp, Workload, format_duration, parse_sce
 use squall_simulator::{Counters, Liveness, build_plan};
 use squall_system::options::{MILLISECOND, OptionValue, SECOND};
 use squall_system::{HaltReason, Nanos, NodeId, Op, OpKind, Role, Value};
-use squall_trace::{CheckId, EventKind, Phase, UnknownCause};
+use squall_trace::{CheckId, Event, EventKind, Phase, UnknownCause};
 
 use crate::calibration::{Cache, Calibration, Survey, wording};
 use crate::cost::Cost;
 use crate::description::Description;
+use crate::monitor::Monitor;
 use crate::operations::escape;
 use crate::runner::can_fix_addresses;
 use crate::{Error, Server};
@@ -57,11 +58,17 @@ const MATURITY: Nanos = 30 * SECOND;
 /// The lengths of the large values that the trial writes. Each is just below a common limit.
 const VALUE_BYTES: [u32; 4] = [3_000, 60_000, 250_000, 1_000_000];
 
+/// The note for a failure that follows the restart at the end of a run.
+const AFTER_RESTART: &str = "the cluster works, but not after all nodes have restarted with their \
+                             files intact; check `restart` and [on-start]";
+
 /// News about a trial that is in progress.
 #[derive(Clone, Copy, Debug)]
 pub enum TrialProgress<'a> {
     /// A step has begun. The text says what it does, as in "stopping the nodes".
     Step(&'static str),
+    /// An event has occurred in one of the step's runs.
+    Event(&'a Event),
     /// One of the step's runs has ended, and has had this cost.
     Run(&'a Cost),
 }
@@ -102,6 +109,7 @@ impl Server {
                     description,
                     calibration,
                     survey: Survey::default(),
+                    monitor: self.monitor.clone().unwrap_or_default(),
                     latency: 0,
                     first_digest: None,
                     progress,
@@ -120,7 +128,7 @@ impl Server {
             }
         };
 
-        Ok(Server { description: Arc::clone(description), calibration: Arc::new(calibration) })
+        Ok(Server { calibration: Arc::new(calibration), ..self.clone() })
     }
 }
 
@@ -128,6 +136,7 @@ struct Trial<'a> {
     description: &'a Arc<Description>,
     calibration: Calibration,
     survey: Survey,
+    monitor: Monitor,
     /// The time that a write takes.
     latency: Nanos,
     /// The replicas' digest after a run with hardly any writes.
@@ -224,7 +233,8 @@ impl Trial<'_> {
         }
 
         let calibration = Arc::new(self.calibration.clone());
-        let server = Server { description: Arc::clone(self.description), calibration };
+        let monitor = Some(self.monitor.clone());
+        let server = Server { description: Arc::clone(self.description), calibration, monitor };
         let plan = build_plan(scenario, seed);
 
         // The rest of the survey accumulates over all runs.
@@ -242,11 +252,13 @@ impl Trial<'_> {
             if script.is_some_and(|script| script.is_wrong_answer(event)) {
                 self.survey.borrow_mut().has_wrong_answer = true;
             }
+            (self.progress)(TrialProgress::Event(event));
             events.push(event.clone());
         });
         (self.progress)(TrialProgress::Run(&cost));
 
-        let run = TrialRun { plan, events, report };
+        let clues = std::mem::take(&mut self.survey.borrow_mut().clues);
+        let run = TrialRun { plan, events, report, clues };
         self.calibration.notes.extend(run.kernel_notes().map(str::to_owned));
         if let Some(violation) = run.violations().first() {
             self.note(format!("`{}` occurred while {}", violation.signature, self.step));
@@ -329,9 +341,7 @@ impl Trial<'_> {
                 return Err(Problem::new(text.to_owned(), run).with_exchange(Some(exchange)));
             }
 
-            let context = "the cluster works, but not after all nodes have restarted with their \
-                           files intact; check `restart` and [on-start]";
-            return Err(obstacle.explain(self.description, run).in_context(context));
+            return Err(obstacle.explain(self.description, run).with_note(AFTER_RESTART));
         }
 
         let run = self.check_leader_pattern(run)?;
@@ -418,9 +428,11 @@ impl Trial<'_> {
     /// Fails if the run has lost data that the server kept in its temporary directory.
     fn check_data_directory(&self, run: TrialRun) -> Result<TrialRun, Problem> {
         let Some(restarted_at) = run.start_of(Phase::DurabilityCheck) else { return Ok(run) };
-        if run.violations().iter().all(|violation| violation.at < restarted_at) {
+        let Some(violation) =
+            run.violations().iter().find(|violation| violation.at >= restarted_at)
+        else {
             return Ok(run);
-        }
+        };
 
         let operations = &run.report.history.operations;
         let first_write = operations
@@ -442,16 +454,16 @@ impl Trial<'_> {
         let usage = self.survey.borrow();
         let files = usage.temporary_files.iter().filter(|(_, bytes)| !bytes.is_empty());
         let suspects = files.filter(|(_, bytes)| !uses_disk || holds_value(bytes));
-        match suspects.max_by_key(|(_, bytes)| bytes.len()) {
-            None => Ok(run),
-            Some((path, _)) => Err(Problem::new(
-                format!(
-                    "the server keeps its data in {path}, and a restart empties the temporary \
-                     directory; use a relative path, or one in /squall/data"
-                ),
-                run,
-            )),
-        }
+        let Some((path, _)) = suspects.max_by_key(|(_, bytes)| bytes.len()) else { return Ok(run) };
+
+        let problem = match run.obstacle_before(Phase::Finished) {
+            Some(obstacle) => obstacle.explain(self.description, run),
+            None => Problem::new(violation.message.clone(), run),
+        };
+        Err(problem.with_note(AFTER_RESTART).with_note(&format!(
+            "a restart empties /tmp and /dev/shm. If the server keeps its data in {path}, use a \
+             relative path, or one in /squall/data"
+        )))
     }
 
     /// Checks every operation with each of its outcomes, and then runs every task.
@@ -485,7 +497,7 @@ impl Trial<'_> {
             }
 
             let context = format!("the cluster fails after {tasks}");
-            return Err(obstacle.explain(&description, run).in_context(&context));
+            return Err(obstacle.explain(&description, run).with_note(&context));
         }
 
         if let Some(digest) = run.last_digest()
@@ -565,7 +577,7 @@ impl Trial<'_> {
         if let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
             let context = "the cluster works, but not with large values; check the client program \
                            and [digest], or set `max-value-bytes`";
-            return Err(obstacle.explain(self.description, run).in_context(context));
+            return Err(obstacle.explain(self.description, run).with_note(context));
         }
 
         self.calibration.max_value_bytes =
@@ -717,7 +729,7 @@ impl Trial<'_> {
         if !is_stuck && let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
             let context = "the cluster works, but not once n4 is added and removed; check `join`, \
                            [add] and [remove], and set `log.removed` if a removed node exits";
-            return Err(obstacle.explain(self.description, run).in_context(context));
+            return Err(obstacle.explain(self.description, run).with_note(context));
         }
 
         let Some(missed) = run.report.missed.first() else { return Ok(()) };
@@ -794,7 +806,7 @@ impl Trial<'_> {
                 return Ok(());
             }
 
-            return Err(obstacle.explain(self.description, run).in_context(problem));
+            return Err(obstacle.explain(self.description, run).with_note(problem));
         }
         if is_done(&run.report.counters) {
             return Ok(());
@@ -855,7 +867,7 @@ impl Trial<'_> {
         let is_setup_error = run.report.verdict.unknown_cause() == Some(UnknownCause::Unsupported);
         let phase = if is_setup_error { Phase::Finished } else { Phase::DurabilityCheck };
         match run.obstacle_before(phase) {
-            Some(obstacle) => Err(obstacle.explain(self.description, run).in_context(context)),
+            Some(obstacle) => Err(obstacle.explain(self.description, run).with_note(context)),
             None => Ok(()),
         }
     }

@@ -39,6 +39,9 @@ use crate::abi::{Argument, Fd, Pointer, Time};
 /// The number of distinct missing calls that are named in notes.
 const MAX_MISSING_CALLS: usize = 32;
 
+/// The optional calls that the C library tries in almost every program, and replaces by itself.
+const ROUTINE_PROBES: [i64; 3] = [libc::SYS_clone3, libc::SYS_rseq, libc::SYS_statx];
+
 /// An entry in the table of system calls. `Arguments` is a tuple of the handler's parameter types.
 trait Handler<Arguments> {
     fn handle(&self, kernel: &mut Kernel, call: Call) -> CallResult;
@@ -89,10 +92,16 @@ impl Handler<Treatment> for Treatment {
         match *self {
             Treatment::Untraced => Err(Break::Native),
             Treatment::Returns(value) => Ok(value),
-            Treatment::Fails(error) => Err(Break::Free(error)),
+            Treatment::Fails(error) => {
+                kernel.observer.borrow_mut().feature_refused(&call_name(call.number));
+                Err(Break::Free(error))
+            }
             Treatment::Optional => {
                 let name = call_name(call.number);
                 diagnostics::log(Level::Debug, "squall", format_args!("{name} failed with ENOSYS"));
+                if !ROUTINE_PROBES.contains(&call.number) {
+                    kernel.observer.borrow_mut().feature_refused(&name);
+                }
                 Err(Break::Free(libc::ENOSYS))
             }
             Treatment::Missing => kernel.report_missing(call_name(call.number)),
@@ -138,6 +147,7 @@ impl Kernel {
 
     /// Fails a call with `ENOSYS`, because Squall doesn't simulate `feature`.
     fn report_missing(&mut self, feature: String) -> CallResult {
+        self.observer.borrow_mut().feature_refused(&feature);
         if self.missing_calls.len() < MAX_MISSING_CALLS && !self.missing_calls.contains(&feature) {
             let remark = format!("Squall does not simulate {feature}, so it failed with ENOSYS");
             self.observer.borrow_mut().note(&remark);

@@ -454,6 +454,7 @@ impl Kernel {
 
         let start = self.now();
         let thread = self.threads.get_mut(&id).expect("the thread can run");
+        self.observer.borrow_mut().thread_resumed(id, &thread.name);
         let process = self.processes.get_mut(&thread.process).expect("the process has a thread");
         let watchdog = &mut self.scheduler.watchdog;
         let stop = process.host.run(&mut thread.tracee, pending, &self.clock, watchdog)?;

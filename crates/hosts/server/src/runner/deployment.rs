@@ -14,6 +14,7 @@ use super::client_program::ClientProgram;
 use super::files;
 use crate::calibration::Usage;
 use crate::config::Config;
+use crate::monitor::Activity;
 use crate::operations::{ChangeKind, MemberChange};
 use crate::template::Variables;
 
@@ -47,6 +48,8 @@ pub(super) struct NodeRecord {
     pub(super) is_up: bool,
     /// Whether the node must stay off, because it has been removed and would join again by itself.
     pub(super) is_retired: bool,
+    /// Whether the server is not running, because it has yet to be admitted or has failed to join.
+    pub(super) is_waiting_to_join: bool,
     /// Whether the server has accepted connections since the latest boot.
     pub(super) is_listening: bool,
     /// Whether the server has logged its `ready` line since the latest boot.
@@ -201,6 +204,11 @@ impl Deployment {
         };
         let cluster = Some(&self.config.cluster);
         fill(Variables { settings: &self.config.settings, cluster, read_file: &read_file })
+    }
+
+    /// Updates the record that a monitor shows. Does nothing if there is no monitor.
+    pub(super) fn show(&self, update: impl FnOnce(&mut Activity)) {
+        self.config.activity.update(update);
     }
 
     /// Updates the record of a trial. Does nothing in any other run.

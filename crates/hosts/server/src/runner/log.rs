@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
+use std::net::SocketAddrV4;
 use std::rc::Rc;
 
 use squall_linux::volumes::DATA;
@@ -148,6 +149,9 @@ impl Log {
         if line.trim().is_empty() {
             return;
         }
+
+        self.deployment
+            .show(|activity| activity.record_line(self.node, self.program.as_deref(), &line));
 
         let before = self.deployment.logged_bytes.get();
         if before < MAX_REPORTED_BYTES {
@@ -376,15 +380,31 @@ impl Observer for Log {
     }
 
     fn path_used(&mut self, path: &str, kind: PathUse) {
-        self.deployment.survey(|usage| {
-            let paths = match kind {
-                PathUse::Probed => &mut usage.probed,
-                PathUse::Opened => &mut usage.opened,
-                PathUse::Executed => &mut usage.executed,
-                PathUse::Refused => &mut usage.refused,
-            };
-            paths.insert(path.to_owned());
-        });
+        let deployment = &self.deployment;
+        match kind {
+            PathUse::Probed => deployment.survey(|usage| _ = usage.probed.insert(path.into())),
+            PathUse::Opened => deployment.survey(|usage| _ = usage.opened.insert(path.into())),
+            PathUse::Executed => deployment.survey(|usage| _ = usage.executed.insert(path.into())),
+            PathUse::Refused => {
+                deployment.show(|activity| activity.clues.record_refused_path(path))
+            }
+        }
+    }
+
+    fn feature_refused(&mut self, feature: &str) {
+        self.deployment.show(|activity| activity.clues.record_missing_feature(feature));
+    }
+
+    fn listening(&mut self, address: SocketAddrV4) {
+        self.deployment.show(|activity| activity.clues.record_listener(self.node, address));
+    }
+
+    fn connecting(&mut self, to: SocketAddrV4) {
+        self.deployment.show(|activity| activity.clues.record_connection(self.node, to));
+    }
+
+    fn thread_resumed(&mut self, thread: i32, name: &str) {
+        self.deployment.show(|activity| activity.record_thread(self.node, thread, name));
     }
 
     /// Returns the fatal line or, if there is none, the last line.

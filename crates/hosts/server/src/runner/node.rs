@@ -28,6 +28,7 @@ use super::launch::Launch;
 use super::log::Log;
 use super::requests::{Answer, READINESS_READ, Requests, Wire, as_stale};
 use crate::description::{CommandLine, Description, Interface, Start, Subject};
+use crate::monitor::Awaited;
 use crate::operations::{ChangeKind, MemberChange, escape, table_name};
 use crate::template::{MissingFile, Variables};
 
@@ -449,6 +450,10 @@ impl ServerNode {
         };
         let Some(setup) = setup else { return Ok(()) };
 
+        let text = format!("`setup` to exit on n{}", self.id);
+        deployment
+            .show(|activity| activity.clues.awaited = vec![Awaited { machine: self.id, text }]);
+
         self.start_command(setup)?;
         self.kernel.run_to_completion().map_err(|exit| {
             Exit::Unsupported(format!("`setup` failed: {}", self.kernel.explain(exit)))
@@ -640,13 +645,13 @@ impl ServerNode {
     }
 
     fn update_record(&mut self) {
-        let net = &mut self.kernel.net;
-        self.deployment.survey(|usage| usage.listening.extend(net.listeners.addresses()));
-
         let mut record = self.deployment.node(self.id);
+        record.is_waiting_to_join = self.retry_at().is_some();
         if record.is_listening {
             return;
         }
+
+        let net = &mut self.kernel.net;
         record.is_listening = match self.deployment.config.port_of(self.id) {
             None => {
                 let mut bound = net.listeners.addresses().chain(net.datagrams.addresses());

@@ -26,6 +26,7 @@ use super::launch::Launch;
 use super::log::Log;
 use crate::config::Config;
 use crate::description::{Action, Subject};
+use crate::monitor::Awaited;
 use crate::operations::Meaning;
 use crate::template::{MissingFile, Placeholder};
 
@@ -521,6 +522,57 @@ impl OperatorMachine {
         };
         Some(Obstacle::Program(format!("`{name}`{target} {state}")))
     }
+
+    /// Returns the step that keeps a running node from being ready, unless that is an action.
+    fn next_step_of(&self, node: NodeId, stage: Stage) -> Option<String> {
+        let config = &self.deployment.config;
+        let record = self.deployment.node(node);
+        let needs_line = !record.has_logged_ready && !config.ready_lines(node).is_empty();
+        let key = if config.role_of(node).is_some() { "ready-line" } else { "log.ready" };
+
+        Some(match (stage, config.port_of(node)) {
+            _ if !record.is_up => return None,
+            (Stage::Preparing | Stage::Checking | Stage::Ready, _) => return None,
+            _ if record.is_waiting_to_join => "be started for an attempt to join".to_owned(),
+            (Stage::Starting, Some(port)) => format!("listen on {{ip}}:{port}"),
+            _ if needs_line => format!("log a line that matches `{key}`"),
+            (Stage::Starting, None) => "listen on any port".to_owned(),
+            (Stage::Prepared, _) => "serve a read".to_owned(),
+        })
+    }
+
+    /// Lists the steps of the nodes and the actions that have yet to succeed.
+    fn awaited(&self) -> Vec<Awaited> {
+        let mut steps = BTreeMap::<String, NodeSet>::new();
+        for (&node, view) in &self.nodes {
+            if let Some(step) = self.next_step_of(node, view.stage) {
+                steps.entry(step).or_default().insert(node);
+            }
+        }
+
+        let mut awaited = Vec::new();
+        for (step, nodes) in steps {
+            let machine = nodes.iter().next().expect("a step has a node");
+            awaited.push(Awaited { machine, text: format!("{nodes} to {step}") });
+        }
+
+        for purpose in self.duties.keys().filter(|purpose| !matches!(purpose, Purpose::Digest(_))) {
+            if let Some(Obstacle::Program(problem)) = self.describe_unfinished(purpose) {
+                awaited.push(Awaited { machine: OPERATOR, text: format!("an action: {problem}") });
+            }
+        }
+
+        if let Some(Comparison { obstacle, .. }) = &self.comparison {
+            let (Obstacle::Program(problem)
+            | Obstacle::NoDigest(_, problem)
+            | Obstacle::Diverged(_, problem)) = obstacle;
+            awaited.push(Awaited {
+                machine: OPERATOR,
+                text: format!("the replicas to agree: {problem}"),
+            });
+        }
+        awaited
+    }
 }
 
 /// Calls `action` while `kernel` has the operator's network and files.
@@ -649,6 +701,11 @@ impl Operator<Packet> for OperatorMachine {
 
         self.watch_nodes();
         self.start_due_duties();
+        self.deployment.show(|activity| {
+            activity.now = now;
+            activity.clues.awaited = self.awaited();
+        });
+
         for (purpose, result) in self.work() {
             self.conclude(purpose, result);
         }

@@ -8,7 +8,7 @@ use squall_trace::{Event, EventKind};
 
 use super::defects::single_node_with;
 use super::{Directory, INTERFACE, description, fixture_path, load, trial_error};
-use crate::{Error, Server};
+use crate::{Error, Monitor, Server, TrialProgress};
 
 const OPTIONAL_OPERATIONS: &str = "\
 delete = { request = 'DELETE /{key}', ok = '204' }
@@ -139,6 +139,38 @@ fn data_in_the_temporary_directory_is_a_mistake_but_a_missing_sync_is_not() {
 }
 
 #[test]
+fn exit_precedes_the_guess_and_the_missing_features() {
+    let script = "[ -e mark ] && { cat /proc/self/smaps; echo fatal: too soon; exit 1; }
+                  : > mark; cd /tmp; exec FIXTURE rename";
+    let error = trial_error(&single_node(script));
+
+    let (observed, notes) = error.split_once("\nnote: ").unwrap();
+    assert!(observed.lines().next().unwrap().ends_with("fatal: too soon"), "{error}");
+    assert!(notes.contains("/tmp/store") && notes.contains("/proc/PID/smaps"), "{error}");
+}
+
+#[test]
+fn monitor_shows_what_a_stuck_trial_is_waiting_for() {
+    let script = "FIXTURE request 127.0.0.11 'GET /x'; sleep 1; echo no peer; exit 1";
+    let monitor = Monitor::default();
+    let server = load(&single_node(script)).unwrap().monitored_by(monitor.clone());
+
+    let mut status = None;
+    let result = server.try_out_with_progress(None, &mut |news| {
+        if let TrialProgress::Event(Event { kind: EventKind::Log { .. }, .. }) = news {
+            status = monitor.status();
+        }
+    });
+    assert!(result.is_err() && monitor.status().is_none());
+
+    let status = status.unwrap();
+    assert_eq!(status.awaited, ["{n1} to listen on {ip}:80"]);
+    assert_eq!(status.lines.last().unwrap(), "n1: no peer");
+    assert!(status.now > SECOND / 2 && status.busiest.is_some(), "{status:?}");
+    assert!(status.notes.concat().contains("connections to 127.0.0.11:80"), "{status:?}");
+}
+
+#[test]
 fn restart_and_every_setting_must_work() {
     let once = single_node("mkdir first-start && exec FIXTURE rename");
     assert_rejected(&once, &["not after all nodes have restarted", "File exists"]);
@@ -156,7 +188,7 @@ fn broken_script_is_a_mistake() {
         &["`init` keeps failing", "wrong port"],
     );
     assert_rejected(&with("on-start", "unsael"), &["`on-start` failed", "unsael: not found"]);
-    assert_rejected(&with("ready", "false"), &["[ready] keeps failing"]);
+    assert_rejected(&with("ready", "false"), &["`ready` for n1 keeps failing"]);
     assert_rejected(&with("tasks.compact", "echo oops; false"), &["[tasks.compact]", "oops"]);
     assert!(tried(&with("check", "echo oops; false")).notes().any(|note| note.contains("oops")));
 }

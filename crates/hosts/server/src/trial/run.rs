@@ -12,14 +12,12 @@ use squall_trace::{CheckId, Event, EventKind, FaultKind, Phase, UnknownCause, Ve
 
 use crate::calibration::{Protocol, Survey};
 use crate::description::{Description, Interface};
+use crate::monitor::{Clues, machine_name};
 use crate::operations::table_name;
 use crate::{Error, NOTE_PROGRAM, TIMED_OUT};
 
 /// The number of lines of a log that an error shows.
 const SHOWN_LINES: usize = 15;
-
-/// The number of refused paths that an error shows.
-const SHOWN_PATHS: usize = 8;
 
 const MAX_SHOWN_BYTES: usize = 400;
 
@@ -32,6 +30,7 @@ pub struct TrialRun {
     pub events: Vec<Event>,
     /// The result of the run.
     pub report: RunReport,
+    pub(super) clues: Clues,
 }
 
 impl std::fmt::Debug for TrialRun {
@@ -167,8 +166,7 @@ impl TrialRun {
             return Vec::new();
         }
 
-        let machine = if node == OPERATOR { "the operator".to_owned() } else { format!("n{node}") };
-        let mut lines = vec![format!("the log of {machine} ends with:")];
+        let mut lines = vec![format!("the log of {} ends with:", machine_name(node))];
         for (_, program, text) in tail.into_iter().rev() {
             let prefix = if program.is_empty() { String::new() } else { format!("[{program}] ") };
             lines.push(format!("  {prefix}{}", format_truncated(text, MAX_SHOWN_BYTES)));
@@ -371,7 +369,10 @@ impl Obstacle {
                 Problem::new(format!("on n{node}{role}, {detail}"), run).with_log_of(node)
             }
             Obstacle::Setup(reason) => {
-                Problem::new(reason, run).with_log_of(OPERATOR).with_log_of(1)
+                let shows_addresses =
+                    run.report.verdict.unknown_cause() == Some(UnknownCause::UnfinishedProgram);
+                let problem = Problem::new(reason, run).with_log_of(OPERATOR).with_log_of(1);
+                Problem { shows_addresses, ..problem }
             }
             Obstacle::Divergence(violation) => {
                 let text = format!(
@@ -414,15 +415,16 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
         }
         _ => String::new(),
     };
-    let text = format!("{reason}; check `command`, the peers' addresses{interface}{readiness}");
+    let advice = format!("check `command`, the peers' addresses{interface}{readiness}");
 
     let since = stuck.map_or(0, |id| id.number.saturating_sub(description.usual_nodes()));
     let exchange = run.last_exchange(|id| id.client > 0 && id.number >= since);
     let node = run.exited_node().or(named).or(exchange.as_ref().map(|own| own.node)).unwrap_or(1);
-    let failure = if is_unready { run.persistent_failure("ready") } else { None };
+    let awaited = run.clues.awaited.iter().map(|step| format!("still waiting for {}", step.text));
+    let details = awaited.collect();
 
-    let mut problem = Problem::new(text, run).with_exchange(exchange).with_log_of(node);
-    problem.details.extend(failure.map(|failure| format!("[ready] keeps failing: {failure}")));
+    let problem = Problem { details, ..Problem::new(reason, run) };
+    let mut problem = problem.with_exchange(exchange).with_log_of(node).with_note(&advice);
     problem.shows_addresses = true;
     problem
 }
@@ -431,6 +433,8 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
 pub(super) struct Problem {
     text: String,
     details: Vec<String>,
+    /// The interpretations and the advice, which follow the evidence.
+    notes: Vec<String>,
     /// The machines whose logs are shown.
     logs: Vec<NodeId>,
     shows_addresses: bool,
@@ -442,14 +446,16 @@ impl Problem {
         Problem {
             text: text.into(),
             details: Vec::new(),
+            notes: Vec::new(),
             logs: Vec::new(),
             shows_addresses: false,
             run: Box::new(run),
         }
     }
 
-    pub(super) fn in_context(self, context: &str) -> Self {
-        Problem { text: format!("{context}\n{}", self.text), ..self }
+    pub(super) fn with_note(mut self, note: &str) -> Self {
+        self.notes.push(note.to_owned());
+        self
     }
 
     pub(super) fn with_log_of(mut self, node: NodeId) -> Self {
@@ -468,7 +474,7 @@ impl Problem {
     }
 
     pub(super) fn into_error(self, description: &Description, survey: &Survey) -> Error {
-        let Problem { text, details, logs, shows_addresses, run } = self;
+        let Problem { text, details, mut notes, logs, shows_addresses, run } = self;
         let usage = survey.borrow();
 
         // Nothing else can work then, so the other evidence would only mislead.
@@ -485,33 +491,15 @@ impl Problem {
         lines.extend(details);
 
         if shows_addresses {
-            let addresses: Vec<String> =
-                usage.listening.iter().map(|own| own.to_string()).collect();
-            if addresses.is_empty() {
-                lines.push("no server has listened on any TCP port".to_owned());
-            } else {
-                lines.push(format!("the servers have listened on {}", addresses.join(", ")));
-            }
+            lines.extend(run.clues.describe_addresses());
         }
 
         for node in &logs {
             lines.extend(run.log_excerpt(*node));
         }
 
-        if !logs.is_empty() {
-            let notes: std::collections::BTreeSet<&str> = run.kernel_notes().collect();
-            lines.extend(notes.into_iter().map(|note| format!("note: {note}")));
-
-            let paths: Vec<&str> =
-                usage.refused.iter().take(SHOWN_PATHS).map(String::as_str).collect();
-            if !paths.is_empty() {
-                lines.push(format!(
-                    "note: only /squall and /tmp are writable, so changes to these paths were \
-                     refused: {}",
-                    paths.join(", ")
-                ));
-            }
-        }
+        notes.extend(run.clues.describe_refusals());
+        lines.extend(notes.iter().map(|note| format!("note: {note}")));
 
         Error::Trial { name: description.name.clone(), problem: lines.join("\n"), run }
     }

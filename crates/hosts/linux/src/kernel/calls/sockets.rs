@@ -74,19 +74,38 @@ impl Kernel {
         let family = match (domain, kind, protocol) {
             (AF_INET, SOCK_STREAM, 0 | IPPROTO_TCP) => inet(Protocol::Tcp),
             (AF_INET, SOCK_DGRAM, 0 | IPPROTO_UDP) => inet(Protocol::Udp),
-            (AF_INET, SOCK_RAW, _) => return errno(EPERM),
             (AF_UNIX, SOCK_STREAM | SOCK_DGRAM | SOCK_SEQPACKET, 0 | PF_UNIX) => {
                 Family::Unix(UnixSocket::new(kind, call.process))
             }
             (AF_NETLINK, SOCK_RAW | SOCK_DGRAM, NETLINK_ROUTE) => {
                 Family::Netlink(RouteSocket::default())
             }
-            (AF_INET | AF_UNIX | AF_NETLINK, ..) => return errno(EPROTONOSUPPORT),
-            _ => return errno(EAFNOSUPPORT),
+            _ => return self.refuse_socket(domain, kind, protocol),
         };
 
         let flags = O_RDWR | kind_and_flags & DESCRIPTOR_FLAGS;
         self.install(call, Object::Socket(Socket::new(kind, family)), flags)
+    }
+
+    /// Fails the creation of a type of socket that is not simulated.
+    fn refuse_socket(&self, domain: i32, kind: i32, protocol: i32) -> CallResult {
+        let feature = match (domain, kind, protocol) {
+            (AF_INET, SOCK_RAW, _) => "raw sockets".to_owned(),
+            (AF_INET, _, IPPROTO_MPTCP) => "MPTCP sockets".to_owned(),
+            (AF_INET, _, IPPROTO_SCTP) => "SCTP sockets".to_owned(),
+            (AF_INET6, ..) => "IPv6 sockets".to_owned(),
+            (AF_PACKET, ..) => "packet sockets".to_owned(),
+            (AF_NETLINK, _, NETLINK_SOCK_DIAG) => "NETLINK_SOCK_DIAG sockets".to_owned(),
+            (AF_NETLINK, ..) => format!("netlink sockets of protocol {protocol}"),
+            _ => format!("`socket({domain}, {kind}, {protocol})`"),
+        };
+        self.observer.borrow_mut().feature_refused(&feature);
+
+        match (domain, kind) {
+            (AF_INET, SOCK_RAW) => errno(EPERM),
+            (AF_INET | AF_UNIX | AF_NETLINK, _) => errno(EPROTONOSUPPORT),
+            _ => errno(EAFNOSUPPORT),
+        }
     }
 
     pub(super) fn sys_socketpair(

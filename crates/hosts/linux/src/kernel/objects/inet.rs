@@ -216,6 +216,7 @@ impl InetSocket {
                 let binding = self.ensure_bound(kernel)?;
                 kernel.bindings.open_queue(&mut kernel.net, &binding)?;
                 self.state = State::Listening(binding.address);
+                kernel.observer.borrow_mut().listening(binding.address);
                 Ok(())
             }
             State::Listening(_) => Ok(()),
@@ -243,6 +244,7 @@ impl InetSocket {
                 Ok(())
             }
             State::Unconnected => {
+                kernel.observer.borrow_mut().connecting(with_route(to));
                 let end = kernel.net.connect_from(self.bound_address().unwrap_or(UNBOUND), to);
                 self.state = State::Connecting(end.ok_or(Break::Errno(ENETUNREACH))?);
                 self.has_reported_error = false;

@@ -310,6 +310,18 @@ impl Kernel {
         })
     }
 
+    /// Names a file that is not simulated, in the same way for every process. Returns `None` if Linux
+    /// could lack it too, as it does the files of a process that has exited.
+    pub(crate) fn name_of_missing_file(&self, path: &str) -> Option<String> {
+        if let Some(ProcessPath { names, .. }) = self.process_path(path) {
+            let is_closed_descriptor = names.first() == Some(&"fd");
+            return (!is_closed_descriptor).then(|| format!("/proc/PID/{}", names.join("/")));
+        }
+
+        let has_exited = child_of("/proc", path).is_some_and(|name| name.parse::<u32>().is_ok());
+        (!has_exited && !path.starts_with("/etc/")).then(|| path.to_owned())
+    }
+
     fn process_node(&self, path: &ProcessPath<'_>) -> Option<Node> {
         let text = |text: &str| Node::File(PseudoFile::Text(text.to_owned()));
         let process = &self.processes[&path.process];

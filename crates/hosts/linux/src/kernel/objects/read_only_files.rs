@@ -164,13 +164,25 @@ impl Kernel {
         }
     }
 
+    /// Looks up a simulated path, and tells the observer if Linux might have had the file.
+    fn require_pseudo_node(&self, call: Call, path: &str) -> CallResult<Node> {
+        if let Some(node) = self.pseudo_node(call, path) {
+            return Ok(node);
+        }
+
+        if let Some(name) = self.name_of_missing_file(path) {
+            self.observer.borrow_mut().feature_refused(&name);
+        }
+        errno(ENOENT)
+    }
+
     /// Returns the target of a symbolic link at a resolved path.
     pub(crate) fn read_only_link(&self, call: Call, path: &str) -> CallResult<Vec<u8>> {
         if !pseudo_files::contains(path) {
             return Ok(fs::read_link(path).map_err(host_error)?.into_os_string().into_vec());
         }
 
-        match self.pseudo_node(call, path).ok_or(Break::Errno(ENOENT))? {
+        match self.require_pseudo_node(call, path)? {
             Node::Link(target) => Ok(target.into_bytes()),
             Node::Anonymous { name, .. } => Ok(name.into_bytes()),
             _ => errno(EINVAL),
@@ -184,7 +196,7 @@ impl Kernel {
             return Ok(host_status(&fs::symlink_metadata(path).map_err(host_error)?));
         }
 
-        let mode = match self.pseudo_node(call, path).ok_or(Break::Errno(ENOENT))? {
+        let mode = match self.require_pseudo_node(call, path)? {
             Node::Anonymous { description, .. } => return Ok(self.status_of(&description.borrow())),
             Node::Device(object) => return Ok(device_status(&object)),
             Node::Directory => S_IFDIR | 0o555,

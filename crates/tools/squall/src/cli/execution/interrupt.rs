@@ -2,7 +2,7 @@
 //!
 //! On a signal, the process deletes any partially written files, prints its progress, and exits
 //! with the conventional code, 130 or 143. Sweeps, shrinking and the other long-running commands
-//! install their own handlers instead.
+//! install their own handlers, and only exit at once during a server's trial.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -13,6 +13,7 @@ use std::sync::{Mutex, PoisonError};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
+use crate::cli::execution::status::{self, Scope};
 use crate::cli::exit::SIGNAL_EXIT_BASE;
 use crate::cli::printing::{output, progress};
 
@@ -43,8 +44,19 @@ impl Drop for PartialFile {
 
 /// Installs the signal handlers and starts the thread that acts on them.
 pub(crate) fn install_handler() -> io::Result<()> {
+    status::set_scope(Scope::AllRuns);
     let mut signals = Signals::new([SIGINT, SIGTERM])?;
     std::thread::spawn(move || signals.forever().next().map(exit_on_signal));
+    Ok(())
+}
+
+/// Installs handlers that only act during a server's trial, which has no results to save.
+pub(crate) fn install_trial_handler() -> io::Result<()> {
+    status::set_scope(Scope::Trials);
+    let mut signals = Signals::new([SIGINT, SIGTERM])?;
+    std::thread::spawn(move || {
+        signals.forever().find(|_| status::is_in_trial()).map(exit_on_signal)
+    });
     Ok(())
 }
 
@@ -54,6 +66,8 @@ fn exit_on_signal(signal: i32) {
     for path in files.iter() {
         let _ = fs::remove_file(path);
     }
+
+    status::report_interruption();
 
     let name = if signal == SIGINT { "SIGINT" } else { "SIGTERM" };
     output::eprint_line(&format!(

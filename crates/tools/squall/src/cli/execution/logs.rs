@@ -77,20 +77,18 @@ pub(crate) fn printing<T>(run: impl FnOnce() -> T) -> T {
 /// Prints an event that is a line of a program's output, within [`printing`].
 pub(crate) fn observe(event: &Event) {
     if matches!(event.kind, EventKind::Log { .. }) && IS_PRINTING.get() {
-        print_output(std::slice::from_ref(event));
+        print_output(event);
     }
 }
 
-/// Prints the output of a server and of its other programs, if `--log` selects it. Each line has the
+/// Prints a line of a server or of its other programs, if `--log` selects it. Each line has the
 /// level `info`, and the target `server` or the name of the program.
-pub(crate) fn print_output(events: &[Event]) {
+pub(crate) fn print_output(event: &Event) {
     let Some(filter) = record::log_filter() else { return };
-    for event in events {
-        if let EventKind::Log { program, .. } = &event.kind
-            && filter.accepts(Level::Info, if program.is_empty() { "server" } else { program })
-        {
-            output::eprint_unwrapped(&format_event_line(event));
-        }
+    if let EventKind::Log { program, .. } = &event.kind
+        && filter.accepts(Level::Info, if program.is_empty() { "server" } else { program })
+    {
+        output::eprint_unwrapped(&format_event_line(event));
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::flag;
 
-use crate::cli::execution::supervisor;
+use crate::cli::execution::{interrupt, supervisor};
 use crate::cli::exit::SIGNAL_EXIT_BASE;
 
 /// Records whether SIGINT or SIGTERM has been received.
@@ -34,6 +34,7 @@ impl Signals {
             flag::register(signal, signals.received.clone())?;
         }
 
+        interrupt::install_trial_handler()?;
         ignore_sigxfsz()?;
         Ok(signals)
     }

@@ -36,6 +36,9 @@ use crate::cli::printing::output::{self, Color, Format, Style};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The time after a signal before another one can kill the worker.
+const REPEAT_DELAY: Duration = Duration::from_secs(1);
+
 /// The pipe for replies, if this process is a worker that performs the user's command.
 static REPLIES: OnceLock<File> = OnceLock::new();
 
@@ -134,6 +137,9 @@ fn forward_signals(mut signals: Signals, worker: Pid) {
     thread::spawn(move || {
         let mut signals = signals.forever().filter_map(|signal| Signal::try_from(signal).ok());
         let _ = kill(worker, signals.next());
+
+        // `timeout` signals both its child and its group, which must count as one request.
+        thread::sleep(REPEAT_DELAY);
         let second = signals.next().map_or(0, |signal| signal as i32);
         let _ = kill(worker, Signal::SIGKILL);
         std::process::exit(SIGNAL_EXIT_BASE + second);

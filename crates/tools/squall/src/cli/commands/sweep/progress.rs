@@ -31,6 +31,13 @@ const MAX_ANNOUNCED: usize = 3;
 /// Maximum number of slow seeds to list.
 const MAX_SLOW: usize = 3;
 
+/// The factor by which a seed must exceed the mean time of the others to be named.
+const OUTLIER_FACTOR: u32 = 5;
+
+/// The least time for which such a seed has run, and that time if no other seed has ended yet.
+const MIN_OUTLIER_TIME: Duration = Duration::from_secs(10);
+const FIRST_OUTLIER_TIME: Duration = Duration::from_secs(60);
+
 /// The progress display of a running sweep.
 pub(crate) struct SweepProgress {
     display: ProgressDisplay,
@@ -45,6 +52,52 @@ pub(crate) struct SweepProgress {
     /// The new failures so far. `None` stands for nondeterminism.
     signatures: BTreeSet<Option<FailureId>>,
     failing: u64,
+    outliers: Outliers,
+}
+
+/// The detector of seeds that take much longer than the others.
+#[derive(Default)]
+struct Outliers {
+    /// The time into the sweep of the latest check.
+    checked_at: Duration,
+    /// The time that all workers together have spent on seeds.
+    worked: Duration,
+    named: BTreeSet<(String, u64)>,
+}
+
+impl Outliers {
+    /// Describes the seeds that have become outliers at the time `now`, when `ended` others have
+    /// ended. `running` has the scenario, the seed and the time so far of each current run.
+    fn check(
+        &mut self,
+        now: Duration,
+        ended: u64,
+        running: &[(&str, u64, Duration)],
+    ) -> Vec<String> {
+        self.worked += (now - self.checked_at) * running.len() as u32;
+        self.checked_at = now;
+
+        let unfinished = running.iter().map(|(_, _, time)| time).sum();
+        let ended = u32::try_from(ended).unwrap_or(u32::MAX);
+        let (limit, others) = match self.worked.saturating_sub(unfinished).checked_div(ended) {
+            Some(mean) => (
+                MIN_OUTLIER_TIME.max(mean * OUTLIER_FACTOR),
+                format!("the others took {} on average", format::format_wall_time(mean)),
+            ),
+            None => (FIRST_OUTLIER_TIME, "no seed has ended yet".to_owned()),
+        };
+
+        let mut lines = Vec::new();
+        for &(scenario, seed, time) in running {
+            if time >= limit && self.named.insert((scenario.to_owned(), seed)) {
+                lines.push(format!(
+                    "{scenario} seed {seed} has run for {}s; {others}",
+                    time.as_secs()
+                ));
+            }
+        }
+        lines
+    }
 }
 
 enum ProgressDisplay {
@@ -75,6 +128,7 @@ impl SweepProgress {
             done: found,
             signatures: BTreeSet::new(),
             failing: 0,
+            outliers: Outliers::default(),
         }
     }
 
@@ -135,6 +189,7 @@ impl SweepProgress {
         let elapsed = self.started.elapsed();
         let rate = (now - self.resumed) as f64 / elapsed.as_secs_f64().max(0.001);
         let failing = self.describe_failures();
+        self.name_outliers(busy, now - self.resumed);
 
         match &mut self.display {
             ProgressDisplay::None => {}
@@ -165,6 +220,21 @@ impl SweepProgress {
                     "progress: {now}/{total} seeds, {rate}/s, {failing}, elapsed {elapsed}"
                 ));
             }
+        }
+    }
+
+    /// Prints each seed that is taking much longer than the `ended` ones, once.
+    fn name_outliers(&mut self, busy: &[WorkerActivity], ended: u64) {
+        if matches!(self.display, ProgressDisplay::None) {
+            return;
+        }
+
+        let runs = busy.iter().filter_map(|worker| worker.current_run.as_ref());
+        let running: Vec<_> = runs
+            .map(|(scenario, seed, since)| (scenario.as_str(), *seed, since.elapsed()))
+            .collect();
+        for line in self.outliers.check(self.started.elapsed(), ended, &running) {
+            self.println(&format!("{}  {line}", output::label("slow", Style::Warning, self.color)));
         }
     }
 
@@ -210,4 +280,21 @@ fn format_slow_seeds(busy: &[WorkerActivity]) -> String {
         })
         .collect();
     if slow.is_empty() { String::new() } else { format!("\n          running {}", slow.join("  ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seed_that_is_much_slower_than_the_others_is_named_once() {
+        let mut outliers = Outliers::default();
+        let lines = [15, 20, 90].map(Duration::from_secs).map(|time| {
+            outliers.check(Duration::from_secs(40) + time, 10, &[("swarm", 7, time)]).concat()
+        });
+        assert_eq!(
+            lines,
+            ["", "swarm seed 7 has run for 20s; the others took 4.00s on average", ""]
+        );
+    }
 }

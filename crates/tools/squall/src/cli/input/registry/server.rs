@@ -10,7 +10,7 @@ use squall_trace::Event;
 
 use super::{Systems, supervised};
 use crate::Sut;
-use crate::cli::execution::logs;
+use crate::cli::execution::{logs, status};
 use crate::cli::input::trust::{self, Program, SERVER_PREFIX};
 use crate::cli::printing::output::{self, Color, CommandError, Style};
 use crate::cli::printing::{format, invocation, progress};
@@ -124,22 +124,30 @@ fn try_out(path: &Path, color: Color) -> Result<Server, CommandError> {
     })?;
 
     let cache = Some(Path::new(TRIALS_DIRECTORY));
-    let error = match described.try_out_with_progress(cache, &mut trial_printer(color)) {
-        Ok(server) => return Ok(server),
+    status::set_in_trial(true);
+    let result = watched(&described).try_out_with_progress(cache, &mut trial_printer(color));
+    status::set_in_trial(false);
+
+    let error = match result {
+        Ok(server) => return Ok(watched(&server)),
         Err(error) => error,
     };
 
-    if let Error::Trial { run, .. } = &error {
-        logs::print_output(&run.events);
-        if let Ok(trace) = save_trace(&described, run) {
-            return Err(CommandError::bad_input(format!(
-                "{error}\nsee all events with: {} inspect {}",
-                invocation::command_name(),
-                trace.display()
-            )));
-        }
+    if let Error::Trial { run, .. } = &error
+        && let Ok(trace) = save_trace(&described, run)
+    {
+        return Err(CommandError::bad_input(format!(
+            "{error}\nsee all events with: {} inspect {}",
+            invocation::command_name(),
+            trace.display()
+        )));
     }
     Err(CommandError::bad_input(error))
+}
+
+/// Returns a copy of `server` whose slow or interrupted runs print their status.
+fn watched(server: &Server) -> Server {
+    status::watch(server.clone(), sut(server, None))
 }
 
 /// Returns a function that prints each step of a trial, and explains its first slow run.
@@ -148,6 +156,7 @@ fn trial_printer(color: Color) -> impl FnMut(TrialProgress<'_>) {
     move |news| {
         let (label, text) = match news {
             TrialProgress::Step(step) => ("trial", step.to_owned()),
+            TrialProgress::Event(event) => return logs::print_output(event),
             TrialProgress::Run(cost) if !is_explained => {
                 let Some(cause) = cost.cause_of_slowness() else { return };
                 is_explained = true;
