@@ -59,6 +59,7 @@
 //!
 //! kernel.start(&Program {
 //!     path: "/bin/sh".into(),
+//!     name: "sh".into(),
 //!     arguments: vec!["-c".into(), "sleep 30; date +%s".into()],
 //!     environment: vec![("PATH".into(), "/usr/bin:/bin".into())],
 //! })?;

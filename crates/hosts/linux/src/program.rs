@@ -1,5 +1,6 @@
 //! A program to start, and the ways in which it can end.
 
+use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
 
@@ -10,6 +11,8 @@ use squall_system::Nanos;
 pub struct Program {
     /// The host's path of the executable file.
     pub path: PathBuf,
+    /// The name under which the program is started, which is its `argv[0]`.
+    pub name: OsString,
     /// The arguments that follow the program's name.
     pub arguments: Vec<String>,
     /// The names and values of the environment variables. None is inherited.

@@ -94,26 +94,36 @@ impl Calibration {
     /// to have been searched for are those of the user.
     pub(crate) fn needed_path(&self, usage: &Usage) -> Vec<PathBuf> {
         let current = self.search_path();
-        let own = user_path();
-        let canonical = |path: Option<PathBuf>| path.and_then(|path| path.canonicalize().ok());
-
-        // Every search begins in the first directory.
-        let first = current[0].canonicalize().unwrap_or_else(|_| current[0].clone());
-        let searched =
-            usage.probed.iter().filter_map(|path| Path::new(path).strip_prefix(&first).ok());
+        let users = user_path();
 
         let mut needed: BTreeSet<PathBuf> = self.path.iter().cloned().collect();
-        for name in searched.filter(|name| name.components().count() == 1) {
-            if let Some(wanted) = find_program(&own, name)
-                && canonical(Some(wanted.clone())) != canonical(find_program(&current, name))
+        for name in self.searched_programs(usage) {
+            if let Some(wanted) = find_program(&users, name)
+                && directory_of(&users, name) != directory_of(&current, name)
             {
                 needed.extend(wanted.parent().map(Path::to_owned));
             }
         }
 
         // The user's order decides which of two programs with the same name is found.
-        own.into_iter().filter(|directory| needed.remove(directory)).collect()
+        users.into_iter().filter(|directory| needed.remove(directory)).collect()
     }
+
+    /// Returns the names that have been looked up in `PATH`.
+    pub(crate) fn searched_programs<'a>(&self, usage: &'a Usage) -> Vec<&'a Path> {
+        // Every search begins in the first directory.
+        let first = self.search_path().remove(0);
+        let first = first.canonicalize().unwrap_or(first);
+        let names =
+            usage.probed.iter().filter_map(|path| Path::new(path).strip_prefix(&first).ok());
+        names.filter(|name| name.components().count() == 1).collect()
+    }
+}
+
+/// Returns the real directory in which a search finds a program. A link in another directory may
+/// behave differently, as that to Python does in a virtual environment.
+pub(crate) fn directory_of(search_path: &[PathBuf], name: &Path) -> Option<PathBuf> {
+    find_program(search_path, name)?.parent()?.canonicalize().ok()
 }
 
 /// Returns a checksum of the words of a log line that are the same in all of its occurrences.

@@ -113,6 +113,8 @@ impl Setting {
 #[derive(Clone, Default)]
 pub(crate) struct CommandLine {
     pub(crate) program: PathBuf,
+    /// Whether the description gives the path of the program, and not only its name.
+    pub(crate) has_path: bool,
     pub(crate) arguments: Vec<Template>,
 }
 

@@ -532,7 +532,7 @@ fn spawn(program: &Program) -> Result<Pid, Exit> {
     sys::raise_file_limit();
 
     let mut command = Command::new(&program.path);
-    command.arg0(program.path.file_name().unwrap_or_default()).args(&program.arguments);
+    command.arg0(&program.name).args(&program.arguments);
     command.env_clear().envs(program.environment.iter().cloned()).current_dir("/");
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
 

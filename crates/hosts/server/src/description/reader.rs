@@ -449,7 +449,8 @@ impl Reader {
         let template = self.template(name, &[Here], Extras::None);
         let expanded = template.fill_placeholders(&|_| self.directory.display().to_string());
 
-        let (directories, place) = if expanded.contains('/') {
+        let has_path = expanded.contains('/');
+        let (directories, place) = if has_path {
             (vec![self.directory.clone()], "a path is relative to this file")
         } else {
             (user_path(), "not found in PATH")
@@ -469,7 +470,11 @@ impl Reader {
         self.programs.extend(program.clone());
 
         let arguments = arguments.iter().map(|text| self.template(text, placeholders, extras));
-        CommandLine { program: program.unwrap_or_default(), arguments: arguments.collect() }
+        CommandLine {
+            program: program.unwrap_or_default(),
+            has_path,
+            arguments: arguments.collect(),
+        }
     }
 
     fn log(&mut self, file: &DescriptionFile) -> LogPatterns {

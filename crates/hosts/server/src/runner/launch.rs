@@ -47,8 +47,14 @@ impl Config {
         environment.extend(ENVIRONMENT.map(|(name, value)| (name.to_owned(), value.to_owned())));
         environment.extend(fill_all(&description.environment)?);
 
+        // Many programs find their installation through their name.
+        let name = match command.program.file_name() {
+            Some(name) if !command.has_path => name.to_owned(),
+            _ => command.program.clone().into(),
+        };
+
         let files = fill_all(&description.files)?;
-        let program = Program { path: command.program.clone(), arguments, environment };
+        let program = Program { path: command.program.clone(), name, arguments, environment };
         Ok(Launch { program, files })
     }
 }

@@ -366,3 +366,11 @@ fn swarm_writes_values_as_large_as_the_server_allows() {
     let declared = single_node_with("truncates-values").replace("70_000", "4096");
     assert_eq!(largest(&declared), (4096, String::new()));
 }
+
+#[test]
+fn program_is_started_under_the_name_in_its_command() {
+    for name in ["sh", "/bin/sh"] {
+        let text = single_node("echo I am $0; exit 1").replacen("'sh'", &format!("'{name}'"), 1);
+        assert_rejected(&text, &[&format!("I am {name}")]);
+    }
+}

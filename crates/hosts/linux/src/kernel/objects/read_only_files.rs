@@ -155,7 +155,9 @@ impl Kernel {
 
     fn link_to_follow(&self, call: Call, path: &str) -> Option<String> {
         if !pseudo_files::contains(path) {
-            return fs::read_link(path).ok()?.into_os_string().into_string().ok();
+            let target = fs::read_link(path).ok()?;
+            self.observer.borrow_mut().path_used(path, PathUse::Probed);
+            return target.into_os_string().into_string().ok();
         }
 
         match self.pseudo_node(call, path)? {
