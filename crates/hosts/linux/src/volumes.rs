@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `/squall/data` | The node's simulated disk, and the initial working directory |
 //! | `/squall/tmp` | Temporary files, which also appear in `/tmp` |
+//! | `/squall/run` | Runtime files, which also appear in `/run` |
 //!
 //! The owner may add further volumes under `/squall`. All other paths are read-only.
 
@@ -16,13 +17,17 @@ pub(crate) const MOUNT_POINT: &str = "/squall";
 /// The path of the data directory.
 pub const DATA: &str = "/squall/data";
 const TEMPORARY: &str = "/squall/tmp";
+const RUNTIME: &str = "/squall/run";
+
+/// The directories of the host that the volumes of the same names replace.
+pub(crate) const PRIVATE_DIRECTORIES: [&str; 2] = ["/run", "/tmp"];
 
 /// Creates a file system with empty volumes, none of which is durable yet.
 #[must_use]
 pub fn create(seed: u64, now: Nanos) -> FileSystem {
     let mut fs = FileSystem::new(seed);
     fs.add_volume(MOUNT_POINT, Volume::ReadOnly, now);
-    for path in [DATA, TEMPORARY] {
+    for path in [DATA, TEMPORARY, RUNTIME] {
         fs.add_volume(path, Volume::Temporary, now);
     }
     fs

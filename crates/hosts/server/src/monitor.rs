@@ -195,7 +195,7 @@ impl Clues {
         }
         if let Some(paths) = list(&self.refused_paths) {
             lines.push(format!(
-                "only /squall and /tmp are writable, so changes to these paths were \
+                "only /squall, /tmp and /run are writable, so changes to these paths were \
                  refused: {paths}"
             ));
         }

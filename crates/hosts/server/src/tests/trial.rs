@@ -374,3 +374,10 @@ fn program_is_started_under_the_name_in_its_command() {
         assert_rejected(&text, &[&format!("I am {name}")]);
     }
 }
+
+#[test]
+fn run_directory_is_writable_and_empty_after_a_restart() {
+    tried(&single_node(
+        "mkdir /run/lock && [ $(realpath /run/*) = /run/lock ] && exec FIXTURE rename",
+    ));
+}

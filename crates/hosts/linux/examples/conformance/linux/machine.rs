@@ -29,6 +29,17 @@ cases! {
         show!(fs::read_to_string("/proc/self/maps").unwrap().contains("[stack]"));
     }
 
+    fn proc_lists_a_listening_socket() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let local = format!("0100007F:{:04X}", listener.local_addr().unwrap().port());
+        let inode = status(std::os::fd::AsRawFd::as_raw_fd(&listener)).st_ino;
+
+        let table = fs::read_to_string("/proc/self/net/tcp").unwrap();
+        let row = table.lines().find(|row| row.contains(&local)).unwrap();
+        let fields: Vec<&str> = row.split_whitespace().collect();
+        show!((&fields[2..7], fields[9] == inode.to_string()));
+    }
+
     fn usual_machine_files_exist() {
         let files = [
             ("/proc/cpuinfo", "processor"),

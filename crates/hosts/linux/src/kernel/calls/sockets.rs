@@ -1,7 +1,6 @@
 //! The calls that create, name, connect and configure sockets.
 
 use libc::*;
-use squall_posix::net::Readiness;
 
 use super::{Open, check_flags};
 use crate::abi::{Address, Fd, Pointer, Wire, structs};
@@ -342,7 +341,9 @@ impl Kernel {
             SOL_SOCKET => self.socket_option(socket, name),
             IPPROTO_TCP if name == TCP_INFO => {
                 check_level(socket, level)?;
-                Ok(self.connection_info(socket).encode())
+                let Family::Inet(socket) = &socket.family else { return errno(ENOPROTOOPT) };
+                let state = socket.state_code(&self.net);
+                Ok(ConnectionInfo { state, ..ConnectionInfo::default() }.encode())
             }
             _ => {
                 check_level(socket, level)?;
@@ -354,22 +355,6 @@ impl Kernel {
         call.memory.write_bytes(value, &bytes)?;
         call.memory.write(len, &(bytes.len() as u32))?;
         Ok(0)
-    }
-
-    fn connection_info(&self, socket: &Socket) -> ConnectionInfo {
-        const ESTABLISHED: u8 = 1;
-        const CLOSED: u8 = 7;
-        const PEER_HAS_CLOSED: u8 = 8;
-        const LISTENING: u8 = 10;
-
-        let has_ended = socket.readiness(&self.net).events & Readiness::READ_CLOSED != 0;
-        let state = match &socket.family {
-            Family::Inet(own) if own.is_listening() => LISTENING,
-            Family::Inet(own) if own.is_connected(&self.net) && has_ended => PEER_HAS_CLOSED,
-            Family::Inet(own) if own.is_connected(&self.net) => ESTABLISHED,
-            _ => CLOSED,
-        };
-        ConnectionInfo { state, ..ConnectionInfo::default() }
     }
 
     /// Returns the value of an option at the level `SOL_SOCKET`.

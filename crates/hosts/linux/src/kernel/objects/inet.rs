@@ -338,6 +338,32 @@ impl InetSocket {
             || connection.is_some_and(|own| own.is_established() && own.error.is_none())
     }
 
+    /// Returns Linux's number for the state of the socket, as in `TCP_INFO`.
+    pub(crate) fn state_code(&self, net: &Network) -> u8 {
+        const ESTABLISHED: u8 = 1;
+        const CLOSED: u8 = 7;
+        const PEER_HAS_CLOSED: u8 = 8;
+        const LISTENING: u8 = 10;
+
+        if self.is_listening() {
+            LISTENING
+        } else if !self.is_connected(net) {
+            CLOSED
+        } else if self.readiness(net).events & Readiness::READ_CLOSED != 0 {
+            PEER_HAS_CLOSED
+        } else {
+            ESTABLISHED
+        }
+    }
+
+    /// Returns whether the socket appears in `/proc/net`.
+    pub(crate) fn is_listed(&self, net: &Network) -> bool {
+        match self.protocol {
+            Protocol::Tcp => self.is_listening() || self.is_connected(net),
+            Protocol::Udp => self.binding.is_some(),
+        }
+    }
+
     /// Returns the pending error. Each error is returned only once.
     pub(crate) fn take_error(&mut self, net: &Network) -> Option<i32> {
         if std::mem::take(&mut self.was_refused) {

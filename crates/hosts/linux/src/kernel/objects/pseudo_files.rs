@@ -1,21 +1,24 @@
 //! The simulated contents of `/dev`, `/proc` and `/sys`, and the files in `/etc` that resolve names.
 //! Nothing in them reveals the host.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
+use std::net::SocketAddrV4;
 
 use squall_posix::net::address_of;
 use squall_system::options::{MILLISECOND, SECOND};
 use squall_system::{NodeId, NodeSet};
 
 use super::descriptor::{Object, Shared};
+use super::inet::Protocol;
 use super::process::{Family, ProcessId, ThreadId};
+use super::socket::{self, Socket};
 use crate::abi::{Fd, Limit};
 use crate::kernel::{Call, Kernel};
 use crate::observer::ASSERTIONS_PATH;
 use crate::ptrace::memory::MEMORY_BYTES;
 use crate::random::random_bytes;
-use crate::volumes::MOUNT_POINT;
+use crate::volumes::{MOUNT_POINT, PRIVATE_DIRECTORIES};
 
 /// The simulated directories, and the files that would make names or the time zone depend on the
 /// host. Those that are not among the [`MACHINE_FILES`] don't exist.
@@ -48,6 +51,7 @@ const MOUNTS: &str = "\
 /dev/root / ext4 ro,relatime 0 0
 proc /proc proc rw,nosuid,nodev,noexec,relatime 0 0
 sysfs /sys sysfs ro,nosuid,nodev,noexec,relatime 0 0
+tmpfs /run tmpfs rw,relatime 0 0
 tmpfs /tmp tmpfs rw,relatime 0 0
 /dev/vdb /squall ext4 rw,relatime 0 0
 ";
@@ -58,6 +62,7 @@ const MOUNT_INFO: &str = "\
 3 1 0:3 / /sys ro,nosuid,nodev,noexec,relatime - sysfs sysfs ro
 4 1 0:4 / /tmp rw,relatime - tmpfs tmpfs rw
 5 1 0:1 / /squall rw,relatime - ext4 /dev/vdb rw
+6 1 0:5 / /run rw,relatime - tmpfs tmpfs rw
 ";
 
 const CPU_INFO: &str = "\
@@ -117,6 +122,9 @@ Inter-|   Receive                                                |  Transmit
 const ROUTES: &str =
     "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n";
 
+const SOCKET_COLUMNS: &str = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when \
+                              retrnsmt   uid  timeout inode\n";
+
 /// The resources in `/proc/PID/limits`, each with its name and unit.
 const LIMITS: [(usize, &str, &str); 4] = [
     (libc::RLIMIT_STACK as usize, "Max stack size", "bytes"),
@@ -154,6 +162,8 @@ const MACHINE_FILES: &[(&str, Fixed)] = &[
     ("/proc/mounts", Fixed::Text(MOUNTS)),
     ("/proc/net/dev", Fixed::Text(INTERFACES)),
     ("/proc/net/route", Fixed::Text(ROUTES)),
+    ("/proc/net/tcp", Fixed::Sockets(Protocol::Tcp)),
+    ("/proc/net/udp", Fixed::Sockets(Protocol::Udp)),
     ("/proc/stat", Fixed::Statistics),
     ("/proc/swaps", Fixed::Text("Filename\tType\tSize\tUsed\tPriority\n")),
     ("/proc/sys/fs/aio-max-nr", Fixed::Text("1048576\n")),
@@ -190,7 +200,7 @@ const MACHINE_FILES: &[(&str, Fixed)] = &[
 ];
 
 /// The entries of a process's directory, and of a thread's.
-const PROCESS_FILES: [&str; 16] = [
+const PROCESS_FILES: [&str; 17] = [
     "cgroup",
     "cmdline",
     "comm",
@@ -202,6 +212,7 @@ const PROCESS_FILES: [&str; 16] = [
     "maps",
     "mountinfo",
     "mounts",
+    "net",
     "root",
     "stat",
     "statm",
@@ -217,6 +228,7 @@ enum Fixed {
     Line(&'static str),
     HostName,
     Hosts,
+    Sockets(Protocol),
     Statistics,
     Uptime,
     Uuid,
@@ -241,6 +253,7 @@ pub(crate) enum PseudoFile {
     Uuid,
     CommandLine(ProcessId),
     Maps(ProcessId),
+    Sockets(Protocol),
 }
 
 /// Returns whether a resolved path is simulated, instead of belonging to the host.
@@ -298,6 +311,7 @@ impl Kernel {
             Fixed::Line(line) => text(format!("{line}\n")),
             Fixed::HostName => text(format!("{}\n", host_name(self.id))),
             Fixed::Hosts => text(hosts()),
+            Fixed::Sockets(protocol) => Node::File(PseudoFile::Sockets(protocol)),
             Fixed::Statistics => {
                 let booted_at = self.wall_time().saturating_sub(self.now());
                 text(format!("{STATISTICS}btime {}\n", booted_at / SECOND))
@@ -338,6 +352,7 @@ impl Kernel {
             ["maps"] => Node::File(PseudoFile::Maps(path.process)),
             ["mountinfo"] => text(MOUNT_INFO),
             ["mounts"] => text(MOUNTS),
+            ["net"] => Node::Link("/proc/net".to_owned()),
             ["root"] => Node::Link("/".to_owned()),
             ["stat"] => text(&self.process_statistics(path)),
             ["statm"] => text("65536 16384 0 0 0 0 0\n"),
@@ -425,6 +440,7 @@ impl Kernel {
             PseudoFile::Text(text) => text.into_bytes(),
             PseudoFile::CommandLine(id) => self.processes[&id].host.command_line(),
             PseudoFile::Maps(id) => self.memory_map(id).into_bytes(),
+            PseudoFile::Sockets(protocol) => self.socket_table(protocol).into_bytes(),
             PseudoFile::Uuid => {
                 let groups = [4, 2, 2, 2, 6].map(|len| {
                     let bytes = random_bytes(&mut self.random, len);
@@ -433,6 +449,42 @@ impl Kernel {
                 format!("{}\n", groups.join("-")).into_bytes()
             }
         }
+    }
+
+    /// Returns the contents of `/proc/net/tcp` or `/proc/net/udp`, from which `ss`, `netstat` and
+    /// `lsof` list the sockets.
+    fn socket_table(&self, protocol: Protocol) -> String {
+        // Several descriptors can refer to one socket.
+        let mut rows = BTreeMap::new();
+        for (_, descriptor) in
+            self.processes.values().flat_map(|process| process.descriptors.iter())
+        {
+            if let Ok(description) = descriptor.description.try_borrow()
+                && let Object::Socket(Socket { family: socket::Family::Inet(socket), .. }) =
+                    &description.object
+                && socket.protocol == protocol
+                && socket.is_listed(&self.net)
+            {
+                let local = table_address(Some(socket.local_address(&self.net)));
+                let remote = table_address(socket.remote_address(&self.net));
+                let state = socket.state_code(&self.net);
+                let unread = socket.unread_bytes(&self.net);
+                rows.insert(
+                    description.id,
+                    format!("{local} {remote} {state:02X} 00000000:{unread:08X}"),
+                );
+            }
+        }
+
+        let mut table = SOCKET_COLUMNS.to_owned();
+        for (slot, (inode, row)) in rows.iter().enumerate() {
+            let _ = writeln!(
+                table,
+                "{slot:4}: {row} 00:00000000 00000000 {:5}        0 {inode} 1 0000000000000000 0",
+                self.user
+            );
+        }
+        table
     }
 
     /// Returns the contents of `/proc/PID/maps`, without the host's device and inode numbers.
@@ -471,6 +523,12 @@ impl Kernel {
     }
 }
 
+/// Formats an address as the tables in `/proc/net` do.
+fn table_address(address: Option<SocketAddrV4>) -> String {
+    let ip = address.map_or(0, |address| u32::from_le_bytes(address.ip().octets()));
+    format!("{ip:08X}:{:04X}", address.map_or(0, |address| address.port()))
+}
+
 /// Returns the name of a machine.
 pub(crate) fn host_name(machine: NodeId) -> String {
     if machine == 0 { "operator".to_owned() } else { format!("n{machine}") }
@@ -503,8 +561,10 @@ fn describe_limits(limits: &[Limit]) -> String {
     table
 }
 
-/// Returns the name that a program uses for a path, which differs for those in `/tmp`.
+/// Returns the name that a program uses for a path, which differs in `/tmp` and `/run`.
 pub(crate) fn visible_path(path: &str) -> &str {
-    let own = path.strip_prefix(MOUNT_POINT);
-    own.filter(|own| *own == "/tmp" || own.starts_with("/tmp/")).unwrap_or(path)
+    let Some(rest) = path.strip_prefix(MOUNT_POINT) else { return path };
+    let is_private =
+        PRIVATE_DIRECTORIES.iter().any(|root| rest == *root || child_of(root, rest).is_some());
+    if is_private { rest } else { path }
 }

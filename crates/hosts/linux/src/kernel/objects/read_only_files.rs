@@ -16,7 +16,7 @@ use super::pseudo_files::{self, Node};
 use crate::abi::{DirectoryEntry, Stat, Timespec};
 use crate::kernel::{Break, Call, CallResult, Kernel, errno};
 use crate::observer::PathUse;
-use crate::volumes::MOUNT_POINT;
+use crate::volumes::{MOUNT_POINT, PRIVATE_DIRECTORIES};
 
 /// The number of symbolic links that one path can pass through.
 const MAX_LINKS: u32 = 40;
@@ -126,7 +126,8 @@ impl Kernel {
                 }
             } else if next == MOUNT_POINT {
                 return Ok(format!("{next}{rest}"));
-            } else if resolved == "/tmp" && !is_visible_on_host(&next) {
+            } else if PRIVATE_DIRECTORIES.contains(&resolved.as_str()) && !is_visible_on_host(&next)
+            {
                 return Ok(format!("{MOUNT_POINT}{next}{rest}"));
             } else if (follows || !rest.is_empty())
                 && let Some(target) = self.link_to_follow(call, &next)
@@ -148,7 +149,7 @@ impl Kernel {
 
         Ok(match resolved.as_str() {
             "" => "/".to_owned(),
-            "/tmp" => format!("{MOUNT_POINT}/tmp"),
+            path if PRIVATE_DIRECTORIES.contains(&path) => format!("{MOUNT_POINT}{path}"),
             _ => resolved,
         })
     }
@@ -335,10 +336,13 @@ impl Kernel {
     }
 }
 
-/// Returns whether an entry of the host's `/tmp` shows through the private one. Programs are often
-/// installed there.
+/// Returns whether an entry of the host shows through a private directory, because programs may be
+/// installed there. In `/run`, that is only true of NixOS's profile and of removable drives.
 fn is_visible_on_host(path: &str) -> bool {
-    fs::metadata(path).is_ok_and(|metadata| metadata.is_dir() || metadata.is_file())
+    let may_have_programs =
+        path.starts_with("/tmp/") || matches!(path, "/run/current-system" | "/run/media");
+    may_have_programs
+        && fs::metadata(path).is_ok_and(|metadata| metadata.is_dir() || metadata.is_file())
 }
 
 /// Opens a regular file of the host for reading.
