@@ -55,6 +55,7 @@ pub(crate) struct Description {
     pub(crate) election_timeout: Nanos,
     pub(crate) min_nodes: u64,
     pub(crate) is_single_node: bool,
+    pub(crate) is_volatile: bool,
     pub(crate) joins_automatically: bool,
     pub(crate) allows_first_start_faults: bool,
     pub(crate) allows_damage: bool,

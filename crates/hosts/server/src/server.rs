@@ -96,7 +96,10 @@ impl Server {
 
         Contract {
             link: LinkContract::DATAGRAMS,
-            restart: RestartContract::Durable,
+            restart: match description.is_volatile {
+                true => RestartContract::Volatile,
+                false => RestartContract::Durable,
+            },
             crash_model: if strict_names { CrashModel::Posix } else { CrashModel::Ext4 },
             allows_rejoining: false,
             // A description has no request that takes a node's vote away.
@@ -274,6 +277,11 @@ impl Server {
             if is_skipped && !plan.scenario.swarm.is_empty() {
                 report.unsupported.insert(UnsupportedFeature { item: item.into(), reason }, 1);
             }
+        }
+
+        if self.description.is_volatile {
+            let reason = "it is `volatile`, so restarts and durability were not tested";
+            report.unsupported.insert(UnsupportedFeature { item: "restarts".into(), reason }, 1);
         }
 
         (report, cost)

@@ -331,7 +331,9 @@ impl Trial<'_> {
 
         let run = self.check_data_directory(run)?;
         if let Some(obstacle) = run.obstacle_before(Phase::Finished) {
-            if matches!(obstacle, Obstacle::Setup(_)) && self.survey.borrow().is_check_unfinished {
+            let is_in_check =
+                matches!(obstacle, Obstacle::Setup(_)) && self.survey.borrow().is_check_unfinished;
+            if is_in_check || self.description.is_volatile {
                 return Err(obstacle.explain(self.description, run));
             }
 
@@ -515,7 +517,7 @@ impl Trial<'_> {
         if run.violations().iter().any(|violation| violation.is_from(CheckId::Durability)) {
             self.note(
                 "the server loses acknowledged writes in a restart even if its files stay intact; \
-                 check that its configuration makes it store them"
+                 check that its configuration makes it store them, or set `volatile = true`"
                     .to_owned(),
             );
         }
@@ -698,6 +700,10 @@ impl Trial<'_> {
 
     /// Asks all nodes to stop, to learn their exit statuses. A crash is for the sweep to report.
     fn stop_gracefully(&mut self) {
+        if self.description.is_volatile {
+            return;
+        }
+
         let duration = self.calibration.formation + 2 * self.calibration.timescale;
         let fault =
             "{ crash = { when = 'k:cluster.formed', for = '1ms', target = 'all', how = 'stop' } }";

@@ -202,7 +202,9 @@ impl Simulator<'_> {
                     self.begin_durability_check();
                 }
             }
-            Phase::DurabilityCheck if self.begin_read_tour(Self::durability_reads) => {}
+            Phase::DurabilityCheck
+                if self.world.effective_plan.allows_restarts()
+                    && self.begin_read_tour(Self::durability_reads) => {}
             Phase::DurabilityCheck if self.assign_next_job() => {}
             _ => self.read_disks(),
         }
@@ -544,7 +546,11 @@ impl Simulator<'_> {
     fn begin_durability_check(&mut self) {
         self.world.enter(Phase::DurabilityCheck);
         if !self.world.effective_plan.allows_restarts() {
-            return self.world.phases.enter(Phase::Finished);
+            // The user's final check needs no restart.
+            if !self.assign_next_job() {
+                self.world.phases.enter(Phase::Finished);
+            }
+            return;
         }
 
         let healed = self.world.phases.healed;

@@ -156,6 +156,9 @@ pub(super) struct DescriptionFile {
     /// Whether the server doesn't replicate, and runs on one node only, apart from any `roles`.
     #[serde(default)]
     pub(super) single_node: bool,
+    /// Whether the server keeps nothing on disk, so that restarts are not tested.
+    #[schemars(with = "Option<bool>")]
+    pub(super) volatile: Option<Spanned<bool>>,
     /// Whether a running node joins the cluster by itself. It then needs no `add`, and is switched
     /// off once it has been removed.
     #[serde(default)]

@@ -162,6 +162,7 @@ impl Reader {
             election_timeout: self.election_timeout(&file.election_timeout),
             min_nodes: file.min_nodes.as_ref().map_or(1, |count| self.min_nodes(count, file)),
             is_single_node: file.single_node,
+            is_volatile: file.volatile.as_ref().is_some_and(|flag| *flag.get_ref()),
             joins_automatically: file.auto_join,
             allows_first_start_faults: file.faults.first_start.unwrap_or(true),
             allows_damage: file.faults.damage.unwrap_or(true),
@@ -224,6 +225,14 @@ impl Reader {
             && file.previous_command.is_none()
         {
             self.error("S014", rollback.span(), "`rollback` requires `previous-command`", "");
+        }
+
+        if let Some(volatile) = &file.volatile
+            && description.is_volatile
+            && (file.replace.is_some() || file.previous_command.is_some())
+        {
+            let message = "`volatile` contradicts `replace` and `previous-command`";
+            self.error("S014", volatile.span(), message, "such a server is never restarted");
         }
 
         let rejoins = description.replacement == Some(Replacement::Rejoin);

@@ -184,6 +184,7 @@ fn outage_unit(calibration: &Calibration) -> Nanos {
 /// Returns the variants that suit a server.
 fn variants(description: &Description, calibration: &Calibration) -> Vec<Variant> {
     let is_allowed = |variant: &Variant| match variant.theme {
+        "single" | FIRST_START | DAMAGE | LONG_OUTAGES if description.is_volatile => false,
         FIRST_START => description.allows_first_start_faults,
         DAMAGE => description.allows_damage,
         BULK => calibration.max_value_bytes.is_some(),
@@ -203,6 +204,8 @@ fn variants(description: &Description, calibration: &Calibration) -> Vec<Variant
         VARIANTS.iter().copied().filter(is_allowed).filter(fits).collect();
     if description.is_single_node {
         variants.iter_mut().for_each(|variant| variant.nodes = 1);
+    }
+    if description.is_single_node && !description.is_volatile {
         let single = |keys, share| Variant { theme: "single", nodes: 1, keys, share, ..USUAL };
         variants.extend([single(1, "1"), single(3, "0.6"), single(12, "0.6")]);
     }

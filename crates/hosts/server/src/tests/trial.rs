@@ -381,3 +381,18 @@ fn run_directory_is_writable_and_empty_after_a_restart() {
         "mkdir /run/lock && [ $(realpath /run/*) = /run/lock ] && exec FIXTURE rename",
     ));
 }
+
+#[test]
+fn volatile_server_is_checked_but_never_restarted() {
+    let text = single_node("cd /tmp; exec FIXTURE rename") + "volatile = true\n";
+    let server = tried(&text);
+    squall_scenario::parse_scenario("swarm.toml", &server.adapt_scenario("swarm", ""), &[])
+        .unwrap();
+
+    let run = super::run(&server, 1, "", &[]);
+    assert_eq!(run.signature(), "Pass");
+    assert!(run.report.unsupported.keys().any(|feature| feature.item == "restarts"));
+
+    let checked = load(&(text + "check.command = ['false']")).unwrap();
+    assert!(super::run(&checked, 1, "", &[]).signature().contains("check"));
+}
