@@ -79,6 +79,7 @@ pub(crate) struct Start {
     pub(crate) join: CommandLine,
     pub(crate) restart: Option<CommandLine>,
     pub(crate) recover: Option<CommandLine>,
+    pub(crate) recover_setup: Option<CommandLine>,
     pub(crate) setup: Option<CommandLine>,
     pub(crate) join_setup: Option<CommandLine>,
     /// Whether the initial nodes other than n1 join.

@@ -792,7 +792,8 @@ impl Trial<'_> {
                 for = '1ms', node = 'n1', how = 'stop', setup = {{ members = ['n1'] }} }} }}"
         );
         let scenario = self.scenario(formation + 3 * timescale, &force);
-        let problem = "the cluster could not be rebuilt from n1 alone; check `recover`";
+        let problem =
+            "the cluster could not be rebuilt from n1 alone; check `recover` and `recover-setup`";
         self.try_procedure(scenario, problem, |counters| counters.replacements > 0)
     }
 

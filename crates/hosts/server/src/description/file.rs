@@ -139,6 +139,9 @@ pub(super) struct DescriptionFile {
     /// after the loss of a quorum. Requires `replace` to be "rejoin".
     #[schemars(with = "Option<Vec<String>>")]
     pub(super) recover: Option<Spanned<Vec<Text>>>,
+    /// A program and its arguments, which runs on that survivor before the server does.
+    #[schemars(with = "Option<Vec<String>>")]
+    pub(super) recover_setup: Option<Spanned<Vec<Text>>>,
     /// A program and its arguments, which must succeed once on each node before the server first
     /// starts there.
     pub(super) setup: Option<Vec<Text>>,

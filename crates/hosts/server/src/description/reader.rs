@@ -246,11 +246,13 @@ impl Reader {
             }
         }
 
-        if let Some(recover) = &file.recover
-            && !rejoins
-        {
-            let message = "`recover` requires `replace = \"rejoin\"`";
-            self.error("S014", recover.span(), message, "the cluster must be able to grow again");
+        for (key, words) in [("recover", &file.recover), ("recover-setup", &file.recover_setup)] {
+            if let Some(words) = words
+                && !rejoins
+            {
+                let message = format!("`{key}` requires `replace = \"rejoin\"`");
+                self.error("S014", words.span(), message, "the cluster must be able to grow again");
+            }
         }
     }
 
@@ -380,7 +382,10 @@ impl Reader {
         self.errors.truncate(errors);
 
         // A release's tools are the server's own program, or are installed next to it.
-        for setup in [&mut start.setup, &mut start.join_setup].into_iter().flatten() {
+        for setup in [&mut start.setup, &mut start.join_setup, &mut start.recover_setup]
+            .into_iter()
+            .flatten()
+        {
             let sibling =
                 command.program.with_file_name(setup.program.file_name().unwrap_or_default());
             if setup.program == current.program && words.len() == 1 {
@@ -412,7 +417,7 @@ impl Reader {
         };
         let first = with(file.first.as_deref().unwrap_or_default());
         let join = with(&file.join);
-        let recover = file.recover.as_ref().map(|arguments| with(arguments.get_ref()));
+        let mut recover = file.recover.as_ref().map(|arguments| with(arguments.get_ref()));
         let restart = file.restart.as_deref().map(with);
 
         let mut optional = |words: &Option<Vec<Text>>| {
@@ -421,11 +426,21 @@ impl Reader {
         let setup = optional(&file.setup);
         let join_setup = optional(&file.join_setup).or(setup.clone());
 
+        // After a tool has done the recovery, an ordinary restart may be enough.
+        let recover_setup = file
+            .recover_setup
+            .as_ref()
+            .map(|words| self.command(words.get_ref(), &NODE_PLACEHOLDERS, Extras::Settings));
+        if recover_setup.is_some() && recover.is_none() {
+            recover = Some(restart.as_ref().unwrap_or(&first).clone());
+        }
+
         Start {
             first,
             join,
             restart,
             recover,
+            recover_setup,
             setup,
             join_setup,
             forms_by_joining: file.first.is_some(),

@@ -63,6 +63,8 @@ pub(super) struct NodeRecord {
     pub(super) is_replacement: bool,
     /// Whether the node has been forced to be the only member, and has not worked since.
     pub(super) is_recovering: bool,
+    /// Whether the running program is `recover-setup`, and not the server.
+    pub(super) is_in_recovery_tool: bool,
     /// The latest request to add the node as a learner or to promote it.
     learner_change: Option<ChangeKind>,
     /// Whether the node has last started with the previous release, or `None` before its first start.

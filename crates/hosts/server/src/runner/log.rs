@@ -162,7 +162,7 @@ impl Log {
             }
         }
 
-        if self.program.is_none() {
+        if self.program.is_none() && !self.deployment.node(self.node).is_in_recovery_tool {
             self.interpret(&line);
         }
 

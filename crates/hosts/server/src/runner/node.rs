@@ -269,7 +269,7 @@ impl System for ServerNode {
         self.test_readiness();
         self.run();
         self.stop_if_child_has_crashed();
-        if let Err(exit) = self.try_to_join() {
+        if let Err(exit) = self.continue_recovery().and_then(|()| self.try_to_join()) {
             self.joining = None;
             self.kernel.abort(exit);
         }
@@ -471,6 +471,7 @@ impl ServerNode {
         record.processes.clear();
         record.is_up = true;
         record.is_listening = false;
+        record.is_in_recovery_tool = false;
         record.has_logged_ready = false;
         record.stall = None;
 
@@ -509,7 +510,8 @@ impl ServerNode {
         let is_recovering = deployment.node(self.id).is_recovering;
         if let Some(recover) = start.recover.as_ref().filter(|_| is_recovering) {
             self.members = NodeSet::from_iter([self.id]);
-            return self.start_command(recover);
+            deployment.node(self.id).is_in_recovery_tool = start.recover_setup.is_some();
+            return self.start_command(start.recover_setup.as_ref().unwrap_or(recover));
         }
 
         let is_empty = self.kernel.fs.is_empty(data_directory(&self.kernel.fs));
@@ -539,6 +541,20 @@ impl ServerNode {
         }
 
         self.start_command(restart.unwrap_or(if is_joiner { &start.join } else { &start.first }))
+    }
+
+    /// Starts the server once `recover-setup` has succeeded. A failure counts as the server's own.
+    fn continue_recovery(&mut self) -> Result<(), Exit> {
+        let deployment = Rc::clone(&self.deployment);
+        let has_succeeded = deployment.node(self.id).is_in_recovery_tool
+            && matches!(self.kernel.exit(), Some(Exit::Status(0)));
+        if !has_succeeded || self.phase != Phase::Running {
+            return Ok(());
+        }
+
+        deployment.node(self.id).is_in_recovery_tool = false;
+        let recover = self.commands(&deployment.config.description).recover.as_ref();
+        self.start_command(recover.expect("`recover-setup` implies `recover`"))
     }
 
     fn retry_at(&self) -> Option<Nanos> {
@@ -647,7 +663,7 @@ impl ServerNode {
     fn update_record(&mut self) {
         let mut record = self.deployment.node(self.id);
         record.is_waiting_to_join = self.retry_at().is_some();
-        if record.is_listening {
+        if record.is_listening || record.is_in_recovery_tool {
             return;
         }
 

@@ -533,6 +533,7 @@ impl OperatorMachine {
         Some(match (stage, config.port_of(node)) {
             _ if !record.is_up => return None,
             (Stage::Preparing | Stage::Checking | Stage::Ready, _) => return None,
+            _ if record.is_in_recovery_tool => "finish `recover-setup`".to_owned(),
             _ if record.is_waiting_to_join => "be started for an attempt to join".to_owned(),
             (Stage::Starting, Some(port)) => format!("listen on {{ip}}:{port}"),
             _ if needs_line => format!("log a line that matches `{key}`"),

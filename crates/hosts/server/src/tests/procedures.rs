@@ -129,6 +129,20 @@ fn survivor_may_lose_only_recent_writes_and_the_cluster_grows_again() {
 }
 
 #[test]
+fn recovery_tool_runs_on_the_data_before_the_server() {
+    let force = "fault = [{ restart = { at = '200ms', for = '1ms', node = 'n1', \
+                 setup = { members = ['n1'] } } }]";
+    let [works, fails] = ["cp store copy; echo start n1 tool", "echo no log; false"].map(|tool| {
+        let keys = format!("{CHANGES}replace = 'rejoin'\nrecover-setup = ['sh', '-ec', '{tool}']");
+        run(&cluster("", &keys), 1, force, &[THREE_NODES, ("limits.settle", "2s")])
+    });
+
+    assert_eq!(works.signature(), "Pass");
+    assert_eq!(works.starts_of("n1"), ["", "tool", "", ""]);
+    fails.assert_fails("sut/halt#no-log");
+}
+
+#[test]
 fn trial_tries_each_procedure() {
     let keys = [CHANGES, LEARNERS, RECOVERY, "stale-reads = false"].concat();
     for (script, keys, hint) in [
