@@ -79,8 +79,9 @@ enum AddressList {
 pub(crate) struct Scope<'a> {
     pub(crate) placeholders: &'a [Placeholder],
     pub(crate) settings: &'a [String],
-    /// The roles whose addresses are allowed. If there are any, so are those of the [`VOTERS`].
-    pub(crate) roles: &'a [RoleName],
+    /// The roles whose addresses are allowed besides those of the [`VOTERS`], or `None` if no
+    /// addresses are.
+    pub(crate) roles: Option<&'a [RoleName]>,
     /// Whether `{file:NAME}` is allowed.
     pub(crate) has_files: bool,
 }
@@ -110,8 +111,8 @@ impl Scope<'_> {
             None => (name, AddressList::All),
         };
 
-        let role = self.roles.iter().copied().find(|role| role.as_str() == name);
-        let is_known = role.is_some() || name == VOTERS && !self.roles.is_empty();
+        let role = self.roles?.iter().copied().find(|role| role.as_str() == name);
+        let is_known = role.is_some() || name == VOTERS;
         is_known.then_some(Part::Addresses(role, list))
     }
 }

@@ -43,7 +43,7 @@ const MAX_ROLE_NODES: u64 = 9;
 const WHOLE_FILE: Range<usize> = 0..0;
 
 pub(super) fn read(path: &Path, directory: PathBuf, text: String) -> Result<Description, Error> {
-    let mut reader = Reader { directory, ..Reader::default() };
+    let mut reader = Reader { directory, source: text.clone(), ..Reader::default() };
     let description = match toml::from_str(&text) {
         Ok(file) => Some(reader.description(&file, path, &text)),
         Err(error) => {
@@ -68,6 +68,7 @@ pub(super) fn read(path: &Path, directory: PathBuf, text: String) -> Result<Desc
 /// The state of a validation. After an error, it continues with a dummy value.
 #[derive(Default)]
 struct Reader {
+    source: String,
     directory: PathBuf,
     errors: Vec<Diagnostic>,
     programs: Vec<PathBuf>,
@@ -696,7 +697,7 @@ impl Reader {
         extras: Extras,
     ) -> Template {
         let settings = if extras == Extras::None { &[][..] } else { &self.settings };
-        let roles = if extras == Extras::None { &[][..] } else { &self.roles };
+        let roles = if extras == Extras::None { None } else { Some(&self.roles[..]) };
         let scope =
             Scope { placeholders, settings, roles, has_files: extras == Extras::SettingsAndFiles };
         let unknown = match Template::parse(text.get_ref(), scope) {
@@ -709,7 +710,7 @@ impl Reader {
 
         let mut names: Vec<&str> = placeholders.iter().map(|own| own.name()).collect();
         names.extend(settings.iter().map(String::as_str));
-        if !roles.is_empty() {
+        if let Some(roles) = roles {
             names.push(VOTERS);
             names.extend(roles.iter().map(RoleName::as_str));
         }
@@ -724,8 +725,15 @@ impl Reader {
         } else {
             format!("expected one of {{{}}}", names.join("}, {"))
         };
-        let message = format!("unknown placeholder `{{{unknown}}}`");
-        self.error("S017", text.span(), message, label).help = help;
+
+        // The text may be a whole configuration file, so point at the placeholder itself.
+        let placeholder = format!("{{{unknown}}}");
+        let mut span = text.span();
+        if let Some(offset) = self.source.get(span.clone()).and_then(|raw| raw.find(&placeholder)) {
+            span.start += offset;
+            span.end = span.start + placeholder.len();
+        }
+        self.error("S017", span, format!("unknown placeholder `{placeholder}`"), label).help = help;
 
         Template::default()
     }

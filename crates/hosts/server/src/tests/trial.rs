@@ -396,3 +396,12 @@ fn volatile_server_is_checked_but_never_restarted() {
     let checked = load(&(text + "check.command = ['false']")).unwrap();
     assert!(super::run(&checked, 1, "", &[]).signature().contains("check"));
 }
+
+#[test]
+fn voters_need_no_role_and_an_unknown_placeholder_is_underlined() {
+    assert_rejected(&single_node("echo {voters:7}; exit 1"), &["logged: 127.0.0.11:7"]);
+
+    let text = single_node("true\necho {peers:7}\ntrue");
+    let Err(Error::Invalid(errors)) = load(&text) else { panic!("the description is invalid") };
+    assert_eq!(&text[errors.list[0].span.clone()], "{peers:7}");
+}
