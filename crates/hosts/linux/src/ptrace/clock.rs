@@ -2,7 +2,7 @@
 //!
 //! Programs read the time far more often than they make system calls, so a ptrace stop for each
 //! read would dominate the cost of a run. Instead, the time is kept in a page that all processes
-//! share with Squall, and the vDSO's `clock_gettime` is redirected to code that reads this page.
+//! share with Squall, and the vDSO's functions are redirected to code that reads this page.
 //!
 //! Each read advances the clock slightly, so that a loop that waits for the clock terminates. The
 //! clock can therefore be ahead of the node's simulated time, by an amount that the scheduler
@@ -22,6 +22,8 @@ use super::sys::{self, PAGE_BYTES, SharedPage};
 /// arguments of calls that the host runs.
 pub(crate) const SHARED_ADDRESS: u64 = 0x6f00_0000;
 pub(crate) const CODE_ADDRESS: u64 = SHARED_ADDRESS + PAGE_BYTES as u64;
+pub(crate) const TIME_OF_DAY_ADDRESS: u64 = CODE_ADDRESS + 0x80;
+pub(crate) const SECONDS_ADDRESS: u64 = CODE_ADDRESS + 0x100;
 pub(crate) const BUFFER_ADDRESS: u64 = CODE_ADDRESS + PAGE_BYTES as u64;
 pub(crate) const BUFFER_BYTES: u64 = 1 << 20;
 pub(crate) const SHARED_BYTES: u64 = BUFFER_ADDRESS - SHARED_ADDRESS + BUFFER_BYTES;
@@ -68,6 +70,46 @@ const CODE: &[&[u8]] = &[
     &[0x0f, 0x05, 0xc3],             //        syscall; ret
 ];
 
+/// The machine code of `gettimeofday(rdi: *timeval, rsi: *timezone)`.
+const TIME_OF_DAY_CODE: &[&[u8]] = &[
+    &[0x48, 0x85, 0xff, 0x74, 0x3c], //        test rdi, rdi; jz slow
+    &[0xb9, 0x00, 0x00, 0x00, 0x6f], //        mov ecx, SHARED_ADDRESS
+    &[0x48, 0xff, 0x49, 0x10],       //        dec qword [rcx + READS_LEFT]
+    &[0x78, 0x31],                   //        js slow
+    &[0x48, 0x83, 0x01, 0x32],       //        add qword [rcx + MONOTONIC], 50
+    &[0x48, 0x8b, 0x01],             //        mov rax, [rcx + MONOTONIC]
+    &[0x48, 0x03, 0x41, 0x08],       //        add rax, [rcx + WALL_OFFSET]
+    &[0xb9, 0xe8, 0x03, 0x00, 0x00], //        mov ecx, 1000
+    &[0x31, 0xd2, 0x48, 0xf7, 0xf1], //        xor edx, edx; div rcx
+    &[0xb9, 0x40, 0x42, 0x0f, 0x00], //        mov ecx, 1000000
+    &[0x31, 0xd2, 0x48, 0xf7, 0xf1], //        xor edx, edx; div rcx
+    &[0x48, 0x89, 0x07],             //        mov [rdi], rax
+    &[0x48, 0x89, 0x57, 0x08],       //        mov [rdi + 8], rdx
+    &[0x31, 0xc0],                   //        xor eax, eax
+    &[0x48, 0x85, 0xf6, 0x74, 0x03], //        test rsi, rsi; jz done
+    &[0x48, 0x89, 0x06],             //        mov [rsi], rax
+    &[0xc3],                         // done:  ret
+    &[0xb8, 0x60, 0x00, 0x00, 0x00], // slow:  mov eax, SYS_gettimeofday
+    &[0x0f, 0x05, 0xc3],             //        syscall; ret
+];
+
+/// The machine code of `time(rdi: *time_t)`.
+const SECONDS_CODE: &[&[u8]] = &[
+    &[0xb9, 0x00, 0x00, 0x00, 0x6f], //        mov ecx, SHARED_ADDRESS
+    &[0x48, 0xff, 0x49, 0x10],       //        dec qword [rcx + READS_LEFT]
+    &[0x78, 0x1e],                   //        js slow
+    &[0x48, 0x83, 0x01, 0x32],       //        add qword [rcx + MONOTONIC], 50
+    &[0x48, 0x8b, 0x01],             //        mov rax, [rcx + MONOTONIC]
+    &[0x48, 0x03, 0x41, 0x08],       //        add rax, [rcx + WALL_OFFSET]
+    &[0xb9, 0x00, 0xca, 0x9a, 0x3b], //        mov ecx, 1000000000
+    &[0x31, 0xd2, 0x48, 0xf7, 0xf1], //        xor edx, edx; div rcx
+    &[0x48, 0x85, 0xff, 0x74, 0x03], //        test rdi, rdi; jz done
+    &[0x48, 0x89, 0x07],             //        mov [rdi], rax
+    &[0xc3],                         // done:  ret
+    &[0xb8, 0xc9, 0x00, 0x00, 0x00], // slow:  mov eax, SYS_time
+    &[0x0f, 0x05, 0xc3],             //        syscall; ret
+];
+
 /// Returns the monotonic time at the virtual time `now`, on a node whose clock has no faults.
 #[must_use]
 pub fn monotonic(node: NodeId, now: Nanos) -> Nanos {
@@ -92,6 +134,8 @@ impl Clock {
         let file = sys::memory_file()?;
         file.set_len(SHARED_BYTES)?;
         file.write_all_at(&CODE.concat(), CODE_ADDRESS - SHARED_ADDRESS)?;
+        file.write_all_at(&TIME_OF_DAY_CODE.concat(), TIME_OF_DAY_ADDRESS - SHARED_ADDRESS)?;
+        file.write_all_at(&SECONDS_CODE.concat(), SECONDS_ADDRESS - SHARED_ADDRESS)?;
 
         let mut clock =
             Clock { page: SharedPage::map(&file)?, file, node, simulated: 0, jumped: 0, epoch };

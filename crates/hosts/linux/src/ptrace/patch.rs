@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 
 use squall_system::Random;
 
-use super::clock::CODE_ADDRESS;
+use super::clock::{CODE_ADDRESS, SECONDS_ADDRESS, TIME_OF_DAY_ADDRESS};
 use super::elf::Elf;
 use super::memory::Memory;
 use crate::abi::{Address, Wire, structs};
@@ -35,8 +35,8 @@ const RETURN: &[u8] = &[0xc3];
 const VDSO: [(&str, i64, &[u8]); 6] = [
     ("__vdso_clock_gettime", CODE_ADDRESS as i64, JUMP_TO_RAX),
     ("__vdso_clock_getres", libc::SYS_clock_getres, SYSCALL_AND_RETURN),
-    ("__vdso_gettimeofday", libc::SYS_gettimeofday, SYSCALL_AND_RETURN),
-    ("__vdso_time", libc::SYS_time, SYSCALL_AND_RETURN),
+    ("__vdso_gettimeofday", TIME_OF_DAY_ADDRESS as i64, JUMP_TO_RAX),
+    ("__vdso_time", SECONDS_ADDRESS as i64, JUMP_TO_RAX),
     ("__vdso_getcpu", libc::SYS_getcpu, SYSCALL_AND_RETURN),
     ("__vdso_getrandom", -libc::ENOSYS as i64, RETURN),
 ];

@@ -13,6 +13,23 @@ fn setting(first: i64, interval: i64) -> itimerspec {
 }
 
 cases! {
+    fn functions_of_the_wall_clock_agree() {
+        // Some of these reads are answered by the vDSO, and some by a system call.
+        show!((0..3000).all(|_| {
+            let mut now = timeval { tv_sec: 0, tv_usec: 0 };
+            let mut seconds = 0;
+            let before = std::time::UNIX_EPOCH.elapsed().unwrap().as_micros() as i64;
+            let result = gettimeofday(&mut now, std::ptr::null_mut());
+            let returned = time(&mut seconds);
+            let after = std::time::UNIX_EPOCH.elapsed().unwrap().as_micros() as i64;
+
+            result == 0
+                && (before..=after).contains(&(now.tv_sec * 1_000_000 + now.tv_usec))
+                && (now.tv_sec - 1..=after / 1_000_000).contains(&seconds)
+                && returned == seconds
+        }));
+    }
+
     fn consecutive_readings_of_the_clock_sometimes_differ() {
         let microseconds = || {
             let mut time: timeval = zeroed();
