@@ -1,4 +1,4 @@
-//! The facts about a server that its trial establishes, and their cache.
+//! The facts about a server that its trial establishes.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,11 +6,10 @@ use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Serialize};
 use squall_system::options::SECOND;
-use squall_system::{Digest, Key, Nanos, NodeSet, OpKind, Value};
+use squall_system::{Key, Nanos, NodeSet, OpKind, Value};
 
 use crate::description::{Description, find_program, user_path};
 use crate::monitor::Clues;
@@ -187,7 +186,7 @@ impl Usage {
     }
 }
 
-fn checksum_of(path: &Path) -> io::Result<u32> {
+pub(crate) fn checksum_of(path: &Path) -> io::Result<u32> {
     let mut file = fs::File::open(path)?;
     let mut hasher = crc32fast::Hasher::new();
     let mut buffer = vec![0; 1 << 20];
@@ -197,81 +196,4 @@ fn checksum_of(path: &Path) -> io::Result<u32> {
             len => hasher.update(&buffer[..len]),
         }
     }
-}
-
-/// The stored result of a successful trial.
-#[derive(Serialize, Deserialize)]
-struct Entry {
-    calibration: Calibration,
-    /// The files that the result depends on.
-    inputs: BTreeSet<PathBuf>,
-    /// The digest of the description, of `PATH` and of the state of the inputs.
-    fingerprint: u64,
-}
-
-/// The file that stores the trial of one description.
-pub(crate) struct Cache<'a> {
-    description: &'a Description,
-    /// Whether address randomization is off. A trial has more to check if it isn't.
-    has_fixed_addresses: bool,
-    path: PathBuf,
-}
-
-impl<'a> Cache<'a> {
-    pub(crate) fn new(
-        directory: &Path,
-        description: &'a Description,
-        has_fixed_addresses: bool,
-    ) -> Self {
-        let place = crc32fast::hash(description.directory.as_os_str().as_encoded_bytes());
-        Cache {
-            description,
-            has_fixed_addresses,
-            path: directory.join(format!("{}-{place:08x}.json", description.name)),
-        }
-    }
-
-    /// Returns the stored calibration, unless something has changed since its trial.
-    pub(crate) fn load(&self) -> Option<Calibration> {
-        let entry: Entry = serde_json::from_slice(&fs::read(&self.path).ok()?).ok()?;
-
-        // The cache may have come in an archive, so it must not decide which programs run.
-        let allowed = user_path();
-        if !entry.calibration.path.iter().all(|directory| allowed.contains(directory)) {
-            return None;
-        }
-
-        (entry.fingerprint == self.fingerprint(&entry.inputs)).then_some(entry.calibration)
-    }
-
-    /// Replaces the stored calibration atomically, because other processes may be reading it.
-    pub(crate) fn store(&self, calibration: &Calibration, usage: &Usage) -> io::Result<()> {
-        let inputs = usage.opened.union(&usage.executed).map(PathBuf::from).collect();
-        let fingerprint = self.fingerprint(&inputs);
-        let entry = Entry { calibration: calibration.clone(), inputs, fingerprint };
-
-        fs::create_dir_all(self.path.with_file_name(""))?;
-        let temporary = self.path.with_extension(std::process::id().to_string());
-        let _ = fs::remove_file(&temporary);
-        fs::write(&temporary, serde_json::to_vec(&entry)?)?;
-        fs::rename(temporary, &self.path)
-    }
-
-    fn fingerprint(&self, inputs: &BTreeSet<PathBuf>) -> u64 {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let digest = Digest::new().add_bytes(self.description.text.as_bytes());
-        let digest = digest.add_bytes(path.as_encoded_bytes());
-        let digest = digest.add_u64(self.has_fixed_addresses.into());
-
-        let squall = std::env::current_exe().ok();
-        let files = inputs.iter().chain(&self.description.programs).chain(&squall);
-        files.fold(digest, add_state).finish()
-    }
-}
-
-fn add_state(digest: Digest, path: &PathBuf) -> Digest {
-    let digest = digest.add_bytes(path.as_os_str().as_encoded_bytes());
-    let Ok(metadata) = fs::metadata(path) else { return digest };
-    let modified = metadata.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    digest.add_u64(metadata.len()).add_u64(modified.unwrap_or_default().as_nanos() as u64)
 }

@@ -8,6 +8,7 @@
 //! it. So it accepts a lost write and a failed failover, unless it can point to the
 //! mistake that explains them. Nor does it steer around one: it learns no limit from a violation.
 
+mod cache;
 mod certificates;
 mod files;
 mod run;
@@ -23,13 +24,14 @@ use squall_system::options::{MILLISECOND, OptionValue, SECOND};
 use squall_system::{HaltReason, Nanos, NodeId, Op, OpKind, Role, Value};
 use squall_trace::{CheckId, Event, EventKind, Phase, UnknownCause};
 
-use crate::calibration::{Cache, Calibration, Survey, wording};
+use crate::calibration::{Calibration, Survey, wording};
 use crate::cost::Cost;
 use crate::description::Description;
 use crate::monitor::Monitor;
 use crate::operations::escape;
 use crate::runner::can_fix_addresses;
 use crate::{Error, Server};
+use cache::{Cache, Lookup};
 pub use run::TrialRun;
 use run::{Obstacle, Problem};
 use script::Script;
@@ -65,6 +67,8 @@ const AFTER_RESTART: &str = "the cluster works, but not after all nodes have res
 /// News about a trial that is in progress.
 #[derive(Clone, Copy, Debug)]
 pub enum TrialProgress<'a> {
+    /// An earlier trial no longer applies, for a reason such as "/usr/bin/etcd has changed".
+    Outdated(&'a str),
     /// A step has begun. The text says what it does, as in "stopping the nodes".
     Step(&'static str),
     /// An event has occurred in one of the step's runs.
@@ -101,9 +105,14 @@ impl Server {
         let description = &self.description;
         let cache = cache.map(|directory| Cache::new(directory, description, can_fix_addresses()));
 
-        let calibration = match cache.as_ref().and_then(Cache::load) {
-            Some(calibration) => calibration,
-            None => {
+        let lookup = cache.as_ref().map_or(Lookup::Missing, Cache::load);
+        if let Lookup::Outdated(reason) = &lookup {
+            progress(TrialProgress::Outdated(reason));
+        }
+
+        let calibration = match lookup {
+            Lookup::Valid(calibration) => *calibration,
+            Lookup::Outdated(_) | Lookup::Missing => {
                 let calibration = Calibration::assumed(description);
                 let mut trial = Trial {
                     description,

@@ -265,6 +265,11 @@ fn result_is_cached_until_a_script_changes_and_the_version_covers_it() {
     std::fs::write(&entry, text.replace("\"notes\":[]", "\"notes\":[\"cached\"]")).unwrap();
     assert_eq!(try_out().notes().count(), 1);
 
+    // Neither a comment nor a new modification time is a change.
+    directory.write("cached.toml", &(single_node(". {here}/start.sh") + "# A comment."));
+    directory.write("start.sh", &script);
+    assert_eq!(try_out().notes().count(), 1);
+
     // A cache from elsewhere must not add to the directories in which programs are found.
     let text = std::fs::read_to_string(&entry).unwrap();
     let mut forged: serde_json::Value = serde_json::from_str(&text).unwrap();
@@ -274,7 +279,14 @@ fn result_is_cached_until_a_script_changes_and_the_version_covers_it() {
     std::fs::write(&entry, text).unwrap();
 
     directory.write("start.sh", &format!("# A change.\n{script}"));
-    let changed = try_out();
+    let mut reason = String::new();
+    let changed = Server::load(&path).unwrap().try_out_with_progress(Some(&cache), &mut |news| {
+        if let TrialProgress::Outdated(text) = news {
+            reason = text.to_owned();
+        }
+    });
+    let changed = changed.unwrap();
+    assert!(reason.ends_with("/start.sh has changed"), "{reason}");
     assert_eq!(changed.notes().count(), 0);
     assert_ne!(changed.version(), first.version());
 }

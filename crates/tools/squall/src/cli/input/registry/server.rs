@@ -155,6 +155,9 @@ fn trial_printer(color: Color) -> impl FnMut(TrialProgress<'_>) {
     let mut is_explained = false;
     move |news| {
         let (label, text) = match news {
+            TrialProgress::Outdated(reason) => {
+                ("trial", format!("running again, because {reason}"))
+            }
             TrialProgress::Step(step) => ("trial", step.to_owned()),
             TrialProgress::Event(event) => return logs::print_output(event),
             TrialProgress::Run(cost) if !is_explained => {
