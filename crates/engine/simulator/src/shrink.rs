@@ -48,6 +48,7 @@ mod slice;
 mod times;
 mod triggers;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario, SweepExpectation};
@@ -156,12 +157,12 @@ pub fn shrink(
 
     let restriction = search.constraints.restriction_message();
     let failed_run = search.failed_run.take().filter(|_| restriction.is_none());
-    let is_sliced = failed_run.is_some_and(|failed| slice::shrink(&mut search, &failed));
-    if !is_sliced {
-        if restriction.is_none() {
-            explore(&mut search);
-        }
-        tidy(&mut search);
+    let original = deadlines::begin_short_wait(&mut search);
+    let mut is_sliced = reduce(&mut search, failed_run.as_ref());
+    if let Some(original) = original
+        && !deadlines::confirm_with_full_wait(&mut search, original)
+    {
+        is_sliced = reduce(&mut search, failed_run.as_ref());
     }
 
     // The sensitivity analysis only tests one seed, which says little about a slice. It may exhaust
@@ -188,6 +189,19 @@ pub fn shrink(
         events: search.events,
         is_minimal,
     })
+}
+
+/// Makes the best run as small as possible. Returns whether the result is a slice of `failed_run`.
+fn reduce(search: &mut Search<'_>, failed_run: Option<&FailedRun>) -> bool {
+    if failed_run.is_some_and(|failed| slice::shrink(search, failed)) {
+        return true;
+    }
+
+    if search.constraints.restriction_message().is_none() {
+        explore(search);
+    }
+    tidy(search);
+    false
 }
 
 /// Returns `plan` without the requirements that the failure `signature` doesn't depend on.
@@ -417,6 +431,8 @@ struct Search<'a> {
     best: Reproduction,
     /// The test that simplifications must pass once the best run fails for many seeds.
     reliability: Option<ReliabilityTest>,
+    /// The `limits.settle` that replaces that of every candidate, until the result is confirmed.
+    short_wait: Option<Nanos>,
     /// The name of the current pass, for progress reports.
     pass: &'static str,
     runs: u64,
@@ -491,6 +507,7 @@ impl<'a> Search<'a> {
             contract,
             failed_run,
             reliability: None,
+            short_wait: None,
             pass: "initial run",
             runs,
             failing_runs: 1,
@@ -605,7 +622,12 @@ impl<'a> Search<'a> {
     }
 
     fn simulate(&mut self, plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
-        let report = (self.run)(plan, observer);
+        let mut plan = Cow::Borrowed(plan);
+        if let Some(settle) = self.short_wait {
+            plan.to_mut().scenario.limits.settle = settle;
+        }
+
+        let report = (self.run)(&plan, observer);
         self.runs += 1;
         self.events += report.events;
         report
@@ -680,7 +702,9 @@ impl<'a> Search<'a> {
         if !self.best.signature.same_failure().matches(&found) {
             let is_new =
                 !self.other_failures.keys().any(|other| other.same_failure().matches(&found));
-            if patient.is_none() && is_new {
+            let has_timed_out = is_stall(&found) || found.check() == Some(CheckId::Convergence);
+            let is_unconfirmed = patient.is_some() || self.short_wait.is_some() && has_timed_out;
+            if is_new && !is_unconfirmed {
                 self.other_failures.insert(found, candidate);
             }
             return None;

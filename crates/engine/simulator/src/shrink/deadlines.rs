@@ -4,11 +4,16 @@
 //! those events are most of the trace. A shorter deadline removes them, but among thousands of
 //! candidates, one would eventually miss such a deadline merely by being slow. A candidate with a
 //! shortened deadline therefore counts as failing only if it also fails with the original one.
+//!
+//! The replicas of a server are only known to differ once the same deadline has passed. Its runs are
+//! too expensive to confirm each candidate, so the whole search waits briefly, and only its result
+//! is confirmed.
 
 use squall_scenario::Scenario;
+use squall_system::Nanos;
 use squall_trace::CheckId;
 
-use super::Search;
+use super::{Reproduction, Search, new_failure};
 use crate::ideal::{SUSPICIOUS_TIMEOUTS, default_patience};
 
 /// Shortens `limits.settle` if that makes the best run end sooner.
@@ -18,13 +23,60 @@ pub(super) fn shorten(search: &mut Search<'_>) {
     }
 
     search.pass = "deadlines";
-    let shortest = search.original.node.election_timeout().saturating_mul(SUSPICIOUS_TIMEOUTS);
+    let shortest = shortest(search);
     let mut candidate = search.best.candidate.clone();
     let limits = &mut candidate.scenario.limits;
     if limits.settle == 0 || limits.settle > shortest {
         limits.settle = shortest;
         search.attempt_within(candidate, search.best.size.weight() - 1);
     }
+}
+
+/// Returns the shortest deadline. The simulator raises it if the system's election timeout is longer.
+fn shortest(search: &Search<'_>) -> Nanos {
+    search.original.node.election_timeout().saturating_mul(SUSPICIOUS_TIMEOUTS)
+}
+
+/// Makes the following runs wait only briefly for a server's replicas to agree, if their divergence
+/// is the failure. Returns the best run with its full wait in that case.
+pub(super) fn begin_short_wait(search: &mut Search<'_>) -> Option<Reproduction> {
+    let is_divergence = search.best.signature.check() == Some(CheckId::Convergence);
+    if !is_divergence || !search.contract.is_expensive || search.is_stopped {
+        return None;
+    }
+
+    search.short_wait = Some(shortest(search));
+    let Some(short) = rerun_best(search).filter(|short| short.end < search.best.end) else {
+        search.short_wait = None;
+        return None;
+    };
+    Some(std::mem::replace(&mut search.best, short))
+}
+
+/// Restores the full wait, and returns whether the best run still fails. If it doesn't, a replica was
+/// merely slow, and the search returns to the `original` run.
+pub(super) fn confirm_with_full_wait(search: &mut Search<'_>, original: Reproduction) -> bool {
+    search.short_wait = None;
+    let confirmed = rerun_best(search);
+    let is_confirmed = confirmed.is_some();
+
+    search.best = confirmed.unwrap_or(original);
+    search.progress_at = search.events;
+    search.progress_weight = search.best.size.weight();
+    search.reliability = None;
+    search.tried.clear();
+    is_confirmed
+}
+
+/// Runs the best candidate, even if the search has stopped, and returns it if it has the same failure.
+fn rerun_best(search: &mut Search<'_>) -> Option<Reproduction> {
+    let candidate = search.best.candidate.clone();
+    let plan = crate::build_plan(&candidate.scenario, candidate.seed);
+    let report = search.simulate(&plan, &mut |_| {});
+
+    let found = new_failure(&report)?;
+    let is_same = search.best.signature.same_failure().matches(&found);
+    is_same.then(|| Reproduction::new(candidate, found, &plan, &report))
 }
 
 /// Returns `scenario` with the deadline of `original`, or `None` if it already has it.

@@ -2,7 +2,12 @@
 
 use std::time::Duration;
 
-use super::operator::scripted;
+use squall_simulator::build_plan;
+use squall_simulator::shrink::shrink;
+use squall_system::options::SECOND;
+use squall_trace::Verdict;
+
+use super::operator::{scripted, shell, store};
 use super::{Run, run};
 
 impl Run {
@@ -107,4 +112,37 @@ fn outage_that_outlasts_the_fault_phase_is_probed_without_starting_over() {
     let stuck = run_with_outage("999", "");
     assert!(stuck.signature().starts_with("liveness/"), "{}", stuck.signature());
     assert_eq!(stuck.starts("server-fixture"), 1);
+}
+
+#[test]
+fn divergence_is_shrunk_with_a_short_wait_and_confirmed_with_the_full_one() {
+    let server = store(&shell("digest", "echo {id}"));
+    let text = "about = 'A test.'\ncluster = { nodes = 2, clients = 1 }\nworkload.keys = 1
+                limits = { duration = '200ms', probe = 0, settle = '5s' }";
+    let plan = build_plan(&squall_scenario::parse_scenario("test.toml", text, &[]).unwrap(), 1);
+    let signature = server.run(&plan, None, &mut |_| {}).verdict.signature().unwrap();
+
+    for is_only_slow in [false, true] {
+        let mut full_waits = Vec::new();
+        let result = shrink(
+            &plan,
+            &signature,
+            u64::MAX,
+            &mut |plan, observer| {
+                let mut report = server.run(plan, None, observer);
+                let is_full = report.end_time > 5 * SECOND;
+                if is_only_slow && is_full && !full_waits.is_empty() {
+                    report.verdict = Verdict::Pass;
+                }
+                full_waits.push(is_full);
+                report
+            },
+            &mut |progress| !progress.is_new_best,
+        )
+        .unwrap();
+
+        assert!(matches!(full_waits[..], [true, false, false, .., true]), "{full_waits:?}");
+        assert_eq!(result.best.scenario.limits.settle, 5 * SECOND);
+        assert_eq!(result.size[0] == result.size[1], is_only_slow);
+    }
 }
