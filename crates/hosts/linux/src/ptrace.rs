@@ -8,6 +8,7 @@ pub(crate) mod clock;
 pub(crate) mod core_file;
 pub(crate) mod elf;
 pub(crate) mod memory;
+pub(crate) mod page_table;
 pub(crate) mod patch;
 pub(crate) mod sys;
 pub(crate) mod tracee;

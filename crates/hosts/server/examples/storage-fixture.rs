@@ -77,6 +77,7 @@ mod linux {
             ["store", path, text, "msync", offset, len] => {
                 store(&open(path, 0)?, &bytes(text), offset.parse().unwrap(), len.parse().unwrap())
             }
+            ["store-late", path, ending] => store_late(&open(path, 0)?, ending),
             ["sleep", millis] => {
                 thread::sleep(Duration::from_millis(millis.parse().unwrap()));
                 Ok(())
@@ -99,6 +100,45 @@ mod linux {
             libc::msync(at.add(offset), len, libc::MS_SYNC)
         };
         if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    }
+
+    /// Stores to the second page of a mapping that has been idle for many packets. Then removes that
+    /// page from the page table as `ending` says, and sends one more packet.
+    fn store_late(file: &File, ending: &str) -> io::Result<()> {
+        const LEN: usize = 8192;
+        let access = libc::PROT_READ | libc::PROT_WRITE;
+        let replacement = libc::MAP_FIXED | libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
+        let fd = file.as_raw_fd();
+
+        // SAFETY: The file has two pages, and the program has one thread.
+        unsafe {
+            let at = libc::mmap(std::ptr::null_mut(), LEN, access, libc::MAP_SHARED, fd, 0);
+            at.cast::<u8>().write_volatile(b'm');
+            send_packets(20)?;
+
+            if ending == "exit" && libc::fork() != 0 {
+                libc::wait(std::ptr::null_mut());
+                return send_packets(1);
+            }
+            at.cast::<u8>().add(LEN - 1).write_volatile(b'n');
+            match ending {
+                "exit" => libc::_exit(0),
+                "madvise" => _ = libc::madvise(at, LEN, libc::MADV_DONTNEED),
+                "mmap" => _ = libc::mmap(at, LEN, access, replacement, -1, 0),
+                "munmap" => _ = libc::munmap(at, LEN),
+                _ => {}
+            }
+        }
+        send_packets(1)
+    }
+
+    fn send_packets(count: usize) -> io::Result<()> {
+        let socket = std::net::UdpSocket::bind("0.0.0.0:0")?;
+        for _ in 0..count {
+            socket.send_to(b"stored", "127.0.0.10:7")?;
+            thread::sleep(Duration::from_millis(2));
+        }
+        Ok(())
     }
 
     /// Describes files as in `a=o*100,n*5 d=(b=) link=@a`.

@@ -14,5 +14,6 @@ pub(crate) mod pseudo_files;
 pub(crate) mod read_only_files;
 pub(crate) mod signal;
 pub(crate) mod socket;
+pub(crate) mod stores;
 pub(crate) mod timer;
 pub(crate) mod unix;

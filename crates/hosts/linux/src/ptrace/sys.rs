@@ -245,6 +245,11 @@ pub(crate) fn thread_cpu_time() -> Duration {
     ClockId::CLOCK_THREAD_CPUTIME_ID.now().map_or(Duration::ZERO, Duration::from)
 }
 
+/// Returns the host's free swap space, in bytes.
+pub(crate) fn free_swap() -> Option<u64> {
+    Some(nix::sys::sysinfo::sysinfo().ok()?.swap_free())
+}
+
 /// Raises this process's limit on open files as far as it is allowed to.
 pub(crate) fn raise_file_limit() {
     if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {

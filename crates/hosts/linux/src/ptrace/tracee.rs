@@ -16,6 +16,7 @@ use squall_system::{Nanos, Random};
 
 use super::clock::{BUFFER_ADDRESS, BUFFER_BYTES, Clock, SHARED_ADDRESS, SHARED_BYTES};
 use super::memory::Memory;
+use super::page_table::{UNMAPPING_CALLS, UnmapGuard, is_only_guarded};
 use super::patch::patch_program;
 use super::sys::{self, Pid, Registers};
 use super::watchdog::{Runaway, Watchdog};
@@ -123,6 +124,8 @@ pub(crate) struct HostProcess {
     others: Vec<Pid>,
     /// The address of a `syscall` instruction, through which any thread can be made to run a call.
     syscall_instruction: Address,
+    /// The guard that learns of the pages that the process unmaps.
+    guard: Option<UnmapGuard>,
 }
 
 impl HostProcess {
@@ -134,7 +137,8 @@ impl HostProcess {
         random: &mut dyn Random,
     ) -> Result<(HostProcess, Tracee), Exit> {
         let id = spawn(program)?;
-        let mut process = HostProcess { id, others: Vec::new(), syscall_instruction: 0 };
+        let mut process =
+            HostProcess { id, others: Vec::new(), syscall_instruction: 0, guard: None };
         sys::set_trace_options(id)?;
         let mut main = Tracee::new(id)?;
 
@@ -186,10 +190,17 @@ impl HostProcess {
             thread.registers = sys::registers(thread.id)?;
             thread.is_entering = is_event(status, libc::PTRACE_EVENT_SECCOMP);
             if thread.is_entering {
-                // The host discards a pending signal if another thread has begun to ignore it.
-                thread.signal = None;
                 let Registers { orig_rax, rdi, rsi, rdx, r10, r8, r9, .. } = thread.registers;
                 let args = [rdi, rsi, rdx, r10, r8, r9];
+                if let Some(guard) = &self.guard {
+                    guard.check_call(orig_rax as i64, args);
+                }
+                if is_only_guarded(orig_rax as i64, args) {
+                    continue;
+                }
+
+                // The host discards a pending signal if another thread has begun to ignore it.
+                thread.signal = None;
                 return Ok(Stop::Call { number: orig_rax as i64, args });
             }
 
@@ -289,10 +300,11 @@ impl HostProcess {
     ) -> Result<Result<(HostProcess, Tracee), i64>, Exit> {
         let flags = libc::CLONE_PARENT | if shares_memory { libc::CLONE_VM } else { 0 };
         let syscall_instruction = self.syscall_instruction;
+        let guard = self.guard.clone().inspect(UnmapGuard::trip);
 
         let child = self.clone_task(parent, flags, stack, storage)?;
         Ok(child.map(|main| {
-            (HostProcess { id: main.id, others: Vec::new(), syscall_instruction }, main)
+            (HostProcess { id: main.id, others: Vec::new(), syscall_instruction, guard }, main)
         }))
     }
 
@@ -345,6 +357,7 @@ impl HostProcess {
 
         // The new program has a fresh address space, without the patches or the shared pages.
         *thread = Tracee::new(thread.id)?;
+        self.release_guard();
         self.syscall_instruction = patch_program(self.memory(), random)?;
         self.map_clock(thread, clock).map(Ok)
     }
@@ -478,6 +491,44 @@ impl HostProcess {
         Ok(())
     }
 
+    /// Reports the calls with which this process and its future children unmap pages to `guard`, if
+    /// the host allows another filter. Those calls stay invisible to the scheduler.
+    pub(crate) fn attach_guard(
+        &mut self,
+        thread: &mut Tracee,
+        guard: &UnmapGuard,
+    ) -> Result<(), Exit> {
+        if self.has_guard() {
+            return Ok(());
+        }
+
+        let filter = guard_filter();
+        let instructions = BUFFER_ADDRESS + FilterProgram::BYTES as u64;
+        let mut bytes = FilterProgram { len: filter.len() as u64, instructions }.encode();
+        filter.iter().for_each(|instruction| instruction.put(&mut bytes));
+
+        let args = [
+            libc::SECCOMP_SET_MODE_FILTER.into(),
+            libc::SECCOMP_FILTER_FLAG_TSYNC,
+            self.stage(&bytes)?,
+        ];
+        if self.execute(thread, libc::SYS_seccomp, &args)? == 0 {
+            self.guard = Some(guard.clone());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_guard(&self) -> bool {
+        self.guard.is_some()
+    }
+
+    /// Tells the guard that the process's page table is gone.
+    fn release_guard(&mut self) {
+        if let Some(guard) = self.guard.take() {
+            guard.trip();
+        }
+    }
+
     /// Maps the pages that all processes of a machine share with Squall.
     fn map_clock(&mut self, thread: &mut Tracee, clock: &Clock) -> Result<(), Exit> {
         let fd = self.with_copy(thread, &reopen_path(clock.file()), |process, thread, path| {
@@ -521,6 +572,7 @@ impl HostProcess {
 
 impl Drop for HostProcess {
     fn drop(&mut self) {
+        self.release_guard();
         let _ = sys::send_signal(self.id, self.id, libc::SIGKILL);
         // The host reports the main thread's exit only after all other threads have been reaped.
         self.others.iter().copied().chain([self.id]).for_each(reap);
@@ -619,6 +671,23 @@ structs! {
     }
 }
 
+fn statement(code: u32, operand: u32) -> FilterInstruction {
+    FilterInstruction { code: code as u16, operand, ..FilterInstruction::default() }
+}
+
+/// Returns an additional seccomp program, which stops at the [`UNMAPPING_CALLS`].
+fn guard_filter() -> Vec<FilterInstruction> {
+    let load_number = statement(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0);
+    let mut program = vec![load_number];
+    for call in UNMAPPING_CALLS {
+        let compare = statement(libc::BPF_JMP | libc::BPF_JEQ, call as u32);
+        program.push(FilterInstruction { skip_if_false: 1, ..compare });
+        program.push(statement(libc::BPF_RET, libc::SECCOMP_RET_TRACE));
+    }
+    program.push(statement(libc::BPF_RET, libc::SECCOMP_RET_ALLOW));
+    program
+}
+
 /// Returns the seccomp program, which stops at every call except for the untraced ones, an `mmap`
 /// of private, anonymous memory, and an `mprotect` that doesn't allow writing.
 fn filter(untraced: impl Iterator<Item = i64>) -> Vec<FilterInstruction> {
@@ -630,11 +699,6 @@ fn filter(untraced: impl Iterator<Item = i64>) -> Vec<FilterInstruction> {
     const THIRD_ARGUMENT: u32 = 32;
     const FOURTH_ARGUMENT: u32 = 40;
 
-    let statement = |code: u32, operand: u32| FilterInstruction {
-        code: code as u16,
-        operand,
-        ..FilterInstruction::default()
-    };
     let load = |offset| statement(BPF_LD | BPF_W | BPF_ABS, offset);
     let finish = |action| statement(BPF_RET, action);
     let compare = |value| statement(BPF_JMP | BPF_JEQ, value);

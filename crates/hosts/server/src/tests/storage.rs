@@ -61,6 +61,15 @@ fn msync_syncs_only_its_own_pages_of_a_mapping_that_mprotect_made_writable() {
 }
 
 #[test]
+fn store_to_an_idle_mapping_survives_a_kill_even_if_its_page_has_been_unmapped() {
+    let kill = "[[fault]]\ncrash = { at = '200ms', for = '1ms', node = 'n1', how = 'kill' }";
+    for ending in ["none", "exit", "madvise", "mmap", "munmap"] {
+        let run = perform(&format!("{OLD_FILE}, store-late a {ending}"), 1, kill, &[]);
+        assert_eq!(found(&run), "a=m*1,o*8190,n*1", "{ending}");
+    }
+}
+
+#[test]
 fn length_and_contents_change_in_order() {
     let commands = format!("{OLD_FILE}, replace a n*100");
     let outcome =

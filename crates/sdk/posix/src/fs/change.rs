@@ -71,6 +71,11 @@ impl Change {
         &self.effects
     }
 
+    /// Returns the file and the offset of each page of a memory map that the change writes.
+    pub fn written_pages(&self) -> impl Iterator<Item = (InodeId, u64)> {
+        self.pages.iter().map(|(file, page)| (file.inode(), page.offset))
+    }
+
     /// Removes and returns the [effects](Self::effects).
     pub fn take_effects(&mut self) -> Vec<FileEffect> {
         std::mem::take(&mut self.effects)

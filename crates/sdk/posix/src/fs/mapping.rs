@@ -11,7 +11,7 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 
-use rustix::fs::{MemfdFlags, SeekFrom};
+use rustix::fs::{FallocateFlags, MemfdFlags, SeekFrom};
 use squall_system::contents::PAGE_BYTES;
 use squall_system::{DiskHandle, Effect, FileContents, FileKind};
 
@@ -68,6 +68,12 @@ impl FileSystem {
         }
     }
 
+    /// Returns whether a file is durable, and a map can modify it.
+    #[must_use]
+    pub fn is_watched(&self, id: InodeId) -> bool {
+        self.watched.contains(&id)
+    }
+
     /// Returns whether a map can modify any durable file.
     #[must_use]
     pub fn has_watched_files(&self) -> bool {
@@ -80,11 +86,46 @@ impl FileSystem {
     ///
     /// Fails if the real memory can't be read, or if the stores exceed the size of a volume.
     pub fn write_back(&self) -> Result<Change> {
+        self.write_back_ranges(self.watched.iter().map(|id| (*id, 0..u64::MAX)))
+    }
+
+    /// Like [`write_back`](Self::write_back), for a host that knows that only these disjoint ranges
+    /// of whole pages can have been modified.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the real memory can't be read, or if the stores exceed the size of a volume.
+    pub fn write_back_ranges(
+        &self,
+        ranges: impl IntoIterator<Item = (InodeId, Range<u64>)>,
+    ) -> Result<Change> {
         let mut change = Change::immediate(0);
-        for &id in &self.watched {
-            self.write_back_range(&mut change, id, 0..u64::MAX)?;
+        for (id, range) in ranges {
+            self.write_back_range(&mut change, id, range)?;
         }
         Ok(change)
+    }
+
+    /// Removes whole pages of a file from the page table of every process, until it next uses them.
+    /// Their contents stay the same, provided that no process runs in the meantime.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the real memory can't be read or written.
+    pub fn unmap_pages(&self, id: InodeId, range: Range<u64>) -> Result<()> {
+        let inode = self.inode(id);
+        let Some(memory) = &inode.memory else { return Ok(()) };
+
+        // Punching a hole is the only way to do this without the help of those processes.
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        let end = range.end.min(inode.contents.len() / PAGE_BYTES * PAGE_BYTES);
+        for start in (range.start..end).step_by(CHUNK_BYTES as usize) {
+            let bytes = self.current_bytes(id, start..end.min(start + CHUNK_BYTES))?;
+            rustix::fs::fallocate(memory, flags, start, bytes.len() as u64)
+                .map_err(io::Error::from)?;
+            memory.write_all_at(&bytes, start)?;
+        }
+        Ok(())
     }
 
     /// Adds the writes for the modified pages in `range` to a change.

@@ -181,6 +181,12 @@ impl Kernel {
 
         if mapping.is_shared() && mapping.access & PROT_WRITE != 0 {
             self.fs.watch(file.inode());
+            if self.fs.is_watched(file.inode()) {
+                let guard = self.disk.stores.guard.clone();
+                let (process, thread) = self.caller(call);
+                process.host.attach_guard(&mut thread.tracee, &guard)?;
+                guard.trip();
+            }
         } else if mapping.is_shared() && mapping.may_write {
             self.disk.has_protected_mappings = true;
         }
@@ -196,11 +202,11 @@ impl Kernel {
         let mapped_range = |region: &Region| {
             let start = region.start.max(addresses.start);
             let end = region.end.min(addresses.end);
-            if start >= end || !region.is_shared() || !region.path.starts_with("/memfd:") {
+            if start >= end {
                 return None;
             }
 
-            let inode = self.fs.find_by_memory(region.inode)?;
+            let inode = self.mapped_file(region)?;
             Some((inode, region.file_offset(start)..region.file_offset(end)))
         };
         regions.iter().filter_map(mapped_range).collect()
@@ -218,6 +224,7 @@ impl Kernel {
             let addresses = address..address.saturating_add(len);
             for (inode, _) in self.mapped_ranges(&call.memory.regions(), addresses) {
                 self.fs.watch(inode);
+                self.disk.stores.guard.trip();
             }
         }
         Err(Break::Native)

@@ -6,6 +6,7 @@ use squall_posix::fs::{Change, Errno, FileKind};
 use squall_system::{DiskError, FileEffect};
 
 use super::descriptor::Object;
+use super::stores::StoreTracker;
 use crate::kernel::{Attempt, Break, Call, CallResult, Kernel, Wait};
 
 /// The way in which a call continues after its change to the file system has succeeded.
@@ -41,6 +42,7 @@ pub(crate) struct DiskQueue {
     submission: Option<Vec<FileEffect>>,
     /// Whether there has been a shared mapping that `mprotect` could make writable.
     pub(crate) has_protected_mappings: bool,
+    pub(crate) stores: StoreTracker,
 }
 
 impl From<Errno> for Break {
@@ -88,7 +90,7 @@ impl Kernel {
     ///
     /// Returns an error if a mapping cannot be read.
     pub fn write_back_mappings(&mut self) -> Result<WriteBack, Errno> {
-        let change = self.fs.write_back()?;
+        let change = self.find_stores()?;
         if change.effects().is_empty() {
             return Ok(WriteBack::Complete);
         }
@@ -115,6 +117,7 @@ impl Kernel {
         let change = self.disk.change.take().expect("a change is in flight");
         if outcome.is_err() {
             self.observer.borrow_mut().disk_failed();
+            self.disk.stores.guard.trip();
         }
 
         let result = self.fs.finish(change, outcome, self.wall_time()).map_err(Break::from);
