@@ -438,6 +438,10 @@ impl Trial<'_> {
 
     /// Fails if the run has lost data that the server kept in its temporary directory.
     fn check_data_directory(&self, run: TrialRun) -> Result<TrialRun, Problem> {
+        if self.description.is_volatile {
+            return Ok(run);
+        }
+
         let Some(restarted_at) = run.start_of(Phase::DurabilityCheck) else { return Ok(run) };
         let Some(violation) =
             run.violations().iter().find(|violation| violation.at >= restarted_at)
