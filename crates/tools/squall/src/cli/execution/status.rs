@@ -13,7 +13,7 @@ use squall_trace::text::format_time;
 use crate::cli::printing::{invocation, output, progress};
 use crate::{Sut, recording};
 
-/// The real time until a run's first status. Later ones come less and less often.
+/// The least real time until a run's first status. Later ones come less and less often.
 const FIRST_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -82,6 +82,7 @@ fn current() -> Option<RunStatus> {
 
 fn print_regularly() {
     let mut started = None;
+    let mut elapsed = Duration::ZERO;
     let mut due = FIRST_INTERVAL;
     let mut shown_notes = Vec::new();
     loop {
@@ -89,10 +90,11 @@ fn print_regularly() {
         let Some(mut status) = current() else { continue };
         if started != Some(status.started) {
             started = Some(status.started);
-            due = FIRST_INTERVAL;
+            // A large server's run is only news once it takes longer than the one before.
+            due = (elapsed * 3 / 2).clamp(FIRST_INTERVAL, MAX_INTERVAL);
         }
 
-        let elapsed = status.started.elapsed();
+        elapsed = status.started.elapsed();
         if elapsed < due {
             continue;
         }
