@@ -490,10 +490,16 @@ impl Trial<'_> {
 
         let script = Script::new(&description, self.calibration.timescale, 0);
         let mut result = self.run_script(&script);
-        if result.is_err() && description.has_stale_reads() {
-            // A replica may take a long time to catch up for the first time.
-            result =
-                self.run_script(&Script::new(&description, self.calibration.timescale, MATURITY));
+        if let Err(problem) = &result {
+            // A replica may take a long time to catch up for the first time. And with local reads, a
+            // cluster counts as formed before its first election.
+            let timescale = self.calibration.timescale;
+            if description.has_stale_reads() {
+                result = self.run_script(&Script::new(&description, timescale, MATURITY));
+            } else if problem.precedes_first_write() {
+                let rest = TIMEOUTS_PER_RECOVERY * timescale;
+                result = self.run_script(&Script::new(&description, timescale, rest));
+            }
         }
         let run = result?;
 

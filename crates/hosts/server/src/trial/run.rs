@@ -453,6 +453,11 @@ impl Problem {
         }
     }
 
+    /// Returns whether the run has failed before any write had succeeded.
+    pub(super) fn precedes_first_write(&self) -> bool {
+        self.run.writes().is_empty()
+    }
+
     pub(super) fn with_note(mut self, note: &str) -> Self {
         self.notes.push(note.to_owned());
         self
