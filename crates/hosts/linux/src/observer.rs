@@ -35,7 +35,7 @@ pub trait Observer {
     /// Records that a process has used a path outside the machine's own volumes.
     fn path_used(&mut self, _path: &str, _usage: PathUse) {}
 
-    /// Records that a process has asked for a system call, a type of socket or a file of the kernel
+    /// Records that a process has requested a system call, a type of socket or a file of the kernel
     /// that is not simulated. Most programs can do without it.
     fn feature_refused(&mut self, _feature: &str) {}
 

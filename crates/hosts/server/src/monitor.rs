@@ -49,7 +49,7 @@ impl Monitor {
         Some(lock(&activity).status())
     }
 
-    /// Returns the plan of the current run and its events so far, up to half a million.
+    /// Returns the plan of the current run and its recorded events, up to half a million.
     #[must_use]
     pub fn trace(&self) -> Option<(Plan, Vec<Event>)> {
         let activity = lock(&self.0).upgrade()?;
@@ -156,7 +156,7 @@ impl Clues {
         })
     }
 
-    /// Lists the addresses on which the servers have listened, and those that were tried in vain.
+    /// Lists the addresses on which the servers have listened, and the destinations without a listener.
     pub(crate) fn describe_addresses(&self) -> Vec<String> {
         let servers = self.listeners.iter().filter(|(machine, _)| *machine != OPERATOR);
         let addresses: BTreeSet<SocketAddrV4> = servers.map(|(_, address)| *address).collect();
@@ -177,7 +177,7 @@ impl Clues {
 
     /// Lists the requests that the simulated kernel has refused, and that Linux might have granted.
     pub(crate) fn describe_refusals(&self) -> Vec<String> {
-        // A program that is waiting for a feature asks for it again and again.
+        // A program that is waiting for a feature requests it repeatedly.
         let mut features = Vec::from_iter(self.missing_features.keys());
         features.sort_by_key(|feature| Reverse(self.missing_features[*feature]));
 
@@ -231,7 +231,7 @@ struct ThreadGroup {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Channel {
     node: NodeId,
-    /// Whether the requests are the operator's, and not those of the clients.
+    /// Whether the requests are membership changes, and not clients' operations.
     is_for_changes: bool,
 }
 
@@ -258,7 +258,7 @@ pub(crate) struct Activity {
     events: Vec<Event>,
     phase: Phase,
     is_formed: bool,
-    /// The requests since the last successful operation, and those for membership changes.
+    /// The requests since the last successful operation, and the latest membership changes.
     exchanges: BTreeMap<Channel, Exchange>,
     lines: BTreeMap<NodeId, VecDeque<String>>,
     threads: Vec<ThreadGroup>,
@@ -376,7 +376,7 @@ impl Activity {
         Some((*machine, text))
     }
 
-    /// Describes what the run is waiting for if the operator has nothing left to do.
+    /// Describes the goal of the current phase.
     fn describe_phase(&self) -> String {
         match self.phase {
             _ if !self.is_formed => "the first operation to succeed".to_owned(),

@@ -59,7 +59,7 @@ impl Server {
         })
     }
 
-    /// Returns this server with a monitor, which can watch its runs and those of its trial.
+    /// Returns this server with a monitor, which can watch its trial and its runs.
     #[must_use]
     pub fn monitored_by(self, monitor: Monitor) -> Self {
         Server { monitor: Some(monitor), ..self }

@@ -39,7 +39,7 @@ impl PageTable {
 }
 
 /// A guard for some address ranges of a machine's processes. It trips when their page tables may
-/// have forgotten the use of a page in those ranges. Clones share their state.
+/// have lost the entry of a guarded page. Clones share their state.
 #[derive(Clone, Default)]
 pub(crate) struct UnmapGuard(Rc<RefCell<Option<Vec<Range<Address>>>>>);
 

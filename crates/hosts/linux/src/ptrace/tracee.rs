@@ -492,7 +492,7 @@ impl HostProcess {
     }
 
     /// Reports the calls with which this process and its future children unmap pages to `guard`, if
-    /// the host allows another filter. Those calls stay invisible to the scheduler.
+    /// the host allows another filter. The scheduler never sees the extra stops.
     pub(crate) fn attach_guard(
         &mut self,
         thread: &mut Tracee,
@@ -522,7 +522,7 @@ impl HostProcess {
         self.guard.is_some()
     }
 
-    /// Tells the guard that the process's page table is gone.
+    /// Trips the guard, because the process's page table is being discarded.
     fn release_guard(&mut self) {
         if let Some(guard) = self.guard.take() {
             guard.trip();

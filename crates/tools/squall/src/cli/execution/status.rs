@@ -47,7 +47,7 @@ pub(crate) fn set_scope(scope: Scope) {
     watched().scope = scope;
 }
 
-/// Records that a trial has begun or ended.
+/// Records whether a trial is in progress.
 pub(crate) fn set_in_trial(is_in_trial: bool) {
     watched().is_in_trial = is_in_trial;
 }
@@ -117,7 +117,7 @@ fn print(status: &RunStatus) {
     output::eprint_line(&lines.join("\n"));
 }
 
-/// Prints the status of the current run, if there is one, and saves its events so far.
+/// Prints the status of the current run, if there is one, and saves its partial trace.
 pub(crate) fn report_interruption() {
     let Some(status) = current() else { return };
     let saved = save_trace(Path::new(INTERRUPTED_TRACE));

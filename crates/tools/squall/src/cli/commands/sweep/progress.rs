@@ -31,10 +31,10 @@ const MAX_ANNOUNCED: usize = 3;
 /// Maximum number of slow seeds to list.
 const MAX_SLOW: usize = 3;
 
-/// The factor by which a seed must exceed the mean time of the others to be named.
+/// The factor by which a seed must exceed the mean duration to be named.
 const OUTLIER_FACTOR: u32 = 5;
 
-/// The least time for which such a seed has run, and that time if no other seed has ended yet.
+/// The minimum duration of an outlier, with and without a completed seed to compare it with.
 const MIN_OUTLIER_TIME: Duration = Duration::from_secs(10);
 const FIRST_OUTLIER_TIME: Duration = Duration::from_secs(60);
 
@@ -55,7 +55,7 @@ pub(crate) struct SweepProgress {
     outliers: Outliers,
 }
 
-/// The detector of seeds that take much longer than the others.
+/// The detector of seeds that take much longer than average.
 #[derive(Default)]
 struct Outliers {
     /// The time into the sweep of the latest check.
@@ -66,32 +66,33 @@ struct Outliers {
 }
 
 impl Outliers {
-    /// Describes the seeds that have become outliers at the time `now`, when `ended` others have
-    /// ended. `running` has the scenario, the seed and the time so far of each current run.
+    /// Describes the seeds that have become outliers at the time `now`, given the number of
+    /// `completed` ones. `running` has the scenario, the seed and the duration of each current run.
     fn check(
         &mut self,
         now: Duration,
-        ended: u64,
+        completed: u64,
         running: &[(&str, u64, Duration)],
     ) -> Vec<String> {
         self.worked += (now - self.checked_at) * running.len() as u32;
         self.checked_at = now;
 
         let unfinished = running.iter().map(|(_, _, time)| time).sum();
-        let ended = u32::try_from(ended).unwrap_or(u32::MAX);
-        let (limit, others) = match self.worked.saturating_sub(unfinished).checked_div(ended) {
-            Some(mean) => (
-                MIN_OUTLIER_TIME.max(mean * OUTLIER_FACTOR),
-                format!("the others took {} on average", format::format_wall_time(mean)),
-            ),
-            None => (FIRST_OUTLIER_TIME, "no seed has ended yet".to_owned()),
-        };
+        let completed = u32::try_from(completed).unwrap_or(u32::MAX);
+        let (limit, comparison) =
+            match self.worked.saturating_sub(unfinished).checked_div(completed) {
+                Some(mean) => (
+                    MIN_OUTLIER_TIME.max(mean * OUTLIER_FACTOR),
+                    format!("the average is {}", format::format_wall_time(mean)),
+                ),
+                None => (FIRST_OUTLIER_TIME, "no seed has completed yet".to_owned()),
+            };
 
         let mut lines = Vec::new();
         for &(scenario, seed, time) in running {
             if time >= limit && self.named.insert((scenario.to_owned(), seed)) {
                 lines.push(format!(
-                    "{scenario} seed {seed} has run for {}s; {others}",
+                    "{scenario} seed {seed} has run for {}s; {comparison}",
                     time.as_secs()
                 ));
             }
@@ -223,8 +224,8 @@ impl SweepProgress {
         }
     }
 
-    /// Prints each seed that is taking much longer than the `ended` ones, once.
-    fn name_outliers(&mut self, busy: &[WorkerActivity], ended: u64) {
+    /// Prints each seed that is taking much longer than the `completed` ones, once.
+    fn name_outliers(&mut self, busy: &[WorkerActivity], completed: u64) {
         if matches!(self.display, ProgressDisplay::None) {
             return;
         }
@@ -233,7 +234,7 @@ impl SweepProgress {
         let running: Vec<_> = runs
             .map(|(scenario, seed, since)| (scenario.as_str(), *seed, since.elapsed()))
             .collect();
-        for line in self.outliers.check(self.started.elapsed(), ended, &running) {
+        for line in self.outliers.check(self.started.elapsed(), completed, &running) {
             self.println(&format!("{}  {line}", output::label("slow", Style::Warning, self.color)));
         }
     }
@@ -292,9 +293,6 @@ mod tests {
         let lines = [15, 20, 90].map(Duration::from_secs).map(|time| {
             outliers.check(Duration::from_secs(40) + time, 10, &[("swarm", 7, time)]).concat()
         });
-        assert_eq!(
-            lines,
-            ["", "swarm seed 7 has run for 20s; the others took 4.00s on average", ""]
-        );
+        assert_eq!(lines, ["", "swarm seed 7 has run for 20s; the average is 4.00s", ""]);
     }
 }
