@@ -556,6 +556,15 @@ impl Network {
         1 + ((bits >> 32) % (len as u64 - 1)) as usize
     }
 
+    /// Like [`shorten`](Self::shorten), for a write on Linux, where even the smallest send buffer has
+    /// room for a page of unacknowledged data.
+    pub fn shorten_write(&mut self, end: End, len: usize) -> usize {
+        const MIN_BUFFER_BYTES: usize = 4096;
+
+        let room = MIN_BUFFER_BYTES.saturating_sub(self.connection(end).unacknowledged.len());
+        if len <= room { len } else { self.shorten(end, len).max(room) }
+    }
+
     /// Returns the address of this node.
     pub fn address(&self) -> Ipv4Addr {
         address_of(self.node)

@@ -489,7 +489,9 @@ impl ServerNode {
             let wire = Wire { deployment: Rc::clone(&self.deployment), node: self.id };
             self.client = Client::Http(Requests::new(wire));
         }
-        kernel.net.choose_short_transfers(self.random.next_u64());
+        if config.survey.is_none() {
+            kernel.net.choose_short_transfers(self.random.next_u64());
+        }
         kernel.net.reset_after = config.options.reset_after;
 
         kernel.clock.synchronize(self.now);

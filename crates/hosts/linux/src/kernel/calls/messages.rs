@@ -266,7 +266,7 @@ impl Kernel {
 
         let blocks = timeout != Some(0) && open.description.borrow().flags & O_NONBLOCK == 0;
         let len = open.with_socket(|socket| match &socket.family {
-            Family::Inet(own) if !blocks => Ok(own.shorten(&mut self.net, source.len())),
+            Family::Inet(own) if !blocks => Ok(own.shorten_write(&mut self.net, source.len())),
             _ => Ok(source.len()),
         })?;
         let source = if len < source.len() { &Source::Bytes(source.part(0, len)?) } else { source };

@@ -417,9 +417,14 @@ impl InetSocket {
         Ok(len.min(net.connection(end).send_room().map_err(network_error)? as u64))
     }
 
-    /// Returns how much of a read or a nonblocking write of `len` bytes takes place now.
+    /// Returns how much of a read of `len` bytes takes place now.
     pub(crate) fn shorten(&self, net: &mut Network, len: u64) -> u64 {
         self.end().map_or(len, |end| net.shorten(end, len as usize) as u64)
+    }
+
+    /// Returns how much of a nonblocking write of `len` bytes takes place now.
+    pub(crate) fn shorten_write(&self, net: &mut Network, len: u64) -> u64 {
+        self.end().map_or(len, |end| net.shorten_write(end, len as usize) as u64)
     }
 
     pub(crate) fn write(&self, net: &mut Network, bytes: &[u8]) -> CallResult<()> {
@@ -533,4 +538,20 @@ fn with_route(mut to: SocketAddrV4) -> SocketAddrV4 {
 
 fn network_error(error: net::Error) -> Break {
     Break::Errno(error.errno())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn write_to_an_empty_buffer_is_only_cut_after_its_first_page() {
+        let mut net = Network::new(1, 2, 0);
+        net.choose_short_transfers(0);
+        let end = net.connect_from(UNBOUND, SocketAddrV4::new(net::address_of(2), 80)).unwrap();
+
+        for (len, shortest) in [(28, 28), (8000, 4096)] {
+            assert_eq!((0..100).map(|_| net.shorten_write(end, len)).min(), Some(shortest));
+        }
+    }
 }
