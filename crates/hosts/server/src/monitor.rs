@@ -115,6 +115,10 @@ pub(crate) struct Clues {
     pub(crate) awaited: Vec<Awaited>,
     /// The TCP addresses on which each machine has listened.
     listeners: BTreeSet<(NodeId, SocketAddrV4)>,
+    /// The listeners of the nodes' latest boots.
+    recent_listeners: BTreeSet<(NodeId, SocketAddrV4)>,
+    /// The command lines of each machine's processes at the end of the run.
+    pub(crate) processes: BTreeMap<NodeId, Vec<String>>,
     /// The machines that have tried to connect to each address.
     destinations: BTreeMap<SocketAddrV4, BTreeSet<NodeId>>,
     /// The number of requests for each feature that is not simulated.
@@ -126,6 +130,13 @@ pub(crate) struct Clues {
 impl Clues {
     pub(crate) fn record_listener(&mut self, machine: NodeId, address: SocketAddrV4) {
         self.listeners.insert((machine, address));
+        if machine != OPERATOR {
+            self.recent_listeners.insert((machine, address));
+        }
+    }
+
+    pub(crate) fn record_boot(&mut self, node: NodeId) {
+        self.recent_listeners.retain(|(machine, _)| *machine != node);
     }
 
     pub(crate) fn record_connection(&mut self, machine: NodeId, to: SocketAddrV4) {
@@ -158,11 +169,11 @@ impl Clues {
 
     /// Lists the addresses on which the servers have listened, and the destinations without a listener.
     pub(crate) fn describe_addresses(&self) -> Vec<String> {
-        let servers = self.listeners.iter().filter(|(machine, _)| *machine != OPERATOR);
-        let addresses: BTreeSet<SocketAddrV4> = servers.map(|(_, address)| *address).collect();
+        let addresses =
+            BTreeSet::from_iter(self.recent_listeners.iter().map(|(_, address)| address));
         let mut lines = vec![match list(addresses) {
             Some(addresses) => format!("the servers have listened on {addresses}"),
-            None => "no server has listened on any TCP port".to_owned(),
+            None => "no server has listened on any TCP port since it started".to_owned(),
         }];
 
         let unanswered = self.destinations.iter().filter_map(|(to, machines)| {
@@ -173,6 +184,13 @@ impl Clues {
             lines.push(format!("nothing has listened for the connections to {addresses}"));
         }
         lines
+    }
+
+    /// Lists the processes that a machine had at the end of the run, if there were any.
+    pub(crate) fn describe_processes(&self, machine: NodeId) -> Option<String> {
+        let lines = self.processes.get(&machine)?.iter();
+        let lines = lines.map(|line| format!("`{}`", format_truncated(line, MAX_SHOWN_BYTES / 2)));
+        Some(format!("{} was running {}", machine_name(machine), list(lines)?))
     }
 
     /// Lists the requests that the simulated kernel has refused, and that Linux might have granted.
@@ -369,7 +387,7 @@ impl Activity {
         let share = 100 * (*time + current).as_micros() / self.started.elapsed().as_micros().max(1);
         let place = machine_name(*machine);
         let mut text =
-            format!("`{name}` (thread {latest_id}) on {place}, with {share}% of the time");
+            format!("`{name}` on {place} (latest thread: {latest_id}), with {share}% of the time");
         if current >= LONG_COMPUTATION {
             text += &format!(", and no system call for {}s", current.as_secs());
         }
@@ -384,7 +402,7 @@ impl Activity {
                 let end = format_time(self.plan.scenario.limits.duration);
                 format!("the end of the workload at {end}")
             }
-            phase => format!("the requests of the phase `{}` to succeed", phase.name()),
+            phase => format!("the end of the phase `{}`", phase.name()),
         }
     }
 

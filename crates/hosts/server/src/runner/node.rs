@@ -330,6 +330,10 @@ impl Drop for ServerNode {
                 .extend(files::temporary_files(&self.kernel.fs, MAX_EXAMINED_BYTES));
         });
 
+        self.deployment.show(|activity| {
+            activity.clues.processes.insert(self.id, self.kernel.command_lines());
+        });
+
         self.deployment.node(self.id).is_up = false;
         self.deployment.node(self.id).processes.retain(StoppedProcess::has_exited);
 
@@ -468,6 +472,7 @@ impl ServerNode {
         let config = &self.deployment.config;
         let mut record = self.deployment.node(self.id);
         record.boots += 1;
+        self.deployment.show(|activity| activity.clues.record_boot(self.id));
         record.processes.clear();
         record.is_up = true;
         record.is_listening = false;

@@ -535,7 +535,7 @@ impl OperatorMachine {
             (Stage::Preparing | Stage::Checking | Stage::Ready, _) => return None,
             _ if record.is_in_recovery_tool => "finish `recover-setup`".to_owned(),
             _ if record.is_waiting_to_join => "be started for an attempt to join".to_owned(),
-            (Stage::Starting, Some(port)) => format!("listen on {{ip}}:{port}"),
+            (Stage::Starting, Some(port)) => format!("listen on port {port} of its address"),
             _ if needs_line => format!("log a line that matches `{key}`"),
             (Stage::Starting, None) => "listen on any port".to_owned(),
             (Stage::Prepared, _) => "serve a read".to_owned(),
@@ -786,6 +786,14 @@ impl Operator<Packet> for OperatorMachine {
 
 impl Drop for OperatorMachine {
     fn drop(&mut self) {
+        self.deployment.show(|activity| {
+            let lines = self.duties.values().flat_map(|duty| match &duty.state {
+                State::Program(kernel, _) => kernel.command_lines(),
+                State::Due(_) | State::Request(_) => Vec::new(),
+            });
+            activity.clues.processes.insert(OPERATOR, lines.collect());
+        });
+
         let is_check_unfinished = self.duties.contains_key(&Purpose::Check);
         self.deployment.survey(|usage| usage.is_check_unfinished |= is_check_unfinished);
         self.deployment.close();

@@ -150,6 +150,13 @@ fn exit_precedes_the_guess_and_the_missing_features() {
 }
 
 #[test]
+fn stall_after_a_restart_shows_the_current_processes_and_listeners() {
+    let script = "[ -e lock ] && sleep 999 < /etc/hosts; : > lock; exec FIXTURE rename";
+    let expected = ["after a restart, n1", ", `sleep 999`", "no server has listened", "DNS"];
+    assert_rejected(&single_node(script), &expected);
+}
+
+#[test]
 fn monitor_shows_what_a_stuck_trial_is_waiting_for() {
     let script = "FIXTURE request 127.0.0.11 'GET /x'; sleep 1; echo no peer; exit 1";
     let monitor = Monitor::default();
@@ -164,7 +171,7 @@ fn monitor_shows_what_a_stuck_trial_is_waiting_for() {
     assert!(result.is_err() && monitor.status().is_none());
 
     let status = status.unwrap();
-    assert_eq!(status.awaited, ["{n1} to listen on {ip}:80"]);
+    assert_eq!(status.awaited, ["{n1} to listen on port 80 of its address"]);
     assert_eq!(status.lines.last().unwrap(), "n1: no peer");
     assert!(status.now > SECOND / 2 && status.busiest.is_some(), "{status:?}");
     assert!(status.notes.concat().contains("connections to 127.0.0.11:80"), "{status:?}");

@@ -158,12 +158,14 @@ impl TrialRun {
         })
     }
 
-    /// Returns a heading and the last lines of a machine's log, or nothing if that log is empty.
+    /// Returns a heading and the last lines of a machine's log.
     fn log_excerpt(&self, node: NodeId) -> Vec<String> {
         let own = self.log().filter(|(own, program, _)| *own == node && *program != NOTE_PROGRAM);
         let tail: Vec<_> = own.rev().take(SHOWN_LINES).collect();
-        if tail.is_empty() {
+        if tail.is_empty() && node == OPERATOR {
             return Vec::new();
+        } else if tail.is_empty() {
+            return vec![format!("n{node} has written nothing to stdout or stderr")];
         }
 
         let mut lines = vec![format!("the log of {} ends with:", machine_name(node))];
@@ -369,10 +371,10 @@ impl Obstacle {
                 Problem::new(format!("on n{node}{role}, {detail}"), run).with_log_of(node)
             }
             Obstacle::Setup(reason) => {
-                let shows_addresses =
+                let is_stuck =
                     run.report.verdict.unknown_cause() == Some(UnknownCause::UnfinishedProgram);
                 let problem = Problem::new(reason, run).with_log_of(OPERATOR).with_log_of(1);
-                Problem { shows_addresses, ..problem }
+                Problem { is_stuck, ..problem }
             }
             Obstacle::Divergence(violation) => {
                 let text = format!(
@@ -395,10 +397,20 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
     }
 
     let stuck = violation.ops.last().copied();
+    let since = stuck.map_or(0, |id| id.number.saturating_sub(description.usual_nodes()));
+    let has_restarted = run.start_of(Phase::DurabilityCheck).is_some() && !description.is_volatile;
+
+    // An exchange from before the restart doesn't explain why a node is not ready after it.
+    let exchange = match stuck {
+        None if has_restarted => None,
+        _ => run.last_exchange(|id| id.client > 0 && id.number >= since),
+    };
+    let is_answered = exchange.as_ref().is_some_and(|exchange| exchange.response.is_some());
+
     let table = stuck.and_then(|id| run.op(id)).map(table_name);
     let interface = match (&description.interface, table) {
         (Interface::Http(_), Some(table)) => format!(", `port` and [{table}]"),
-        (Interface::Program(..), Some(_)) => {
+        (Interface::Program(..), Some(_)) if !is_answered => {
             ", and that the client program flushes each result".to_owned()
         }
         _ if description.port.is_some() => " and `port`".to_owned(),
@@ -417,15 +429,14 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
     };
     let advice = format!("check `command`, the peers' addresses{interface}{readiness}");
 
-    let since = stuck.map_or(0, |id| id.number.saturating_sub(description.usual_nodes()));
-    let exchange = run.last_exchange(|id| id.client > 0 && id.number >= since);
     let node = run.exited_node().or(named).or(exchange.as_ref().map(|own| own.node)).unwrap_or(1);
     let awaited = run.clues.awaited.iter().map(|step| format!("still waiting for {}", step.text));
     let details = awaited.collect();
 
-    let problem = Problem { details, ..Problem::new(reason, run) };
+    let when = if has_restarted { "after a restart, " } else { "" };
+    let problem = Problem { details, ..Problem::new(format!("{when}{reason}"), run) };
     let mut problem = problem.with_exchange(exchange).with_log_of(node).with_note(&advice);
-    problem.shows_addresses = true;
+    problem.is_stuck = true;
     problem
 }
 
@@ -437,7 +448,8 @@ pub(super) struct Problem {
     notes: Vec<String>,
     /// The machines whose logs are shown.
     logs: Vec<NodeId>,
-    shows_addresses: bool,
+    /// Whether the run has timed out, so that its addresses and processes are shown.
+    is_stuck: bool,
     run: Box<TrialRun>,
 }
 
@@ -448,7 +460,7 @@ impl Problem {
             details: Vec::new(),
             notes: Vec::new(),
             logs: Vec::new(),
-            shows_addresses: false,
+            is_stuck: false,
             run: Box::new(run),
         }
     }
@@ -479,7 +491,7 @@ impl Problem {
     }
 
     pub(super) fn into_error(self, description: &Description, survey: &Survey) -> Error {
-        let Problem { text, details, mut notes, logs, shows_addresses, run } = self;
+        let Problem { text, details, mut notes, logs, is_stuck, run } = self;
         let usage = survey.borrow();
 
         // Nothing else can work then, so the other evidence would only mislead.
@@ -495,8 +507,9 @@ impl Problem {
         let mut lines = vec![text];
         lines.extend(details);
 
-        if shows_addresses {
+        if is_stuck {
             lines.extend(run.clues.describe_addresses());
+            lines.extend(logs.iter().filter_map(|machine| run.clues.describe_processes(*machine)));
         }
 
         for node in &logs {

@@ -360,6 +360,14 @@ impl Kernel {
         self.processes.iter().map(|(id, process)| (*id, process.family)).chain(zombies)
     }
 
+    /// Returns the command line of each process, with spaces between the arguments.
+    pub fn command_lines(&self) -> Vec<String> {
+        let lines = self.processes.values().map(|process| process.host.command_line());
+        lines
+            .map(|line| String::from_utf8_lossy(&line).replace(['\0', '\n'], " ").trim().to_owned())
+            .collect()
+    }
+
     /// Asks the main process to exit, as a service manager would.
     pub fn request_stop(&mut self) {
         self.is_stopping = true;

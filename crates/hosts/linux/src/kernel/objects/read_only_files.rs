@@ -237,6 +237,12 @@ impl Kernel {
             result => result?,
         };
 
+        // The resolver has no other source, so this is the only sign of a name that it can't find.
+        if path == "/etc/hosts" {
+            let feature = "DNS (a host name was looked up, and only localhost, n1, n2... resolve)";
+            self.observer.borrow_mut().feature_refused(feature);
+        }
+
         let changes = flags & O_ACCMODE != O_RDONLY || flags & O_TRUNC != 0;
         let node = if pseudo_files::contains(path) { self.pseudo_node(call, path) } else { None };
         let contents = match (node, status.mode & S_IFMT) {
