@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use squall_history::Outcome;
 use squall_scenario::{Scenario, ScriptedOp, Workload, format_duration, parse_scenario};
-use squall_simulator::{Counters, Liveness, build_plan};
+use squall_simulator::{Counters, Liveness, RunReport, build_plan};
 use squall_system::options::{MILLISECOND, OptionValue, SECOND};
 use squall_system::{HaltReason, Nanos, NodeId, Op, OpKind, Role, Value};
 use squall_trace::{CheckId, Event, EventKind, Phase, UnknownCause};
@@ -73,8 +73,8 @@ pub enum TrialProgress<'a> {
     Step(&'static str),
     /// An event has occurred in one of the step's runs.
     Event(&'a Event),
-    /// One of the step's runs has ended, and has had this cost.
-    Run(&'a Cost),
+    /// One of the step's runs has ended, with this result and cost.
+    Run(&'a RunReport, &'a Cost),
 }
 
 impl Server {
@@ -264,7 +264,7 @@ impl Trial<'_> {
             (self.progress)(TrialProgress::Event(event));
             events.push(event.clone());
         });
-        (self.progress)(TrialProgress::Run(&cost));
+        (self.progress)(TrialProgress::Run(&report, &cost));
 
         let clues = std::mem::take(&mut self.survey.borrow_mut().clues);
         let run = TrialRun { plan, events, report, clues };

@@ -343,6 +343,9 @@ fn run(
         } else if signals.received() {
             stop.request_stop(StopReason::Signal);
             pool.stop_starting_chunks();
+            if signaled.is_none() {
+                progress.on_signal(&pool.activity());
+            }
             if signaled.get_or_insert_with(Instant::now).elapsed() > GRACE {
                 pool.kill();
             }

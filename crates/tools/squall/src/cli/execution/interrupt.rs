@@ -67,12 +67,11 @@ fn exit_on_signal(signal: i32) {
         let _ = fs::remove_file(path);
     }
 
-    status::report_interruption();
-
     let name = if signal == SIGINT { "SIGINT" } else { "SIGTERM" };
     output::eprint_line(&format!(
         " stopped  by {name}{}; partial files were removed",
         progress::describe()
     ));
+    status::report_interruption();
     std::process::exit(SIGNAL_EXIT_BASE + signal);
 }

@@ -36,7 +36,7 @@ const OUTLIER_FACTOR: u32 = 5;
 
 /// The minimum duration of an outlier, with and without a completed seed to compare it with.
 const MIN_OUTLIER_TIME: Duration = Duration::from_secs(10);
-const FIRST_OUTLIER_TIME: Duration = Duration::from_secs(60);
+const FIRST_OUTLIER_TIME: Duration = Duration::from_secs(30);
 
 /// The progress display of a running sweep.
 pub(crate) struct SweepProgress {
@@ -236,6 +236,14 @@ impl SweepProgress {
             .collect();
         for line in self.outliers.check(self.started.elapsed(), completed, &running) {
             self.println(&format!("{}  {line}", output::label("slow", Style::Warning, self.color)));
+        }
+    }
+
+    /// Names the slow seeds that delay the end of an interrupted sweep.
+    pub(crate) fn on_signal(&self, busy: &[WorkerActivity]) {
+        let slow = format_slow_seeds(busy);
+        if !slow.is_empty() {
+            self.println(&format!("stopping  to see why a seed is slow, pass it to `run`{slow}"));
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use squall_scenario::{Plan, Scenario};
 use squall_server::{Cost, Error, Server, TrialProgress, TrialRun};
@@ -19,6 +20,9 @@ use crate::recording::{self, Recording};
 
 /// The directory with the results of successful trials, and the traces of failed ones.
 const TRIALS_DIRECTORY: &str = ".squall/trials";
+
+/// The time after which a step of a trial reports on its runs.
+const MAX_SILENCE: Duration = Duration::from_secs(5);
 
 impl Systems {
     /// Returns the server that a scenario selects, or `None` if it selects another kind of system.
@@ -153,6 +157,7 @@ fn watched(server: &Server) -> Server {
 /// Returns a function that prints each step of a trial, and explains its first slow run.
 fn trial_printer(color: Color) -> impl FnMut(TrialProgress<'_>) {
     let mut is_explained = false;
+    let mut printed_at = Instant::now();
     move |news| {
         let (label, text) = match news {
             TrialProgress::Outdated(reason) => {
@@ -160,21 +165,32 @@ fn trial_printer(color: Color) -> impl FnMut(TrialProgress<'_>) {
             }
             TrialProgress::Step(step) => ("trial", step.to_owned()),
             TrialProgress::Event(event) => return logs::print_output(event),
-            TrialProgress::Run(cost) if !is_explained => {
-                let Some(cause) = cost.cause_of_slowness() else { return };
-                is_explained = true;
-
-                let time = format::format_wall_time(cost.cpu_time());
-                let advice = "see \"Speed up a server\" in the book (guide/slow-servers.md)";
-                ("slow", format!("one run took {time} of CPU time: {cause}; {advice}"))
-            }
-            TrialProgress::Run(_) => return,
+            TrialProgress::Run(report, cost) => match cost.cause_of_slowness() {
+                Some(cause) if !is_explained => {
+                    is_explained = true;
+                    let time = format::format_wall_time(cost.cpu_time());
+                    let advice = "see \"Speed up a server\" in the book (guide/slow-servers.md)";
+                    ("slow", format!("one run took {time} of CPU time: {cause}; {advice}"))
+                }
+                _ if printed_at.elapsed() >= MAX_SILENCE => ("", describe_run(report)),
+                _ => return,
+            },
         };
+        printed_at = Instant::now();
 
         if !progress::is_silenced() {
             let label = output::label(label, Style::Plain, color.on_stderr());
             output::eprint_line(&format!("{label}  {}", format::wrap_after_label(&text)));
         }
+    }
+}
+
+/// Describes the result of one of a trial's runs.
+fn describe_run(report: &RunReport) -> String {
+    let time = squall_trace::text::format_time(report.end_time);
+    match report.verdict.violations().first() {
+        Some(violation) => format!("a run failed at sim {time}: {}", violation.message),
+        None => format!("a run finished at sim {time}"),
     }
 }
 
