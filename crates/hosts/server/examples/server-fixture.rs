@@ -458,8 +458,8 @@ mod linux {
         }
         let mut stream = TcpStream::connect("127.0.0.11:81")?;
         stream.set_nonblocking(true)?;
-        let lengths: Vec<_> = (0..40).map(|_| stream.write(&[0; 10])).collect();
-        println!("short writes: {}", lengths.iter().flatten().any(|len| *len < 10));
+        let lengths: Vec<_> = (0..40).map(|_| stream.write(&[0; 500])).collect();
+        println!("short writes: {}", lengths.iter().flatten().any(|len| *len < 500));
         Ok(())
     }
 
