@@ -3,8 +3,8 @@
 use std::io::{self, BufWriter};
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use squall_server::{Monitor, RunStatus, Server};
 use squall_trace::TraceWriter;
@@ -13,7 +13,7 @@ use squall_trace::text::format_time;
 use crate::cli::printing::{invocation, output, progress};
 use crate::{Sut, recording};
 
-/// The least real time until a run's first status. Later ones come less and less often.
+/// The least CPU time until a run's first status. Later ones come less and less often.
 const FIRST_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -82,6 +82,7 @@ fn current() -> Option<RunStatus> {
 
 fn print_regularly() {
     let mut started = None;
+    let mut used_before = Duration::ZERO;
     let mut elapsed = Duration::ZERO;
     let mut due = FIRST_INTERVAL;
     let mut shown_notes = Vec::new();
@@ -90,11 +91,12 @@ fn print_regularly() {
         let Some(mut status) = current() else { continue };
         if started != Some(status.started) {
             started = Some(status.started);
+            used_before = cpu_time();
             // A large server's run is only news once it takes longer than the one before.
             due = (elapsed * 3 / 2).clamp(FIRST_INTERVAL, MAX_INTERVAL);
         }
 
-        elapsed = status.started.elapsed();
+        elapsed = cpu_time().saturating_sub(used_before);
         if elapsed < due {
             continue;
         }
@@ -105,6 +107,28 @@ fn print_regularly() {
         shown_notes.extend_from_slice(&status.notes);
         print(&status);
     }
+}
+
+/// Returns the CPU time of this process and of its children, which include every simulated process.
+/// On a busy host, wall-clock time would make any run seem slow.
+fn cpu_time() -> Duration {
+    const TICK_MILLIS: u64 = 10;
+    /// The position in `stat`, after the name, of the four times of a process and its past children.
+    const FIRST_TIME: usize = 11;
+
+    let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+    let children: String = threads
+        .filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok())
+        .collect();
+
+    let mut ticks = 0;
+    for process in ["self"].into_iter().chain(children.split_whitespace()) {
+        let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+        let Some((_, fields)) = stat.rsplit_once(") ") else { continue };
+        let times = fields.split(' ').skip(FIRST_TIME).take(4);
+        ticks += times.filter_map(|time| time.parse::<u64>().ok()).sum::<u64>();
+    }
+    Duration::from_millis(ticks * TICK_MILLIS)
 }
 
 fn print(status: &RunStatus) {
@@ -136,7 +160,7 @@ fn save_trace(path: &Path) -> io::Result<()> {
     let ((plan, events), sut) =
         current.ok_or_else(|| io::Error::other("the run has just ended"))?;
 
-    std::fs::create_dir_all(path.with_file_name(""))?;
+    fs::create_dir_all(path.with_file_name(""))?;
     let file = BufWriter::new(recording::create_file(path)?);
     let mut writer = TraceWriter::new(file, &recording::trace_header(sut, &plan, &[]))?;
     events.iter().try_for_each(|event| writer.write_event(event))?;
