@@ -63,8 +63,8 @@ pub struct ExitContext {
     pub may_stop: bool,
     /// Whether the node's removal has been requested, or it is a spare that has not been added.
     pub may_leave: bool,
-    /// Whether the node began as a spare, so that its log has configurations without it.
-    pub was_spare: bool,
+    /// Whether the node began as a spare, and may be at a configuration from before its addition.
+    pub may_be_joining: bool,
     /// The flag of this name in the system's contract.
     pub stops_on_disk_error: bool,
     /// Whether the process has received a disk error.
@@ -119,9 +119,8 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         (Exited, Stage::EarlyChild | Stage::Child) => Finished,
         (Aborted | Crashed, Stage::EarlyChild) => Excused(Exemption::EarlyChildCrash),
 
-        // A node may do what it was asked to. A library's new member may also apply an older
-        // configuration, and is then started again.
-        (HaltReason::Removed, _) if context.may_leave || context.was_spare => Removed,
+        // A node may do what it was asked to.
+        (HaltReason::Removed, _) if context.may_leave => Removed,
         (Exited, _) if claims_removal && context.may_leave => Removed,
         (HaltReason::Stopped, _) if context.may_stop => Finished,
         (Exited, Stage::Stopping) if status == 0 => Finished,
@@ -132,6 +131,7 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         }
         (Exited, Stage::Joining) if !claims_removal => Excused(Exemption::JoinRetry),
         (Aborted, Stage::Joining) if is_declared => Excused(Exemption::JoinRetry),
+        (HaltReason::Removed, _) if context.may_be_joining => Excused(Exemption::JoinRetry),
 
         // A deliberate exit may name an error that the process has received, or be declared.
         (DiskFailed, _) if context.has_disk_error => Excused(DiskErrorExit),
@@ -180,8 +180,8 @@ mod tests {
         (Crashed, "process early-child", Excused(EarlyChildCrash)),
         // Removals
         (Removed, "may-leave", Judgment::Removed),
-        (Removed, "was-spare", Judgment::Removed),
-        (Exited, "process claims-removal was-spare", Failed),
+        (Removed, "may-be-joining", Excused(JoinRetry)),
+        (Exited, "process claims-removal may-be-joining", Failed),
         (Removed, "may-stop", Failed),
         (Exited, "process claims-removal may-leave", Judgment::Removed),
         (Exited, "process claims-removal may-leave joining", Judgment::Removed),
@@ -247,7 +247,7 @@ mod tests {
                 "claims-removal" => process.claims_removal = true,
                 "may-stop" => context.may_stop = true,
                 "may-leave" => context.may_leave = true,
-                "was-spare" => context.was_spare = true,
+                "may-be-joining" => context.may_be_joining = true,
                 "stops" => context.stops_on_disk_error = true,
                 "recent-error" => context.disk_error_age = Some(MAX_SHUTDOWN_TIME),
                 "old-error" => context.disk_error_age = Some(MAX_SHUTDOWN_TIME + 1),

@@ -61,8 +61,8 @@ exemptions! {
     /// members are lost or in doubt too. An excused server may log its `log.forbidden` lines.
     DamagedNode = "damaged-node",
     /// A server may exit in a way that `expected-exits` in its description lists, and is restarted.
-    /// A panic must be listed by its message. A memory fault or a runtime error is never excused,
-    /// and the cluster must still recover.
+    /// A panic must be listed by its message, and an abort by its fatal line or its status. A memory
+    /// fault or a runtime error is never excused, and the cluster must still recover.
     DeclaredExit = "declared-exit",
     /// A server that was asked to stop may report a failure, with a status that its trial has seen
     /// or with status 1. This never excuses a panic.
@@ -72,7 +72,8 @@ exemptions! {
     SlowStop = "slow-stop",
     /// A server that exits before it has joined the cluster is started again, because many give up
     /// if they can't reach their peers. It must become ready in the end. A panic or an abort must
-    /// be listed in `expected-exits`. A memory fault or a runtime error is never excused.
+    /// be listed in `expected-exits`. A memory fault or a runtime error is never excused. A
+    /// library's new member may halt as removed while it replays a configuration without itself.
     JoinRetry = "join-retry",
     /// A response has an unknown outcome if it has a status of 2xx but matches no pattern, or if it
     /// contains a word such as "error" or "timeout" that no response of its kind had in the trial.

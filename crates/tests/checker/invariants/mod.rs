@@ -383,6 +383,8 @@ fn added_node_and_node_of_a_role_may_not_leave_unasked() {
         checker.observe(&squall_trace::Event { seq: 0, at: 0, cause: 0, kind });
         assert_eq!(checker.exit_context(9).may_leave, may_leave);
     }
+    checker.observe(&squall_trace::Event { seq: 0, at: 0, cause: 0, kind: halt.clone() });
+    assert_eq!(checker.violations()[0].signature, "sut/halt#removed");
 
     let launch = EventKind::Launch {
         node: 9,

@@ -52,6 +52,8 @@ pub(crate) fn report_assertion(
 pub(crate) struct HaltCheck {
     /// The nodes whose next halt an exemption excuses.
     excused: NodeSet,
+    /// The nodes that have been allowed to try joining again.
+    rejoining: NodeSet,
     /// The nodes that a fault may have asked to stop.
     asked_to_stop: NodeSet,
     /// The nodes whose removal has been requested, or that a forced membership has left out.
@@ -88,6 +90,7 @@ impl HaltCheck {
             EventKind::Start { node, .. } => {
                 self.exits.remove(node);
                 self.excused.remove(*node);
+self.rejoining.remove(*node);
             }
             EventKind::ProgramExit { node: node @ 1.., summary, detail, .. } => {
                 let exit = Exit { summary: summary.to_string(), detail: detail.to_string() };
@@ -101,6 +104,8 @@ impl HaltCheck {
         use Exemption::{DamagedExit, DeclaredExit, DiskErrorExit};
         if matches!(excuse.exemption, DiskErrorExit | DamagedExit | DeclaredExit) {
             self.excused = self.excused.union(excuse.nodes);
+        } else if excuse.exemption == Exemption::JoinRetry {
+            self.rejoining = self.rejoining.union(excuse.nodes);
         }
     }
 
@@ -142,7 +147,7 @@ impl HaltCheck {
         ExitContext {
             may_stop: self.asked_to_stop.contains(node),
             may_leave: !is_role && self.asked_to_leave.contains(node) || was_spare && !is_member,
-            was_spare,
+            may_be_joining: was_spare,
             ..ExitContext::default()
         }
     }
@@ -158,9 +163,13 @@ impl HaltCheck {
         findings: &mut ViolationLog,
     ) {
         let exit = ExitFacts { reason, names_disk_error: false, process: None };
-        if self.excused.contains(node) && !reason.is_loss_of_control()
-            || judge(exit, context) != Judgment::Failed
-        {
+        let is_acceptable = match judge(exit, context) {
+            // The simulator knows more facts, so only an exemption that it has recorded counts.
+            Judgment::Excused(_) => self.rejoining.contains(node),
+            Judgment::Failed => false,
+            Judgment::Finished | Judgment::Removed | Judgment::Unsupported => true,
+        };
+        if is_acceptable || self.excused.contains(node) && !reason.is_loss_of_control() {
             return;
         }
 

@@ -99,7 +99,7 @@ impl LastWords {
         self.message().any(|line| DiskError::is_named_in(line))
     }
 
-    pub(super) fn is_among(&self, expected: &ExpectedExits, status: i32) -> bool {
+    pub(super) fn is_among(&self, expected: &ExpectedExits, exit: &Exit) -> bool {
         // Every panic has the same status and may follow any line, so only its message identifies it.
         let panic = self.lines.iter().position(|line| is_panic(line));
 
@@ -107,8 +107,11 @@ impl LastWords {
         let first = panic.or_else(|| self.lines.iter().position(|line| has_fatal_level(line)));
         let mut lines = self.lines[first.unwrap_or(0)..].iter().chain(self.message());
 
-        expected.statuses.contains(&status) && panic.is_none()
-            || lines.any(|line| matches_any(&expected.lines, line))
+        // An abort without a message may follow any line too.
+        let is_silent_abort = first.is_none() && is_abort(exit);
+
+        expected.statuses.contains(&shell_status(exit)) && panic.is_none()
+            || !is_silent_abort && lines.any(|line| matches_any(&expected.lines, line))
     }
 }
 

@@ -969,7 +969,7 @@ impl ServerNode {
                 status: if is_success(status) { 0 } else { status },
                 is_usual_stop_status: config.survey.is_some()
                     || config.calibration.stop_statuses.contains(&status),
-                is_declared: words.is_among(&config.description.expected_exits, status),
+                is_declared: words.is_among(&config.description.expected_exits, exit),
                 claims_removal: log.claims_removal(),
             }),
         }

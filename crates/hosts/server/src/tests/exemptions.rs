@@ -240,6 +240,8 @@ fn only_declared_exits_are_restarted() {
         .assert_fails("sut/halt#bad-index");
     with("echo the clock went back; echo FATAL bad index; kill -ABRT $$")
         .assert_fails("sut/halt#bad-index");
+    with("echo FATAL the clock went back; kill -ABRT $$").assert_excused(Exemption::DeclaredExit);
+    with("echo the clock went back; kill -ABRT $$").assert_fails("sut/halt#the-clock-went-back");
     with("exit 76").assert_fails("sut/halt#exit");
     with("echo the clock went back; sleep 0.15; exit 1").assert_fails("sut/halt#exit");
     with(&format!("{NIL_DEREFERENCE}; exit 75")).assert_fails("sut/halt#runtime-nil-dereference");

@@ -271,7 +271,13 @@ impl SimNode {
         let explained = world.instrumentation.take_exit(self.id);
         let (facts, event) = explained.filter(|(facts, _)| facts.reason == halt.reason).unzip();
         let facts = facts.unwrap_or_else(|| stated_exit(halt.reason, &halt.detail));
-        let judgment = judge(facts, self.exit_context(world));
+        let mut context = self.exit_context(world);
+        if halt.reason == HaltReason::Removed
+            && let Some(status) = self.status()
+        {
+            context.may_be_joining &= !status.voters.union(status.learners).contains(self.id);
+        }
+        let judgment = judge(facts, context);
 
         // Record the judgment.
         let reason = match judgment {
