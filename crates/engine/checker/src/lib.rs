@@ -75,5 +75,6 @@ pub use formation::Formation;
 pub use invariants::convergence::diverged;
 pub use invariants::event_order::RAFT_EVENT_ORDER;
 pub use invariants::spec::{is_ignored_request, rules_turned_off_by};
+pub use invariants::sut::endless_spin;
 pub use membership::Membership;
 pub use replica::{LastChanged, LogView, Replica};

@@ -210,13 +210,21 @@ faults! { $
         target: Vec<FaultTarget> => FaultTarget,
     }
 
-    /// Keeps one thread of a server from returning from a file operation, while the others run on.
+    /// Keeps one thread of a server at a file operation or at the entry of a function, while the others run on.
     ThreadStall, DurationSemantics::Lasting, {
         /// The node whose thread stalls.
         target: Vec<FaultTarget> => FaultTarget,
-        /// The position of the operation among those that the node completes from now on, from 1.
+        /// The position of the operation or the entry among those from now on, from 1.
         call: (u64, u64) => u64 = process::StalledCall,
+        /// The name of a function, or [`ANY_FUNCTION`](ThreadStall::ANY_FUNCTION). `None` stalls a
+        /// thread at a file operation.
+        function: Option<String> => Option<String> = process::StalledFunction,
     }
+}
+
+impl ThreadStall {
+    /// The name that stands for a random sample of a server's functions.
+    pub const ANY_FUNCTION: &str = "*";
 }
 
 /// Static metadata about one kind of fault.

@@ -124,6 +124,8 @@ pub(crate) enum MissReason {
     ThreadStalled,
     /// The node did not reach the file operation at which a thread was to stall.
     NoFileCall,
+    /// The node did not enter the function at which a thread was to stall.
+    NoFunctionEntry,
     /// The `when` condition did not match the required number of times.
     NotTriggered {
         /// The number of times the condition matched.
@@ -175,6 +177,7 @@ impl MissReason {
             MissReason::DamageNotRead => "no process read the damaged bytes".to_owned(),
             MissReason::TaskRunning => "the task was still running for that node".to_owned(),
             MissReason::ThreadStalled => "the node already had a `thread-stall` fault".to_owned(),
+            MissReason::NoFunctionEntry => "the node did not reach the function".to_owned(),
             MissReason::NoFileCall => "the node made too few file operations".to_owned(),
             MissReason::FirstStart => {
                 "`budget.first-start` is false, and the cluster or node was still starting"

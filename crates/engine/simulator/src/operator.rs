@@ -76,7 +76,7 @@ pub enum Job {
     },
     /// Stalls one of a node's threads, or with `None`, lets it continue at the node's next turn.
     StallThread(NodeId, Option<PlannedStall>),
-    /// Waits for the workload to exit.
+    /// Waits for the workload to exit, and from now on, for any unusual spin to end.
     AwaitWorkload,
     /// Asks these nodes for a digest of their state, until those of each release agree. This
     /// replaces an unfinished comparison.
@@ -86,12 +86,16 @@ pub enum Job {
 }
 
 /// A `thread-stall` fault that has started. The node reports [`EventKind::ThreadStall`] if it strikes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedStall {
     /// The fault's position in the plan.
     pub fault: FaultId,
-    /// The number of file operations up to and including the one whose thread stalls.
+    /// The number of file operations or entries up to and including the one whose thread stalls.
     pub call: u64,
+    /// The fault's [function](squall_scenario::ThreadStall::function).
+    pub function: Option<String>,
+    /// The seed for a random sample of functions.
+    pub seed: u64,
 }
 
 /// The result of [`Operator::run`].
@@ -113,6 +117,8 @@ pub enum Obstacle {
     NoDigest(NodeId, String),
     /// The digests of these nodes differ.
     Diverged(NodeSet, String),
+    /// A thread of this node is spinning in this function.
+    Spin(NodeId, String),
 }
 
 /// The means with which one simulation's operator and nodes are created.

@@ -38,6 +38,7 @@ mod cluster;
 mod constraints;
 mod ddmin;
 mod deadlines;
+mod functions;
 mod mutate;
 pub(crate) mod operations;
 mod pin;
@@ -156,8 +157,11 @@ pub fn shrink(
     let before = search.best.size;
 
     let restriction = search.constraints.restriction_message();
-    let failed_run = search.failed_run.take().filter(|_| restriction.is_none());
     let original = deadlines::begin_short_wait(&mut search);
+    if restriction.is_none() {
+        functions::name(&mut search);
+    }
+    let failed_run = search.failed_run.take().filter(|_| restriction.is_none());
     let mut is_sliced = reduce(&mut search, failed_run.as_ref());
     if let Some(original) = original
         && !deadlines::confirm_with_full_wait(&mut search, original)

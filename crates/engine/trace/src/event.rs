@@ -413,7 +413,7 @@ events! {
             /// The path of the damaged file.
             path: FilePath = Text("file"),
         },
-        /// A thread of a server has completed a file operation, but is kept from returning. It
+        /// A thread of a server stalls after a file operation or at the entry of a function. It
         /// continues when the fault ends.
         ThreadStall "thread.stall" {
             /// The node that runs the server.
@@ -422,10 +422,17 @@ events! {
             fault: FaultId = Fault,
             /// The thread's ID on its machine.
             thread: u64 = Number,
-            /// The name of the system call.
+            /// The name of the system call or of the function.
             call: CowStr = Text,
-            /// The path of the file.
+            /// The path of the file. It is empty at the entry of a function.
             path: FilePath = Text("file"),
+        },
+        /// A thread of a server has been spinning for a second.
+        ThreadSpin "thread.spin" {
+            /// The node that runs the server.
+            node: NodeId = Node,
+            /// The name of the function or, if that is unknown, of its file or thread.
+            function: CowStr = Text,
         },
         /// The nemesis injects a planned fault.
         FaultStart "fault.start" {

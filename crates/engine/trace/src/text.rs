@@ -174,6 +174,15 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::Exempt { excuse } => {
             format!("excused by {}: {}", excuse.exemption.name(), escape_controls(&excuse.detail))
         }
+        EventKind::ThreadSpin { function, .. } => {
+            format!("has been spinning in {} for a second", escape_controls(function))
+        }
+        EventKind::ThreadStall { fault, thread, call, path, .. } if path.is_empty() => {
+            // An import path would push the function's own name out of a narrow line.
+            let package = call.split('[').next().and_then(|path| path.rfind('/'));
+            let function = escape_controls(&call[package.map_or(0, |slash| slash + 1)..]);
+            format!("thread {thread} stalls before {function}{}", fault_suffix(*fault))
+        }
         EventKind::ThreadStall { fault, thread, call, path, .. } => {
             let path = escape_controls(path);
             format!("thread {thread} stalls after {call} of {path}{}", fault_suffix(*fault))

@@ -10,10 +10,12 @@
 //! [`objects`] hold the state that it acts on. All three add methods to [`Kernel`], and they refer to
 //! each other, because an object that becomes ready continues the call that waits for it.
 
+pub(crate) mod breakpoints;
 mod calls;
 pub(crate) mod objects;
 mod scheduler;
-mod stall;
+pub(crate) mod spin;
+pub(crate) mod stall;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +26,7 @@ use squall_posix::fs::FileSystem;
 use squall_posix::net::Network;
 use squall_system::{Nanos, NodeId};
 
+use self::breakpoints::Breakpoints;
 use self::calls::{FollowUp, Segments};
 use self::objects::descriptor::Shared;
 use self::objects::disk::DiskQueue;
@@ -35,6 +38,8 @@ use self::objects::process::{Process, ProcessId, Thread, ThreadId, Zombie};
 use self::objects::timer::TimerDescriptors;
 use self::objects::unix::UnixNames;
 use self::scheduler::Scheduler;
+use self::spin::Naps;
+use self::stall::Stall;
 use crate::abi::signal::SignalSet;
 use crate::abi::{Fd, Pointer, Timespec};
 use crate::meter::Meter;
@@ -44,7 +49,7 @@ use crate::ptrace::affinity::Pin;
 use crate::ptrace::clock::Clock;
 use crate::ptrace::core_file::StoppedProcess;
 use crate::ptrace::memory::{BadAddress, Memory};
-use crate::random::SharedRandom;
+use crate::random::Streams;
 
 /// A system call that a thread has entered.
 #[derive(Clone, Copy)]
@@ -181,8 +186,8 @@ pub struct Machine {
     pub fs: FileSystem,
     /// The network stack.
     pub net: Network,
-    /// The source of the scheduler's choices and of the programs' randomness.
-    pub random: SharedRandom,
+    /// The seed of the scheduler's choices and of the programs' randomness.
+    pub seed: u64,
     /// The recipient of the programs' output. It must not be borrowed while the kernel runs.
     pub observer: Rc<RefCell<dyn Observer>>,
     /// The record of what the programs cost on the host.
@@ -206,10 +211,16 @@ pub struct Kernel {
     pub net: Network,
     pub(crate) observer: Rc<RefCell<dyn Observer>>,
     pub(crate) meter: Meter,
-    pub(crate) random: SharedRandom,
+    pub(crate) random: Streams,
     pub(crate) scheduler: Scheduler,
-    /// The number of file operations up to the one whose thread stalls, if one is to.
-    calls_until_stall: Option<u64>,
+    /// The breakpoints for the programs that start from now on.
+    pub breakpoints: Breakpoints,
+    /// The stall that has yet to strike.
+    stall: Option<Stall>,
+    /// Whether a goroutine has ever been parked.
+    has_parked: bool,
+    /// The recent spins, by the name of their function.
+    spins: BTreeMap<String, Naps>,
 
     pub(crate) processes: BTreeMap<ProcessId, Process>,
     pub(crate) threads: BTreeMap<ThreadId, Thread>,
@@ -252,7 +263,8 @@ impl Kernel {
     ///
     /// Returns an error if the host can't provide the clock's shared memory or the watchdog.
     pub fn new(machine: Machine) -> io::Result<Self> {
-        let Machine { id, user, epoch, now, fs, net, mut random, observer, meter } = machine;
+        let Machine { id, user, epoch, now, fs, net, seed, observer, meter } = machine;
+        let mut random = Streams::new(seed);
         Ok(Kernel {
             id,
             user,
@@ -262,8 +274,11 @@ impl Kernel {
             net,
             observer,
             meter,
-            scheduler: Scheduler::new(&mut random)?,
-            calls_until_stall: None,
+            scheduler: Scheduler::new(&mut random.preemption)?,
+            breakpoints: Breakpoints::default(),
+            stall: None,
+            has_parked: false,
+            spins: BTreeMap::new(),
             random,
             processes: BTreeMap::new(),
             threads: BTreeMap::new(),

@@ -2,7 +2,7 @@
 //!
 //! Each program is a real process under ptrace and seccomp, and a [`Kernel`] answers its system
 //! calls. It runs one thread at a time, and implements clocks, randomness, signals, sockets and files
-//! itself. The same random stream and the same inputs therefore give the same run.
+//! itself. The same seed and the same inputs therefore give the same run.
 //!
 //! A kernel never waits and has no main loop. Its owner calls [`Kernel::run`], passes on the packets
 //! and disk operations that result, and calls it again when they complete or at
@@ -20,25 +20,16 @@
 //! use std::cell::RefCell;
 //! use std::rc::Rc;
 //!
-//! use squall_linux::{Kernel, Machine, Meter, Observer, Program, SharedRandom, volumes};
+//! use squall_linux::{Kernel, Machine, Meter, Observer, Program, volumes};
 //! use squall_posix::net::Network;
 //! use squall_system::options::SECOND;
-//! use squall_system::{Nanos, Random};
+//! use squall_system::Nanos;
 //!
 //! struct Output(Vec<u8>);
 //!
 //! impl Observer for Output {
 //!     fn write(&mut self, bytes: &[u8], _now: Nanos) {
 //!         self.0.extend(bytes);
-//!     }
-//! }
-//!
-//! struct Weyl(u64);
-//!
-//! impl Random for Weyl {
-//!     fn next_u64(&mut self) -> u64 {
-//!         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-//!         self.0
 //!     }
 //! }
 //!
@@ -52,7 +43,7 @@
 //!     now: 0,
 //!     fs: volumes::create(seed, epoch),
 //!     net: Network::new(1, 1, 0),
-//!     random: SharedRandom::new(Box::new(Weyl(seed))),
+//!     seed,
 //!     observer: output.clone(),
 //!     meter: Meter::default(),
 //! })?;
@@ -83,13 +74,16 @@ mod ptrace;
 mod random;
 pub mod volumes;
 
+pub use kernel::breakpoints::{Breakpoints, ReachedFunctions};
 pub use kernel::objects::disk::WriteBack;
 pub use kernel::objects::pipe::Pipes;
+pub use kernel::spin::Spin;
+pub use kernel::stall::StallPoint;
 pub use kernel::{Kernel, Machine};
 pub use meter::Meter;
-pub use observer::{ASSERTIONS_PATH, Observer, PathUse};
+pub use observer::{ASSERTIONS_PATH, Observer, PathUse, StallPlace};
 pub use program::{Exit, FailedChild, Program};
 pub use ptrace::clock::{Clock, monotonic};
 pub use ptrace::core_file::StoppedProcess;
+pub use ptrace::image::Image;
 pub use ptrace::sys::can_fix_addresses;
-pub use random::SharedRandom;

@@ -29,8 +29,20 @@ pub trait Observer {
     /// Records that the simulated disk has returned an error.
     fn disk_failed(&mut self) {}
 
-    /// Records that a thread has [stalled](crate::Kernel::set_stall) after a system call on a file.
-    fn thread_stalled(&mut self, _thread: u64, _call: &str, _path: &str) {}
+    /// Records that a thread has [stalled](crate::Kernel::set_stall).
+    fn thread_stalled(&mut self, _thread: u64, _place: StallPlace<'_>) {}
+
+    /// Records that a thread has been spinning in `function` for a second.
+    fn thread_spins(&mut self, _function: &str) {}
+
+    /// Returns whether a spin in `function` may exceed the limit on its calls.
+    fn may_spin_forever(&self, _function: &str) -> bool {
+        false
+    }
+
+    /// Receives the name of a loop without calls, which is about to stop the machine. Another run can
+    /// get past it with a [breakpoint](crate::Breakpoints::loops).
+    fn loop_found(&mut self, _name: &str) {}
 
     /// Records that a process has used a path outside the machine's own volumes.
     fn path_used(&mut self, _path: &str, _usage: PathUse) {}
@@ -53,6 +65,15 @@ pub trait Observer {
     fn explanation(&mut self, _now: Nanos) -> Option<String> {
         None
     }
+}
+
+/// The place at which a thread has stalled.
+#[derive(Clone, Copy, Debug)]
+pub enum StallPlace<'a> {
+    /// After the system call with this name, on the file with this path.
+    File(&'a str, &'a str),
+    /// At the entry of the function with this name.
+    Function(&'a str),
 }
 
 /// The way in which a process has used a path outside the machine's own volumes.

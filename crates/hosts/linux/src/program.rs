@@ -28,7 +28,8 @@ pub enum Exit {
     /// The process has been killed by this signal.
     #[error("the process was killed by signal {0}")]
     Signal(i32),
-    /// A thread was in a loop that nothing else could have ended. The text says where.
+    /// A thread was in a loop that nothing else could have ended, or that has made too many calls.
+    /// The text says where.
     #[error("{0}")]
     Endless(String),
     /// The machine's memory was exhausted. The text says by what.

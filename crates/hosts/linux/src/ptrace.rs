@@ -5,8 +5,11 @@
 
 pub(crate) mod affinity;
 pub(crate) mod clock;
+pub(crate) mod code;
 pub(crate) mod core_file;
 pub(crate) mod elf;
+pub(crate) mod goroutine;
+pub(crate) mod image;
 pub(crate) mod memory;
 pub(crate) mod page_table;
 pub(crate) mod patch;

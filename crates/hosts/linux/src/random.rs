@@ -1,25 +1,29 @@
-//! The source of all random choices of a machine.
+//! The random streams of a machine.
 
-use std::cell::RefCell;
-use std::rc::Rc;
-
+use squall_environment::{KeyedRng, RngStream, StreamKey};
 use squall_system::Random;
 
-/// A random stream that several machines, and their owner, can draw from. Clones share the stream.
-#[derive(Clone)]
-pub struct SharedRandom(Rc<RefCell<Box<dyn Random>>>);
-
-impl SharedRandom {
-    /// Makes a random stream shareable.
-    #[must_use]
-    pub fn new(random: Box<dyn Random>) -> Self {
-        SharedRandom(Rc::new(RefCell::new(random)))
-    }
+/// One stream for each purpose, so that an extra draw for one doesn't shift the others.
+pub(crate) struct Streams {
+    /// The choice among runnable threads, among waiters and among ready descriptors.
+    pub(crate) order: RngStream,
+    /// The calls after which a thread is preempted.
+    pub(crate) preemption: RngStream,
+    /// The virtual time that each call takes.
+    pub(crate) cost: RngStream,
+    /// The random bytes that programs receive.
+    pub(crate) entropy: RngStream,
 }
 
-impl Random for SharedRandom {
-    fn next_u64(&mut self) -> u64 {
-        self.0.borrow_mut().next_u64()
+impl Streams {
+    pub(crate) fn new(seed: u64) -> Self {
+        let random = KeyedRng::new(seed);
+        Streams {
+            order: random.stream(StreamKey::Other(0)),
+            preemption: random.stream(StreamKey::Other(1)),
+            cost: random.stream(StreamKey::Other(2)),
+            entropy: random.stream(StreamKey::Other(3)),
+        }
     }
 }
 

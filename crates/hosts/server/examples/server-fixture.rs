@@ -57,6 +57,9 @@ mod linux {
             "escape" => escape(other),
             "spin" => drop(thread::Builder::new().name("spinner".to_owned()).spawn(spin)),
             "loop" => spin(),
+            "handshake" => shake_hands(other),
+            "livelock" => drop(thread::spawn(yield_until_set)),
+            "race" => (0..2).for_each(|_| drop(thread::spawn(count))),
             "reread" => reread(other),
             "handled-fault" => exit_from_fault_handler(other == "unblocked"),
             "map" => return map(other),
@@ -65,11 +68,6 @@ mod linux {
             "hoard" => hoard(),
             "fault" => fault_forever(),
             "compute" => return compute(),
-            "yield" => loop {
-                // Other calls are cheaper than yields, each of which ends the node's turn.
-                (0..20).for_each(|_| _ = std::os::unix::process::parent_id());
-                thread::yield_now();
-            },
             "watch" => {
                 // SAFETY: The call has no preconditions.
                 unsafe { libc::inotify_init1(0) };
@@ -107,6 +105,7 @@ mod linux {
     }
 
     /// Waits for a flag that nobody sets, without leaving this function.
+    #[inline(never)]
     fn spin() {
         // SAFETY: The loop only reads the flag.
         unsafe {
@@ -114,7 +113,57 @@ mod linux {
         }
     }
 
+    #[inline(never)]
+    fn yield_until_set() {
+        while !IS_TERMINATED.load(SeqCst) {
+            thread::yield_now();
+        }
+    }
+
+    /// Spins in the given way until another thread has woken up.
+    #[inline(never)]
+    fn shake_hands(how: &str) {
+        let millis = if how == "flag" { 20 } else { 1200 };
+        thread::spawn(move || {
+            thread::sleep(Duration::from_millis(millis));
+            IS_TERMINATED.store(true, SeqCst);
+        });
+
+        let mut passes = 0;
+        while !IS_TERMINATED.swap(false, SeqCst) {
+            passes += 1;
+            match how {
+                "flag" => spin(),
+                "yield" => thread::yield_now(),
+                _ => _ = std::time::Instant::now(),
+            }
+        }
+        println!("{passes} passes");
+    }
+
+    /// Increments a counter without a lock, and without a system call between the load and the store.
+    fn count() {
+        use std::sync::atomic::AtomicU64;
+        static COUNTER: AtomicU64 = AtomicU64::new(0);
+        static TOTAL: AtomicU64 = AtomicU64::new(1);
+        loop {
+            thread::sleep(Duration::from_millis(10));
+            let value = successor(COUNTER.load(SeqCst));
+            COUNTER.store(value, SeqCst);
+            if value != TOTAL.fetch_add(1, SeqCst) {
+                println!("fatal: lost update");
+                process::abort();
+            }
+        }
+    }
+
+    #[inline(never)]
+    fn successor(value: u64) -> u64 {
+        std::hint::black_box(value) + 1
+    }
+
     /// Reads the start of a file again and again, as a recovery that can't get past a record would.
+    #[inline(never)]
     fn reread(path: &str) {
         let file = File::open(path).unwrap();
         while std::os::unix::fs::FileExt::read_at(&file, &mut [0], 0).is_ok() {}

@@ -52,9 +52,35 @@ pub(crate) struct Calibration {
     pub(crate) usual_lines: Option<BTreeSet<u32>>,
     /// The exit statuses, other than those for success, with which the server has stopped on request.
     pub(crate) stop_statuses: BTreeSet<i32>,
+    /// The programs and libraries that the nodes run on the current release.
+    pub(crate) binaries: BTreeSet<PathBuf>,
+    /// The reason why threads can't stall at functions, if the trial has found one.
+    pub(crate) missing_functions: Option<MissingFunctions>,
+    /// The loops without system calls that the description names or the trial has found.
+    pub(crate) spin_loops: BTreeSet<String>,
+    /// The functions in which a healthy server keeps spinning.
+    pub(crate) usual_spins: BTreeSet<String>,
     pub(crate) notes: BTreeSet<String>,
     /// The checksum of the programs, scripts and other files that belong to the server.
     pub(crate) checksum: u32,
+}
+
+/// A reason why the threads of a server can't stall at functions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum MissingFunctions {
+    NoSymbols,
+    UnknownGo,
+}
+
+impl MissingFunctions {
+    pub(crate) fn reason(self) -> &'static str {
+        match self {
+            MissingFunctions::NoSymbols => {
+                "its code is stripped, interpreted or compiled at run time"
+            }
+            MissingFunctions::UnknownGo => "Squall doesn't know the runtime of its Go release",
+        }
+    }
 }
 
 impl Calibration {
@@ -73,6 +99,10 @@ impl Calibration {
             usual_alarms: None,
             usual_lines: None,
             stop_statuses: BTreeSet::new(),
+            binaries: description.programs.iter().cloned().collect(),
+            missing_functions: None,
+            spin_loops: description.spin_loops.iter().cloned().collect(),
+            usual_spins: BTreeSet::new(),
             notes: BTreeSet::new(),
             checksum: 0,
         }
@@ -140,6 +170,12 @@ pub(crate) struct Usage {
     pub(crate) probed: BTreeSet<String>,
     pub(crate) opened: BTreeSet<String>,
     pub(crate) executed: BTreeSet<String>,
+    /// The programs that a node has executed, and the libraries that it has opened.
+    pub(crate) binaries: BTreeSet<PathBuf>,
+    /// The loops without system calls that have stopped a node.
+    pub(crate) spin_loops: BTreeSet<String>,
+    /// The functions in which a node was spinning during the final checks of the latest run.
+    pub(crate) spins: BTreeSet<String>,
     /// The clues of the latest run.
     pub(crate) clues: Clues,
     /// The protocol of each port that has ended a request.
@@ -181,7 +217,9 @@ impl Usage {
         let named = description.programs.iter().filter_map(|path| path.canonicalize().ok());
         let paths: BTreeSet<PathBuf> = used.chain(named).collect();
 
-        let sums: BTreeSet<u32> = paths.iter().filter_map(|path| checksum_of(path).ok()).collect();
+        let mut sums: BTreeSet<u32> =
+            paths.iter().filter_map(|path| checksum_of(path).ok()).collect();
+        sums.extend(self.spin_loops.iter().map(|name| crc32fast::hash(name.as_bytes())));
         crc32fast::hash(&sums.iter().flat_map(|sum| sum.to_le_bytes()).collect::<Vec<_>>())
     }
 }

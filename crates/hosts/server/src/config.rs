@@ -1,6 +1,9 @@
 //! The configuration of a server for one run.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use squall_scenario::ClusterOptions;
@@ -40,6 +43,8 @@ pub(crate) struct Config {
     pub(crate) kept_data: Option<PathBuf>,
     /// Whether the nodes keep a record of their processes, from which core files can be written.
     pub(crate) writes_cores: bool,
+    /// The IDs of the functions that the nodes have entered, if the run measures that.
+    pub(crate) reached_functions: Option<Rc<RefCell<BTreeSet<u64>>>>,
     /// The record of what the programs do, if this is a trial.
     pub(crate) survey: Option<Survey>,
 }

@@ -12,5 +12,8 @@ system_options! {
         /// The time after which a TCP connection with unacknowledged data is reset, as by a
         /// firewall that has lost its state. 0 means never.
         pub reset_after: u64 = 0, OptionKind::Duration(0);
+        /// Whether a sweep lists the functions of the server that it has never reached. This doesn't
+        /// change any run.
+        pub function_coverage: bool = false, OptionKind::Flag;
     }
 }

@@ -2,6 +2,7 @@
 //! those to the simulator.
 
 mod assertions;
+mod binaries;
 mod client_program;
 mod deployment;
 mod exit;
@@ -11,6 +12,7 @@ mod launch;
 mod log;
 mod node;
 mod operator;
+mod repeats;
 mod requests;
 mod stopwatch;
 mod tls;
@@ -31,6 +33,7 @@ use squall_trace::text::format_event_line;
 use crate::config::Config;
 use crate::core_file::{CoreError, CoreFile};
 use crate::cost::Cost;
+pub(crate) use binaries::Binaries;
 use deployment::Deployment;
 use node::{NodeConfig, ServerNode};
 use operator::OperatorMachine;

@@ -1,11 +1,13 @@
 //! A server, and the runs of a plan on it.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
 use squall_scenario::{
-    ClusterOptions, Fault, FaultDistribution, FaultTarget, Plan, Scenario, ScriptedFault, Trigger,
+    ClusterOptions, Fault, FaultDistribution, FaultTarget, Plan, Scenario, ScriptedFault,
+    ThreadStall, Trigger,
 };
 use squall_simulator::{RunReport, UnsupportedFeature};
 use squall_system::options::{OptionValue, SECOND};
@@ -16,13 +18,14 @@ use squall_system::{
 use squall_trace::{CheckId, Event, EventKind, Query, UnknownCause, Verdict};
 
 use crate::Error;
-use crate::calibration::{Calibration, Survey};
+use crate::calibration::{Calibration, MissingFunctions, Survey};
 use crate::config::Config;
 use crate::core_file::CoreFile;
 use crate::cost::Cost;
 use crate::description::Description;
 use crate::monitor::{Monitor, SharedActivity};
 use crate::options::KernelOptions;
+use crate::runner::Binaries;
 
 /// The checks that need no Raft events, and thus apply to a server.
 const CHECKS: [CheckId; 6] = [
@@ -132,7 +135,7 @@ impl Server {
         self.description.add_roles(&mut scenario.cluster);
     }
 
-    /// Checks that a scenario only uses nodes, roles and tasks that this server has.
+    /// Checks that a scenario only uses nodes, roles, tasks and functions that this server has.
     ///
     /// # Errors
     ///
@@ -156,6 +159,10 @@ impl Server {
             return error("`setup.members` must list only the `node` that restarts".to_owned());
         }
 
+        if let Err(problem) = self.check_functions(scenario) {
+            return error(problem);
+        }
+
         let scripted = scenario.faults.iter().filter_map(|planned| match &planned.fault {
             Fault::Task(task) => Some(&task.name),
             _ => None,
@@ -170,6 +177,41 @@ impl Server {
             Some(name) => error(format!("its description has no [tasks.{name}]")),
             None => Ok(()),
         }
+    }
+
+    /// Checks that a thread can stall at each function that a scenario names.
+    fn check_functions(&self, scenario: &Scenario) -> Result<(), String> {
+        let mut names = stalled_functions(scenario);
+        names.remove(ThreadStall::ANY_FUNCTION);
+
+        for name in names {
+            match self.calibration.missing_functions {
+                // The result says that the fault was skipped.
+                Some(MissingFunctions::UnknownGo) => continue,
+                Some(missing) => return Err(format!("cannot find `{name}`: {}", missing.reason())),
+                None => {}
+            }
+            if let Err(similar) = Binaries::open(&self.calibration.binaries).find_function(name) {
+                return Err(format!(
+                    "it has no function `{name}` at which a thread can stall. That excludes the \
+                     standard library, inlined functions, and Go's closures and small leaf \
+                     functions. The most similar names are:\n  {}",
+                    similar.join("\n  ")
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the package, the name and the ID of each function whose coverage a run of `scenario`
+    /// measures. There are none unless it sets `node.function-coverage`.
+    #[must_use]
+    pub fn measured_functions(&self, scenario: &Scenario) -> Vec<(String, String, u64)> {
+        let KernelOptions { function_coverage, .. } = scenario.node_settings().options();
+        if !function_coverage {
+            return Vec::new();
+        }
+        Binaries::open(&self.calibration.binaries).measurable_functions()
     }
 
     /// Runs a plan, and passes every event to `observer`.
@@ -240,11 +282,17 @@ impl Server {
         let config = self.config(&plan, kept_data, survey);
 
         let mut has_faults = false;
+        let mut spins = BTreeSet::new();
         let (mut report, cost) = crate::runner::run(&plan, &config, &mut |event| {
             has_faults |= matches!(event.kind, EventKind::FaultStart { .. });
+            if let EventKind::ThreadSpin { function, .. } = &event.kind {
+                spins.insert(function.to_string());
+            }
             config.activity.update(|activity| activity.record_event(event));
             observer(event);
         });
+        report.spins = spins;
+        report.reached_functions = config.reached_functions.unwrap_or_default().take();
         if let Some(survey) = &config.survey {
             config.activity.update(|activity| survey.borrow_mut().clues = activity.clues.clone());
         }
@@ -284,7 +332,27 @@ impl Server {
             report.unsupported.insert(UnsupportedFeature { item: "restarts".into(), reason }, 1);
         }
 
+        self.note_missing_functions(&plan.scenario, &mut report);
         (report, cost)
+    }
+
+    /// Reports the features that a run has skipped because the server's functions are unavailable.
+    fn note_missing_functions(&self, scenario: &Scenario, report: &mut RunReport) {
+        let Some(missing) = self.calibration.missing_functions else { return };
+        let KernelOptions { function_coverage, .. } = scenario.node_settings().options();
+
+        // The default sweep leaves such stalls out of its plans.
+        let stalls =
+            scenario.theme.as_deref() == Some("races") || !stalled_functions(scenario).is_empty();
+        let lacks_coverage = function_coverage && report.reached_functions.is_empty();
+        for (item, is_skipped) in
+            [("stalls at functions", stalls), ("function coverage", lacks_coverage)]
+        {
+            if is_skipped {
+                let reason = missing.reason();
+                report.unsupported.insert(UnsupportedFeature { item: item.into(), reason }, 1);
+            }
+        }
     }
 
     /// Returns the cluster on which `scenario` runs. The simulator adds the voters that are missing.
@@ -309,6 +377,7 @@ impl Server {
             chosen.unwrap_or(&setting.alternatives[0]).clone()
         });
 
+        let options: KernelOptions = scenario.node_settings().options();
         Config {
             description: Arc::clone(description),
             calibration: Arc::clone(&self.calibration),
@@ -324,7 +393,8 @@ impl Server {
             skips_workload: description.has_optional_workload() && !scenario.workload.external,
             faults_until: scenario.limits.duration,
             stall_triggers: plan.faults.iter().filter_map(stall_trigger).collect(),
-            options: scenario.node_settings().options(),
+            reached_functions: options.function_coverage.then(Default::default),
+            options,
             settings: settings.collect(),
             starts_on_previous: upgrades && description.previous_start.is_some(),
             kept_data: kept_data.map(Path::to_owned),
@@ -332,6 +402,19 @@ impl Server {
             survey,
         }
     }
+}
+
+/// Returns the `function` of each of a scenario's thread stalls that has one.
+fn stalled_functions(scenario: &Scenario) -> BTreeSet<&str> {
+    let scripted = scenario.faults.iter().filter_map(|planned| match &planned.fault {
+        Fault::ThreadStall(stall) => stall.function.as_deref(),
+        _ => None,
+    });
+    let random = scenario.swarm.iter().filter_map(|generator| match &generator.fault {
+        FaultDistribution::ThreadStall { function, .. } => function.as_deref(),
+        _ => None,
+    });
+    scripted.chain(random).collect()
 }
 
 /// Returns the event for which a fault waits, if it is a thread stall.

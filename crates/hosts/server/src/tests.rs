@@ -3,11 +3,13 @@
 mod cost;
 mod defects;
 mod exemptions;
+mod functions;
 mod host;
 mod log;
 mod operator;
 mod procedures;
 mod roles;
+mod spins;
 mod storage;
 mod threads;
 mod trial;
@@ -472,16 +474,13 @@ fn core_file_shows_a_server_that_has_aborted() {
 
 #[test]
 fn runaway_program_ends_the_run_with_an_explanation() {
-    // Once enough time has passed, fewer calls suffice to convict a thread.
-    let pause = "[[fault]]\npause = { at = '10ms', for = '5s', target = 'n1' }";
     for (mode, expected) in [
-        ("spin", &["thread 101 (`spinner`)", "5linux4spin", "if this is a spin loop"][..]),
-        ("yield", &["calls `", "again and again", "a retry without a delay"]),
+        ("spin", &["thread 101 (`spinner`)", "spin-loops = [\"server_fixture::linux::spin+0x"][..]),
         ("fault", &["its handler for signal 4 returns to the instruction"]),
         ("hoard", &["more than 512 MiB in pipes"]),
     ] {
         let settings = [("cluster.clients", "0"), ("limits.duration", "10s")];
-        let events = run(&fixture(&[mode]), 1, pause, &settings).events;
+        let events = run(&fixture(&[mode]), 1, "", &settings).events;
         let detail = events.iter().find_map(|event| match event {
             EventKind::Halt { detail, .. } => Some(detail),
             _ => None,

@@ -29,7 +29,7 @@ use crate::cost::Cost;
 use crate::description::Description;
 use crate::monitor::Monitor;
 use crate::operations::escape;
-use crate::runner::can_fix_addresses;
+use crate::runner::{Binaries, can_fix_addresses};
 use crate::{Error, Server};
 use cache::{Cache, Lookup};
 pub use run::TrialRun;
@@ -38,6 +38,9 @@ use script::Script;
 
 /// The number of times that the first run is repeated with a better `PATH` or date.
 const MAX_ADJUSTMENTS: usize = 4;
+
+/// The most loops without system calls that the trial gets past.
+const MAX_SPIN_LOOPS: usize = 16;
 
 /// The number of seeds with which the cluster may fail to restart before the trial fails.
 const RESTART_SEEDS: u64 = 2;
@@ -169,6 +172,7 @@ impl Trial<'_> {
         self.step("replacing a node").replace_node()?;
         self.step("recovering from the loss of a quorum").recover_quorum()?;
         self.step("trying other cluster sizes and settings").start_variants()?;
+        self.examine_binaries();
         self.step("starting the previous release").start_previous_release()?;
 
         let usage = self.survey.borrow();
@@ -177,6 +181,17 @@ impl Trial<'_> {
         self.calibration.stop_statuses = usage.stop_statuses.clone();
         self.calibration.checksum = usage.checksum(self.description);
         Ok(())
+    }
+
+    /// Records the files that have the server's functions, before another release adds its own.
+    fn examine_binaries(&mut self) {
+        self.calibration.binaries = self.survey.borrow().binaries.clone();
+        let binaries = Binaries::open(&self.calibration.binaries);
+        self.calibration.missing_functions = binaries.missing_functions();
+
+        for name in self.description.spin_loops.iter().filter(|name| !binaries.has_loop(name)) {
+            self.note(format!("`{name}` in `spin-loops` is not a loop of this build"));
+        }
     }
 
     /// Names the step to which the following runs belong.
@@ -251,6 +266,7 @@ impl Trial<'_> {
         self.survey.borrow_mut().is_check_unfinished = false;
         self.survey.borrow_mut().has_wrong_answer = false;
 
+        let whole_script = script;
         let mut events = Vec::new();
         let survey = Some(Survey::clone(&self.survey));
         let (report, cost) = server.run_with(&plan, None, survey, &mut |event| {
@@ -266,6 +282,14 @@ impl Trial<'_> {
         });
         (self.progress)(TrialProgress::Run(&report, &cost));
 
+        // If a loop has stopped a node, start over with a breakpoint in that loop.
+        let spins = std::mem::take(&mut self.survey.borrow_mut().spins);
+        let known = self.calibration.spin_loops.len();
+        self.calibration.spin_loops.extend(self.survey.borrow().spin_loops.iter().cloned());
+        if (known + 1..=MAX_SPIN_LOOPS).contains(&self.calibration.spin_loops.len()) {
+            return self.run_judged(scenario, seed, whole_script);
+        }
+
         let clues = std::mem::take(&mut self.survey.borrow_mut().clues);
         let run = TrialRun { plan, events, report, clues };
         self.calibration.notes.extend(run.kernel_notes().map(str::to_owned));
@@ -273,6 +297,11 @@ impl Trial<'_> {
             self.note(format!("`{}` occurred while {}", violation.signature, self.step));
         } else {
             self.survey.borrow_mut().lines.extend(run.server_lines().map(wording));
+            // A spin that follows a fault may be a bug, which a sweep must report.
+            for function in spins.into_iter().filter(|_| scenario.faults.is_empty()) {
+                self.note(format!("a thread spins in `{function}`, which is accepted in all runs"));
+                self.calibration.usual_spins.insert(function);
+            }
         }
         run
     }
@@ -318,8 +347,9 @@ impl Trial<'_> {
                 break;
             }
 
+            let spin_loops = std::mem::take(&mut self.calibration.spin_loops);
             self.calibration =
-                Calibration { path, epoch, ..Calibration::assumed(self.description) };
+                Calibration { path, epoch, spin_loops, ..Calibration::assumed(self.description) };
             run = self.run(&scenario, 1);
         }
         run

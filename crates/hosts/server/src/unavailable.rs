@@ -31,6 +31,31 @@ pub(crate) fn can_fix_addresses() -> bool {
     true
 }
 
+/// The files of a server, whose functions are only read where it can run.
+pub(crate) struct Binaries;
+
+impl Binaries {
+    pub(crate) fn open(_: &std::collections::BTreeSet<std::path::PathBuf>) -> Self {
+        Binaries
+    }
+
+    pub(crate) fn missing_functions(&self) -> Option<crate::calibration::MissingFunctions> {
+        None
+    }
+
+    pub(crate) fn find_function(&self, _: &str) -> Result<(), Vec<String>> {
+        Ok(())
+    }
+
+    pub(crate) fn has_loop(&self, _: &str) -> bool {
+        false
+    }
+
+    pub(crate) fn measurable_functions(&self) -> Vec<(String, String, u64)> {
+        Vec::new()
+    }
+}
+
 struct Unavailable;
 
 impl System for Unavailable {

@@ -165,8 +165,11 @@ fn random_process_or_clock_fault() -> impl Strategy<Value = FaultDistribution> {
         (targets(), 0..=1_000_000_u32)
             .prop_map(|(target, gradual)| FaultDistribution::Pause { target, gradual }),
         targets().prop_map(|target| FaultDistribution::TickStall { target }),
-        (targets(), range(1..100_u64))
-            .prop_map(|(target, call)| FaultDistribution::ThreadStall { target, call }),
+        (targets(), range(1..100_u64)).prop_map(|(target, call)| FaultDistribution::ThreadStall {
+            target,
+            call,
+            function: (call.0 % 2 == 0).then(|| "*".to_owned())
+        }),
         ("[a-z]{1,4}", targets())
             .prop_map(|(name, target)| FaultDistribution::Task { name, target }),
         (targets(), how(), up()).prop_map(|(target, how, up)| FaultDistribution::CrashLoop {
@@ -204,8 +207,11 @@ fn scripted_process_or_clock_fault() -> impl Strategy<Value = Fault> {
         (target(), any::<bool>())
             .prop_map(|(target, gradual)| Fault::Pause(Pause { target, gradual })),
         target().prop_map(|target| Fault::TickStall(TickStall { target })),
-        (target(), 1..100_u64)
-            .prop_map(|(target, call)| Fault::ThreadStall(ThreadStall { target, call })),
+        (target(), 1..100_u64).prop_map(|(target, call)| Fault::ThreadStall(ThreadStall {
+            target,
+            call,
+            function: (call % 2 == 0).then(|| "(*Log).Sync".to_owned())
+        })),
         ("[a-z]{1,4}", target()).prop_map(|(name, target)| Fault::Task(Task { name, target })),
         (vec(1..=3_u64, 0..3), select(PACES.to_vec()), 1..=NODES).prop_map(
             |(clients, pace, to)| {

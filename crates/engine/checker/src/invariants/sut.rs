@@ -26,6 +26,16 @@ invariant! {
     }
 }
 
+/// Returns the violation for a server whose spin in `function` has outlasted the final checks.
+#[must_use]
+pub fn endless_spin(node: NodeId, function: &str) -> Violation {
+    let message = format!("a thread of n{node} keeps spinning in `{function}`");
+    Violation {
+        nodes: vec![node],
+        ..Violation::new(Kind::Hung, message).with_location("endless-loop")
+    }
+}
+
 /// Reports a panic, which is always a violation.
 pub(crate) fn report_panic(seq: u64, node: NodeId, panic: &PanicInfo, findings: &mut ViolationLog) {
     let message = format!("n{node} panicked{}: {}", panic.location_suffix(), panic.message);
@@ -90,7 +100,7 @@ impl HaltCheck {
             EventKind::Start { node, .. } => {
                 self.exits.remove(node);
                 self.excused.remove(*node);
-self.rejoining.remove(*node);
+                self.rejoining.remove(*node);
             }
             EventKind::ProgramExit { node: node @ 1.., summary, detail, .. } => {
                 let exit = Exit { summary: summary.to_string(), detail: detail.to_string() };

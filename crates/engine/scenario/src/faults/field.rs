@@ -140,6 +140,12 @@ impl Distribution<String> for String {
     }
 }
 
+impl Distribution<Option<String>> for Option<String> {
+    fn draw(&self, _: &mut RngStream) -> Option<String> {
+        self.clone()
+    }
+}
+
 impl Distribution<bool> for Ppm {
     fn draw(&self, stream: &mut RngStream) -> bool {
         *self > 0 && stream.with_probability(*self)
@@ -265,7 +271,9 @@ impl<P: Parameter> FaultField for P {
     }
 
     fn write_range(range: &P::Range, table: &mut Json) {
-        table[P::KEY] = P::RANGE.write(range).unwrap_or_default();
+        if let Some(value) = P::RANGE.write(range) {
+            table[P::KEY] = value;
+        }
     }
 
     /// Omits a flag that has its default value.

@@ -7,7 +7,7 @@ use squall_system::Nanos;
 use squall_system::options::{MILLISECOND, OptionKind, Ppm};
 
 use super::field::{FaultField, parameters};
-use crate::syntax::codec::{Between, Choice, OneOrMore, ValueCodec};
+use crate::syntax::codec::{Between, Choice, Name, OneOrMore, ValueCodec};
 use crate::syntax::quantity::format_ppm;
 use crate::syntax::reader::{Reader, Table};
 use crate::syntax::schema::{described, int, one_or_more, properties, reference};
@@ -57,9 +57,12 @@ parameters! {
     /// Whether the node then receives its backlog one input at a time, with the senders in random
     /// order, instead of all at once. In a `swarm` entry, this is a probability. Default: false.
     Gradual("gradual"): Ppm = OptionKind::Probability => bool = OptionKind::Flag, or (0, false);
-    /// The file operation after which its thread stalls: 1 is the first that any of the node's
-    /// threads completes after the start of the fault. Default: 1.
+    /// The file operation, or the entry of the `function`, at which its thread stalls: 1 is the first
+    /// in any of the node's threads after the start of the fault. Default: 1.
     StalledCall("call"): (u64, u64) = Between(CALL, MAX_CALL) => u64 = CALL, or ((1, 1), 1);
+    /// The function at whose entry a thread stalls. With `*`, `call` counts the different functions
+    /// of a random sample. By default, a thread stalls after a file operation.
+    StalledFunction("function"): Option<String> = Name => Option<String> = Name, or (None, None);
 }
 
 /// The point in a node's execution at which it crashes.

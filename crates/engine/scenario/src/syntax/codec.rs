@@ -107,6 +107,20 @@ impl<T: Named> ValueCodec<T> for Choice<T> {
 /// The codec for a non-empty string.
 pub(crate) struct Name;
 
+impl ValueCodec<Option<String>> for Name {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Option<String>> {
+        reader.nonempty(node).map(Some)
+    }
+
+    fn write(&self, name: &Option<String>) -> Option<Json> {
+        name.as_deref().map(Json::from)
+    }
+
+    fn schema(&self) -> Json {
+        text()
+    }
+}
+
 impl ValueCodec<String> for Name {
     fn read(&self, reader: &mut Reader, node: &Node) -> Option<String> {
         reader.nonempty(node)

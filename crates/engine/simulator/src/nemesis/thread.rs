@@ -29,8 +29,13 @@ impl Inject for ThreadStall {
         let detail = FaultDetail::for_nodes("", victims).with_number("call", self.call);
         injector.fault_started(injection.number, detail);
 
-        let stall = PlannedStall { fault: injection.number, call: self.call };
-        victims.iter().for_each(|node| injector.set_thread_stall(node, Some(stall)));
+        let stall = PlannedStall {
+            fault: injection.number,
+            call: self.call,
+            function: self.function.clone(),
+            seed: injection.stream.next_u64(),
+        };
+        victims.iter().for_each(|node| injector.set_thread_stall(node, Some(stall.clone())));
         Ok(())
     }
 
@@ -39,7 +44,11 @@ impl Inject for ThreadStall {
     }
 
     fn initial_miss_reason(&self) -> Option<MissReason> {
-        Some(MissReason::NoFileCall)
+        Some(if self.function.is_some() {
+            MissReason::NoFunctionEntry
+        } else {
+            MissReason::NoFileCall
+        })
     }
 }
 
@@ -53,7 +62,7 @@ impl Injector<'_, '_> {
     }
 
     fn set_thread_stall(&mut self, node: NodeId, stall: Option<PlannedStall>) {
-        self.cluster[node].thread_stall = stall.map(|stall| stall.fault);
+        self.cluster[node].thread_stall = stall.as_ref().map(|stall| stall.fault);
 
         let operator = self.cluster.operator.as_mut().expect("only servers have thread stalls");
         operator.assign(Job::StallThread(node, stall));

@@ -198,7 +198,7 @@ impl Simulator<'_> {
     pub(super) fn unfinished_program(&self) -> Option<String> {
         match self.obstacle()? {
             Obstacle::Program(problem) => Some(problem),
-            Obstacle::NoDigest(..) | Obstacle::Diverged(..) => None,
+            Obstacle::NoDigest(..) | Obstacle::Diverged(..) | Obstacle::Spin(..) => None,
         }
     }
 
@@ -217,6 +217,7 @@ impl Simulator<'_> {
             Obstacle::NoDigest(node, problem) => {
                 Violation { nodes: vec![node], ..Violation::new(Liveness::NotConverged, problem) }
             }
+            Obstacle::Spin(node, function) => squall_checker::endless_spin(node, &function),
             Obstacle::Diverged(nodes, problem) => {
                 Violation { nodes: nodes.iter().collect(), ..squall_checker::diverged(problem) }
             }

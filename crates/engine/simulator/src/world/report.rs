@@ -1,7 +1,7 @@
 //! The end of a run: its final checks, its verdict and its [`RunReport`].
 
 use std::backtrace::Backtrace;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use squall_checker::liveness::{Availability, LivenessNote};
@@ -93,6 +93,8 @@ impl World<'_> {
             missed_operations: misses.operations,
             fault_kinds: misses.fault_kinds,
             crash_outcomes: self.chosen_loss.outcomes,
+            spins: BTreeSet::new(),
+            reached_functions: BTreeSet::new(),
             next_effect: self.chosen_loss.next_effect,
             unsupported: self.effective_plan.unsupported.clone(),
             knobs: self.plan.knobs.clone(),
@@ -196,6 +198,10 @@ pub struct RunReport {
     /// `app/NAME` and `buggify/NAME` respectively. A `sometimes!` that was evaluated but never true
     /// has a count of 0.
     pub application_coverage: BTreeMap<String, u32>,
+    /// The IDs of the functions that a server has entered, if `node.function-coverage` is set.
+    pub reached_functions: BTreeSet<u64>,
+    /// The functions in which a thread of a server has spun for at least a second.
+    pub spins: BTreeSet<String>,
     /// The name of each check, and whether the run produced anything for it to verify.
     pub exercised: Vec<(&'static str, bool)>,
     /// The kinds of Raft event that the system declared or emitted.

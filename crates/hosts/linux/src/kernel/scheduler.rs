@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::fs::File;
 use std::io;
 use std::time::Duration;
 
@@ -14,9 +13,10 @@ use squall_system::{Nanos, Random};
 
 use super::calls::{call_name, metered_name};
 use super::objects::process::{Thread, ThreadId};
-use super::{Attempt, Blocked, Break, Call, Kernel, Wait, errno};
+use super::spin::{Sign, Streak};
+use super::{Attempt, Blocked, Break, Call, CallResult, Kernel, Wait, errno};
+use crate::abi::signal::SignalSet;
 use crate::program::Exit;
-use crate::ptrace::elf::Elf;
 use crate::ptrace::memory::MEMORY_BYTES;
 use crate::ptrace::sys::Pid;
 use crate::ptrace::tracee::Stop;
@@ -29,12 +29,8 @@ const CALL_COST: Nanos = MICROSECOND / 2;
 const MAX_LEAD: Nanos = 500 * MICROSECOND;
 
 /// The number of consecutive system calls that neither wait nor move data, at which the machine
-/// counts as spinning.
+/// counts as stuck. One such thread soon [naps](super::spin), but two can keep waking each other.
 const MAX_FUTILE_CALLS: u64 = 300_000;
-
-/// The virtual time after which a tenth as many suffice. A loop that yields or polls the clock
-/// makes few calls.
-const MAX_FUTILE_TIME: Nanos = 5 * SECOND;
 
 /// The number of consecutive system calls without a wait, at which even a machine that moves data
 /// counts as stuck.
@@ -95,6 +91,8 @@ pub(crate) struct Scheduler {
     slice: u64,
     watchdog: Watchdog,
     busy: Option<BusyPeriod>,
+    /// Whether the current call has moved data.
+    has_worked: bool,
     /// The file and the offset of each read in the busy period.
     reads: BTreeSet<(InodeId, u64)>,
     calls_since_audit: u64,
@@ -118,10 +116,8 @@ struct BusyPeriod {
     calls: u64,
     /// The number of calls since the last one that moved data.
     futile_calls: u64,
-    futile_since: Moment,
-    /// Whether one of those calls was a poll or a reading of the clock, so that the machine may be
-    /// waiting for something.
-    has_polled: bool,
+    /// The real CPU time that the machine had used before those.
+    futile_since: Duration,
 }
 
 /// The evidence that a machine is stuck.
@@ -168,6 +164,7 @@ impl Scheduler {
             slice: SLICES[random.below(SLICES.len() as u64) as usize],
             watchdog: Watchdog::start()?,
             busy: None,
+            has_worked: false,
             reads: BTreeSet::new(),
             calls_since_audit: 0,
             is_memory_scarce: false,
@@ -201,11 +198,11 @@ impl Scheduler {
     }
 
     /// Records that the running thread does useful work, such as replaying a log.
-    pub(crate) fn record_work(&mut self, now: Nanos) {
+    pub(crate) fn record_work(&mut self) {
+        self.has_worked = true;
         if let Some(busy) = &mut self.busy {
             busy.futile_calls = 0;
-            busy.has_polled = false;
-            busy.futile_since = Moment { time: now, cpu_time: self.watchdog.cpu_time() };
+            busy.futile_since = self.watchdog.cpu_time();
         }
     }
 
@@ -218,28 +215,19 @@ impl Scheduler {
         self.reads.insert((file, offset))
     }
 
-    fn record_poll(&mut self) {
-        if let Some(busy) = &mut self.busy {
-            busy.has_polled = true;
-        }
-    }
-
     /// Counts one call. Returns the evidence if the machine now counts as stuck.
     fn count_call(&mut self, time: Nanos) -> Option<Overrun> {
         let now = Moment { time, cpu_time: self.watchdog.cpu_time() };
         let is_within_allowance = self.allowance.covers(now);
 
-        let start = BusyPeriod { calls: 0, futile_calls: 0, futile_since: now, has_polled: false };
+        let start = BusyPeriod { calls: 0, futile_calls: 0, futile_since: now.cpu_time };
         let busy = self.busy.get_or_insert(start);
         busy.calls += 1;
         busy.futile_calls += 1;
 
-        // Time also passes in a pause, so it counts only together with many calls.
-        let is_slow = time.saturating_sub(busy.futile_since.time) >= MAX_FUTILE_TIME;
-        let max_futile_calls = if is_slow { MAX_FUTILE_CALLS / 10 } else { MAX_FUTILE_CALLS };
-        if busy.futile_calls >= max_futile_calls || busy.calls >= MAX_BUSY_CALLS {
+        if busy.futile_calls >= MAX_FUTILE_CALLS || busy.calls >= MAX_BUSY_CALLS {
             Some(Overrun::Calls)
-        } else if now.cpu_time >= busy.futile_since.cpu_time + CPU_LIMIT || !is_within_allowance {
+        } else if now.cpu_time >= busy.futile_since + CPU_LIMIT || !is_within_allowance {
             Some(Overrun::CpuTime)
         } else {
             None
@@ -264,17 +252,15 @@ impl Kernel {
             let runnable = self.threads.iter().filter(|(_, thread)| thread.is_runnable());
             let runnable: Vec<ThreadId> = runnable.map(|(id, _)| *id).collect();
             if runnable.is_empty() {
-                // A thread that yields in a loop is spinning, unless it may be waiting for the disk
-                // or for a stalled thread.
-                let may_be_waiting = !self.is_disk_idle() || self.has_stalled_thread();
-                if may_be_waiting || !self.threads.values().any(is_yielding) {
-                    self.scheduler.busy = None;
+                self.scheduler.busy = None;
+                // A nap interrupts a loop, but doesn't make its reads new.
+                if self.threads.values().all(|thread| thread.naps_until.is_none()) {
                     self.scheduler.reads.clear();
                 }
                 break;
             }
 
-            let chosen = runnable[self.random.below(runnable.len() as u64) as usize];
+            let chosen = runnable[self.random.order.below(runnable.len() as u64) as usize];
             if let Err(exit) = self.run_slice(chosen) {
                 self.exit.get_or_insert(exit);
             }
@@ -340,7 +326,7 @@ impl Kernel {
         let deadline = |thread: &Thread| match thread.blocked {
             _ if thread.is_stopped || thread.is_stalled => None,
             Some(blocked) => blocked.deadline,
-            None => Some(now),
+            None => Some(thread.naps_until.unwrap_or(now)),
         };
         let earliest = self.threads.values().filter_map(deadline).chain(self.next_timer()).min()?;
 
@@ -385,13 +371,11 @@ impl Kernel {
                             self.fatal_fault.or(self.threads[&id].fault_in_progress(memory));
                     }
 
+                    self.scheduler.has_worked = false;
                     let result = self.handle(call);
                     let has_failed = matches!(result, Err(Break::Errno(_) | Break::Free(_)));
                     self.meter.count_stop(metered_name(number), has_failed);
-                    if POLLS.contains(&number) || matches!(result, Err(Break::Errno(libc::EAGAIN)))
-                    {
-                        self.scheduler.record_poll();
-                    }
+                    self.update_streak(call, &result)?;
                     match result {
                         // The call must take effect before another thread can observe its absence.
                         Err(Break::Native) => {
@@ -410,10 +394,10 @@ impl Kernel {
                 }
                 Stop::Tick => {
                     self.meter.count_stop("rdtsc", false);
-                    self.scheduler.record_poll();
+                    self.count_sign(id, Sign::Call)?;
                     self.check_progress(id, format_args!("reads the time"))?;
                 }
-                Stop::Unblocked => continue,
+                Stop::Unblocked | Stop::Breakpoint => continue,
                 Stop::Fault(signal) => {
                     self.meter.count_stop("fault", false);
                     self.check_progress(id, format_args!("faults with signal {signal}"))?;
@@ -421,22 +405,55 @@ impl Kernel {
                     continue;
                 }
                 Stop::Killed(signal) => self.end_process(process, Exit::Signal(signal)),
-                Stop::Runaway(runaway) => {
-                    let thread = self.describe_thread(id);
-                    let problem = format!("{thread} {runaway}");
-                    return Err(match runaway {
-                        Runaway::TooLarge => self.exhaust_memory(problem),
-                        _ if self.is_alone(id) => Exit::Endless(problem),
-                        _ => possible_spin_loop(&problem),
-                    });
-                }
+                Stop::Runaway(runaway) => return Err(self.give_up_on(id, &runaway)),
             }
 
-            if self.random.below(self.scheduler.slice) == 0 || self.is_at_barrier() {
+            if self.random.preemption.below(self.scheduler.slice) == 0 || self.is_at_barrier() {
                 break;
             }
         }
         Ok(())
+    }
+
+    /// Counts a call as a sign of spinning, unless it has blocked or moved data.
+    fn update_streak(&mut self, call: Call, result: &CallResult) -> Result<(), Exit> {
+        let sign = match result {
+            Err(Break::Free(_) | Break::Native) => return Ok(()),
+            _ if call.number == libc::SYS_sched_yield => Sign::Yield,
+            _ if self.scheduler.has_worked || matches!(result, Err(Break::Wait(..))) => {
+                if let Some(thread) = self.threads.get_mut(&call.thread) {
+                    thread.streak = Streak::default();
+                }
+                return Ok(());
+            }
+            _ if self.clock.is_overread() => Sign::ClockReads,
+            _ if POLLS.contains(&call.number) => Sign::Poll,
+            Err(Break::Errno(libc::EAGAIN)) => Sign::Poll,
+            _ => Sign::Call,
+        };
+        self.count_sign(call.thread, sign)
+    }
+
+    /// Returns the exit for a thread that doesn't reach another call.
+    fn give_up_on(&mut self, id: ThreadId, runaway: &Runaway) -> Exit {
+        let is_loop = matches!(runaway, Runaway::Spinning | Runaway::TooLong);
+        let place = if is_loop && !self.is_alone(id) { self.find_loop(id) } else { None };
+        let problem = format!("{} {runaway}", self.describe_thread(id));
+
+        match (runaway, place) {
+            (Runaway::TooLarge, _) => self.exhaust_memory(problem),
+            // CPU time alone proves nothing.
+            (Runaway::TooLong, _) if self.is_alone(id) => Exit::Unsupported(problem),
+            _ if self.is_alone(id) => Exit::Endless(problem),
+            (_, Some(name)) => {
+                self.observer.borrow_mut().loop_found(&name);
+                Exit::Unsupported(format!(
+                    "{problem}. To let other threads run during this loop, add this line to the \
+                     description: spin-loops = [{name:?}]"
+                ))
+            }
+            (_, None) => possible_spin_loop(&problem),
+        }
     }
 
     /// Runs a thread until its next stop, and charges it for the time. Returns `None` if it cannot
@@ -453,22 +470,46 @@ impl Kernel {
         }
 
         let start = self.now();
-        let thread = self.threads.get_mut(&id).expect("the thread can run");
-        self.observer.borrow_mut().thread_resumed(id, &thread.name);
-        let process = self.processes.get_mut(&thread.process).expect("the process has a thread");
-        let watchdog = &mut self.scheduler.watchdog;
-        let stop = process.host.run(&mut thread.tracee, pending, &self.clock, watchdog)?;
-        process.may_lack_fault_handler |= matches!(stop, Stop::Tick);
+        self.observer.borrow_mut().thread_resumed(id, &self.threads[&id].name);
+        self.update_breakpoints(self.threads[&id].process)?;
+        let stop = loop {
+            match self.run_on_host(id, pending)? {
+                Stop::Breakpoint => self.handle_breakpoint(id)?,
+                stop => break Some(stop),
+            }
+            if !self.can_run(id) {
+                break None;
+            }
+        };
 
         // Reading the clock advances it.
         self.add_cpu_time(id, self.now().saturating_sub(start));
-        Ok(Some(stop))
+        Ok(stop)
+    }
+
+    fn run_on_host(&mut self, id: ThreadId, pending: SignalSet) -> Result<Stop, Exit> {
+        let thread = self.threads.get_mut(&id).expect("the thread can run");
+        let process = self.processes.get_mut(&thread.process).expect("the process has a thread");
+
+        // A breakpoint that only exists while one thread runs is private to that thread.
+        let private = thread.parking.map(|parking| parking.return_address);
+        if let Some(address) = private {
+            process.host.set_breakpoint(&thread.tracee, address, true)?;
+        }
+        let watchdog = &mut self.scheduler.watchdog;
+        let stop = process.host.run(&mut thread.tracee, pending, &self.clock, watchdog)?;
+        if let Some(address) = private {
+            process.host.set_breakpoint(&thread.tracee, address, false)?;
+        }
+
+        process.may_lack_fault_handler |= matches!(stop, Stop::Tick);
+        Ok(stop)
     }
 
     /// Lets virtual time pass for one stop of a thread. Otherwise, a loop that waits for the clock
     /// would never end. The amount varies, so that no loop stays in step with the clock's ticks.
     fn charge_stop(&mut self, id: ThreadId) {
-        let cost = CALL_COST / 2 + self.random.below(CALL_COST + 1);
+        let cost = CALL_COST / 2 + self.random.cost.below(CALL_COST + 1);
         self.clock.advance(cost);
         self.add_cpu_time(id, cost);
     }
@@ -501,13 +542,8 @@ impl Kernel {
             return Ok(());
         }
 
-        let thread = self.describe_thread(id);
-        let line = self.observer.borrow_mut().explanation(now);
-        let line = line.map(|line| format!(", after it logged: {line}")).unwrap_or_default();
-        let problem = format!("{thread} {action} again and again{line}");
-
-        let has_polled = self.scheduler.busy.is_some_and(|busy| busy.has_polled);
-        if overrun == Overrun::Calls && !has_polled && self.is_alone(id) {
+        let problem = self.describe_loop(id, action);
+        if overrun == Overrun::Calls {
             return Err(Exit::Endless(problem));
         }
 
@@ -516,6 +552,13 @@ impl Kernel {
             "{problem}. A busy loop is too slow to simulate. It may be a bug, such as a retry \
              without a delay. If it is by design, configure the server to block while it waits"
         )))
+    }
+
+    /// Describes a thread that repeats an `action`, with the log line that may explain it.
+    pub(super) fn describe_loop(&self, id: ThreadId, action: fmt::Arguments<'_>) -> String {
+        let line = self.observer.borrow_mut().explanation(self.now());
+        let line = line.map(|line| format!(", after it logged: {line}")).unwrap_or_default();
+        format!("{} {action} again and again{line}", self.describe_thread(id))
     }
 
     /// Returns whether nothing but the thread itself can change its memory: no other thread, no
@@ -580,21 +623,8 @@ impl Kernel {
     fn describe_thread(&self, id: ThreadId) -> String {
         let thread = &self.threads[&id];
         let process = &self.processes[&thread.process];
-        let address = thread.tracee.instruction();
-        let region = process.host.memory().region_at(address);
-
-        let location = match region.filter(|region| region.path.starts_with('/')) {
-            Some(region) => {
-                let offset = region.file_offset(address);
-                let file = File::open(&region.path).ok();
-                let function = file.and_then(|file| Elf::open(&file, 0)?.name_at(offset));
-                let function = function.map(|name| format!("in `{name}` ")).unwrap_or_default();
-                format!("{function}at offset {offset:#x} of {}", region.path)
-            }
-            None => format!("at address {address:#x}"),
-        };
-
-        format!("thread {id} (`{}`) of {}, {location},", thread.name, process.program)
+        let function = self.name_function(id);
+        format!("thread {id} (`{}`) of {}, in `{function}`,", thread.name, process.program)
     }
 
     /// Returns whether the thread that has made `call` still waits for `wait`.
@@ -611,7 +641,7 @@ impl Kernel {
         let matching = |thread: &Thread| thread.blocked.filter(|own| predicate(thread, own));
         let mut calls: Vec<Blocked> = self.threads.values().filter_map(matching).collect();
         if calls.len() > 1 {
-            let first = self.random.below(calls.len() as u64) as usize;
+            let first = self.random.order.below(calls.len() as u64) as usize;
             calls.rotate_left(first);
         }
         calls
@@ -620,6 +650,11 @@ impl Kernel {
     /// Continues the calls whose deadline has passed, whose condition may now hold, or that a signal
     /// interrupts.
     fn wake_threads(&mut self) {
+        let now = self.now();
+        for thread in self.threads.values_mut() {
+            thread.naps_until.take_if(|end| *end <= now);
+        }
+
         self.fire_timers();
         loop {
             self.close_dropped_sockets();
@@ -715,7 +750,7 @@ mod tests {
         let mut scheduler = Scheduler::new(&mut Zeros).unwrap();
         (1..=2 * MAX_FUTILE_CALLS).find(|count| {
             if count % period == 0 {
-                scheduler.record_work(count * CALL_COST);
+                scheduler.record_work();
             }
             scheduler.record_copy(copied);
             scheduler.count_call(count * CALL_COST).is_some()

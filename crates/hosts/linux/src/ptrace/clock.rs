@@ -187,6 +187,11 @@ impl Clock {
         self.page.word(READS_LEFT).store(READS_PER_CALL, Relaxed);
     }
 
+    /// Returns whether the running thread has read the clock so often that it had to make a call.
+    pub(crate) fn is_overread(&self) -> bool {
+        self.page.word(READS_LEFT).load(Relaxed).cast_signed() < 0
+    }
+
     /// Returns the monotonic time.
     pub(crate) fn now(&self) -> Nanos {
         self.page.word(MONOTONIC).load(Relaxed)

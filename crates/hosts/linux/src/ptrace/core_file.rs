@@ -10,7 +10,6 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use super::elf::Header;
 use super::memory::{Memory, Region};
 use super::sys::{self, Pid, Registers};
 use super::tracee::HostProcess;
@@ -41,6 +40,24 @@ pub struct StoppedProcess {
 }
 
 structs! {
+    /// `Elf64_Ehdr`.
+    struct Header {
+        identity: [u8; 16],
+        kind: u16,
+        machine: u16,
+        version: u32,
+        entry: u64,
+        segments_offset: u64,
+        sections_offset: u64,
+        flags: u32,
+        header_bytes: u16,
+        segment_bytes: u16,
+        segments: u16,
+        section_bytes: u16,
+        sections: u16,
+        section_names: u16,
+    }
+
     /// `Elf64_Phdr`.
     struct SegmentHeader {
         kind: u32,

@@ -26,6 +26,10 @@ impl Memory {
         Ok(bytes)
     }
 
+    pub(crate) fn read_word(self, address: Address) -> Option<u64> {
+        u64::decode(&self.read_bytes(address, u64::BYTES as u64).ok()?)
+    }
+
     pub(crate) fn write_bytes(self, address: Address, bytes: &[u8]) -> Result<(), BadAddress> {
         if !bytes.is_empty() && sys::write_memory(self.0, address, bytes).ok() != Some(bytes.len())
         {

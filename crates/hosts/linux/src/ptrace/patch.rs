@@ -7,8 +7,9 @@ use std::os::unix::fs::FileExt;
 use squall_system::Random;
 
 use super::clock::{CODE_ADDRESS, SECONDS_ADDRESS, TIME_OF_DAY_ADDRESS};
-use super::elf::Elf;
+use super::elf::find_symbol;
 use super::memory::Memory;
+use super::sys;
 use crate::abi::{Address, Wire, structs};
 use crate::random::random_bytes;
 
@@ -50,7 +51,7 @@ structs! {
 }
 
 /// Opens a process's memory as a file, through which even its code can be changed.
-fn open_memory(memory: Memory) -> io::Result<File> {
+pub(super) fn open_memory(memory: Memory) -> io::Result<File> {
     File::options().read(true).write(true).open(format!("/proc/{}/mem", memory.0))
 }
 
@@ -64,7 +65,7 @@ pub(crate) fn patch_program(memory: Memory, random: &mut dyn Random) -> io::Resu
     for entry in vector.chunks_exact(AuxiliaryValue::BYTES).filter_map(AuxiliaryValue::decode) {
         match entry.kind {
             libc::AT_RANDOM => image.write_all_at(&random_bytes(random, 16), entry.value)?,
-            libc::AT_SYSINFO_EHDR => syscall_instruction = patch_vdso(&image, entry.value)?,
+            libc::AT_SYSINFO_EHDR => syscall_instruction = patch_vdso(memory, &image, entry.value)?,
             libc::AT_ENTRY => {
                 // A program may be executable without being readable.
                 if let Ok(program) = File::open(format!("/proc/{}/exe", memory.0)) {
@@ -79,12 +80,14 @@ pub(crate) fn patch_program(memory: Memory, random: &mut dyn Random) -> io::Resu
 }
 
 /// Returns the address of one of the `syscall` instructions that it has written.
-fn patch_vdso(image: &File, start: Address) -> io::Result<Option<Address>> {
-    let Some(vdso) = Elf::open(image, start) else { return Ok(None) };
+fn patch_vdso(memory: Memory, image: &File, start: Address) -> io::Result<Option<Address>> {
+    let Some(region) = memory.region_at(start) else { return Ok(None) };
+    let mut vdso = vec![0; (region.end - start) as usize];
+    image.read_exact_at(&mut vdso, start)?;
 
     let mut syscall_instruction = None;
     for (name, value, ending) in VDSO {
-        let Some(function) = vdso.find(name) else { continue };
+        let Some(function) = find_symbol(&vdso, name) else { continue };
 
         let address = start + function.offset;
         let mut code = vec![MOVE_TO_EAX];
@@ -101,7 +104,8 @@ fn patch_vdso(image: &File, start: Address) -> io::Result<Option<Address>> {
 /// Patches the private, executable mapping of `file` that contains `address`.
 pub(crate) fn patch_library(memory: Memory, file: &File, address: Address) -> io::Result<()> {
     let code = RANDOM_DEVICE_CODE.concat();
-    let Some(function) = Elf::open(file, 0).and_then(|elf| elf.find(RANDOM_DEVICE)) else {
+    let Ok(bytes) = sys::map_file(file) else { return Ok(()) };
+    let Some(function) = find_symbol(&bytes, RANDOM_DEVICE) else {
         return Ok(());
     };
     if function.len < code.len() as u64 {

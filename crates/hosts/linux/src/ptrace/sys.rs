@@ -148,6 +148,26 @@ pub(crate) fn resume_until_call(thread: Pid, signal: i32) -> io::Result<()> {
     unsafe { raw_ptrace(libc::PTRACE_SYSCALL as _, thread, 0, signal as usize as _) }
 }
 
+/// Resumes a stopped thread for one instruction.
+pub(crate) fn step(thread: Pid) -> io::Result<()> {
+    Ok(ptrace::step(NixPid::from_raw(thread), None)?)
+}
+
+/// Changes one byte in the memory of a stopped thread, even if it is read-only.
+pub(crate) fn poke(thread: Pid, address: u64, byte: u8) -> io::Result<()> {
+    let thread = NixPid::from_raw(thread);
+    let aligned = ptr::without_provenance_mut(address as usize & !7);
+    let mut word = ptrace::read(thread, aligned)?.to_le_bytes();
+    word[address as usize % 8] = byte;
+    Ok(ptrace::write(thread, aligned, c_long::from_le_bytes(word))?)
+}
+
+/// Maps a program or a library into Squall's memory.
+pub(crate) fn map_file(file: &File) -> io::Result<memmap2::Mmap> {
+    // SAFETY: The traced processes map the same file, so it must not change during a run anyway.
+    unsafe { memmap2::Mmap::map(file) }
+}
+
 pub(crate) fn registers(thread: Pid) -> io::Result<Registers> {
     Ok(ptrace::getregs(NixPid::from_raw(thread))?)
 }

@@ -15,6 +15,7 @@ use std::process::{Command, Stdio};
 use squall_system::{Nanos, Random};
 
 use super::clock::{BUFFER_ADDRESS, BUFFER_BYTES, Clock, SHARED_ADDRESS, SHARED_BYTES};
+use super::code::{Code, INT3};
 use super::memory::Memory;
 use super::page_table::{UNMAPPING_CALLS, UnmapGuard, is_only_guarded};
 use super::patch::patch_program;
@@ -46,6 +47,8 @@ pub(crate) enum Stop {
     Call { number: i64, args: [u64; 6] },
     /// The thread has read the time stamp counter.
     Tick,
+    /// The thread has hit a breakpoint, and will resume with the original instruction.
+    Breakpoint,
     /// The thread has unblocked one of the signals that [`HostProcess::run`] was watching.
     Unblocked,
     /// An instruction has failed. The thread receives this signal when it resumes.
@@ -99,6 +102,35 @@ impl Tracee {
         self.registers
     }
 
+    pub(crate) fn edit_registers(&mut self) -> &mut Registers {
+        self.is_modified = true;
+        &mut self.registers
+    }
+
+    /// Runs one instruction. Returns `false` if that needs the tracer, because it faults or makes a
+    /// traced call. The thread then repeats it when it resumes.
+    pub(crate) fn step(&mut self) -> Result<bool, Exit> {
+        if std::mem::take(&mut self.is_modified) {
+            sys::set_registers(self.id, &self.registers)?;
+        }
+
+        // The watchdog's signal can arrive after the stop that it was meant to cause.
+        let status = loop {
+            sys::step(self.id)?;
+            let status = wait(self.id)?;
+            if libc::WSTOPSIG(status) != libc::SIGSTOP {
+                break status;
+            }
+        };
+
+        self.registers = sys::registers(self.id)?;
+        if is_event(status, libc::PTRACE_EVENT_SECCOMP) {
+            self.restart();
+            return Ok(false);
+        }
+        Ok(libc::WSTOPSIG(status) == libc::SIGTRAP)
+    }
+
     pub(crate) fn instruction(&self) -> Address {
         self.registers.rip
     }
@@ -124,6 +156,8 @@ pub(crate) struct HostProcess {
     others: Vec<Pid>,
     /// The address of a `syscall` instruction, through which any thread can be made to run a call.
     syscall_instruction: Address,
+    /// The modules that may have breakpoints.
+    pub(crate) code: Code,
     /// The guard that learns of the pages that the process unmaps.
     guard: Option<UnmapGuard>,
 }
@@ -137,8 +171,13 @@ impl HostProcess {
         random: &mut dyn Random,
     ) -> Result<(HostProcess, Tracee), Exit> {
         let id = spawn(program)?;
-        let mut process =
-            HostProcess { id, others: Vec::new(), syscall_instruction: 0, guard: None };
+        let mut process = HostProcess {
+            id,
+            others: Vec::new(),
+            syscall_instruction: 0,
+            code: Code::default(),
+            guard: None,
+        };
         sys::set_trace_options(id)?;
         let mut main = Tracee::new(id)?;
 
@@ -223,6 +262,10 @@ impl HostProcess {
                 }
             } else if signal == libc::SIGSEGV && self.emulate_counter(thread, clock.now()) {
                 return Ok(Stop::Tick);
+            } else if signal == libc::SIGTRAP && self.has_hit_breakpoint(thread) {
+                thread.edit_registers().rip -= 1;
+                self.set_breakpoint(thread, thread.registers.rip, false)?;
+                return Ok(Stop::Breakpoint);
             } else if FAULTS.contains(&signal) {
                 if watch.is_fault_endless(&thread.registers) {
                     return Ok(Stop::Runaway(Runaway::Faulting(signal)));
@@ -231,6 +274,24 @@ impl HostProcess {
                 return Ok(Stop::Fault(signal));
             }
         }
+    }
+
+    /// Returns whether a thread's trap has come from a breakpoint, and not from the program itself.
+    fn has_hit_breakpoint(&self, thread: &Tracee) -> bool {
+        let address = thread.registers.rip.wrapping_sub(1);
+        self.code.original(address).is_some_and(|byte| byte != INT3)
+            && self.memory().read_bytes(address, 1).is_ok_and(|code| code == [INT3])
+    }
+
+    /// Plants or removes the breakpoint at `address`, through any stopped thread.
+    pub(crate) fn set_breakpoint(
+        &self,
+        thread: &Tracee,
+        address: Address,
+        is_on: bool,
+    ) -> io::Result<()> {
+        let original = self.code.original(address).ok_or(io::ErrorKind::InvalidInput)?;
+        sys::poke(thread.id, address, if is_on { INT3 } else { original })
     }
 
     /// Makes a thread run the handler for a signal, which it must not block, when it resumes.
@@ -300,11 +361,15 @@ impl HostProcess {
     ) -> Result<Result<(HostProcess, Tracee), i64>, Exit> {
         let flags = libc::CLONE_PARENT | if shares_memory { libc::CLONE_VM } else { 0 };
         let syscall_instruction = self.syscall_instruction;
+        let code = self.code.clone();
         let guard = self.guard.clone().inspect(UnmapGuard::trip);
 
         let child = self.clone_task(parent, flags, stack, storage)?;
         Ok(child.map(|main| {
-            (HostProcess { id: main.id, others: Vec::new(), syscall_instruction, guard }, main)
+            (
+                HostProcess { id: main.id, others: Vec::new(), syscall_instruction, code, guard },
+                main,
+            )
         }))
     }
 
@@ -357,6 +422,7 @@ impl HostProcess {
 
         // The new program has a fresh address space, without the patches or the shared pages.
         *thread = Tracee::new(thread.id)?;
+        self.code = Code::default();
         self.release_guard();
         self.syscall_instruction = patch_program(self.memory(), random)?;
         self.map_clock(thread, clock).map(Ok)

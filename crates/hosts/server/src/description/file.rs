@@ -195,6 +195,9 @@ pub(super) struct DescriptionFile {
     /// Whether the server may stay out of service after a disk error, until it is restarted.
     #[serde(default)]
     pub(super) restart_after_disk_error: bool,
+    /// The loops without system calls during which other threads must run, as an error has named them.
+    #[serde(default)]
+    pub(super) spin_loops: Vec<String>,
     /// The kinds of fault that the server is not expected to survive.
     #[serde(default)]
     pub(super) faults: FaultsTable,

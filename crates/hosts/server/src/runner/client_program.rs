@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::json;
-use squall_linux::{Exit, Kernel, Machine, Pipes, SharedRandom};
+use squall_linux::{Exit, Kernel, Machine, Pipes};
 use squall_posix::net::{Network, address_of};
 use squall_simulator::operator::OPERATOR;
 use squall_system::diagnostics::format_truncated;
-use squall_system::{Nanos, Op, Output, Random, Refusal, Reply, RequestId};
+use squall_system::{Nanos, Op, Output, Refusal, Reply, RequestId};
 
 use super::files;
 use super::launch::Launch;
@@ -69,15 +69,10 @@ pub(super) struct ClientProgram {
 }
 
 impl ClientProgram {
-    pub(super) fn start(
-        wire: Wire,
-        launch: &Launch,
-        now: Nanos,
-        mut random: SharedRandom,
-    ) -> Result<Self, Exit> {
+    pub(super) fn start(wire: Wire, launch: &Launch, now: Nanos, seed: u64) -> Result<Self, Exit> {
         let epoch = wire.deployment.config.calibration.epoch;
         let wall_time = epoch + now;
-        let mut files = files::create(random.next_u64(), wall_time);
+        let mut files = files::create(seed, wall_time);
         files::add_config_files(&mut files, &launch.files, wall_time);
 
         let mut kernel = Kernel::new(Machine {
@@ -87,10 +82,11 @@ impl ClientProgram {
             now,
             fs: files,
             net: Network::new(0, 0, 0),
-            random,
+            seed,
             observer: Log::new(&wire.deployment, wire.node, Some("client")),
             meter: wire.deployment.meter.clone(),
         })?;
+        kernel.breakpoints.loops = wire.deployment.config.calibration.spin_loops.clone();
         kernel.start(&launch.program)?;
         let pipes = kernel.open_pipes();
 

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_linux::{Meter, StoppedProcess};
+use squall_linux::{Meter, Spin, StoppedProcess};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::Network;
 use squall_simulator::operator::{PlannedStall, Reporter};
@@ -38,6 +38,8 @@ pub(super) struct Deployment {
     excuses: RefCell<Vec<Excuse>>,
     /// The number of bytes of output that have been reported as events.
     pub(super) logged_bytes: Cell<usize>,
+    /// The number of operations that the clients have sent to any node.
+    pub(super) requests: Cell<u64>,
 }
 
 /// The facts about a node that the operator can see, or that outlast a crash.
@@ -56,6 +58,8 @@ pub(super) struct NodeRecord {
     pub(super) has_logged_ready: bool,
     /// The `thread-stall` fault that is active in the latest boot.
     pub(super) stall: Option<PlannedStall>,
+    /// The server's current spins, apart from those that its trial has accepted.
+    pub(super) unusual_spins: Vec<Spin>,
     /// Whether the server has ever performed an operation.
     pub(super) has_served: bool,
     pub(super) has_been_ready: bool,
@@ -99,6 +103,7 @@ impl Deployment {
             assertions: RefCell::default(),
             excuses: RefCell::default(),
             logged_bytes: Cell::new(0),
+            requests: Cell::new(0),
         }
     }
 

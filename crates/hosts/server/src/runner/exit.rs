@@ -82,6 +82,12 @@ impl LastWords {
         }
     }
 
+    /// Returns whether Go's runtime has found its own state to be broken, instead of a mistake of the
+    /// program.
+    pub(super) fn is_go_runtime_failure(&self) -> bool {
+        self.has(|line| line.starts_with("fatal error: ") && !is_runtime_error(line))
+    }
+
     fn has(&self, is_match: fn(&str) -> bool) -> bool {
         self.lines.iter().any(|line| is_match(line))
     }

@@ -6,7 +6,7 @@ use std::net::SocketAddrV4;
 use std::rc::Rc;
 
 use squall_linux::volumes::DATA;
-use squall_linux::{Exit, Observer, PathUse};
+use squall_linux::{Exit, Observer, PathUse, StallPlace};
 use squall_simulator::exit::MAX_SHUTDOWN_TIME;
 use squall_simulator::operator::PlannedStall;
 use squall_system::diagnostics::format_truncated;
@@ -17,6 +17,7 @@ use squall_trace::{Event, EventKind};
 use super::assertions;
 use super::deployment::Deployment;
 use super::exit::{LastWords, is_abort, is_panic, is_runtime_error};
+use super::repeats::{MAX_REPEATS, Repeats};
 use crate::NOTE_PROGRAM;
 use crate::calibration::wording;
 use crate::template::{Pattern, Placeholder};
@@ -120,6 +121,9 @@ pub(super) struct Log {
     pub(super) stall: Option<PlannedStall>,
     /// Whether the latest output may trigger a thread stall.
     has_stall_trigger: bool,
+    repeats: Repeats,
+    /// The description of a retry loop that must stop the server.
+    pub(super) retry_loop: Option<String>,
 }
 
 impl Log {
@@ -141,6 +145,8 @@ impl Log {
             has_disk_error: false,
             stall: None,
             has_stall_trigger: false,
+            repeats: Repeats::default(),
+            retry_loop: None,
         }))
     }
 
@@ -153,9 +159,10 @@ impl Log {
         self.deployment
             .show(|activity| activity.record_line(self.node, self.program.as_deref(), &line));
 
+        let is_unusual = self.program.is_none() && self.count_if_unusual(&line, now);
         let before = self.deployment.logged_bytes.get();
         if before < MAX_REPORTED_BYTES {
-            self.report_line(self.program.clone().unwrap_or_default(), &line);
+            self.report_line(self.program.clone().unwrap_or_default(), &line, is_unusual);
             self.deployment.logged_bytes.set(before + EVENT_BYTES + line.len());
             if self.deployment.logged_bytes.get() >= MAX_REPORTED_BYTES {
                 self.note("the programs have logged too much, so their further output is omitted");
@@ -172,10 +179,24 @@ impl Log {
         self.recent.push_back((now, line));
     }
 
-    fn report_line(&mut self, program: String, line: &str) {
-        let usual = self.deployment.config.calibration.usual_lines.as_ref();
-        let unusual =
-            program.is_empty() && usual.is_some_and(|usual| !usual.contains(&wording(line)));
+    /// Returns whether the trial has never seen a line like this one, and then counts its repetitions.
+    fn count_if_unusual(&mut self, line: &str, now: Nanos) -> bool {
+        let Some(usual) = &self.deployment.config.calibration.usual_lines else { return false };
+        let wording = wording(line);
+        if usual.contains(&wording) {
+            return false;
+        }
+
+        if self.repeats.is_excessive(wording, now, self.deployment.requests.get()) {
+            let line = format_truncated(line, MAX_EXPLANATION_BYTES);
+            let problem =
+                format!("it has logged this over {MAX_REPEATS} times without a pause: {line}");
+            self.retry_loop.get_or_insert(problem);
+        }
+        true
+    }
+
+    fn report_line(&mut self, program: String, line: &str, unusual: bool) {
         self.report(EventKind::Log {
             node: self.node,
             program: program.into(),
@@ -361,26 +382,50 @@ impl Observer for Log {
 
     /// Adds a remark of Squall's own to the log.
     fn note(&mut self, remark: &str) {
-        self.report_line(NOTE_PROGRAM.to_owned(), remark);
+        self.report_line(NOTE_PROGRAM.to_owned(), remark, false);
     }
 
     fn disk_failed(&mut self) {
         self.has_disk_error = true;
     }
 
-    fn thread_stalled(&mut self, thread: u64, call: &str, path: &str) {
+    fn thread_stalled(&mut self, thread: u64, place: StallPlace<'_>) {
+        let (call, path) = match place {
+            StallPlace::File(call, path) => (call, path),
+            StallPlace::Function(name) => (name, ""),
+        };
         let relative = path.strip_prefix(DATA).and_then(|rest| rest.strip_prefix('/'));
         self.deployment.report(EventKind::ThreadStall {
             node: self.node,
-            fault: self.stall.expect("the kernel has been given a stall").fault,
+            fault: self.stall.as_ref().expect("the kernel has been given a stall").fault,
             thread,
             call: call.to_owned().into(),
-            path: relative.unwrap_or(path).to_owned().into(),
+            path: relative.filter(|rest| !rest.is_empty()).unwrap_or(path).to_owned().into(),
         });
+    }
+
+    fn thread_spins(&mut self, function: &str) {
+        if self.program.is_none() {
+            let function = function.to_owned().into();
+            self.deployment.report(EventKind::ThreadSpin { node: self.node, function });
+        }
+    }
+
+    fn may_spin_forever(&self, function: &str) -> bool {
+        self.deployment.config.calibration.usual_spins.contains(function)
+    }
+
+    fn loop_found(&mut self, name: &str) {
+        self.deployment.survey(|usage| usage.spin_loops.extend([name.to_owned()]));
     }
 
     fn path_used(&mut self, path: &str, kind: PathUse) {
         let deployment = &self.deployment;
+        let is_library = kind == PathUse::Opened && path.contains(".so");
+        if self.program.is_none() && (is_library || kind == PathUse::Executed) {
+            deployment.survey(|usage| _ = usage.binaries.insert(path.into()));
+        }
+
         match kind {
             PathUse::Probed => deployment.survey(|usage| _ = usage.probed.insert(path.into())),
             PathUse::Opened => deployment.survey(|usage| _ = usage.opened.insert(path.into())),

@@ -7,9 +7,10 @@ use std::net::SocketAddrV4;
 use std::rc::Rc;
 
 use squall_linux::volumes::data_directory;
-use squall_linux::{Exit, FailedChild, Kernel, Machine, SharedRandom, StoppedProcess, WriteBack};
+use squall_linux::{Exit, FailedChild, Kernel, Machine, StallPoint, StoppedProcess, WriteBack};
 use squall_posix::fs::{FileSystem, is_formatted};
 use squall_posix::net::{Network, Packet};
+use squall_scenario::ThreadStall;
 use squall_simulator::exit::{ExitContext, ExitFacts, Judgment, ProcessFacts, Stage, judge};
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
@@ -84,8 +85,8 @@ pub(super) struct ServerNode {
     is_on_previous_release: bool,
     kernel: Kernel,
     log: Rc<RefCell<Log>>,
-    /// The random stream that the node shares with its kernels.
-    random: SharedRandom,
+    /// The source of the node's own choices, and of the seeds of its kernels.
+    random: Box<dyn Random>,
     client: Client,
     phase: Phase,
     /// The node's local time.
@@ -163,7 +164,7 @@ impl System for ServerNode {
             deployment.begin_recovery(boot.id);
         }
 
-        let random = SharedRandom::new(boot.random);
+        let mut random = boot.random;
         let log = Log::new(deployment, boot.id, None);
         let machine = Machine {
             id: boot.id,
@@ -172,11 +173,13 @@ impl System for ServerNode {
             now: 0,
             fs: files,
             net: Network::new(boot.id, 0, 0),
-            random: random.clone(),
+            seed: random.next_u64(),
             observer: log.clone(),
             meter: deployment.meter.clone(),
         };
         let mut kernel = Kernel::new(machine).map_err(runner_error)?;
+        kernel.breakpoints.reached = deployment.config.reached_functions.clone();
+        kernel.breakpoints.loops = deployment.config.calibration.spin_loops.clone();
         if deployment.config.writes_cores {
             kernel.keep_failed_processes();
         }
@@ -269,6 +272,11 @@ impl System for ServerNode {
         self.test_readiness();
         self.run();
         self.stop_if_child_has_crashed();
+        if let Some(problem) = self.log.borrow_mut().retry_loop.take()
+            && self.kernel.exit().is_none()
+        {
+            self.kernel.abort(Exit::Endless(problem));
+        }
         if let Err(exit) = self.continue_recovery().and_then(|()| self.try_to_join()) {
             self.joining = None;
             self.kernel.abort(exit);
@@ -335,6 +343,7 @@ impl Drop for ServerNode {
         });
 
         self.deployment.node(self.id).is_up = false;
+        self.deployment.node(self.id).unusual_spins.clear();
         self.deployment.node(self.id).processes.retain(StoppedProcess::has_exited);
 
         // The client program outlives the crash, and its sockets are part of the node's network.
@@ -668,6 +677,11 @@ impl ServerNode {
     }
 
     fn update_record(&mut self) {
+        let usual = &self.deployment.config.calibration.usual_spins;
+        let mut spins = self.kernel.spins();
+        spins.retain(|spin| !usual.contains(&spin.function));
+        self.deployment.node(self.id).unusual_spins = spins;
+
         let mut record = self.deployment.node(self.id);
         record.is_waiting_to_join = self.retry_at().is_some();
         if record.is_listening || record.is_in_recovery_tool {
@@ -725,6 +739,7 @@ impl ServerNode {
             let mut writes = self.deployment.writes.borrow_mut();
             writes.entry((op.key().clone(), value.clone())).or_default().unrefused += 1;
         }
+        self.deployment.requests.update(|count| count + 1);
         self.operations.insert(id, (op.clone(), self.kernel.now()));
 
         self.start_client(id);
@@ -751,7 +766,7 @@ impl ServerNode {
             Err(missing) => return wire.response(id, format_args!("({missing})")),
         };
 
-        match ClientProgram::start(wire, &launch, self.now, self.random.clone()) {
+        match ClientProgram::start(wire, &launch, self.now, self.random.next_u64()) {
             Ok(program) => self.client = Client::Program(Box::new(program)),
             Err(exit) => self.fail_setup(exit.to_string()),
         }
@@ -847,10 +862,20 @@ impl ServerNode {
 
     /// Tells the kernel if a `thread-stall` fault has started or ended.
     fn update_stall(&mut self) {
-        let stall = self.deployment.node(self.id).stall;
-        if std::mem::replace(&mut self.log.borrow_mut().stall, stall) != stall {
-            self.kernel.set_stall(stall.map(|stall| stall.call));
+        let stall = &self.deployment.node(self.id).stall;
+        if self.log.borrow().stall == *stall {
+            return;
         }
+
+        self.log.borrow_mut().stall.clone_from(stall);
+        self.kernel.set_stall(stall.as_ref().map(|stall| {
+            let point = match stall.function.as_deref() {
+                None => StallPoint::FileOperation,
+                Some(ThreadStall::ANY_FUNCTION) => StallPoint::SampledFunction(stall.seed),
+                Some(name) => StallPoint::Function(name.to_owned()),
+            };
+            (point, stall.call)
+        }));
     }
 
     /// Returns the monotonic time at which the node next has something to do.
@@ -861,7 +886,8 @@ impl ServerNode {
             Client::Program(client) => client.kernel.deadline(),
         };
         let deadlines = [self.kernel.deadline(), client, self.retry_at(), self.read_at];
-        deadlines.into_iter().flatten().min()
+        let spin_ends = self.kernel.spins().into_iter().map(|spin| spin.ends_at);
+        deadlines.into_iter().flatten().chain(spin_ends).min()
     }
 
     /// Runs the server and the client until neither sends anything more to the other, and collects
@@ -1032,6 +1058,15 @@ impl ServerNode {
         if let Exit::Unsupported(_) = exit {
             return runner_error(exit);
         }
+
+        // Parking a goroutine relies on details of Go's runtime, so Squall may have broken that.
+        let words = self.log.borrow_mut().last_words(&exit, 0, self.kernel.now());
+        if self.kernel.has_parked_goroutine() && words.is_go_runtime_failure() {
+            let detail = self.kernel.explain(exit);
+            let problem = format!("a stall at a function may have broken Go's runtime: {detail}");
+            return runner_error(Exit::Unsupported(problem));
+        }
+
         let stage = if self.phase == Phase::Stopping { Stage::Stopping } else { Stage::Running };
         let facts = self.exit_facts(&exit, stage, 0);
 

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use squall_linux::{Exit, Kernel, Machine, Meter, SharedRandom, monotonic};
+use squall_linux::{Exit, Kernel, Machine, Meter, monotonic};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::{Network, Packet};
 use squall_scenario::RoleName;
@@ -16,7 +16,7 @@ use squall_simulator::operator::{
 };
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
-use squall_system::{Nanos, NodeId, NodeSet, OpKind};
+use squall_system::{Nanos, NodeId, NodeSet, OpKind, Random};
 use squall_trace::{EventKind, Excuse, Exemption};
 
 use super::deployment::Deployment;
@@ -152,7 +152,7 @@ struct Comparison {
 
 pub(super) struct OperatorMachine {
     deployment: Rc<Deployment>,
-    random: SharedRandom,
+    random: Box<dyn Random>,
     now: Nanos,
     net: Network,
     http: HttpClient<(Purpose, u64)>,
@@ -180,7 +180,7 @@ impl OperatorMachine {
             net: Network::new(OPERATOR, deployment.config.nodes, 0).with_operator(),
             http: HttpClient::new(&deployment),
             deployment,
-            random: SharedRandom::new(random),
+            random,
             now: 0,
             started: 0,
             duties: BTreeMap::new(),
@@ -355,10 +355,11 @@ impl OperatorMachine {
             now: self.now,
             fs: FileSystem::new(0),
             net: Network::new(OPERATOR, 0, 0),
-            random: self.random.clone(),
+            seed: self.random.next_u64(),
             observer: log.clone(),
             meter: self.deployment.meter.clone(),
         })?;
+        kernel.breakpoints.loops = self.deployment.config.calibration.spin_loops.clone();
 
         let number = self.started;
         on_machine(&mut kernel, &mut self.net, &self.deployment, |kernel| {
@@ -510,6 +511,24 @@ impl OperatorMachine {
         self.comparison = Some(comparison);
     }
 
+    /// Returns a spin on one of the `nodes` whose end the final checks must wait for. A trial only
+    /// records a long one, because some servers poll by design.
+    fn awaited_spin(&self, nodes: NodeSet) -> Option<Obstacle> {
+        if !self.awaits_workload {
+            return None;
+        }
+        for node in nodes.iter() {
+            for spin in &self.deployment.node(node).unusual_spins {
+                let Some(survey) = self.deployment.config.survey.as_ref().filter(|_| spin.is_long)
+                else {
+                    return Some(Obstacle::Spin(node, spin.function.clone()));
+                };
+                survey.borrow_mut().spins.insert(spin.function.clone());
+            }
+        }
+        None
+    }
+
     /// Describes a duty that has not succeeded, if there is one for this purpose.
     fn describe_unfinished(&self, purpose: &Purpose) -> Option<Obstacle> {
         let duty = self.duties.get(purpose)?;
@@ -563,10 +582,18 @@ impl OperatorMachine {
             }
         }
 
-        if let Some(Comparison { obstacle, .. }) = &self.comparison {
-            let (Obstacle::Program(problem)
-            | Obstacle::NoDigest(_, problem)
-            | Obstacle::Diverged(_, problem)) = obstacle;
+        if let Some(Obstacle::Spin(machine, function)) =
+            self.awaited_spin(NodeSet::first_n(self.deployment.config.nodes))
+        {
+            awaited.push(Awaited {
+                machine,
+                text: format!("n{machine} to stop spinning in `{function}`"),
+            });
+        }
+
+        if let Some(Comparison { obstacle, .. }) = &self.comparison
+            && let Obstacle::NoDigest(_, problem) | Obstacle::Diverged(_, problem) = obstacle
+        {
             awaited.push(Awaited {
                 machine: OPERATOR,
                 text: format!("the replicas to agree: {problem}"),
@@ -667,6 +694,7 @@ impl Operator<Packet> for OperatorMachine {
                 self.cancel(|purpose| matches!(purpose, Purpose::Task(..)));
                 self.awaits_workload = true;
                 self.duties.contains_key(&Purpose::Workload)
+                    || self.awaited_spin(NodeSet::first_n(self.deployment.config.nodes)).is_some()
             }
             Job::Compare(nodes) => {
                 self.cancel(|purpose| matches!(purpose, Purpose::Digest(_)));
@@ -781,6 +809,7 @@ impl Operator<Packet> for OperatorMachine {
 
         self.describe_unfinished(&Purpose::Check)
             .or_else(|| Some(self.comparison.as_ref()?.obstacle.clone()))
+            .or_else(|| self.awaited_spin(members))
     }
 }
 

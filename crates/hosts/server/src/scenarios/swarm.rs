@@ -153,9 +153,10 @@ pub(super) fn build(description: &Description, calibration: &Calibration) -> Tab
 
     let settings = description.settings.iter().filter(|setting| setting.alternatives.len() > 1);
     let settings = settings.map(|setting| {
-        // The first alternative is usually the default, with which the rare code never runs.
+        // The first alternative is usually the default, with which the rare code never runs. It is
+        // as likely as the others, because a frequent snapshot repairs a replica that has diverged.
         let last = setting.alternatives.len() as i64;
-        let positions: Vec<i64> = (1..=last).chain(2..=last).collect();
+        let positions: Vec<i64> = (1..=last).collect();
         Table::from_iter([(format!("node.{}", setting.name), positions.into())])
     });
     append(&mut scenario, "draw", settings);

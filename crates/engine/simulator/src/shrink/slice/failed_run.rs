@@ -20,7 +20,7 @@ pub(in crate::shrink) struct FailedRun {
     pub(super) scenario: Scenario,
     pub(super) violation: Violation,
     /// The server's election timeout.
-    pub(super) timeout: Nanos,
+    pub(in crate::shrink) timeout: Nanos,
     pub(super) formed_at: Nanos,
     /// The time of the violation, or the end of the fault phase if that came first.
     pub(super) end: Nanos,
@@ -208,6 +208,11 @@ fn operations(events: &[Event], violation: &Violation, end: Nanos) -> Vec<Operat
     operations
 }
 
+fn has_stalled(events: &[Event], number: FaultId) -> bool {
+    let mut kinds = events.iter().map(|event| &event.kind);
+    kinds.any(|kind| matches!(kind, EventKind::ThreadStall { fault, .. } if *fault == number))
+}
+
 fn suspects(scenario: &Scenario, events: &[Event], end: Nanos) -> Vec<Suspect> {
     let crashed_at = |number: FaultId| {
         let is_own = |event: &&Event| matches!(event.kind, EventKind::Crash { fault, .. } if fault == Some(number));
@@ -220,6 +225,7 @@ fn suspects(scenario: &Scenario, events: &[Event], end: Nanos) -> Vec<Suspect> {
         let Some(observed) = injected.remove(&number) else { continue };
         let struck_at = match planned.fault {
             Fault::Crash(Crash { point: CrashPoint::Effect { .. }, .. }) => crashed_at(number),
+            Fault::ThreadStall(_) => has_stalled(events, number).then_some(observed.at),
             _ => Some(observed.at),
         };
         let Some(struck_at) = struck_at else { continue };

@@ -168,22 +168,21 @@ impl Kernel {
         staging: &Staging,
         args: [Address; 3],
     ) -> CallResult<()> {
-        let mut random = self.random.clone();
+        let random = &mut self.random.entropy;
         let process = self.processes.get_mut(&call.process).expect("the caller exists");
         let thread = &mut self.threads.get_mut(&call.thread).expect("the caller exists").tracee;
         let host = &mut process.host;
 
         host.stage(&staging.0)?;
         if executable.is_on_host {
-            let result =
-                host.replace_program(thread, SYS_execve, &args, &self.clock, &mut random)?;
+            let result = host.replace_program(thread, SYS_execve, &args, &self.clock, random)?;
             return result.map_err(refusal);
         }
 
         let fd = host_result(host.open(thread, &executable.file, O_RDONLY)?)?;
         let [empty_path, arguments, environment] = args;
         let args = [fd, empty_path, arguments, environment, AT_EMPTY_PATH as u64];
-        let result = host.replace_program(thread, SYS_execveat, &args, &self.clock, &mut random)?;
+        let result = host.replace_program(thread, SYS_execveat, &args, &self.clock, random)?;
         // A successful call has closed the descriptor, which has `O_CLOEXEC`.
         if result.is_err() {
             host.execute(thread, SYS_close, &[fd])?;

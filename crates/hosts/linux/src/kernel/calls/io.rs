@@ -239,7 +239,7 @@ impl Kernel {
             Object::ReadOnly(file) if len > 0 => file.offset += distance,
             _ => return Ok(len),
         }
-        self.scheduler.record_work(self.now());
+        self.scheduler.record_work();
         Ok(len)
     }
 
@@ -248,7 +248,7 @@ impl Kernel {
         match object {
             Object::Null | Object::Log | Object::Assertions => Ok(Vec::new()),
             Object::Zero => Ok(vec![0; len as usize]),
-            Object::Random => Ok(random_bytes(&mut self.random, len as usize)),
+            Object::Random => Ok(random_bytes(&mut self.random.entropy, len as usize)),
             Object::ThreadName(id) => {
                 // This object has no offset, so it turns into `/dev/null` to make the next read
                 // return the end of the file. Unlike on Linux, a short read loses the rest of the
@@ -335,7 +335,7 @@ impl Kernel {
             Object::File(_) => {
                 drop(description);
                 self.scheduler.record_copy(source.len());
-                self.scheduler.record_work(self.now());
+                self.scheduler.record_work();
                 return self.write_file(
                     call,
                     &open.description,
@@ -441,7 +441,7 @@ impl Kernel {
     pub(super) fn record_transfer(&mut self, len: u64) {
         if len > 0 {
             self.scheduler.record_copy(len);
-            self.scheduler.record_work(self.now());
+            self.scheduler.record_work();
         }
     }
 

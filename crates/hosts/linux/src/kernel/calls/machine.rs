@@ -60,7 +60,7 @@ structs! {
 
 impl Kernel {
     pub(super) fn sys_getrandom(&mut self, call: Call, buffer: Address, len: u64) -> CallResult {
-        let bytes = random_bytes(&mut self.random, len.min(MAX_COPY_BYTES) as usize);
+        let bytes = random_bytes(&mut self.random.entropy, len.min(MAX_COPY_BYTES) as usize);
         self.scheduler.record_copy(bytes.len() as u64);
         call.memory.write_bytes(buffer, &bytes)?;
         Ok(bytes.len() as u64)

@@ -83,6 +83,7 @@ impl Kernel {
 
         if mapping.access & PROT_EXEC != 0 && !mapping.is_shared() {
             patch_library(call.memory, file, address)?;
+            self.process_mut(call).host.code.is_current = false;
         }
         Ok(address)
     }

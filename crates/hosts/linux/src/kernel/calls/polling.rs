@@ -163,7 +163,7 @@ impl Kernel {
 
         // Start at a random interest, so that the seed varies the order of the events and none is
         // starved.
-        let first = self.random.below(ready.len() as u64) as usize;
+        let first = self.random.order.below(ready.len() as u64) as usize;
         ready.rotate_left(first);
 
         let mut events = Vec::new();

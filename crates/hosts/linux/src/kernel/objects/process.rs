@@ -14,11 +14,13 @@ use super::timer::{SignalTimer, TimerId};
 use crate::abi::signal::SignalInfo;
 use crate::abi::{Address, Fd, Limit, Pointer};
 use crate::kernel::calls::{AioContext, Segments, untraced_calls};
+use crate::kernel::spin::Streak;
 use crate::kernel::{Blocked, CallState, Kernel, Wait};
 use crate::meter::{Account, Meter};
 use crate::observer::PathUse;
 use crate::program::{Exit, FailedChild, Program};
 use crate::ptrace::core_file::StoppedProcess;
+use crate::ptrace::goroutine::Parking;
 use crate::ptrace::memory::Memory;
 use crate::ptrace::tracee::{FAULTS, HostProcess, Tracee};
 use crate::volumes::data_directory;
@@ -191,8 +193,12 @@ pub(crate) struct Thread {
     pub(crate) call_state: CallState,
     /// Whether a signal has stopped the thread's process.
     pub(crate) is_stopped: bool,
-    /// Whether the thread is kept from returning from a call that has completed.
+    /// Whether the thread is kept from returning from a call, or from entering a function.
     pub(crate) is_stalled: bool,
+    pub(crate) parking: Option<Parking>,
+    pub(crate) streak: Streak,
+    /// The monotonic time until which the thread doesn't run, because it spins.
+    pub(crate) naps_until: Option<Nanos>,
     pub(crate) signals: SignalQueue,
     /// The futex to clear and wake when the thread exits.
     pub(crate) exit_futex: Pointer<u32>,
@@ -219,6 +225,9 @@ impl Thread {
             call_state: CallState::default(),
             is_stopped: false,
             is_stalled: false,
+            parking: None,
+            streak: Streak::default(),
+            naps_until: None,
             signals: SignalQueue::default(),
             exit_futex: Pointer::default(),
             robust_list: Pointer::default(),
@@ -251,7 +260,7 @@ impl Thread {
     }
 
     pub(crate) fn is_runnable(&self) -> bool {
-        self.blocked.is_none() && !self.is_stopped && !self.is_stalled
+        self.blocked.is_none() && !self.is_stopped && !self.is_stalled && self.naps_until.is_none()
     }
 }
 
@@ -298,7 +307,7 @@ impl Kernel {
     /// Starts a program in a new session. It has no input, and its output goes to the observer.
     fn spawn(&mut self, program: &Program) -> Result<ProcessId, Exit> {
         let (host, tracee) =
-            HostProcess::start(program, untraced_calls(), &self.clock, &mut self.random)?;
+            HostProcess::start(program, untraced_calls(), &self.clock, &mut self.random.entropy)?;
         let id = self.next_id();
         let path = host.program()?;
         self.observer.borrow_mut().path_used(&path, PathUse::Executed);
@@ -382,6 +391,7 @@ impl Kernel {
         self.threads.clear();
         self.processes.clear();
         self.zombies.clear();
+        self.spins.clear();
         self.locks.clear();
         self.segments = Segments::default();
         self.close_dropped_sockets();

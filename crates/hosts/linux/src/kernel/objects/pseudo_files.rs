@@ -443,7 +443,7 @@ impl Kernel {
             PseudoFile::Sockets(protocol) => self.socket_table(protocol).into_bytes(),
             PseudoFile::Uuid => {
                 let groups = [4, 2, 2, 2, 6].map(|len| {
-                    let bytes = random_bytes(&mut self.random, len);
+                    let bytes = random_bytes(&mut self.random.entropy, len);
                     bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()
                 });
                 format!("{}\n", groups.join("-")).into_bytes()

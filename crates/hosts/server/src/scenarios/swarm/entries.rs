@@ -41,6 +41,9 @@ pub(super) fn scaled(description: &Description, calibration: &Calibration) -> Ve
     entries.extend(upgrade_entries(description, calibration));
     entries.extend(busy_entries(description));
     entries.push(stall_entry(calibration));
+    if calibration.missing_functions.is_none() {
+        entries.extend(function_entries(calibration));
+    }
     entries.extend(recovery_entries(description, calibration));
     entries.extend(description.allows_rollback.then(|| rollback_entry(calibration)));
     entries
@@ -512,6 +515,46 @@ fn upgrade_entries(description: &Description, calibration: &Calibration) -> Vec<
         for = [(units(1)), (units(3))]
         shape = ["isolate-leader", "isolate-any"]
     });
+    entries
+}
+
+/// Returns the entries that stall threads at random functions, and that kill their nodes meanwhile.
+///
+/// A stall must last until another thread has acted. That may take one request, a periodic flush or
+/// an election, so the delays span all three.
+fn function_entries(calibration: &Calibration) -> Vec<Table> {
+    let [hundredth, tenth, third, half, whole, triple] = [1, 10, 33, 50, 100, 300]
+        .map(|percent| format_duration(calibration.timescale * percent / 100));
+
+    let mut entries = Vec::new();
+    for (chance, every, length) in
+        [("40%", [&tenth, &third], [&tenth, &third]), ("50%", [&third, &whole], [&half, &triple])]
+    {
+        // A stalled leader holds up the load, so followers get more of the stalls.
+        entries.push(toml! {
+            [thread-stall]
+            themes = RACES
+            on = chance
+            every = (every.map(String::as_str).to_vec())
+            for = (length.map(String::as_str).to_vec())
+            target = ["any", "follower"]
+            function = "*"
+            call = [1, 50]
+        });
+    }
+
+    for (chance, delay) in [("15%", &hundredth), ("35%", &third), ("15%", &whole)] {
+        entries.push(toml! {
+            [crash]
+            themes = RACES
+            on = chance
+            limit = 30
+            for = ["1ms", "20ms"]
+            target = "subject"
+            how = "kill"
+            when = { event = "k:thread.stall", after = (delay.clone()), every = (half.clone()) }
+        });
+    }
     entries
 }
 

@@ -1,0 +1,67 @@
+//! The functions of a program in C, C++ or Rust, from its symbols.
+
+use std::collections::BTreeSet;
+
+use gimli::{Dwarf, EndianSlice, LittleEndian};
+use object::{Object, ObjectSection, ObjectSymbol, SymbolKind};
+
+use super::function::{Function, Origin};
+use crate::abi::Address;
+use crate::ptrace::elf::Elf;
+
+/// The prefixes of the names in the standard libraries of Rust and C++, and of reserved names in C.
+const RUNTIME_PREFIXES: [&str; 10] =
+    ["std::", "core::", "alloc::", "_ZSt", "_ZNS", "_ZNKS", "_ZT", "__", "_start", "_GLOBAL_"];
+
+pub(super) fn functions(elf: &Elf<'_>) -> Vec<Function> {
+    let is_stripped = elf.symbol_table().is_none();
+    let symbols = if is_stripped { elf.dynamic_symbols() } else { elf.symbols() };
+
+    let mut functions = Vec::new();
+    for symbol in symbols.filter(|symbol| symbol.kind() == SymbolKind::Text) {
+        let Ok(mangled) = symbol.name() else { continue };
+
+        // A compiler marks the parts and the specialized copies of a function with suffixes.
+        let name = match rustc_demangle::try_demangle(mangled) {
+            Ok(name) => format!("{name:#}"),
+            Err(_) => mangled.split('.').next().unwrap_or(mangled).to_owned(),
+        };
+        let path = name.trim_start_matches('<');
+        let is_runtime = RUNTIME_PREFIXES.iter().any(|prefix| path.starts_with(prefix));
+
+        let origin = if is_runtime || mangled.ends_with(".cold") {
+            Origin::Runtime
+        } else if is_stripped {
+            Origin::Unknown
+        } else {
+            Origin::Application
+        };
+        functions.push(Function::new(symbol.address(), symbol.size(), name, origin));
+    }
+    functions
+}
+
+/// Returns the entries of the functions that are also inlined somewhere, if the file has uncompressed
+/// debugging information. Each refers to an abstract instance (DWARF 5, §3.3.8.3).
+pub(super) fn inlined(elf: &Elf<'_>) -> gimli::Result<BTreeSet<Address>> {
+    let dwarf = Dwarf::load(|id| {
+        let data = elf.section_by_name(id.name()).and_then(|section| section.data().ok());
+        gimli::Result::Ok(EndianSlice::new(data.unwrap_or_default(), LittleEndian))
+    })?;
+
+    let mut inlined = BTreeSet::new();
+    let mut headers = dwarf.units();
+    while let Some(header) = headers.next()? {
+        let unit = dwarf.unit(header)?;
+        let mut entries = unit.entries();
+        while let Some((_, entry)) = entries.next_dfs()? {
+            if entry.tag() == gimli::DW_TAG_subprogram
+                && entry.attr(gimli::DW_AT_abstract_origin)?.is_some()
+                && let Some(range) = dwarf.die_ranges(&unit, entry)?.next()?
+            {
+                inlined.insert(range.begin);
+            }
+        }
+    }
+    Ok(inlined)
+}

@@ -1,0 +1,67 @@
+//! Tests of threads that spin, and of retry loops.
+
+use std::sync::Arc;
+
+use squall_trace::EventKind;
+
+use super::operator::scripted;
+use super::{description, fixture, load, run};
+
+#[test]
+fn long_spin_that_ends_is_noted_and_repeats_exactly() {
+    for how in ["yield", "clock"] {
+        let server = fixture(&["handshake", how]);
+        let [first, second] =
+            [1, 1].map(|seed| run(&server, seed, "", &[("cluster.clients", "0")]));
+
+        assert_eq!(first.signature(), "Pass");
+        assert!(
+            first.report.spins.contains("server_fixture::linux::shake_hands"),
+            "{:?}",
+            first.report.spins
+        );
+        assert!(first.log[0].ends_with(" passes"));
+        assert_eq!(first.log, second.log);
+    }
+}
+
+#[test]
+fn trial_finds_a_loop_without_calls_that_a_description_can_name() {
+    let text = description(&["handshake", "flag"]);
+    let tried = load(&format!("single-node = true\n{text}")).unwrap().try_out(None).unwrap();
+    let name = tried.calibration.spin_loops.first().unwrap();
+    assert!(name.starts_with("server_fixture::linux::spin+0x"), "{name}");
+
+    let named = load(&format!("spin-loops = ['{name}']\n{text}")).unwrap();
+    assert_eq!(run(&named, 1, "", &[]).signature(), "Pass");
+
+    // The same offset in other code gets no breakpoint.
+    let binaries = crate::runner::Binaries::open(&tried.calibration.binaries);
+    let (place, _) = name.rsplit_once('/').unwrap();
+    assert!(binaries.has_loop(name) && !binaries.has_loop(&format!("{place}/00000000")));
+}
+
+#[test]
+fn spin_that_outlasts_the_final_checks_fails_unless_it_is_usual() {
+    let mut server = fixture(&["livelock"]);
+    for (usual, expected) in
+        [("other", "sut/hung#endless-loop"), ("server_fixture::linux::yield_until_set", "Pass")]
+    {
+        Arc::make_mut(&mut server.calibration).usual_spins = [usual.to_owned()].into();
+        assert_eq!(run(&server, 1, "", &[("limits.settle", "1s")]).signature(), expected);
+    }
+}
+
+#[test]
+fn retry_loop_is_named_by_its_line() {
+    let script = "while [ -e once ]; do echo no leader; done; : > once; sync; exec FIXTURE rename";
+    let mut server = scripted(script, "");
+    Arc::make_mut(&mut server.calibration).usual_lines = Some([].into());
+
+    let run =
+        run(&server, 1, "fault = [{ crash = { at = '50ms', for = '1ms', node = 'n1' } }]", &[]);
+    assert_eq!(run.signature(), "sut/hung#endless-loop");
+    assert!(run.events.iter().any(|event| {
+        matches!(event, EventKind::Halt { detail, .. } if detail.ends_with("a pause: no leader"))
+    }));
+}
