@@ -143,12 +143,13 @@ pub(crate) fn with_excuses(summary: &SweepSummary, is_verbose: bool) -> Vec<Cave
         lists.map(|(label, items)| Caveat::sentence(format!("{label}: {}", items.join(", "))));
     let health = crate::health::describe(summary, is_verbose).into_iter();
     let health = health.map(|line| Caveat::sentence(format!("health {line}")));
-    health.chain(lists).chain(of_trial(summary)).chain(of_sweep(summary, is_verbose)).collect()
+    health.chain(lists).chain(of_server(summary)).chain(of_sweep(summary, is_verbose)).collect()
 }
 
-/// Returns the notes of a server's trial.
-pub(crate) fn of_trial(summary: &SweepSummary) -> Vec<Caveat> {
-    summary.trial_notes.iter().map(|note| Caveat::sentence(format!("trial: {note}"))).collect()
+/// Returns the notes of a server's trial, and its function coverage.
+pub(crate) fn of_server(summary: &SweepSummary) -> Vec<Caveat> {
+    let notes = summary.trial_notes.iter().map(|note| format!("trial: {note}"));
+    notes.chain(crate::functions::describe(summary)).map(Caveat::sentence).collect()
 }
 
 /// Returns the situations of production that no run of a server's sweep was in.
@@ -210,6 +211,7 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
 
     let weak_runs = [
         ("slow-recoveries", "a healthy quorum had a long outage"),
+        ("long-spins", "a thread spun for over a second (`thread.spin`)"),
         ("mostly-unsuccessful", "most reads or most writes did not succeed"),
     ];
     for (counter, what) in weak_runs {

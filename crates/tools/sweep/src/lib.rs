@@ -31,6 +31,7 @@
 pub mod caveats;
 pub mod environment;
 pub mod format;
+mod functions;
 pub mod github;
 mod health;
 pub mod html;
@@ -51,6 +52,7 @@ pub mod text;
 pub mod triage;
 pub mod workers;
 
+pub use functions::{UNREACHED_FUNCTIONS_FILE, render_unreached_functions};
 pub use html::render_html;
 pub use junit::render_junit;
 pub use knobs::enabled_knobs;

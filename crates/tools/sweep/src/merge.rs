@@ -88,6 +88,7 @@ fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus
         .map(|(planned, (sum, completed))| summarize_scenario(plan, planned, sum, completed))
         .collect();
 
+    let reached = sums.iter().flat_map(|sum| &sum.footer.functions).copied().collect();
     let total = |count: fn(&ScenarioSummary) -> u64| scenarios.iter().map(count).sum();
     let mut summary = SweepSummary {
         kind: "summary".to_owned(),
@@ -116,6 +117,7 @@ fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus
         unknowns: group_inconclusive(plan, &findings),
         nondeterminism: nondeterminism(set, requested, &findings),
         never_happened: Vec::new(),
+        functions: crate::functions::summarize(plan, &reached),
         trial_notes: plan.scenarios.iter().flat_map(|one| one.trial_notes.clone()).collect(),
         chunks,
         scenarios,

@@ -99,6 +99,9 @@ pub struct PlannedScenario {
     /// The remarks of a server's trial, such as the violations that it has seen.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub trial_notes: BTreeSet<String>,
+    /// The package, the name and the ID of each function whose coverage is measured.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub functions: Vec<(String, String, u64)>,
 }
 
 /// The error returned for an invalid sweep plan.
@@ -118,6 +121,7 @@ impl PlannedScenario {
             options: String::new(),
             program: None,
             trial_notes: BTreeSet::new(),
+            functions: Vec::new(),
         }
     }
 

@@ -80,6 +80,9 @@ pub struct ChunkFooter {
     pub counters: BTreeMap<String, CounterDistribution>,
     /// Totals for each coverage point that was reached.
     pub coverage: BTreeMap<String, CoverageTotals>,
+    /// The IDs of the functions of a server that were reached.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub functions: BTreeSet<u64>,
     /// The number of runs that exercised each check.
     pub checks: BTreeMap<String, u64>,
     /// For each coverage point and fault kind, the number of seeds that reached the point while
@@ -184,6 +187,7 @@ impl ChunkRecord {
 
         let mut footer = ChunkFooter {
             run: 1,
+            functions: run.functions,
             pass: count(None),
             fail: count(Some(FindingVerdict::Fail)),
             unknown: count(Some(FindingVerdict::Unknown)),
@@ -245,6 +249,7 @@ impl ChunkRecord {
 
         merge_maps(&mut sum.counters, &footer.counters, CounterDistribution::add);
         merge_maps(&mut sum.coverage, &footer.coverage, CoverageTotals::add);
+        sum.functions.extend(footer.functions);
         add_counts(&mut sum.checks, &footer.checks);
         add_counts(&mut sum.faults, &footer.faults);
         add_counts(&mut sum.unreported, &footer.unreported);
@@ -437,6 +442,8 @@ pub struct RunRecord {
     pub counters: Vec<(&'static str, u64)>,
     /// The coverage points that the run reached.
     pub coverage: Vec<CoverageHits>,
+    /// The IDs of the functions of a server that the run reached.
+    pub functions: BTreeSet<u64>,
     /// The name of each check, and whether the run exercised it.
     pub exercised: Vec<(&'static str, bool)>,
     /// The unsupported faults and operations that were skipped, each with the reason.

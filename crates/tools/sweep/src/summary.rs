@@ -119,8 +119,20 @@ pub struct SweepSummary {
     /// The remarks of a server's trial, such as the violations that it has seen.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub trial_notes: BTreeSet<String>,
+    /// The functions of each of a server's packages, if `node.function-coverage` is set.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub functions: BTreeMap<String, PackageCoverage>,
     /// The results of each scenario.
     pub scenarios: Vec<ScenarioSummary>,
+}
+
+/// The functions of one package that a sweep has and has not reached.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PackageCoverage {
+    /// The number of functions that any node has entered.
+    pub reached: u64,
+    /// The names of the other functions.
+    pub unreached: Vec<String>,
 }
 
 /// The overall verdict of a sweep. The variants are ordered from most to least severe.

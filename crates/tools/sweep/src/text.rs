@@ -70,7 +70,7 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
     text += &render_excuses(&caveats::excuses_of_sweep(summary));
 
     // These notes say what a pass is worth, so they are never shortened.
-    text += &render_caveats(&caveats::of_trial(summary), true);
+    text += &render_caveats(&caveats::of_server(summary), true);
     let untested = caveats::Caveat::list("never happened", &summary.never_happened);
     text += &render_caveats(untested.as_slice(), true);
     text += &render_caveats(&caveats::of_sweep(summary, is_verbose), is_verbose);

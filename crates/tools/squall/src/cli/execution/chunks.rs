@@ -266,6 +266,7 @@ fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
     run.hash = Some(hash);
     run.exercised.clone_from(&report.exercised);
     run.health.clone_from(&report.health);
+    run.functions.clone_from(&report.reached_functions);
     run.faults.clone_from(&report.fault_kinds);
     run.skipped = report.unsupported.keys().map(|left| (left.item.clone(), left.reason)).collect();
 
@@ -285,6 +286,9 @@ fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
     run.unreported = unreported.iter().map(|kind| kind.name()).collect();
     run.counters = report.counters.entries();
     run.counters.push(("events", report.events));
+    if !report.spins.is_empty() {
+        run.counters.push(("long-spins", 1));
+    }
     run.counters.extend(report.exemptions().into_keys().map(|exemption| (exemption.counter(), 1)));
 
     let availability = &report.availability;

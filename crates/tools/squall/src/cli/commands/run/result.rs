@@ -268,6 +268,13 @@ impl RunResult<'_> {
             caveats.extend(Caveat::list("evaluated only by a sweep", self.unevaluated_keys()));
         }
 
+        let spins = self
+            .report
+            .spins
+            .iter()
+            .map(|function| format!("a thread spun in `{function}` for over a second"));
+        caveats.splice(..0, spins.map(Caveat::sentence));
+
         self.format_health() + &self.format_excuses() + &render_caveats(&caveats, self.is_verbose)
     }
 

@@ -40,7 +40,7 @@ pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> 
     args.reports.apply_requirements(&mut summary);
 
     if args.from[0].is_dir() {
-        result::write_html(&args.from[0], &summary, &BTreeMap::new(), args.detail);
+        result::write_reports(&args.from[0], &summary, &BTreeMap::new(), args.detail);
     }
     args.reports.write(&summary, true);
 

@@ -105,7 +105,9 @@ pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan,
         let program = program_hashes(&scenario);
         let server = context.systems.server(&scenario, context.color)?;
         let trial_notes = server.iter().flat_map(Server::notes).map(str::to_owned).collect();
-        planned.push(PlannedScenario { program, trial_notes, ..entry });
+        let functions =
+            server.iter().flat_map(|server| server.measured_functions(&scenario)).collect();
+        planned.push(PlannedScenario { program, trial_notes, functions, ..entry });
     }
 
     let (seeds, description) = seeds(what)?;

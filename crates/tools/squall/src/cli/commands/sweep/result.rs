@@ -131,7 +131,7 @@ pub(crate) fn finish_sweep(
         summary.differed += saved.hash_mismatches;
     }
     if let Some(store) = store {
-        write_html(store.directory(), &summary, &saved.html_report_paths, args.detail);
+        write_reports(store.directory(), &summary, &saved.html_report_paths, args.detail);
     }
 
     // In a distributed sweep, only the merge step reports to GitHub.
@@ -144,13 +144,20 @@ pub(crate) fn finish_sweep(
     Ok(exit_code(&summary, args.worker))
 }
 
-/// Writes the sweep's HTML report to `directory`. `pages` maps signatures to their own reports.
-pub(crate) fn write_html(
+/// Writes the sweep's HTML report and its unreached functions to `directory`. `pages` maps
+/// signatures to their own reports.
+pub(crate) fn write_reports(
     directory: &Path,
     summary: &SweepSummary,
     pages: &BTreeMap<String, String>,
     detail: DetailArgs,
 ) {
+    if !summary.functions.is_empty() {
+        let path = directory.join(squall_sweep::UNREACHED_FUNCTIONS_FILE);
+        reports::write_report(&path, &squall_sweep::render_unreached_functions(summary));
+        output::eprint_line(&format!("coverage  {}", format::quote_path(&path)));
+    }
+
     let page = directory.join(html::PAGE);
     reports::write_report(&page, &squall_sweep::render_html(summary, pages));
     if summary.conclusion != SweepVerdict::Pass || detail.verbose {
