@@ -377,6 +377,7 @@ impl<'a> Builder<'a> {
 
         // Without a known cause, any fault that hit the nodes involved may be the cause.
         if self.explanation.needs_cause && !findings.iter().any(Fact::is_cause) {
+            context.extend(server::interrupted_stalls(trace, nodes, last.seq));
             context.extend(recent_faults(trace, nodes, last.seq).take(CONTEXT_FAULTS));
         }
 
@@ -481,6 +482,8 @@ impl<'a> Builder<'a> {
             timeline.extend(repeats.iter().rev().take(TIMELINE_ROWS / 2).cloned());
         }
         if findings.is_empty() {
+            let stalls = server::interrupted_stalls(trace, affected, end.seq);
+            timeline.extend(stalls.into_iter().map(Fact::event));
             let faults = recent_faults(trace, all_nodes(), end.seq);
             timeline.extend(faults.take(TIMELINE_ROWS / 2).map(Fact::event));
         }
@@ -689,6 +692,7 @@ fn recent_faults(trace: Trace<'_>, nodes: NodeSet, end: u64) -> impl Iterator<It
                         | EventKind::DiskFault { .. }
                         | EventKind::DamageRead { .. }
                         | EventKind::ThreadStall { .. }
+                        | EventKind::ThreadSpin { .. }
                 );
             is_fault && !node_set(node_of(event)).intersection(nodes).is_empty()
         }

@@ -211,6 +211,19 @@ pub(super) fn failed_restart(trace: Trace<'_>, node: NodeId, end: u64) -> Option
     Some(fact.citing(ongoing_stall(trace, node, stop.seq)).citing([start]))
 }
 
+/// Returns the latest stalls during which one of the `nodes` was stopped, before the event `end`. Their
+/// threads have left some work half done.
+pub(super) fn interrupted_stalls(trace: Trace<'_>, nodes: NodeSet, end: u64) -> Vec<&Event> {
+    const MAX_STALLS: usize = 4;
+
+    let stops = trace.between(0..end).iter().rev().filter(|event| event.kind.terminates_node());
+    let stalls = stops.filter_map(|stop| {
+        let node = node_of(stop).filter(|node| nodes.contains(*node))?;
+        Some([ongoing_stall(trace, node, stop.seq)?, stop])
+    });
+    stalls.take(MAX_STALLS).flatten().collect()
+}
+
 /// Returns the stall of a thread of `node` that has not resumed before the event `end`.
 fn ongoing_stall(trace: Trace<'_>, node: NodeId, end: u64) -> Option<&Event> {
     let earlier = trace.at(node, 0..end).rev();
