@@ -54,7 +54,7 @@ const RELEASES: &[Release] = &[
     Release { version: "3.4.3", source: Source::CondaForge, bugs: &["etcd-10219"], ..ETCD },
     Release {
         version: "3.5.0",
-        bugs: &["etcd-13466", "etcd-18810", "etcd-15247", "etcd-13675"],
+        bugs: &["etcd-13466", "etcd-18810", "etcd-15247", "etcd-13675", "etcd-13766"],
         ..ETCD
     },
     Release { version: "3.5.2", bugs: &["etcd-14685"], ..ETCD },
