@@ -127,7 +127,7 @@ fn declared_options_are_sampled_unless_given_or_excluded() {
     let support =
         SettingsSupport { options: OPTIONS, pre_vote: Support::Unknown, ..SettingsSupport::ALL };
     let mut scenario = read(text, &[("node.in-flag", "true")]).unwrap();
-    scenario.add_declared_options(&support);
+    scenario.add_declared_options(&support, &[]);
     let keys: Vec<_> = scenario.draws.iter().flat_map(|draw| &draw.keys).collect();
     assert_eq!(keys, ["node.drawn", "node.pre-vote", "node.free", "node.shared"]);
     let document = scenario.to_json_document();
@@ -136,7 +136,7 @@ fn declared_options_are_sampled_unless_given_or_excluded() {
     assert_eq!(read(&document.to_string(), &[]), Ok(scenario));
 
     let mut unchanged = read(text, &[("sample-options", "false")]).unwrap();
-    unchanged.add_declared_options(&support);
+    unchanged.add_declared_options(&support, &[]);
     assert_eq!(unchanged.draws.len(), 2);
 }
 

@@ -301,7 +301,7 @@ fn check_displayed_faults(table: &StateTable, event: &Event, started: &BTreeMap<
 fn displayed_faults_are_those_in_effect() {
     for name in ["swarm", "chaos", "crashes", "disk-storm"] {
         let mut scenario = built_in(name);
-        scenario.add_declared_options(&Config::SUPPORT);
+        scenario.add_declared_options(&Config::SUPPORT, &[]);
         // With an `until` condition, a crash fault can outlast a restart for another reason.
         scenario.swarm.iter_mut().for_each(|generator| generator.aimed = 0);
         scenario.swarm.retain(|generator| generator.fault.kind() != FaultKind::Hold);

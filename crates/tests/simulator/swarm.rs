@@ -134,6 +134,7 @@ fn every_kind_of_fault_is_aimed_at_every_event() {
             let name = match &when.trigger {
                 Trigger::Event(query) => query.as_str(),
                 Trigger::Coverage(point) => point.name(),
+                Trigger::Call(method) => method,
             };
             let known = triggers.entry(planned.fault.kind()).or_default();
             if !known.contains(name) {

@@ -19,7 +19,7 @@ fn scenario(name: &str) -> Scenario {
     let text = std::fs::read_to_string(root.join(&file)).expect("cannot read the scenario");
     let mut scenario = squall_scenario::parse_scenario(&file, &text, &[])
         .unwrap_or_else(|p| panic!("{}", p.render(false)));
-    scenario.add_declared_options(&squall_node::Config::SUPPORT);
+    scenario.add_declared_options(&squall_node::Config::SUPPORT, &[]);
     scenario
 }
 

@@ -31,21 +31,35 @@ pub struct TriggerCondition {
     pub cooldown: Nanos,
 }
 
-/// The event or coverage point that a [`TriggerCondition`] waits for.
+/// The event, coverage point or storage call that a [`TriggerCondition`] waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trigger {
     /// An event matches this filter.
     Event(Query),
     /// The run hits this coverage point.
     Coverage(CoveragePoint),
+    /// A node calls this storage method. A crash or a disk error that the call triggers on that node
+    /// happens before the call returns.
+    Call(String),
+}
+
+impl Trigger {
+    /// The name that stands for every method in a [`Trigger::Call`].
+    pub const ANY_METHOD: &str = "*";
+
+    /// Returns `true` if this trigger waits for a call of `method`.
+    #[must_use]
+    pub fn matches_call(&self, method: &str) -> bool {
+        matches!(self, Trigger::Call(name) if name == method || name == Trigger::ANY_METHOD)
+    }
 }
 
 const MAX_TIMES: u32 = 1_000;
 
 /// The keys allowed when a trigger condition is written as a table. A condition that cannot repeat
 /// allows only the first [`KEYS_ONCE`] of them.
-const KEYS: [&str; 6] = ["event", "coverage", "nth", "after", "times", "every"];
-const KEYS_ONCE: usize = 4;
+const KEYS: [&str; 7] = ["event", "coverage", "call", "nth", "after", "times", "every"];
+const KEYS_ONCE: usize = 5;
 
 impl TriggerCondition {
     /// Returns the one-shot condition for a single repetition of a repeating fault. Repetitions are
@@ -63,7 +77,7 @@ impl TriggerCondition {
     pub(crate) fn may_match_send(&self) -> bool {
         match &self.trigger {
             Trigger::Event(query) => query.allowed_kinds().any(|kind| kind == "msg.send"),
-            Trigger::Coverage(_) => false,
+            Trigger::Coverage(_) | Trigger::Call(_) => false,
         }
     }
 
@@ -94,7 +108,8 @@ impl TriggerCondition {
         }
 
         let table = reader.table(node, what, known);
-        let trigger = match reader.exactly_one(table, &["event", "coverage"])? {
+        let trigger = match reader.exactly_one(table, &["event", "coverage", "call"])? {
+            "call" => reader.optional(table, "call", Reader::nonempty).map(Trigger::Call),
             "event" => reader.optional(table, "event", event_filter).map(Trigger::Event),
             _ => reader.optional(table, "coverage", coverage_point).map(Trigger::Coverage),
         };
@@ -121,6 +136,7 @@ impl TriggerCondition {
         let mut table = match &self.trigger {
             Trigger::Event(query) => json!({ "event": query.as_str() }),
             Trigger::Coverage(point) => json!({ "coverage": point.name() }),
+            Trigger::Call(method) => json!({ "call": method }),
         };
         table["nth"] = self.nth.into();
         table["after"] = format_duration(self.after).into();
@@ -145,6 +161,9 @@ impl TriggerCondition {
             "event": text(),
             /// The name of a coverage point. See `squall list coverage`.
             "coverage": text(),
+            /// A storage method, or "*" for any. A crash or disk error on the `subject` then happens
+            /// inside the call. A `swarm` entry with "*" is repeated for each method.
+            "call": text(),
             /// How many times the condition must match before it triggers. Default: 1.
             "nth": int(1, u32::MAX.into()),
             /// How long to wait after the condition matches before triggering the fault or

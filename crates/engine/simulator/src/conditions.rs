@@ -34,6 +34,12 @@ struct PendingTrigger {
 }
 
 impl PendingTrigger {
+    /// Returns whether `event` is a storage call that counts toward this trigger.
+    fn matches_call(&self, event: &Event) -> bool {
+        let EventKind::StorageCall { method, .. } = &event.kind else { return false };
+        event.at >= self.from && self.when.trigger.matches_call(method)
+    }
+
     /// Returns whether `event` counts toward this trigger, whose filter is `query`.
     #[inline]
     fn matches(&self, query: &Query, event: &Event) -> bool {
@@ -115,6 +121,7 @@ impl Conditions {
                 self.prefilter.add_query(query);
             }
             Trigger::Coverage(point) => before = coverage.hit_count(*point),
+            Trigger::Call(_) => {}
         }
 
         self.waiting.push(PendingTrigger { action, when, prefilter, from, seen: 0, before });
@@ -134,12 +141,14 @@ impl Conditions {
         let hits = coverage.total_hits();
         let has_new_hits = std::mem::replace(&mut self.hits, hits) != hits;
         let may_match = self.prefilter.may_match(&event.kind);
+        let is_call = matches!(event.kind, EventKind::StorageCall { .. });
 
         let is_affected = |waiting: &PendingTrigger| match &waiting.when.trigger {
             Trigger::Event(query) => may_match && waiting.matches(query, event),
             Trigger::Coverage(point) => coverage.hit_count(*point) != waiting.before + waiting.seen,
+            Trigger::Call(_) => is_call && waiting.matches_call(event),
         };
-        if (has_new_hits || may_match) && self.waiting.iter().any(is_affected) {
+        if (has_new_hits || may_match || is_call) && self.waiting.iter().any(is_affected) {
             self.count(event, coverage);
         }
     }
@@ -161,6 +170,7 @@ impl Conditions {
             let counts = event.at >= waiting.from;
             match trigger {
                 Trigger::Event(query) => waiting.seen += u32::from(waiting.matches(query, event)),
+                Trigger::Call(_) => waiting.seen += u32::from(waiting.matches_call(event)),
                 Trigger::Coverage(point) if counts => {
                     waiting.seen = coverage.hit_count(*point) - waiting.before;
                 }
@@ -183,6 +193,11 @@ impl Conditions {
     #[inline]
     pub(crate) fn take_triggered(&mut self) -> Option<Triggered> {
         self.triggered.pop_front()
+    }
+
+    /// Returns `true` if the event `seq` is the latest one that has triggered an action.
+    pub(crate) fn is_latest_trigger(&self, seq: u64) -> bool {
+        self.causes.last().is_some_and(|(_, event)| event.seq == seq)
     }
 
     /// Returns the event that triggered an action, if any.

@@ -14,7 +14,8 @@ use std::collections::BTreeMap;
 use squall_environment::LinkConditions;
 use squall_scenario::{
     Disk, DiskFaultKind, DiskOptions, Fault, Links, MemberChange, MemberChangeKind, Membership,
-    ModelRef, OperationMix, Plan, Reconfigure, Restart, Scenario, ScriptedOp, Workload,
+    ModelRef, OperationMix, Plan, Reconfigure, Restart, Scenario, ScriptedFault, ScriptedOp,
+    Workload,
 };
 use squall_system::options::OptionValue;
 use squall_system::{
@@ -40,6 +41,7 @@ const REJOIN: &str = "a removed node cannot rejoin it";
 const JOINT: &str = "it does not support joint consensus";
 const FORCE: &str = "it does not support forced membership changes";
 const RELEASES: &str = "it does not provide two releases to upgrade between";
+const METHOD: &str = "it does not report calls of this storage method";
 const TRANSFER: &str = "it does not support leadership transfer";
 
 /// A setting or kind of fault that was skipped because the system under test doesn't support it.
@@ -99,7 +101,7 @@ impl<'a> EffectivePlan<'a> {
         }
 
         for (index, planned) in plan.faults.iter().enumerate() {
-            match fault_support(&planned.fault, &contract) {
+            match fault_support(planned, &contract) {
                 FaultSupport::Full => effective.drop_unsupported_changes(index),
                 FaultSupport::Partial(fault, reason) => {
                     effective.plan.to_mut().faults[index].fault = fault;
@@ -307,10 +309,17 @@ enum FaultSupport {
 }
 
 /// Determines how much of a fault the contract allows.
-fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
+fn fault_support(planned: &ScriptedFault, contract: &Contract) -> FaultSupport {
+    if planned.is_inside_call()
+        && let Some(when) = &planned.when
+        && !contract.storage_methods.iter().any(|method| when.trigger.matches_call(method))
+    {
+        return FaultSupport::Skipped(METHOD);
+    }
+
     let is_volatile = contract.restart == RestartContract::Volatile;
     let capabilities = &contract.capabilities;
-    let skip_reason = match fault {
+    let skip_reason = match &planned.fault {
         Fault::Crash(_) | Fault::CrashLoop(_) => is_volatile.then_some(VOLATILE),
         // A node that never returns needs no durable state.
         Fault::Destroy(_) => None,

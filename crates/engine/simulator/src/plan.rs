@@ -37,6 +37,10 @@ use squall_system::{Nanos, Op};
 
 use crate::workload::WorkloadGenerator;
 
+/// The numbers of operations among which a crash inside a storage call chooses. The length of a call is
+/// not known in advance, and most calls are short.
+const CALL_LENGTHS: [u64; 4] = [1, 2, 4, 16];
+
 /// Creates the plan for one seed: resolves the scenario's `[[draw]]` entries, samples its
 /// `[[swarm]]` entries, and merges the result with the scripted faults.
 ///
@@ -206,6 +210,14 @@ pub(crate) fn sample_swarm(
         if knobs.with_probability(swarm.aimed) {
             let aim = aim.get_or_insert_with(|| Aim::sample(&planned.fault, &mut knobs));
             aim.apply(&mut planned, &mut knobs);
+        }
+
+        if planned.is_inside_call()
+            && let Fault::Crash(Crash { point: CrashPoint::Effect { n, .. }, .. }) =
+                &mut planned.fault
+        {
+            let length = *stream.choose(&CALL_LENGTHS);
+            *n = 1 + stream.uniform_below(length) as u32;
         }
 
         faults.push(planned);

@@ -22,6 +22,9 @@ pub(crate) const MAX_TIMERS: usize = 4096;
 /// The maximum number of unfinished batches of asynchronous disk operations per node.
 pub(crate) const MAX_SUBMISSIONS: usize = 1 << 16;
 
+/// The maximum number of storage calls that a node may be inside at once.
+pub(crate) const MAX_OPEN_CALLS: usize = 1024;
+
 /// The minimum period of a periodic timer.
 const MIN_PERIOD: Nanos = 1_000;
 
@@ -73,6 +76,12 @@ pub(crate) enum ProtocolError {
     TooManyTimers,
     #[error("it has more than {MAX_SUBMISSIONS} unfinished submissions")]
     TooManySubmissions,
+    #[error("it called `{0}`, which is not among the storage methods in its contract")]
+    UndeclaredMethod(&'static str),
+    #[error("it returned from `{0}` without having called it")]
+    UnexpectedReturn(&'static str),
+    #[error("it has more than {MAX_OPEN_CALLS} unfinished storage calls")]
+    TooManyCalls,
     #[error(
         "it took {MAX_TURNS_WITHOUT_WAITING} turns without time advancing, by repeating a file \
          operation or submission that ends immediately"

@@ -308,6 +308,11 @@ impl<'a> World<'a> {
         seq
     }
 
+    /// Returns `true` if the event `seq`, which has just been recorded, has triggered an action.
+    pub(crate) fn has_triggered(&self, seq: u64) -> bool {
+        self.recorder.conditions.is_latest_trigger(seq)
+    }
+
     /// Records that an exemption applies.
     pub(crate) fn excuse(&mut self, excuse: Excuse) {
         self.record(Event::NO_CAUSE, excuse.into());

@@ -295,6 +295,22 @@ events! {
             /// The name of the fault point.
             name: CowStr = Text,
         },
+        /// A method of the application's storage or state machine is called.
+        StorageCall "storage.call" {
+            /// The node that runs the application.
+            node: NodeId = Node,
+            /// The name of the method.
+            method: CowStr = Text,
+        },
+        /// A storage call returns. Its `storage.call` event is the cause.
+        StorageReturn "storage.return" {
+            /// The node that runs the application.
+            node: NodeId = Node,
+            /// The name of the method.
+            method: CowStr = Text,
+            /// Whether the method reported success.
+            succeeded: bool = Flag,
+        },
         /// A node reports a change in its Raft state.
         Raft (raft_event: RaftEvent) {
             /// The node that reports the event.

@@ -189,6 +189,11 @@ pub fn describe_event(kind: &EventKind) -> String {
         }
         EventKind::Sometimes { name, .. } => format!("does not reach the coverage point {name}"),
         EventKind::Buggify { name, .. } => format!("triggers the fault point {name}"),
+        EventKind::StorageCall { method, .. } => format!("calls `{}`", escape_controls(method)),
+        EventKind::StorageReturn { method, succeeded, .. } => {
+            let verb = if *succeeded { "succeeds" } else { "fails" };
+            format!("`{}` {verb}", escape_controls(method))
+        }
         EventKind::Raft { raft_event, .. } => format_raft_event(raft_event),
         EventKind::Role { role, term: None, .. } => format!("is {}", role.name()),
         EventKind::Role { role, term: Some(n), .. } => format!("is {} in term {n}", role.name()),

@@ -28,6 +28,9 @@ use crate::{PROTOCOL_VERSION, SubprocessCommand, SubprocessModel, wire};
 /// nodes.
 const MIN_VOTERS_MAX: u64 = 9;
 
+/// The maximum number of storage methods, each of which gets its own random faults.
+const MAX_STORAGE_METHODS: usize = 64;
+
 /// Everything that a program declares in response to the `describe` request.
 #[derive(Clone, Debug)]
 pub struct SystemDescription {
@@ -104,6 +107,8 @@ pub(crate) struct JsonDescription {
     capabilities: Option<Vec<Capability>>,
     /// The kinds of Raft event that the nodes promise to report every time they occur.
     raft_events: Option<Vec<JsonEventKind>>,
+    /// The methods whose calls the nodes report with `storage_call`.
+    storage_methods: Option<Vec<String>>,
     /// The legal variations of Raft that the system may exhibit, such as `early-vote-requests`. The
     /// default is all of them.
     variations: Option<Vec<String>>,
@@ -299,6 +304,14 @@ impl JsonDescription {
             ));
         }
 
+        let methods = self.storage_methods.take().unwrap_or_default();
+        check_unique("storage method", methods.iter().map(String::as_str))?;
+        if methods.len() > MAX_STORAGE_METHODS || methods.iter().any(String::is_empty) {
+            return Err(format!(
+                "`storage_methods` must be at most {MAX_STORAGE_METHODS} non-empty names"
+            ));
+        }
+
         let prefix = |text: Option<String>, default| text.map_or(default, |text| &*text.leak());
         let events = self.raft_events.take().into_iter().flatten();
         let rules = self.disabled_rules.take().into_iter().flatten();
@@ -313,6 +326,11 @@ impl JsonDescription {
             },
             capabilities: self.capabilities(),
             raft_events: events.map(RaftEventKind::from).collect(),
+            storage_methods: methods
+                .into_iter()
+                .map(|name| &*name.leak())
+                .collect::<Vec<_>>()
+                .leak(),
             min_voters,
             files: FilePrefixes {
                 log: prefix(self.log_prefix.take(), FilePrefixes::DEFAULT.log),

@@ -9,7 +9,7 @@ use serde_json::Value;
 use squall_system::options::OptionValue;
 use squall_system::panics::Panic;
 use squall_system::{
-    BootContext, ConfigOverrides, Contract, DecodeError, DiskError, Effect, Effects,
+    BootContext, ConfigOverrides, Contract, DecodeError, DiskError, DiskFailure, Effect, Effects,
     EntryFingerprint, Halt, HaltReason, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
     NodeSettings, NodeStatus, RaftEvent, RaftEventKind, RaftEventKinds, StartMode, Support, System,
     Timer,
@@ -92,6 +92,9 @@ pub struct SubprocessNode {
     inputs: Vec<JsonInput>,
     state: ReportedState,
     timer_names: BTreeSet<&'static str>,
+    storage_methods: &'static [&'static str],
+    /// The path of each `read` that has not completed, by its token.
+    reads: BTreeMap<u64, String>,
     /// The number of messages sent to each peer.
     sent: BTreeMap<NodeId, u64>,
     undelivered_bytes: Arc<AtomicUsize>,
@@ -143,6 +146,8 @@ impl System for SubprocessNode {
             inputs: Vec::new(),
             state: ReportedState::new(description.contract.raft_events, members),
             timer_names: BTreeSet::new(),
+            storage_methods: description.contract.storage_methods,
+            reads: BTreeMap::new(),
             sent: BTreeMap::new(),
             undelivered_bytes: Arc::default(),
             expected: (description.links == LinkGuarantee::Connections).then(BTreeMap::new),
@@ -157,7 +162,22 @@ impl System for SubprocessNode {
         }
     }
 
-    fn handle(&mut self, _: Nanos, input: Input<Self::Message>, _: &Effects<Self::Message>) {
+    fn handle(
+        &mut self,
+        _: Nanos,
+        mut input: Input<Self::Message>,
+        effects: &Effects<Self::Message>,
+    ) {
+        // A read is decided only now, so that a fault that its storage call has triggered applies. The
+        // range is empty, because damaged sectors don't affect the copy that the process has.
+        if let Input::Completed { token, failure } = &mut input
+            && let Some(path) = self.reads.remove(token)
+        {
+            let error = effects.disk().check_read(&path, 0..0).err();
+            let path = path.into();
+            *failure = error.map(|error| DiskFailure { effect: "read", path, error, dropped: 0 });
+        }
+
         // A gap in a peer's messages, or a new incarnation of the peer, means that its connection
         // was reset.
         if let (Some(expected), Input::Message { from, message }) = (&mut self.expected, &input) {
@@ -268,6 +288,16 @@ impl SubprocessNode {
                         )),
                     });
                 Effect::Submit { token, effects: effects.collect::<Result<_, String>>()? }
+            }
+            JsonEffect::Read { token, path } => {
+                self.reads.insert(token, path);
+                Effect::Submit { token, effects: Vec::new() }
+            }
+            JsonEffect::StorageCall { method, stage } => {
+                let Some(method) = self.storage_methods.iter().find(|name| **name == method) else {
+                    return Err(format!("{method:?} is not among the declared `storage_methods`"));
+                };
+                Effect::StorageCall { method, stage: stage.0 }
             }
             JsonEffect::Send(send) => self.convert_send(send)?,
             JsonEffect::Reply(reply) => Effect::Reply {

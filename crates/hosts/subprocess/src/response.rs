@@ -5,9 +5,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use squall_system::{
-    EntryKind, HaltReason, MessageKind, MessageName, MessageSummary, Nanos, NodeId, NodeSet,
-    NodeStatus, Output, RaftEvent, RaftEventKind, ReadPath, Refusal, Reply, RequestId, Response,
-    Role,
+    CallStage, EntryKind, HaltReason, MessageKind, MessageName, MessageSummary, Nanos, NodeId,
+    NodeSet, NodeStatus, Output, RaftEvent, RaftEventKind, ReadPath, Refusal, Reply, RequestId,
+    Response, Role,
 };
 use squall_trace::Word;
 
@@ -89,6 +89,11 @@ pub(crate) enum JsonEffect {
     /// Executes file effects in the background. When they finish, the node receives a `completed`
     /// input with the same token.
     Submit { token: u64, effects: Option<Vec<JsonEffect>> },
+    /// Asks whether a read of a file succeeds. The process already has the contents, so it only
+    /// receives a `completed` input with the same token, after those of earlier submissions.
+    Read { token: u64, path: String },
+    /// Reports that a call of one of the declared `storage_methods` begins, succeeds or fails.
+    StorageCall { method: String, stage: Word<CallStage> },
     /// Sends a message.
     Send(SendArgs),
     /// Replies to a request.

@@ -61,6 +61,9 @@ pub struct Contract {
     /// never occur, such as snapshot events in a system without snapshots. An unlisted kind counts
     /// as reported from its first occurrence onward.
     pub raft_events: RaftEventKinds,
+    /// The methods whose calls the system reports with [`crate::Effect::StorageCall`]. Faults can be
+    /// aimed inside each of them.
+    pub storage_methods: &'static [&'static str],
     /// The minimum number of initial voters that the system needs, at least 1. If a scenario
     /// specifies fewer, the simulator uses this number instead.
     pub min_voters: u64,
@@ -252,6 +255,7 @@ impl Contract {
         has_page_cache: false,
         capabilities: Capabilities::NONE,
         raft_events: RaftEventKinds::NONE,
+        storage_methods: &[],
         min_voters: 1,
         files: FilePrefixes::DEFAULT,
         overrides: &[],

@@ -160,8 +160,28 @@ pub enum Effect<M> {
     },
     /// Reports a Raft event to the checkers. Takes no simulated time and has no side effects.
     RaftEvent(RaftEvent),
+    /// Reports that a call to the application's storage or state machine begins or returns. Takes no
+    /// simulated time.
+    StorageCall {
+        /// The method, which must be one of [`crate::Contract::storage_methods`].
+        method: &'static str,
+        /// Whether the call begins, succeeds or fails.
+        stage: CallStage,
+    },
     /// Shuts the node down. Later effects are discarded.
     Halt(Halt),
+}
+
+crate::named! {
+    /// The stage that an [`Effect::StorageCall`] reports.
+    pub enum CallStage {
+        /// The method is about to run.
+        Begins = "begins",
+        /// The method has returned successfully.
+        Succeeds = "succeeds",
+        /// The method has returned an error, or its caller has abandoned it.
+        Fails = "fails",
+    }
 }
 
 /// A file effect, independent of any system's message type.
@@ -228,6 +248,8 @@ crate::named! {
         SetMode = "set-mode",
         /// Reserves space for a file.
         Allocate = "allocate",
+        /// Reports a stage of a storage call.
+        StorageCall = "storage-call",
     }
 }
 
@@ -263,6 +285,7 @@ impl<M> Effect<M> {
             Effect::SetTimer { .. } => EffectKind::SetTimer,
             Effect::CancelTimer { .. } => EffectKind::CancelTimer,
             Effect::RaftEvent(_) => EffectKind::RaftEvent,
+            Effect::StorageCall { .. } => EffectKind::StorageCall,
             Effect::Halt(_) => EffectKind::Halt,
             Effect::Submit { .. } => EffectKind::Submit,
             Effect::Resolved(resolved) => resolved.effect.kind(),
@@ -356,6 +379,7 @@ impl<M> Effect<M> {
             }
             Effect::CancelTimer { timer } => Effect::CancelTimer { timer },
             Effect::RaftEvent(event) => Effect::RaftEvent(event),
+            Effect::StorageCall { method, stage } => Effect::StorageCall { method, stage },
             Effect::Halt(halt) => Effect::Halt(halt),
         }
     }

@@ -100,7 +100,7 @@ pub use contract::{
 };
 pub use digest::Digest;
 pub use disk::{DiskFailure, DiskOutcome, Files};
-pub use effect::{Effect, EffectKind, FileEffect, ResolvedEffect};
+pub use effect::{CallStage, Effect, EffectKind, FileEffect, ResolvedEffect};
 pub use effects::{DiskHandle, Effects};
 pub use files::{DiskError, DiskFault, FileKind, FilePath, FileTree, StoredFile};
 pub use halt::{Halt, HaltReason};

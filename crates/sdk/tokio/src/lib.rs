@@ -176,7 +176,7 @@ pub use application::{Application, BoxError, CONTRACT, Storage};
 pub use host::TokioNode;
 pub use incoming::Incoming;
 pub use message::{Message, Packet};
-pub use node::Node;
+pub use node::{Node, StorageCall};
 pub use rpc::{Responder, Rpc, RpcError};
 
 /// Whether simulations can run on the target platform. See [Platforms](crate#platforms).

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use squall_system::panics::{self, Panic};
 use squall_system::{
-    BootContext, Effect, Effects, EntryFingerprint, Halt, HaltReason, Input, Nanos, NodeId,
-    NodeSet, NodeStatus, RaftEvent, Reply, Request, RequestId, StartMode,
+    BootContext, CallStage, Effect, Effects, EntryFingerprint, Halt, HaltReason, Input, Nanos,
+    NodeId, NodeSet, NodeStatus, RaftEvent, Reply, Request, RequestId, StartMode,
 };
 use tokio::sync::watch;
 
@@ -46,6 +46,8 @@ struct Shared {
     has_prior_state: bool,
     data_dir: PathBuf,
     has_disk_failed: AtomicBool,
+    /// Whether a storage call has begun, and has yet to make its first file operation.
+    has_new_call: AtomicBool,
     has_exited: AtomicBool,
     stop: watch::Sender<bool>,
     /// Passes the stores to memory maps on to the disk. It is called before the node issues an
@@ -211,6 +213,29 @@ impl Node {
         self.push(Effect::RaftEvent(event));
     }
 
+    /// Runs `call`, and reports it as a call of `method`. Faults can then be aimed inside it, and
+    /// explanations name it. The method must be among the contract's
+    /// [`storage_methods`](squall_system::Contract::storage_methods).
+    ///
+    /// # Errors
+    ///
+    /// Returns the error from `call`.
+    pub fn storage_call<T, E>(
+        &self,
+        method: &'static str,
+        call: impl FnOnce() -> Result<T, E>,
+    ) -> Result<T, E> {
+        let guard = self.begin_storage_call(method);
+        guard.end(call())
+    }
+
+    /// Begins a [storage call](Node::storage_call) that can't be a closure, such as an asynchronous one.
+    pub fn begin_storage_call(&self, method: &'static str) -> StorageCall<'_> {
+        self.push(Effect::StorageCall { method, stage: CallStage::Begins });
+        self.0.has_new_call.store(true, Ordering::Relaxed);
+        StorageCall { node: self, method, outcome: CallStage::Fails }
+    }
+
     /// Publishes the node's Raft state to the simulator, which uses it to find the leader, for
     /// example.
     pub fn set_status(&self, status: NodeStatus) {
@@ -232,6 +257,35 @@ impl Node {
         entry: impl Fn(u64) -> Option<EntryFingerprint> + Send + Sync + 'static,
     ) {
         let _previous = self.state().entry_fn.replace(Arc::new(entry));
+    }
+}
+
+/// A storage call in progress. Dropping it reports that the call has failed.
+#[derive(Debug)]
+#[must_use]
+pub struct StorageCall<'a> {
+    node: &'a Node,
+    method: &'static str,
+    outcome: CallStage,
+}
+
+impl StorageCall<'_> {
+    /// Reports the result of the call, and passes it on.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error in `result`.
+    pub fn end<T, E>(mut self, result: Result<T, E>) -> Result<T, E> {
+        if result.is_ok() {
+            self.outcome = CallStage::Succeeds;
+        }
+        result
+    }
+}
+
+impl Drop for StorageCall<'_> {
+    fn drop(&mut self) {
+        self.node.push(Effect::StorageCall { method: self.method, stage: self.outcome });
     }
 }
 
@@ -267,6 +321,7 @@ impl Node {
             has_prior_state: boot.has_prior_state,
             data_dir,
             has_disk_failed: AtomicBool::new(false),
+            has_new_call: AtomicBool::new(false),
             has_exited: AtomicBool::new(false),
             stop: watch::Sender::new(false),
             write_back_mappings,
@@ -354,6 +409,11 @@ impl Node {
         let mut state = self.state();
         state.ids_assigned += 1;
         self.incarnation() << 40 | state.ids_assigned
+    }
+
+    /// Returns `true` if a storage call has begun since this method was last called.
+    pub(crate) fn take_new_call(&self) -> bool {
+        self.0.has_new_call.swap(false, Ordering::Relaxed)
     }
 
     pub(crate) fn record_disk_failure(&self) {

@@ -328,6 +328,7 @@ fn when() -> impl Strategy<Value = TriggerCondition> {
     let what = prop_oneof![
         query.prop_map(|text| Trigger::Event(Query::parse(text).expect("valid filter"))),
         select(CoveragePoint::ALL.to_vec()).prop_map(Trigger::Coverage),
+        Just(Trigger::Call("apply".to_owned())),
     ];
     let numbers = (1..=u32::MAX, nanos(), 1..=1_000_u32, nanos());
     (what, numbers).prop_map(|(what, (nth, after, times, every))| TriggerCondition {

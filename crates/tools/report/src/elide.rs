@@ -87,6 +87,8 @@ fn is_frequent(kind: &EventKind) -> bool {
         ),
         EventKind::Disk { error, .. } => error.is_none(),
         EventKind::SyncStart { .. }
+        | EventKind::StorageCall { .. }
+        | EventKind::StorageReturn { succeeded: true, .. }
         | EventKind::Log { .. }
         | EventKind::WriteBack { .. }
         | EventKind::Send { .. }

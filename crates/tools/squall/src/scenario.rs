@@ -156,7 +156,7 @@ impl ScenarioSource {
         )
         .map_err(Error::invalid_scenario)?;
 
-        scenario.add_declared_options(&contract.settings);
+        scenario.add_declared_options(&contract.settings, contract.storage_methods);
         if !sut.meets_built_in_expectations() && built_in::is_built_in_source(&bytes) {
             built_in::relax_expectations(&mut scenario);
         }

@@ -14,7 +14,7 @@ use squall_system::{Nanos, NodeSet};
 
 use super::{
     DurationSemantics, FAULTS, Fault, FaultDistribution, FaultKind, FaultSpec, HOLD_WITHOUT_SEND,
-    TriggerCondition,
+    Trigger, TriggerCondition,
 };
 use crate::syntax::quantity::{MAX_DURATION, format_duration, format_ppm};
 use crate::syntax::reader::{Reader, Table};
@@ -80,6 +80,12 @@ pub struct ScriptedFault {
 }
 
 impl ScriptedFault {
+    /// Returns `true` if a storage call triggers this fault.
+    #[must_use]
+    pub fn is_inside_call(&self) -> bool {
+        matches!(self.when, Some(TriggerCondition { trigger: Trigger::Call(_), .. }))
+    }
+
     /// Returns the number that selects this fault's random number stream. For an ID of the form
     /// `f7` this is 7; for any other ID it is `index`, the fault's position in the plan.
     ///
@@ -93,6 +99,21 @@ impl ScriptedFault {
 }
 
 impl RandomFaultGenerator {
+    /// Returns a copy of this generator for each of the `methods` if it waits for any storage call,
+    /// and otherwise only the generator itself. A rare method thus gets as many faults as a frequent one.
+    pub(crate) fn for_each_method(self, methods: &[&str]) -> Vec<RandomFaultGenerator> {
+        let any = Trigger::Call(Trigger::ANY_METHOD.to_owned());
+        let Some(position) = self.when.iter().position(|when| when.trigger == any) else {
+            return vec![self];
+        };
+
+        let mut copies = vec![self; methods.len()];
+        for (copy, &method) in copies.iter_mut().zip(methods) {
+            copy.when[position].trigger = Trigger::Call(method.to_owned());
+        }
+        copies
+    }
+
     /// Returns the name and inclusive range of each knob, that is, each parameter that is sampled
     /// once per seed.
     ///

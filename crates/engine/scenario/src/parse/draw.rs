@@ -305,7 +305,15 @@ impl Scenario {
     /// with the default given double weight if there are more than two values. Random `restart`
     /// faults get the same choices for every setting that has its own `[[draw]]` entry and may
     /// differ between nodes.
-    pub fn add_declared_options(&mut self, support: &SettingsSupport) {
+    ///
+    /// In any scenario, a `[[swarm]]` entry that waits for any storage call becomes one entry for each
+    /// of the `methods`. If there are none, `sample-options` removes the entry. Without that key, its
+    /// faults are reported as unsupported.
+    pub fn add_declared_options(&mut self, support: &SettingsSupport, methods: &[&str]) {
+        if self.sample_options || !methods.is_empty() {
+            let entries = std::mem::take(&mut self.swarm).into_iter();
+            self.swarm = entries.flat_map(|entry| entry.for_each_method(methods)).collect();
+        }
         if !std::mem::take(&mut self.sample_options) {
             return;
         }

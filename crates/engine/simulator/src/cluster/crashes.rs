@@ -182,9 +182,10 @@ impl PendingCrashes {
 pub(super) fn is_in_class<M>(class: EffectClass, effect: &Effect<M>) -> bool {
     match (class, effect) {
         (_, Effect::Resolved(called)) => is_in_class(class, &called.effect),
-        (EffectClass::Any, effect) => {
-            !matches!(effect, Effect::RaftEvent(_) | Effect::Submit { .. })
-        }
+        (EffectClass::Any, effect) => !matches!(
+            effect,
+            Effect::RaftEvent(_) | Effect::StorageCall { .. } | Effect::Submit { .. }
+        ),
         (EffectClass::Write, effect) => {
             matches!(effect, Effect::Append { .. } | Effect::Write { .. })
         }

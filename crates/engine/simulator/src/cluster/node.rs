@@ -23,6 +23,7 @@
 
 mod disk_io;
 mod messaging;
+mod storage_calls;
 mod termination;
 
 use std::cell::{Ref, RefMut};
@@ -132,6 +133,7 @@ pub(crate) struct SimNode {
     pub(crate) unanswered: Vec<OpenRequest>,
     foreground: Foreground,
     submissions: Submissions,
+    open_calls: Vec<storage_calls::OpenCall>,
     /// The time at which the latest disk operation completes.
     pub(crate) busy_until: Nanos,
     pub(crate) timers: Timers,
@@ -169,6 +171,7 @@ impl SimNode {
             unanswered: Vec::new(),
             foreground: Foreground::default(),
             submissions: Submissions::default(),
+            open_calls: Vec::new(),
             busy_until: 0,
             timers: Timers::default(),
             role: ReportedRole::default(),
@@ -286,6 +289,7 @@ impl SimNode {
         self.traffic = Traffic::default();
         self.foreground = Foreground::default();
         self.submissions = Submissions::default();
+        self.abandon_calls();
         self.busy_until = 0;
         self.timers.clear();
         self.role.process_ended();
@@ -563,6 +567,7 @@ impl SimNode {
     ) -> Result<(), ProtocolError> {
         match effect {
             Effect::RaftEvent(_)
+            | Effect::StorageCall { .. }
             | Effect::Send { .. }
             | Effect::CancelTimer { .. }
             | Effect::Halt(_) => Ok(()),
@@ -606,6 +611,7 @@ impl SimNode {
             Effect::SetTimer { timer, after, periodic } => {
                 self.set_timer(world, timer, after, periodic);
             }
+            Effect::StorageCall { method, stage } => return self.record_call(world, method, stage),
             Effect::CancelTimer { timer } => self.timers.cancel(timer),
             Effect::Submit { token, effects } => self.submit(world, token, effects),
             Effect::Halt(halt) => {

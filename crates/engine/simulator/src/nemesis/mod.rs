@@ -133,6 +133,13 @@ impl Injector<'_, '_> {
             return false;
         }
 
+        if planned.is_inside_call()
+            && let Some(call) = self.world.triggering_event(Action::StartFault(number))
+            && let Some(node) = call.subject
+        {
+            self.cluster[node].confine_to_call(call.seq, number);
+        }
+
         if fault.has_duration() || planned.until.is_some() {
             self.world.schedule(self.world.now() + duration, ScheduledEvent::FaultEnd(number));
         } else {

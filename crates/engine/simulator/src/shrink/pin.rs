@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use squall_scenario::{
     Endpoint, Fault, FaultTarget, LinkSelector, Reconfigure, ScriptedFault, Transfer,
+    TriggerCondition,
 };
 use squall_system::{AdminRequest, Nanos, NodeId, NodeSet, RaftEvent, Role};
 use squall_trace::{Event, EventKind, FaultId};
@@ -74,7 +75,7 @@ pub(super) fn portable_faults(search: &mut Search<'_>) -> Vec<ScriptedFault> {
     for (number, fault) in (1..).zip(&search.best.candidate.scenario.faults) {
         let Some(seen) = injected.get(&number) else { continue };
         let mut pinned = pins(fault, seen);
-        if seen.nodes.iter().eq([seen.leader]) {
+        if seen.nodes.iter().eq([seen.leader]) && !fault.is_inside_call() {
             aim_at(&mut pinned[0].fault, FaultTarget::Leader);
         }
         faults.extend(pinned);
@@ -143,6 +144,12 @@ fn pins(fault: &ScriptedFault, injected: &ObservedFault) -> Vec<ScriptedFault> {
                 ..timed.clone()
             };
             injected.changes.iter().map(request).collect()
+        }
+        // No fixed time lies inside a call, so the fault waits for the one that it has hit.
+        _ if fault.is_inside_call() => {
+            let when = fault.when.clone().map(|when| TriggerCondition { nth: 1, ..when });
+            let delay = when.as_ref().map_or(0, |when| when.after);
+            vec![ScriptedFault { at: timed.at.saturating_sub(delay), when, ..timed }]
         }
         // The trigger selects the message.
         Fault::Hold(_) if fault.when.is_some() => {

@@ -5,10 +5,11 @@
 //! The other passes need fixed times, which are independent of each other, so this one follows them.
 
 use squall_scenario::{
-    Crash, CrashPoint, Fault, FaultTarget, ScriptedFault, Trigger, TriggerCondition,
+    Crash, CrashPoint, EffectClass, EffectStage, Fault, FaultTarget, ScriptedFault, Trigger,
+    TriggerCondition,
 };
-use squall_system::Nanos;
 use squall_system::options::MILLISECOND;
+use squall_system::{EffectKind, Nanos};
 use squall_trace::{Event, EventKind, Query};
 
 use super::{Search, ShrinkCandidate};
@@ -65,6 +66,10 @@ fn alternatives(search: &mut Search<'_>, fault: &ScriptedFault) -> Vec<ScriptedF
     let Some((strike, before)) = events.split_last() else { return Vec::new() };
     let mut found = Vec::new();
 
+    if fault.when.is_none() {
+        found.extend(inside_call(fault, strike, before));
+    }
+
     // Add the file to the fault's trigger. If its time was pinned, it probably had the one among the
     // original triggers of its kind that has matched last.
     let faults =
@@ -116,6 +121,37 @@ fn alternatives(search: &mut Search<'_>, fault: &ScriptedFault) -> Vec<ScriptedF
         }
     }
     found
+}
+
+/// Returns versions of a crash that name the storage call which it has interrupted in the event
+/// `strike`, if there is one.
+fn inside_call(fault: &ScriptedFault, strike: &Event, before: &[Event]) -> Vec<ScriptedFault> {
+    let (Fault::Crash(crash), EventKind::Crash { node, .. }) = (&fault.fault, &strike.kind) else {
+        return Vec::new();
+    };
+
+    // Walk back to the start of the call, and count the syncs that it has completed.
+    let mut syncs = 0;
+    for event in before.iter().rev().filter(|event| event.kind.subject().node == Some(*node)) {
+        match &event.kind {
+            EventKind::Disk { act: EffectKind::Sync | EffectKind::SyncDir, .. } => syncs += 1,
+            EventKind::StorageReturn { .. } | EventKind::Start { .. } => break,
+            EventKind::StorageCall { method, .. } => {
+                let trigger = Trigger::Call(method.to_string());
+                let when = TriggerCondition { trigger, nth: 1, after: 0, times: 1, cooldown: 0 };
+                let at = event.at - event.at % MILLISECOND;
+                return Vec::from(EffectStage::ALL.map(|stage| {
+                    let class = EffectClass::Sync;
+                    let point = CrashPoint::Effect { n: syncs + 1, class, stage, outcome: None };
+                    let aimed =
+                        Fault::Crash(Crash { target: FaultTarget::Subject, point, ..*crash });
+                    ScriptedFault { at, when: Some(when.clone()), fault: aimed, ..fault.clone() }
+                }));
+            }
+            _ => {}
+        }
+    }
+    Vec::new()
 }
 
 /// Returns the events of the best run up to and including the last crash that `fault` causes, or

@@ -306,6 +306,7 @@ impl Driver {
         while let Some(effect) = self.effects.pop() {
             match effect {
                 Effect::RaftEvent(raft_event) => self.observe(raft_event),
+                Effect::StorageCall { .. } => {}
                 Effect::Send { to, message, report } => {
                     if self.ensure_marked_active()
                         && !self.shared.send(to, PeerFrame::Message { message, report })

@@ -96,6 +96,12 @@ impl FileSystem {
         Files { system: self, thread }
     }
 
+    /// Returns `true` if a thread may wait for the disk. Stores to a memory map can't wait for an
+    /// operation in flight, so none may be while a file is mapped.
+    pub(super) fn can_wait(&self) -> bool {
+        !self.files.borrow().has_watched_files()
+    }
+
     pub(super) fn disconnect(&self) {
         self.disk.take();
         // An abandoned thread leaks the file system, which must not leak real descriptors.
@@ -370,9 +376,7 @@ impl Files<'_> {
 
         // The final durability check only runs the first turn, so recovery has to complete in it.
         let syncs = effects.iter().any(Effect::is_sync) && !process.is_booting.get();
-        // Stores to a memory map can't wait for an operation in flight, so none may be.
-        let can_wait = !self.system.files.borrow().has_watched_files();
-        if can_wait && (syncs || queued_bytes.get() > MAX_QUEUED_BYTES) {
+        if self.system.can_wait() && (syncs || queued_bytes.get() > MAX_QUEUED_BYTES) {
             queued_bytes.set(0);
             return self.thread.sync(effects);
         }
@@ -436,6 +440,8 @@ impl File<'_> {
         let Some(file) = &self.description.file else {
             return Ok(self.files.thread.fill_random(out, 0));
         };
+        self.files.thread.announce_storage_call();
+
         // Writes by destructors have to succeed, although reads don't.
         if node.has_exited() {
             return Err(Errno(EIO));

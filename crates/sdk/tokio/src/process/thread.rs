@@ -391,6 +391,22 @@ impl Thread {
         while self.process.is_syncing() {
             self.suspend(Some(Wait::Disk), None);
         }
+        self.announce_storage_call();
+    }
+
+    /// Ends the turn if a storage call has begun since the last file operation. The result of an
+    /// operation is decided as soon as it is issued, so the call's faults have to start before that.
+    pub(super) fn announce_storage_call(&self) {
+        let process = &self.process;
+        if process.node.take_new_call()
+            && !process.is_booting.get()
+            && !process.is_syncing()
+            && !process.node.has_exited()
+            && process.file_system.can_wait()
+        {
+            // An empty submission takes no time, and has no operation that could fail.
+            let _ = self.sync(Vec::new());
+        }
     }
 
     /// Submits effects, usually a sync, to the simulated disk, and suspends the thread until they complete. No

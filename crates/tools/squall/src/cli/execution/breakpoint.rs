@@ -80,6 +80,8 @@ impl Breakpoint {
             | EventKind::Raft { .. }
             | EventKind::Send { .. }
             | EventKind::Disk { .. }
+            | EventKind::StorageCall { .. }
+            | EventKind::StorageReturn { .. }
             | EventKind::SyncStart { .. }
             | EventKind::Halt { .. }
             | EventKind::Panic { .. } => own.take_while(|(_, turn)| turn.events <= seq).last(),

@@ -155,7 +155,8 @@ pub(crate) fn parse(
         server.notes().for_each(|note| output::eprint_line(&format!("note: trial: {note}")));
     }
 
-    scenario.add_declared_options(&sut.contract(&scenario).settings);
+    let contract = sut.contract(&scenario);
+    scenario.add_declared_options(&contract.settings, contract.storage_methods);
     Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false, is_custom: true })
 }
 
@@ -214,7 +215,8 @@ pub(crate) fn parse_case(
     fit_to_server(file, &mut case.scenario, server.as_ref())?;
     let sut = context.systems.select(&case.scenario, context.color)?;
     check_settings(file, bytes, overrides, &case.scenario, &sut, context)?;
-    case.scenario.add_declared_options(&sut.contract(&case.scenario).settings);
+    let contract = sut.contract(&case.scenario);
+    case.scenario.add_declared_options(&contract.settings, contract.storage_methods);
 
     let is_check = |name: &&String| squall_simulator::all_checks().any(|(check, _)| check == *name);
     if let Some(name) = case.required_checks.iter().find(|name| !is_check(name)) {

@@ -1,0 +1,111 @@
+//! A node's calls to the application's storage, and the faults that are confined to them.
+//!
+//! When a call triggers a fault, the node waits until the fault has started, which takes no simulated
+//! time. The fault therefore precedes the call's first disk operation. When the call returns, its disk
+//! errors stop, and a crash that is still waiting for a later operation happens at once.
+
+use std::ops::ControlFlow;
+
+use squall_system::CallStage;
+use squall_trace::{EventKind, FaultId};
+
+use super::SimNode;
+use crate::protocol::{MAX_OPEN_CALLS, ProtocolError};
+use crate::world::{ScheduledNodeEvent, World};
+
+/// A storage call that has not returned yet.
+pub(super) struct OpenCall {
+    method: &'static str,
+    /// The sequence number of the `storage.call` event.
+    seq: u64,
+    /// The faults that must not outlast the call.
+    faults: Vec<FaultId>,
+}
+
+impl SimNode {
+    /// Records a stage of a storage call. Returns `Break` if the node must wait or has gone down.
+    pub(super) fn record_call(
+        &mut self,
+        world: &mut World<'_>,
+        method: &'static str,
+        stage: CallStage,
+    ) -> ControlFlow<()> {
+        let seq = match stage {
+            CallStage::Begins => self.begin_call(world, method)?,
+            CallStage::Succeeds => self.end_call(world, method, true)?,
+            CallStage::Fails => self.end_call(world, method, false)?,
+        };
+        if !world.has_triggered(seq) {
+            return ControlFlow::Continue(());
+        }
+
+        // The triggered action is already in the event queue, so it comes first.
+        self.foreground.block();
+        self.schedule(world, 0, ScheduledNodeEvent::EffectDone);
+        ControlFlow::Break(())
+    }
+
+    fn begin_call(&mut self, world: &mut World<'_>, method: &'static str) -> ControlFlow<(), u64> {
+        if !world.contract().storage_methods.contains(&method) {
+            self.enforce(world, Err(ProtocolError::UndeclaredMethod(method)))?;
+        }
+        if self.open_calls.len() >= MAX_OPEN_CALLS {
+            self.enforce(world, Err(ProtocolError::TooManyCalls))?;
+        }
+
+        let event = EventKind::StorageCall { node: self.id, method: method.into() };
+        let seq = world.record(self.cause, event);
+        self.open_calls.push(OpenCall { method, seq, faults: Vec::new() });
+        ControlFlow::Continue(seq)
+    }
+
+    fn end_call(
+        &mut self,
+        world: &mut World<'_>,
+        method: &'static str,
+        succeeded: bool,
+    ) -> ControlFlow<(), u64> {
+        let Some(position) = self.open_calls.iter().position(|call| call.method == method) else {
+            self.halt(world, ProtocolError::UnexpectedReturn(method).into());
+            return ControlFlow::Break(());
+        };
+
+        // A read is not an effect, so its failure has not been recorded yet.
+        if self.disk().has_injected_faults() {
+            self.record_disk_faults(world, 0);
+        }
+
+        // This is the last moment for the faults that are confined to the call.
+        let call = self.open_calls.remove(position);
+        self.end_disk_faults(&call);
+        if let Some(armed) = self.crashes.armed()
+            && call.faults.contains(&armed.fault)
+        {
+            self.crash(world, armed.how, Some(armed.fault), armed.downtime);
+            return ControlFlow::Break(());
+        }
+
+        let event = EventKind::StorageReturn { node: self.id, method: method.into(), succeeded };
+        ControlFlow::Continue(world.record(call.seq, event))
+    }
+
+    /// Confines `fault` to the call that began in the event `seq`, if this node is still inside it.
+    pub(crate) fn confine_to_call(&mut self, seq: u64, fault: FaultId) {
+        if let Some(call) = self.open_calls.iter_mut().find(|call| call.seq == seq) {
+            call.faults.push(fault);
+        }
+    }
+
+    /// Forgets the calls of a process that has ended.
+    pub(super) fn abandon_calls(&mut self) {
+        while let Some(call) = self.open_calls.pop() {
+            self.end_disk_faults(&call);
+        }
+    }
+
+    fn end_disk_faults(&mut self, call: &OpenCall) {
+        for &fault in &call.faults {
+            self.disk_mut().clear_fault(fault);
+        }
+    }
+}
