@@ -26,6 +26,7 @@
 // The files in `shared` are compiled once for each version of openraft.
 #![allow(clippy::duplicate_mod)]
 
+mod calls;
 mod envelope;
 mod settings;
 mod tracker;

@@ -211,6 +211,10 @@ pub(crate) struct State {
     recovered: (Ballot, u64),
     /// Whether openraft's main task is waiting for the log storage.
     pub(crate) is_in_log_call: bool,
+    /// The number of snapshots that this process has built or installed.
+    pub(crate) snapshots: u64,
+    /// The highest index of those snapshots, or 0 if there are none.
+    pub(crate) newest_snapshot: u64,
     /// Whether the state machine has failed to install a snapshot.
     has_failed_install: bool,
 }
@@ -247,6 +251,11 @@ impl State {
         sizes.fold(APPEND_OVERHEAD_BYTES, |sum, bytes| {
             sum.saturating_add(ENTRY_OVERHEAD_BYTES).saturating_add(bytes)
         })
+    }
+
+    fn add_snapshot(&mut self, index: u64) {
+        self.snapshots += 1;
+        self.newest_snapshot = self.newest_snapshot.max(index);
     }
 
     fn last_index(&self) -> u64 {
@@ -370,9 +379,9 @@ impl Tracker {
     }
 
     /// Records that a call to the log storage is in progress, until the result is dropped.
-    pub(crate) fn begin_log_call(&self) -> LogCall<'_> {
+    pub(crate) fn begin_log_call(&self) -> LogCall {
         self.state.send_modify(|state| state.is_in_log_call = true);
-        LogCall(self)
+        LogCall(Arc::clone(&self.state))
     }
 
     /// Records a vote that is about to be saved.
@@ -521,6 +530,7 @@ impl Tracker {
     pub(crate) async fn snapshot_taken(&self, Position { index, term }: Position) {
         // The builder may have seen part of a batch that has not been reported yet.
         self.wait_until(|state| state.applied() >= index.min(state.applying)).await;
+        self.state.send_modify(|state| state.add_snapshot(index));
         if index > 0 {
             self.node.emit(RaftEvent::SnapshotTaken { index, term: Some(term), digest: None });
         }
@@ -532,6 +542,7 @@ impl Tracker {
         self.state.send_modify(|state| {
             self.node.emit(RaftEvent::SnapshotInstalled { index, term: Some(term), digest });
             state.discard_up_to(index);
+            state.add_snapshot(index);
             state.machine = machine;
             state.commit = state.commit.max(index);
             state.durable = state.durable.max(index);
@@ -580,11 +591,11 @@ impl Tracker {
 }
 
 /// A guard for a call to the log storage.
-pub(crate) struct LogCall<'a>(&'a Tracker);
+pub(crate) struct LogCall(Arc<watch::Sender<State>>);
 
-impl Drop for LogCall<'_> {
+impl Drop for LogCall {
     fn drop(&mut self) {
-        self.0.state.send_modify(|state| state.is_in_log_call = false);
+        self.0.send_modify(|state| state.is_in_log_call = false);
     }
 }
 

@@ -15,6 +15,7 @@ use super::observed::{self, ObservedLog, ObservedStateMachine};
 use super::openraft::{Config, SnapshotPolicy};
 use super::server::Server;
 use super::{Application, IS_V0_9, network, storage};
+use crate::calls::{METHOD_NAMES, OPEN};
 use crate::settings::{Settings, option_specs};
 use crate::tracker::Tracker;
 
@@ -47,6 +48,7 @@ impl<A: Application> squall_tokio::Application for OpenraftSystem<A> {
             stops_on_disk_error: true,
             settings: settings_support(&settings.portable, &config::<A>(settings)),
             raft_events: RaftEventKinds::ALL.difference(unreported),
+            storage_methods: METHOD_NAMES,
             ..squall_tokio::CONTRACT
         };
         A::contract(&mut contract);
@@ -86,7 +88,8 @@ async fn run<A: Application>(
     let config =
         config.map_err(|error| Halt::library_error(&format!("invalid configuration: {error}")))?;
 
-    let opened = A::open(node.data_dir()).await;
+    let call = node.begin_storage_call(OPEN);
+    let opened = call.end(A::open(node.data_dir()).await);
     let (application, mut log, mut machine) = opened.map_err(|error| Halt {
         reason: HaltReason::Corrupt,
         detail: format!("cannot open the storage: {error}"),
@@ -107,6 +110,7 @@ async fn run<A: Application>(
         inner: machine,
         tracker: tracker.clone(),
         application: Arc::clone(&application),
+        verified_snapshots: 0,
     };
     let raft = storage::start(Arc::new(config), log, machine).await.map_err(inconsistent)?;
 

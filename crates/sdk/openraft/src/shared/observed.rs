@@ -4,29 +4,21 @@
 //!
 //! The wrappers also read back each change, so that a storage that breaks its contract fails the run
 //! with the name of the method at fault.
-//!
-//! A simulated node has one runtime thread, so a blocking storage call stops all of its tasks. On a
-//! multi-threaded runtime, the replication tasks would keep running. Two fault points restore
-//! those interleavings by suspending only the caller.
 
 #![allow(unreachable_pub, reason = "the wrappers are part of the `Raft` type only in 0.10")]
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use squall_assert::{always, buggify};
+use squall_assert::always;
 use squall_tokio::{BoxError, Node};
-use tokio::time::sleep;
 
 use super::convert::{log_entry, machine_state};
 use super::openraft::storage::{RaftLogStorage, RaftStateMachine};
 use super::openraft::{LogIdOptionExt, RaftLogReader};
-use super::storage::{self, Data, Meta, StorageResult};
+use super::storage::{self, CurrentSnapshot, Data, Meta, StorageResult};
 use super::{Application, LogId, Vote, ballot, position};
+use crate::calls::Method;
 use crate::tracker::{MachineState, Position, Recovered, Tracker};
-
-/// The time for which a fault point delays a call to the storage.
-const SLOW_CALL: Duration = Duration::from_millis(40);
 
 /// Reads the recovered Raft state from the application's log storage and state machine.
 pub(super) async fn recover<A: Application>(
@@ -43,7 +35,8 @@ pub(super) async fn recover<A: Application>(
         None => {
             // Save a vote now, so that the storage is empty only if it has been lost.
             let vote = super::initial_vote::<A::Types>(node.id());
-            log.save_vote(&vote).await?;
+            let call = node.begin_storage_call(Method::SaveVote.name());
+            call.end(log.save_vote(&vote).await)?;
             vote
         }
     };
@@ -79,7 +72,7 @@ impl<A: Application> ObservedLog<A> {
     pub(super) async fn save_vote(&mut self, vote: &Vote<A::Types>) -> StorageResult<()> {
         let _call = self.tracker.begin_log_call();
         self.tracker.vote(ballot::<A::Types>(vote));
-        self.inner.save_vote(vote).await?;
+        Method::SaveVote.call(&self.tracker, self.inner.save_vote(vote)).await?;
         self.tracker.vote_saved();
 
         let found = storage::read_vote::<A>(&mut self.inner).await?;
@@ -113,11 +106,8 @@ impl<A: Application> ObservedLog<A> {
 
         // Let the replication tasks announce the commit first.
         tokio::task::yield_now().await;
-        if buggify!("slow-commit") {
-            sleep(SLOW_CALL).await;
-        }
 
-        self.inner.save_committed(committed).await?;
+        Method::SaveCommitted.call(&self.tracker, self.inner.save_committed(committed)).await?;
         // No client can observe the commit on this node any earlier.
         self.tracker.commit(index);
         Ok(())
@@ -130,7 +120,7 @@ impl<A: Application> ObservedLog<A> {
         }
 
         let index = last.index;
-        self.inner.purge(last).await?;
+        Method::Purge.call(&self.tracker, self.inner.purge(last)).await?;
 
         let found = self.inner.get_log_state().await?.last_purged_log_id.index();
         always!(
@@ -138,10 +128,6 @@ impl<A: Application> ObservedLog<A> {
             "storage-contract",
             "after `purge` up to index {index}, `get_log_state` returned the last purged index {found:?}"
         );
-
-        if buggify!("slow-purge") {
-            sleep(SLOW_CALL).await;
-        }
         Ok(())
     }
 }
@@ -151,12 +137,47 @@ pub struct ObservedStateMachine<A: Application> {
     pub(super) inner: A::StateMachine,
     pub(super) tracker: Tracker,
     pub(super) application: Arc<A>,
+    /// The number of snapshots that had been built or installed at the last read-back.
+    pub(super) verified_snapshots: u64,
 }
 
 impl<A: Application> ObservedStateMachine<A> {
     pub(super) async fn get_snapshot_builder(&mut self) -> Builder<A> {
         let inner = self.inner.get_snapshot_builder().await;
         ObservedSnapshotBuilder { inner, tracker: self.tracker.clone() }
+    }
+
+    /// Returns the current snapshot, and checks that it is not older than any that this process has
+    /// built or installed.
+    pub(super) async fn get_current_snapshot(&mut self) -> StorageResult<CurrentSnapshot<A>> {
+        let newest = self.tracker.read(|state| state.newest_snapshot);
+        let call = self.inner.get_current_snapshot();
+        let snapshot = Method::GetCurrentSnapshot.call(&self.tracker, call).await?;
+        Self::check_snapshot(&snapshot, newest);
+        Ok(snapshot)
+    }
+
+    /// Checks the current snapshot if there has been a new one. openraft itself only asks for it when a
+    /// follower has fallen behind.
+    async fn read_back_snapshot(&mut self) -> StorageResult<()> {
+        let snapshots = self.tracker.read(|state| state.snapshots);
+        if snapshots > self.verified_snapshots {
+            self.verified_snapshots = snapshots;
+            let newest = self.tracker.read(|state| state.newest_snapshot);
+            Self::check_snapshot(&self.inner.get_current_snapshot().await?, newest);
+        }
+        Ok(())
+    }
+
+    fn check_snapshot(snapshot: &CurrentSnapshot<A>, newest: u64) {
+        let found = snapshot.as_ref().and_then(|snapshot| snapshot.meta.last_log_id.index());
+        always!(
+            found >= newest.checked_sub(1),
+            "snapshot-is-current",
+            "`get_current_snapshot` returned the last index {found:?}, although `build_snapshot` or \
+             `install_snapshot` had completed a snapshot up to index {}",
+            newest - 1
+        );
     }
 
     /// Reports that a batch of entries has been applied, and checks that the state machine agrees.
@@ -172,7 +193,7 @@ impl<A: Application> ObservedStateMachine<A> {
             last.index - 1,
             found.index()
         );
-        Ok(())
+        self.read_back_snapshot().await
     }
 
     pub(super) async fn install_snapshot(
@@ -181,7 +202,9 @@ impl<A: Application> ObservedStateMachine<A> {
         data: Data<A>,
     ) -> StorageResult<()> {
         self.tracker.begin_apply(meta.last_log_id.next_index());
-        let result = self.inner.install_snapshot(meta, data).await;
+        let result = Method::InstallSnapshot
+            .call(&self.tracker, self.inner.install_snapshot(meta, data))
+            .await;
         result.inspect_err(|_| self.tracker.install_failed())?;
 
         let last = meta.last_log_id.as_ref();
@@ -200,7 +223,7 @@ impl<A: Application> ObservedStateMachine<A> {
             indexes(actual),
             indexes(state)
         );
-        Ok(())
+        self.read_back_snapshot().await
     }
 }
 

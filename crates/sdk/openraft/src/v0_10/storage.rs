@@ -14,9 +14,11 @@ use super::openraft::type_config::TypeConfigExt;
 use super::openraft::type_config::alias::{EntryOf, SnapshotMetaOf, SnapshotOf};
 use super::openraft::{self, Config, LogIdOptionExt, LogState, RaftLogReader, RaftSnapshotBuilder};
 use super::{Application, LogId, Raft, StoredMembership, SupportedTypes, Vote, position};
+use crate::calls::Method;
 
 pub(super) type StorageResult<T> = io::Result<T>;
 pub(super) type Meta<A> = SnapshotMetaOf<<A as Application>::Types>;
+pub(super) type CurrentSnapshot<A> = Option<SnapshotOf<<A as Application>::Types, Data<A>>>;
 pub(super) type Data<A> =
     <<A as Application>::StateMachine as RaftStateMachine<<A as Application>::Types>>::SnapshotData;
 
@@ -83,7 +85,9 @@ impl<A: Application> RaftLogStorage<A::Types> for ObservedLog<A> {
         let last = entries.last().map(|entry| entry.log_id.index);
 
         let (sender, flushed) = A::Types::oneshot();
-        self.inner.append(entries, IOFlushed::signal(sender)).await?;
+        Method::Append
+            .call(&self.tracker, self.inner.append(entries, IOFlushed::signal(sender)))
+            .await?;
 
         let tracker = self.tracker.clone();
         let mut forward = Box::pin(async move {
@@ -109,7 +113,7 @@ impl<A: Application> RaftLogStorage<A::Types> for ObservedLog<A> {
     async fn truncate_after(&mut self, last: Option<LogId<A::Types>>) -> io::Result<()> {
         let end = last.next_index();
         self.tracker.truncate_after(end);
-        self.inner.truncate_after(last).await?;
+        Method::Truncate.call(&self.tracker, self.inner.truncate_after(last)).await?;
         self.check_end("truncate_after", end).await
     }
 
@@ -147,7 +151,7 @@ impl<A: Application> RaftStateMachine<A::Types> for ObservedStateMachine<A> {
             batch.push(position);
         });
 
-        self.inner.apply(entries).await?;
+        Method::Apply.call(&self.tracker, self.inner.apply(entries)).await?;
         self.applied(&batch).await
     }
 
@@ -165,7 +169,7 @@ impl<A: Application> RaftStateMachine<A::Types> for ObservedStateMachine<A> {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<A::Types, Data<A>>>> {
-        self.inner.get_current_snapshot().await
+        self.get_current_snapshot().await
     }
 }
 
@@ -175,7 +179,8 @@ impl<C: SupportedTypes, B: RaftSnapshotBuilder<C>> RaftSnapshotBuilder<C>
     type SnapshotData = B::SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<C, B::SnapshotData>> {
-        let snapshot = self.inner.build_snapshot().await?;
+        let snapshot =
+            Method::BuildSnapshot.call(&self.tracker, self.inner.build_snapshot()).await?;
         let last = position::<C>(snapshot.meta.last_log_id.as_ref());
         self.tracker.snapshot_taken(last).await;
         Ok(snapshot)

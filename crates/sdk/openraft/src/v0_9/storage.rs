@@ -18,10 +18,12 @@ use super::convert::log_entry;
 use super::network::Network;
 use super::observed::{Builder, ObservedLog, ObservedSnapshotBuilder, ObservedStateMachine};
 use super::{Application, Raft, SupportedTypes, position};
+use crate::calls::Method;
 
 pub(super) type StorageResult<T> = Result<T, openraft::StorageError<NodeId>>;
 pub(super) type Meta<A> = SnapshotMeta<NodeId, <<A as Application>::Types as RaftTypeConfig>::Node>;
 pub(super) type Data<A> = Box<<<A as Application>::Types as RaftTypeConfig>::SnapshotData>;
+pub(super) type CurrentSnapshot<A> = Option<Snapshot<<A as Application>::Types>>;
 type Responses<A> = Vec<<<A as Application>::Types as RaftTypeConfig>::R>;
 type Reader<A> =
     <<A as Application>::LogStore as RaftLogStorage<<A as Application>::Types>>::LogReader;
@@ -56,12 +58,11 @@ pub(super) async fn start<A: Application>(
 impl<A: Application> ObservedLog<A> {
     /// Appends entries and waits until they are durable, as openraft 0.9 itself does.
     async fn append(&mut self, entries: Vec<Entry<A::Types>>) -> StorageResult<()> {
-        let call = self.tracker.begin_log_call();
+        let _call = self.tracker.begin_log_call();
         let append = self.tracker.append(entries.iter().map(log_entry::<A>));
         let last = entries.last().map(|entry| entry.log_id.index);
-        self.inner.blocking_append(entries).await?;
+        Method::Append.call(&self.tracker, self.inner.blocking_append(entries)).await?;
         self.tracker.flushed(append);
-        drop(call);
 
         if let Some(last) = last {
             self.check_end("append", last + 1).await?;
@@ -70,14 +71,21 @@ impl<A: Application> ObservedLog<A> {
     }
 
     async fn truncate(&mut self, first: LogId<NodeId>) -> StorageResult<()> {
+        let _call = self.tracker.begin_log_call();
+
         // openraft's index of the first removed entry is Squall's index of the last remaining one.
         self.tracker.truncate_after(first.index);
-        self.inner.truncate(first).await?;
+        Method::Truncate.call(&self.tracker, self.inner.truncate(first)).await?;
         self.check_end("truncate", first.index).await
     }
 }
 
 impl<A: Application> ObservedStateMachine<A> {
+    async fn begin_receiving_snapshot(&mut self) -> StorageResult<Data<A>> {
+        let call = self.inner.begin_receiving_snapshot();
+        Method::BeginReceivingSnapshot.call(&self.tracker, call).await
+    }
+
     async fn apply(&mut self, entries: Vec<Entry<A::Types>>) -> StorageResult<Responses<A>> {
         let batch: Vec<_> =
             entries.iter().map(|entry| position::<A::Types>(Some(&entry.log_id))).collect();
@@ -85,7 +93,7 @@ impl<A: Application> ObservedStateMachine<A> {
             self.tracker.begin_apply(last.index);
         }
 
-        let responses = self.inner.apply(entries).await?;
+        let responses = Method::Apply.call(&self.tracker, self.inner.apply(entries)).await?;
         self.applied(&batch).await?;
         Ok(responses)
     }
@@ -95,7 +103,8 @@ impl<C: SupportedTypes, B: RaftSnapshotBuilder<C>> RaftSnapshotBuilder<C>
     for ObservedSnapshotBuilder<B>
 {
     async fn build_snapshot(&mut self) -> StorageResult<Snapshot<C>> {
-        let snapshot = self.inner.build_snapshot().await?;
+        let snapshot =
+            Method::BuildSnapshot.call(&self.tracker, self.inner.build_snapshot()).await?;
         let last = position::<C>(snapshot.meta.last_log_id.as_ref());
         self.tracker.snapshot_taken(last).await;
         Ok(snapshot)
@@ -194,7 +203,7 @@ mod v2 {
         }
 
         async fn begin_receiving_snapshot(&mut self) -> StorageResult<Data<A>> {
-            self.inner.begin_receiving_snapshot().await
+            self.begin_receiving_snapshot().await
         }
 
         async fn install_snapshot(&mut self, meta: &Meta<A>, data: Data<A>) -> StorageResult<()> {
@@ -202,7 +211,7 @@ mod v2 {
         }
 
         async fn get_current_snapshot(&mut self) -> StorageResult<Option<Snapshot<A::Types>>> {
-            self.inner.get_current_snapshot().await
+            self.get_current_snapshot().await
         }
     }
 }
@@ -323,7 +332,7 @@ mod v1 {
         }
 
         async fn begin_receiving_snapshot(&mut self) -> StorageResult<Data<A>> {
-            self.machine().inner.begin_receiving_snapshot().await
+            self.machine().begin_receiving_snapshot().await
         }
 
         async fn install_snapshot(&mut self, meta: &Meta<A>, data: Data<A>) -> StorageResult<()> {
@@ -331,7 +340,7 @@ mod v1 {
         }
 
         async fn get_current_snapshot(&mut self) -> StorageResult<Option<Snapshot<A::Types>>> {
-            self.machine().inner.get_current_snapshot().await
+            self.machine().get_current_snapshot().await
         }
     }
 }
