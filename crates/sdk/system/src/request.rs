@@ -155,6 +155,14 @@ pub enum Refusal {
     TooLarge,
 }
 
+impl std::fmt::Display for Refusal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the request was refused: {}", self.name())
+    }
+}
+
+impl std::error::Error for Refusal {}
+
 impl Refusal {
     /// Returns the name used in traces and histories.
     #[must_use]

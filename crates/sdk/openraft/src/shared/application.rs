@@ -61,7 +61,10 @@ pub trait Application: Sized + OptionalSend + OptionalSync + 'static {
     ///
     /// # Errors
     ///
-    /// If this returns an error, the outcome of the write is treated as unknown. Even after
+    /// Return a [`Refusal`] wherever the application tells its client that a write has definitely
+    /// failed. The run fails if such a write takes effect.
+    ///
+    /// After any other error, the outcome of the write is treated as unknown. Even after
     /// `ForwardToLeader`, another node may still commit the entry.
     fn write(
         &self,
@@ -131,7 +134,7 @@ pub trait Application: Sized + OptionalSend + OptionalSync + 'static {
     ///
     /// # Errors
     ///
-    /// If this returns an error, the outcome of the request is treated as unknown.
+    /// Errors have the same meaning as in [`write`](Self::write).
     fn write_in_session(
         &self,
         raft: &Raft<Self>,

@@ -1,6 +1,7 @@
 //! Serves client requests, membership changes and leadership transfers.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,16 +92,15 @@ impl<A: Application> Server<A> {
         }
 
         self.require_leader()?;
-        let unknown = |error| failed(&error, Reply::Unknown("the write returned an error"));
         match request {
             Request::Op { op, session: None, .. } => {
                 let (output, log_id) =
-                    self.application.write(&self.raft, op).await.map_err(unknown)?;
+                    self.application.write(&self.raft, op).await.map_err(write_failed)?;
                 let index = super::position::<A::Types>(Some(&log_id)).index;
                 Ok(Reply::Ok { response: Response::Output(output), index, path: ReadPath::Log })
             }
             Request::Op { .. } | Request::OpenSession => {
-                self.application.write_in_session(&self.raft, request).await.map_err(unknown)
+                self.application.write_in_session(&self.raft, request).await.map_err(write_failed)
             }
             Request::Admin(admin) => {
                 let _lock = self.admin.try_lock().or(Err(Reply::Failed(Refusal::ChangePending)))?;
@@ -270,6 +270,17 @@ impl<A: Application> Server<A> {
         let moved = self.tracker.read(State::leader) == to;
         node.emit(RaftEvent::TransferEnded { to, moved });
         if moved { Ok(()) } else { Err(Reply::Failed(Refusal::TransferFailed)) }
+    }
+}
+
+/// Returns the reply to a write that has returned `error`. Its outcome is unknown unless the error is,
+/// or was caused by, a [`Refusal`].
+fn write_failed(error: BoxError) -> Reply {
+    let outermost: &(dyn Error + 'static) = &*error;
+    let mut causes = std::iter::successors(Some(outermost), |&cause| cause.source());
+    match causes.find_map(|cause| cause.downcast_ref::<Refusal>()) {
+        Some(&refusal) => failed(&error, Reply::Failed(refusal)),
+        None => failed(&error, Reply::Unknown("the write returned an error")),
     }
 }
 
