@@ -27,26 +27,41 @@ pub fn display_bytes(bytes: &[u8]) -> String {
 ///
 /// The workload pads an operation's ID to a fixed size, so `4.1___` becomes `4.1`. Appended values
 /// are separated by a plus sign: `4.1___2.7___` becomes `4.1+2.7`. The key `k___7` becomes `k7`.
-/// Anything else is left unchanged.
+/// Unusual bytes after the padding are kept, so `4.1___"` becomes `4.1+"`. Anything else is left
+/// unchanged.
 #[must_use]
 pub fn strip_padding(value: &[u8]) -> Cow<'_, [u8]> {
-    let Ok(text) = std::str::from_utf8(value) else { return value.into() };
-    let is_number = |digits| parse_canonical_number(digits).is_some();
+    let parts: Vec<&[u8]> =
+        value.split(|byte| *byte == b'_').filter(|part| !part.is_empty()).collect();
 
-    if let Some(number) = text.strip_prefix("k__").map(|rest| rest.trim_start_matches('_'))
-        && is_number(number)
-    {
-        return format!("k{number}").into_bytes().into();
+    match parts[..] {
+        [b"k", number]
+            if value.starts_with(b"k__") && value.ends_with(number) && is_number(number) =>
+        {
+            parts.concat().into()
+        }
+        [first, ref rest @ ..]
+            if value.starts_with(first)
+                && are_ids(first)
+                && rest.iter().all(|part| are_ids(part) || !part[0].is_ascii_alphanumeric()) =>
+        {
+            parts.join(&b'+').into()
+        }
+        _ => value.into(),
     }
+}
 
-    let ids = || text.split('_').filter(|id| !id.is_empty());
-    let is_pair = |id| str::split_once(id, '.').is_some_and(|(a, b)| is_number(a) && is_number(b));
-    // A value that ends with a semicolon is not padded.
-    let is_id = |ids| str::split_terminator(ids, ';').all(is_pair);
-    if text.starts_with('_') || !text.contains('_') || !ids().all(is_id) {
-        return value.into();
-    }
-    ids().collect::<Vec<_>>().join("+").into_bytes().into()
+/// Returns `true` if `bytes` are the IDs of operations, as in `4.1` or `2.7;3.1;`.
+fn are_ids(bytes: &[u8]) -> bool {
+    let Ok(text) = str::from_utf8(bytes) else { return false };
+    text.split_terminator(';').all(|id| match id.split_once('.') {
+        Some((client, number)) => is_number(client.as_bytes()) && is_number(number.as_bytes()),
+        None => false,
+    })
+}
+
+fn is_number(digits: &[u8]) -> bool {
+    str::from_utf8(digits).ok().and_then(parse_canonical_number).is_some()
 }
 
 #[cfg(test)]
@@ -58,6 +73,7 @@ mod tests {
         assert_eq!(display_bytes(b"4.1___"), "4.1");
         assert_eq!(display_bytes(b"4.1___2.7___"), "4.1+2.7");
         assert_eq!(display_bytes(b"4.1___2.7;3.1;"), "4.1+2.7;3.1;");
+        assert_eq!(display_bytes(b"4.1___\xff\n2.7;"), r"4.1+\xff\n2.7;");
         assert_eq!(display_bytes(b"k______12"), "k12");
         for other in ["", "k_1", "k__x", "___", "key_", "_4.1_", "4.1_x"] {
             assert_eq!(display_bytes(other.as_bytes()), other);

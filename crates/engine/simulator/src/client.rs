@@ -21,7 +21,7 @@ use squall_history::{OpId, Outcome};
 use squall_scenario::{Pacing, PacingOverride, Scenario, ScriptedOp, Workload};
 use squall_system::{
     ClientId, Nanos, NodeId, NodeSet, Op, Output, ReadMode, ReadPath, Refusal, Reply, Request,
-    RequestId, Response, SessionSeq,
+    RequestId, Response, SessionSeq, ValueAlphabet,
 };
 use squall_trace::text::format_bytes;
 use squall_trace::{Event, EventKind, FaultId, HealthOutcome, Obligation, Violation};
@@ -162,14 +162,19 @@ enum WaitingFor {
 }
 
 impl Client {
-    pub(crate) fn new(id: ClientId, workload: &Workload, rng: &KeyedRng) -> Self {
+    pub(crate) fn new(
+        id: ClientId,
+        workload: &Workload,
+        alphabet: ValueAlphabet,
+        rng: &KeyedRng,
+    ) -> Self {
         let own = || {
             let own = workload.script.iter().enumerate().filter(|(_, op)| op.client == id);
             own.map(|(index, op)| (index, op.clone())).collect()
         };
         Client {
             id,
-            generator: WorkloadGenerator::new(workload, id, rng),
+            generator: WorkloadGenerator::new(workload, alphabet, id, rng),
             script: (!workload.script.is_empty()).then(own),
             script_index: None,
             number: 0,

@@ -33,7 +33,7 @@ use squall_scenario::{
     Aim, Crash, CrashMode, CrashPoint, Fault, FaultDistribution, KnobValues, Plan,
     RandomFaultGenerator, Scenario, ScriptedFault,
 };
-use squall_system::{Nanos, Op};
+use squall_system::{Nanos, Op, ValueAlphabet};
 
 use crate::workload::WorkloadGenerator;
 
@@ -132,7 +132,12 @@ pub struct PlannedOp {
 ///
 /// Panics if `client` is not between 1 and the scenario's number of clients.
 #[must_use]
-pub fn planned_operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp> {
+pub fn planned_operations(
+    plan: &Plan,
+    alphabet: ValueAlphabet,
+    client: u64,
+    count: u64,
+) -> Vec<PlannedOp> {
     let workload = &plan.scenario.workload;
     let clients = plan.scenario.cluster.clients;
     assert!((1..=clients).contains(&client), "the client must be one of c1 to c{clients}");
@@ -146,7 +151,8 @@ pub fn planned_operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp
             .collect();
     }
 
-    let mut generator = WorkloadGenerator::new(workload, client, &KeyedRng::new(plan.seed));
+    let mut generator =
+        WorkloadGenerator::new(workload, alphabet, client, &KeyedRng::new(plan.seed));
     let mut planned = |number| {
         let sampled = generator.generate(workload, number);
         PlannedOp { id: id(number), at: sampled.pause, scripted: false, op: sampled.op }

@@ -218,7 +218,7 @@ struct Simulator<'a> {
 impl<'a> Simulator<'a> {
     fn new(world: World<'a>, cluster: Cluster, hindsight: Hindsight) -> Self {
         let scenario = world.scenario();
-        let client = |id| Client::new(id, &scenario.workload, &world.rng);
+        let client = |id| Client::new(id, &scenario.workload, world.contract().values, &world.rng);
         let clients = (1..=scenario.cluster.clients).map(client).collect();
         Simulator {
             cluster,

@@ -11,7 +11,9 @@ use bytes::Bytes;
 use squall_environment::{KeyedRng, RngStream, StreamKey};
 use squall_scenario::{KeyDistribution, Pacing, Workload};
 use squall_system::model::READ_CALL;
-use squall_system::{ClientId, Key, Model, Nanos, Op, OpKind, Output, Value, ValueChange};
+use squall_system::{
+    ClientId, Digest, Key, Model, Nanos, Op, OpKind, Output, Value, ValueAlphabet, ValueChange,
+};
 
 /// The number of random values reserved for each operation in the client's random stream.
 const WORDS_PER_OP: u64 = 4;
@@ -22,11 +24,24 @@ const WORDS_PER_LONG_OP: u64 = 8;
 /// The number of keys up to which the final reads include those that no operation has used.
 const MAX_UNCONDITIONAL_READS: usize = 100;
 
+/// The endings of values that commonly break quoting, framing, trimming and character conversions. Each
+/// starts with neither a letter nor a digit, so that it can be told from the ID of an operation.
+const TEXT_ENDINGS: [&str; 8] =
+    ["\"'", "\\n\\", "\r\n", "\0", ",:=|\t ", "%2&+<", "\u{e9}\u{2028}", "\u{1f980}"];
+
+/// The endings that are invalid UTF-8: bytes that never occur in it, a truncated character, an overlong
+/// NUL and a surrogate.
+const BINARY_ENDINGS: [&[u8]; 4] = [b"\xfe\xff", b"\xc3", b"\xc0\x80", b"\xed\xa0\x80"];
+
+/// The mean number of values from one use of an ending to the next.
+const ENDING_PERIOD: u64 = 32;
+
 /// Generates the random operations of one client.
 #[derive(Debug)]
 pub struct WorkloadGenerator {
     client: ClientId,
     stream: RngStream,
+    alphabet: ValueAlphabet,
     /// The cumulative selection weights of the keys, used to sample a key for each operation.
     weights: Vec<u64>,
     /// The precomputed key names.
@@ -64,10 +79,16 @@ pub struct GeneratedOp {
 impl WorkloadGenerator {
     /// Creates the generator for one client, using that client's stream of the run's RNG.
     #[must_use]
-    pub fn new(workload: &Workload, client: ClientId, rng: &KeyedRng) -> Self {
+    pub fn new(
+        workload: &Workload,
+        alphabet: ValueAlphabet,
+        client: ClientId,
+        rng: &KeyedRng,
+    ) -> Self {
         WorkloadGenerator {
             client,
             stream: rng.stream(StreamKey::Client(client)),
+            alphabet,
             weights: cumulative_key_weights(workload),
             keys: (0..workload.keys).map(|key| key_name(key, workload.key_bytes)).collect(),
             seen: vec![None; workload.keys as usize],
@@ -225,8 +246,27 @@ impl WorkloadGenerator {
 
         let mut text = Vec::with_capacity(self.value_bytes);
         write!(text, "{}.{number}", self.client).expect("writing to a Vec cannot fail");
-        text.resize(text.len().max(self.value_bytes), b'_');
+        let ending = self.ending(number);
+        if !ending.is_empty() {
+            text.push(b'_');
+        }
+        text.resize(text.len().max(self.value_bytes.saturating_sub(ending.len())), b'_');
+        text.extend_from_slice(ending);
         Bytes::from(text)
+    }
+
+    /// Returns the bytes that replace the end of an operation's padding, which are usually none.
+    fn ending(&self, number: u64) -> &'static [u8] {
+        let binary: &[&[u8]] = match self.alphabet {
+            ValueAlphabet::Plain => return &[],
+            ValueAlphabet::Text => &[],
+            ValueAlphabet::Bytes => &BINARY_ENDINGS,
+        };
+
+        // A hash leaves the random stream alone, so the alphabet changes nothing but the values.
+        let choice = Digest::of(&(self.client, number)) % ENDING_PERIOD;
+        let text = TEXT_ENDINGS.iter().map(|ending| ending.as_bytes());
+        text.chain(binary.iter().copied()).nth(choice as usize).unwrap_or_default()
     }
 
     /// Records the value that a completed operation read or wrote, for use by later
@@ -354,4 +394,38 @@ fn cumulative_key_weights(workload: &Workload) -> Vec<u64> {
             sum
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use squall_trace::text::format_bytes;
+
+    use super::*;
+
+    fn values(alphabet: ValueAlphabet) -> Vec<Value> {
+        let mut generator =
+            WorkloadGenerator::new(&Workload::default(), alphabet, 1, &KeyedRng::new(0));
+        generator.value_bytes = 64;
+        (1..300).map(|number| generator.value(number)).collect()
+    }
+
+    #[test]
+    fn values_use_the_declared_alphabet() {
+        assert!(
+            values(ValueAlphabet::Plain).concat().iter().all(|byte| b"0123456789._".contains(byte))
+        );
+        let text = String::from_utf8(values(ValueAlphabet::Text).concat()).unwrap();
+        assert!(TEXT_ENDINGS.iter().all(|ending| text.contains(ending)));
+        assert!(String::from_utf8(values(ValueAlphabet::Bytes).concat()).is_err());
+    }
+
+    #[test]
+    fn unusual_values_keep_their_length_and_stay_readable() {
+        for value in values(ValueAlphabet::Bytes) {
+            let shown = format_bytes(&value);
+            assert_eq!(value.len(), 64);
+            assert!(shown.starts_with("1.") && shown.len() < 32, "{shown}");
+            assert!(shown.is_ascii() && !shown.contains(char::is_control), "{shown}");
+        }
+    }
 }

@@ -21,10 +21,14 @@ const SECOND: Nanos = 1_000_000_000;
 
 /// Formats a key or value for display: as text if it is printable UTF-8, and otherwise as `0x`
 /// followed by hex digits. Any filler bytes that the workload added to enlarge the value are
-/// omitted.
+/// omitted, and the unusual bytes in such a value are escaped.
 #[must_use]
 pub fn format_bytes(bytes: &[u8]) -> String {
-    let bytes = &*squall_history::display::strip_padding(bytes);
+    let stripped = squall_history::display::strip_padding(bytes);
+    if *stripped != *bytes {
+        return stripped.escape_ascii().to_string();
+    }
+
     if let Ok(text) = std::str::from_utf8(bytes)
         && !text.is_empty()
         && !text.chars().any(char::is_control)

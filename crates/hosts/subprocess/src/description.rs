@@ -15,8 +15,9 @@ use squall_system::options::{MAX_INT_OPTION, OptionKind, OptionValue, Options as
 use squall_system::{
     Capabilities, Contract, FilePrefixes, LinkContract, Model, ModelSupport, OptionSpec,
     PortableSettings, RaftEventKind, RaftVariation, ReadMode, RestartContract, Sampling,
-    SettingsSupport, Support,
+    SettingsSupport, Support, ValueAlphabet,
 };
+use squall_trace::Word;
 
 use crate::child::ChildProcess;
 use crate::model::DeclaredModel;
@@ -105,6 +106,8 @@ pub(crate) struct JsonDescription {
     restart: Option<Restart>,
     /// The supported features, in addition to get and put.
     capabilities: Option<Vec<Capability>>,
+    /// The bytes that the system accepts in a value. The default is `plain`.
+    values: Option<Word<ValueAlphabet>>,
     /// The kinds of Raft event that the nodes promise to report every time they occur.
     raft_events: Option<Vec<JsonEventKind>>,
     /// The methods whose calls the nodes report with `storage_call`.
@@ -325,6 +328,7 @@ impl JsonDescription {
                 Some(Restart::Durable) => RestartContract::Durable,
             },
             capabilities: self.capabilities(),
+            values: self.values.map_or(ValueAlphabet::Plain, |word| word.0),
             raft_events: events.map(RaftEventKind::from).collect(),
             storage_methods: methods
                 .into_iter()

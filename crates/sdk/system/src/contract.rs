@@ -55,6 +55,8 @@ pub struct Contract {
     pub has_page_cache: bool,
     /// The requests and guarantees that the system supports.
     pub capabilities: Capabilities,
+    /// The bytes that the system accepts in a value.
+    pub values: ValueAlphabet,
     /// The kinds of [`crate::RaftEvent`] that the system reports every time they occur.
     ///
     /// Checks that depend on a kind are enabled only if it is reported, so also list kinds that
@@ -127,6 +129,19 @@ crate::named! {
         /// Messages of kind [`crate::MessageKind::Other`] may carry votes, entries or
         /// acknowledgments.
         UnclassifiedMessages = "unclassified-messages",
+    }
+}
+
+crate::named! {
+    /// The bytes that a system accepts in a value. Beyond [`ValueAlphabet::Plain`], some generated
+    /// values end in characters that commonly break an encoding.
+    pub enum ValueAlphabet {
+        /// ASCII letters and digits, `.`, `;` and `_`.
+        Plain = "plain",
+        /// Any UTF-8, including quotes, newlines and NUL.
+        Text = "text",
+        /// Any bytes, including invalid UTF-8.
+        Bytes = "bytes",
     }
 }
 
@@ -254,6 +269,7 @@ impl Contract {
         is_opaque: false,
         has_page_cache: false,
         capabilities: Capabilities::NONE,
+        values: ValueAlphabet::Plain,
         raft_events: RaftEventKinds::NONE,
         storage_methods: &[],
         min_voters: 1,

@@ -96,7 +96,7 @@ pub mod value;
 pub use contents::FileContents;
 pub use contract::{
     Capabilities, Contract, CrashModel, FilePrefixes, LinkContract, ModelSupport, RaftVariation,
-    RestartContract,
+    RestartContract, ValueAlphabet,
 };
 pub use digest::Digest;
 pub use disk::{DiskFailure, DiskOutcome, Files};

@@ -51,9 +51,12 @@ fn render_text(PlannedRun { sut, plan, .. }: &PlannedRun) -> String {
     }
 
     for client in 1..=plan.scenario.cluster.clients {
-        for operation in
-            squall_simulator::planned_operations(&sut.bind_models(plan), client, OPERATIONS_SHOWN)
-        {
+        for operation in squall_simulator::planned_operations(
+            &sut.bind_models(plan),
+            sut.contract(&plan.scenario).values,
+            client,
+            OPERATIONS_SHOWN,
+        ) {
             text.push_str(&format!("\n  {}", format_operation(&operation)));
         }
     }
