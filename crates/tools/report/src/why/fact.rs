@@ -34,7 +34,13 @@ impl Fact {
 
     /// Returns `true` if this finding names a cause, and not only a circumstance.
     pub(super) fn is_cause(&self) -> bool {
-        !matches!(self.claim, Claim::FinalPowerFailure { .. } | Claim::StoredInTime { .. })
+        !matches!(
+            self.claim,
+            Claim::FinalPowerFailure { .. }
+                | Claim::StoredInTime { .. }
+                | Claim::ReportedAfterCall { .. }
+                | Claim::StoppedAfterCall { .. }
+        )
     }
 
     /// Adds `events` to the evidence.
@@ -156,6 +162,18 @@ claims! {
     NeverRecovered { at: DisplayTime }
         "went down at {at}, and never became ready after its restart.",
 
+    // Storage calls.
+    SucceededAfterError { methods: Methods, operation: &'static str, path: String }
+        "returned success from {methods} after a failed {operation} `{path}`.",
+    CrashedInside { methods: Methods, at: DisplayTime }
+        "crashed inside {methods} at {at}, before its last start.",
+    StoppedAfterCall { methods: Methods, at: DisplayTime }
+        "stopped at {at}, when {methods} had failed.",
+    ChangedInside { methods: Methods, path: String } "made that change to `{path}` inside {methods}.",
+    ReportedAfterCall { report: &'static str, methods: Methods }
+        "reported {report} right after {methods} had succeeded.",
+    CalledNext { methods: Methods } "called {methods} right after it had accepted that snapshot.",
+
     // Client operations.
     AnsweredBeforeCommit { op: OpId, index: u64 }
         "acknowledged op {op} at index {index} before any node had committed that index.",
@@ -218,6 +236,16 @@ claims! {
     StayedJoint { index: u64 }
         "is the leader and is able to commit entries, but has not left the joint configuration at \
          index {index}.",
+}
+
+/// The names of storage methods, which are displayed as a list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Methods(pub Vec<String>);
+
+impl fmt::Display for Methods {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "`{}`", text::escape_controls(&self.0.join("` and `")))
+    }
 }
 
 /// A virtual time in nanoseconds, which is displayed in seconds.

@@ -13,6 +13,7 @@
 //! An explanation claims that something didn't happen only if the system under test reports that
 //! kind of event. The analysis always terminates, even if the trace is corrupt.
 
+mod calls;
 mod divergence;
 mod explanation;
 mod fact;
@@ -37,7 +38,7 @@ use squall_trace::{
 };
 
 pub use explanation::{Explanation, ExplanationSection};
-pub use fact::{Claim, DisplayTime, Fact};
+pub use fact::{Claim, DisplayTime, Fact, Methods};
 use index::{Trace, actor_of, all_nodes, is_process_event, node_of, node_set, raft};
 use stall::Stall;
 pub use target::{ExplainTarget, ParseTargetError};
@@ -69,7 +70,7 @@ const CONTEXT_CAUSES: usize = 3;
 /// The number of a node's notable events that are offered as context.
 const CONTEXT_CHANGES: usize = 3;
 
-/// The maximum number of findings in an explanation.
+/// The maximum number of findings in an explanation, besides one that names their storage call.
 const MAX_FINDINGS: usize = 2;
 
 /// The error returned if the item to explain doesn't occur in the trace.
@@ -184,6 +185,7 @@ impl<'a> Builder<'a> {
             let reached = trace.between(0..event.seq).iter().find(|later| later.at > violation.at);
             let start = cited.first().map_or(0, |event| event.at);
             let end = reached.unwrap_or(event);
+            findings.extend(calls::ignored_error(trace, nodes, end.seq));
             findings.extend(server_stall_causes(trace, violation, nodes, end.seq));
             self.explain_stall(findings, start, ops.first(), nodes, end);
         } else if let Some(last) = last_step(&cited, violation) {
@@ -220,7 +222,15 @@ impl<'a> Builder<'a> {
         let write_and_read = operations::write_and_read(trace, ops);
 
         // Only the first few causes are shown, so their order matters.
-        findings.extend(divergence::explain_state_divergence(trace, last.seq).unwrap_or_default());
+        let mut diverged =
+            divergence::explain_state_divergence(trace, last.seq).unwrap_or_default();
+        let suspects = node_set(evidence(trace, &diverged).filter_map(node_of)).union(actors);
+        if let Some(ignored) = calls::ignored_error(trace, suspects, last.seq) {
+            // The error breaks the tie between two states.
+            diverged.retain(|fact| !matches!(fact.claim, Claim::StatesTied { .. }));
+            findings.push(ignored);
+        }
+        findings.extend(diverged);
         findings.extend(server::damage(trace, actors, last.seq));
         findings.extend(operations::examine(trace, ops));
         if !trace.reports_persistence()
@@ -332,6 +342,9 @@ impl<'a> Builder<'a> {
         let trace = self.trace;
         findings.sort_by_key(|fact| !fact.is_cause());
         findings.truncate(MAX_FINDINGS);
+        if self.explanation.needs_cause {
+            findings.extend(calls::locate(trace, &findings, cited));
+        }
 
         let latest_cited = cited.iter().rev().take(MAX_EVENTS).copied();
         let mut shown = sorted(latest_cited.chain(evidence(trace, &findings)));

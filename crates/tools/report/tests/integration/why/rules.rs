@@ -551,3 +551,37 @@ fn missing_election_is_reported_only_if_the_system_labels_its_vote_requests() {
         assert_eq!(stall(trace, MessageKind::Other, None), expected);
     }
 }
+
+#[test]
+fn call_that_ignores_an_error_breaks_the_tie_between_two_states() {
+    for succeeded in [true, false] {
+        let mut trace = TraceBuilder::cluster(3);
+        let call = trace.add(EventKind::StorageCall { node: 3, method: "apply".into() });
+        trace.because(call);
+        let write = trace.disk(3, EffectKind::Write, "state") as usize;
+        if let EventKind::Disk { error, .. } = &mut trace.events[write].kind {
+            *error = Some(squall_system::DiskError::Io);
+        }
+        trace.add(EventKind::StorageReturn { node: 3, method: "apply".into(), succeeded });
+        for node in [3, 2] {
+            trace
+                .raft_event(node, RaftEvent::Apply { index: 1, term: Some(1), digest: Some(node) });
+        }
+
+        let found = findings(&trace.explain(&[]));
+        let blame = ["n3 returned success from `apply` after a failed write to `state`."];
+        assert_eq!(found == blame, succeeded, "{found:?}");
+    }
+}
+
+#[test]
+fn failed_recovery_names_the_interrupted_call() {
+    let mut trace = TraceBuilder::cluster(3);
+    trace.add(EventKind::StorageCall { node: 3, method: "save_vote".into() });
+    trace.crash(3, CrashKind::Kill);
+    trace.start(3, 1);
+    trace.add(EventKind::Halt { node: 3, reason: HaltReason::Corrupt, detail: "empty".into() });
+
+    let found = findings(&trace.explain(&[]));
+    assert!(found[0].starts_with("n3 crashed inside `save_vote`"), "{found:?}");
+}

@@ -92,6 +92,7 @@ pub fn fact_holds(events: &[Event], end: u64, fact: &Fact) -> bool {
         Check::divergence,
         Check::storage,
         Check::unsynced,
+        Check::storage_call,
         Check::operation,
         Check::acknowledgment,
         Check::server,
@@ -254,6 +255,66 @@ impl<'a> Check<'a> {
             }
         }
         model
+    }
+
+    /// Returns the methods that the node was inside at the event `seq`.
+    fn open_methods(&self, seq: u64) -> Vec<String> {
+        let mut open = Vec::new();
+        for event in self.before(seq).filter(|event| event.kind.subject().node == Some(self.node)) {
+            match &event.kind {
+                EventKind::Start { .. } => open.clear(),
+                EventKind::StorageCall { method, .. } => open.push(method.to_string()),
+                EventKind::StorageReturn { method, .. } => {
+                    if let Some(position) = open.iter().position(|name| name == method) {
+                        open.remove(position);
+                    }
+                }
+                _ => {}
+            }
+        }
+        open
+    }
+
+    /// Returns `true` if the last of the `methods` returned with `result` at the time of the step.
+    fn has_returned(&self, methods: &[String], result: bool) -> bool {
+        self.evidence().any(|event| {
+            matches!(&event.kind, EventKind::StorageReturn { node, method, succeeded }
+                if *node == self.node && *succeeded == result && event.at == self.step.at
+                    && methods.last().is_some_and(|last| last == method))
+        })
+    }
+
+    fn storage_call(&self) -> Option<bool> {
+        let step = self.step;
+        Some(match &self.fact.claim {
+            Claim::SucceededAfterError { methods, .. } => {
+                let failure = self.evidence().find(|event| {
+                    matches!(
+                        event.kind,
+                        EventKind::Disk { error: Some(_), .. } | EventKind::DiskFault { .. }
+                    )
+                })?;
+                self.open_methods(failure.seq) == methods.0 && self.has_returned(&methods.0, true)
+            }
+            Claim::CrashedInside { methods, at } => {
+                matches!(step.kind, EventKind::Crash { .. })
+                    && step.at == at.0
+                    && self.open_methods(step.seq) == methods.0
+            }
+            Claim::ChangedInside { methods, path } => {
+                matches!(&step.kind, EventKind::Disk { path: file, .. } if **file == **path)
+                    && self.open_methods(step.seq) == methods.0
+            }
+            Claim::StoppedAfterCall { methods, .. } => {
+                step.kind.terminates_node() && self.has_returned(&methods.0, false)
+            }
+            Claim::ReportedAfterCall { methods, .. } => self.has_returned(&methods.0, true),
+            Claim::CalledNext { methods } => {
+                self.open_methods(step.seq + 1).ends_with(&methods.0)
+                    && self.evidence().all(|event| event.at == step.at)
+            }
+            _ => return None,
+        })
     }
 
     fn message(&self, event: &Event) -> Option<Message> {
