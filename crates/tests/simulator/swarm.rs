@@ -265,3 +265,17 @@ fn budget_rules_out_clock_errors() {
         assert_eq!(!run.all("k:fault.start").is_empty(), is_injected);
     }
 }
+
+#[test]
+fn every_storage_method_gets_a_crash_entry_and_a_disk_entry() {
+    let text = include_str!("../../../scenarios/swarm.toml");
+    let mut scenario = squall_scenario::parse_scenario("swarm.toml", text, &[]).unwrap();
+    scenario.add_declared_options(&squall_node::Config::SUPPORT, &["append", "install"]);
+
+    let added = &scenario.swarm[swarm().swarm.len()..];
+    for method in ["append", "install"] {
+        let entries = added.iter().filter(|entry| entry.when[0].trigger.matches_call(method));
+        let kinds = Vec::from_iter(entries.map(|entry| entry.fault.kind()));
+        assert_eq!(kinds, [FaultKind::Crash, FaultKind::Disk]);
+    }
+}

@@ -8,4 +8,5 @@ mod files;
 mod network;
 mod runtime;
 mod script;
+mod storage_calls;
 mod store;

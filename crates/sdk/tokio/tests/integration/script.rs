@@ -154,7 +154,11 @@ impl Application for Script {
     type Config = Script;
 
     fn contract(_: &Script) -> Contract {
-        Contract { link: LinkContract::DATAGRAMS, ..squall_tokio::CONTRACT }
+        Contract {
+            link: LinkContract::DATAGRAMS,
+            storage_methods: &["frequent", "rare"],
+            ..squall_tokio::CONTRACT
+        }
     }
 
     fn storage(script: &Script) -> Storage {
