@@ -69,6 +69,15 @@ pub trait Environment {
     /// Sends a message without waiting for it to be delivered.
     fn send(&mut self, message: Message);
 
+    /// Runs `call`, which is the method of [`Server`] with this name.
+    fn observe<T>(
+        &mut self,
+        method: &'static str,
+        call: impl FnOnce() -> Result<T, BoxError>,
+    ) -> Result<T, BoxError> {
+        call()
+    }
+
     /// Called before a `Ready` is processed.
     fn on_ready(&mut self, node: &RawNode<Log>, ready: &Ready) {}
 
@@ -244,7 +253,7 @@ impl<B: Backend> Server<B> {
             self.send(std::mem::take(&mut messages), environment);
         }
 
-        self.persist(&ready)?;
+        self.persist(&ready, environment)?;
         environment.on_persisted(ready.number());
         self.send(messages, environment);
         self.send(ready.take_persisted_messages(), environment);
@@ -271,25 +280,49 @@ impl<B: Backend> Server<B> {
     }
 
     /// Saves the snapshot, entries and hard state of a `Ready`.
-    fn persist(&mut self, ready: &Ready) -> Result<(), BoxError> {
+    fn persist(
+        &mut self,
+        ready: &Ready,
+        environment: &mut impl Environment,
+    ) -> Result<(), BoxError> {
         let log = self.node.mut_store();
-        let has_snapshot = !ready.snapshot().is_empty();
-
-        if has_snapshot {
-            self.data = postcard::from_bytes(&ready.snapshot().data)?;
-            self.applied = ready.snapshot().get_metadata().index;
-            log.install(ready.snapshot().clone());
-        }
-        log.append(ready.entries());
         if let Some(hard_state) = ready.hs() {
             log.hard_state = hard_state.clone();
         }
+        if !ready.snapshot().is_empty() {
+            return environment.observe("install_snapshot", || self.install_snapshot(ready));
+        }
 
-        if has_snapshot {
-            self.backend.checkpoint(log)?;
-        } else if ready.must_sync() {
+        log.append(ready.entries());
+        if ready.must_sync() {
             self.backend.append(&log.hard_state, ready.entries())?;
         }
+        Ok(())
+    }
+
+    /// Replaces the data and the log with the snapshot and the entries of a `Ready`.
+    fn install_snapshot(&mut self, ready: &Ready) -> Result<(), BoxError> {
+        self.data = postcard::from_bytes(&ready.snapshot().data)?;
+        self.applied = ready.snapshot().get_metadata().index;
+
+        let log = self.node.mut_store();
+        log.install(ready.snapshot().clone());
+        log.append(ready.entries());
+        self.backend.checkpoint(log)
+    }
+
+    /// Saves a snapshot of the data, to which `entry` has just been applied, and compacts the log.
+    fn take_snapshot(&mut self, entry: &Entry) -> Result<(), BoxError> {
+        let members = self.node.raft.prs().conf().to_conf_state();
+        let log = self.node.mut_store();
+        log.snapshot = storage::snapshot((entry.index, entry.term), members, &self.data);
+        log.compact(entry.index.saturating_sub(self.config.catch_up_entries));
+        self.backend.checkpoint(log)
+    }
+
+    /// Executes the command in `entry` on the data.
+    fn execute(&mut self, entry: &Entry) -> Result<(), BoxError> {
+        postcard::from_bytes::<Command>(&entry.data)?.execute(&mut self.data);
         Ok(())
     }
 
@@ -313,7 +346,7 @@ impl<B: Backend> Server<B> {
             let change = ConfChange::parse_from_bytes(&entry.data)?;
             is_valid = self.node.apply_conf_change(&change).is_ok();
         } else if !entry.data.is_empty() {
-            postcard::from_bytes::<Command>(&entry.data)?.execute(&mut self.data);
+            environment.observe("execute", || self.execute(entry))?;
         }
         self.applied = entry.index;
         environment.on_applied(&self.node, entry, &self.data);
@@ -321,11 +354,7 @@ impl<B: Backend> Server<B> {
         // A joining node ignores a snapshot that doesn't list it, so take one after each change.
         let since_snapshot = entry.index - self.node.store().snapshot.get_metadata().index;
         if is_change || since_snapshot == self.config.snapshot_every {
-            let members = self.node.raft.prs().conf().to_conf_state();
-            let log = self.node.mut_store();
-            log.snapshot = storage::snapshot((entry.index, entry.term), members, &self.data);
-            log.compact(entry.index.saturating_sub(self.config.catch_up_entries));
-            self.backend.checkpoint(log)?;
+            environment.observe("take_snapshot", || self.take_snapshot(entry))?;
             environment.on_snapshot(entry.index);
         }
 

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use raft::eraftpb::{ConfState, Entry, EntryType, MessageType};
+use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
 use raft::{GetEntriesContext, Raft, RawNode, Ready, StateRole, Storage};
 use squall_system::RaftEventKind::{
     Append, Apply, Commit, Compact, Conf, Persisted, Recovered, SnapshotInstalled, SnapshotTaken,
@@ -78,6 +78,8 @@ pub struct Observer {
     /// durable.
     unpersisted: VecDeque<(u64, Durable)>,
     persisted: Option<Durable>,
+    /// The last index that snapshots had replaced in the log as of the previous `Ready`.
+    compacted: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -206,6 +208,7 @@ impl Observer {
             voted_in: if raft.vote == 0 { 0 } else { raft.term },
             unpersisted: VecDeque::new(),
             persisted: None,
+            compacted: first_index - 1,
         };
 
         observer.report(RaftEvent::Recovered {
@@ -233,6 +236,7 @@ impl Observer {
     pub fn on_ready<S: Storage>(&mut self, node: &RawNode<S>, ready: &Ready) {
         let raft = &node.raft;
         self.report_votes(raft, ready);
+        self.check_sent_snapshots(ready.messages());
 
         let role = role(raft.state);
         let before = self.status();
@@ -379,6 +383,24 @@ impl Observer {
         }
     }
 
+    /// Checks that no snapshot in a leader's `messages` is older than the one that has let it compact
+    /// or replace its log. The storage produced them at some time since the previous `Ready`.
+    fn check_sent_snapshots(&mut self, messages: &[Message]) {
+        for message in messages {
+            if message.get_msg_type() == MessageType::MsgSnapshot {
+                let index = message.get_snapshot().get_metadata().index;
+                squall_assert::always!(
+                    index >= self.compacted,
+                    "snapshot-is-current",
+                    "`Storage::snapshot` returned index {index}, although a newer snapshot had \
+                     replaced the log up to index {}",
+                    self.compacted
+                );
+            }
+        }
+        self.compacted = self.status().first_index - 1;
+    }
+
     /// Returns a description of the first method of `storage` that disagrees with the end of the
     /// persisted log, if there is one.
     fn check_storage(&self, storage: &impl Storage) -> Option<String> {
@@ -480,7 +502,6 @@ fn members(config: &ConfState) -> [NodeSet; 3] {
 mod tests {
     use std::sync::mpsc::{Receiver, channel};
 
-    use raft::eraftpb::Message;
     use raft::storage::MemStorage;
 
     use super::*;
@@ -541,6 +562,18 @@ mod tests {
         }
         node.store().wl().append(&[entry]).unwrap();
         assert_eq!(observer.check_storage(node.store()), None);
+    }
+
+    #[test]
+    fn snapshot_from_before_a_compaction_is_rejected() {
+        let (_, mut observer, _events) = follower();
+        let sent = [message(MessageType::MsgSnapshot, 1, 1)];
+        observer.report(RaftEvent::Compact { first_index: 5 });
+
+        // The first one may have been produced before the compaction.
+        observer.check_sent_snapshots(&sent);
+        let second = std::panic::AssertUnwindSafe(|| observer.check_sent_snapshots(&sent));
+        assert_eq!(std::panic::catch_unwind(second).is_err(), squall_assert::ENABLED);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::path::Path;
 use openraft::LogId;
 use openraft_kv::{Command, LogStore, Raft, StateMachine, TypeConfig};
 use squall::openraft::{Application, BoxError};
-use squall::system::{Capabilities, Contract, Digest, Key, Op, Output, Value};
+use squall::system::{Capabilities, Contract, Digest, Key, Op, Output, Value, ValueAlphabet};
 use squall::tokio::Storage;
 
 pub fn sut() -> squall::Sut {
@@ -51,8 +51,9 @@ impl Application for Kv {
         Some(self.0.with_data(Digest::of))
     }
 
-    fn contract(Contract { capabilities, .. }: &mut Contract) {
+    fn contract(Contract { capabilities, values, .. }: &mut Contract) {
         *capabilities = Capabilities { append: true, delete: true, cas: true, ..*capabilities };
+        *values = ValueAlphabet::Text;
     }
 
     fn storage() -> Storage {

@@ -1,10 +1,11 @@
 //! Connects the application to Squall.
 
 use std::marker::PhantomData;
+use std::path::Path;
 use std::time::Duration;
 
 use ::raft_rs_kv::*;
-use raft::eraftpb::{self, ConfChangeType, Entry, Message};
+use raft::eraftpb::{self, ConfChangeType, Entry, HardState, Message};
 use raft::{RawNode, Ready};
 use squall::raft_rs::{self, Observer, RaftMessage};
 use squall::system::*;
@@ -29,6 +30,9 @@ impl<B: Backend + 'static> Application for Kv<B> {
         supports.membership = true;
         supports.learners = true;
         supports.transfer = true;
+        contract.values = ValueAlphabet::Text;
+        contract.storage_methods =
+            &["open", "append", "checkpoint", "execute", "take_snapshot", "install_snapshot"];
         contract
     }
 
@@ -45,7 +49,7 @@ impl<B: Backend + 'static> Application for Kv<B> {
                 node.halt(Halt { reason: HaltReason::Corrupt, detail: error.to_string() });
             }
         };
-        let server = open::<B>(&settings, &node).inspect_err(halt)?;
+        let server = open::<Observed<B>>(&settings, &node).inspect_err(halt)?;
         let observer = raft_rs::observe(&node, &server.node, Some(Digest::of(&server.data)))?;
         let hooks = Hooks(node.clone(), observer);
 
@@ -66,7 +70,8 @@ impl<B: Backend + 'static> Application for Kv<B> {
 }
 
 fn open<B: Backend>(settings: &PortableSettings, node: &Node) -> Result<Server<B>, BoxError> {
-    let (backend, saved) = B::open(node.data_dir())?;
+    let (backend, saved) =
+        B::open(node.data_dir()).map_err(|error| format!("`open` failed: {error}"))?;
     let log = match (saved, node.start_mode()) {
         (Some(log), _) => log,
         (None, _) if node.has_prior_state() => return Err("the log has been lost".into()),
@@ -130,11 +135,37 @@ fn call(request: &Request) -> Call {
     }
 }
 
+/// A backend whose calls Squall can see, so that it can inject faults inside them.
+struct Observed<B>(B);
+
+impl<B: Backend> Backend for Observed<B> {
+    fn open(dir: &Path) -> Result<(Self, Option<Log>), BoxError> {
+        let (backend, saved) = Node::current().storage_call("open", || B::open(dir))?;
+        Ok((Observed(backend), saved))
+    }
+
+    fn checkpoint(&mut self, log: &Log) -> Result<(), BoxError> {
+        Node::current().storage_call("checkpoint", || self.0.checkpoint(log))
+    }
+
+    fn append(&mut self, hard_state: &HardState, entries: &[Entry]) -> Result<(), BoxError> {
+        Node::current().storage_call("append", || self.0.append(hard_state, entries))
+    }
+}
+
 struct Hooks(Node, Observer);
 
 impl Environment for Hooks {
     fn send(&mut self, message: Message) {
         raft_rs::send(&self.0, message);
+    }
+
+    fn observe<T>(
+        &mut self,
+        method: &'static str,
+        call: impl FnOnce() -> Result<T, BoxError>,
+    ) -> Result<T, BoxError> {
+        self.0.storage_call(method, call)
     }
 
     fn on_ready(&mut self, node: &RawNode<Log>, ready: &Ready) {
