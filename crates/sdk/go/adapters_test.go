@@ -51,6 +51,10 @@ func TestHashicorpHandlesDiskErrorsItself(t *testing.T) {
 	build(t, "./examples/kv").Check(t, "testdata/failed-append.toml", 1)
 }
 
+func TestHashicorpSnapshotReadFails(t *testing.T) {
+	build(t, "./examples/kv").Check(t, "testdata/failed-restore.toml", 1)
+}
+
 func TestHashicorpPreVoteIsNoCandidacy(t *testing.T) {
 	build(t, "./examples/kv").Check(t, "testdata/stale-pre-voter.toml", 1)
 }

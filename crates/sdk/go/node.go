@@ -69,6 +69,23 @@ func (n *Node) Emit(event Event) {
 	n.effects.WriteByte('}')
 }
 
+// StorageCall runs call, and reports it as a call of one of the [System.StorageMethods]. Faults can then be
+// aimed inside it, and explanations name it.
+func (n *Node) StorageCall(method string, call func() error) error {
+	type report struct {
+		Method string `json:"method"`
+		Stage  string `json:"stage"`
+	}
+
+	n.effect("storage_call", report{method, "begins"})
+	if err := call(); err != nil {
+		n.effect("storage_call", report{method, "fails"})
+		return err
+	}
+	n.effect("storage_call", report{method, "succeeds"})
+	return nil
+}
+
 // HasBug reports whether the scenario injects the [Bug] with this ID.
 func (n *Node) HasBug(id string) bool { return n.bug == id }
 
@@ -232,10 +249,8 @@ func (n *Node) Submit(ops ...FileOp) error {
 		n.Write(ops...)
 		return nil
 	}
-	n.lastToken++
-	done := make(chan error, 1)
-	n.submissions[n.lastToken] = done
-	fmt.Fprintf(&n.effects, `,{"submit":{"token":%d,"effects":[`, n.lastToken)
+	token, done := n.newSubmission()
+	fmt.Fprintf(&n.effects, `,{"submit":{"token":%d,"effects":[`, token)
 	for i, op := range ops {
 		if i > 0 {
 			n.effects.WriteByte(',')
@@ -246,7 +261,30 @@ func (n *Node) Submit(ops ...FileOp) error {
 	return <-done
 }
 
-// HasDiskFailed reports whether [Node.Submit] has returned an error since the node started.
+// CheckRead asks the disk whether a read of a file succeeds, and returns a [*DiskError] if not. Call it
+// before using contents that the node holds in memory, but that a real one would read from the file. It
+// blocks like [Node.Submit], and always succeeds until [System.Start] has returned.
+func (n *Node) CheckRead(path string) error {
+	if !n.hasStarted {
+		return nil
+	}
+	token, done := n.newSubmission()
+	n.effect("read", struct {
+		Token uint64 `json:"token"`
+		Path  string `json:"path"`
+	}{token, path})
+	return <-done
+}
+
+// newSubmission returns a new token, and the channel that receives the result for it.
+func (n *Node) newSubmission() (uint64, <-chan error) {
+	n.lastToken++
+	done := make(chan error, 1)
+	n.submissions[n.lastToken] = done
+	return n.lastToken, done
+}
+
+// HasDiskFailed reports whether [Node.Submit] or [Node.CheckRead] has returned an error since the node started.
 func (n *Node) HasDiskFailed() bool { return n.hasDiskFailed }
 
 // A HaltReason is the general cause of a node's exit.

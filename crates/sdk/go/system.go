@@ -44,6 +44,10 @@ type System struct {
 	Restart Restart `json:"restart,omitempty"`
 	// Capabilities lists the supported features, in addition to get and put.
 	Capabilities []Capability `json:"capabilities,omitempty"`
+	// Values is the set of bytes that the system accepts in a value. The default is [PlainValues].
+	Values Alphabet `json:"values,omitempty"`
+	// StorageMethods lists the methods that nodes pass to [Node.StorageCall].
+	StorageMethods []string `json:"storage_methods,omitempty"`
 	// Events lists the kinds of event that nodes pass to [Node.Emit], as zero values. A check only runs
 	// if all the events that it needs are listed or have been seen.
 	Events []Event `json:"-"`
@@ -113,6 +117,16 @@ type Restart string
 const (
 	Volatile Restart = "volatile" // Nodes keep no durable state, and never restart.
 	Durable  Restart = "durable"  // Nodes recover from the files that they synced.
+)
+
+// An Alphabet is the set of bytes that a system accepts in a value.
+type Alphabet string
+
+// The alphabets.
+const (
+	PlainValues Alphabet = "plain" // ASCII letters and digits, and ".", ";" and "_".
+	AnyText     Alphabet = "text"  // Any UTF-8, including quotes, newlines and NUL.
+	AnyBytes    Alphabet = "bytes" // Any bytes, including invalid UTF-8.
 )
 
 // A Capability is an optional feature of a system.

@@ -3,13 +3,13 @@
 package hashiraft
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 
@@ -192,6 +192,14 @@ func (s *fileStore) SetUint64(key []byte, value uint64) error {
 
 func (s *fileStore) Set(key, value []byte) error { return s.update(setting(key, value)) }
 
+const (
+	snapshotFile = "snapshot"
+	// partialFile receives the buffers that a sink flushes before it is closed. It is never read.
+	partialFile = "snapshot.part"
+	// sinkBufferBytes is the size of the buffer in the library's FileSnapshotSink.
+	sinkBufferBytes = 4096
+)
+
 // A snapshotStore is a [raft.SnapshotStore] that retains the snapshot with the highest term and index.
 type snapshotStore struct {
 	reporter *reporter
@@ -211,7 +219,7 @@ type snapshot struct {
 }
 
 func openSnapshotStore(r *reporter) (*snapshotStore, error) {
-	file, records, err := wal.Open(r.node, "snapshot")
+	file, records, err := wal.Open(r.node, snapshotFile)
 	if err != nil {
 		return nil, err
 	}
@@ -248,7 +256,7 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	for _, found := range []*snapshot{s.latest, s.received} {
 		if found != nil && found.Meta.ID == id {
-			return new(found.Meta), io.NopCloser(bytes.NewReader(found.Data)), nil
+			return new(found.Meta), io.NopCloser(&snapshotReader{node: s.reporter.node, rest: found.Data}), nil
 		}
 	}
 	return nil, nil, fmt.Errorf("snapshot %s doesn't exist", id)
@@ -264,17 +272,55 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	return &snapshotSink{store: s, snapshot: snapshot{Meta: meta}}, nil
 }
 
+// A snapshotReader behaves like a buffered file. A read stops at the end of the buffer, and refilling the
+// buffer can fail. Test snapshots are small, so each refill is a random part of the remaining data.
+type snapshotReader struct {
+	node         *squall.Node
+	buffer, rest []byte
+}
+
+func (r *snapshotReader) Read(out []byte) (int, error) {
+	if len(r.buffer) == 0 {
+		if len(r.rest) == 0 {
+			return 0, io.EOF
+		}
+		if err := r.node.CheckRead(snapshotFile); err != nil {
+			return 0, err
+		}
+
+		// A third of the refills reach the end.
+		size := min(1+rand.N(len(r.rest)*3/2), len(r.rest))
+		r.buffer, r.rest = r.rest[:size], r.rest[size:]
+	}
+
+	n := copy(out, r.buffer)
+	r.buffer = r.buffer[n:]
+	return n, nil
+}
+
+// A snapshotSink behaves like the library's FileSnapshotSink. A write fails if it has to flush the buffer and
+// the disk fails, and so do all later writes and Close.
 type snapshotSink struct {
 	store    *snapshotStore
 	snapshot snapshot
 	// isLocal is set if the snapshot comes from the node's own state machine and not from a leader.
 	isLocal, isClosed bool
+	// flushed is the length of the data that has left the buffer.
+	flushed int
+	err     error
 }
 
 func (s *snapshotSink) ID() string { return s.snapshot.Meta.ID }
 
 func (s *snapshotSink) Write(data []byte) (int, error) {
 	s.snapshot.Data = append(s.snapshot.Data, data...)
+	if buffered := s.snapshot.Data[s.flushed:]; len(buffered) > sinkBufferBytes && s.err == nil {
+		s.flushed = len(s.snapshot.Data)
+		s.err = s.store.reporter.node.Submit(squall.WriteFile(partialFile, 0, buffered), squall.RemoveFile(partialFile))
+	}
+	if s.err != nil {
+		return 0, s.err
+	}
 	return len(data), nil
 }
 
@@ -288,6 +334,14 @@ func (s *snapshotSink) Close() error {
 		return nil
 	}
 	s.isClosed = true
+	return s.store.reporter.call("SnapshotSink.Close", s.save, nil)
+}
+
+// save makes the snapshot durable, unless the store has a newer one.
+func (s *snapshotSink) save() error {
+	if s.err != nil {
+		return s.err
+	}
 	store, meta := s.store, &s.snapshot.Meta
 	meta.Size = int64(len(s.snapshot.Data))
 	store.writer.Lock()

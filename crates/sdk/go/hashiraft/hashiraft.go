@@ -31,6 +31,8 @@ type App[F raft.FSM] struct {
 	// Operations lists the operations that the application supports in addition to get and put, such as
 	// [squall.CanDelete].
 	Operations []squall.Capability
+	// Values is the set of bytes that the application accepts in a value, such as [squall.AnyBytes].
+	Values squall.Alphabet
 	// NewFSM returns an empty state machine. It may also be a [raft.BatchingFSM] or a
 	// [raft.ConfigurationStore].
 	NewFSM func(*squall.Node) F
@@ -67,10 +69,13 @@ func (app App[F]) System() squall.System {
 		Capabilities: append([]squall.Capability{
 			squall.Membership, squall.Learners, squall.CanTransfer, squall.ToleratesDegradedNodes,
 		}, app.Operations...),
-		Events: squall.AllEvents(),
+		Events:         squall.AllEvents(),
+		Values:         app.Values,
+		StorageMethods: storageMethods,
 		Options: append([]squall.Option{
 			squall.IntOption("max-rpcs-in-flight", raft.DefaultMaxRPCsInFlight, 1, 130, "Maximum number of pipelined AppendEntries requests, as in NetworkTransport. 1 disables pipelining."),
 			squall.BoolOption("heartbeat-fast-path", true, "Whether heartbeats bypass the main loop, as they do with NetworkTransport."),
+			pauseCalls,
 		}, workarounds...),
 		Start: app.start,
 	}
@@ -118,6 +123,9 @@ func (app App[F]) start(node *squall.Node) (squall.Handler, error) {
 	s.digest = func() uint64 { return 0 }
 	if app.Digest != nil {
 		s.digest = func() uint64 { return app.Digest(s.fsm) }
+	}
+	if node.Bool(pauseCalls.Key) {
+		s.pausedAt = map[string]time.Time{}
 	}
 	s.transport = newTransport(s.reporter, s.timeout)
 	if err := s.openStores(); err != nil {

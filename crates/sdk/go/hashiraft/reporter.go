@@ -6,6 +6,7 @@ import (
 	"io"
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -31,6 +32,8 @@ type reporter struct {
 	campaign squall.Role
 	// unstored is the index of the first reported entry that the store has failed to write, or 0.
 	unstored uint64
+	// pausedAt holds the time of each method's last pause. It is nil if calls never pause.
+	pausedAt map[string]time.Time
 
 	// The remaining fields are the state that has been reported so far.
 	role            squall.RoleChanged
@@ -250,29 +253,46 @@ type observedFSM struct {
 	inner    raft.FSM
 }
 
-func (f observedFSM) Apply(entry *raft.Log) any {
-	f.reporter.poll()
-	response := f.inner.Apply(entry)
-	f.reporter.apply(entry, f.reporter.digest())
+func (f observedFSM) Apply(entry *raft.Log) (response any) {
+	r := f.reporter
+	r.poll()
+	_ = r.call("FSM.Apply", func() error {
+		response = f.inner.Apply(entry)
+		return nil
+	}, func() { r.apply(entry, r.digest()) })
 	return response
 }
 
 func (f observedFSM) Snapshot() (raft.FSMSnapshot, error) {
-	f.reporter.poll()
-	f.reporter.snapshots.pendingDigest = f.reporter.digest()
-	snapshot, err := f.inner.Snapshot()
-	return localSnapshot{snapshot}, err
+	r := f.reporter
+	r.poll()
+	r.snapshots.pendingDigest = r.digest()
+
+	snapshot := localSnapshot{reporter: r}
+	err := r.call("FSM.Snapshot", func() (err error) {
+		snapshot.FSMSnapshot, err = f.inner.Snapshot()
+		return err
+	}, nil)
+	return snapshot, err
 }
 
+// Restore halts the node if it fails, because the state machine is then in an unknown state.
 func (f observedFSM) Restore(source io.ReadCloser) error {
 	r := f.reporter
-	if r.raft == nil {
-		return f.inner.Restore(source)
+	var done func()
+	if r.raft != nil {
+		r.poll()
+		done = r.installed
 	}
-	r.poll()
-	if err := f.inner.Restore(source); err != nil {
-		return err
+
+	if err := r.call("FSM.Restore", func() error { return f.inner.Restore(source) }, done); err != nil {
+		r.logs.halt("FSM.Restore failed: " + err.Error())
 	}
+	return nil
+}
+
+// installed reports that the state machine has restored the snapshot from the leader.
+func (r *reporter) installed() {
 	meta := r.snapshots.received.Meta
 	r.node.Emit(squall.SnapshotInstalled{Index: meta.Index, Term: meta.Term, Digest: r.digest()})
 	r.commit, r.applied, r.base = max(r.commit, meta.Index), meta.Index, meta.Index
@@ -287,15 +307,17 @@ func (f observedFSM) Restore(source io.ReadCloser) error {
 	}
 	r.persisted()
 	r.configured(meta.ConfigurationIndex, meta.Configuration)
-	return nil
 }
 
 // A localSnapshot tells its sink that it comes from the node's own state machine.
-type localSnapshot struct{ raft.FSMSnapshot }
+type localSnapshot struct {
+	raft.FSMSnapshot
+	reporter *reporter
+}
 
 func (s localSnapshot) Persist(sink raft.SnapshotSink) error {
 	sink.(*snapshotSink).isLocal = true
-	return s.FSMSnapshot.Persist(sink)
+	return s.reporter.call("FSMSnapshot.Persist", func() error { return s.FSMSnapshot.Persist(sink) }, nil)
 }
 
 type batchingFSM struct {
@@ -303,11 +325,18 @@ type batchingFSM struct {
 	batching raft.BatchingFSM
 }
 
-func (f batchingFSM) ApplyBatch(entries []*raft.Log) []any {
+func (f batchingFSM) ApplyBatch(entries []*raft.Log) (responses []any) {
 	r := f.reporter
 	r.poll()
-	responses := f.batching.ApplyBatch(entries)
-	// The state is only known at the end of the batch.
+	_ = r.call("FSM.Apply", func() error {
+		responses = f.batching.ApplyBatch(entries)
+		return nil
+	}, func() { r.applyBatch(entries) })
+	return responses
+}
+
+// applyBatch reports a batch of applied entries. The state is only known at its end.
+func (r *reporter) applyBatch(entries []*raft.Log) {
 	last := entries[len(entries)-1]
 	for index := r.applied + 1; index < last.Index; index++ {
 		if entry := r.logs.entries[index]; entry != nil {
@@ -317,7 +346,6 @@ func (f batchingFSM) ApplyBatch(entries []*raft.Log) []any {
 	if last.Index > r.applied || last.Type == raft.LogCommand {
 		r.apply(last, r.digest())
 	}
-	return responses
 }
 
 type configurationFSM struct {
@@ -326,5 +354,8 @@ type configurationFSM struct {
 }
 
 func (f configurationFSM) StoreConfiguration(index uint64, configuration raft.Configuration) {
-	f.store.StoreConfiguration(index, configuration)
+	_ = f.reporter.call("FSM.Apply", func() error {
+		f.store.StoreConfiguration(index, configuration)
+		return nil
+	}, nil)
 }

@@ -181,7 +181,8 @@ func (s *logStore) update(method string, tx *transaction, write func() error, ev
 	report(r.poll)
 	report(events.started)
 	s.started, s.progressed = s.started+1, time.Now()
-	err := write()
+	name, _, _ := strings.Cut(method, "(")
+	err := r.call(name, write, nil)
 	s.finished, s.progressed = s.finished+1, time.Now()
 	if err != nil {
 		if events.failed == nil || !r.node.HasDiskFailed() || s.verify(&transaction{}) != nil {

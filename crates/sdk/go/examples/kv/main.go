@@ -16,6 +16,7 @@ func main() {
 	system := hashiraft.App[*FSM]{
 		Name:       "hashicorp-kv",
 		Operations: []squall.Capability{squall.CanDelete, squall.CanCAS, squall.CanAppend},
+		Values:     squall.AnyBytes,
 		NewFSM: func(node *squall.Node) *FSM {
 			return &FSM{
 				data:           map[string][]byte{},
