@@ -10,6 +10,7 @@ use std::process::Command;
 use crate::cli::printing::output::CommandError;
 
 const INSTALL_SQUALL: &str = include_str!("workflow/install-squall.yml");
+const TEST_CRATE: &str = include_str!("workflow/test-crate.yml");
 
 /// A commit in a git repository of Squall.
 pub(super) struct Revision {
@@ -127,7 +128,7 @@ pub(super) fn for_adapter_crate() -> String {
     let sweep = Sweep {
         header: "# This workflow tests the system that this crate passes to `squall::main`.\n# Remove \
                  `--set cluster.nodes=1` from the sweeps once your library can elect a leader.\n",
-        setup: include_str!("workflow/test-crate.yml"),
+        setup: &TEST_CRATE.replace("TEST", "cargo test --release -F cli"),
         command: super::ADAPTER.command,
         subject: "swarm scenarios/*.toml --set cluster.nodes=1",
         ..Sweep::DEFAULT
@@ -136,10 +137,11 @@ pub(super) fn for_adapter_crate() -> String {
 }
 
 pub(super) fn for_application_crate() -> String {
+    let variables = "CARGO_PROFILE_TEST_OPT_LEVEL=1 ";
     let sweep = Sweep {
         header: "# This workflow tests the system that examples/squall.rs passes to `squall::main`.\n",
-        setup: include_str!("workflow/test-crate.yml"),
-        variables: "CARGO_PROFILE_TEST_OPT_LEVEL=1 ",
+        setup: &TEST_CRATE.replace("TEST", &format!("{variables}cargo test -F cli")),
+        variables,
         command: super::APPLICATION.command,
         ..Sweep::DEFAULT
     };

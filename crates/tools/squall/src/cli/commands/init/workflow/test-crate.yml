@@ -5,4 +5,5 @@
             ~/.cargo/git
             target
           key: target-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
-      - run: cargo test
+      # With the same profile and features as the commands below, everything is compiled only once.
+      - run: TEST
