@@ -39,7 +39,7 @@ function rowOfState(page, id, state) {
       cell.prepend(color);
     }
     if (before && before[at] !== text) cell.className = 'changed';
-    if (at === 5 && state && (!state.up || state.error)) cell.classList.add('warn');
+    if (at === 5 && state && (!state.up || state.error || state.unsynced_vote)) cell.classList.add('warn');
     cell.hidden = !page.knownColumns[at];
     row.append(cell);
   });
@@ -53,6 +53,7 @@ function cellsOf(state) {
   const role = state.up ? names[state.role] ?? state.role ?? 'running' : '✖ down';
   const missing = unsynced(state);
   const disk = !state.up ? state.down : state.error ? `failed: ${state.error}`
+    : state.unsynced_vote ? 'vote unsynced'
     : missing > 0 ? `${missing} unsynced` : missing === undefined ? '' : 'synced';
   return [state.removed ? `${role} (removed)` : role, ...[state.term, state.commit, state.applied, state.last?.[0]].map((value) => String(value ?? '?')), disk];
 }

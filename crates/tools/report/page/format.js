@@ -46,11 +46,18 @@ function leadWithFatalMessage(text) {
   return text.replace(/the process [^:]* after it logged: /, '… ');
 }
 
+/** Formats a byte, given in hex, as its character if that is printable, and otherwise as `\xff`. */
+function byteText(hex) {
+  const byte = parseInt(hex, 16);
+  return byte >= 0x20 && byte < 0x7f ? String.fromCharCode(byte) : `\\x${hex.padStart(2, '0')}`;
+}
+
 /** Formats a key or value in at most `limit` characters, without its padding. */
 function valueText(value, limit = 16) {
   if (value === null || value === undefined) return notation.history ? 'nil' : 'absent';
-  if (typeof value === 'object') return truncate(`0x${value.hex}`, limit);
-  return truncate(collapsePadding(String(value)).replace(/…$/, ''), limit) || '""';
+  const text = typeof value === 'object' ? value.hex.replace(/../g, byteText)
+    : String(value).replace(/[\x00-\x1f]/g, (control) => byteText(control.charCodeAt(0).toString(16)));
+  return truncate(collapsePadding(text).replace(/…$/, ''), limit) || '""';
 }
 
 /** Formats an operation and its arguments: `put k1 7`. */

@@ -105,17 +105,32 @@ function drawPending(pen, states, y) {
 const DISK_MARKS = { 'disk.append': '▫', 'disk.write': '▫', 'disk.truncate': '◃', 'disk.sync': '▪', 'disk.sync-dir': '◆', 'disk.rename': '→', 'disk.remove': '×',
   'disk.create': '+', 'disk.link': '+', 'disk.allocate': '▹', 'disk.sync-start': '▸' };
 
-/**
- * Returns the number of visible disk operations per node above which the disk lane is left out. It
- * is low for a run without disk trouble, where the marks would only hide the messages.
- */
-const diskMarksMax = (run) => (run.diskFaults.length ? 400 : 16);
+/** The number of visible operations up to which a disk lane is legible. */
+const DISK_MARKS_MAX = 400;
 
-/** Draws the disk lane of a node, naming the operations where there is room. Returns their number. */
-function drawDiskLane(pen, id, y) {
+/** The limit for a run without disk trouble, where more marks would only hide the messages. */
+const ROUTINE_DISK_MARKS_MAX = 16;
+
+/**
+ * Draws the disk lanes at `offset` above the nodes, and returns the number of operations in each. The
+ * nodes of the violation come first. The others either all have a lane, or none does.
+ */
+function drawDiskLanes(pen, offset) {
   const { run } = pen.axis;
-  const visible = run.diskOperations.filter((pos) => run.events[pos].node === id && pen.xOf(pos) >= pen.left && pen.xOf(pos) <= pen.right);
-  if (!visible.length || visible.length > diskMarksMax(run)) return 0;
+  const visible = run.diskOperations.filter((pos) => pen.xOf(pos) >= pen.left && pen.xOf(pos) <= pen.right);
+  const lanes = [...pen.nodes].map(([id, { y }]) => ({ id, y, marks: visible.filter((pos) => run.events[pos].node === id) }));
+
+  const limit = run.diskFaults.length ? DISK_MARKS_MAX : ROUTINE_DISK_MARKS_MAX;
+  const showsAll = lanes.every(({ marks }) => marks.length <= limit);
+  return lanes.map(({ id, y, marks }) => {
+    const isShown = showsAll || (pen.page.isMarked(id) && marks.length <= Math.max(limit, 4 * ROUTINE_DISK_MARKS_MAX));
+    return isShown && marks.length ? drawDiskLane(pen, marks, y - offset) : 0;
+  });
+}
+
+/** Draws the operations in one disk lane, naming them where there is room. Returns their number. */
+function drawDiskLane(pen, visible, y) {
+  const { run } = pen.axis;
   pen.line(pen.ink.line, 1, [], [pen.left, y], [pen.right, y]);
   pen.c.font = `12px ${SANS}`;
   pen.c.textBaseline = 'middle';

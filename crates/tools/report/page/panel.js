@@ -13,7 +13,7 @@ function renderHeader({ run }) {
   const bug = about.injected_bug && `injected bug: ${about.injected_bug}`;
   find('#inputs').textContent = [about.name, about.seed && `seed ${about.seed}`, about.system, bug,
     about.history && `model ${about.history.model}`,
-    about.history ? quantity(run.operations.size, 'operation') : quantity(run.count, 'event'), about.hash && `hash ${about.hash}`].filter(Boolean).join(' · ');
+    about.history ? quantity(run.operations.size, 'operation') : !about.elided && quantity(run.count, 'event'), about.hash && `hash ${about.hash}`].filter(Boolean).join(' · ');
   find('#reproduce').textContent = about.reproduce;
   find('#again').hidden = !about.reproduce;
   find('#copy').addEventListener('click', async () => {

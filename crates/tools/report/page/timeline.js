@@ -33,7 +33,7 @@ function drawTimeline(page) {
   pen.c.rect(pen.left, 0, pen.right - pen.left + 12, height);
   pen.c.clip();
   for (const [id, { y }] of pen.nodes) drawLane(pen, id, y);
-  const disk = [...pen.nodes].map(([id, { y }]) => drawDiskLane(pen, id, y - Math.min(26, gap * 0.42)));
+  const disk = drawDiskLanes(pen, Math.min(26, gap * 0.42));
   drawPartitionLines(pen, pen.nodes);
   page.drawn = { pen, disk, points: 0, messages: drawMessages(pen, run.about.nodes.map((id) => pen.nodes.get(id))) };
   drawDiskFaults(pen, pen.nodes);

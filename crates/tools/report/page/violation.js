@@ -6,6 +6,7 @@ function drawViolation(pen, nodes, top) {
   const { violation } = axis.run.about;
   if (!violation) return;
   const marks = axis.run.steps.map((step) => markOf(pen, step, nodes)).filter(Boolean);
+  separateMarks(marks);
   // The links would be hard to tell from the line that joins the linearization points.
   for (let at = 1; at < marks.length && !pen.page.showsPoints; at++) {
     const [one, next] = [marks[at - 1], marks[at]];
@@ -20,6 +21,20 @@ function drawViolation(pen, nodes, top) {
   pen.line(ink.bad, 1.5, [], [x, top + 10], [x, pen.height - 4]);
   pen.label(`✗ ${violation.kind.replaceAll('-', ' ')} ${shortTime(violation.at)}`, x - 8, top,
     { fill: ink.bad, color: ink['bad-ink'], bold: true, size: 13, rank: 200, keep: true });
+}
+
+/** The distance between two numbers at which neither hides the other, in pixels. */
+const MARK_DISTANCE = 21;
+
+/** Moves the mark of an event to the left if a later one on its lane would hide it. */
+function separateMarks(marks) {
+  const limits = new Map();
+  const events = marks.filter(({ step }) => !step.operation);
+  for (const mark of events.sort((one, other) => other.step.pos - one.step.pos)) {
+    mark.from = Math.min(mark.from, limits.get(mark.y) ?? Infinity);
+    mark.to = mark.from;
+    limits.set(mark.y, mark.from - MARK_DISTANCE);
+  }
 }
 
 /**

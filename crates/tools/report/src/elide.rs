@@ -37,8 +37,8 @@ pub(crate) fn elide_events(events: &[Event], focus: usize, limit: usize, inspect
     let window = choose_frequent_events(events, focus, limit.saturating_sub(rare));
     window.iter().for_each(|at| keep[*at] = true);
 
-    let missing = events.len() - keep.iter().filter(|keep| **keep).count();
-    if missing == 0 {
+    let shown = keep.iter().filter(|keep| **keep).count();
+    if shown == events.len() {
         return Elided { keep, banner: String::new() };
     }
 
@@ -53,7 +53,7 @@ pub(crate) fn elide_events(events: &[Event], focus: usize, limit: usize, inspect
         _ => "are not shown".to_owned(),
     };
     let banner = format!(
-        "This report omits {missing} of the run's {} events: messages, disk writes and \
+        "This report has {shown} of the run's {} events: messages, disk writes and \
          log entries {kept}. To see all events, run: {inspect}",
         events.len()
     );

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use squall_checker::{Configuration, Replica};
-use squall_system::{DiskError, Nanos, NodeId, NodeSet, RaftEventKind, RaftEventKinds, Role};
+use squall_system::{
+    DiskError, Nanos, NodeId, NodeSet, RaftEvent, RaftEventKind, RaftEventKinds, Role,
+};
 use squall_trace::{Event, EventKind, FaultDetail, FaultId, FaultKind, text};
 
 /// The state of one node. Values that the node has not reported since it last started are `None`.
@@ -40,6 +42,8 @@ pub struct NodeState {
     pub terms: Vec<(u64, u64)>,
     /// The index of the last durable log entry.
     pub synced: Option<u64>,
+    /// Whether the node has cast a vote that it has not yet reported as durable.
+    pub unsynced_vote: bool,
     /// The last index included in the node's snapshot, or 0 if it has none.
     pub snapshot: u64,
     /// The error from the most recent disk operation, if that operation failed.
@@ -66,6 +70,8 @@ struct Node {
     disk_error: Option<DiskError>,
     /// Whether the node has reported any Raft event since it last started.
     has_reported: bool,
+    /// The term and the candidate of the last vote that was recovered or reported as durable.
+    durable_vote: (u64, NodeId),
     /// The role and term in the status of a node that reports no role events.
     status: Option<(Role, Option<u64>)>,
 }
@@ -125,7 +131,14 @@ impl StateTable {
             EventKind::Halt { reason, .. } => node.down = format!("halted: {}", reason.name()),
             EventKind::Panic { .. } => node.down = "panicked".to_owned(),
             EventKind::Disk { error, .. } => node.disk_error = *error,
-            EventKind::Raft { .. } => node.has_reported = true,
+            EventKind::Raft { raft_event, .. } => {
+                node.has_reported = true;
+                if let RaftEvent::Persisted { term, vote, .. }
+                | RaftEvent::Recovered { term: Some(term), vote, .. } = *raft_event
+                {
+                    node.durable_vote = (term, vote);
+                }
+            }
             &EventKind::Role { role, term, .. } => node.status = Some((role, term)),
             _ => return None,
         }
@@ -135,7 +148,7 @@ impl StateTable {
     /// Returns the state of the node `id`, or `None` if it has never started.
     #[must_use]
     pub fn node(&self, id: NodeId) -> Option<NodeState> {
-        let Node { replica, incarnation, down, disk_error, has_reported, status } =
+        let Node { replica, incarnation, down, disk_error, has_reported, durable_vote, status } =
             self.nodes.get(&id)?;
 
         // A recovery reveals values whose later changes the system may not report.
@@ -169,6 +182,9 @@ impl StateTable {
             last: is_known(RaftEventKind::Append).then_some(last),
             terms: if is_known(RaftEventKind::Append) { log.terms() } else { Vec::new() },
             synced: is_known(RaftEventKind::Persisted).then_some(replica.durable),
+            unsynced_vote: is_known(RaftEventKind::Persisted)
+                && replica.vote != 0
+                && *durable_vote < (replica.term, replica.vote),
             snapshot: replica.snapshot,
             error: disk_error.map(DiskError::name),
             members: replica.configuration,
@@ -268,6 +284,9 @@ impl NodeState {
         let show = |value: Option<u64>| value.map_or("?".to_owned(), |value| value.to_string());
         let disk = match (self.error, self.synced) {
             (Some(error), _) => format!("failed: {error}"),
+            (None, Some(index)) if self.unsynced_vote => {
+                format!("synced to {index}, vote unsynced")
+            }
             (None, Some(index)) => format!("synced to {index}"),
             (None, None) => "?".to_owned(),
         };
