@@ -48,8 +48,15 @@ pub fn format_known_failures_flag(path: Option<&str>) -> String {
 
 /// Renders the summary as plain text, wrapped to 80 columns. The last line has the verdict, for
 /// which the caller provides the `label`. Statistics are only included if `is_verbose` is set.
+///
+/// `commands` are the lines that say how to examine the first problem, if its trace has been saved.
 #[must_use]
-pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> String {
+pub fn render_summary(
+    summary: &SweepSummary,
+    label: &str,
+    commands: &[String],
+    is_verbose: bool,
+) -> String {
     let mut text = String::new();
     if is_verbose {
         for (name, value) in tables::statistics(summary) {
@@ -57,7 +64,12 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
         }
         text += &format_coverage(summary);
     }
-    text += &format_problems(&problems(summary), is_verbose);
+
+    let mut problems = problems(summary);
+    if let Some(first) = problems.first_mut().filter(|first| first.is_failure) {
+        first.lines.extend_from_slice(commands);
+    }
+    text += &format_problems(&problems, is_verbose);
     if !text.is_empty() {
         text.push('\n');
     }
@@ -93,7 +105,7 @@ pub(crate) fn format_totals(summary: &SweepSummary) -> String {
     )
 }
 
-/// Formats as many problems as fit, followed by their entries for the list of known failures.
+/// Formats as many problems as fit. Verbose output adds their entries for the list of known failures.
 fn format_problems(problems: &[Problem], is_verbose: bool) -> String {
     let mut text = String::new();
     let mut shown = 0;
@@ -117,8 +129,11 @@ fn format_problems(problems: &[Problem], is_verbose: bool) -> String {
 
     let entries = problems[..shown].iter().flat_map(|problem| &problem.entry);
     let entries: String = entries.map(|line| format!("    {line}\n")).collect();
-    if !entries.is_empty() {
+    if !entries.is_empty() && is_verbose {
         text += &format!("\n  {ENTRY_HINT}\n{entries}");
+    } else if !entries.is_empty() {
+        text +=
+            "\n  To tolerate a failure, copy its --known-failures entry from -v or the report.\n";
     }
     text
 }

@@ -163,7 +163,7 @@ fn reports_show_coverage_growth_from_100_seeds() {
         let plan = plan(&["a"], Seeds::Range { first: 0, end: seeds }, seeds);
         let texts = (0..plan.chunk_count()).map(|chunk| record(&plan, chunk).to_json_lines());
         let summary = summarize(&plan, &texts.collect::<Vec<_>>());
-        let report = render_summary(&summary, "", true);
+        let report = render_summary(&summary, "", &[], true);
         assert_eq!(report.contains("combinations of coverage"), seeds == 100, "{report}");
     }
 }
@@ -322,7 +322,7 @@ fn failures_are_grouped_by_signature() {
     assert_eq!((seen.seeds, seen.first), (37, 0));
     let canary = summary.canary.as_ref().expect("the canary was run");
     assert_eq!((canary.caught, canary.seed, canary.seeds), (true, Some(3), 4));
-    let text = render_summary(&summary, "", false);
+    let text = render_summary(&summary, "", &[], false);
     assert!(text.contains("\n    squall run b --seed 7\n"), "{text}");
 }
 
@@ -381,7 +381,8 @@ fn missing_expected_failure_is_reported() {
     );
     assert_eq!(missed.conclusion, SweepVerdict::Failure);
     assert!(
-        render_summary(&missed, "", false).contains("not found in b\n    b is expected to fail"),
+        render_summary(&missed, "", &[], false)
+            .contains("not found in b\n    b is expected to fail"),
         "{missed:?}"
     );
     assert!(squall_sweep::render_junit(&missed, &["sut"]).contains("expected/missed"));
@@ -399,7 +400,7 @@ fn missing_chunks_are_listed_with_resume_command() {
     assert_eq!(summary.conclusion, SweepVerdict::Incomplete);
     assert_eq!(summary.chunks.missing, [(0, 0), (2, 2)]);
     assert_eq!(summary.chunks.resume.as_deref(), Some("RESUME"));
-    let text = render_summary(&summary, "", false);
+    let text = render_summary(&summary, "", &[], false);
     let expected =
         "2 of 4 chunks missing\n    no results for 0 2; resume the sweep with:\n    RESUME";
     assert!(text.contains(expected), "{text}");
@@ -573,7 +574,7 @@ fn failures_are_ordered_by_severity_and_anomalies_count_as_one() {
     ];
     assert_eq!(groups, expected);
 
-    let text = render_summary(&summary, "FAIL", true);
+    let text = render_summary(&summary, "FAIL", &[], true);
     assert!(text.contains("stale-read and 1 similar anomaly in 2 runs"), "{text}");
     assert!(text.contains(r#"["durability/acked-write-lost#damage"]"#), "{text}");
 }
@@ -595,7 +596,7 @@ fn suggested_entry_leaves_out_another_bug_and_the_names_that_are_taken() {
         record.push_run(RunRecord { finding, ..RunRecord::new(seed, BTreeSet::new()) });
     }
 
-    let text = render_summary(&summarize(&plan, &[record.to_json_lines()]), "FAIL", true);
+    let text = render_summary(&summarize(&plan, &[record.to_json_lines()]), "FAIL", &[], true);
     assert!(text.contains(r#"["lease/deposed", "linearizable/stale-read"]"#), "{text}");
     assert!(text.contains(r#"name = "stale-read-0""#), "{text}");
 }

@@ -35,9 +35,9 @@ fn annotations(summary: &SweepSummary) -> Vec<String> {
 
 #[test]
 fn text_report_matches_golden_file() {
-    golden("failing.txt", &render_summary(&failing(), "    FAIL", false));
-    golden("failing-verbose.txt", &render_summary(&failing(), "    FAIL", true));
-    golden("vacuous.txt", &render_summary(&vacuous(), " VACUOUS", false));
+    golden("failing.txt", &render_summary(&failing(), "    FAIL", &[], false));
+    golden("failing-verbose.txt", &render_summary(&failing(), "    FAIL", &[], true));
+    golden("vacuous.txt", &render_summary(&vacuous(), " VACUOUS", &[], false));
 }
 
 #[test]
@@ -54,10 +54,12 @@ fn text_report_is_short_and_ends_with_the_verdict() {
             scenario.faults = (0..30).map(|kind| (format!("fault-{kind}"), 0)).collect();
             summary.scenarios.push(scenario);
         }
-        let text = render_summary(&summary, "VERDICT", false);
+        let text = render_summary(&summary, "VERDICT", &[], false);
         assert!(text.lines().count() <= lines_max, "{text}");
         assert!(text.lines().last().is_some_and(|line| line.starts_with("VERDICT")), "{text}");
-        assert!(render_summary(&summary, "", true).contains("without effect in copy-8: fault-0"));
+        assert!(
+            render_summary(&summary, "", &[], true).contains("without effect in copy-8: fault-0")
+        );
     }
 }
 
@@ -323,7 +325,7 @@ fn every_report_counts_the_outcomes_of_the_health_check() {
     {
         let summary = with_contents(outcome);
         let reports = [
-            render_summary(&summary, "", false),
+            render_summary(&summary, "", &[], false),
             render_markdown(&summary),
             render_html(&summary, &BTreeMap::new()),
             render_junit(&summary, &CHECKS),

@@ -46,7 +46,7 @@ pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> 
 
     let format = args.result.format;
     let color = color.on_stdout();
-    output::print_result(&result::format_sweep_summary(&summary, format, args.detail, color))?;
+    output::print_result(&result::format_sweep_summary(&summary, &[], format, args.detail, color))?;
     Ok(result::exit_code(&summary, false))
 }
 

@@ -136,7 +136,9 @@ pub(crate) fn finish_sweep(
 
     // In a distributed sweep, only the merge step reports to GitHub.
     args.reports.write(&summary, !args.worker);
-    let render = |color| format_sweep_summary(&summary, args.result.format, args.detail, color);
+    let render = |color| {
+        format_sweep_summary(&summary, &saved.commands, args.result.format, args.detail, color)
+    };
     match sink {
         RecordSink::Stdout => output::eprint_line(render(context.color.on_stderr()).trim_end()),
         RecordSink::Store(_) => output::print_result(&render(context.color.on_stdout()))?,
@@ -169,9 +171,10 @@ pub(crate) fn resume_command(plan: &SweepPlan, file: &Path, out: &Path) -> Strin
     )
 }
 
-/// Formats the summary as text or JSON.
+/// Formats the summary as text or JSON. `commands` examine the first failure.
 pub(crate) fn format_sweep_summary(
     summary: &SweepSummary,
+    commands: &[String],
     format: Format,
     detail: DetailArgs,
     color: bool,
@@ -184,7 +187,9 @@ pub(crate) fn format_sweep_summary(
     let label = output::label(summary.conclusion.word(), style, color);
 
     match format {
-        Format::Human => squall_sweep::text::render_summary(summary, &label, detail.verbose),
+        Format::Human => {
+            squall_sweep::text::render_summary(summary, &label, commands, detail.verbose)
+        }
         Format::Json => format!("{}\n", serde_json::to_string(summary).expect("plain data")),
     }
 }

@@ -37,6 +37,8 @@ pub(crate) struct SavedTraces {
     /// Maps each failure signature to the path of its HTML report, relative to the results
     /// directory.
     pub(crate) html_report_paths: BTreeMap<String, String>,
+    /// The commands that inspect and shrink the first failure, if its trace was saved.
+    pub(crate) commands: Vec<String>,
 }
 
 impl SavedTraces {
@@ -119,6 +121,12 @@ pub(crate) fn save(
 
         if first == Some(signature) {
             copy_to_saved_runs(&path, hash);
+            let program = &set.plan().program;
+            let trace = format::quote_path(&path);
+            saved.commands = vec![
+                format!("{program} inspect {trace} --why"),
+                format!("{program} shrink {trace}"),
+            ];
         }
         if path.with_file_name(&page).is_file() {
             saved.html_report_paths.insert(signature.sig.to_string(), format!("{TRACES}/{page}"));
