@@ -711,6 +711,8 @@ fields! {
         is_expensive: bool = DeclaredFlag("expensive"),
         /// Whether the nodes reveal nothing about their messages and logs.
         is_opaque: bool = DeclaredFlag("opaque"),
+        /// Whether the last two digits of a term are the ID of its candidate or leader.
+        has_leader_in_term: bool = DeclaredFlag("leader-in-term"),
     }
 }
 
@@ -733,6 +735,7 @@ impl SystemContract {
             tick: requested.tick,
             is_expensive: contract.is_expensive,
             is_opaque: contract.is_opaque,
+            has_leader_in_term: contract.has_leader_in_term,
             ..SystemContract::default()
         }
     }

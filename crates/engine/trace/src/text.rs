@@ -13,7 +13,7 @@ use squall_system::{
 };
 
 use crate::codec::action_name;
-use crate::event::{CrashKind, DiskContents, DropReason, Event, EventKind};
+use crate::event::{CrashKind, DiskContents, DropReason, Event, EventKind, Phase};
 use crate::fault::{FaultDetail, FaultKind, FaultParameter};
 use crate::subject::{EventSubject, FaultId};
 
@@ -140,7 +140,9 @@ pub fn describe_event(kind: &EventKind) -> String {
             format!("replies to op {}: {}{reason}", OpId::from_request_id(*request), result.name())
         }
         EventKind::Start { incarnation: 0, .. } => "starts".into(),
-        EventKind::Start { incarnation, .. } => format!("restarts (incarnation {incarnation})"),
+        EventKind::Start { incarnation, .. } => {
+            format!("restarts ({} so far)", quantity(*incarnation, "restart", "restarts"))
+        }
         EventKind::Crash { how, fault, during, lost_bytes, torn_writes, .. } => {
             crash(*how, *fault, *during, *lost_bytes, *torn_writes)
         }
@@ -244,6 +246,9 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::AdminInvoke { id, admin: what } => format!("admin op {id}: {}", admin(what)),
         EventKind::AdminDone { id } => format!("admin op {id} succeeds"),
         EventKind::AdminFailed { id, error } => format!("admin op {id} fails: {error}"),
+        EventKind::Phase { name: Phase::Probe } => {
+            "phase probe begins: a healthy quorum must make progress".into()
+        }
         EventKind::Phase { name } => format!("phase {} begins", name.name()),
         EventKind::Probe { healthy, patience } => {
             format!("{healthy} must make progress within {}", format_duration(*patience))

@@ -53,6 +53,9 @@ pub struct Contract {
     /// Whether nodes read their files through a page cache. Bit rot then only counts from the moment
     /// at which a restarted node reads the damaged bytes.
     pub has_page_cache: bool,
+    /// Whether each reported term is 100 times the library's term, plus the ID of its candidate or
+    /// leader. Explanations then say so.
+    pub has_leader_in_term: bool,
     /// The requests and guarantees that the system supports.
     pub capabilities: Capabilities,
     /// The bytes that the system accepts in a value.
@@ -268,6 +271,7 @@ impl Contract {
         is_expensive: false,
         is_opaque: false,
         has_page_cache: false,
+        has_leader_in_term: false,
         capabilities: Capabilities::NONE,
         values: ValueAlphabet::Plain,
         raft_events: RaftEventKinds::NONE,

@@ -65,6 +65,7 @@ function renderWhy(page) {
   find('#cause').replaceChildren(...findings);
   if (findings.length && run.steps.length) find('#cause').append(element('h2', 'Evidence of the violation'));
   const property = why.property ? [element('p', `Violated property: ${why.property}.`)] : [];
+  if (why.notation) property.push(element('p', why.notation));
   // A section that only repeats the numbered steps adds nothing.
   const isStep = ({ kind, seq }) => kind !== 'State' && run.steps.some(({ pos }) => run.events[pos].seq === seq);
   const sections = why.sections.filter(({ facts }) => !facts.every(isStep));

@@ -128,7 +128,7 @@ mod tests {
         assert_eq!(kept.len(), 300);
         assert!((0..1000).step_by(10).all(|at| elided.keep[at]));
         assert!((600..720).all(|at| elided.keep[at]));
-        assert!(elided.banner.contains("omits 700 of") && elided.banner.ends_with("look"));
+        assert!(elided.banner.contains("has 300 of") && elided.banner.ends_with("look"));
     }
 
     #[test]
@@ -143,7 +143,7 @@ mod tests {
         let elided = elide_events(&events(10_000), 1_000, MAX_REPORT_EVENTS, "look");
         assert!(elided.keep[..3_000].iter().all(|keep| *keep));
         assert!((4_000..10_000).all(|at| elided.keep[at] == (at % 10 == 0)));
-        assert!(elided.banner.contains("omits 6100 of"), "{}", elided.banner);
+        assert!(elided.banner.contains("has 3900 of"), "{}", elided.banner);
     }
 
     #[test]

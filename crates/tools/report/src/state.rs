@@ -262,7 +262,7 @@ impl StateTable {
             && !self.faults.is_empty()
         {
             out += &format!(
-                "probe: {nodes} have ideal conditions, and the other nodes keep their faults\n"
+                "liveness test: {nodes} have ideal conditions, and the other nodes keep their faults\n"
             );
         }
         out
@@ -384,9 +384,13 @@ fault f1 (partition): {n1 n2}|{n3}
             EventKind::FaultStart { fault: 1, kind: FaultKind::Links, detail: Box::default() },
             EventKind::Probe { healthy: NodeSet::first_n(2), patience: 1 },
         ];
-        assert!(table(events.clone()).render(0).contains("probe: {n1 n2} have ideal conditions"));
+        assert!(
+            table(events.clone())
+                .render(0)
+                .contains("liveness test: {n1 n2} have ideal conditions")
+        );
         events.push(EventKind::FaultEnd { fault: 1, kind: FaultKind::Links });
-        assert!(!table(events).render(0).contains("probe"));
+        assert!(!table(events).render(0).contains("liveness test"));
     }
 
     #[test]

@@ -157,7 +157,7 @@ impl SweepVerdict {
             SweepVerdict::Failure => "FAIL",
             SweepVerdict::Incomplete => "INCOMPLETE",
             SweepVerdict::Unknown => "UNKNOWN",
-            SweepVerdict::Vacuous => "VACUOUS",
+            SweepVerdict::Vacuous => "UNTESTED",
             SweepVerdict::Nothing => "NOTHING RUN",
             SweepVerdict::Pass => "PASS",
         }

@@ -31,6 +31,8 @@ pub struct Explanation {
     pub findings: Vec<Fact>,
     /// Quotes of a server's output and the timeline, followed by sections that give more context, such as node states.
     pub sections: Vec<ExplanationSection>,
+    /// A sentence that explains how the system numbers its terms, if that is unusual.
+    pub(super) notation: Option<String>,
     /// The event that the timeline marks as the most important one.
     pub(super) marked: Option<u64>,
     /// The events that the facts cite, by sequence number.
@@ -170,10 +172,11 @@ impl Explanation {
         lines.join("\n")
     }
 
-    /// Formats each finding as a paragraph.
+    /// Formats each finding, and then the notation, as a paragraph.
     fn conclusions(&self, columns: usize) -> Vec<String> {
         let paragraph = |fact: &Fact| wrap(&abbreviate(&fact.to_string()), "", "", columns);
-        self.findings.iter().map(paragraph).collect()
+        let notation = self.notation.iter().map(|text| wrap(text, "", "", columns));
+        self.findings.iter().map(paragraph).chain(notation).collect()
     }
 
     /// Returns the explanation as a JSON object. Each fact has the fields `kind`, `node`, `seq`,
@@ -206,6 +209,7 @@ impl Explanation {
             "needs_cause": self.needs_cause,
             "about": self.about,
             "property": self.property,
+            "notation": self.notation,
             "findings": facts(&self.findings),
             "sections": self.sections.iter().map(section).collect::<Vec<_>>(),
         })

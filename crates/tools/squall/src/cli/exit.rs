@@ -24,7 +24,7 @@ pub(crate) const UNKNOWN: u8 = 5;
 /// never reached a required coverage point, or didn't meet an expectation.
 /// For a handwritten case, it means that the run no
 /// longer reaches the required coverage points or checks.
-pub(crate) const VACUOUS: u8 = 6;
+pub(crate) const UNTESTED: u8 = 6;
 /// A recorded failure no longer reproduces, or a reference trace has changed.
 pub(crate) const NOT_REPRODUCED: u8 = 7;
 /// Two runs with the same scenario and seed produced different events.
@@ -65,8 +65,8 @@ pub(crate) const EXIT_CODES: &[ExitCodeInfo] = &[
     code(NOTHING_TO_RUN, &["NOTHING"], "there was nothing to run"),
     code(UNKNOWN, &["UNKNOWN"], "inconclusive: a limit was reached, or there was nothing to check"),
     code(
-        VACUOUS,
-        &["VACUOUS"],
+        UNTESTED,
+        &["UNTESTED"],
         "untrustworthy pass: missed a known bug, an expectation or coverage",
     ),
     code(NOT_REPRODUCED, &["NO-REPRO"], "the recorded failure or trace no longer reproduces"),

@@ -718,7 +718,7 @@ fn render_text(verified: &VerifiedFile, color: bool) -> String {
         CaseOutcome::AsExpected if verified.is_updated => ("updated", Style::Success),
         CaseOutcome::AsExpected => ("ok", Style::Success),
         CaseOutcome::NotReproduced => ("NO-REPRO", Style::Warning),
-        CaseOutcome::NotReached => ("VACUOUS", Style::Warning),
+        CaseOutcome::NotReached => ("UNTESTED", Style::Warning),
         CaseOutcome::Unknown => ("UNKNOWN", Style::Warning),
         CaseOutcome::Failed => ("FAIL", Style::Failure),
         CaseOutcome::Nondeterministic => ("NONDET", Style::Failure),

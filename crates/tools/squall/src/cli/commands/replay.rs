@@ -312,7 +312,7 @@ fn render_text(case: &Case, sut: &Sut, result: &CaseResult, color: bool) -> Stri
         (CaseOutcome::NotReached, _) => {
             let unreached = verification::unreached_guards(case, report).join(", ");
             let text = format!("the case passes, but no longer reaches {unreached}");
-            ("VACUOUS", Style::Warning, format!("{text}\n          {same}"))
+            ("UNTESTED", Style::Warning, format!("{text}\n          {same}"))
         }
         (CaseOutcome::Unknown, _) => {
             ("UNKNOWN", Style::Warning, format!("expected {expect}, {same}"))

@@ -27,7 +27,7 @@ impl CaseOutcome {
         match self {
             CaseOutcome::AsExpected => exit::PASS,
             CaseOutcome::NotReproduced => exit::NOT_REPRODUCED,
-            CaseOutcome::NotReached => exit::VACUOUS,
+            CaseOutcome::NotReached => exit::UNTESTED,
             CaseOutcome::Failed => exit::FAIL,
             CaseOutcome::Unknown => exit::UNKNOWN,
             CaseOutcome::Nondeterministic => exit::NONDETERMINISM,

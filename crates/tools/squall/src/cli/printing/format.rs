@@ -138,7 +138,39 @@ pub(crate) fn fault_or_operation(entry: &Value) -> String {
         }
     }
 
-    format!("{} {}", names.join(" "), format_fields(&fields))
+    let crash = take_crash_description(&mut fields);
+    format!("{} {}{crash}", names.join(" "), format_fields(&fields))
+}
+
+/// Removes the keys that say how and at which operation a node goes down. Returns them as a suffix, such
+/// as `: power failure after its 2nd sync`.
+fn take_crash_description(fields: &mut serde_json::Map<String, Value>) -> String {
+    let Some(how) = fields.remove("how") else { return String::new() };
+    let how = match how.as_str() {
+        Some("power") => "power failure",
+        Some("kill") => "killed",
+        _ => "graceful stop",
+    };
+    let Some(count) = fields.remove("effect").and_then(|count| count.as_u64()) else {
+        return format!(": {how}");
+    };
+
+    let place = fields.remove("place").unwrap_or_default();
+    let place = place.as_str().filter(|place| *place != "inside").unwrap_or("during");
+    let class = fields.remove("of").unwrap_or_default();
+    let operation = match class.as_str() {
+        Some("name") => "change to a directory",
+        Some(class) => class,
+        None => "I/O operation",
+    };
+    let ending = match (count % 100, count % 10) {
+        (11..=13, _) => "th",
+        (_, 1) => "st",
+        (_, 2) => "nd",
+        (_, 3) => "rd",
+        _ => "th",
+    };
+    format!(": {how} {place} its {count}{ending} {operation}")
 }
 
 /// Formats the fields of a table, starting with the time. Leaves out flags that are off, and the

@@ -37,7 +37,7 @@ fn annotations(summary: &SweepSummary) -> Vec<String> {
 fn text_report_matches_golden_file() {
     golden("failing.txt", &render_summary(&failing(), "    FAIL", &[], false));
     golden("failing-verbose.txt", &render_summary(&failing(), "    FAIL", &[], true));
-    golden("vacuous.txt", &render_summary(&vacuous(), " VACUOUS", &[], false));
+    golden("vacuous.txt", &render_summary(&vacuous(), "UNTESTED", &[], false));
 }
 
 #[test]

@@ -85,7 +85,7 @@ impl RunResult<'_> {
         match &self.verified {
             Verification::Diverged(_) => exit::NONDETERMINISM,
             _ if self.unreproduced.is_some() => exit::NOT_REPRODUCED,
-            _ if self.unmet.is_some() => exit::VACUOUS,
+            _ if self.unmet.is_some() => exit::UNTESTED,
             _ => exit::for_verdict(&self.report.verdict),
         }
     }
@@ -123,7 +123,7 @@ impl RunResult<'_> {
 
     fn format_verdict(&self, color: bool) -> String {
         if let Some(unmet) = &self.unmet {
-            let label = output::label("VACUOUS", output::Style::Warning, color);
+            let label = output::label("UNTESTED", output::Style::Warning, color);
             let text = wrap_after_label(&format!("the run passed, but {unmet}"));
             return format!("{label}  {text}\n{}", self.format_next_steps());
         }

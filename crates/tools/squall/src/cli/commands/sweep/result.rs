@@ -206,7 +206,7 @@ pub(crate) fn exit_code(summary: &SweepSummary, worker: bool) -> u8 {
         SweepVerdict::Failure if worker && !summary.chunks.missing.is_empty() => exit::INCOMPLETE,
         SweepVerdict::Failure => result(exit::FAIL),
         SweepVerdict::Unknown => result(exit::UNKNOWN),
-        SweepVerdict::Vacuous => result(exit::VACUOUS),
+        SweepVerdict::Vacuous => result(exit::UNTESTED),
         SweepVerdict::Nothing if worker => exit::PASS,
         SweepVerdict::Nothing => {
             output::eprint_line("error: there were no seeds to run");
