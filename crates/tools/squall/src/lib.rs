@@ -223,15 +223,16 @@ pub mod system {
     pub use squall_system::model::CallKind;
     pub use squall_system::options::{OptionKind, OptionValue};
     pub use squall_system::{
-        AdminRequest, BootContext, Capabilities, ConfChange, ConfTransition, ConfigOverrides,
-        Contract, Digest, DiskError, DiskFailure, DiskHandle, Effect, Effects, EntryFingerprint,
-        EntryKind, FileEffect, FilePath, FilePrefixes, Files, Halt, HaltReason, Input, Key,
-        LinkContract, MemoryLimit, MemoryUsage, MessageKind, MessageName, MessageSummary, Model,
-        ModelCall, ModelSupport, Nanos, NodeId, NodeSet, NodeSettings, NodeStatus, Op, OpKind,
-        OptionSpec, OptionValues, Output, PortableSettings, RaftEvent, RaftEventKind,
-        RaftEventKinds, RaftStatus, RaftVariation, Random, ReadMode, ReadPath, Refusal, Reply,
-        Request, RequestId, Response, RestartContract, Role, Sampling, SessionSeq, SettingsSupport,
-        StartMode, Support, System, SystemOptions, Timer, Value, system_options,
+        AdminRequest, BootContext, CallStage, Capabilities, ConfChange, ConfTransition,
+        ConfigOverrides, Contract, Digest, DiskError, DiskFailure, DiskHandle, Effect, Effects,
+        EntryFingerprint, EntryKind, FileEffect, FilePath, FilePrefixes, Files, Halt, HaltReason,
+        Input, Key, LinkContract, MemoryLimit, MemoryUsage, MessageKind, MessageName,
+        MessageSummary, Model, ModelCall, ModelSupport, Nanos, NodeId, NodeSet, NodeSettings,
+        NodeStatus, Op, OpKind, OptionSpec, OptionValues, Output, PortableSettings, RaftEvent,
+        RaftEventKind, RaftEventKinds, RaftStatus, RaftVariation, Random, ReadMode, ReadPath,
+        Refusal, Reply, Request, RequestId, Response, RestartContract, Role, Sampling, SessionSeq,
+        SettingsSupport, StartMode, Support, System, SystemOptions, Timer, Value, ValueAlphabet,
+        system_options,
     };
 }
 
