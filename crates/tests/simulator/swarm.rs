@@ -267,7 +267,7 @@ fn budget_rules_out_clock_errors() {
 }
 
 #[test]
-fn every_storage_method_gets_a_crash_entry_and_a_disk_entry() {
+fn every_storage_method_gets_the_same_entries() {
     let text = include_str!("../../../scenarios/swarm.toml");
     let mut scenario = squall_scenario::parse_scenario("swarm.toml", text, &[]).unwrap();
     scenario.add_declared_options(&squall_node::Config::SUPPORT, &["append", "install"]);
@@ -276,6 +276,6 @@ fn every_storage_method_gets_a_crash_entry_and_a_disk_entry() {
     for method in ["append", "install"] {
         let entries = added.iter().filter(|entry| entry.when[0].trigger.matches_call(method));
         let kinds = Vec::from_iter(entries.map(|entry| entry.fault.kind()));
-        assert_eq!(kinds, [FaultKind::Crash, FaultKind::Disk]);
+        assert_eq!(kinds, [FaultKind::Crash, FaultKind::Crash, FaultKind::Disk]);
     }
 }
