@@ -5,29 +5,24 @@ mod sut;
 use squall::Simulation;
 use squall::scenario::ScenarioSource;
 
-const SEEDS: u64 = 3;
-
-/// Runs a scenario with slower clients, which makes a seed cheaper without removing any fault.
-fn check(scenario: impl Into<ScenarioSource>) {
-    Simulation::new(sut::sut(), scenario)
+/// Runs many cheap seeds, in which nodes often build, send and install snapshots.
+#[test]
+fn survives_faults_in_a_small_cluster() {
+    Simulation::new(sut::sut(), "swarm")
+        .set("cluster.nodes", 3)
+        .set("cluster.clients", 3)
         .set("workload.pace.closed.think", "60ms")
-        .set("node.snapshot-every", 20)
-        .check(0..SEEDS);
+        .set("node.snapshot-every", 5)
+        .set("node.catch-up-entries", 0)
+        .set("budget.swarm-share", 0.3)
+        .set("limits.duration", "5s")
+        .check(0..30);
 }
 
-#[test]
-fn survives_crashes() {
-    check("crashes");
-}
-
-#[test]
-fn survives_membership_changes() {
-    check("membership-storm");
-}
-
+/// Lets each seed choose the cluster, the settings and the workload too.
 #[test]
 fn survives_all_faults_combined() {
-    squall::test(sut::sut(), "swarm", SEEDS);
+    squall::test(sut::sut(), "swarm", 3);
 }
 
 /// A custom scenario, which aims a crash at a moment that random faults rarely hit.
@@ -37,6 +32,7 @@ fn truncated_entries_do_not_reappear() {
         about = "A deposed leader truncates its log, and crashes before it has caught up."
         cluster.nodes = 3
         node.append-entries-max = 1
+        workload.pace.closed.think = "60ms"
         limits.duration = "4s"
 
         [[swarm]]
@@ -46,5 +42,5 @@ fn truncated_entries_do_not_reappear() {
         crash = { when = { event = "k:raft.truncate", after = "5ms", times = 5 }, for = "50ms", target = "subject" }
         optional = true
     "#;
-    check(ScenarioSource::toml("truncation", scenario));
+    squall::test(sut::sut(), ScenarioSource::toml("truncation", scenario), 2);
 }

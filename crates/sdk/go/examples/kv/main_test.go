@@ -8,15 +8,25 @@ import (
 	"squall/squalltest"
 )
 
-// seeds is the number of runs of each scenario. Set SQUALL_SEEDS=100 to run more.
-const seeds = 1
-
+// Set SQUALL_SEEDS=100 to run more seeds.
 func TestSimulation(t *testing.T) {
 	if testing.Short() {
 		t.Skip("this test runs simulations")
 	}
 	program := squalltest.Build(t, ".")
-	for _, scenario := range []string{"crashes", "snapshot-storm", "membership-storm"} {
-		t.Run(scenario, func(t *testing.T) { program.Check(t, scenario, seeds) })
-	}
+
+	// These seeds are cheap, and their nodes often build, send and restore snapshots.
+	t.Run("small-cluster", func(t *testing.T) {
+		program.Check(t, "swarm", 14,
+			"--set=cluster.nodes=3",
+			"--set=cluster.clients=3",
+			"--set=workload.pace.closed.think=60ms",
+			"--set=node.snapshot-every=5",
+			"--set=node.catch-up-entries=0",
+			"--set=budget.swarm-share=0.3",
+			"--set=limits.duration=5s")
+	})
+
+	// Each of these seeds also chooses the cluster, the settings and the workload.
+	t.Run("all-faults", func(t *testing.T) { program.Check(t, "swarm", 2) })
 }
