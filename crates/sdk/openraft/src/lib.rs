@@ -34,5 +34,6 @@ mod tracker;
 pub mod v0_10;
 #[cfg(feature = "v0-9")]
 pub mod v0_9;
+mod watched;
 
 pub use settings::{LibraryOptions, Settings, Workarounds};

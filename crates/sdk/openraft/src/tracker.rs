@@ -11,9 +11,9 @@ use std::sync::Arc;
 use squall_kit::ClusterConfig;
 use squall_system::{Digest, EntryFingerprint, EntryKind, NodeId, NodeStatus, RaftEvent, Role};
 use squall_tokio::Node;
-use tokio::sync::watch;
 
 use crate::Workarounds;
+use crate::watched::Watched;
 
 /// The multiplier used to pack a term and a node ID into one number. It is greater than any node
 /// ID.
@@ -306,7 +306,7 @@ impl State {
 pub(crate) struct Tracker {
     pub(crate) node: Node,
     pub(crate) workarounds: Workarounds,
-    state: Arc<watch::Sender<State>>,
+    state: Arc<Watched<State>>,
 }
 
 impl Tracker {
@@ -354,41 +354,45 @@ impl Tracker {
             snapshot_index: applied,
             snapshot_digest: machine.digest.filter(|_| applied > 0),
         });
-        let tracker = Tracker { node, workarounds, state: Arc::new(watch::Sender::new(state)) };
-        tracker.state.send_modify(|state| {
+        let tracker = Tracker { node, workarounds, state: Arc::new(Watched::new(state)) };
+        tracker.state.update(|state| {
             state.entries.iter().for_each(|entry| tracker.report_entry(entry));
             tracker.report_configs(state);
         });
 
         let for_status = tracker.state.clone();
         let for_entries = tracker.state.clone();
-        tracker.node.set_status_fn(move || for_status.borrow().status());
-        tracker.node.set_entry_lookup(move |index| for_entries.borrow().fingerprint(index));
+        tracker.node.set_status_fn(move || for_status.read(State::status));
+        tracker
+            .node
+            .set_entry_lookup(move |index| for_entries.read(|state| state.fingerprint(index)));
         tracker
     }
 
     /// Calls `read` with the node's current Raft state, and returns the result.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
-        read(&self.state.borrow())
+        self.state.read(read)
     }
 
     /// Waits until the state satisfies `condition`.
-    pub(crate) async fn wait_until(&self, condition: impl FnMut(&State) -> bool) {
-        // The channel cannot close, because `self` holds the sender.
-        let _ = self.state.subscribe().wait_for(condition).await;
+    pub(crate) async fn wait_until(
+        &self,
+        condition: impl Fn(&State) -> bool + Copy + Send + 'static,
+    ) {
+        self.state.wait_until(condition).await;
     }
 
     /// Records that a call to the log storage is in progress, until the result is dropped.
     pub(crate) fn begin_log_call(&self) -> LogCall {
-        self.state.send_modify(|state| state.is_in_log_call = true);
+        self.state.update(|state| state.is_in_log_call = true);
         LogCall(Arc::clone(&self.state))
     }
 
     /// Records a vote that is about to be saved.
     pub(crate) fn vote(&self, ballot: Ballot) {
-        self.state.send_if_modified(|state| {
+        self.state.update(|state| {
             if ballot == state.ballot {
-                return false;
+                return;
             }
 
             state.ballot = ballot;
@@ -397,13 +401,12 @@ impl Tracker {
                 self.node.emit(RaftEvent::Vote { term: ballot.term, candidate: ballot.candidate });
             }
             self.report_role(state);
-            true
         });
     }
 
     /// Records that the latest vote has been saved.
     pub(crate) fn vote_saved(&self) {
-        self.state.send_modify(|state| {
+        self.state.update(|state| {
             state.saved_ballot = state.ballot;
             self.report_persisted(state);
         });
@@ -411,7 +414,7 @@ impl Tracker {
 
     /// Records that this node has stepped down as leader, even though its vote is still `ballot`.
     pub(crate) fn step_down(&self, ballot: Ballot) {
-        self.state.send_modify(|state| {
+        self.state.update(|state| {
             if state.ballot == ballot && state.role() != Role::Follower {
                 state.has_stepped_down = true;
                 self.report_role(state);
@@ -423,7 +426,7 @@ impl Tracker {
     /// to [`Tracker::flushed`] once they are durable.
     pub(crate) fn append(&self, entries: impl Iterator<Item = LogEntry>) -> u64 {
         let mut number = 0;
-        self.state.send_modify(|state| {
+        self.state.update(|state| {
             for entry in entries {
                 self.report_entry(&entry);
                 if let Some(members) = entry.members {
@@ -444,7 +447,7 @@ impl Tracker {
 
     /// Records that the append with the given sequence number has become durable.
     pub(crate) fn flushed(&self, number: u64) {
-        self.state.send_modify(|state| {
+        self.state.update(|state| {
             state.durable = state.durable.max(state.flushes.remove(&number).unwrap_or(0));
             self.report_persisted(state);
         });
@@ -452,7 +455,7 @@ impl Tracker {
 
     /// Records that the entries after index `last` are about to be removed.
     pub(crate) fn truncate_after(&self, last: u64) {
-        self.state.send_modify(|state| {
+        self.state.update(|state| {
             if last >= state.last_index() {
                 return;
             }
@@ -475,13 +478,13 @@ impl Tracker {
     /// could not be installed. openraft then shuts down with the state machine's error.
     pub(crate) async fn purge(&self, last: u64) -> bool {
         if self.workarounds.delay_purge {
-            self.wait_until(|state| state.applied() >= last || state.has_failed_install).await;
+            self.wait_until(move |state| state.applied() >= last || state.has_failed_install).await;
             if self.read(|state| state.applied() < last) {
                 return false;
             }
         }
 
-        self.state.send_modify(|state| {
+        self.state.update(|state| {
             if last > state.base {
                 state.discard_up_to(last);
                 self.node.emit(RaftEvent::Compact { first_index: last + 1 });
@@ -492,12 +495,12 @@ impl Tracker {
 
     /// Records that the state machine has failed to install a snapshot.
     pub(crate) fn install_failed(&self) {
-        self.state.send_modify(|state| state.has_failed_install = true);
+        self.state.update(|state| state.has_failed_install = true);
     }
 
     /// Records a commit index that openraft has passed to the log storage.
     pub(crate) fn commit(&self, index: u64) {
-        self.state.send_modify(|state| {
+        self.state.update(|state| {
             if index > state.commit {
                 state.commit = index;
                 self.node.emit(RaftEvent::Commit { index });
@@ -507,14 +510,14 @@ impl Tracker {
 
     /// Records that the state machine is about to apply entries up to `index`.
     pub(crate) fn begin_apply(&self, index: u64) {
-        self.state.send_modify(|state| state.applying = index);
+        self.state.update(|state| state.applying = index);
     }
 
     /// Records that the state machine has applied a batch of entries. `digest` is the hash of its
     /// state after the last entry.
     pub(crate) fn applied(&self, batch: &[Position], digest: Option<u64>) {
         let Some(&last) = batch.last() else { return };
-        self.state.send_modify(|state| {
+        self.state.update(|state| {
             for &Position { index, term } in batch {
                 let digest = digest.filter(|_| index == last.index);
                 self.node.emit(RaftEvent::Apply { index, term: Some(term), digest });
@@ -529,8 +532,8 @@ impl Tracker {
     /// Records that the state machine has built a snapshot.
     pub(crate) async fn snapshot_taken(&self, Position { index, term }: Position) {
         // The builder may have seen part of a batch that has not been reported yet.
-        self.wait_until(|state| state.applied() >= index.min(state.applying)).await;
-        self.state.send_modify(|state| state.add_snapshot(index));
+        self.wait_until(move |state| state.applied() >= index.min(state.applying)).await;
+        self.state.update(|state| state.add_snapshot(index));
         if index > 0 {
             self.node.emit(RaftEvent::SnapshotTaken { index, term: Some(term), digest: None });
         }
@@ -539,7 +542,7 @@ impl Tracker {
     /// Records that the state machine has installed a snapshot from the leader.
     pub(crate) fn snapshot_installed(&self, machine: MachineState) {
         let MachineState { applied: Position { index, term }, digest, .. } = machine;
-        self.state.send_modify(|state| {
+        self.state.update(|state| {
             self.node.emit(RaftEvent::SnapshotInstalled { index, term: Some(term), digest });
             state.discard_up_to(index);
             state.add_snapshot(index);
@@ -591,11 +594,11 @@ impl Tracker {
 }
 
 /// A guard for a call to the log storage.
-pub(crate) struct LogCall(Arc<watch::Sender<State>>);
+pub(crate) struct LogCall(Arc<Watched<State>>);
 
 impl Drop for LogCall {
     fn drop(&mut self) {
-        self.0.send_modify(|state| state.is_in_log_call = false);
+        self.0.update(|state| state.is_in_log_call = false);
     }
 }
 

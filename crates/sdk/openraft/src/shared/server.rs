@@ -227,7 +227,7 @@ impl<A: Application> Server<A> {
             StartMode::Bootstrap { learners, .. } => learners,
             StartMode::Join => NodeSet::EMPTY,
         };
-        let next_step = |state: &State| {
+        let next_step = move |state: &State| {
             let ClusterConfig { voters, outgoing, .. } = state.config.members;
             if state.role() != Role::Leader {
                 None
@@ -241,7 +241,7 @@ impl<A: Application> Server<A> {
         };
 
         loop {
-            self.tracker.wait_until(|state| next_step(state).is_some()).await;
+            self.tracker.wait_until(move |state| next_step(state).is_some()).await;
             let lock = self.admin.lock().await;
             if let Some(step) = self.tracker.read(next_step) {
                 // After a failure, the loop tries again.
@@ -264,7 +264,8 @@ impl<A: Application> Server<A> {
 
         node.emit(RaftEvent::Transfer { to });
         super::start_transfer::<A>(&self.raft, to).await;
-        let elected = self.tracker.wait_until(|state| ![0, node.id()].contains(&state.leader()));
+        let id = node.id();
+        let elected = self.tracker.wait_until(move |state| ![0, id].contains(&state.leader()));
         let _ = timeout(self.election_timeout() * 2, elected).await;
 
         let moved = self.tracker.read(State::leader) == to;
