@@ -283,6 +283,7 @@ fn quoted_code_matches_the_example_applications() {
     let examples = concat!(
         include_str!("../../../examples/openraft-kv/tests/simulation/sut.rs"),
         include_str!("../../../examples/openraft-kv/tests/simulation/main.rs"),
+        include_str!("../../../examples/openraft-kv/src/state_machine.rs"),
         include_str!("../../../examples/raft-rs-kv/src/server.rs"),
         include_str!("../../../examples/raft-rs-kv/tests/simulation/sut.rs"),
     );
