@@ -78,39 +78,50 @@ fn noun(act: EffectKind) -> &'static str {
     }
 }
 
-/// Returns a fact that ties a failure to a storage call, unless the `findings` already do. `cited` are
-/// the events of the violation.
-pub(super) fn locate(trace: Trace<'_>, findings: &[Fact], cited: &[&Event]) -> Option<Fact> {
+/// Returns facts that tie a failure to storage calls, unless the `findings` already do. `cited` are the
+/// events of the violation.
+pub(super) fn locate(trace: Trace<'_>, findings: &[Fact], cited: &[&Event]) -> Vec<Fact> {
     let cause = findings.iter().find(|fact| fact.is_cause());
     if matches!(cause, Some(Fact { claim: Claim::SucceededAfterError { .. }, .. })) {
-        return None;
+        return Vec::new();
     }
 
     // A change that a finding blames is the most direct evidence.
     let mut evidence = cause.iter().flat_map(|fact| &fact.evidence);
     if let Some(fact) = evidence.find_map(|seq| changed_inside(trace, trace.event(*seq)?)) {
-        return Some(fact);
+        return vec![fact];
     }
 
     let step = match cause {
-        Some(fact) => trace.event(fact.step)?,
-        None => *cited.last()?,
+        Some(fact) => trace.event(fact.step),
+        None => cited.last().copied(),
     };
+    let Some(step) = step else { return Vec::new() };
     if let Some(RaftEvent::SnapshotInstalled { digest: None, .. }) = raft(step) {
-        return following_call(trace, step);
-    }
-    if let Some(fact) = interrupted_call(trace, step).or_else(|| preceding_call(trace, step)) {
-        return Some(fact);
+        return Vec::from_iter(following_call(trace, step));
     }
 
-    // If the node has lost something in a restart, a call had claimed to store it.
-    let restart = trace.last_start(node_of(step)?, step.seq)?;
-    let promise = cited.iter().rfind(|event| {
-        node_of(event) == node_of(step)
+    // Lost data was either never stored by one call, or destroyed by the one that a crash interrupted.
+    let mut facts = Vec::from_iter(storing_call(trace, cited, step));
+    facts.extend(interrupted_call(trace, step).or_else(|| preceding_call(trace, step)));
+    facts
+}
+
+/// Returns a fact about the call that claimed to store a `cited` vote or entry, if the node has restarted
+/// between then and `step`.
+fn storing_call(trace: Trace<'_>, cited: &[&Event], step: &Event) -> Option<Fact> {
+    use RaftEvent::{Append, Persisted, Vote};
+    let node = node_of(step)?;
+    let restart = trace.last_start(node, step.seq)?;
+    let change = cited.iter().rfind(|event| {
+        node_of(event) == Some(node)
             && event.seq < restart.seq
-            && matches!(raft(event), Some(RaftEvent::Persisted { .. }))
+            && matches!(raft(event), Some(Vote { .. } | Append { .. } | Persisted { .. }))
     })?;
-    preceding_call(trace, promise)
+
+    let later = trace.at(node, change.seq..restart.seq);
+    let mut later = later.take_while(|event| !is_process_event(event));
+    preceding_call(trace, later.find(|event| matches!(raft(event), Some(Persisted { .. })))?)
 }
 
 /// Returns a fact if `event` is a disk operation inside a call.
