@@ -165,7 +165,10 @@ impl Cluster {
                 node.lifecycle = NodeLifecycle::Up;
                 node.run_until_blocked(world);
             }
-            Ok(Err(halt)) => self[id].halt(world, halt),
+            Ok(Err(halt)) => {
+                self[id].record_last_calls(world);
+                self[id].halt(world, halt);
+            }
             Err(panic) if self[id].is_disk_error_panic(world, &panic) => {
                 self[id].halt(world, node::disk_error_panic(panic));
             }

@@ -51,3 +51,22 @@ fn undeclared_method_is_reported() {
     script(async |node, _| node.storage_call("other", || Ok(())))
         .assert_fails_with("not among the storage methods");
 }
+
+#[test]
+fn call_that_ends_the_process_is_recorded() {
+    for panics in [false, true] {
+        let failing = script(move |node, _| async move {
+            node.storage_call(
+                "rare",
+                || if panics { panic!("broken") } else { Err("broken".into()) },
+            )
+        });
+        let report =
+            failing.set("assert = [{ never = 'k:storage.return rare fails' }]").run().report;
+        let violations = report.verdict.violations();
+        assert!(
+            violations.iter().any(|found| found.signature.starts_with("assert")),
+            "{violations:?}"
+        );
+    }
+}

@@ -6,7 +6,7 @@
 
 use std::ops::ControlFlow;
 
-use squall_system::CallStage;
+use squall_system::{CallStage, Effect};
 use squall_trace::{EventKind, FaultId};
 
 use super::SimNode;
@@ -53,10 +53,23 @@ impl SimNode {
             self.enforce(world, Err(ProtocolError::TooManyCalls))?;
         }
 
+        ControlFlow::Continue(self.open_call(world, method))
+    }
+
+    /// Records the start of a call, and returns the sequence number of that event.
+    fn open_call(&mut self, world: &mut World<'_>, method: &'static str) -> u64 {
         let event = EventKind::StorageCall { node: self.id, method: method.into() };
         let seq = world.record(self.cause, event);
         self.open_calls.push(OpenCall { method, seq, faults: Vec::new() });
-        ControlFlow::Continue(seq)
+        seq
+    }
+
+    /// Removes the oldest open call of `method`, and ends its disk faults.
+    fn close_call(&mut self, method: &str) -> Option<OpenCall> {
+        let position = self.open_calls.iter().position(|call| call.method == method)?;
+        let call = self.open_calls.remove(position);
+        self.end_disk_faults(&call);
+        Some(call)
     }
 
     fn end_call(
@@ -65,7 +78,7 @@ impl SimNode {
         method: &'static str,
         succeeded: bool,
     ) -> ControlFlow<(), u64> {
-        let Some(position) = self.open_calls.iter().position(|call| call.method == method) else {
+        let Some(call) = self.close_call(method) else {
             self.halt(world, ProtocolError::UnexpectedReturn(method).into());
             return ControlFlow::Break(());
         };
@@ -75,9 +88,7 @@ impl SimNode {
             self.record_disk_faults(world, 0);
         }
 
-        // This is the last moment for the faults that are confined to the call.
-        let call = self.open_calls.remove(position);
-        self.end_disk_faults(&call);
+        // This is the last moment for a crash that is confined to the call.
         if let Some(armed) = self.crashes.armed()
             && call.faults.contains(&armed.fault)
         {
@@ -87,6 +98,24 @@ impl SimNode {
 
         let event = EventKind::StorageReturn { node: self.id, method: method.into(), succeeded };
         ControlFlow::Continue(world.record(call.seq, event))
+    }
+
+    /// Records the storage calls among the queued effects, and discards the rest. A turn that ends in a
+    /// panic or in a refusal to start has no effects, but its calls show where it failed.
+    pub(in crate::cluster) fn record_last_calls(&mut self, world: &mut World<'_>) {
+        let node = self.id;
+        while let Some(effect) = self.effects.pop() {
+            let Effect::StorageCall { method, stage } = effect else { continue };
+            if stage == CallStage::Begins {
+                self.open_call(world, method);
+            } else if let Some(call) = self.close_call(method) {
+                let succeeded = stage == CallStage::Succeeds;
+                world.record(
+                    call.seq,
+                    EventKind::StorageReturn { node, method: method.into(), succeeded },
+                );
+            }
+        }
     }
 
     /// Confines `fault` to the call that began in the event `seq`, if this node is still inside it.

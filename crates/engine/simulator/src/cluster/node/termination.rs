@@ -380,6 +380,7 @@ impl SimNode {
             return self.halt(world, ProtocolError::TooManyEffects.into());
         }
 
+        self.record_last_calls(world);
         self.clear();
         self.lifecycle = NodeLifecycle::Halted;
         world.record_panic(self.cause, self.id, panic);
