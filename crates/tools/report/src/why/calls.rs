@@ -97,14 +97,33 @@ pub(super) fn locate(trace: Trace<'_>, findings: &[Fact], cited: &[&Event]) -> V
         None => cited.last().copied(),
     };
     let Some(step) = step else { return Vec::new() };
-    if let Some(RaftEvent::SnapshotInstalled { digest: None, .. }) = raft(step) {
-        return Vec::from_iter(following_call(trace, step));
+
+    // A wrong snapshot comes from its builder, or from the call that restored the state from it.
+    if let Some(RaftEvent::SnapshotInstalled { index, digest, .. }) = raft(step) {
+        let installer = match (digest, cause) {
+            (Some(_), _) => preceding_call(trace, step),
+            (None, Some(_)) => following_call(trace, step),
+            (None, None) => None,
+        };
+        return building_call(trace, step, index).into_iter().chain(installer).collect();
     }
 
-    // Lost data was either never stored by one call, or destroyed by the one that a crash interrupted.
+    // Lost data was never stored, destroyed by an interrupted call, or not read back.
     let mut facts = Vec::from_iter(storing_call(trace, cited, step));
-    facts.extend(interrupted_call(trace, step).or_else(|| preceding_call(trace, step)));
+    let start = recovery_start(trace, step);
+    facts.extend(start.and_then(|start| interrupted_call(trace, start)));
+    facts.extend(preceding_call(trace, step).or_else(|| recovering_call(trace, start?, step)));
     facts
+}
+
+/// Returns a fact about the call in which the sender built the snapshot at `index` that `step` installs.
+fn building_call(trace: Trace<'_>, step: &Event, index: u64) -> Option<Fact> {
+    let transfer = RaftEvent::SnapshotSent { to: node_of(step)?, index };
+    let sending = trace.between(0..step.seq).iter().rfind(|event| raft(event) == Some(transfer))?;
+    let taken = trace.at(node_of(sending)?, 0..sending.seq).rfind(|event| {
+        matches!(raft(event), Some(RaftEvent::SnapshotTaken { index: taken, .. }) if taken == index)
+    })?;
+    preceding_call(trace, taken)
 }
 
 /// Returns a fact about the call that claimed to store a `cited` vote or entry, if the node has restarted
@@ -131,22 +150,37 @@ fn changed_inside(trace: Trace<'_>, event: &Event) -> Option<Fact> {
     Some(Fact::new(event, Claim::ChangedInside { methods: methods(&calls)?, path }).citing(calls))
 }
 
-/// Returns a fact if `step` shows the result of a recovery, and the previous process had ended inside a
-/// call or because one had failed.
-fn interrupted_call(trace: Trace<'_>, step: &Event) -> Option<Fact> {
+/// Returns the start of the node if `step` is part of its recovery. A node that has sent a message is
+/// taken to have recovered.
+fn recovery_start<'a>(trace: Trace<'a>, step: &Event) -> Option<&'a Event> {
     let node = node_of(step)?;
     let start = trace.last_start(node, step.seq)?;
+    let has_sent = trace.at(node, start.seq..step.seq).any(|event| sent(event).is_some());
+    if has_sent { None } else { Some(start) }
+}
 
-    // A node that has sent a message is taken to have completed its recovery.
-    if trace.at(node, start.seq..step.seq).any(|event| sent(event).is_some()) {
+/// Returns a fact about the first call of the recovery from `start` to `step`.
+fn recovering_call(trace: Trace<'_>, start: &Event, step: &Event) -> Option<Fact> {
+    let mut recovery = trace.at(node_of(start)?, start.seq..step.seq);
+    let call = recovery.find(|event| matches!(event.kind, EventKind::StorageCall { .. }))?;
+    Some(Fact::new(call, Claim::RecoveredWith { methods: methods(&[call])? }))
+}
+
+/// Returns a fact if the process before `start` ended because a call had failed, or inside a call that
+/// had begun to change the disk.
+fn interrupted_call(trace: Trace<'_>, start: &Event) -> Option<Fact> {
+    let node = node_of(start)?;
+    let stop = trace.at(node, 0..start.seq).rfind(|event| event.kind.terminates_node())?;
+    let EventKind::Crash { during, .. } = stop.kind else { return preceding_call(trace, stop) };
+
+    let calls = open_calls(trace, stop);
+    let mut inside = trace.at(node, calls.first()?.seq..stop.seq);
+    if !during.is_some_and(EffectKind::is_disk_effect)
+        && !inside.any(|event| disk_operation(event).is_some())
+    {
         return None;
     }
 
-    let stop = trace.at(node, 0..start.seq).rfind(|event| event.kind.terminates_node())?;
-    if !matches!(stop.kind, EventKind::Crash { .. }) {
-        return preceding_call(trace, stop);
-    }
-    let calls = open_calls(trace, stop);
     let claim = Claim::CrashedInside { methods: methods(&calls)?, at: DisplayTime(stop.at) };
     Some(Fact::new(stop, claim).citing(calls))
 }
@@ -168,10 +202,10 @@ fn preceding_call(trace: Trace<'_>, step: &Event) -> Option<Fact> {
             return Some(Fact::new(step, claim).citing([end]));
         }
         _ if !succeeded => return None,
+        Some(RaftEvent::SnapshotTaken { .. }) => "that snapshot as built",
         Some(RaftEvent::Persisted { .. }) => "its state as durable",
         Some(
             RaftEvent::Apply { digest: Some(_), .. }
-            | RaftEvent::SnapshotTaken { digest: Some(_), .. }
             | RaftEvent::SnapshotInstalled { digest: Some(_), .. },
         ) => "that state",
         _ => return None,

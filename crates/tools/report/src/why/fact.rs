@@ -40,6 +40,9 @@ impl Fact {
                 | Claim::StoredInTime { .. }
                 | Claim::ReportedAfterCall { .. }
                 | Claim::StoppedAfterCall { .. }
+                | Claim::CrashedInside { .. }
+                | Claim::RecoveredWith { .. }
+                | Claim::CalledNext { .. }
         )
     }
 
@@ -166,7 +169,8 @@ claims! {
     SucceededAfterError { methods: Methods, operation: &'static str, path: String }
         "returned success from {methods} after a failed {operation} `{path}`.",
     CrashedInside { methods: Methods, at: DisplayTime }
-        "crashed inside {methods} at {at}, before its last start.",
+        "crashed inside {methods} at {at}.",
+    RecoveredWith { methods: Methods } "began its recovery with {methods}.",
     StoppedAfterCall { methods: Methods, at: DisplayTime }
         "stopped at {at}, when {methods} had failed.",
     ChangedInside { methods: Methods, path: String } "made that change to `{path}` inside {methods}.",

@@ -578,6 +578,7 @@ fn call_that_ignores_an_error_breaks_the_tie_between_two_states() {
 fn failed_recovery_names_the_interrupted_call() {
     let mut trace = TraceBuilder::cluster(3);
     trace.add(EventKind::StorageCall { node: 3, method: "save_vote".into() });
+    trace.disk(3, EffectKind::Truncate, "vote");
     trace.crash(3, CrashKind::Kill);
     trace.start(3, 1);
     trace.add(EventKind::Halt { node: 3, reason: HaltReason::Corrupt, detail: "empty".into() });

@@ -309,7 +309,7 @@ impl<'a> Check<'a> {
                 step.kind.terminates_node() && self.has_returned(&methods.0, false)
             }
             Claim::ReportedAfterCall { methods, .. } => self.has_returned(&methods.0, true),
-            Claim::CalledNext { methods } => {
+            Claim::CalledNext { methods } | Claim::RecoveredWith { methods } => {
                 self.open_methods(step.seq + 1).ends_with(&methods.0)
                     && self.evidence().all(|event| event.at == step.at)
             }
