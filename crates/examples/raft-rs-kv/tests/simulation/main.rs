@@ -1,9 +1,10 @@
-//! Runs the application in Squall's built-in scenarios. Set `SQUALL_SEEDS=100` to run more seeds.
+//! Runs the application in Squall's scenarios. Set `SQUALL_SEEDS=100` to run more seeds.
 
 mod sut;
 
 use raft_rs_kv::FileBackend;
 use squall::Simulation;
+use squall::scenario::ScenarioSource;
 
 /// Runs many cheap seeds, in which nodes often build, send and install snapshots.
 #[test]
@@ -23,4 +24,23 @@ fn survives_faults_in_a_small_cluster() {
 #[test]
 fn survives_all_faults_combined() {
     squall::test(sut::sut::<FileBackend>(), "swarm", 3);
+}
+
+/// A custom scenario, which aims its faults at one method.
+#[test]
+fn log_survives_interrupted_appends() {
+    let scenario = r#"
+        about = "Appends are torn or fail to sync, and no snapshot rewrites the log."
+        cluster = { nodes = 3, clients = 3 }
+        node.snapshot-every = 0
+        workload = { value-bytes = 600, pace.closed.think = "60ms" }
+        limits.duration = "3s"
+
+        [[swarm]]
+        crash = { when.call = "append", every = "150ms", for = ["1ms", "100ms"], target = "subject", how = ["power", "kill"], at-effect = 1, of = ["write", "sync"] }
+
+        [[swarm]]
+        disk = { when.call = "append", every = "700ms", for = "50ms", target = "subject", what = "sync-drops", chance = 0.5 }
+    "#;
+    squall::test(sut::sut::<FileBackend>(), ScenarioSource::toml("appends", scenario), 16);
 }
