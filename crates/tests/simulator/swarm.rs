@@ -134,6 +134,7 @@ fn every_kind_of_fault_is_aimed_at_every_event() {
             let name = match &when.trigger {
                 Trigger::Event(query) => query.as_str(),
                 Trigger::Coverage(point) => point.name(),
+                Trigger::Call(method) => method,
             };
             let known = triggers.entry(planned.fault.kind()).or_default();
             if !known.contains(name) {
@@ -262,5 +263,19 @@ fn budget_rules_out_clock_errors() {
     for (allowed, is_injected) in [("true", true), ("false", false)] {
         let run = Run::new(text, &[("budget.clock-errors", allowed), ("limits.duration", "400ms")]);
         assert_eq!(!run.all("k:fault.start").is_empty(), is_injected);
+    }
+}
+
+#[test]
+fn every_storage_method_gets_the_same_entries() {
+    let text = include_str!("../../../scenarios/swarm.toml");
+    let mut scenario = squall_scenario::parse_scenario("swarm.toml", text, &[]).unwrap();
+    scenario.add_declared_options(&squall_node::Config::SUPPORT, &["append", "install"]);
+
+    let added = &scenario.swarm[swarm().swarm.len()..];
+    for method in ["append", "install"] {
+        let entries = added.iter().filter(|entry| entry.when[0].trigger.matches_call(method));
+        let kinds = Vec::from_iter(entries.map(|entry| entry.fault.kind()));
+        assert_eq!(kinds, [FaultKind::Crash, FaultKind::Crash, FaultKind::Disk]);
     }
 }

@@ -33,9 +33,13 @@ use squall_scenario::{
     Aim, Crash, CrashMode, CrashPoint, Fault, FaultDistribution, KnobValues, Plan,
     RandomFaultGenerator, Scenario, ScriptedFault,
 };
-use squall_system::{Nanos, Op};
+use squall_system::{Nanos, Op, ValueAlphabet};
 
 use crate::workload::WorkloadGenerator;
+
+/// The numbers of operations among which a crash inside a storage call chooses. The length of a call is
+/// not known in advance, and most calls are short.
+const CALL_LENGTHS: [u64; 4] = [1, 2, 4, 16];
 
 /// Creates the plan for one seed: resolves the scenario's `[[draw]]` entries, samples its
 /// `[[swarm]]` entries, and merges the result with the scripted faults.
@@ -128,7 +132,12 @@ pub struct PlannedOp {
 ///
 /// Panics if `client` is not between 1 and the scenario's number of clients.
 #[must_use]
-pub fn planned_operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp> {
+pub fn planned_operations(
+    plan: &Plan,
+    alphabet: ValueAlphabet,
+    client: u64,
+    count: u64,
+) -> Vec<PlannedOp> {
     let workload = &plan.scenario.workload;
     let clients = plan.scenario.cluster.clients;
     assert!((1..=clients).contains(&client), "the client must be one of c1 to c{clients}");
@@ -142,7 +151,8 @@ pub fn planned_operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp
             .collect();
     }
 
-    let mut generator = WorkloadGenerator::new(workload, client, &KeyedRng::new(plan.seed));
+    let mut generator =
+        WorkloadGenerator::new(workload, alphabet, client, &KeyedRng::new(plan.seed));
     let mut planned = |number| {
         let sampled = generator.generate(workload, number);
         PlannedOp { id: id(number), at: sampled.pause, scripted: false, op: sampled.op }
@@ -206,6 +216,14 @@ pub(crate) fn sample_swarm(
         if knobs.with_probability(swarm.aimed) {
             let aim = aim.get_or_insert_with(|| Aim::sample(&planned.fault, &mut knobs));
             aim.apply(&mut planned, &mut knobs);
+        }
+
+        if planned.is_inside_call()
+            && let Fault::Crash(Crash { point: CrashPoint::Effect { n, .. }, .. }) =
+                &mut planned.fault
+        {
+            let length = *stream.choose(&CALL_LENGTHS);
+            *n = 1 + stream.uniform_below(length) as u32;
         }
 
         faults.push(planned);

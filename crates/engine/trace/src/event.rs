@@ -295,6 +295,22 @@ events! {
             /// The name of the fault point.
             name: CowStr = Text,
         },
+        /// A method of the application's storage or state machine is called.
+        StorageCall "storage.call" {
+            /// The node that runs the application.
+            node: NodeId = Node,
+            /// The name of the method.
+            method: CowStr = Text,
+        },
+        /// A storage call returns. Its `storage.call` event is the cause.
+        StorageReturn "storage.return" {
+            /// The node that runs the application.
+            node: NodeId = Node,
+            /// The name of the method.
+            method: CowStr = Text,
+            /// Whether the method reported success.
+            succeeded: bool = Flag,
+        },
         /// A node reports a change in its Raft state.
         Raft (raft_event: RaftEvent) {
             /// The node that reports the event.
@@ -702,6 +718,8 @@ fields! {
         is_expensive: bool = DeclaredFlag("expensive"),
         /// Whether the nodes reveal nothing about their messages and logs.
         is_opaque: bool = DeclaredFlag("opaque"),
+        /// Whether the last two digits of a term are the ID of its candidate or leader.
+        has_leader_in_term: bool = DeclaredFlag("leader-in-term"),
     }
 }
 
@@ -724,6 +742,7 @@ impl SystemContract {
             tick: requested.tick,
             is_expensive: contract.is_expensive,
             is_opaque: contract.is_opaque,
+            has_leader_in_term: contract.has_leader_in_term,
             ..SystemContract::default()
         }
     }

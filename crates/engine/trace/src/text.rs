@@ -13,7 +13,7 @@ use squall_system::{
 };
 
 use crate::codec::action_name;
-use crate::event::{CrashKind, DiskContents, DropReason, Event, EventKind};
+use crate::event::{CrashKind, DiskContents, DropReason, Event, EventKind, Phase};
 use crate::fault::{FaultDetail, FaultKind, FaultParameter};
 use crate::subject::{EventSubject, FaultId};
 
@@ -21,10 +21,14 @@ const SECOND: Nanos = 1_000_000_000;
 
 /// Formats a key or value for display: as text if it is printable UTF-8, and otherwise as `0x`
 /// followed by hex digits. Any filler bytes that the workload added to enlarge the value are
-/// omitted.
+/// omitted, and the unusual bytes in such a value are escaped.
 #[must_use]
 pub fn format_bytes(bytes: &[u8]) -> String {
-    let bytes = &*squall_history::display::strip_padding(bytes);
+    let stripped = squall_history::display::strip_padding(bytes);
+    if *stripped != *bytes {
+        return stripped.escape_ascii().to_string();
+    }
+
     if let Ok(text) = std::str::from_utf8(bytes)
         && !text.is_empty()
         && !text.chars().any(char::is_control)
@@ -136,7 +140,9 @@ pub fn describe_event(kind: &EventKind) -> String {
             format!("replies to op {}: {}{reason}", OpId::from_request_id(*request), result.name())
         }
         EventKind::Start { incarnation: 0, .. } => "starts".into(),
-        EventKind::Start { incarnation, .. } => format!("restarts (incarnation {incarnation})"),
+        EventKind::Start { incarnation, .. } => {
+            format!("restarts ({} so far)", quantity(*incarnation, "restart", "restarts"))
+        }
         EventKind::Crash { how, fault, during, lost_bytes, torn_writes, .. } => {
             crash(*how, *fault, *during, *lost_bytes, *torn_writes)
         }
@@ -198,6 +204,11 @@ pub fn describe_event(kind: &EventKind) -> String {
         }
         EventKind::Sometimes { name, .. } => format!("does not reach the coverage point {name}"),
         EventKind::Buggify { name, .. } => format!("triggers the fault point {name}"),
+        EventKind::StorageCall { method, .. } => format!("calls `{}`", escape_controls(method)),
+        EventKind::StorageReturn { method, succeeded, .. } => {
+            let verb = if *succeeded { "succeeds" } else { "fails" };
+            format!("`{}` {verb}", escape_controls(method))
+        }
         EventKind::Raft { raft_event, .. } => format_raft_event(raft_event),
         EventKind::Role { role, term: None, .. } => format!("is {}", role.name()),
         EventKind::Role { role, term: Some(n), .. } => format!("is {} in term {n}", role.name()),
@@ -244,6 +255,9 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::AdminInvoke { id, admin: what } => format!("admin op {id}: {}", admin(what)),
         EventKind::AdminDone { id } => format!("admin op {id} succeeds"),
         EventKind::AdminFailed { id, error } => format!("admin op {id} fails: {error}"),
+        EventKind::Phase { name: Phase::Probe } => {
+            "phase probe begins: a healthy quorum must make progress".into()
+        }
         EventKind::Phase { name } => format!("phase {} begins", name.name()),
         EventKind::Probe { healthy, patience } => {
             format!("{healthy} must make progress within {}", format_duration(*patience))

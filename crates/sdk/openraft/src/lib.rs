@@ -26,6 +26,7 @@
 // The files in `shared` are compiled once for each version of openraft.
 #![allow(clippy::duplicate_mod)]
 
+mod calls;
 mod envelope;
 mod settings;
 mod tracker;
@@ -33,5 +34,6 @@ mod tracker;
 pub mod v0_10;
 #[cfg(feature = "v0-9")]
 pub mod v0_9;
+mod watched;
 
 pub use settings::{LibraryOptions, Settings, Workarounds};

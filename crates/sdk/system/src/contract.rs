@@ -53,14 +53,22 @@ pub struct Contract {
     /// Whether nodes read their files through a page cache. Bit rot then only counts from the moment
     /// at which a restarted node reads the damaged bytes.
     pub has_page_cache: bool,
+    /// Whether each reported term is 100 times the library's term, plus the ID of its candidate or
+    /// leader. Explanations then say so.
+    pub has_leader_in_term: bool,
     /// The requests and guarantees that the system supports.
     pub capabilities: Capabilities,
+    /// The bytes that the system accepts in a value.
+    pub values: ValueAlphabet,
     /// The kinds of [`crate::RaftEvent`] that the system reports every time they occur.
     ///
     /// Checks that depend on a kind are enabled only if it is reported, so also list kinds that
     /// never occur, such as snapshot events in a system without snapshots. An unlisted kind counts
     /// as reported from its first occurrence onward.
     pub raft_events: RaftEventKinds,
+    /// The methods whose calls the system reports with [`crate::Effect::StorageCall`]. Faults can be
+    /// aimed inside each of them.
+    pub storage_methods: &'static [&'static str],
     /// The minimum number of initial voters that the system needs, at least 1. If a scenario
     /// specifies fewer, the simulator uses this number instead.
     pub min_voters: u64,
@@ -124,6 +132,19 @@ crate::named! {
         /// Messages of kind [`crate::MessageKind::Other`] may carry votes, entries or
         /// acknowledgments.
         UnclassifiedMessages = "unclassified-messages",
+    }
+}
+
+crate::named! {
+    /// The bytes that a system accepts in a value. Beyond [`ValueAlphabet::Plain`], some generated
+    /// values end in characters that commonly break an encoding.
+    pub enum ValueAlphabet {
+        /// ASCII letters and digits, `.`, `;` and `_`.
+        Plain = "plain",
+        /// Any UTF-8, including quotes, newlines and NUL.
+        Text = "text",
+        /// Any bytes, including invalid UTF-8.
+        Bytes = "bytes",
     }
 }
 
@@ -250,8 +271,11 @@ impl Contract {
         is_expensive: false,
         is_opaque: false,
         has_page_cache: false,
+        has_leader_in_term: false,
         capabilities: Capabilities::NONE,
+        values: ValueAlphabet::Plain,
         raft_events: RaftEventKinds::NONE,
+        storage_methods: &[],
         min_voters: 1,
         files: FilePrefixes::DEFAULT,
         overrides: &[],

@@ -96,11 +96,11 @@ pub mod value;
 pub use contents::FileContents;
 pub use contract::{
     Capabilities, Contract, CrashModel, FilePrefixes, LinkContract, ModelSupport, RaftVariation,
-    RestartContract,
+    RestartContract, ValueAlphabet,
 };
 pub use digest::Digest;
 pub use disk::{DiskFailure, DiskOutcome, Files};
-pub use effect::{Effect, EffectKind, FileEffect, ResolvedEffect};
+pub use effect::{CallStage, Effect, EffectKind, FileEffect, ResolvedEffect};
 pub use effects::{DiskHandle, Effects};
 pub use files::{DiskError, DiskFault, FileKind, FilePath, FileTree, StoredFile};
 pub use halt::{Halt, HaltReason};

@@ -13,7 +13,7 @@ function renderHeader({ run }) {
   const bug = about.injected_bug && `injected bug: ${about.injected_bug}`;
   find('#inputs').textContent = [about.name, about.seed && `seed ${about.seed}`, about.system, bug,
     about.history && `model ${about.history.model}`,
-    about.history ? quantity(run.operations.size, 'operation') : quantity(run.count, 'event'), about.hash && `hash ${about.hash}`].filter(Boolean).join(' · ');
+    about.history ? quantity(run.operations.size, 'operation') : !about.elided && quantity(run.count, 'event'), about.hash && `hash ${about.hash}`].filter(Boolean).join(' · ');
   find('#reproduce').textContent = about.reproduce;
   find('#again').hidden = !about.reproduce;
   find('#copy').addEventListener('click', async () => {
@@ -65,6 +65,7 @@ function renderWhy(page) {
   find('#cause').replaceChildren(...findings);
   if (findings.length && run.steps.length) find('#cause').append(element('h2', 'Evidence of the violation'));
   const property = why.property ? [element('p', `Violated property: ${why.property}.`)] : [];
+  if (why.notation) property.push(element('p', why.notation));
   // A section that only repeats the numbered steps adds nothing.
   const isStep = ({ kind, seq }) => kind !== 'State' && run.steps.some(({ pos }) => run.events[pos].seq === seq);
   const sections = why.sections.filter(({ facts }) => !facts.every(isStep));

@@ -37,8 +37,8 @@ pub(crate) fn elide_events(events: &[Event], focus: usize, limit: usize, inspect
     let window = choose_frequent_events(events, focus, limit.saturating_sub(rare));
     window.iter().for_each(|at| keep[*at] = true);
 
-    let missing = events.len() - keep.iter().filter(|keep| **keep).count();
-    if missing == 0 {
+    let shown = keep.iter().filter(|keep| **keep).count();
+    if shown == events.len() {
         return Elided { keep, banner: String::new() };
     }
 
@@ -53,7 +53,7 @@ pub(crate) fn elide_events(events: &[Event], focus: usize, limit: usize, inspect
         _ => "are not shown".to_owned(),
     };
     let banner = format!(
-        "This report omits {missing} of the run's {} events: messages, disk writes and \
+        "This report has {shown} of the run's {} events: messages, disk writes and \
          log entries {kept}. To see all events, run: {inspect}",
         events.len()
     );
@@ -87,6 +87,8 @@ fn is_frequent(kind: &EventKind) -> bool {
         ),
         EventKind::Disk { error, .. } => error.is_none(),
         EventKind::SyncStart { .. }
+        | EventKind::StorageCall { .. }
+        | EventKind::StorageReturn { succeeded: true, .. }
         | EventKind::Log { .. }
         | EventKind::WriteBack { .. }
         | EventKind::Send { .. }
@@ -126,7 +128,7 @@ mod tests {
         assert_eq!(kept.len(), 300);
         assert!((0..1000).step_by(10).all(|at| elided.keep[at]));
         assert!((600..720).all(|at| elided.keep[at]));
-        assert!(elided.banner.contains("omits 700 of") && elided.banner.ends_with("look"));
+        assert!(elided.banner.contains("has 300 of") && elided.banner.ends_with("look"));
     }
 
     #[test]
@@ -141,7 +143,7 @@ mod tests {
         let elided = elide_events(&events(10_000), 1_000, MAX_REPORT_EVENTS, "look");
         assert!(elided.keep[..3_000].iter().all(|keep| *keep));
         assert!((4_000..10_000).all(|at| elided.keep[at] == (at % 10 == 0)));
-        assert!(elided.banner.contains("omits 6100 of"), "{}", elided.banner);
+        assert!(elided.banner.contains("has 3900 of"), "{}", elided.banner);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Serves client requests, membership changes and leadership transfers.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,16 +92,15 @@ impl<A: Application> Server<A> {
         }
 
         self.require_leader()?;
-        let unknown = |error| failed(&error, Reply::Unknown("the write returned an error"));
         match request {
             Request::Op { op, session: None, .. } => {
                 let (output, log_id) =
-                    self.application.write(&self.raft, op).await.map_err(unknown)?;
+                    self.application.write(&self.raft, op).await.map_err(write_failed)?;
                 let index = super::position::<A::Types>(Some(&log_id)).index;
                 Ok(Reply::Ok { response: Response::Output(output), index, path: ReadPath::Log })
             }
             Request::Op { .. } | Request::OpenSession => {
-                self.application.write_in_session(&self.raft, request).await.map_err(unknown)
+                self.application.write_in_session(&self.raft, request).await.map_err(write_failed)
             }
             Request::Admin(admin) => {
                 let _lock = self.admin.try_lock().or(Err(Reply::Failed(Refusal::ChangePending)))?;
@@ -227,7 +227,7 @@ impl<A: Application> Server<A> {
             StartMode::Bootstrap { learners, .. } => learners,
             StartMode::Join => NodeSet::EMPTY,
         };
-        let next_step = |state: &State| {
+        let next_step = move |state: &State| {
             let ClusterConfig { voters, outgoing, .. } = state.config.members;
             if state.role() != Role::Leader {
                 None
@@ -241,7 +241,7 @@ impl<A: Application> Server<A> {
         };
 
         loop {
-            self.tracker.wait_until(|state| next_step(state).is_some()).await;
+            self.tracker.wait_until(move |state| next_step(state).is_some()).await;
             let lock = self.admin.lock().await;
             if let Some(step) = self.tracker.read(next_step) {
                 // After a failure, the loop tries again.
@@ -264,12 +264,24 @@ impl<A: Application> Server<A> {
 
         node.emit(RaftEvent::Transfer { to });
         super::start_transfer::<A>(&self.raft, to).await;
-        let elected = self.tracker.wait_until(|state| ![0, node.id()].contains(&state.leader()));
+        let id = node.id();
+        let elected = self.tracker.wait_until(move |state| ![0, id].contains(&state.leader()));
         let _ = timeout(self.election_timeout() * 2, elected).await;
 
         let moved = self.tracker.read(State::leader) == to;
         node.emit(RaftEvent::TransferEnded { to, moved });
         if moved { Ok(()) } else { Err(Reply::Failed(Refusal::TransferFailed)) }
+    }
+}
+
+/// Returns the reply to a write that has returned `error`. Its outcome is unknown unless the error is,
+/// or was caused by, a [`Refusal`].
+fn write_failed(error: BoxError) -> Reply {
+    let outermost: &(dyn Error + 'static) = &*error;
+    let mut causes = std::iter::successors(Some(outermost), |&cause| cause.source());
+    match causes.find_map(|cause| cause.downcast_ref::<Refusal>()) {
+        Some(&refusal) => failed(&error, Reply::Failed(refusal)),
+        None => failed(&error, Reply::Unknown("the write returned an error")),
     }
 }
 
