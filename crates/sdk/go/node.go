@@ -261,7 +261,7 @@ func (n *Node) Submit(ops ...FileOp) error {
 	return <-done
 }
 
-// CheckRead asks the disk whether a read of a file succeeds, and returns a [*DiskError] if not. Call it
+// CheckRead checks whether a read of a file succeeds, and returns a [*DiskError] if not. Call it
 // before using contents that the node holds in memory, but that a real one would read from the file. It
 // blocks like [Node.Submit], and always succeeds until [System.Start] has returned.
 func (n *Node) CheckRead(path string) error {

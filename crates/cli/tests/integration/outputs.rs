@@ -159,7 +159,7 @@ fn failing_twice() -> String {
 #[test]
 fn known_violation_does_not_hide_a_later_one() {
     let tmp = with_trace("hidden");
-    let sweep = |flags: &str| run(&tmp, &format!("sweep failing.toml --seeds 0..1 {flags}"));
+    let sweep = |flags: &str| run(&tmp, &format!("sweep failing.toml --seeds 0..1 -v {flags}"));
     let first = pasted_entries(&sweep("").stdout);
     tmp.write("known.toml", &first);
 

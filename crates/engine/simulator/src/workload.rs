@@ -263,7 +263,7 @@ impl WorkloadGenerator {
             ValueAlphabet::Bytes => &BINARY_ENDINGS,
         };
 
-        // A hash leaves the random stream alone, so the alphabet changes nothing but the values.
+        // Hashing draws no random numbers, so the alphabet affects only the values.
         let choice = Digest::of(&(self.client, number)) % ENDING_PERIOD;
         let text = TEXT_ENDINGS.iter().map(|ending| ending.as_bytes());
         text.chain(binary.iter().copied()).nth(choice as usize).unwrap_or_default()

@@ -1,7 +1,7 @@
 //! Reports openraft's calls to the application's storage, and lets other tasks run around them.
 //!
 //! A simulated node has one runtime thread, so a blocking call stops all of its tasks. On a
-//! multi-threaded runtime, the others would keep running. Two things restore those interleavings. After
+//! multi-threaded runtime, other tasks would keep running. Two delays restore those interleavings. After
 //! a call that has waited for the disk, the other tasks run before the caller does. Each method also
 //! has a fault point, which suspends only the caller before or after the call.
 
@@ -16,7 +16,7 @@ use crate::tracker::Tracker;
 /// The time for which a fault point suspends the caller.
 const PAUSE: Duration = Duration::from_millis(40);
 
-/// The duration from which a call has waited for something. The clock also advances by a few
+/// The minimum duration of a call that has blocked. The clock also advances by a few
 /// nanoseconds without a wait.
 const MIN_WAIT: Duration = Duration::from_micros(10);
 

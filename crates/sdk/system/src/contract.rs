@@ -54,7 +54,7 @@ pub struct Contract {
     /// at which a restarted node reads the damaged bytes.
     pub has_page_cache: bool,
     /// Whether each reported term is 100 times the library's term, plus the ID of its candidate or
-    /// leader. Explanations then say so.
+    /// leader. Explanations then mention this.
     pub has_leader_in_term: bool,
     /// The requests and guarantees that the system supports.
     pub capabilities: Capabilities,

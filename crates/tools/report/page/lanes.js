@@ -113,7 +113,7 @@ const ROUTINE_DISK_MARKS_MAX = 16;
 
 /**
  * Draws the disk lanes at `offset` above the nodes, and returns the number of operations in each. The
- * nodes of the violation come first. The others either all have a lane, or none does.
+ * nodes of the violation are first. The remaining nodes are all shown or all hidden.
  */
 function drawDiskLanes(pen, offset) {
   const { run } = pen.axis;

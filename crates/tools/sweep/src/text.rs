@@ -49,7 +49,7 @@ pub fn format_known_failures_flag(path: Option<&str>) -> String {
 /// Renders the summary as plain text, wrapped to 80 columns. The last line has the verdict, for
 /// which the caller provides the `label`. Statistics are only included if `is_verbose` is set.
 ///
-/// `commands` are the lines that say how to examine the first problem, if its trace has been saved.
+/// `commands` are the suggested commands for examining the first problem, if its trace has been saved.
 #[must_use]
 pub fn render_summary(
     summary: &SweepSummary,

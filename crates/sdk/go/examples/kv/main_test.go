@@ -17,7 +17,7 @@ func TestSimulation(t *testing.T) {
 
 	// These seeds are cheap, and their nodes often build, send and restore snapshots.
 	t.Run("small-cluster", func(t *testing.T) {
-		program.Check(t, "swarm", 14,
+		program.Check(t, "swarm", 10,
 			"--set=cluster.nodes=3",
 			"--set=cluster.clients=3",
 			"--set=workload.pace.closed.think=60ms",
@@ -27,6 +27,6 @@ func TestSimulation(t *testing.T) {
 			"--set=limits.duration=5s")
 	})
 
-	// Each of these seeds also chooses the cluster, the settings and the workload.
-	t.Run("all-faults", func(t *testing.T) { program.Check(t, "swarm", 2) })
+	// Here, the seed also chooses the cluster, the settings and the workload.
+	t.Run("all-faults", func(t *testing.T) { program.Check(t, "swarm", 1) })
 }

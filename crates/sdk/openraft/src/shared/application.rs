@@ -61,7 +61,7 @@ pub trait Application: Sized + OptionalSend + OptionalSync + 'static {
     ///
     /// # Errors
     ///
-    /// Return a [`Refusal`] wherever the application tells its client that a write has definitely
+    /// Return a [`Refusal`] wherever the application reports to its client that a write has definitely
     /// failed. The run fails if such a write takes effect.
     ///
     /// After any other error, the outcome of the write is treated as unknown. Even after

@@ -157,7 +157,7 @@ impl<A: Application> ObservedStateMachine<A> {
         Ok(snapshot)
     }
 
-    /// Checks the current snapshot if there has been a new one. openraft itself only asks for it when a
+    /// Checks the current snapshot if there has been a new one. openraft itself only reads it when a
     /// follower has fallen behind.
     async fn read_back_snapshot(&mut self) -> StorageResult<()> {
         let snapshots = self.tracker.read(|state| state.snapshots);

@@ -98,7 +98,7 @@ pub(super) fn locate(trace: Trace<'_>, findings: &[Fact], cited: &[&Event]) -> V
     };
     let Some(step) = step else { return Vec::new() };
 
-    // A wrong snapshot comes from its builder, or from the call that restored the state from it.
+    // A wrong snapshot is caused by its builder, or by the call that restored the state from it.
     if let Some(RaftEvent::SnapshotInstalled { index, digest, .. }) = raft(step) {
         let installer = match (digest, cause) {
             (Some(_), _) => preceding_call(trace, step),
@@ -166,7 +166,7 @@ fn recovering_call(trace: Trace<'_>, start: &Event, step: &Event) -> Option<Fact
     Some(Fact::new(call, Claim::RecoveredWith { methods: methods(&[call])? }))
 }
 
-/// Returns a fact if the process before `start` ended because a call had failed, or inside a call that
+/// Returns a fact if the process before `start` exited because a call had failed, or inside a call that
 /// had begun to change the disk.
 fn interrupted_call(trace: Trace<'_>, start: &Event) -> Option<Fact> {
     let node = node_of(start)?;

@@ -70,7 +70,7 @@ const CONTEXT_CAUSES: usize = 3;
 /// The number of a node's notable events that are offered as context.
 const CONTEXT_CHANGES: usize = 3;
 
-/// The maximum number of findings in an explanation, besides those that name storage calls.
+/// The maximum number of findings in an explanation, excluding findings about storage calls.
 const MAX_FINDINGS: usize = 2;
 
 /// The error returned if the item to explain doesn't occur in the trace.

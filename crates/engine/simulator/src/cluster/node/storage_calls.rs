@@ -39,7 +39,7 @@ impl SimNode {
             return ControlFlow::Continue(());
         }
 
-        // The triggered action is already in the event queue, so it comes first.
+        // The triggered action is already in the event queue, so it runs first.
         self.foreground.block();
         self.schedule(world, 0, ScheduledNodeEvent::EffectDone);
         ControlFlow::Break(())
@@ -64,7 +64,7 @@ impl SimNode {
         seq
     }
 
-    /// Removes the oldest open call of `method`, and ends its disk faults.
+    /// Removes the oldest open call of `method`, and clears its disk faults.
     fn close_call(&mut self, method: &str) -> Option<OpenCall> {
         let position = self.open_calls.iter().position(|call| call.method == method)?;
         let call = self.open_calls.remove(position);
@@ -125,7 +125,7 @@ impl SimNode {
         }
     }
 
-    /// Forgets the calls of a process that has ended.
+    /// Discards the open calls of a terminated process.
     pub(super) fn abandon_calls(&mut self) {
         while let Some(call) = self.open_calls.pop() {
             self.end_disk_faults(&call);

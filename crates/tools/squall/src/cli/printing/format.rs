@@ -142,7 +142,7 @@ pub(crate) fn fault_or_operation(entry: &Value) -> String {
     format!("{} {}{crash}", names.join(" "), format_fields(&fields))
 }
 
-/// Removes the keys that say how and at which operation a node goes down. Returns them as a suffix, such
+/// Removes the keys for the kind of crash and the operation it interrupts. Returns them as a suffix, such
 /// as `: power failure after its 2nd sync`.
 fn take_crash_description(fields: &mut serde_json::Map<String, Value>) -> String {
     let Some(how) = fields.remove("how") else { return String::new() };
