@@ -368,7 +368,7 @@ fn max_fail_cutoff_is_independent_of_jobs() {
             result.stdout
         })
         .collect();
-    assert_eq!(results[0], results[1]);
+    assert_eq!(results[0], results[1].replace("x4/traces", "x1/traces"));
     assert!(results[0].contains("after 1 signature (--max-fail)"), "{results:?}");
     // A trace is saved for each signature, and one chunk may contain several signatures.
     let files = fs::read_dir(tmp.path("x1/traces")).expect("traces").flatten();
