@@ -118,6 +118,11 @@ fn passing_sweep_catches_canary_and_reuses_results() {
     assert!(status.stdout.contains("5 of 5 chunks, 20 of 20 runs"), "{status:?}");
 }
 
+/// Removes the lines of a sweep's output that depend on its results directory.
+fn without_trace_paths(stdout: &str) -> String {
+    stdout.split_inclusive('\n').filter(|line| !line.contains("/traces/")).collect()
+}
+
 #[test]
 fn results_are_independent_of_jobs_and_shards() {
     let tmp = sweep_dir("same");
@@ -126,7 +131,7 @@ fn results_are_independent_of_jobs_and_shards() {
     for jobs in [1, 2, 4] {
         let result = run(&tmp, &format!("sweep {what} --max-fail 0 -j {jobs} --out j{jobs}"));
         assert_eq!(result.code, 100, "{result:?}");
-        results.push((result.stdout, chunks(&tmp, &format!("j{jobs}"))));
+        results.push((without_trace_paths(&result.stdout), chunks(&tmp, &format!("j{jobs}"))));
     }
     assert!(results.windows(2).all(|pair| pair[0] == pair[1]), "results depend on -j");
     let plan = run(&tmp, &format!("sweep plan {what} --out plan.json"));
@@ -144,7 +149,7 @@ fn results_are_independent_of_jobs_and_shards() {
     }
     let all = run(&tmp, "sweep merge --plan plan.json s1 s2 s3");
     assert_eq!(all.code, 100, "{all:?}");
-    assert_eq!(all.stdout, results[0].0);
+    assert_eq!(without_trace_paths(&all.stdout), results[0].0);
     let whole = results[0].1.len();
     let mut shared: Vec<(String, Vec<u8>)> =
         ["s1", "s2", "s3"].iter().flat_map(|dir| chunks(&tmp, dir)).collect();
@@ -368,7 +373,7 @@ fn max_fail_cutoff_is_independent_of_jobs() {
             result.stdout
         })
         .collect();
-    assert_eq!(results[0], results[1].replace("x4/traces", "x1/traces"));
+    assert_eq!(without_trace_paths(&results[0]), without_trace_paths(&results[1]));
     assert!(results[0].contains("after 1 signature (--max-fail)"), "{results:?}");
     // A trace is saved for each signature, and one chunk may contain several signatures.
     let files = fs::read_dir(tmp.path("x1/traces")).expect("traces").flatten();
