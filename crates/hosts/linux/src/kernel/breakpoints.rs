@@ -61,6 +61,13 @@ impl Kernel {
             }
             module.plant(memory, &sites)?;
         }
+
+        // Some programs move their code to huge pages or make it writable. It keeps its breakpoints.
+        for module in old.modules {
+            if !host.code.modules.contains(&module) {
+                host.code.modules.push(module);
+            }
+        }
         Ok(())
     }
 
