@@ -66,6 +66,7 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
         faults: BTreeSet::from(["crash".to_owned()]),
     };
     RunRecord {
+        functions: [seed % 5].into(),
         health: Vec::new(),
         unreported: Vec::new(),
         seed,
@@ -599,4 +600,17 @@ fn suggested_entry_leaves_out_another_bug_and_the_names_that_are_taken() {
     let text = render_summary(&summarize(&plan, &[record.to_json_lines()]), "FAIL", &[], true);
     assert!(text.contains(r#"["lease/deposed", "linearizable/stale-read"]"#), "{text}");
     assert!(text.contains(r#"name = "stale-read-0""#), "{text}");
+}
+
+#[test]
+fn function_is_reached_if_any_chunk_has_reached_it() {
+    let mut plan = plan(&["a"], Seeds::Range { first: 1, end: 3 }, 1);
+    let functions = [("wal.Open", 1), ("wal.Sync", 2), ("wal.Repair", 3)];
+    plan.scenarios[0].functions =
+        functions.map(|(name, id)| ("wal".to_owned(), name.to_owned(), id)).into();
+
+    let chunks = Shard::UNSHARDED.chunks(&plan).into_iter();
+    let texts: Vec<_> = chunks.map(|chunk| record(&plan, chunk).to_json_lines()).collect();
+    let text = squall_sweep::render_unreached_functions(&summarize(&plan, &texts));
+    assert!(text.ends_with("66% (2 of 3)  wal\n\nNever reached:\nwal.Repair\n"), "{text}");
 }
