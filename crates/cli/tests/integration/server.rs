@@ -340,7 +340,7 @@ fn case_is_inconclusive_if_its_faults_no_longer_take_place() {
             cluster = {{ nodes = 1, clients = 1 }}
             budget.first-start = false
             limits.duration = '1500ms'
-            fault = [{{ optional = true, pause = {{ at = '{fault_at}', for = '1ms', node = 'n1' }} }}]"
+            fault = [{{ optional = true, pause = {{ at = '{fault_at}', for = '50ms', node = 'n1' }} }}]"
         );
         tmp.write("a.case.toml", case);
         tmp.run(&["replay", "a.case.toml", "--trust=server:raftkv.toml"])

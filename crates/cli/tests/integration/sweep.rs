@@ -119,7 +119,7 @@ fn passing_sweep_catches_canary_and_reuses_results() {
 }
 
 /// Removes the lines of a sweep's output that depend on its results directory.
-fn without_trace_paths(stdout: &str) -> String {
+pub(crate) fn without_trace_paths(stdout: &str) -> String {
     stdout.split_inclusive('\n').filter(|line| !line.contains("/traces/")).collect()
 }
 

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::sweep::{chunks, run, summary, sweep_dir};
+use crate::sweep::{chunks, run, summary, sweep_dir, without_trace_paths};
 use crate::test_dir::{CompletedProcess, TestDir, kill_command};
 
 /// The default number of times to kill the sweep. Override it with `SQUALL_KILLS`.
@@ -66,7 +66,11 @@ fn repeatedly_killed_sweep_gives_same_result() {
     }
     assert!(early > kills / 2, "only {early} of {kills} sweeps were still running when killed");
     let last = run(&tmp, &format!("sweep {what} --out out"));
-    assert_eq!((last.code, &last.stdout), (100, &whole.stdout), "{last:?}");
+    assert_eq!(
+        (last.code, without_trace_paths(&last.stdout)),
+        (100, without_trace_paths(&whole.stdout)),
+        "{last:?}"
+    );
     assert_eq!(chunks(&tmp, "out"), chunks(&tmp, "whole"));
 }
 
@@ -84,7 +88,10 @@ fn fatal_chunk_is_isolated_and_fatal_seed_is_skipped() {
     let alone = run(&tmp, &line);
     assert!(alone.stderr.contains("a worker died in chunk 2"), "{alone:?}");
     assert!(alone.stderr.contains("cause: an earlier attempt"), "{alone:?}");
-    assert_eq!((alone.code, &alone.stdout), (100, &whole.stdout));
+    assert_eq!(
+        (alone.code, without_trace_paths(&alone.stdout)),
+        (100, without_trace_paths(&whole.stdout))
+    );
     assert_eq!(chunks(&tmp, "out"), chunks(&tmp, "whole"));
     fs::remove_file(tmp.path("out/chunk-000002.jsonl")).expect("cannot remove the chunk");
     tmp.write("out/inflight-0-1", "{\"2\":7,\"2/7\":5}");
@@ -191,7 +198,10 @@ fn file_size_limit_leaves_no_partial_chunks() {
     }
     assert!(chunks(&tmp, "out").len() < whole_chunks.len());
     let again = run(&tmp, line);
-    assert_eq!((again.code, &again.stdout), (100, &whole.stdout));
+    assert_eq!(
+        (again.code, without_trace_paths(&again.stdout)),
+        (100, without_trace_paths(&whole.stdout))
+    );
     assert_eq!(chunks(&tmp, "out"), whole_chunks);
 }
 
@@ -254,7 +264,11 @@ fn sweep_resumes_after_disk_full() {
     let first = chunks(&tmp, "first");
     assert!(!first.is_empty() && first.len() < whole_chunks.len(), "{} chunks", first.len());
     assert!(first.iter().all(|chunk| whole_chunks.contains(chunk)), "a chunk is corrupt");
-    assert_eq!((result.code, &result.stdout), (100, &whole.stdout), "{result:?}");
+    assert_eq!(
+        (result.code, without_trace_paths(&result.stdout)),
+        (100, without_trace_paths(&whole.stdout)),
+        "{result:?}"
+    );
     assert_eq!(chunks(&tmp, "second"), whole_chunks);
 }
 
@@ -284,7 +298,11 @@ fn concurrent_writers_of_one_chunk_are_safe() {
             let result = CompletedProcess::from_output(
                 twin.wait_with_output().expect("cannot wait for squall"),
             );
-            assert_eq!((result.code, &result.stdout), (100, &whole.stdout), "{result:?}");
+            assert_eq!(
+                (result.code, without_trace_paths(&result.stdout)),
+                (100, without_trace_paths(&whole.stdout)),
+                "{result:?}"
+            );
         }
         assert_eq!(chunks(&tmp, &out), chunks(&tmp, "whole"));
         first != number_of(&chunk)
