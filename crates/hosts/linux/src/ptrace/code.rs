@@ -78,10 +78,7 @@ impl Module {
 
     /// Returns the name of the function at `address` or, if the file is stripped, that of the file.
     pub(crate) fn name_at(&self, address: Address) -> String {
-        match self.image.function_at(self.to_image(address)) {
-            Some(function) => function.name(),
-            None => self.image.name().to_owned(),
-        }
+        self.image.name_at(self.to_image(address))
     }
 }
 

@@ -7,7 +7,7 @@ mod function;
 mod go;
 mod native;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
@@ -75,6 +75,9 @@ pub(crate) enum Language {
 #[derive(Default)]
 struct StallSites {
     all: Vec<usize>,
+    /// Those of a Go program's own project, as opposed to its libraries for networking or logging.
+    project: Vec<usize>,
+    /// Those of the project that take a lock or use a channel.
     synchronizing: Vec<usize>,
 }
 
@@ -111,10 +114,6 @@ impl Image {
             sites: OnceLock::new(),
         };
         Some(Arc::clone(cache.entry(version).or_insert(Arc::new(image))))
-    }
-
-    pub(crate) fn name(&self) -> &str {
-        &self.name
     }
 
     pub(crate) fn is_runtime_library(&self) -> bool {
@@ -177,6 +176,18 @@ impl Image {
         functions[..count].last().filter(|function| address - function.entry < function.len)
     }
 
+    /// Names the function that contains `address`. One without a symbol is named after its entry, as in
+    /// `server+0x1a40`, so that accepting its spin doesn't accept those in the rest of the file.
+    pub(crate) fn name_at(&self, address: Address) -> String {
+        if let Some(function) = self.function_at(address) {
+            return function.name();
+        }
+        match native::unwinding_entry(&self.elf(), address) {
+            Some(entry) => format!("{}+{entry:#x}", self.name),
+            None => self.name.clone(),
+        }
+    }
+
     /// Returns the functions of the server and of its dependencies, each with its index.
     pub(crate) fn application(&self) -> impl Iterator<Item = (usize, &Function)> {
         let functions = if self.is_runtime_library() { &[] } else { &self.table().functions[..] };
@@ -219,7 +230,7 @@ impl Image {
             Language::UnknownGo => StallSites::default(),
             Language::Native => StallSites {
                 all: self.application().map(|(index, _)| index).collect(),
-                synchronizing: Vec::new(),
+                ..StallSites::default()
             },
         })
     }
@@ -232,12 +243,28 @@ impl Image {
             }
         }
 
+        // The project consists of the publishers that the main package calls, and of any Raft library.
+        let mut publishers = BTreeSet::from(["main"]);
+        for (_, function) in
+            self.application().filter(|(_, function)| function.publisher() == "main")
+        {
+            for entry in function.callees(self.code(function.entry)) {
+                let callee = self.function_at(entry).filter(|callee| callee.entry == entry);
+                publishers.extend(callee.map(Function::publisher));
+            }
+        }
+
         // Only a function that checks its stack, and is not a closure, can be parked.
         let mut sites = StallSites::default();
         for (index, function) in self.application() {
             let callees = function.callees(self.code(function.entry));
-            if callees.contains(&runtime.more_stack) {
-                sites.all.push(index);
+            if !callees.contains(&runtime.more_stack) {
+                continue;
+            }
+
+            sites.all.push(index);
+            if publishers.contains(function.publisher()) || function.symbol.contains("raft") {
+                sites.project.push(index);
                 if callees.iter().any(|callee| primitives.binary_search(callee).is_ok()) {
                     sites.synchronizing.push(index);
                 }
@@ -265,13 +292,16 @@ impl Image {
 
     /// Returns the entries of a random sample of the functions at which a thread can stall.
     ///
-    /// A request passes through about a thousand functions of a large server, of which about a
-    /// hundred synchronize. Either kind of sample keeps a few dozen of those. Most samples are of the
-    /// second kind, because a race usually lies between two critical sections.
+    /// A request passes through about a thousand functions of a large server, and each kind of sample
+    /// keeps a few dozen. Most have only functions that synchronize, because a race usually lies between
+    /// two critical sections.
     pub(crate) fn sampled_stall_sites(&self, seed: u64) -> Vec<Address> {
-        let StallSites { all, synchronizing } = self.sites();
-        let synchronizes = synchronizing.len() >= MIN_SAMPLE / 4 && !seed.is_multiple_of(3);
-        let (candidates, max_ratio) = if synchronizes { (synchronizing, 4) } else { (all, 32) };
+        let StallSites { all, project, synchronizing } = self.sites();
+        let (candidates, max_ratio) = match seed % 8 {
+            0..5 if synchronizing.len() >= MIN_SAMPLE / 4 => (synchronizing, 3),
+            0..7 if project.len() >= MIN_SAMPLE => (project, 12),
+            _ => (all, 32),
+        };
         let ratio = (candidates.len() / MIN_SAMPLE).clamp(1, max_ratio) as u64;
 
         // The choice depends on a function's name and not on its position, so a rebuild keeps it.

@@ -1,11 +1,12 @@
 //! Tests of threads that spin, and of retry loops.
 
+use std::process::Command;
 use std::sync::Arc;
 
 use squall_trace::EventKind;
 
 use super::operator::scripted;
-use super::{description, fixture, load, run};
+use super::{Directory, description, fixture, fixture_path, load, run};
 
 #[test]
 fn long_spin_that_ends_is_noted_and_repeats_exactly() {
@@ -50,6 +51,22 @@ fn spin_that_outlasts_the_final_checks_fails_unless_it_is_usual() {
         Arc::make_mut(&mut server.calibration).usual_spins = [usual.to_owned()].into();
         assert_eq!(run(&server, 1, "", &[("limits.settle", "1s")]).signature(), expected);
     }
+}
+
+#[test]
+fn spins_in_a_stripped_program_are_told_apart() {
+    let directory = Directory::new();
+    let program = directory.path().join("bare");
+    let status = Command::new("strip").arg("-o").arg(&program).arg(fixture_path()).status();
+    assert!(status.unwrap().success());
+
+    let [yielding, polling] = ["yield", "clock"].map(|how| {
+        let text =
+            description(&["handshake", how]).replace(&fixture_path(), program.to_str().unwrap());
+        run(&load(&text).unwrap(), 1, "", &[("cluster.clients", "0")]).report.spins
+    });
+    assert!(yielding.first().unwrap().starts_with("bare+0x"), "{yielding:?}");
+    assert_ne!(yielding, polling);
 }
 
 #[test]

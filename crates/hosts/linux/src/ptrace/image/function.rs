@@ -67,6 +67,17 @@ impl Function {
         }
     }
 
+    /// Returns the organization that has published a Go function, as in `go.etcd.io` or
+    /// `github.com/nats-io`.
+    pub(super) fn publisher(&self) -> &str {
+        let path = package(&self.symbol).unwrap_or_default();
+        let is_shared_host = ["git", "bitbucket"].iter().any(|host| path.starts_with(host));
+        match path.match_indices('/').nth(usize::from(is_shared_host)) {
+            Some((end, _)) => &path[..end],
+            None => path,
+        }
+    }
+
     /// Returns the targets of the direct calls in the function, whose body is at the start of `code`.
     /// Other bytes can look like a call, but hardly ever like one to the entry of a function.
     pub(super) fn callees(&self, code: &[u8]) -> Vec<Address> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use gimli::{Dwarf, EndianSlice, LittleEndian};
+use gimli::{BaseAddresses, Dwarf, EhFrame, EhFrameHdr, EndianSlice, LittleEndian, UnwindSection};
 use object::{Object, ObjectSection, ObjectSymbol, SymbolKind};
 
 use super::function::{Function, Origin};
@@ -39,6 +39,20 @@ pub(super) fn functions(elf: &Elf<'_>) -> Vec<Function> {
         functions.push(Function::new(symbol.address(), symbol.size(), name, origin));
     }
     functions
+}
+
+/// Returns the entry of the function that contains `address`, from the tables for unwinding the stack.
+/// They survive stripping.
+pub(super) fn unwinding_entry(elf: &Elf<'_>, address: Address) -> Option<Address> {
+    let index = elf.section_by_name(".eh_frame_hdr")?;
+    let frames = elf.section_by_name(".eh_frame")?;
+    let bases =
+        BaseAddresses::default().set_eh_frame_hdr(index.address()).set_eh_frame(frames.address());
+
+    let index = EhFrameHdr::new(index.data().ok()?, LittleEndian).parse(&bases, 8).ok()?;
+    let frames = EhFrame::new(frames.data().ok()?, LittleEndian);
+    let frame = index.table()?.fde_for_address(&frames, &bases, address, EhFrame::cie_from_offset);
+    Some(frame.ok()?.initial_address())
 }
 
 /// Returns the entries of the functions that are also inlined somewhere, if the file has uncompressed
