@@ -1,17 +1,31 @@
 //! A shrinking pass that replaces stalls at random functions with stalls at named ones.
 //!
 //! "The 17th function of a sample" is another one after any change to the run or to the server, so this
-//! pass comes first. Usually, only one of dozens of stalls has hit a race. If all of them are aimed at
-//! that function, almost every seed fails, and the later passes can keep whichever stall they like.
+//! pass comes first. Usually, only one of dozens of stalls has hit a race. Ending the faults early leaves
+//! the run unchanged up to there, so a binary search finds that stall. If a few stalls are then all aimed
+//! at its function, many seeds fail, and the later passes can keep whichever they like.
 
 use squall_scenario::{Fault, Scenario, ThreadStall};
+use squall_system::options::MILLISECOND;
+use squall_system::{Nanos, NodeId};
 use squall_trace::{Event, EventKind, Violation};
 
 use super::slice::FailedRun;
-use super::{Search, ShrinkCandidate};
+use super::{Search, ShrinkCandidate, pin};
 
-/// The most functions at which all stalls are aimed in turn.
-const MAX_SUSPECTS: usize = 12;
+/// The number of stalls that are aimed at one function.
+const FOCUSED_STALLS: usize = 6;
+
+/// The most functions at which they are aimed in turn, and the number of seeds for each.
+const MAX_SUSPECTS: usize = 3;
+const SEEDS: u64 = 2;
+
+/// A stall at a random function that has struck.
+struct Hit<'a> {
+    at: Nanos,
+    node: NodeId,
+    function: &'a str,
+}
 
 pub(super) fn name(search: &mut Search<'_>) {
     let original = search.best.candidate.clone();
@@ -23,32 +37,47 @@ pub(super) fn name(search: &mut Search<'_>) {
     }
     search.pass = "functions";
     let Some((events, violation)) = rerun(search) else { return };
+    let weight = 2 * search.best.size.weight();
 
     // A sampled function counts at its first entry, so naming it doesn't change the run.
     let mut named = original.clone();
+    let mut hits = Vec::new();
     for event in &events {
-        if let EventKind::ThreadStall { fault, call, .. } = &event.kind
+        if let EventKind::ThreadStall { node, fault, call, .. } = &event.kind
             && random.contains(&(*fault as usize - 1))
         {
             aim(&mut named.scenario, *fault as usize - 1, call);
+            hits.push(Hit { at: event.at, node: *node, function: call });
         }
     }
-    search.attempt(named);
 
-    // Look for the one function that matters.
-    let weight = 2 * search.best.size.weight();
-    for function in suspects(&events, &violation) {
-        let mut focused = original.clone();
-        for index in &random {
-            aim(&mut focused.scenario, *index, function);
-        }
-
-        // Another bug may fail the run by chance, but hardly with two seeds.
-        let other = ShrinkCandidate { seed: focused.seed.wrapping_sub(1), ..focused.clone() };
-        if search.reproduces(other) && search.attempt_within(focused, weight) {
-            break;
+    // Find the first stall that is not needed.
+    let mut unknown = 0..hits.len();
+    while !unknown.is_empty() {
+        let middle = unknown.start.midpoint(unknown.end);
+        if search.attempt_within(ending_before(named.clone(), hits.get(middle)), weight) {
+            unknown.end = middle;
+        } else {
+            unknown.start = middle + 1;
         }
     }
+    if unknown.end == hits.len() {
+        search.attempt(named);
+    }
+
+    // The stall before it is the first suspect, but it may only have exposed the harm of an earlier one.
+    let mut suspects: Vec<&Hit<'_>> = hits[..unknown.end].iter().rev().take(MAX_SUSPECTS).collect();
+    suspects.sort_by_key(|hit| !violation.nodes.contains(&hit.node));
+    'suspects: for seed in (0..SEEDS).map(|offset| original.seed.wrapping_add(offset)) {
+        for suspect in &suspects {
+            let mut focused = ShrinkCandidate { seed, ..original.clone() };
+            random.iter().for_each(|index| aim(&mut focused.scenario, *index, suspect.function));
+            if search.attempt_within(ending_before(focused, hits.get(FOCUSED_STALLS)), weight) {
+                break 'suspects;
+            }
+        }
+    }
+    pin::remove_unused(search);
 
     // Slices must be cut from the run that has the names.
     let old = search.failed_run.take();
@@ -58,6 +87,17 @@ pub(super) fn name(search: &mut Search<'_>) {
         let scenario = &search.best.candidate.scenario;
         search.failed_run = FailedRun::new(scenario, &events, &violation, old.timeout);
     }
+}
+
+/// Returns a candidate whose faults end just before a stall strikes, if there is one.
+fn ending_before(mut candidate: ShrinkCandidate, hit: Option<&Hit<'_>>) -> ShrinkCandidate {
+    if let Some(hit) = hit {
+        let end = (hit.at - hit.at % MILLISECOND).max(MILLISECOND);
+        candidate.scenario.limits.duration = end;
+        candidate.scenario.faults.retain(|planned| planned.at < end);
+        candidate.scenario.workload.script.retain(|operation| operation.at < end);
+    }
+    candidate
 }
 
 fn is_random(fault: &Fault) -> bool {
@@ -83,25 +123,4 @@ fn rerun(search: &mut Search<'_>) -> Option<(Vec<Event>, Violation)> {
     let report = search.simulate(&plan, &mut |event| events.push(event.clone()));
     let violation = report.verdict.new_violations().next()?.clone();
     Some((events, violation))
-}
-
-/// Returns the functions that have stalled, starting with the latest on the violation's own nodes.
-fn suspects<'a>(events: &'a [Event], violation: &Violation) -> Vec<&'a str> {
-    let mut stalls = Vec::new();
-    for event in events.iter().rev().filter(|event| event.at <= violation.at) {
-        if let EventKind::ThreadStall { node, call, path, .. } = &event.kind
-            && path.is_empty()
-        {
-            stalls.push((node, &**call));
-        }
-    }
-    stalls.sort_by_key(|(node, _)| !violation.nodes.contains(node));
-
-    let mut functions = Vec::new();
-    for (_, function) in stalls {
-        if functions.len() < MAX_SUSPECTS && !functions.contains(&function) {
-            functions.push(function);
-        }
-    }
-    functions
 }

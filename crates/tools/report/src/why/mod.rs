@@ -496,9 +496,9 @@ impl<'a> Builder<'a> {
         }
         if findings.is_empty() {
             let stalls = server::interrupted_stalls(trace, affected, end.seq);
-            timeline.extend(stalls.into_iter().map(Fact::event));
-            let faults = recent_faults(trace, all_nodes(), end.seq);
-            timeline.extend(faults.take(TIMELINE_ROWS / 2).map(Fact::event));
+            let room = (TIMELINE_ROWS / 2).saturating_sub(stalls.len());
+            let faults = recent_faults(trace, all_nodes(), end.seq).take(room);
+            timeline.extend(stalls.into_iter().chain(faults).map(Fact::event));
         }
 
         timeline.sort_by_key(|fact| fact.step);
