@@ -14,7 +14,7 @@
 //! | `fault:f1` | the start and end of the fault, and the events that it causes directly |
 //! | `k:raft.role`, `k:raft` | events of this kind, or of any kind in this family |
 //! | `type:Append` | message events of this message type |
-//! | `name:MsgAppend` | message events with this name, which is the system's own name for the type |
+//! | `name:MsgAppend` | messages with the system's own name for their type, reached coverage points and programs with this name |
 //! | `role:leader` | `raft.role` events in which a node takes this role |
 //! | `entry:conf` | `raft.append` events for this kind of entry: `command`, `empty` or `conf` |
 //! | `term:2`, `index:>=9`, `seq:1..5` | events that have this field, with a value in the range |
@@ -240,8 +240,8 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
         "k" => parse_kind(value),
         "type" => message_type(value),
         "name" => MessageName::new(&value.replace('"', ""))
-            .map(|name| Predicate::Name(name.to_string()))
-            .ok_or(expected("a message name, as in `name:MsgAppend`")),
+            .map(|_| Predicate::Name(value.replace('"', "")))
+            .ok_or(expected("a name, as in `name:MsgAppend`")),
         "role" => parse_name("role", value).map(Predicate::Role),
         "entry" => parse_name("kind of entry", value).map(Predicate::Entry),
         "term" | "index" | "seq" => {
@@ -337,7 +337,15 @@ impl Predicate {
             Predicate::Fault(id) => about().fault.is_some_and(|fault| u64::from(fault) == *id),
             Predicate::Kind(family) => is_in_family(kind.name(), family),
             Predicate::Type(kind) => about().message_kind == Some(*kind),
-            Predicate::Name(name) => kind.message_label() == Some(name),
+            Predicate::Name(wanted) => match kind {
+                EventKind::Sometimes { name, reached: true, .. }
+                | EventKind::ProgramStart { program: name, .. }
+                | EventKind::ProgramExit { program: name, .. } => **name == **wanted,
+                _ => {
+                    kind.message_label()
+                        == MessageName::new(wanted).as_ref().map(MessageName::as_str)
+                }
+            },
             Predicate::Role(wanted) => match kind {
                 EventKind::Raft { raft_event: RaftEvent::Role { role, .. }, .. }
                 | EventKind::Role { role, .. } => role == wanted,

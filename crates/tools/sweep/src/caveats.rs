@@ -160,9 +160,10 @@ pub(crate) fn never_happened(summary: &SweepSummary) -> Vec<String> {
         runs.any(|runs| *runs > 0)
     };
 
-    // Squall only learns of a snapshot from the log. Events that never occur have a list of their own.
+    // Squall only learns of a snapshot from the name of a log event.
     let rows = tables::coverage_rows(summary);
-    let has_log_event = rows.iter().any(|row| row.name.starts_with("app/") && row.seeds > 0);
+    let mut events = rows.iter().filter(|row| row.name.starts_with("app/") && row.seeds > 0);
+    let has_snapshot = events.any(|row| row.name.ends_with("snapshot"));
 
     let situations = [
         ("membership change (see `add`)", is_counted("admin-done")),
@@ -175,7 +176,7 @@ pub(crate) fn never_happened(summary: &SweepSummary) -> Vec<String> {
             "recovery from quorum loss (see `recover`)",
             is_counted(Exemption::ForcedMembership.counter()),
         ),
-        ("logged snapshot (see `settings` and `log.events`)", has_log_event),
+        ("logged snapshot (see `settings` and `log.events`)", has_snapshot),
         ("large value", is_counted("large-values")),
         ("thread stall", has_struck("thread-stall")),
         ("full disk", is_counted("disk-full")),

@@ -81,7 +81,10 @@ impl super::Term {
         match &self.test {
             Kind(family) => super::is_in_family(kind, family) == self.expected,
             _ if !self.expected => true,
-            From(_) | To(_) | Message(_) | Type(_) | Name(_) => kind.starts_with("msg."),
+            From(_) | To(_) | Message(_) | Type(_) => kind.starts_with("msg."),
+            Name(_) => {
+                ["msg.", "program.", "app.sometimes"].iter().any(|start| kind.starts_with(start))
+            }
             Predicate::Role(_) => kind.ends_with(".role"),
             Entry(_) => kind == "raft.append",
             _ => true,
