@@ -431,7 +431,7 @@ fn failure_rate_determines_the_number_of_seeds() {
 fn regression_test_that_no_longer_runs_as_recorded_runs_its_origin() {
     let tmp = TestDir::empty("origin");
     let scenario = "about = 'x'\ncluster = { nodes = 1, clients = 1 }\nlimits.duration = '100ms'\n\
-                    draw = [{ theme = ['calm'] }]";
+                    theme = 'calm'";
     tmp.write("s.toml", scenario);
     let flags = "--set workload.keys=1 --inject-bug lost-writes --sut squall-demo";
     expect(&tmp, 100, &format!("run s.toml --seed 0 {flags}"));

@@ -3,6 +3,8 @@
 //! Every option has a value. Times are in nanoseconds and probabilities in parts per million.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
 
 use serde_json::Value;
 use squall_system::options::{MAX_INT_OPTION, MILLISECOND, OptionKind, SECOND};
@@ -31,7 +33,7 @@ pub struct Scenario {
     pub description: String,
     /// The name of one of the system's behavior profiles. `None` selects its normal behavior.
     pub profile: Option<String>,
-    /// The name that selects the [`swarm`](Self::swarm) entries that have `themes`.
+    /// The name of the selection of faults that a server's [`sampler`](Self::sampler) draws from.
     pub theme: Option<String>,
     /// The ID of the bug to inject into the system under test, if any. The system validates the ID.
     pub injected_bug: Option<String>,
@@ -59,6 +61,9 @@ pub struct Scenario {
     /// Whether to sample the options that the system under test declares.
     /// [`Scenario::add_declared_options`] adds them to `draws` and clears this flag.
     pub sample_options: bool,
+    /// The system's own way to sample its options and faults. It is not serialized, so
+    /// `sample_options` stays set until it has run.
+    pub sampler: Option<Sampler>,
     /// The generators of random faults.
     pub swarm: Vec<RandomFaultGenerator>,
     /// The scripted faults.
@@ -85,6 +90,42 @@ impl Scenario {
     pub fn add_known_failures(&mut self, entries: Vec<KnownFailure>) {
         self.known_failures.retain(|old| entries.iter().all(|entry| entry.name != old.name));
         self.known_failures.extend(entries);
+    }
+}
+
+/// A function that completes a scenario for one seed. Unlike `[[draw]]` and `[[swarm]]` entries, it can
+/// make choices that depend on each other.
+#[derive(Clone)]
+pub struct Sampler(Arc<SampleFn>);
+
+type SampleFn = dyn Fn(&mut Scenario, u64) + Send + Sync;
+
+impl Sampler {
+    /// Creates a sampler from a function of the scenario and the seed, which must be deterministic.
+    pub fn new(sample: impl Fn(&mut Scenario, u64) + Send + Sync + 'static) -> Self {
+        Sampler(Arc::new(sample))
+    }
+
+    /// Returns the scenario for a seed, which no longer has a sampler.
+    #[must_use]
+    pub fn complete(&self, scenario: &Scenario, seed: u64) -> Scenario {
+        let mut scenario = Scenario { sampler: None, sample_options: false, ..scenario.clone() };
+        (self.0)(&mut scenario, seed);
+        scenario
+    }
+}
+
+impl PartialEq for Sampler {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Sampler {}
+
+impl fmt::Debug for Sampler {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Sampler")
     }
 }
 

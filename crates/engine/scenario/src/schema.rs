@@ -43,8 +43,7 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
         /// reference node has the profile `raftexample`, which imitates etcd's raftexample as of
         /// 2018 and loses acknowledged writes.
         "profile": text(),
-        /// Selects the `[[swarm]]` entries that list this name in `themes`. Vary it with `[[draw]]`,
-        /// together with the options that those faults need.
+        /// For server binaries: the theme of `swarm`, or the one that a case came from.
         "theme": text(),
         /// The ID of a bug to inject into the system under test. See `squall list bugs`.
         "inject-bug": text(),
@@ -118,7 +117,7 @@ fn draw() -> Value {
         "type": "object",
         "minProperties": 1,
         "patternProperties": {
-            format!("^(theme|({sections})\\.[a-z0-9.-]+)$"): { "type": "array", "minItems": 1 },
+            format!("^({sections})\\.[a-z0-9.-]+$"): { "type": "array", "minItems": 1 },
         },
         "additionalProperties": false,
     })

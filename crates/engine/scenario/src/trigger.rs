@@ -62,6 +62,18 @@ const KEYS: [&str; 7] = ["event", "coverage", "call", "nth", "after", "times", "
 const KEYS_ONCE: usize = 5;
 
 impl TriggerCondition {
+    /// Returns this condition with a delay between the match and the action, in nanoseconds.
+    #[must_use]
+    pub fn delayed(self, after: Nanos) -> Self {
+        TriggerCondition { after, ..self }
+    }
+
+    /// Returns this condition with a [`cooldown`](Self::cooldown), in nanoseconds.
+    #[must_use]
+    pub fn spaced(self, cooldown: Nanos) -> Self {
+        TriggerCondition { cooldown, ..self }
+    }
+
     /// Returns the one-shot condition for a single repetition of a repeating fault. Repetitions are
     /// numbered from 1.
     ///

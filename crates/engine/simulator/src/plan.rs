@@ -48,6 +48,13 @@ const CALL_LENGTHS: [u64; 4] = [1, 2, 4, 16];
 /// others generate.
 #[must_use]
 pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
+    if let Some(sampler) = &scenario.sampler {
+        let mut plan = build_plan(&sampler.complete(scenario, seed), seed);
+        plan.knobs.extend(plan.scenario.theme.iter().map(|theme| (format!("theme={theme}"), 1)));
+        plan.knobs.sort();
+        return plan;
+    }
+
     let rng = KeyedRng::new(seed);
     let (scenario, sampled) = scenario.resolve_sampled_options(|entry, choices| {
         rng.stream(StreamKey::Swarm(entry as u64)).uniform_below(choices as u64) as usize
@@ -173,11 +180,6 @@ pub(crate) fn sample_swarm(
     rng: &KeyedRng,
     scenario: &Scenario,
 ) -> Option<(KnobValues, Vec<ScriptedFault>)> {
-    let suits_theme = scenario.theme.as_ref().is_some_and(|theme| swarm.themes.contains(theme));
-    if !suits_theme && !swarm.themes.is_empty() {
-        return None;
-    }
-
     let mut stream = rng.stream(StreamKey::Nemesis(kind));
     let scaled =
         u64::from(swarm.probability) * u64::from(scenario.budget.swarm_share) / u64::from(MILLION);
@@ -258,39 +260,6 @@ mod tests {
         assert_eq!(armed.collect::<Vec<_>>(), [(0, 1), (0, 2), (0, 1), (0, 2)]);
         let unlimited = text.replace("limit = 2, ", "");
         assert!(squall_scenario::parse_scenario("s.toml", &unlimited, &[]).is_err());
-    }
-
-    #[test]
-    fn swarm_entry_may_name_nodes_that_only_its_own_theme_has() {
-        let parse = |nodes: &str| {
-            let text = format!(
-                "about = 'x'
-                 draw = [{{ theme = ['small', 'large'], 'cluster.nodes' = {nodes} }}]
-                 swarm = [{{ pause = {{ themes = 'large', every = '1s', for = '1s', target = 'n3' }} }}]"
-            );
-            squall_scenario::parse_scenario("s.toml", &text, &[])
-        };
-        assert!(parse("[1, 3]").is_ok());
-        assert!(parse("[3, 1]").is_err());
-    }
-
-    #[test]
-    fn overriding_a_key_of_a_theme_keeps_its_faults() {
-        let text = "about = 'x'
-            draw = [{ theme = ['a', 'b'], 'limits.duration' = ['1s', '2s'], 'workload.keys' = [1, 2] }]
-            swarm = [{ pause = { themes = ['a', 'b'], every = '100ms', for = '1ms', target = 'any' } }]";
-        let parse = |flags: &[(&str, &str)]| {
-            let flags: Vec<_> = flags.iter().map(|&(key, to)| (key.into(), to.into())).collect();
-            squall_scenario::parse_scenario("s.toml", text, &flags)
-        };
-        let plan = build_plan(&parse(&[("limits.duration", "3s")]).unwrap(), 1);
-        assert!(!plan.faults.is_empty() && plan.scenario.limits.duration == 3_000_000_000);
-        let plan = build_plan(&parse(&[("limits.duration", "1s"), ("theme", "b")]).unwrap(), 1);
-        assert_eq!(
-            (plan.scenario.workload.keys, plan.scenario.limits.duration),
-            (2, 1_000_000_000)
-        );
-        assert!(parse(&[("theme", "c")]).is_err());
     }
 
     #[test]

@@ -44,6 +44,10 @@ pub(crate) struct Calibration {
     pub(crate) max_value_bytes: Option<u32>,
     /// Whether a value of that length has caused a violation.
     pub(crate) mishandles_large_values: bool,
+    /// Whether the description also works for a cluster of five.
+    pub(crate) has_five_voters: bool,
+    /// The position among equivalent requests that all calls use, until the trial has checked each.
+    pub(crate) request_on_trial: Option<usize>,
     /// The names of the kinds of operation that every serving node performs, once that is known.
     pub(crate) common_operations: Option<BTreeSet<String>>,
     /// The words such as "error" that each kind of definite response has had, once that is known.
@@ -95,6 +99,8 @@ impl Calibration {
             data_files: Vec::new(),
             max_value_bytes: None,
             mishandles_large_values: false,
+            has_five_voters: description.adapts_to_size(),
+            request_on_trial: Some(0),
             common_operations: None,
             usual_alarms: None,
             usual_lines: None,

@@ -21,6 +21,7 @@ use crate::template::Pattern;
 pub(crate) struct Config {
     pub(crate) description: Arc<Description>,
     pub(crate) calibration: Arc<Calibration>,
+    pub(crate) seed: u64,
     pub(crate) contract: Contract,
     pub(crate) activity: SharedActivity,
     pub(crate) cluster: ClusterOptions,
@@ -38,8 +39,6 @@ pub(crate) struct Config {
     pub(crate) options: KernelOptions,
     /// The chosen alternative of each setting.
     pub(crate) settings: Vec<String>,
-    /// Whether the voters start on the previous release, because the plan upgrades one of them.
-    pub(crate) starts_on_previous: bool,
     pub(crate) kept_data: Option<PathBuf>,
     /// Whether the nodes keep a record of their processes, from which core files can be written.
     pub(crate) writes_cores: bool,
@@ -50,6 +49,10 @@ pub(crate) struct Config {
 }
 
 impl Config {
+    pub(crate) fn starts_on_previous(&self) -> bool {
+        self.options.release == 1
+    }
+
     /// Returns a node's role, or `None` if it is or may become a voter.
     pub(crate) fn role_of(&self, node: NodeId) -> Option<&NodeRole> {
         self.description.roles.get(&self.cluster.role_of(node)?)

@@ -39,6 +39,8 @@ pub(crate) struct Description {
     pub(crate) start: Start,
     /// The commands of the previous release, if the description names one.
     pub(crate) previous_start: Option<Start>,
+    /// The error for a previous release that is not installed.
+    pub(crate) missing_release: Option<String>,
     pub(crate) allows_rollback: bool,
     pub(crate) replacement: Option<Replacement>,
     pub(crate) roles: BTreeMap<RoleName, NodeRole>,
@@ -90,6 +92,7 @@ pub(crate) struct Start {
 /// A kind of node that doesn't vote.
 pub(crate) struct NodeRole {
     pub(crate) command: CommandLine,
+    pub(crate) previous_command: Option<CommandLine>,
     pub(crate) setup: Option<CommandLine>,
     /// The number of nodes, unless a scenario has its own.
     pub(crate) nodes: u64,
@@ -202,6 +205,23 @@ impl Description {
             Interface::Http(operations) => operations.capabilities(),
             Interface::Program(_, capabilities) => *capabilities,
         }
+    }
+
+    pub(crate) fn can_change_members(&self) -> bool {
+        self.capabilities().membership && !self.is_single_node
+    }
+
+    pub(crate) fn has_peers(&self) -> bool {
+        !self.is_single_node || !self.roles.is_empty()
+    }
+
+    /// Returns whether the nodes learn the size of the cluster, instead of assuming the usual one.
+    pub(crate) fn adapts_to_size(&self) -> bool {
+        let lists_voters =
+            ["{cluster}", "{nodes}", "{voters"].iter().any(|name| self.text.contains(name));
+        (lists_voters || self.start.forms_by_joining)
+            && !self.is_single_node
+            && !self.needs_workload()
     }
 
     pub(crate) fn has_clients(&self) -> bool {

@@ -159,15 +159,17 @@ impl MemberList {
     }
 }
 
-/// A server's key-value interface over HTTP.
+/// A server's key-value interface over HTTP. Each operation has a list of equivalent requests, which is
+/// empty if the server doesn't support it.
 #[derive(Debug)]
 pub(crate) struct Operations {
-    pub(crate) get: Endpoint,
-    pub(crate) put: Endpoint,
-    pub(crate) delete: Option<Endpoint>,
-    pub(crate) append: Option<Endpoint>,
-    /// The compare-and-swap requests for an expected value and for an absent key.
-    pub(crate) cas: Option<(Endpoint, Endpoint)>,
+    pub(crate) get: Vec<Endpoint>,
+    pub(crate) put: Vec<Endpoint>,
+    pub(crate) delete: Vec<Endpoint>,
+    pub(crate) append: Vec<Endpoint>,
+    pub(crate) cas: Vec<Endpoint>,
+    /// The compare-and-swap for an absent key.
+    pub(crate) create: Vec<Endpoint>,
     /// The requests that add and remove a member. Nodes that join by themselves need only the latter.
     pub(crate) changes: Option<(Option<Endpoint>, Endpoint)>,
     /// The requests that add and promote a learner.
@@ -178,26 +180,38 @@ pub(crate) struct Operations {
 impl Operations {
     pub(crate) fn capabilities(&self) -> Capabilities {
         Capabilities {
-            delete: self.delete.is_some(),
-            append: self.append.is_some(),
-            cas: self.cas.is_some(),
+            delete: !self.delete.is_empty(),
+            append: !self.append.is_empty(),
+            cas: !self.cas.is_empty(),
             membership: self.changes.is_some(),
             learners: self.learners.is_some(),
             ..Capabilities::NONE
         }
     }
 
-    /// Returns the request for an operation, or `None` if the server doesn't support it.
-    pub(crate) fn endpoint(&self, op: &Op) -> Option<&Endpoint> {
-        match op {
-            Op::Get { .. } => Some(&self.get),
-            Op::Put { .. } => Some(&self.put),
-            Op::Delete { .. } => self.delete.as_ref(),
-            Op::Append { .. } => self.append.as_ref(),
-            Op::Cas { expect: Some(_), .. } => self.cas.as_ref().map(|(cas, _)| cas),
-            Op::Cas { expect: None, .. } => self.cas.as_ref().map(|(_, create)| create),
-            Op::Call { .. } => None,
-        }
+    /// Returns the request that `choice` selects for an operation, unless the server doesn't support it.
+    pub(crate) fn endpoint(&self, op: &Op, choice: usize) -> Option<&Endpoint> {
+        let requests = match op {
+            Op::Get { .. } => &self.get,
+            Op::Put { .. } => &self.put,
+            Op::Delete { .. } => &self.delete,
+            Op::Append { .. } => &self.append,
+            Op::Cas { expect: Some(_), .. } => &self.cas,
+            Op::Cas { expect: None, .. } => &self.create,
+            Op::Call { .. } => return None,
+        };
+        requests.get(choice.checked_rem(requests.len())?)
+    }
+
+    /// Returns the request that `choice` selects for a read.
+    pub(crate) fn read(&self, choice: usize) -> &Endpoint {
+        &self.get[choice % self.get.len()]
+    }
+
+    /// Returns the length of the longest list of equivalent requests.
+    pub(crate) fn choices(&self) -> usize {
+        let lists = [&self.get, &self.put, &self.delete, &self.append, &self.cas, &self.create];
+        lists.map(Vec::len).into_iter().max().unwrap_or(1)
     }
 
     pub(crate) fn change_endpoint(&self, change: MemberChange) -> Option<&Endpoint> {

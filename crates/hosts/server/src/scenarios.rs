@@ -22,7 +22,7 @@ impl Server {
     ///
     /// The faults, workload and limits are stretched to the timescale that the
     /// [trial](Self::try_out) has measured, and clients are slower by default. `swarm` is replaced
-    /// by a variant for servers.
+    /// by a variant for servers, which needs [`add_themes`](Self::add_themes) once it has been parsed.
     ///
     /// # Panics
     ///
@@ -30,7 +30,7 @@ impl Server {
     #[must_use]
     pub fn adapt_scenario(&self, name: &str, text: &str) -> String {
         if name == "swarm" {
-            return swarm::build(&self.description, &self.calibration).to_string();
+            return self.swarm_text();
         }
 
         let mut scenario: Table = text.parse().expect("a built-in scenario is valid TOML");

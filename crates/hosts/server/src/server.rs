@@ -159,6 +159,11 @@ impl Server {
             return error("`setup.members` must list only the `node` that restarts".to_owned());
         }
 
+        let KernelOptions { release, .. } = scenario.node_settings().options();
+        if release == 1 && self.description.previous_start.is_none() {
+            return error("`node.release = 1` needs a `previous-command`".to_owned());
+        }
+
         if let Err(problem) = self.check_functions(scenario) {
             return error(problem);
         }
@@ -175,6 +180,19 @@ impl Server {
         let tasks = &self.description.actions.tasks;
         match scripted.chain(random).find(|name| !tasks.contains_key(*name)) {
             Some(name) => error(format!("its description has no [tasks.{name}]")),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that the previous release is installed, if the description names one. A sweep needs it,
+    /// but a single run only does if it starts that release.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Scenario`] otherwise.
+    pub fn check_previous_release(&self) -> Result<(), Error> {
+        match self.description.missing_release.clone() {
+            Some(problem) => Err(Error::Scenario { name: self.name().to_owned(), problem }),
             None => Ok(()),
         }
     }
@@ -332,6 +350,15 @@ impl Server {
             report.unsupported.insert(UnsupportedFeature { item: "restarts".into(), reason }, 1);
         }
 
+        if config.options.release == 2
+            && report.counters.upgrades > 0
+            && report.counters.rollbacks == 0
+        {
+            let reason = "the nodes had the current release already; set `node.release = 1`";
+            report.unsupported.insert(UnsupportedFeature { item: "upgrade".into(), reason }, 1);
+            report.counters.upgrades = 0;
+        }
+
         self.note_missing_functions(&plan.scenario, &mut report);
         (report, cost)
     }
@@ -369,9 +396,6 @@ impl Server {
         let scenario = &plan.scenario;
         let cluster = self.cluster(scenario);
 
-        let upgrades = plan.faults.iter().any(|planned| {
-            matches!(&planned.fault, Fault::Restart(restart) if restart.setup.target_release() == Some(2))
-        });
         let settings = description.settings.iter().map(|setting| {
             let chosen = setting.alternative(scenario.system_options.get(&setting.name));
             chosen.unwrap_or(&setting.alternatives[0]).clone()
@@ -381,6 +405,7 @@ impl Server {
         Config {
             description: Arc::clone(description),
             calibration: Arc::clone(&self.calibration),
+            seed: plan.seed,
             contract: self.contract(scenario),
             activity: match &self.monitor {
                 Some(monitor) => monitor.begin_run(plan, survey.is_some()),
@@ -396,7 +421,6 @@ impl Server {
             reached_functions: options.function_coverage.then(Default::default),
             options,
             settings: settings.collect(),
-            starts_on_previous: upgrades && description.previous_start.is_some(),
             kept_data: kept_data.map(Path::to_owned),
             writes_cores: false,
             survey,

@@ -11,6 +11,7 @@ mod procedures;
 mod roles;
 mod spins;
 mod storage;
+mod themes;
 mod threads;
 mod trial;
 mod upgrades;
@@ -120,6 +121,15 @@ fn run(server: &Server, seed: u64, faults: &str, settings: &[(&str, &str)]) -> R
         events.push(event.kind.clone());
     });
     Run { report, cost, events, log, other_logs }
+}
+
+/// Returns the plans for the first `seeds` of the default sweep.
+fn swarm_plans(server: &Server, flags: &[(&str, &str)], seeds: u64) -> Vec<squall_scenario::Plan> {
+    let flags: Vec<_> = flags.iter().map(|&(key, value)| (key.into(), value.into())).collect();
+    let text = server.adapt_scenario("swarm", "");
+    let mut scenario = squall_scenario::parse_scenario("swarm.toml", &text, &flags).unwrap();
+    server.add_themes(&mut scenario, &flags).unwrap();
+    (0..seeds).map(|seed| build_plan(&scenario, seed)).collect()
 }
 
 fn trial_error(description: &str) -> String {

@@ -21,12 +21,12 @@ use squall_history::Outcome;
 use squall_scenario::{Scenario, ScriptedOp, Workload, format_duration, parse_scenario};
 use squall_simulator::{Counters, Liveness, RunReport, build_plan};
 use squall_system::options::{MILLISECOND, OptionValue, SECOND};
-use squall_system::{HaltReason, Nanos, NodeId, Op, OpKind, Role, Value};
+use squall_system::{ConfigOverrides, HaltReason, Nanos, NodeId, Op, OpKind, Role, Value};
 use squall_trace::{CheckId, Event, EventKind, Phase, UnknownCause};
 
 use crate::calibration::{Calibration, Survey, wording};
 use crate::cost::Cost;
-use crate::description::Description;
+use crate::description::{Description, Interface};
 use crate::monitor::Monitor;
 use crate::operations::escape;
 use crate::runner::{Binaries, can_fix_addresses};
@@ -163,7 +163,7 @@ impl Trial<'_> {
     fn conduct(&mut self) -> Result<(), Problem> {
         self.step("starting and restarting the cluster").start_and_restart()?;
         self.check_repeatability()?;
-        self.step("performing each operation").perform_operations()?;
+        self.step("performing each operation").try_each_request()?;
         self.step("writing large values").find_value_limit()?;
         self.step("failing over").fail_over()?;
         self.step("stopping the nodes").stop_gracefully();
@@ -172,6 +172,7 @@ impl Trial<'_> {
         self.step("replacing a node").replace_node()?;
         self.step("recovering from the loss of a quorum").recover_quorum()?;
         self.step("trying other cluster sizes and settings").start_variants()?;
+        self.start_five_voters();
         self.examine_binaries();
         self.step("starting the previous release").start_previous_release()?;
 
@@ -511,6 +512,22 @@ impl Trial<'_> {
         )))
     }
 
+    /// Performs all operations with the first of their equivalent requests, then with the second, and so on.
+    fn try_each_request(&mut self) -> Result<(), Problem> {
+        self.perform_operations()?;
+
+        let description = Arc::clone(self.description);
+        if let Interface::Http(operations) = &description.interface {
+            for choice in 1..operations.choices() {
+                self.calibration.request_on_trial = Some(choice);
+                let context = format!("this happens with request {} of each list", choice + 1);
+                self.perform_operations().map_err(|problem| problem.with_note(&context))?;
+            }
+        }
+        self.calibration.request_on_trial = None;
+        Ok(())
+    }
+
     /// Checks every operation with each of its outcomes, and then runs every task.
     fn perform_operations(&mut self) -> Result<(), Problem> {
         let description = Arc::clone(self.description);
@@ -761,7 +778,7 @@ impl Trial<'_> {
 
     /// Checks that a node can be added and removed.
     fn change_members(&mut self) -> Result<(), Problem> {
-        if !self.description.capabilities().membership || self.description.is_single_node {
+        if !self.description.can_change_members() {
             return Ok(());
         }
 
@@ -905,16 +922,38 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// Checks that the previous release works. A failure of the upgrade is for the sweep to report, so
-    /// this one never happens.
+    /// Finds out whether the description lets five voters form a cluster. Any failure after that, and
+    /// any crash, is for the sweep to report.
+    fn start_five_voters(&mut self) {
+        if !self.calibration.has_five_voters {
+            return;
+        }
+
+        let mut scenario = self.start_scenario();
+        scenario.cluster.nodes = 5;
+        scenario.workload.external = false;
+        let run = self.run(&scenario, 1);
+
+        let has_crashed = matches!(
+            run.obstacle_before(Phase::DurabilityCheck),
+            Some(Obstacle::Exit(_, HaltReason::Aborted | HaltReason::Crashed, _))
+        );
+        if !has_crashed && !(1..=5).all(|node| run.has_been_ready(node)) {
+            self.calibration.has_five_voters = false;
+            self.note(
+                "five voters don't form a cluster, so `swarm` starts at most three".to_owned(),
+            );
+        }
+    }
+
+    /// Checks that the previous release works. A failure of the upgrade is for the sweep to report.
     fn start_previous_release(&mut self) -> Result<(), Problem> {
-        if self.description.previous_start.is_none() {
+        if self.description.previous_start.is_none() || self.description.missing_release.is_some() {
             return Ok(());
         }
 
-        let upgrade = "{ optional = true, restart = { when = { event = 'k:cluster.formed', \
-                       after = '60m' }, for = '1ms', node = 'n1', setup = { release = 2 } } }";
-        let scenario = self.scenario(MILLISECOND, upgrade);
+        let mut scenario = self.start_scenario();
+        scenario.system_options.set(ConfigOverrides::RELEASE_KEY, OptionValue::Int(1));
         self.start_variant(&scenario, "the server works, but not with `previous-command`")
     }
 

@@ -317,7 +317,6 @@ pub(crate) fn swarm() -> impl Strategy<Value = RandomFaultGenerator> {
             duration: (a.min(b), a.max(b)),
             when,
             limit: on.is_multiple_of(3).then_some(u64::from(on / 3) + 1),
-            themes: (0..on % 3).map(|number| format!("theme-{number}")).collect(),
             aimed: on / 2,
             fault,
         })

@@ -160,6 +160,12 @@ impl DiskFaultOptions {
     }
 }
 
+impl From<DiskFaultKind> for DiskFaultOptions {
+    fn from(kind: DiskFaultKind) -> Self {
+        DiskFaultOptions::new(kind)
+    }
+}
+
 const KIND: Choice<DiskFaultKind> = Choice::new("disk fault");
 
 /// The TOML keys that are valid only for certain kinds of disk fault.

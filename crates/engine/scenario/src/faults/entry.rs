@@ -9,8 +9,8 @@ use std::sync::LazyLock;
 
 use serde_json::{Value as Json, json};
 use squall_environment::rng::MILLION;
+use squall_system::Nanos;
 use squall_system::options::{MILLISECOND, Ppm};
-use squall_system::{Nanos, NodeSet};
 
 use super::{
     DurationSemantics, FAULTS, Fault, FaultDistribution, FaultKind, FaultSpec, HOLD_WITHOUT_SEND,
@@ -33,9 +33,6 @@ const MAX_LIMIT: u64 = 1_000_000;
 pub struct RandomFaultGenerator {
     /// The probability that a given seed uses this fault generator at all.
     pub probability: Ppm,
-    /// The values of the scenario's `theme` with which this generator is used. If the list is empty,
-    /// it is used with any.
-    pub themes: Vec<String>,
     /// The range of the mean interval between generated faults, in nanoseconds. The interval runs
     /// from the end of one fault to the start of the next. Each seed samples its own mean from this
     /// range. With `None`, [`limit`](Self::limit) faults wait for their triggers from the start of
@@ -126,12 +123,8 @@ impl RandomFaultGenerator {
     }
 }
 
-/// Parses one `[[swarm]]` entry of a scenario with the given theme.
-pub(crate) fn swarm(
-    reader: &mut Reader,
-    node: &Node,
-    theme: Option<&str>,
-) -> Option<RandomFaultGenerator> {
+/// Parses one `[[swarm]]` entry.
+pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<RandomFaultGenerator> {
     let kinds = FaultSpec::names(true);
     let entry = reader.table_of(node, "[[swarm]]", &kinds, ("S012", "fault"));
     let spec = FaultSpec::from_name(reader.exactly_one(entry, &kinds)?);
@@ -140,11 +133,10 @@ pub(crate) fn swarm(
         entry,
         spec,
         "this swarm entry",
-        &["on", "themes", "every", "limit", "when", "aimed", "for"],
+        &["on", "every", "limit", "when", "aimed", "for"],
     );
 
     let on = reader.optional(table, "on", Reader::ppm).unwrap_or(MILLION);
-    let themes = reader.optional(table, "themes", |r, n| r.nonempty_list(n, Reader::nonempty));
 
     let every = |r: &mut Reader, n: &_| r.range(n, |r, n| r.duration_at_least(n, MILLISECOND));
     let every = if table.get("limit").is_some() && table.get("when").is_some() {
@@ -165,18 +157,10 @@ pub(crate) fn swarm(
         .unwrap_or_default();
     let aimed = reader.optional(table, "aimed", Reader::ppm).unwrap_or(0);
 
-    // An entry for another theme may name the nodes of that theme's cluster.
-    let nodes = reader.nodes;
-    if themes.as_ref().is_some_and(|themes| !themes.iter().any(|own| Some(&**own) == theme)) {
-        reader.nodes = NodeSet::MAX;
-    }
     let fault = (spec.read_range)(reader, table);
-    reader.nodes = nodes;
-
     check_swarm_trigger(reader, table, fault.as_ref(), &when, aimed);
     Some(RandomFaultGenerator {
         probability: on,
-        themes: themes.unwrap_or_default(),
         every: every?,
         limit,
         duration: duration?,
@@ -313,9 +297,6 @@ pub(crate) fn swarm_document(swarm: &RandomFaultGenerator) -> Json {
     }
     fields["for"] = durations(swarm.duration);
 
-    if !swarm.themes.is_empty() {
-        fields["themes"] = json!(swarm.themes);
-    }
     if let Some(limit) = swarm.limit {
         fields["limit"] = limit.into();
     }
@@ -338,8 +319,6 @@ pub(crate) fn swarm_schema() -> Json {
         "when": one_or_more(TriggerCondition::schema()),
         /// The probability that a given seed uses this fault generator at all.
         "on": reference("chance"),
-        /// The values of the top-level `theme` with which this generator is used. Default: any.
-        "themes": one_or_more(text()),
         /// The mean time between the end of one generated fault and the start of the next. If this
         /// is a range, each seed samples its own mean from it. An entry with `limit` and `when`
         /// may omit it, and all its faults then wait for their triggers from the start of the run.

@@ -33,8 +33,7 @@ type ValueLists<'a> = Vec<(&'a Field, &'a [Node])>;
 /// The keys of a table depend on each other. For example, a table may turn off clock errors
 /// whenever it draws lease reads, and `--set workload.read=lease` should then do the same. The
 /// overridden keys are removed from the table, and the first remaining choice supplies the base
-/// values of the other keys. A table is left unchanged if none of its choices agrees, unless it draws
-/// the `theme`. Without a theme there would be no faults, so that table only loses the key.
+/// values of the other keys. A table is left unchanged if none of its choices agrees.
 pub(super) fn restrict_to_overrides(root: &mut Node, flags: &[(String, String)]) {
     if flags.is_empty() {
         return;
@@ -46,26 +45,21 @@ pub(super) fn restrict_to_overrides(root: &mut Node, flags: &[(String, String)])
     let tables = root.get("draw").map_or(&[][..], Node::items).to_vec();
     for (position, table) in tables.iter().enumerate() {
         let lists = value_lists(reader, table).unwrap_or_default();
-        let has_theme = lists.iter().any(|(key, _)| key.name == "theme");
         let is_overlapped =
             |key: &Field| overridden.iter().any(|flag| key_paths_overlap(flag, &key.name));
-        let (mut fixed, free): (ValueLists<'_>, ValueLists<'_>) =
+        let (fixed, free): (ValueLists<'_>, ValueLists<'_>) =
             lists.into_iter().partition(|(key, _)| is_overlapped(key));
         let is_partly_overridden = fixed.iter().any(|(key, _)| !overridden.contains(&&key.name));
-        if fixed.is_empty() || free.is_empty() || is_partly_overridden && !has_theme {
+        if fixed.is_empty() || free.is_empty() || is_partly_overridden {
             continue;
         }
 
-        fixed.sort_by_key(|(key, _)| key.name != "theme");
         let mut choices: Vec<usize> = (0..fixed[0].1.len()).collect();
         for (key, values) in &fixed {
             let given = key.name.split('.').try_fold(&*root, Node::get);
-            let agrees = |nth: &usize| {
+            choices.retain(|nth| {
                 given.is_some_and(|given| json(&given.value) == json(&values[*nth].value))
-            };
-            if !has_theme || key.name == "theme" || choices.iter().any(agrees) {
-                choices.retain(agrees);
-            }
+            });
         }
         let Some(&first) = choices.first() else { continue };
 
@@ -99,7 +93,6 @@ pub(super) fn draws(
         let draw = SampledOptions { keys, choices: choices.into_iter().collect::<Option<_>>()? };
 
         if flags.iter().any(|(key, _)| draw.affects_key(key)) {
-            reject_unknown_theme(reader, root, &lines);
             return None;
         }
         validate_choices(reader, root, stem, &lines);
@@ -115,21 +108,6 @@ pub(super) fn draws(
         }
     }
     draws
-}
-
-/// Reports an error if the scenario's theme is none of those that a table draws.
-fn reject_unknown_theme(reader: &mut Reader, root: &Node, lines: &ValueLists<'_>) {
-    let drawn = lines.iter().find(|(key, _)| key.name == "theme");
-    let Some(((_, drawn), given)) = drawn.zip(root.get("theme")) else { return };
-    let mut names: Vec<String> =
-        drawn.iter().filter_map(|theme| Some(json(&theme.value)?.to_string())).collect();
-    names.sort();
-    names.dedup();
-
-    if json(&given.value).is_some_and(|given| !names.contains(&given.to_string())) {
-        let label = format!("expected one of {}", names.join(", "));
-        reader.error("S031", "the scenario has no such theme", given.span, label);
-    }
 }
 
 /// Returns the choice in a valid `[[draw]]` table that makes the cluster smallest, restricted to the
@@ -148,7 +126,7 @@ fn smallest_cluster(entry: &Node) -> ValueLists<'_> {
 
 /// Returns `true` if `path` is a key path that a `[[draw]]` table may contain.
 fn can_be_drawn(path: &str) -> bool {
-    let Some((section, _)) = path.split_once('.') else { return path == "theme" };
+    let Some((section, _)) = path.split_once('.') else { return false };
     DRAW_SECTIONS.contains(&section) && !path.ends_with('.') && !key_paths_overlap(path, "net.link")
 }
 
@@ -164,7 +142,7 @@ fn value_lists<'a>(reader: &mut Reader, entry: &'a Node) -> Option<ValueLists<'a
         if !can_be_drawn(&field.name) {
             let message = format!("`{}` cannot be used in [[draw]]", field.name);
             let help = format!(
-                "expected `theme`, or a quoted key path such as \"cluster.nodes\" in one of the \
+                "expected a quoted key path such as \"cluster.nodes\" in one of the \
                      sections {}",
                 quoted(DRAW_SECTIONS)
             );
@@ -218,7 +196,7 @@ fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &ValueL
 
     let has_other_tables = root.get("draw").is_some_and(|tables| tables.items().len() > 1);
     for nth in 0..lines[0].1.len() {
-        let mut tree = affected_by(lines, nth, root);
+        let mut tree = affected_by(lines, root);
         let mut trial = Reader::new();
         for (key, values) in lines {
             overrides::put(&mut trial, &mut tree, &key.name, key.span, values[nth].clone());
@@ -243,20 +221,14 @@ fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &ValueL
     }
 }
 
-/// Returns a copy of a valid scenario without the parts that the `nth` choice of `lines` cannot
+/// Returns a copy of a valid scenario without the parts that a choice of `lines` cannot
 /// invalidate.
 ///
-/// A `[[swarm]]` entry depends on the cluster and the theme, because it may name nodes and clients.
+/// A `[[swarm]]` entry depends on the cluster, because it may name nodes and clients.
 /// A random restart also depends on the settings that it changes.
-fn affected_by(lines: &ValueLists<'_>, nth: usize, root: &Node) -> Node {
-    let themes = lines.iter().find(|(key, _)| key.name == "theme");
-    let theme = themes.and_then(|(_, themes)| json(&themes[nth].value));
-    let changes_cluster =
-        theme.is_some() || lines.iter().any(|(key, _)| key.name.starts_with("cluster."));
-    let is_affected = |entry: &&Node| {
-        (changes_cluster || entry.get("restart").is_some())
-            && theme.as_ref().is_none_or(|theme| is_used_in(entry, theme))
-    };
+fn affected_by(lines: &ValueLists<'_>, root: &Node) -> Node {
+    let changes_cluster = lines.iter().any(|(key, _)| key.name.starts_with("cluster."));
+    let is_affected = |entry: &&Node| changes_cluster || entry.get("restart").is_some();
 
     let copy = |field: &Field| {
         if field.name != "swarm" {
@@ -269,16 +241,6 @@ fn affected_by(lines: &ValueLists<'_>, nth: usize, root: &Node) -> Node {
 
     let fields = root.fields().iter().filter(|field| field.name != "draw").map(copy);
     Node { span: root.span, value: Value::Table(fields.collect()) }
-}
-
-/// Returns whether a valid `[[swarm]]` entry is used with `theme`.
-fn is_used_in(entry: &Node, theme: &Json) -> bool {
-    let themes = entry.fields().iter().find_map(|kind| kind.node.get("themes"));
-    match themes.and_then(|themes| json(&themes.value)) {
-        Some(Json::Array(themes)) => themes.contains(theme),
-        Some(only) => only == *theme,
-        None => true,
-    }
 }
 
 fn json(value: &Value) -> Option<Json> {
@@ -310,6 +272,9 @@ impl Scenario {
     /// of the `methods`. If there are none, `sample-options` removes the entry. Without that key, its
     /// faults are reported as unsupported.
     pub fn add_declared_options(&mut self, support: &SettingsSupport, methods: &[&str]) {
+        if self.sampler.is_some() {
+            return;
+        }
         if self.sample_options || !methods.is_empty() {
             let entries = std::mem::take(&mut self.swarm).into_iter();
             self.swarm = entries.flat_map(|entry| entry.for_each_method(methods)).collect();
@@ -421,11 +386,6 @@ impl Scenario {
 
     /// Sets the option at `path`, such as `net.loss`. Returns `None` if the value is invalid.
     fn set_option(&mut self, path: &str, value: &Json) -> Option<()> {
-        if path == "theme" {
-            self.theme = Some(value.as_str()?.to_owned());
-            return Some(());
-        }
-
         match path.split_once('.')? {
             ("cluster", key) => set_key(&mut self.cluster, key, value),
             ("workload", key) => set_key(&mut self.workload, key, value),

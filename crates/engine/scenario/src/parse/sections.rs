@@ -68,7 +68,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     let (disk, _) = section(reader, top, "disk", "[disk]");
     let (budget, _) = section(reader, top, "budget", "[budget]");
 
-    let swarm = entries(reader, top, "swarm", |r, n, _| swarm(r, n, theme.as_deref()));
+    let swarm = entries(reader, top, "swarm", |r, n, _| swarm(r, n));
     let faults = entries(reader, top, "fault", scripted);
     check_ids(reader, top, &faults);
 
@@ -106,6 +106,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         disk,
         budget,
         draws: Vec::new(),
+        sampler: None,
         sample_options: reader.optional(top, "sample-options", Reader::flag).unwrap_or(false),
         swarm,
         faults,

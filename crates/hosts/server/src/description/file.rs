@@ -1,10 +1,13 @@
 //! The syntax of a description file. The doc comments become its JSON Schema.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::num::NonZeroU16;
 
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{Error as _, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use toml::Spanned;
 
 /// A string with its location in the file.
@@ -209,7 +212,7 @@ pub(super) struct DescriptionFile {
     #[serde(default)]
     pub(super) headers: BTreeMap<String, Text>,
     /// Reads a key. `ok` must capture {value} or {value:base64}, and `absent` is required.
-    pub(super) get: Option<OperationTable>,
+    pub(super) get: Option<Equivalents>,
     /// Whether the server documents that reads may be stale. Their values must still have been
     /// written, and every replica must catch up with the acknowledged writes. Required if a node
     /// that is cut off still serves reads.
@@ -218,16 +221,16 @@ pub(super) struct DescriptionFile {
     /// refuse larger ones. Their usual values of 16 bytes must always work.
     pub(super) max_value_bytes: Option<u32>,
     /// Writes {value} to a key.
-    pub(super) put: Option<OperationTable>,
+    pub(super) put: Option<Equivalents>,
     /// Removes a key.
-    pub(super) delete: Option<OperationTable>,
+    pub(super) delete: Option<Equivalents>,
     /// Appends {value} to a key's value.
-    pub(super) append: Option<OperationTable>,
+    pub(super) append: Option<Equivalents>,
     /// Writes {value} if the key's value is {expect}, or if it still has the {version} that `get`
     /// captures. Requires `mismatch`, and the `create` table.
-    pub(super) cas: Option<OperationTable>,
+    pub(super) cas: Option<Equivalents>,
     /// Writes {value} if the key is absent. Requires `mismatch`, and the `cas` table.
-    pub(super) create: Option<OperationTable>,
+    pub(super) create: Option<Equivalents>,
     /// Adds the voter with {id} and {ip}. Requires the `remove` table and `log.leader`.
     pub(super) add: Option<OperationTable>,
     /// Removes the voter with {id} and {ip}, or the {member} that the `members` table captures.
@@ -269,6 +272,9 @@ pub(super) struct DescriptionFile {
 pub(super) struct RoleTable {
     /// The program and its arguments, as for the voters.
     pub(super) command: Vec<Text>,
+    /// The replacement for `command` that runs the previous release, as for the voters. By default,
+    /// the role is not upgraded.
+    pub(super) previous_command: Option<Vec<Text>>,
     /// The number of nodes, from 1 to 9, unless a scenario sets `cluster.roles`.
     #[schemars(with = "u64", range(min = 1, max = 9))]
     pub(super) nodes: Spanned<u64>,
@@ -355,7 +361,7 @@ pub(super) struct LogTable {
     #[serde(default)]
     pub(super) forbidden: BTreeMap<String, Patterns>,
     /// Important lines by name, such as those about snapshots. `swarm` aims faults and tasks at
-    /// them, and a sweep lists those that never occurred.
+    /// them, and a sweep lists those that never occurred. A name that ends in "snapshot" counts as one.
     #[serde(default)]
     pub(super) events: BTreeMap<String, Patterns>,
 }
@@ -368,6 +374,57 @@ pub(super) struct FaultsTable {
     pub(super) first_start: Option<bool>,
     /// Whether bits may flip in the files of one node among three. Default: true.
     pub(super) damage: Option<bool>,
+}
+
+/// One request for an operation, or a list of equivalent ones from which each call draws.
+#[derive(JsonSchema)]
+#[schemars(untagged, inline)]
+pub(super) enum Equivalents {
+    One(Box<OperationTable>),
+    More(Vec<OperationTable>),
+}
+
+impl Equivalents {
+    /// Returns the requests, of which there is at least one.
+    pub(super) fn tables(&self) -> &[OperationTable] {
+        match self {
+            Equivalents::One(table) => std::slice::from_ref(table),
+            Equivalents::More(tables) => tables,
+        }
+    }
+
+    pub(super) fn first(&self) -> &OperationTable {
+        &self.tables()[0]
+    }
+}
+
+// Serde's untagged enums lose the locations and the errors of their contents.
+impl<'de> Deserialize<'de> for Equivalents {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(EquivalentsVisitor)
+    }
+}
+
+struct EquivalentsVisitor;
+
+impl<'de> Visitor<'de> for EquivalentsVisitor {
+    type Value = Equivalents;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a table with a `request`, or a list of such tables")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<Equivalents, A::Error> {
+        Box::deserialize(MapAccessDeserializer::new(table)).map(Equivalents::One)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Equivalents, A::Error> {
+        let tables = Vec::deserialize(SeqAccessDeserializer::new(list))?;
+        if tables.is_empty() {
+            return Err(A::Error::invalid_length(0, &self));
+        }
+        Ok(Equivalents::More(tables))
+    }
 }
 
 /// An HTTP request, and patterns for its responses.

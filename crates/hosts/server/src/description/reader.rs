@@ -8,13 +8,12 @@ use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Diagnostic, Diagnostics, RoleName};
 use squall_simulator::operator::Replacement;
 use squall_system::options::{MILLISECOND, OptionKind, Options as _, SECOND};
-use squall_system::{
-    Capabilities, ConfigOverrides, Nanos, OptionSpec, PortableSettings, Role, SystemOptions as _,
-};
+use squall_system::{Capabilities, Nanos, OptionSpec, PortableSettings, Role, SystemOptions as _};
 
 use super::file::{
-    ActionTable, Alternative, ClientTable, DescriptionFile, ExpectedExit, ExpectedExitList,
-    MembersTable, NodeCount, OperationTable, OptionalOperation, Patterns, Replace, Text,
+    ActionTable, Alternative, ClientTable, DescriptionFile, Equivalents, ExpectedExit,
+    ExpectedExitList, MembersTable, NodeCount, OperationTable, OptionalOperation, Patterns,
+    Replace, Text,
 };
 use super::{
     Action, Actions, CommandLine, Description, ExpectedExits, Interface, LogPatterns, NodeRole,
@@ -38,6 +37,8 @@ const ACTION_PLACEHOLDERS: [Placeholder; 6] = [Id, Ip, Nodes, Cluster, Here, Sec
 /// The limits on the roles, which leave enough node IDs for the voters.
 const MAX_ROLES: usize = 5;
 const MAX_ROLE_NODES: u64 = 9;
+
+const NO_PROGRAM: &str = "cannot find the program";
 
 /// The location of an error that concerns the whole file.
 const WHOLE_FILE: Range<usize> = 0..0;
@@ -72,6 +73,7 @@ struct Reader {
     directory: PathBuf,
     errors: Vec<Diagnostic>,
     programs: Vec<PathBuf>,
+    missing_release: Option<String>,
     settings: Vec<String>,
     /// The positions of the settings that a template contains.
     used_settings: BTreeSet<usize>,
@@ -147,6 +149,7 @@ impl Reader {
             directory: self.directory.clone(),
             start,
             previous_start,
+            missing_release: self.missing_release.take(),
             allows_rollback: file.rollback.as_ref().is_some_and(|flag| *flag.get_ref()),
             replacement: file.replace.as_ref().map(|how| match how.get_ref() {
                 Replace::Rejoin => Replacement::Rejoin,
@@ -285,7 +288,6 @@ impl Reader {
         for (name, alternatives) in &file.settings {
             let span = alternatives.0.span();
             let is_taken = Placeholder::named(name).is_some()
-                || name == ConfigOverrides::RELEASE_KEY
                 || KernelOptions::SPECS.iter().any(|option| option.key == name)
                 || PortableSettings::FIELDS.iter().any(|field| field.key == name);
             if !is_name(name) || !OptionSpec::is_valid_key(name) || is_taken {
@@ -332,14 +334,22 @@ impl Reader {
             }
 
             let mut command = |words| self.command(words, &NODE_PLACEHOLDERS, Extras::Settings);
-            let role = NodeRole {
+            let mut role = NodeRole {
                 command: command(&table.command),
+                previous_command: None,
                 setup: table.setup.as_deref().map(command),
                 nodes,
                 serves_clients: table.serves_clients,
                 port: table.port.or(file.port.filter(|_| table.serves_clients)).map(u16::from),
                 ready: self.patterns(table.ready_line.as_ref(), &[]),
             };
+            if let Some(words) = &table.previous_command {
+                role.previous_command = Some(self.previous_command(words, &role.command));
+                if file.previous_command.is_none() {
+                    let message = "a role's `previous-command` requires one for the voters";
+                    self.error("S014", span.clone(), message, "that may equal their `command`");
+                }
+            }
 
             let is_taken = Placeholder::named(name).is_some()
                 || [VOTERS, "file"].contains(&name.as_str())
@@ -368,15 +378,25 @@ impl Reader {
             .collect()
     }
 
-    fn previous_start(&mut self, file: &DescriptionFile, current: &CommandLine) -> Option<Start> {
-        let words = file.previous_command.as_ref()?;
-
-        let advice = "; to turn upgrades off, remove `previous-command`";
-        let mut command =
-            self.command_with_advice(words, &NODE_PLACEHOLDERS, Extras::Settings, advice);
+    /// Reads the command of a previous release. Only the runs that start its program need that.
+    fn previous_command(&mut self, words: &[Text], current: &CommandLine) -> CommandLine {
+        let errors = self.errors.len();
+        let mut command = self.command(words, &NODE_PLACEHOLDERS, Extras::Settings);
         if command.arguments.is_empty() {
             command.arguments.clone_from(&current.arguments);
         }
+
+        if self.errors.get(errors).is_some_and(|error| error.message.starts_with(NO_PROGRAM)) {
+            let problem = self.errors.remove(errors).message;
+            self.missing_release =
+                Some(format!("{problem}; to turn upgrades off, remove `previous-command`"));
+        }
+        command
+    }
+
+    fn previous_start(&mut self, file: &DescriptionFile, current: &CommandLine) -> Option<Start> {
+        let words = file.previous_command.as_ref()?;
+        let command = self.previous_command(words, current);
 
         // The other keys are read again for the current release, which reports their errors.
         let errors = self.errors.len();
@@ -455,17 +475,6 @@ impl Reader {
         placeholders: &[Placeholder],
         extras: Extras,
     ) -> CommandLine {
-        self.command_with_advice(words, placeholders, extras, "")
-    }
-
-    /// Reads a command, and appends `advice` to the error for a missing program.
-    fn command_with_advice(
-        &mut self,
-        words: &[Text],
-        placeholders: &[Placeholder],
-        extras: Extras,
-        advice: &str,
-    ) -> CommandLine {
         let Some((name, arguments)) = words.split_first() else {
             self.error("S024", WHOLE_FILE, "a command is empty", "");
             return CommandLine::default();
@@ -485,7 +494,7 @@ impl Reader {
 
         // An invalid name has already been reported, and has expanded to nothing.
         if program.is_none() && self.errors.len() == errors {
-            let message = format!("cannot find the program `{}`{advice}", name.0.get_ref());
+            let message = format!("{NO_PROGRAM} `{}`", name.0.get_ref());
             let label = if expanded.contains(' ') {
                 "each argument must be a separate string"
             } else {
@@ -621,7 +630,11 @@ impl Reader {
     fn interface(&mut self, file: &DescriptionFile) -> Interface {
         let tables = [&file.get, &file.put, &file.delete, &file.append, &file.cas, &file.create];
         let changes = [&file.add, &file.remove, &file.add_learner, &file.promote];
-        let mut tables = tables.into_iter().chain(changes).flatten();
+        let mut tables = tables
+            .into_iter()
+            .flatten()
+            .map(Equivalents::first)
+            .chain(changes.into_iter().flatten());
         let first = tables.next().map(|table| &table.request);
         let first = first.or(file.members.as_ref().map(|table| &table.request));
 
@@ -767,34 +780,53 @@ impl Reader {
             file.members.as_ref().is_some_and(|list| list.entry.0.get_ref().contains("{member}"));
         let node: &[Placeholder] = if is_named { &[Id, Ip, Member] } else { &[Id, Ip] };
 
+        let key = &[Key, KeyBase64];
+        let value = &[Value, ValueBase64];
+        let get = self.equivalents("get", file.get.as_ref(), &[key]);
+        let put = self.equivalents("put", file.put.as_ref(), &[key, value]);
+        let delete = self.equivalents("delete", file.delete.as_ref(), &[key]);
+        let append = self.equivalents("append", file.append.as_ref(), &[key, value]);
+        let create = self.equivalents("create", file.create.as_ref(), &[key, value]);
+        let cas = self.equivalents(
+            "cas",
+            file.cas.as_ref(),
+            &[key, value, &[Expect, ExpectBase64, Version]],
+        );
+
         let mut optional = |name, table: &Option<OperationTable>, inputs: &[&[Placeholder]]| {
             table.as_ref().map(|table| self.endpoint(name, table, inputs))
         };
-        let key = &[Key, KeyBase64];
-        let value = &[Value, ValueBase64];
-        let get = optional("get", &file.get, &[key]);
-        let put = optional("put", &file.put, &[key, value]);
-        let delete = optional("delete", &file.delete, &[key]);
-        let append = optional("append", &file.append, &[key, value]);
-        let create = optional("create", &file.create, &[key, value]);
-        let cas = optional("cas", &file.cas, &[key, value, &[Expect, ExpectBase64, Version]]);
         let add = optional("add", &file.add, &[&[Id, Ip]]);
         let remove = optional("remove", &file.remove, &[node]);
         let add_learner = optional("add-learner", &file.add_learner, &[&[Id, Ip]]);
         let promote = optional("promote", &file.promote, &[node]);
 
-        self.check_dependencies(file, cas.as_ref().is_some_and(Endpoint::sends_version));
+        self.check_dependencies(file, cas.iter().any(Endpoint::sends_version));
+        if get.is_empty() || put.is_empty() {
+            return None;
+        }
 
         Some(Operations {
-            get: get?,
-            put: put?,
+            get,
+            put,
             delete,
             append,
-            cas: cas.zip(create),
+            cas,
+            create,
             changes: remove.map(|remove| (add, remove)),
             learners: add_learner.zip(promote),
             members,
         })
+    }
+
+    fn equivalents(
+        &mut self,
+        name: &str,
+        requests: Option<&Equivalents>,
+        inputs: &[&[Placeholder]],
+    ) -> Vec<Endpoint> {
+        let tables = requests.map(Equivalents::tables).unwrap_or_default();
+        tables.iter().map(|table| self.endpoint(name, table, inputs)).collect()
     }
 
     /// Reports each operation that lacks another part of the description that it depends on.
@@ -804,7 +836,7 @@ impl Reader {
         };
 
         if let (Some(table), None) | (None, Some(table)) = (&file.cas, &file.create) {
-            report(table, "[cas] and [create] require each other");
+            report(table.first(), "[cas] and [create] require each other");
         }
         match (&file.add, &file.remove, file.auto_join) {
             (Some(add), _, true) => report(add, "`auto-join` replaces [add]"),
@@ -829,12 +861,13 @@ impl Reader {
             report(remove, "[remove] requires `log.leader`, to find the leader");
         }
 
-        let reads_version = captures_all(file.get.as_ref().map(|get| &get.ok), &[Version]);
+        let mut reads = file.get.iter().flat_map(Equivalents::tables);
+        let reads_version = reads.all(|get| captures_all(Some(&get.ok), &[Version]));
         if let Some(cas) = &file.cas
             && cas_sends_version
             && !reads_version
         {
-            report(cas, "[cas] sends a {version}, but `ok` in [get] does not capture one");
+            report(cas.first(), "[cas] sends a {version}, but `ok` in [get] does not capture one");
         }
     }
 

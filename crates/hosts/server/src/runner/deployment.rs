@@ -134,7 +134,7 @@ impl Deployment {
     pub(super) fn choose_previous_release(&self, id: NodeId, target: Option<u64>) -> bool {
         let is_upgrading =
             self.nodes.borrow().values().any(|own| own.is_on_previous == Some(false));
-        let initial = self.config.starts_on_previous && !is_upgrading;
+        let initial = self.config.starts_on_previous() && !is_upgrading;
 
         let mut record = self.node(id);
         let chosen = target.map(|release| release == 1).or(record.is_on_previous);

@@ -405,6 +405,12 @@ impl ServerNode {
 
     /// Starts one of the description's commands for this node, with its configuration files.
     fn start_command(&mut self, command: &CommandLine) -> Result<(), Exit> {
+        if let Some(problem) = &self.deployment.config.description.missing_release
+            && self.is_on_previous_release
+        {
+            return Err(Exit::Unsupported(problem.clone()));
+        }
+
         let launch = self.launch(command).expect("a node's command contains no file");
         let wall_time = self.kernel.wall_time();
         files::add_config_files(&mut self.kernel.fs, &launch.files, wall_time);
@@ -438,9 +444,11 @@ impl ServerNode {
         let environment = variables.map(|(name, value)| format!("{name}={value}")).collect();
 
         let role = self.deployment.config.cluster.role_of(node);
-        let release = match role {
-            None if self.is_on_previous_release => "previous",
-            None if self.deployment.config.starts_on_previous => "current",
+        let is_upgradable =
+            self.deployment.config.role_of(node).is_none_or(|role| role.previous_command.is_some());
+        let release = match is_upgradable {
+            true if self.is_on_previous_release => "previous",
+            true if self.deployment.config.starts_on_previous() => "current",
             _ => "",
         };
         let role = role.map(|role| role.to_string()).unwrap_or_default().into();
@@ -519,7 +527,8 @@ impl ServerNode {
         let deployment = Rc::clone(&self.deployment);
         let config = &deployment.config;
         if let Some(role) = config.role_of(self.id) {
-            return self.start_command(&role.command);
+            let previous = role.previous_command.as_ref().filter(|_| self.is_on_previous_release);
+            return self.start_command(previous.unwrap_or(&role.command));
         }
 
         let start = self.commands(&config.description);

@@ -11,7 +11,7 @@ use squall_posix::net::Network;
 use squall_simulator::UNRECOGNIZED_ERROR;
 use squall_system::diagnostics::format_truncated;
 use squall_system::{
-    Nanos, NodeId, NodeSet, Op, Output, ReadPath, Refusal, Reply, RequestId, Response,
+    Digest, Nanos, NodeId, NodeSet, Op, Output, ReadPath, Refusal, Reply, RequestId, Response,
 };
 use squall_trace::{EventKind, Excuse, Exemption};
 
@@ -114,14 +114,25 @@ impl Requests {
         operations(&self.wire.deployment).members.is_some()
     }
 
+    /// Returns the number that selects among equivalent requests. All attempts of an operation get the
+    /// same one, so that a retry can't hide a request that never works.
+    fn choice(&self, id: RequestId) -> usize {
+        let config = &self.wire.deployment.config;
+        let OpId { client, number } = OpId::from_request_id(id);
+        let drawn = Digest::new().add_u64(config.seed).add_u64(client).add_u64(number).finish();
+        config.calibration.request_on_trial.unwrap_or((drawn >> 32) as usize)
+    }
+
     /// Starts an operation, which is abandoned at `deadline`.
     pub(super) fn perform(&mut self, net: &mut Network, id: RequestId, op: Op, deadline: Nanos) {
-        let step =
-            match operations(&self.wire.deployment).endpoint(&op).map(Endpoint::sends_version) {
-                Some(true) => Step::VersionRead { op, version_reads: 1 },
-                Some(false) => Step::Operation { op, version_reads: 0 },
-                None => return self.answer(id, Reply::Failed(Refusal::Unsupported), ""),
-            };
+        let step = match operations(&self.wire.deployment)
+            .endpoint(&op, self.choice(id))
+            .map(Endpoint::sends_version)
+        {
+            Some(true) => Step::VersionRead { op, version_reads: 1 },
+            Some(false) => Step::Operation { op, version_reads: 0 },
+            None => return self.answer(id, Reply::Failed(Refusal::Unsupported), ""),
+        };
         self.send(net, id, step, "", deadline);
     }
 
@@ -146,7 +157,7 @@ impl Requests {
 
     /// Asks `peer` for the members of the cluster, and waits until `deadline`.
     pub(super) fn ask_for_members(&mut self, net: &mut Network, peer: NodeId, deadline: Nanos) {
-        if let Ok(request) = self.request(&Step::Admission, "") {
+        if let Ok(request) = self.request(READINESS_READ, &Step::Admission, "") {
             let purpose = (READINESS_READ, Step::Admission);
             self.http.send(net, &self.wire.deployment, peer, &request, purpose, deadline);
         }
@@ -154,14 +165,17 @@ impl Requests {
 
     /// Returns the request for a step. `known` is the key's version, or the server's name for the
     /// node that a change concerns.
-    fn request(&self, step: &Step, known: &str) -> Result<HttpRequest, MissingFile> {
+    fn request(&self, id: RequestId, step: &Step, known: &str) -> Result<HttpRequest, MissingFile> {
         let operations = operations(&self.wire.deployment);
         self.wire.deployment.with_variables(|variables| match step {
             Step::Operation { op, .. } => {
-                let endpoint = operations.endpoint(op).expect("the operation is supported");
+                let endpoint =
+                    operations.endpoint(op, self.choice(id)).expect("the operation is supported");
                 endpoint.fill_operation(variables, op, known)
             }
-            Step::VersionRead { op, .. } => operations.get.fill_operation(variables, op, ""),
+            Step::VersionRead { op, .. } => {
+                operations.read(self.choice(id)).fill_operation(variables, op, "")
+            }
             Step::Change(change) => {
                 let endpoint = operations.change_endpoint(*change).expect("changes are supported");
                 let value =
@@ -176,7 +190,7 @@ impl Requests {
     }
 
     fn send(&mut self, net: &mut Network, id: RequestId, step: Step, known: &str, deadline: Nanos) {
-        match self.request(&step, known) {
+        match self.request(id, &step, known) {
             Ok(request) => {
                 self.wire.request(id, format_args!("{} {}", request.line, request.body));
                 self.http.send(
@@ -274,9 +288,11 @@ impl Requests {
         let operations = operations(&deployment);
         let next = match &step {
             Step::Operation { op, version_reads } => {
-                self.continue_operation(op, *version_reads, response)
+                self.continue_operation(id, op, *version_reads, response)
             }
-            Step::VersionRead { op, version_reads } => self.compare(op, *version_reads, response),
+            Step::VersionRead { op, version_reads } => {
+                self.compare(id, op, *version_reads, response)
+            }
             Step::Change(change) => {
                 let endpoint = operations.change_endpoint(*change).expect("changes are supported");
                 self.interpret(endpoint, response).map(|(meaning, _)| match meaning {
@@ -300,8 +316,14 @@ impl Requests {
         }
     }
 
-    fn continue_operation(&self, op: &Op, version_reads: u32, response: &str) -> Option<Next> {
-        let endpoint = operations(&self.wire.deployment).endpoint(op)?;
+    fn continue_operation(
+        &self,
+        id: RequestId,
+        op: &Op,
+        version_reads: u32,
+        response: &str,
+    ) -> Option<Next> {
+        let endpoint = operations(&self.wire.deployment).endpoint(op, self.choice(id))?;
         let (meaning, captures) = self.interpret(endpoint, response)?;
 
         Some(match (meaning, version_reads) {
@@ -316,9 +338,10 @@ impl Requests {
     }
 
     /// Continues a compare-and-swap whose key has been read.
-    fn compare(&self, op: &Op, version_reads: u32, response: &str) -> Option<Next> {
+    fn compare(&self, id: RequestId, op: &Op, version_reads: u32, response: &str) -> Option<Next> {
         let deployment = &self.wire.deployment;
-        let (meaning, captures) = self.interpret(&operations(deployment).get, response)?;
+        let (meaning, captures) =
+            self.interpret(operations(deployment).read(self.choice(id)), response)?;
         let read = reply(&Op::Get { key: op.key().clone() }, meaning, &captures);
         let Reply::Ok { response: Response::Output(Output::Value(value)), .. } = read else {
             return Some(Next::Reply(read));

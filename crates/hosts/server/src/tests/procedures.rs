@@ -6,16 +6,16 @@ use super::operator::{THREE_NODES, scripted};
 use super::*;
 
 /// Membership requests that always succeed.
-const CHANGES: &str = "join = ['join']
+pub(super) const CHANGES: &str = "join = ['join']
 add = { request = 'GET /add-n{id}', ok = '404' }
 remove = { request = 'GET /remove-n{id}', ok = '404' }
 ";
 
-const LEARNERS: &str = "add-learner = { request = 'GET /learner-n{id}', ok = '404' }
+pub(super) const LEARNERS: &str = "add-learner = { request = 'GET /learner-n{id}', ok = '404' }
 promote = { request = 'GET /promote-n{id}', ok = '404' }
 ";
 
-const RECOVERY: &str = "replace = 'rejoin'\nrecover = ['recover']\n";
+pub(super) const RECOVERY: &str = "replace = 'rejoin'\nrecover = ['recover']\n";
 
 const PROMOTE: &str = "fault = [{ reconfigure = { at = '50ms', learner = ['n4'] } },
                                 { reconfigure = { at = '150ms', add = ['n4'] } }]";
@@ -165,22 +165,6 @@ fn procedure_without_its_prerequisites_is_an_error() {
     ] {
         let error = format!("{:?}", load(&(description(&["rename"]) + keys)).unwrap_err());
         assert!(error.contains(message), "{error}");
-    }
-}
-
-#[test]
-fn swarm_has_only_the_procedures_of_the_description() {
-    let faults = |keys: &str| {
-        let text =
-            cluster("", &format!("previous-command = ['sh']\n{keys}")).adapt_scenario("swarm", "");
-        let scenario = squall_scenario::parse_scenario("swarm.toml", &text, &[]).unwrap();
-        format!("{:?}", Vec::from_iter((0..200).map(|seed| build_plan(&scenario, seed).faults)))
-    };
-
-    let with = faults(&[CHANGES, LEARNERS, RECOVERY, "rollback = true"].concat());
-    let without = faults(CHANGES);
-    for fault in ["AddLearner", "Promote", "Wipe", "\"members\"", "\"release\", Int(1)"] {
-        assert!(with.contains(fault) && !without.contains(fault), "{fault}");
     }
 }
 

@@ -144,14 +144,26 @@ fn voters_behind_a_role_are_compared_by_their_digests_or_not_at_all() {
 #[test]
 fn swarm_aims_at_every_role() {
     let server = tried(&with_proxies(PROXY));
-    let text = server.adapt_scenario("swarm", "");
-    let scenario = squall_scenario::parse_scenario("swarm.toml", &text, &[]).unwrap();
-
-    let plans = (0..40).map(|seed| build_plan(&scenario, seed));
+    let plans = swarm_plans(&server, &[], 40).into_iter();
     let faults: String = plans.map(|plan| format!("{:?}", plan.faults)).collect();
     for fault in ["Crash { target: Role(", "Pause { target: Role(", "Isolate(Role("] {
         assert!(faults.contains(fault), "{fault}");
     }
+}
+
+#[test]
+fn role_is_upgraded_from_its_own_previous_release() {
+    let fixture = fixture_path();
+    let text = format!(
+        "previous-command = ['{fixture}']\n{}\nprevious-command = ['sh', '-c', 'echo old; {PROXY}', '{fixture}']",
+        with_proxies(&format!("echo new; {PROXY}"))
+    );
+    let faults = "node.release = 1
+        fault = [{ restart = { at = '100ms', for = '1ms', node = 'n2', setup = { release = 2 } } }]";
+
+    let run = run(&load(&text).unwrap(), 1, faults, &[("cluster.roles.proxy", "1")]);
+    let lines = run.other_logs.iter().map(|(_, line)| line.as_str());
+    assert_eq!(lines.filter(|line| line.len() == 3).collect::<Vec<_>>(), ["old", "new", "new"]);
 }
 
 #[test]

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use squall_simulator::build_plan;
 use squall_system::options::SECOND;
 use squall_trace::{Event, EventKind};
 
 use super::defects::single_node_with;
-use super::{Directory, INTERFACE, description, fixture_path, load, trial_error};
+use super::{Directory, INTERFACE, description, fixture_path, load, swarm_plans, trial_error};
 use crate::{Error, Monitor, Server, TrialProgress};
 
 const OPTIONAL_OPERATIONS: &str = "\
@@ -299,56 +298,33 @@ fn result_is_cached_until_a_script_changes_and_the_version_covers_it() {
 }
 
 #[test]
-fn swarm_draws_the_themes_and_settings_that_the_description_allows() {
-    let drawn = |text: &str| {
-        let text = load(text).unwrap().adapt_scenario("swarm", "");
-        let scenario = squall_scenario::parse_scenario("swarm.toml", &text, &[])
-            .unwrap_or_else(|errors| panic!("{}", errors.render(false)));
-        let mut seen = BTreeSet::new();
-        for plan in (0..600).map(|seed| build_plan(&scenario, seed)) {
-            let theme = plan.scenario.theme.clone().unwrap();
-            seen.extend(plan.faults.iter().map(|own| format!("{theme}: {}", own.fault.kind())));
-            seen.insert(format!("{} nodes", plan.scenario.cluster.nodes));
-            seen.insert(format!("size {:?}", plan.scenario.system_options.get("size")));
-        }
-        seen
+fn each_equivalent_request_is_checked_and_then_drawn() {
+    let with_second = |request: &str| {
+        let list = format!(
+            "put = [{{ request = 'PUT /{{key}}/{{value}}', ok = '204' }}, {{ {request}, ok = '204' }}]\n#"
+        );
+        single_node("exec FIXTURE rename").replace("put = ", &list)
     };
-    let full = drawn(&format!(
-        "{}settings.size = [1, 2]\ntasks.compact.request = 'PUT /{{size}}'\n",
-        cluster()
-    ));
-    let optional =
-        ["damage: disk", "first-start: crash", "aimed: task", "1 nodes", "size Some(Int(2))"];
-    assert!(optional.iter().all(|item| full.contains(*item)), "{full:?}");
-    assert!(!full.contains("pauses: disk") && full.contains("long-outages: crash"));
-    let plain =
-        drawn(&(cluster() + "min-nodes = 3\nfaults = { first-start = false, damage = false }"));
-    assert!(optional.iter().all(|item| !plain.contains(*item)), "{plain:?}");
-    assert!(!drawn(&single_node("exec FIXTURE rename")).contains("3 nodes"));
+    assert_rejected(&with_second("request = 'PUT /{key}/x{value}'"), &["request 2 of each list"]);
+    let invalid = load(&with_second("request = 'PUT /{key}'")).unwrap_err().to_string();
+    assert!(invalid.contains("[put] does not send `{value}`"), "{invalid}");
+
+    let server = tried(&with_second("request = 'PUT /{key}/{value}', body = 'second'"));
+    let events = super::run(&server, 1, "", &[]).events;
+    let is_second = events.iter().filter_map(|event| match event {
+        EventKind::WireRequest { text, .. } if text.starts_with("PUT") => {
+            Some(text.ends_with("second"))
+        }
+        _ => None,
+    });
+    assert_eq!(is_second.collect::<BTreeSet<_>>().len(), 2);
 }
 
 #[test]
-fn swarm_has_load_and_procedures_and_few_first_starts() {
-    let text = cluster().replace("log = {", "log = { events = { saving = 'saving' },")
-        + "tasks.compact.request = 'PUT /compact'\n";
-    let text = load(&text).unwrap().adapt_scenario("swarm", "");
-    let scenario = squall_scenario::parse_scenario("swarm.toml", &text, &[]).unwrap();
-
-    let plans: Vec<_> = (0..600).map(|seed| build_plan(&scenario, seed)).collect();
-    let of = |theme| plans.iter().filter(move |plan| plan.scenario.theme.as_deref() == Some(theme));
-    let faults = |theme| format!("{:?}", of(theme).map(|plan| &plan.faults).collect::<Vec<_>>());
-
-    let themes: Vec<String> = scenario.sampled_variants().filter_map(|own| own.theme).collect();
-    let rare = themes.iter().filter(|theme| ["first-start", "damage"].contains(&theme.as_str()));
-    assert!(rare.count() <= themes.len() / 10);
-
-    assert_eq!(of("busy").map(|plan| plan.scenario.cluster.clients).min(), Some(12));
-    assert!(faults("stalls").contains("Stall"));
-    assert!(faults("races").contains("ThreadStall") && faults("aimed").contains("Full"));
-    assert!((1..=3).all(|node| faults("maintenance").contains(&format!("target: Node({node})"))));
-
-    let mut aimed = of("aimed").flat_map(|plan| &plan.faults);
-    assert!(aimed.any(|own| own.fault.kind().to_string() == "task" && own.when.is_some()));
+fn description_for_exactly_three_nodes_gets_no_seeds_with_five() {
+    let server = tried(&(cluster() + "wrapper = ['sh', '-c', '[ {id} -le 3 ] && exec $0 $@']"));
+    assert!(server.notes().any(|note| note.starts_with("five voters")));
+    assert!(swarm_plans(&server, &[], 50).iter().all(|plan| plan.scenario.cluster.nodes <= 3));
 }
 
 #[test]
@@ -363,9 +339,8 @@ fn port_that_answers_with_tls_is_named() {
 fn swarm_writes_values_as_large_as_the_server_allows() {
     let largest = |text: &str| {
         let server = load(text).unwrap().try_out(None).unwrap();
-        let text = server.adapt_scenario("swarm", "");
-        let scenario = squall_scenario::parse_scenario("swarm.toml", &text, &[]).unwrap();
-        let sizes = (0..300).map(|seed| build_plan(&scenario, seed).scenario.workload.value_bytes);
+        let plans = swarm_plans(&server, &[], 200);
+        let sizes = plans.iter().map(|plan| plan.scenario.workload.value_bytes);
         (sizes.max().unwrap(), server.notes().collect::<String>())
     };
 
@@ -405,8 +380,7 @@ fn run_directory_is_writable_and_empty_after_a_restart() {
 fn volatile_server_is_checked_but_never_restarted() {
     let text = single_node("cd /tmp; exec FIXTURE rename") + "volatile = true\n";
     let server = tried(&text);
-    squall_scenario::parse_scenario("swarm.toml", &server.adapt_scenario("swarm", ""), &[])
-        .unwrap();
+    assert!(swarm_plans(&server, &[], 17).iter().all(|plan| !plan.scenario.budget.first_start));
 
     let run = super::run(&server, 1, "", &[]);
     assert_eq!(run.signature(), "Pass");

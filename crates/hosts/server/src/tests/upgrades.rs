@@ -20,7 +20,7 @@ fn with_releases(previous: &str, current: &str) -> String {
 
 const SERVE: &str = "exec $0 rename";
 
-/// Runs a server that restarts with each of the `setups` in turn.
+/// Runs a server that starts on its previous release, and restarts with each of the `setups` in turn.
 fn run_restarts(text: &str, setups: &[&str]) -> Run {
     let restart = |(turn, setup)| {
         let at = 60 * turn;
@@ -29,7 +29,7 @@ fn run_restarts(text: &str, setups: &[&str]) -> Run {
         )
     };
     let faults: String = (1..).zip(setups).map(restart).collect();
-    run(&load(text).unwrap(), 1, &faults, &[])
+    run(&load(text).unwrap(), 1, &faults, &[("node.release", "1")])
 }
 
 fn starts(setups: &[&str]) -> Vec<String> {
@@ -39,9 +39,9 @@ fn starts(setups: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn node_starts_on_the_previous_release_only_if_it_is_upgraded() {
+fn node_keeps_its_release_until_a_restart_changes_it() {
     // The last start follows the final power failure.
-    assert_eq!(starts(&[]), ["new small"; 2]);
+    assert_eq!(starts(&[]), ["old small"; 2]);
     assert_eq!(starts(&["release = 2"]), ["old small", "new small", "new small"]);
     assert_eq!(
         starts(&["release = 2", "release = 1"])[1..],
@@ -54,9 +54,17 @@ fn node_that_is_down_for_its_upgrade_comes_back_with_the_new_release() {
     let faults = "fault = [{ crash = { at = '60ms', for = '40ms', target = 'any', how = 'kill' } },
         { restart = { at = '70ms', for = '1ms', node = 'n1', setup = { release = 2 } } }]";
 
-    let mut log = run(&load(&with_releases(SERVE, SERVE)).unwrap(), 1, faults, &[]).log;
+    let mut log =
+        run(&load(&with_releases(SERVE, SERVE)).unwrap(), 1, faults, &[("node.release", "1")]).log;
     log.retain(|line| line.ends_with("small"));
     assert_eq!(log, ["old small", "new small", "new small"]);
+}
+
+#[test]
+fn upgrade_without_the_previous_release_is_reported() {
+    let faults = "fault = [{ restart = { at = '70ms', for = '1ms', node = 'n1', setup = { release = 2 } } }]";
+    let report = run(&load(&with_releases(SERVE, SERVE)).unwrap(), 1, faults, &[]).report;
+    assert!(report.unsupported.keys().any(|feature| feature.reason.contains("node.release = 1")));
 }
 
 #[test]
@@ -88,7 +96,11 @@ fn release_that_discards_the_data_of_the_previous_one_fails() {
 fn previous_release_that_is_not_installed_is_an_error() {
     for program in ["no-such-release", "./no-such-release"] {
         let text = format!("previous-command = ['{program}']\n{}", description(&["rename"]));
-        let error = load(&text).unwrap_err().to_string();
+        let server = load(&text).unwrap();
+        assert_eq!(run(&server, 1, "", &[]).signature(), "Pass");
+        assert!(run_restarts(&text, &[]).signature().contains("cannot find the program"));
+
+        let error = server.check_previous_release().unwrap_err().to_string();
         assert!(error.contains(&format!("`{program}`; to turn upgrades off")), "{error}");
     }
 }
@@ -116,17 +128,4 @@ fn setup_uses_the_tool_of_the_release_that_each_launch_names() {
 fn trial_checks_the_previous_release() {
     let error = trial_error(&with_releases("exit 3", SERVE));
     assert!(error.contains("not with `previous-command`"), "{error}");
-}
-
-#[test]
-fn swarm_upgrades_only_with_a_previous_release() {
-    let upgrades = |text: &str| {
-        let text = load(text).unwrap().adapt_scenario("swarm", "");
-        let scenario = squall_scenario::parse_scenario("swarm.toml", &text, &[]).unwrap();
-        let mut plans = (0..40).map(|seed| build_plan(&scenario, seed));
-        plans.any(|plan| format!("{:?}", plan.faults).contains("release"))
-    };
-
-    assert!(upgrades(&with_releases(SERVE, SERVE)));
-    assert!(!upgrades(&description(&["rename"])));
 }

@@ -262,11 +262,10 @@ impl<'a> Script<'a> {
         }
     }
 
-    /// Returns the endpoint whose responses have the version for a compare-and-swap, if any.
-    fn versioned_get(&self) -> Option<&'a Endpoint> {
+    /// Returns the reads whose responses have the version for a compare-and-swap, if that needs one.
+    fn versioned_get(&self) -> Option<&'a [Endpoint]> {
         let Interface::Http(operations) = &self.description.interface else { return None };
-        let (cas, _) = operations.cas.as_ref()?;
-        if cas.sends_version() { Some(&operations.get) } else { None }
+        operations.cas.iter().any(Endpoint::sends_version).then_some(&operations.get)
     }
 
     /// Creates a key twice, to see whether its version starts over.
@@ -288,7 +287,9 @@ impl<'a> Script<'a> {
             steps.filter(|(_, step)| step.op.is_read() && **step.op.key() == *RECREATED.as_bytes());
         let version = |(number, _)| {
             let response = run.last_exchange(|id| id == OpId { client: 1, number })?.response?;
-            Some(get.interpret(&response)?.1.get(Placeholder::Version)?.to_owned())
+            get.iter().find_map(|get| {
+                Some(get.interpret(&response)?.1.get(Placeholder::Version)?.to_owned())
+            })
         };
 
         let versions: Vec<String> = reads.filter_map(version).collect();

@@ -143,7 +143,10 @@ impl Recipe {
         if scenario.cluster.roles.is_empty() && !scenario.faults.iter().any(changes_members) {
             scenario.cluster.spares = 0;
         }
-        if !self.keeps_settings {
+        // One of the settings selects the release that an upgrade starts from.
+        let has_restart =
+            scenario.faults.iter().any(|planned| planned.fault.kind() == FaultKind::Restart);
+        if !self.keeps_settings && !has_restart {
             scenario.system_options = OptionValues::default();
         }
 

@@ -152,9 +152,9 @@ fn check_same_build(plan: &SweepPlan, context: &Context) -> Result<(), CommandEr
     }
 
     for planned in &plan.scenarios {
-        chunks::check_same_options(planned, &find::planned_scenario(planned, context)?)?;
+        chunks::check_same_options(planned, &find::planned_scenario(planned, plan, context)?)?;
     }
-    find::planned_scenario(&plan.canary, context)?;
+    find::planned_scenario(&plan.canary, plan, context)?;
     Ok(())
 }
 

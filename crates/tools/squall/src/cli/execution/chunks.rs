@@ -73,14 +73,14 @@ impl<'a> ChunkRunner<'a> {
     pub(crate) fn new(text: &str, context: &'a Context) -> Result<Self, CommandError> {
         let plan = SweepPlan::from_json(text).map_err(CommandError::bad_input)?;
         let load = |planned| {
-            let loaded = find::planned_scenario(planned, context)?;
+            let loaded = find::planned_scenario(planned, &plan, context)?;
             check_same_options(planned, &loaded).map(|()| loaded)
         };
 
         Ok(ChunkRunner {
             context,
             scenarios: plan.scenarios.iter().map(load).collect::<Result<_, _>>()?,
-            canary: find::planned_scenario(&plan.canary, context)?,
+            canary: find::planned_scenario(&plan.canary, &plan, context)?,
             fault: WorkerFault::parse(plan.worker_fault.as_deref())
                 .map_err(CommandError::bad_input)?,
             plan,

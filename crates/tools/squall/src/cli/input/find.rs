@@ -4,7 +4,7 @@ use std::path::Path;
 
 use squall_scenario::{Case, Plan, Scenario};
 use squall_server::Server;
-use squall_sweep::PlannedScenario;
+use squall_sweep::{PlannedScenario, SweepPlan};
 use squall_trace::TraceHeader;
 
 use crate::cli::context::Context;
@@ -152,6 +152,7 @@ pub(crate) fn parse(
     check_settings(file, bytes, overrides, &scenario, &sut, context)?;
     validate_check_names(file, bytes, &scenario)?;
     if let Some(server) = server {
+        server.add_themes(&mut scenario, overrides).map_err(CommandError::bad_input)?;
         server.notes().for_each(|note| output::eprint_line(&format!("note: trial: {note}")));
     }
 
@@ -250,9 +251,13 @@ pub(crate) fn recorded_run(
 /// Returns a scenario of a sweep plan with its system.
 pub(crate) fn planned_scenario(
     planned: &PlannedScenario,
+    plan: &SweepPlan,
     context: &Context,
 ) -> Result<LoadedScenario, CommandError> {
-    let scenario = planned.parse().map_err(CommandError::bad_input)?;
+    let mut scenario = planned.parse().map_err(CommandError::bad_input)?;
+    if let Some(server) = context.systems.server(&scenario, context.color)? {
+        server.add_themes(&mut scenario, &plan.set).map_err(CommandError::bad_input)?;
+    }
     let sut = context.systems.select(&scenario, context.color)?;
     Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false, is_custom: true })
 }

@@ -104,6 +104,9 @@ pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan,
             PlannedScenario::new(argument, &scenario).with_options(sut.config_text(&scenario));
         let program = program_hashes(&scenario);
         let server = context.systems.server(&scenario, context.color)?;
+        if let Some(server) = &server {
+            server.check_previous_release().map_err(CommandError::bad_input)?;
+        }
         let trial_notes = server.iter().flat_map(Server::notes).map(str::to_owned).collect();
         let functions =
             server.iter().flat_map(|server| server.measured_functions(&scenario)).collect();

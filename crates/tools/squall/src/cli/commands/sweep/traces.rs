@@ -197,6 +197,6 @@ fn record_failure(
 fn planned_run(sweep: &SweepPlan, scenario: &str, seed: u64, context: &Context) -> PlannedRun {
     let planned = sweep.scenarios.iter().find(|planned| planned.name == scenario);
     let planned = planned.expect("the scenario of a finding is in the plan");
-    let loaded = find::planned_scenario(planned, context).expect("the plan was validated");
+    let loaded = find::planned_scenario(planned, sweep, context).expect("the plan was validated");
     loaded.plan(seed, &sweep.set)
 }

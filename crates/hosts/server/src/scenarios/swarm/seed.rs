@@ -1,0 +1,233 @@
+//! The choices of one seed that don't depend on its theme.
+
+use serde_json::{Value, json};
+use squall_environment::{KeyedRng, RngStream, StreamKey};
+use squall_scenario::{SampledOptions, Scenario, TriggerCondition, format_duration};
+use squall_system::options::{MILLISECOND, SECOND};
+use squall_system::{Capabilities, Nanos};
+
+use super::faults::{Faults, event};
+use crate::Server;
+use crate::calibration::Calibration;
+use crate::description::Description;
+
+/// The usual length of the fault phase once the cluster has formed, in election timeouts.
+pub(super) const USUAL_TIMEOUTS: u64 = 33;
+
+/// The length of a burst of requests. They overlap because of the hardware's latencies, so it doesn't
+/// depend on the election timeout.
+const BURST: Nanos = 2 * SECOND;
+
+/// The total length of the values of a run. It fills the 64 MB of a common log segment.
+const MAX_TOTAL_BYTES: u64 = 100_000_000;
+
+/// A scenario that is being completed for one seed.
+pub(super) struct Seed<'a> {
+    pub(super) description: &'a Description,
+    pub(super) calibration: &'a Calibration,
+    scenario: &'a mut Scenario,
+    /// The keys that the user has set.
+    fixed_keys: &'a [String],
+    random: RngStream,
+
+    pub(super) nodes: u64,
+    /// The length of the fault phase once the cluster has formed.
+    pub(super) duration: Nanos,
+    /// The number of operations that the clients perform in that time, if nothing holds them up.
+    pub(super) operations: u64,
+    clients: u64,
+    /// The number of election timeouts for which a client waits. Only a patient one sees how a node
+    /// responds after a pause, but a node only falls behind if the clients soon write elsewhere.
+    pub(super) patience: u64,
+    /// Few keys expose stale reads. Many keep a lost write from being overwritten before it is read.
+    pub(super) keys: u64,
+    /// The length of the values, or `None` for small ones.
+    pub(super) value_bytes: Option<u32>,
+    pub(super) runs_workload: bool,
+    /// Whether each setting has its first alternative. The others make rare code run, but a frequent
+    /// snapshot also repairs a replica that has diverged.
+    pub(super) has_default_settings: bool,
+    /// The percentages of unsynced writes that survive a power failure, and that it tears.
+    pub(super) survive_and_tear: (u32, u32),
+    pub(super) hits_first_start: bool,
+    pub(super) loses_data: bool,
+    pub(super) starts_on_previous: bool,
+}
+
+impl<'a> Seed<'a> {
+    pub(super) fn draw(
+        server: &'a Server,
+        scenario: &'a mut Scenario,
+        fixed_keys: &'a [String],
+        number: u64,
+    ) -> Self {
+        let calibration = &*server.calibration;
+        let mut random = KeyedRng::new(number).stream(StreamKey::Swarm(u64::from(u16::MAX)));
+
+        // Large values are slow, but even a short sweep must report a bug that the trial has seen.
+        let value_bytes = match random.uniform_below(100) {
+            0..50 if calibration.mishandles_large_values => Some(u32::MAX),
+            0..2 => Some(u32::MAX),
+            2..7 => Some(20_000),
+            _ => None,
+        };
+
+        let mut seed = Seed {
+            description: &server.description,
+            calibration,
+            nodes: scenario.cluster.nodes,
+            duration: USUAL_TIMEOUTS * calibration.timescale,
+            operations: *random.choose(&[150, 250, 500]),
+            clients: *random.choose(&[3, 6]),
+            patience: *random.choose(&[1, 3, 10]),
+            keys: *random.choose(&[1, 3, 3, 12, 12, 40]),
+            value_bytes: value_bytes.min(calibration.max_value_bytes),
+            runs_workload: random.uniform_below(2) == 0,
+            has_default_settings: false,
+            survive_and_tear: *random.choose(&[(0, 30), (30, 30), (60, 100)]),
+            hits_first_start: false,
+            loses_data: false,
+            starts_on_previous: false,
+            scenario,
+            fixed_keys,
+            random,
+        };
+        if seed.chance(8) && calibration.has_five_voters {
+            seed.resize(5);
+        }
+        seed
+    }
+
+    pub(super) fn chance(&mut self, percent: u32) -> bool {
+        self.random.uniform_below(100) < u64::from(percent)
+    }
+
+    pub(super) fn choose<T: Clone>(&mut self, items: &[T]) -> T {
+        self.random.choose(items).clone()
+    }
+
+    pub(super) fn below(&mut self, bound: usize) -> usize {
+        self.random.uniform_below(bound as u64) as usize
+    }
+
+    /// Enables `faults` in this percentage of the seeds.
+    pub(super) fn add(&mut self, percent: u32, faults: Faults) {
+        self.scenario.swarm.push(faults.into_generator(percent));
+    }
+
+    /// Changes the number of voters, unless the user or the description rules that out.
+    pub(super) fn resize(&mut self, nodes: u64) {
+        let is_fixed =
+            self.fixed_keys.iter().any(|key| ["cluster", "cluster.nodes"].contains(&&**key));
+        if !is_fixed && nodes >= self.description.min_nodes && !self.description.needs_workload() {
+            self.nodes = nodes;
+        }
+    }
+
+    /// Makes the run a short burst, in which requests overlap inside each node.
+    pub(super) fn burst(&mut self) {
+        // The burst starts early by up to an election timeout, so a long one must slow it down.
+        let think = (self.timeout() / 250).max(2 * MILLISECOND);
+        self.duration = BURST;
+        self.clients = 12;
+        self.operations = self.clients * BURST / think;
+        self.value_bytes = None;
+    }
+
+    /// Returns the election timeout, or a multiple of it if the server is slow.
+    pub(super) fn timeout(&self) -> Nanos {
+        self.calibration.timescale
+    }
+
+    /// Returns the unit for outages and procedures. Servers react to those after a time in seconds,
+    /// however short their election timeout is.
+    pub(super) fn second(&self) -> Nanos {
+        self.timeout().max(SECOND)
+    }
+
+    pub(super) fn tasks(&self) -> Vec<&'a str> {
+        self.description.actions.tasks.keys().map(String::as_str).collect()
+    }
+
+    pub(super) fn task_starts(&self) -> Vec<TriggerCondition> {
+        self.tasks().iter().map(|name| event(&format!("k:program.start name:{name}"))).collect()
+    }
+
+    pub(super) fn log_events(&self) -> Vec<TriggerCondition> {
+        let names = self.description.log.events.keys();
+        names.map(|name| event(&format!("k:app.sometimes name:{name}"))).collect()
+    }
+
+    /// Returns the number of nodes, including spares and the nodes of other roles.
+    pub(super) fn all_nodes(&self) -> u64 {
+        self.scenario.cluster.total_nodes() - self.scenario.cluster.nodes + self.nodes
+    }
+
+    /// Writes the choices to the scenario.
+    pub(super) fn finish(mut self, theme: &str) {
+        self.scenario.theme = Some(theme.to_owned());
+        let duration = self.calibration.formation + self.duration;
+        self.set("limits.duration", format_duration(duration));
+        self.set("cluster.nodes", self.nodes);
+        self.set("cluster.clients", self.clients);
+
+        if let Some(bytes) = self.value_bytes {
+            self.set("workload.value-bytes", bytes);
+            self.operations = self.operations.min(MAX_TOTAL_BYTES / u64::from(bytes));
+            self.keys = self.keys.min(MAX_TOTAL_BYTES / 30 / u64::from(bytes));
+        }
+        let think = (self.duration * self.clients / self.operations).next_multiple_of(MILLISECOND);
+        let patience = self.patience * self.timeout();
+        self.set("workload.pace", json!({ "closed": { "think": format_duration(think) } }));
+        self.set("workload.attempt-timeout", format_duration(patience));
+        self.set("workload.op-timeout", format_duration(patience + self.timeout()));
+        self.set("workload.keys", self.keys);
+        self.set("workload.mix", self.mix());
+
+        // The description's workload is written for the usual cluster.
+        let is_usual = self.nodes == self.description.usual_nodes();
+        self.set("workload.external", self.runs_workload && is_usual);
+
+        let (survive, tear) = self.survive_and_tear;
+        self.set("disk.survive", format!("{survive}%"));
+        self.set("disk.tear", format!("{tear}%"));
+        self.set("budget.first-start", self.hits_first_start);
+        self.set("budget.data-loss", u64::from(self.loses_data));
+        self.set("budget.silent-loss", u64::from(self.loses_data));
+
+        if self.starts_on_previous {
+            self.set("node.release", 1);
+        }
+        for setting in &self.description.settings {
+            let count = if self.has_default_settings { 1 } else { setting.alternatives.len() };
+            let position = 1 + self.below(count);
+            self.set(&format!("node.{}", setting.name), position);
+        }
+    }
+
+    /// Sets an option unless the user has. As a draw, it is listed with the run's other random choices.
+    pub(super) fn set(&mut self, key: &str, value: impl Into<Value>) {
+        let draw = SampledOptions { keys: vec![key.to_owned()], choices: vec![vec![value.into()]] };
+        if !self.fixed_keys.iter().any(|fixed| draw.affects_key(fixed)) {
+            self.scenario.draws.push(draw);
+        }
+    }
+
+    /// Returns the weights of the operations.
+    fn mix(&self) -> Value {
+        let Capabilities { cas, append, delete, .. } = self.description.capabilities();
+        let cas = if cas { 10 } else { 0 };
+        let append = if append { 5 } else { 0 };
+        let delete = if delete { 5 } else { 0 };
+
+        match self.keys {
+            // An append, or the two values of a swap, could exceed the server's limit.
+            _ if self.value_bytes.is_some() => json!({ "get": 15, "put": 85 }),
+            1 => json!({ "get": 75, "put": 25 }),
+            2..12 => {
+                json!({ "get": 50, "put": 30, "cas": cas, "append": append, "delete": delete })
+            }
+            _ => json!({ "get": 25, "put": 60, "cas": cas, "append": append }),
+        }
+    }
+}

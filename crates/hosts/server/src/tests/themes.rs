@@ -1,0 +1,112 @@
+//! Tests of the plans that the default sweep draws.
+
+use squall_scenario::{Fault, Plan, parse_scenario};
+
+use super::procedures::{CHANGES, LEARNERS, RECOVERY};
+use super::*;
+
+/// Returns a cluster with a task, a setting, a log event and the other `keys`.
+fn cluster(keys: &str) -> Server {
+    let text =
+        description(&["proxy", "{id}"]).replace("log = {", "log = { events.saving = 'saving',");
+    load(&format!("{text}settings.size = [1, 2]\ntasks.compact.request = 'PUT /{{size}}'\n{keys}"))
+        .unwrap()
+}
+
+fn theme(plan: &Plan) -> &str {
+    plan.scenario.theme.as_deref().unwrap()
+}
+
+fn has(plan: &Plan, text: &str) -> bool {
+    format!("{:?}", plan.faults).contains(text)
+}
+
+#[test]
+fn short_sweep_has_every_theme_that_the_description_allows() {
+    let all = swarm_plans(&cluster(""), &[], 50);
+    for plans in all.windows(17).chain([&all[..8]]) {
+        assert_eq!(plans.iter().map(theme).collect::<BTreeSet<_>>().len(), 8);
+    }
+    assert!(
+        [1, 3, 5].iter().all(|nodes| all.iter().any(|plan| plan.scenario.cluster.nodes == *nodes))
+    );
+
+    let plain = cluster("min-nodes = 3\nfaults = { first-start = false, damage = false }");
+    for plan in swarm_plans(&plain, &[], 50) {
+        assert!(plan.scenario.cluster.nodes >= 3 && !plan.scenario.budget.first_start);
+        assert!(!has(&plan, "BitRot"));
+    }
+
+    let flags = [("theme".to_owned(), "damage".to_owned())];
+    let mut scenario = parse_scenario("s", &plain.adapt_scenario("swarm", ""), &flags).unwrap();
+    let error = plain.add_themes(&mut scenario, &flags).unwrap_err().to_string();
+    assert!(error.contains("no theme `damage`; expected one of mixed, races"), "{error}");
+}
+
+#[test]
+fn selecting_a_theme_keeps_the_plans_of_its_seeds() {
+    let server = cluster("");
+    let dealt = swarm_plans(&server, &[], 20);
+    for (dealt, selected) in dealt.iter().zip(swarm_plans(&server, &[("theme", "aimed")], 20)) {
+        assert_eq!(*dealt == selected, theme(dealt) == "aimed");
+    }
+}
+
+#[test]
+fn every_plan_keeps_the_overrides_and_can_be_read_back() {
+    let keys = ["previous-command = ['sh']\nrollback = true\n", CHANGES, LEARNERS, RECOVERY];
+    let server = cluster(&keys.concat());
+    for nodes in ["1", "2", "3"] {
+        for plan in swarm_plans(&server, &[("cluster.nodes", nodes), ("workload.keys", "5")], 34) {
+            assert_eq!(plan.scenario.cluster.nodes.to_string(), nodes);
+            assert_eq!(plan.scenario.workload.keys, 5);
+
+            let text = plan.scenario.to_json_document().to_string();
+            let parsed = parse_scenario("s", &text, &[]).map_err(|errors| errors.render(false));
+            assert_eq!(build_plan(&parsed.unwrap(), plan.seed).faults, plan.faults);
+        }
+    }
+}
+
+#[test]
+fn procedures_are_combined_if_the_description_has_them() {
+    let keys = ["previous-command = ['sh']\nrollback = true\n", CHANGES, LEARNERS, RECOVERY];
+    let with = swarm_plans(&cluster(&keys.concat()), &[("theme", "procedures")], 100);
+    let without = swarm_plans(&cluster(CHANGES), &[("theme", "procedures")], 50);
+
+    let forced: Vec<&Plan> = with.iter().filter(|plan| has(plan, "\"members\"")).collect();
+    assert!(forced.len() < with.len() / 2);
+    assert!(forced.iter().all(|plan| !plan.scenario.workload.external));
+    for fault in ["AddLearner", "Promote", "Wipe", "\"release\", Int(1)", "\"release\", Int(2)"] {
+        assert!(forced.iter().any(|plan| has(plan, fault)), "{fault}");
+        assert!(!without.iter().any(|plan| has(plan, fault)), "{fault}");
+    }
+}
+
+#[test]
+fn previous_release_only_matters_to_the_seeds_that_upgrade() {
+    let installed = swarm_plans(&cluster("previous-command = ['sh']"), &[], 34);
+    assert!(installed == swarm_plans(&cluster("previous-command = ['no-such-release']"), &[], 34));
+
+    for (with, without) in installed.iter().zip(swarm_plans(&cluster(""), &[], 34)) {
+        assert_eq!(*with == without, with.scenario.system_options.get("release").is_none());
+    }
+}
+
+#[test]
+fn graceful_stops_are_aimed_at_the_whole_name_of_a_log_event() {
+    let plans = swarm_plans(&cluster(""), &[("theme", "aimed")], 10);
+    let mut stops = plans.iter().flat_map(|plan| &plan.faults).filter(
+        |planned| matches!(&planned.fault, Fault::Crash(crash) if crash.how.name() == "stop"),
+    );
+    assert!(stops.any(|planned| format!("{:?}", planned.when).contains("name:saving")));
+
+    let events = "log = { events = { lead = 'never', leading = 'leading' },";
+    let server = load(&description(&["rename"]).replace("log = {", events)).unwrap();
+    for (name, missed) in [("lead", 1), ("leading", 0)] {
+        let fault = format!(
+            "fault = [{{ crash = {{ when = 'k:app.sometimes name:{name}', for = '1ms', node = 'n1' }} }}]"
+        );
+        assert_eq!(run(&server, 1, &fault, &[]).report.missed.len(), missed, "{name}");
+    }
+}
