@@ -11,7 +11,7 @@ use xshell::{Shell, cmd};
 use crate::repo;
 
 /// The number of bugs that must be found.
-const REQUIRED: usize = 11;
+const REQUIRED: usize = 12;
 
 /// A release of a server, with the bugs that it has.
 struct Release {
@@ -51,10 +51,15 @@ const RELEASES: &[Release] = &[
         ..ETCD
     },
     Release { version: "3.4.16", source: Source::CondaForge, bugs: &["etcd-14370"], ..ETCD },
-    Release { version: "3.4.3", source: Source::CondaForge, bugs: &["etcd-10219"], ..ETCD },
+    Release {
+        version: "3.4.3",
+        source: Source::CondaForge,
+        bugs: &["etcd-10219", "etcd-12285"],
+        ..ETCD
+    },
     Release {
         version: "3.5.0",
-        bugs: &["etcd-13466", "etcd-18810", "etcd-15247", "etcd-13675", "etcd-13766"],
+        bugs: &["etcd-13466", "etcd-18810", "etcd-15247", "etcd-13675", "etcd-13766", "etcd-14110"],
         ..ETCD
     },
     Release { version: "3.5.2", bugs: &["etcd-14685"], ..ETCD },
@@ -65,6 +70,13 @@ const RELEASES: &[Release] = &[
         source: Source::GoProgram("github.com/nats-io/nats-server/v2"),
         previous: None,
         bugs: &["nats-7549"],
+    },
+    Release {
+        server: "ovsdb",
+        version: "3.1.0",
+        source: Source::Debian("openvswitch-common"),
+        previous: None,
+        bugs: &["ovn-235"],
     },
     Release {
         server: "consul",
@@ -98,7 +110,8 @@ impl ServerBugs {
                 let previous = Release { version, ..ETCD }.install(sh)?;
                 sh.copy_file(previous.join("etcd"), bin.join("etcd-previous"))?;
             }
-            let _path = sh.push_env("PATH", format!("{}:{}", bin.display(), sh.var("PATH")?));
+            let _path =
+                sh.push_env("PATH", format!("{0}:{0}/../sbin:{1}", bin.display(), sh.var("PATH")?));
             let _directory = sh.push_dir(repo::scratch(sh, &release.name())?);
             found += self.sweep(sh, &squall, release)?;
         }
