@@ -215,10 +215,9 @@ impl Description {
         !self.is_single_node || !self.roles.is_empty()
     }
 
-    /// Returns whether the nodes learn the size of the cluster, instead of assuming the usual one.
+    /// Returns whether the nodes are told their peers, instead of assuming the usual cluster.
     pub(crate) fn adapts_to_size(&self) -> bool {
-        let lists_voters =
-            ["{cluster}", "{nodes}", "{voters"].iter().any(|name| self.text.contains(name));
+        let lists_voters = ["{cluster}", "{voters"].iter().any(|name| self.text.contains(name));
         (lists_voters || self.start.forms_by_joining)
             && !self.is_single_node
             && !self.needs_workload()

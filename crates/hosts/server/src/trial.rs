@@ -21,7 +21,7 @@ use squall_history::Outcome;
 use squall_scenario::{Scenario, ScriptedOp, Workload, format_duration, parse_scenario};
 use squall_simulator::{Counters, Liveness, RunReport, build_plan};
 use squall_system::options::{MILLISECOND, OptionValue, SECOND};
-use squall_system::{ConfigOverrides, HaltReason, Nanos, NodeId, Op, OpKind, Role, Value};
+use squall_system::{HaltReason, Nanos, NodeId, Op, OpKind, Role, Value};
 use squall_trace::{CheckId, Event, EventKind, Phase, UnknownCause};
 
 use crate::calibration::{Calibration, Survey, wording};
@@ -123,6 +123,7 @@ impl Server {
                     survey: Survey::default(),
                     monitor: self.monitor.clone().unwrap_or_default(),
                     latency: 0,
+                    release: 2,
                     first_digest: None,
                     progress,
                     step: "",
@@ -149,6 +150,8 @@ struct Trial<'a> {
     calibration: Calibration,
     survey: Survey,
     monitor: Monitor,
+    /// The `node.release` of the following runs.
+    release: u64,
     /// The time that a write takes.
     latency: Nanos,
     /// The replicas' digest after a run with hardly any writes.
@@ -172,7 +175,7 @@ impl Trial<'_> {
         self.step("replacing a node").replace_node()?;
         self.step("recovering from the loss of a quorum").recover_quorum()?;
         self.step("trying other cluster sizes and settings").start_variants()?;
-        self.start_five_voters();
+        self.step("starting five voters").start_five_voters();
         self.examine_binaries();
         self.step("starting the previous release").start_previous_release()?;
 
@@ -217,12 +220,14 @@ impl Trial<'_> {
         let patience = format_duration((20 * timeout).max(30 * SECOND));
         let duration = format_duration(duration);
         let think = format_duration(timeout);
+        let release = self.release;
 
         let text = format!(
             "about = 'A trial run, which checks the description of a server.'
              cluster = {{ nodes = {nodes}, spares = {spares}, roles = {roles}, clients = 1 }}
              disk = {{ survive = 1, tear = 0 }}
              limits = {{ duration = '{duration}', probe = 0, settle = '{patience}' }}
+             node = {{ release = {release} }}
              budget = {{ data-loss = 1 }}
              fault = [{faults}]
              [workload]
@@ -515,17 +520,29 @@ impl Trial<'_> {
     /// Performs all operations with the first of their equivalent requests, then with the second, and so on.
     fn try_each_request(&mut self) -> Result<(), Problem> {
         self.perform_operations()?;
-
-        let description = Arc::clone(self.description);
-        if let Interface::Http(operations) = &description.interface {
-            for choice in 1..operations.choices() {
-                self.calibration.request_on_trial = Some(choice);
-                let context = format!("this happens with request {} of each list", choice + 1);
-                self.perform_operations().map_err(|problem| problem.with_note(&context))?;
-            }
+        for choice in 1..self.request_choices() {
+            self.calibration.request_on_trial = Some(choice);
+            let context = format!("this happens with request {} of each list", choice + 1);
+            self.perform_operations().map_err(|problem| problem.with_note(&context))?;
         }
+
         self.calibration.request_on_trial = None;
-        Ok(())
+        self.mix_requests("each request of a list works alone, but they are not equivalent")
+    }
+
+    /// Performs all operations with requests that are drawn at random, if there is a choice.
+    fn mix_requests(&mut self, context: &str) -> Result<(), Problem> {
+        if self.request_choices() == 1 {
+            return Ok(());
+        }
+        self.perform_operations().map_err(|problem| problem.with_note(context))
+    }
+
+    fn request_choices(&self) -> usize {
+        match &self.description.interface {
+            Interface::Http(operations) => operations.choices(),
+            Interface::None | Interface::Program(..) => 1,
+        }
     }
 
     /// Checks every operation with each of its outcomes, and then runs every task.
@@ -952,9 +969,10 @@ impl Trial<'_> {
             return Ok(());
         }
 
-        let mut scenario = self.start_scenario();
-        scenario.system_options.set(ConfigOverrides::RELEASE_KEY, OptionValue::Int(1));
-        self.start_variant(&scenario, "the server works, but not with `previous-command`")
+        let context = "the server works, but not with `previous-command`";
+        self.release = 1;
+        self.start_variant(&self.start_scenario(), context)?;
+        self.mix_requests(context)
     }
 
     fn start_variant(&mut self, scenario: &Scenario, context: &str) -> Result<(), Problem> {

@@ -296,6 +296,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                     known_failures: Vec::new(),
                     name,
                     description,
+                    sampler: None,
                     theme: correct.then(|| "theme-1".to_owned()),
                     profile: (!correct).then(|| "raftexample".to_owned()),
                     injected_bug: (require.len() == 1).then(|| "no-fsync".to_owned()),

@@ -299,14 +299,23 @@ impl Image {
         let StallSites { all, project, synchronizing } = self.sites();
         let (candidates, max_ratio) = match seed % 8 {
             0..5 if synchronizing.len() >= MIN_SAMPLE / 4 => (synchronizing, 3),
-            0..7 if project.len() >= MIN_SAMPLE => (project, 12),
+            0..7 if project.len() >= MIN_SAMPLE => (project, 6),
             _ => (all, 32),
         };
-        let ratio = (candidates.len() / MIN_SAMPLE).clamp(1, max_ratio) as u64;
+
+        // A huge package is mostly generated code, which must not crowd out the small ones.
+        let mut sizes = BTreeMap::<u64, usize>::new();
+        for id in self.select(candidates).filter_map(|function| function.package_id) {
+            *sizes.entry(id).or_default() += 1;
+        }
+        let surplus: usize = sizes.values().map(|size| size.saturating_sub(MIN_SAMPLE)).sum();
+        let ratio = ((candidates.len() - surplus) / MIN_SAMPLE).clamp(1, max_ratio);
 
         // The choice depends on a function's name and not on its position, so a rebuild keeps it.
         let sample = self.select(candidates).filter(|function| {
-            Digest::new().add_u64(seed).add_u64(function.id).finish().is_multiple_of(ratio)
+            let excess = function.package_id.map_or(1, |id| sizes[&id].div_ceil(MIN_SAMPLE));
+            let hash = Digest::new().add_u64(seed).add_u64(function.id).finish();
+            hash.is_multiple_of((ratio * excess) as u64)
         });
         sample.map(|function| function.entry).collect()
     }

@@ -306,6 +306,10 @@ fn each_equivalent_request_is_checked_and_then_drawn() {
         single_node("exec FIXTURE rename").replace("put = ", &list)
     };
     assert_rejected(&with_second("request = 'PUT /{key}/x{value}'"), &["request 2 of each list"]);
+    let reads = "get = [{ request = 'GET /{key}', ok = '200 {value}', absent = '404' },
+        { request = 'GET /x{key}', ok = '200 {value}', absent = '404' }]\n#";
+    let disjoint = with_second("request = 'PUT /x{key}/{value}'").replace("get = ", reads);
+    assert_rejected(&disjoint, &["they are not equivalent"]);
     let invalid = load(&with_second("request = 'PUT /{key}'")).unwrap_err().to_string();
     assert!(invalid.contains("[put] does not send `{value}`"), "{invalid}");
 

@@ -60,6 +60,7 @@ const CONTEXT_OPERATIONS: usize = 3;
 
 /// The number of starts and stops that are offered as context, which is enough for one restart.
 const CONTEXT_STARTS_AND_STOPS: usize = 2;
+const CONTEXT_STALLS: usize = 2;
 
 /// The number of faults that are offered as context if the cause is unknown.
 const CONTEXT_FAULTS: usize = 4;
@@ -382,6 +383,11 @@ impl<'a> Builder<'a> {
         let trace = self.trace;
         let last_ops = ops.iter().rev().take(CONTEXT_OPERATIONS);
         let mut context: Vec<&Event> = last_ops.flat_map(|op| retries(trace, *op)).collect();
+
+        // A stall leaves no other mark in the trace, and can do its harm long before that shows.
+        let earlier = trace.between(0..last.seq).iter().rev();
+        let stalls = earlier.filter(|event| matches!(event.kind, EventKind::ThreadStall { .. }));
+        context.extend(stalls.take(CONTEXT_STALLS));
 
         let restarts = trace.between(start..last.seq).iter().rev().filter(|event| {
             is_process_event(event) && node_of(event).is_some_and(|node| nodes.contains(node))

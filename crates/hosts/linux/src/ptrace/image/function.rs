@@ -16,6 +16,8 @@ pub(crate) struct Function {
     pub(super) symbol: String,
     /// A hash of the symbol, which is the same in every build.
     pub(crate) id: u64,
+    /// A hash of its package in Go, or of its module in Rust.
+    pub(super) package_id: Option<u64>,
     pub(super) origin: Origin,
 }
 
@@ -32,7 +34,9 @@ pub(super) enum Origin {
 impl Function {
     pub(super) fn new(entry: Address, len: u64, symbol: String, origin: Origin) -> Self {
         let id = Digest::new().add_bytes(symbol.as_bytes()).finish();
-        Function { entry, len, symbol, id, origin }
+        let package_id =
+            package(&symbol).map(|name| Digest::new().add_bytes(name.as_bytes()).finish());
+        Function { entry, len, symbol, id, package_id, origin }
     }
 
     /// Returns the qualified name, without any parameters.

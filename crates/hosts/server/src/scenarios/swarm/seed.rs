@@ -92,7 +92,7 @@ impl<'a> Seed<'a> {
             fixed_keys,
             random,
         };
-        if seed.chance(8) && calibration.has_five_voters {
+        if seed.chance(12) && calibration.has_five_voters {
             seed.resize(5);
         }
         seed
@@ -182,7 +182,8 @@ impl<'a> Seed<'a> {
         self.set("workload.attempt-timeout", format_duration(patience));
         self.set("workload.op-timeout", format_duration(patience + self.timeout()));
         self.set("workload.keys", self.keys);
-        self.set("workload.mix", self.mix());
+        let mix = self.mix();
+        self.set("workload.mix", mix);
 
         // The description's workload is written for the usual cluster.
         let is_usual = self.nodes == self.description.usual_nodes();
@@ -214,10 +215,11 @@ impl<'a> Seed<'a> {
     }
 
     /// Returns the weights of the operations.
-    fn mix(&self) -> Value {
+    fn mix(&mut self) -> Value {
         let Capabilities { cas, append, delete, .. } = self.description.capabilities();
         let cas = if cas { 10 } else { 0 };
-        let append = if append { 5 } else { 0 };
+        // Unlike a put, an append keeps the evidence of an earlier loss or repetition.
+        let append = if append { self.choose(&[5, 100]) } else { 0 };
         let delete = if delete { 5 } else { 0 };
 
         match self.keys {

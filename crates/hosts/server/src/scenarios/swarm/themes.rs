@@ -188,7 +188,7 @@ fn stall_functions(seed: &mut Seed<'_>) {
     // or an election. A stalled leader holds up the load, so followers get more of the long stalls.
     let length = seed.choose(&[t / 10, t / 2, t / 2, t / 2, t, 3 * t]);
     let targets = if length < t / 2 { [Leader, Any] } else { [Follower, Any] };
-    let stalls = stall(&targets, Some(ThreadStall::ANY_FUNCTION), 30);
+    let stalls = stall(&targets, Some(ThreadStall::ANY_FUNCTION), seed.choose(&[12, 30]));
     seed.add(100, stalls.every(t / 10..=t / 2).lasting(length..=length));
     if length < t / 2 {
         return seed.burst();
