@@ -218,8 +218,6 @@ fn saved_run_works_from_another_directory_and_break_at_writes_a_core_file() {
     let run = ["run", "s.toml", "--sut=server:raftkv.toml", "--seed=1", "--trace=runs/t.jsonl"];
     assert_eq!(tmp.run(&run).code, 0);
     let elsewhere = TestDir::empty("server-core-elsewhere");
-    // The cached trial saves most of this test's time.
-    std::fs::rename(tmp.path(".squall"), elsewhere.path(".squall")).expect("cannot move the cache");
     let trace = tmp.path("runs/t.jsonl");
     let trace = trace.to_str().expect("the path is UTF-8");
     let launches = elsewhere.run(&["inspect", trace, "k:server.launch"]).stdout;
@@ -241,8 +239,83 @@ fn saved_run_works_from_another_directory_and_break_at_writes_a_core_file() {
     });
     assert!(has_arguments);
 
-    let result = elsewhere.run(&["replay", trace, "--break-at", "0"]);
+    let result = elsewhere.run(&["replay", trace, "--break-at", "0", "--on", "n1"]);
     assert!(result.code == 2 && result.stderr.contains("no server is running"), "{result:?}");
+}
+
+/// Returns a directory with the trace `t.jsonl` of a script that logs the file `motd`, and that
+/// responds to `SIGQUIT`.
+fn with_recorded_script(name: &str) -> TestDir {
+    let tmp = TestDir::empty(name);
+    tmp.write("motd", "hello\n");
+    tmp.write("s.toml", "about = 'Short.'\ncluster.nodes = 1\nlimits.duration = '500ms'");
+    tmp.write(
+        "sh.toml",
+        "command = ['sh', '-c', 'trap stacks QUIT; stacks() { echo my stacks; }; echo 7 > state; \
+         cat {here}/motd; echo ready; while :; do sleep 100 & wait; done']
+         single-node = true\nelection-timeout = '100ms'\nlog.ready = 'ready'",
+    );
+
+    let sut = format!("--sut=server:{}", tmp.path("sh.toml").display());
+    let result = tmp.run(&["run", "s.toml", &sut, "--seed=1", "--trace=t.jsonl"]);
+    assert_eq!(result.code, 0, "{result:?}");
+    tmp
+}
+
+#[test]
+fn moved_trace_replays_without_a_trial_or_names_the_changed_file() {
+    let original = with_recorded_script("server-ci");
+    let tmp = TestDir::empty("server-on-a-laptop");
+    for name in ["motd", "sh.toml", "t.jsonl"] {
+        std::fs::rename(original.path(name), tmp.path(name)).expect(name);
+    }
+
+    assert!(tmp.run(&["replay", "t.jsonl"]).stderr.contains("refusing to run"));
+    let replay = ["replay", "t.jsonl", "--trust=server:sh.toml"];
+    let result = tmp.run(&replay);
+    assert!(result.stdout.contains("same hash") && !tmp.path(".squall").exists(), "{result:?}");
+
+    tmp.write("motd", "hello\nagain\n");
+    for flag in ["--on=n1", "--exec=echo answer"] {
+        let result = tmp.run(&[&replay[..], &["--break-at=300ms", flag]].concat());
+        for part in ["  recorded   {", "  now        {", "/motd: was 6 bytes"] {
+            assert!(result.code == 7 && result.stdout.contains(part), "{part}: {result:?}");
+        }
+        assert!(!tmp.path(".squall/cores").exists() && !result.stdout.contains("answer"));
+    }
+    assert!(tmp.run(&["inspect", ".squall/diverged.jsonl.zst"]).stdout.contains("again"));
+}
+
+#[test]
+fn command_runs_at_any_moment_of_a_replay() {
+    let tmp = with_recorded_script("server-exec");
+    let events = tmp.run(&["inspect", "t.jsonl"]).stdout;
+    let last = events.lines().last().and_then(|line| line.split(' ').next()).expect("an event");
+
+    for (moment, machine, script, code, stdout, stderr) in [
+        ("200ms", "n1", "cat state; kill -QUIT $MAINPID", 0, "7\n", "n1  my stacks"),
+        (last, "n1", "sleep 3; echo {ip}; kill -QUIT $MAINPID", 0, "127.0.0.11\n", "n1  my stacks"),
+        ("200ms", "operator", "uname -n; date +%S.%1N; exit 3", 0, "operator\n00.2\n", "status 3"),
+        ("200ms", "n1", "kill -SEGV $$", 0, "", "verdict    pass"),
+        ("200ms", "n1", "sleep 1000", 0, "", "ended with its machine"),
+        ("200ms", "operator", "sleep 1000", 0, "", "had not ended"),
+        ("200ms", "n1", "echo {nope}", 2, "", "unknown placeholder"),
+        ("200ms", "n2", "true", 2, "", "no node n2"),
+        ("999s", "n1", "true", 2, "", "after the end"),
+    ] {
+        let result = tmp.run(&[
+            "replay",
+            "t.jsonl",
+            "--break-at",
+            moment,
+            "--on",
+            machine,
+            "--exec",
+            script,
+        ]);
+        assert!(result.code == code && result.stdout == stdout, "{script}: {result:?}");
+        assert!(result.stderr.contains(stderr), "{script}: {result:?}");
+    }
 }
 
 /// Returns a directory in which raftkv reads its local state, so that `lagging.toml` fails for most

@@ -60,6 +60,7 @@ impl Plan {
             knobs: self.knobs.clone(),
             overrides: overrides.to_vec(),
             build,
+            trial: None,
         }
     }
 

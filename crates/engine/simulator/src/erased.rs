@@ -17,7 +17,7 @@ use squall_system::{
     Input, MemoryUsage, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, SharedFiles, System,
 };
 
-use crate::operator::{Job, Obstacle, Operator, OperatorTurn};
+use crate::operator::{Job, Moment, Obstacle, Operator, OperatorTurn};
 
 /// A system with its configuration, from which nodes are started.
 pub(crate) trait Program {
@@ -123,6 +123,10 @@ impl<S: System + 'static> Operator<Message> for TypedOperator<S> {
 
     fn previous_release(&self) -> NodeSet {
         self.0.previous_release()
+    }
+
+    fn pending_command(&self) -> Option<(Moment, NodeId)> {
+        self.0.pending_command()
     }
 
     fn can_compare(&self) -> bool {

@@ -46,11 +46,35 @@ pub trait Operator<M> {
     /// Returns the way to replace a voter that has lost its disk, if there is one.
     fn replacement(&self) -> Option<Replacement>;
 
+    /// Returns the moment and the machine of the user's [command](Job::Command), unless there is none
+    /// or it is over.
+    fn pending_command(&self) -> Option<(Moment, NodeId)>;
+
     /// Returns whether [`Job::Compare`] does anything.
     fn can_compare(&self) -> bool;
 
     /// Returns the reason why the operator has not finished with the `members`, if there is one.
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle>;
+}
+
+/// A point in a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    /// The event with this sequence number.
+    Event(u64),
+    /// This virtual time.
+    Time(Nanos),
+}
+
+impl Moment {
+    /// Returns whether a run with this number of `events` has reached the moment at the time `now`.
+    #[must_use]
+    pub fn is_reached(self, events: u64, now: Nanos) -> bool {
+        match self {
+            Moment::Event(seq) => seq < events,
+            Moment::Time(at) => at <= now,
+        }
+    }
 }
 
 /// The way in which the [`Operator`] replaces a voter that has lost its disk.
@@ -74,6 +98,8 @@ pub enum Job {
         /// The node that the task concerns.
         node: NodeId,
     },
+    /// Starts the command with which the user examines a replay. On a node, it starts at the next turn.
+    Command,
     /// Stalls one of a node's threads, or with `None`, lets it continue at the node's next turn.
     StallThread(NodeId, Option<PlannedStall>),
     /// Waits for the workload to exit, and from now on, for any unusual spin to end.

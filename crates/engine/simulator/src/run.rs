@@ -185,16 +185,21 @@ struct Hindsight {
 fn simulate(run: &mut Simulator<'_>) {
     squall_assert::AssertionContext::new(run.world.instrumentation.clone()).scope(|| {
         run.begin();
+        let has_command = run.pending_command().is_some();
         while run.world.phases.phase() != Phase::Finished
             && let Some(event) = run.world.step()
         {
             if let Some(event) = run.world.filter_client_message(event) {
                 run.dispatch(event);
             }
+            if has_command {
+                run.begin_command_if_due();
+            }
             if !run.world.is_within_limits() {
                 break;
             }
         }
+        run.finish_command();
     });
     run.cluster.report_query_failures(&mut run.world);
     run.record_health(HealthOutcome::EndedEarly);

@@ -9,8 +9,8 @@ use squall_system::diagnostics::{Level, LogRecord};
 use squall_system::{MessageKind, Nanos, NodeId};
 
 use crate::codec::{
-    Codec, Counts, Flatten, Hex, KindTable as _, MaybeName, MaybeText, Name, Node, NonEmptyText,
-    Number, Text, fields, first,
+    Codec, Counts, Flatten, Hex, HostFacts, KindTable as _, MaybeName, MaybeText, Name, Node,
+    NonEmptyText, Number, Text, fields, first,
 };
 use crate::event::{Event, EventKind};
 use crate::json::Line;
@@ -100,6 +100,9 @@ fields! {
         /// The number of events of each kind, and of sent messages of each type (for example
         /// `msg.send:Append`).
         counts: BTreeMap<String, u64> = Counts,
+        /// For a server, the facts about each of the host's files that the run has used or looked
+        /// for, such as its length and checksum, and about the description and the machine.
+        host: BTreeMap<String, Vec<String>> = HostFacts,
     }
 }
 

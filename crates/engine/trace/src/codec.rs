@@ -140,7 +140,7 @@ macro_rules! markers {
 
 markers!(Number Flag Term Index Hex Text Name NameText Node Peer Nodes FaultRef OpRef ClientOp Request);
 markers!(StableName OpList KindList Texts Variations GroupList LinkList LogEntries Counts Flatten Nested);
-markers!(Sent SentTo Received MessageType SummaryFields OpFields AdminFields ViolationFields);
+markers!(Sent SentTo Received MessageType SummaryFields OpFields AdminFields ViolationFields Facts);
 
 /// A string type that a field may have.
 pub(crate) trait StringType: AsRef<str> + From<String> {}
@@ -206,6 +206,7 @@ codecs! {
         |wire| map(wire, |(term, digest)| (term, digest.0))
     }
     for Counts: BTreeMap<String, u64> => BTreeMap<String, u64> { |counts| counts, |wire| wire }
+    for Facts: BTreeMap<String, Vec<String>> => BTreeMap<String, Vec<String>> { |facts| facts, |wire| wire }
     for Sent: MessageId => MessageWire, at FLAT {
         |id| MessageWire::new(id.from, *id, None), |wire| wire.msg.0,
         subject: |about| (about.node, about.message) = (Some(id.from), Some(*id)), hash: id
@@ -263,6 +264,7 @@ pub(crate) type OpAnnotations = Unhashed<NonDefault<OpList>>;
 pub(crate) type ErrorText = Unhashed<Text>;
 pub(crate) type MaybeErrorText = Maybe<ErrorText>;
 pub(crate) type DeclaredKinds = Unhashed<NonDefault<KindList>>;
+pub(crate) type HostFacts = NonDefault<Facts>;
 pub(crate) type HostTexts = Unhashed<Texts>;
 pub(crate) type NonEmptyText = NonDefault<Text>;
 pub(crate) type DeclaredText = Unhashed<NonDefault<Text>>;

@@ -196,7 +196,7 @@ events! {
             role: CowStr = NonEmptyText("server-role"),
             /// The node's release, `previous` or `current`. Absent unless the run uses both.
             release: CowStr = DeclaredText,
-            /// The program's path on the host, and its arguments.
+            /// The program's path in the simulation, and its arguments.
             command: Vec<String> = HostTexts,
             /// The environment variables that the description sets, as `NAME=VALUE`.
             environment: Vec<String> = HostTexts,

@@ -61,6 +61,8 @@ pub struct TraceHeader {
     pub overrides: Vec<(String, String)>,
     /// The build that wrote the trace.
     pub build: BuildInfo,
+    /// The results of a server's trial, which `squall_server` interprets.
+    pub trial: Option<Value>,
 }
 
 /// The first line of a trace.
@@ -81,6 +83,9 @@ pub(crate) struct HeaderWire {
     build: BuildInfo,
     /// The nodes and clients in the run.
     cluster: Cluster,
+    /// The results of a server's trial, with which a replay needs no new one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trial: Option<Value>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -137,6 +142,7 @@ impl TraceHeader {
             run: self.run_id(),
             inputs: self.inputs(),
             build: self.build.clone(),
+            trial: self.trial.clone(),
             cluster: Cluster { nodes, clients: (1..=self.clients).map(ClientText).collect() },
         };
         Line::write(out, |line| line.field(FLAT, &wire));
@@ -151,7 +157,7 @@ impl TraceHeader {
 
     /// Parses a header and verifies its input hash.
     pub(crate) fn parse(line: &Value) -> Result<TraceHeader, String> {
-        let HeaderWire { run, inputs, build, cluster, .. } = read(FLAT, line)?;
+        let HeaderWire { run, inputs, build, cluster, trial, .. } = read(FLAT, line)?;
         let Inputs { name, scenario, seed, plan, overrides, injected_bug } = inputs;
         let header = TraceHeader {
             name,
@@ -164,6 +170,7 @@ impl TraceHeader {
             knobs: plan.knobs.into_iter().collect(),
             overrides,
             build,
+            trial,
         };
 
         match header.run_id() {

@@ -433,6 +433,7 @@ mod tests {
             knobs: vec![("clog".into(), 1), ("clog.every".into(), 7)],
             seed: u64::MAX,
             overrides: vec![("workload.keys".into(), "3".into())],
+            trial: Some(json!({ "epoch": 7 })),
             build: BuildInfo {
                 squall: "0.1.0".into(),
                 system: "raft-rs".into(),
@@ -460,6 +461,7 @@ mod tests {
             reason: "a check failed".into(),
             signature: "linearizable/stale-read".parse().ok(),
             counts: [].into(),
+            host: [("/etc/shells".into(), vec!["missing".into()])].into(),
         };
         for event in events {
             hash.update(event);

@@ -21,6 +21,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use squall_posix::fs::FileSystem;
 use squall_posix::net::Network;
@@ -31,6 +32,7 @@ use self::calls::{FollowUp, Segments};
 use self::objects::descriptor::Shared;
 use self::objects::disk::DiskQueue;
 use self::objects::futex::FutexKey;
+use self::objects::host_files::HostFiles;
 use self::objects::inet::Bindings;
 use self::objects::locks::Locks;
 use self::objects::pipe::Fifos;
@@ -43,6 +45,7 @@ use self::stall::Stall;
 use crate::abi::signal::SignalSet;
 use crate::abi::{Fd, Pointer, Timespec};
 use crate::meter::Meter;
+use crate::mounts::Mounts;
 use crate::observer::Observer;
 use crate::program::{Exit, FailedChild};
 use crate::ptrace::affinity::Pin;
@@ -81,7 +84,8 @@ pub(crate) enum Break {
     Errno(i32),
     /// The call fails with this error, and leaves no mark on the schedule: it takes no virtual time
     /// and no random draw. It depends on the host how many such calls reach Squall. A container may
-    /// refuse a call first, and the loader searches other directories on another processor.
+    /// refuse a call first, and the loader searches other directories on another processor. With
+    /// the error 0, the call succeeds.
     Free(i32),
     /// The host runs the call unchanged.
     Native,
@@ -192,6 +196,8 @@ pub struct Machine {
     pub observer: Rc<RefCell<dyn Observer>>,
     /// The record of what the programs cost on the host.
     pub meter: Meter,
+    /// The paths at which programs find the host's files.
+    pub mounts: Arc<dyn Mounts>,
 }
 
 /// A simulated machine with its processes. Dropping it kills them.
@@ -207,6 +213,7 @@ pub struct Kernel {
     /// The files on the machine's own volumes.
     pub fs: FileSystem,
     pub(crate) disk: DiskQueue,
+    pub(crate) host_files: HostFiles,
     /// The TCP and UDP stack.
     pub net: Network,
     pub(crate) observer: Rc<RefCell<dyn Observer>>,
@@ -229,6 +236,12 @@ pub struct Kernel {
     pub(crate) last_id: ThreadId,
     /// The process whose exit stops the machine.
     pub(crate) main: ProcessId,
+    /// The [guest](Self::start_guest), whose ID is also that of its session.
+    pub(crate) guest: Option<ProcessId>,
+    /// The thread that is running, or has run last.
+    pub(crate) current: ThreadId,
+    /// The function in which the latest process has faulted or aborted.
+    pub(crate) crash_site: Option<String>,
     /// Whether the main process has been asked to stop.
     pub(crate) is_stopping: bool,
     /// The reason why the machine has stopped.
@@ -263,7 +276,7 @@ impl Kernel {
     ///
     /// Returns an error if the host can't provide the clock's shared memory or the watchdog.
     pub fn new(machine: Machine) -> io::Result<Self> {
-        let Machine { id, user, epoch, now, fs, net, seed, observer, meter } = machine;
+        let Machine { id, user, epoch, now, fs, net, seed, observer, meter, mounts } = machine;
         let mut random = Streams::new(seed);
         Ok(Kernel {
             id,
@@ -271,6 +284,7 @@ impl Kernel {
             clock: Clock::new(id, epoch, now)?,
             fs,
             disk: DiskQueue::default(),
+            host_files: HostFiles::new(mounts),
             net,
             observer,
             meter,
@@ -285,6 +299,9 @@ impl Kernel {
             zombies: BTreeMap::new(),
             last_id: 0,
             main: 0,
+            guest: None,
+            current: 0,
+            crash_site: None,
             is_stopping: false,
             exit: None,
             fatal_fault: None,
@@ -324,9 +341,15 @@ impl Kernel {
         self.fatal_fault
     }
 
+    /// Returns the innermost function of the application in which a process has faulted or aborted.
+    pub fn crash_site(&self) -> Option<&str> {
+        self.crash_site.as_deref()
+    }
+
     /// Discards the [fatal fault](Self::fatal_fault), so that it doesn't reflect on a later exit.
     pub fn forget_fatal_fault(&mut self) {
         self.fatal_fault = None;
+        self.crash_site = None;
     }
 
     /// Returns the latest process other than the main one that has failed since the last

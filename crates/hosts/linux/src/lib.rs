@@ -46,6 +46,7 @@
 //!     seed,
 //!     observer: output.clone(),
 //!     meter: Meter::default(),
+//!     mounts: std::sync::Arc::new(()),
 //! })?;
 //!
 //! kernel.start(&Program {
@@ -68,6 +69,7 @@
 mod abi;
 mod kernel;
 mod meter;
+mod mounts;
 mod observer;
 mod program;
 mod ptrace;
@@ -81,7 +83,8 @@ pub use kernel::spin::Spin;
 pub use kernel::stall::StallPoint;
 pub use kernel::{Kernel, Machine};
 pub use meter::Meter;
-pub use observer::{ASSERTIONS_PATH, Observer, PathUse, StallPlace};
+pub use mounts::{Mounts, Source, shows_modification_time};
+pub use observer::{ASSERTIONS_PATH, Observer, PathUse, StallPlace, Stream};
 pub use program::{Exit, FailedChild, Program};
 pub use ptrace::clock::{Clock, monotonic};
 pub use ptrace::core_file::StoppedProcess;

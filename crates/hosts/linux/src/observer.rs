@@ -4,6 +4,8 @@ use std::net::SocketAddrV4;
 
 use squall_system::Nanos;
 
+use crate::program::Exit;
+
 /// The device whose output goes to [`Observer::write_assertions`].
 pub const ASSERTIONS_PATH: &str = "/dev/assertions";
 
@@ -22,6 +24,12 @@ pub trait Observer {
 
     /// Receives bytes that a process has written to [`ASSERTIONS_PATH`].
     fn write_assertions(&mut self, _bytes: &[u8], _now: Nanos) {}
+
+    /// Receives the output of the [guest](crate::Kernel::start_guest) and of its children.
+    fn write_guest(&mut self, _stream: Stream, _bytes: &[u8]) {}
+
+    /// Records that the guest has ended.
+    fn guest_exited(&mut self, _exit: &Exit) {}
 
     /// Receives a remark of the kernel, for example on a system call that it doesn't simulate.
     fn note(&mut self, _remark: &str) {}
@@ -67,6 +75,15 @@ pub trait Observer {
     }
 }
 
+/// One of the two outputs of a program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stream {
+    /// Standard output.
+    Output,
+    /// Standard error.
+    Error,
+}
+
 /// The place at which a thread has stalled.
 #[derive(Clone, Copy, Debug)]
 pub enum StallPlace<'a> {
@@ -83,6 +100,8 @@ pub enum PathUse {
     Probed,
     /// The host's file was opened for reading.
     Opened,
+    /// The host's directory was listed.
+    Listed,
     /// The host's file was started as a program.
     Executed,
     /// A change was refused, because the path is read-only.

@@ -9,7 +9,7 @@ use squall_system::Nanos;
 /// A program with its arguments and environment.
 #[derive(Clone, Debug)]
 pub struct Program {
-    /// The host's path of the executable file.
+    /// The absolute path of the executable file, as the machine [shows](crate::Mounts) it.
     pub path: PathBuf,
     /// The name under which the program is started, which is its `argv[0]`.
     pub name: OsString,
@@ -50,6 +50,14 @@ pub struct FailedChild {
 }
 
 impl Exit {
+    pub(crate) fn cannot_execute(path: &[u8], error: &io::Error) -> Exit {
+        Exit::Unsupported(format!(
+            "cannot execute {}: {error}; it must be an executable x86-64 program, or a script whose \
+             interpreter exists",
+            String::from_utf8_lossy(path)
+        ))
+    }
+
     /// Returns whether it was the kernel that gave up on the program, which did not end by itself.
     #[must_use]
     pub fn is_imposed(&self) -> bool {

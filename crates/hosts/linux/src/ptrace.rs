@@ -13,6 +13,7 @@ pub(crate) mod image;
 pub(crate) mod memory;
 pub(crate) mod page_table;
 pub(crate) mod patch;
+pub(crate) mod startup;
 pub(crate) mod sys;
 pub(crate) mod tracee;
 pub(crate) mod watchdog;

@@ -11,15 +11,16 @@ use serde::{Deserialize, Serialize};
 use squall_system::options::SECOND;
 use squall_system::{Key, Nanos, NodeSet, OpKind, Value};
 
-use crate::description::{Description, find_program, user_path};
+use crate::description::Description;
 use crate::monitor::Clues;
 
 /// The wall-clock time at which a run normally starts: midnight UTC on 1 January 2027. The time of
 /// day in a server's log is thus the virtual time.
 pub(crate) const DEFAULT_EPOCH: Nanos = 1_798_761_600 * SECOND;
 
-/// The end of every program's `PATH`.
-const DEFAULT_PATH: [&str; 3] = ["/usr/local/bin", "/usr/bin", "/bin"];
+/// The range of the start date, and the longest duration, that a recorded trial may have.
+const EPOCHS: std::ops::Range<Nanos> = 86_400 * SECOND..8_000_000_000 * SECOND;
+const MAX_DURATION: Nanos = 1_000_000 * SECOND;
 
 /// The directories whose files belong to the host, and not to a server's identity.
 const SYSTEM_DIRECTORIES: [&str; 5] = ["/usr/", "/lib", "/etc/", "/var/", "/run/"];
@@ -27,9 +28,10 @@ const SYSTEM_DIRECTORIES: [&str; 5] = ["/usr/", "/lib", "/etc/", "/var/", "/run/
 /// The facts about a server that its runs depend on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Calibration {
-    /// The directories of the user's `PATH` in which scripts look for programs. The others are left
-    /// out, so that they can't influence a run.
-    pub(crate) path: Vec<PathBuf>,
+    /// The [checksum](Description::checksum) of the description that has passed the trial.
+    pub(crate) description: Option<u32>,
+    /// The checksum of each program that the description names, by its path in the simulation.
+    pub(crate) programs: BTreeMap<PathBuf, Option<u32>>,
     /// The wall-clock time at which a run starts.
     pub(crate) epoch: Nanos,
     /// The smallest multiple of the election timeout that suits the server's writes and failovers.
@@ -91,7 +93,8 @@ impl Calibration {
     /// Returns the calibration for a server that has had no trial.
     pub(crate) fn assumed(description: &Description) -> Self {
         Calibration {
-            path: Vec::new(),
+            description: None,
+            programs: BTreeMap::new(),
             epoch: DEFAULT_EPOCH,
             timescale: description.election_timeout,
             formation: 0,
@@ -105,7 +108,7 @@ impl Calibration {
             usual_alarms: None,
             usual_lines: None,
             stop_statuses: BTreeSet::new(),
-            binaries: description.programs.iter().cloned().collect(),
+            binaries: description.programs.values().cloned().collect(),
             missing_functions: None,
             spin_loops: description.spin_loops.iter().cloned().collect(),
             usual_spins: BTreeSet::new(),
@@ -119,46 +122,38 @@ impl Calibration {
         self.common_operations.as_ref().is_some_and(|names| names.contains(kind.name()))
     }
 
-    pub(crate) fn search_path(&self) -> Vec<PathBuf> {
-        let defaults = DEFAULT_PATH.map(PathBuf::from);
-        let defaults = defaults.into_iter().filter(|directory| !self.path.contains(directory));
-        self.path.iter().cloned().chain(defaults).collect()
+    /// Returns the form that a trace records, which has none of the host's paths.
+    pub(crate) fn to_record(&self) -> serde_json::Value {
+        serde_json::json!(Calibration { binaries: BTreeSet::new(), ..self.clone() })
     }
 
-    /// Returns the directories for [`path`](Self::path) with which the programs that `usage` shows
-    /// to have been searched for are those of the user.
-    pub(crate) fn needed_path(&self, usage: &Usage) -> Vec<PathBuf> {
-        let current = self.search_path();
-        let users = user_path();
-
-        let mut needed: BTreeSet<PathBuf> = self.path.iter().cloned().collect();
-        for name in self.searched_programs(usage) {
-            if let Some(wanted) = find_program(&users, name)
-                && directory_of(&users, name) != directory_of(&current, name)
-            {
-                needed.extend(wanted.parent().map(Path::to_owned));
-            }
+    /// Reads the form that a trace records, which may come from anyone. Returns `None` if it belongs
+    /// to another description or to other programs.
+    pub(crate) fn from_record(
+        record: &serde_json::Value,
+        description: &Description,
+    ) -> Result<Option<Self>, String> {
+        let recorded = Calibration::deserialize(record).map_err(|error| error.to_string())?;
+        if !EPOCHS.contains(&recorded.epoch)
+            || !(1..MAX_DURATION).contains(&recorded.timescale)
+            || recorded.formation > MAX_DURATION
+        {
+            return Err("`epoch`, `timescale` or `formation` is out of range".to_owned());
         }
 
-        // The user's order decides which of two programs with the same name is found.
-        users.into_iter().filter(|directory| needed.remove(directory)).collect()
-    }
-
-    /// Returns the names that have been looked up in `PATH`.
-    pub(crate) fn searched_programs<'a>(&self, usage: &'a Usage) -> Vec<&'a Path> {
-        // Every search begins in the first directory.
-        let first = self.search_path().remove(0);
-        let first = first.canonicalize().unwrap_or(first);
-        let names =
-            usage.probed.iter().filter_map(|path| Path::new(path).strip_prefix(&first).ok());
-        names.filter(|name| name.components().count() == 1).collect()
+        // The previous release may be installed on only one of the two hosts.
+        let applies = recorded.description == Some(description.checksum())
+            && program_checksums(description).iter().all(|(path, checksum)| {
+                recorded.programs.get(path).is_none_or(|recorded| recorded == checksum)
+            });
+        let binaries = Calibration::assumed(description).binaries;
+        Ok(applies.then_some(Calibration { binaries, ..recorded }))
     }
 }
 
-/// Returns the real directory in which a search finds a program. A link in another directory may
-/// behave differently, as that to Python does in a virtual environment.
-pub(crate) fn directory_of(search_path: &[PathBuf], name: &Path) -> Option<PathBuf> {
-    find_program(search_path, name)?.parent()?.canonicalize().ok()
+/// Returns the value of [`Calibration::programs`] for this host.
+pub(crate) fn program_checksums(description: &Description) -> BTreeMap<PathBuf, Option<u32>> {
+    description.programs.iter().map(|(path, host)| (path.clone(), checksum_of(host).ok())).collect()
 }
 
 /// Returns a checksum of the words of a log line that are the same in all of its occurrences.
@@ -172,8 +167,8 @@ pub(crate) type Survey = Rc<RefCell<Usage>>;
 /// The host's files that the programs of a trial have used, and their other noteworthy acts.
 #[derive(Default)]
 pub(crate) struct Usage {
-    /// The paths that were looked up.
-    pub(crate) probed: BTreeSet<String>,
+    /// The names that were looked up in `PATH`.
+    pub(crate) searched: BTreeSet<String>,
     pub(crate) opened: BTreeSet<String>,
     pub(crate) executed: BTreeSet<String>,
     /// The programs that a node has executed, and the libraries that it has opened.
@@ -220,7 +215,7 @@ impl Usage {
     pub(crate) fn checksum(&self, description: &Description) -> u32 {
         let is_own = |path: &&String| !SYSTEM_DIRECTORIES.iter().any(|own| path.starts_with(own));
         let used = self.executed.iter().chain(self.opened.iter().filter(is_own)).map(PathBuf::from);
-        let named = description.programs.iter().filter_map(|path| path.canonicalize().ok());
+        let named = description.programs.values().filter_map(|path| path.canonicalize().ok());
         let paths: BTreeSet<PathBuf> = used.chain(named).collect();
 
         let mut sums: BTreeSet<u32> =

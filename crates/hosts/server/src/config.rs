@@ -1,7 +1,7 @@
 //! The configuration of a server for one run.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use squall_trace::Query;
 
 use crate::calibration::{Calibration, Survey};
 use crate::description::{Description, NodeRole};
+use crate::exec::PlannedExec;
 use crate::monitor::SharedActivity;
 use crate::options::KernelOptions;
 use crate::template::Pattern;
@@ -42,6 +43,10 @@ pub(crate) struct Config {
     pub(crate) kept_data: Option<PathBuf>,
     /// Whether the nodes keep a record of their processes, from which core files can be written.
     pub(crate) writes_cores: bool,
+    pub(crate) exec: Option<Rc<PlannedExec>>,
+    /// The read-only paths that the programs have used, each with whether it was read, if the run is
+    /// being recorded.
+    pub(crate) used_paths: Option<Rc<RefCell<BTreeMap<String, bool>>>>,
     /// The IDs of the functions that the nodes have entered, if the run measures that.
     pub(crate) reached_functions: Option<Rc<RefCell<BTreeSet<u64>>>>,
     /// The record of what the programs do, if this is a trial.

@@ -1,7 +1,24 @@
-//! The result of writing core files of a server's processes.
+//! The request for, and the result of, writing core files of a server's processes.
 
+use std::collections::BTreeSet;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+
+use squall_system::NodeId;
+use squall_trace::RunHash;
+
+/// The node and the event of which core files are wanted.
+#[derive(Clone, Copy, Debug)]
+pub struct CoreRequest<'a> {
+    /// The node.
+    pub node: NodeId,
+    /// The sequence number of the event.
+    pub seq: u64,
+    /// The expected hash of the events up to and including that one.
+    pub hash: RunHash,
+    /// The directory for the files.
+    pub directory: &'a Path,
+}
 
 /// A core file of one of a server's processes.
 #[derive(Clone, Debug)]
@@ -10,20 +27,17 @@ pub struct CoreFile {
     pub path: PathBuf,
     /// The path of the program that the process runs.
     pub program: PathBuf,
+    /// The directories in which a debugger finds the libraries.
+    pub library_directories: BTreeSet<PathBuf>,
 }
 
 /// The reason why core files cannot be written.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CoreError {
-    /// The run ends before the chosen event.
-    #[error("there is no event {seq}; the last event in this run is {last}")]
-    NoSuchEvent {
-        /// The sequence number of the chosen event.
-        seq: u64,
-        /// The sequence number of the run's last event.
-        last: u64,
-    },
+    /// The run doesn't have the expected events.
+    #[error("no core file was written, because the run is not deterministic")]
+    Diverged,
     /// The chosen event doesn't occur at a node whose server has processes.
     #[error(
         "no server is running at event {seq} ({event}); choose a request, response, log line or \

@@ -12,9 +12,10 @@ use squall_system::options::OptionValue;
 use squall_system::{Capabilities, Nanos, NodeId, NodeSet, OptionSpec, Role};
 
 use crate::Error;
+use crate::layout::{HERE, LINKS, Layout};
 use crate::operations::{Endpoint, Operations};
-use crate::template::Placeholder::{self, Cluster, Here, Nodes, Seconds};
-use crate::template::{Pattern, Template, describe_node};
+use crate::template::Placeholder::{self, Cluster, Here, Id, Ip, Nodes, Seconds};
+use crate::template::{Pattern, Scope, Template, describe_node};
 
 /// Returns the JSON Schema of a server description.
 #[must_use]
@@ -32,9 +33,9 @@ pub fn is_description(contents: &[u8]) -> bool {
 pub(crate) struct Description {
     pub(crate) name: String,
     pub(crate) text: String,
-    pub(crate) directory: PathBuf,
-    /// The programs that the description names.
-    pub(crate) programs: Vec<PathBuf>,
+    pub(crate) layout: Layout,
+    /// The host's path of each program that the description names, by its path in the simulation.
+    pub(crate) programs: BTreeMap<PathBuf, PathBuf>,
 
     pub(crate) start: Start,
     /// The commands of the previous release, if the description names one.
@@ -118,6 +119,7 @@ impl Setting {
 
 #[derive(Clone, Default)]
 pub(crate) struct CommandLine {
+    /// The program's path in the simulation.
     pub(crate) program: PathBuf,
     /// Whether the description gives the path of the program, and not only its name.
     pub(crate) has_path: bool,
@@ -185,6 +187,33 @@ impl Description {
         reader::read(path, directory.components().collect(), text)
     }
 
+    /// Returns a checksum of the description's values, which ignores its comments and its layout.
+    pub(crate) fn checksum(&self) -> u32 {
+        let table: toml::Table = self.text.parse().unwrap_or_default();
+        crc32fast::hash(table.to_string().as_bytes())
+    }
+
+    /// Returns the command that runs a shell script with placeholders.
+    pub(crate) fn shell_command(&self, script: &str) -> Result<CommandLine, Error> {
+        let settings: Vec<String> =
+            self.settings.iter().map(|setting| setting.name.clone()).collect();
+        let roles: Vec<RoleName> = self.roles.keys().copied().collect();
+        let scope = Scope {
+            placeholders: &[Id, Ip, Nodes, Cluster, Here],
+            settings: &settings,
+            roles: Some(&roles),
+            has_files: true,
+        };
+        let script = Template::parse(script, scope).map_err(|name| {
+            Error::Exec(format!(
+                "unknown placeholder `{{{name}}}`; for literal braces, add a space or quotes"
+            ))
+        })?;
+
+        let arguments = vec![Template::literal("-c".to_owned()), script];
+        Ok(CommandLine { program: Path::new(LINKS).join("sh"), has_path: false, arguments })
+    }
+
     /// Returns the value of one of the placeholders that commands can contain.
     pub(crate) fn value(&self, subject: Subject, placeholder: Placeholder) -> String {
         let own = |node, placeholder| describe_node(node, placeholder).unwrap_or_default();
@@ -193,7 +222,7 @@ impl Description {
         match placeholder {
             Nodes => subject.members.len().to_string(),
             Cluster => subject.members.iter().map(member).collect::<Vec<_>>().join(&self.separator),
-            Here => self.directory.display().to_string(),
+            Here => HERE.to_owned(),
             Seconds => subject.seconds.to_string(),
             _ => own(subject.node, placeholder),
         }
@@ -284,21 +313,4 @@ impl Description {
             None => NodeSet::first_n(cluster.nodes),
         }
     }
-}
-
-/// Returns the first executable file called `name` in `directories`.
-pub(crate) fn find_program<'a>(
-    directories: impl IntoIterator<Item = &'a PathBuf>,
-    name: &Path,
-) -> Option<PathBuf> {
-    let candidates = directories.into_iter().map(|directory| directory.join(name));
-    candidates.filter_map(|path| std::path::absolute(path).ok()).find(|path| path.is_file())
-}
-
-/// Returns the directories in the `PATH` of Squall's user.
-pub(crate) fn user_path() -> Vec<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path)
-        .filter_map(|directory| std::path::absolute(directory).ok())
-        .collect()
 }

@@ -17,6 +17,9 @@ mod config;
 mod core_file;
 mod cost;
 mod description;
+mod exec;
+mod inputs;
+mod layout;
 mod monitor;
 mod operations;
 mod options;
@@ -33,9 +36,11 @@ mod unavailable;
 
 use std::path::PathBuf;
 
-pub use core_file::{CoreError, CoreFile};
+pub use core_file::{CoreError, CoreFile, CoreRequest};
 pub use cost::{CallCount, Cost, ProgramCost};
 pub use description::{description_schema, is_description};
+pub use exec::{EXEC_PROGRAM, EXEC_RESPONSE_PAUSE, EXEC_RESPONSE_TIME, Exec, ExecOutput};
+pub use inputs::ChangedInput;
 pub use monitor::{Monitor, RunStatus};
 pub use options::KernelOptions;
 pub use server::Server;
@@ -67,6 +72,12 @@ pub enum Error {
     /// A core file cannot be written.
     #[error(transparent)]
     Core(CoreError),
+    /// The command of an [`Exec`] is invalid.
+    #[error("cannot run the command: {0}")]
+    Exec(String),
+    /// The trial's results in a trace are invalid.
+    #[error("the recorded trial is invalid: {0}")]
+    RecordedTrial(String),
     /// The description has mistakes.
     #[error("{}", .0.render(false))]
     Invalid(Box<squall_scenario::Diagnostics>),

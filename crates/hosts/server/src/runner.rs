@@ -7,6 +7,8 @@ mod client_program;
 mod deployment;
 mod exit;
 mod files;
+mod guest;
+mod host;
 mod http;
 mod launch;
 mod log;
@@ -26,15 +28,16 @@ pub(crate) use squall_linux::can_fix_addresses;
 use squall_scenario::Plan;
 use squall_simulator::operator::Operator;
 use squall_simulator::{RunReport, run_with_operator};
-use squall_system::ConfigOverrides;
-use squall_trace::Event;
+use squall_system::{ConfigOverrides, NodeId};
 use squall_trace::text::format_event_line;
+use squall_trace::{Event, RunHash};
 
 use crate::config::Config;
-use crate::core_file::{CoreError, CoreFile};
+use crate::core_file::{CoreError, CoreFile, CoreRequest};
 use crate::cost::Cost;
 pub(crate) use binaries::Binaries;
 use deployment::Deployment;
+pub(crate) use host::describe_inputs;
 use node::{NodeConfig, ServerNode};
 use operator::OperatorMachine;
 use stopwatch::Stopwatch;
@@ -48,36 +51,34 @@ pub(crate) fn run(
     run_at(plan, config, &RefCell::default(), observer)
 }
 
-/// Runs a plan, and writes a core file for each process of the node at which the event `seq` occurs.
+/// Runs a plan, and writes a core file for each process of a node, unless the run diverges.
 pub(crate) fn write_cores(
     plan: &Plan,
     config: &Config,
-    seq: u64,
-    directory: &Path,
+    request: &CoreRequest<'_>,
 ) -> Result<Vec<CoreFile>, CoreError> {
     let deployment = RefCell::<Weak<Deployment>>::default();
-    let mut result = None;
-    let (report, _) = run_at(plan, config, &deployment, &mut |event| {
-        if event.seq == seq {
-            result =
-                Some(write_cores_at(deployment.borrow().upgrade().as_deref(), event, directory));
+    let mut hash = RunHash::new();
+    let mut result = Err(CoreError::Diverged);
+    run_at(plan, config, &deployment, &mut |event| {
+        hash.update(event);
+        if event.seq == request.seq && hash == request.hash {
+            let deployment = deployment.borrow().upgrade();
+            result = write_cores_at(deployment.as_deref(), event, request.node, request.directory);
         }
     });
-
-    let last = report.events.saturating_sub(1);
-    result.unwrap_or(Err(CoreError::NoSuchEvent { seq, last }))
+    result
 }
 
 fn write_cores_at(
     deployment: Option<&Deployment>,
     event: &Event,
+    node: NodeId,
     directory: &Path,
 ) -> Result<Vec<CoreFile>, CoreError> {
     let seq = event.seq;
     let not_running = || CoreError::NotRunning { seq, event: format_event_line(event) };
-    let (Some(deployment), Some(node)) = (deployment, event.kind.subject().node) else {
-        return Err(not_running());
-    };
+    let deployment = deployment.ok_or_else(not_running)?;
 
     let processes = std::mem::take(&mut deployment.node(node).processes);
     if processes.is_empty() {
@@ -88,7 +89,11 @@ fn write_cores_at(
         let path = directory.join(format!("n{node}-{seq}-{}.core", process.id()));
         let written = std::fs::create_dir_all(directory).and_then(|()| process.write_core(&path));
         written.map_err(|error| CoreError::Write { path: path.clone(), error })?;
-        Ok(CoreFile { path, program: process.program().into() })
+        Ok(CoreFile {
+            path,
+            program: process.program().into(),
+            library_directories: process.library_directories(),
+        })
     };
     processes.into_iter().map(write).collect()
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use squall_scenario::{
@@ -10,22 +11,25 @@ use squall_scenario::{
     ThreadStall, Trigger,
 };
 use squall_simulator::{RunReport, UnsupportedFeature};
+use squall_system::diagnostics::DiagnosticsContext;
 use squall_system::options::{OptionValue, SECOND};
 use squall_system::{
     ConfigOverrides, Contract, CrashModel, LinkContract, Nanos, NodeSet, PortableSettings,
     RestartContract, SettingsSupport, Support,
 };
-use squall_trace::{CheckId, Event, EventKind, Query, UnknownCause, Verdict};
+use squall_trace::{CheckId, Event, EventKind, Query, TraceFooter, UnknownCause, Verdict};
 
 use crate::Error;
 use crate::calibration::{Calibration, MissingFunctions, Survey};
 use crate::config::Config;
-use crate::core_file::CoreFile;
+use crate::core_file::{CoreFile, CoreRequest};
 use crate::cost::Cost;
 use crate::description::Description;
+use crate::exec::{Exec, ExecOutput, PlannedExec};
+use crate::inputs::{self, ChangedInput};
 use crate::monitor::{Monitor, SharedActivity};
 use crate::options::KernelOptions;
-use crate::runner::Binaries;
+use crate::runner::{Binaries, describe_inputs};
 
 /// The checks that need no Raft events, and thus apply to a server.
 const CHECKS: [CheckId; 6] = [
@@ -80,6 +84,33 @@ impl Server {
     pub fn version(&self) -> String {
         let text = crc32fast::hash(self.description.text.as_bytes());
         format!("{:08x}-{text:08x}", self.calibration.checksum)
+    }
+
+    /// Returns the results of the trial, for the header of a trace.
+    #[must_use]
+    pub fn recorded_trial(&self) -> serde_json::Value {
+        self.calibration.to_record()
+    }
+
+    /// Returns this server with the results of a [recorded trial](Self::recorded_trial), or `None` if
+    /// the description or one of its programs has changed since.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::RecordedTrial`] if the record is malformed.
+    pub fn with_recorded_trial(&self, record: &serde_json::Value) -> Result<Option<Self>, Error> {
+        let calibration =
+            Calibration::from_record(record, &self.description).map_err(Error::RecordedTrial)?;
+        Ok(calibration
+            .map(|calibration| Server { calibration: Arc::new(calibration), ..self.clone() }))
+    }
+
+    /// Returns the inputs that differ between a recorded run and a new one, starting with the likeliest
+    /// causes of a divergence. The new run must have been made
+    /// [with contents](DiagnosticsContext::with_message_contents), as for a trace.
+    #[must_use]
+    pub fn changed_inputs(&self, recorded: &TraceFooter, now: &RunReport) -> Vec<ChangedInput> {
+        inputs::compare(&self.description.layout, &recorded.host, &now.host)
     }
 
     /// Returns the trial's remarks, for example on system calls that Squall doesn't simulate.
@@ -250,22 +281,47 @@ impl Server {
         self.run_with(plan, None, None, observer)
     }
 
-    /// Runs a plan, and writes a core file to `directory` for each process of the node at which the
-    /// event `seq` occurs. The files show the end of the node's turn: the threads have run until
-    /// all of them wait, or for at most half a millisecond of virtual time.
+    /// Runs a plan with a command of the user. The events are those of [`run`](Self::run) until the
+    /// `program.start` of [`EXEC_PROGRAM`](crate::EXEC_PROGRAM).
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Core`] if no server runs at that event, or if a file cannot be written.
+    /// Returns [`Error::Exec`] if the command has an unknown placeholder.
+    pub fn exec(
+        &self,
+        plan: &Plan,
+        exec: &Exec,
+        observer: &mut dyn FnMut(&Event),
+    ) -> Result<(RunReport, ExecOutput), Error> {
+        let exec = Rc::new(PlannedExec {
+            command: self.description.shell_command(&exec.script)?,
+            moment: exec.moment,
+            machine: exec.machine,
+            output: Default::default(),
+        });
+
+        let plan = self.adapt(plan);
+        let config = Config { exec: Some(Rc::clone(&exec)), ..self.config(&plan, None, None) };
+        let (report, _) = self.run_configured(&plan, config, observer);
+        Ok((report, exec.output.take()))
+    }
+
+    /// Runs a plan, and writes a core file for each process of a node. The files show the end of the
+    /// node's turn: the threads have run until all of them wait, or for at most half a millisecond of
+    /// virtual time.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Core`] if the run has other events than expected, if the server is not running,
+    /// or if a file cannot be written.
     pub fn write_cores(
         &self,
         plan: &Plan,
-        seq: u64,
-        directory: &Path,
+        request: &CoreRequest<'_>,
     ) -> Result<Vec<CoreFile>, Error> {
         let plan = self.adapt(plan);
         let config = Config { writes_cores: true, ..self.config(&plan, None, None) };
-        crate::runner::write_cores(&plan, &config, seq, directory).map_err(Error::Core)
+        crate::runner::write_cores(&plan, &config, request).map_err(Error::Core)
     }
 
     /// Returns the default of `limits.settle`. Even an idle server costs CPU time, but some wait for a
@@ -296,12 +352,19 @@ impl Server {
         observer: &mut dyn FnMut(&Event),
     ) -> (RunReport, Cost) {
         let plan = self.adapt(plan);
-        let is_trial = survey.is_some();
-        let config = self.config(&plan, kept_data, survey);
+        self.run_configured(&plan, self.config(&plan, kept_data, survey), observer)
+    }
 
+    fn run_configured(
+        &self,
+        plan: &Plan,
+        config: Config,
+        observer: &mut dyn FnMut(&Event),
+    ) -> (RunReport, Cost) {
+        let is_trial = config.survey.is_some();
         let mut has_faults = false;
         let mut spins = BTreeSet::new();
-        let (mut report, cost) = crate::runner::run(&plan, &config, &mut |event| {
+        let (mut report, cost) = crate::runner::run(plan, &config, &mut |event| {
             has_faults |= matches!(event.kind, EventKind::FaultStart { .. });
             if let EventKind::ThreadSpin { function, .. } = &event.kind {
                 spins.insert(function.to_string());
@@ -310,6 +373,9 @@ impl Server {
             observer(event);
         });
         report.spins = spins;
+        if let Some(paths) = &config.used_paths {
+            report.host = describe_inputs(&self.description, &paths.borrow());
+        }
         report.reached_functions = config.reached_functions.unwrap_or_default().take();
         if let Some(survey) = &config.survey {
             config.activity.update(|activity| survey.borrow_mut().clues = activity.clues.clone());
@@ -423,6 +489,8 @@ impl Server {
             settings: settings.collect(),
             kept_data: kept_data.map(Path::to_owned),
             writes_cores: false,
+            exec: None,
+            used_paths: DiagnosticsContext::current().wants_message_contents().then(Rc::default),
             survey,
         }
     }

@@ -7,6 +7,7 @@ mod functions;
 mod host;
 mod log;
 mod operator;
+mod portable;
 mod procedures;
 mod roles;
 mod spins;
@@ -25,7 +26,7 @@ use squall_simulator::{RunReport, build_plan};
 use squall_system::{DiskError, HaltReason, Nanos, Role};
 use squall_trace::{EventKind, Verdict};
 
-use crate::{Cost, Server};
+use crate::{CoreRequest, Cost, Server};
 
 const INTERFACE: &str = r#"
 election-timeout = "100ms"
@@ -51,6 +52,19 @@ impl Directory {
     fn write(&self, name: &str, text: &str) -> PathBuf {
         let path = self.path().join(name);
         fs::write(&path, text).unwrap();
+        path
+    }
+
+    /// Creates an executable file and its directories. Another process writes it, because one that a
+    /// parallel test forks meanwhile would inherit the descriptor, and keep the file from running.
+    fn write_program(&self, name: &str, bytes: &[u8]) -> PathBuf {
+        let source = self.path().join("program");
+        fs::write(&source, bytes).unwrap();
+
+        let path = self.path().join(name);
+        let status =
+            std::process::Command::new("install").arg("-D").args([&source, &path]).status();
+        assert!(status.unwrap().success());
         path
     }
 }
@@ -444,8 +458,9 @@ fn server_cannot_reach_the_host() {
     let (directory, listener) = (Directory::new(), TcpListener::bind("127.0.0.1:0").unwrap());
     let path = directory.write("precious", "intact");
     std::os::unix::fs::symlink("/proc/interrupts", path.with_extension("link")).unwrap();
-    let target = format!("{} {}", listener.local_addr().unwrap(), path.display());
-    run(&fixture(&["escape", &target]), 1, "", &[]).assert_logged(
+    let target = format!("{} {{here}}/precious", listener.local_addr().unwrap());
+    let server = Server::load(&directory.write("fixture.toml", &description(&["escape", &target])));
+    run(&server.unwrap(), 1, "", &[]).assert_logged(
         "[Err(ConnectionRefused), Err(NetworkUnreachable), Err(ReadOnlyFilesystem), \
          Err(ReadOnlyFilesystem), Err(NotFound), Err(NotFound)]",
     );
@@ -471,15 +486,26 @@ fn core_file_shows_a_server_that_has_aborted() {
     let server = fixture(&["abort"]);
     let text = "about = 'A test.'\ncluster = { nodes = 1, clients = 1 }\nlimits.duration = '100ms'";
     let plan = build_plan(&squall_scenario::parse_scenario("test.toml", text, &[]).unwrap(), 0);
+    let directory = Directory::new();
+    let mut hash = squall_trace::RunHash::new();
     let mut halts = Vec::new();
     server.run(&plan, None, &mut |event| {
-        halts.extend(matches!(event.kind, EventKind::Halt { .. }).then_some(event.seq));
+        hash.update(event);
+        if let EventKind::Halt { detail, .. } = &event.kind {
+            assert!(detail.contains("(top frame: `server_fixture::"), "{detail}");
+            halts.push(CoreRequest { node: 1, seq: event.seq, hash, directory: directory.path() });
+        }
     });
-    let directory = Directory::new();
-    let cores = server.write_cores(&plan, halts[0], directory.path()).unwrap();
+
+    assert!(server.write_cores(&plan, &CoreRequest { hash, ..halts[0] }).is_err());
+    let cores = server.write_cores(&plan, &halts[0]).unwrap();
     let core = fs::read(&cores[0].path).unwrap();
     let message = b"fatal: out of luck\n";
     assert!(core.windows(message.len()).any(|bytes| bytes == message));
+
+    // The first `NT_PRSTATUS` note is that of the thread that has aborted, and not the main thread's.
+    let note = core.windows(8).position(|bytes| bytes == b"\x01\0\0\0CORE").unwrap();
+    assert_eq!(core[note + 44], 101);
 }
 
 #[test]

@@ -24,7 +24,7 @@ use squall_system::options::{MILLISECOND, OptionValue, SECOND};
 use squall_system::{HaltReason, Nanos, NodeId, Op, OpKind, Role, Value};
 use squall_trace::{CheckId, Event, EventKind, Phase, UnknownCause};
 
-use crate::calibration::{Calibration, Survey, wording};
+use crate::calibration::{Calibration, Survey, program_checksums, wording};
 use crate::cost::Cost;
 use crate::description::{Description, Interface};
 use crate::monitor::Monitor;
@@ -36,7 +36,7 @@ pub use run::TrialRun;
 use run::{Obstacle, Problem};
 use script::Script;
 
-/// The number of times that the first run is repeated with a better `PATH` or date.
+/// The number of times that the first run is repeated with a better date.
 const MAX_ADJUSTMENTS: usize = 4;
 
 /// The most loops without system calls that the trial gets past.
@@ -184,6 +184,8 @@ impl Trial<'_> {
         self.calibration.usual_lines = Some(usage.lines.clone());
         self.calibration.stop_statuses = usage.stop_statuses.clone();
         self.calibration.checksum = usage.checksum(self.description);
+        self.calibration.description = Some(self.description.checksum());
+        self.calibration.programs = program_checksums(self.description);
         Ok(())
     }
 
@@ -335,27 +337,25 @@ impl Trial<'_> {
         self.calibration.notes.insert(remark);
     }
 
-    /// Runs the cluster with the programs that the user would get, and at a date that suits it.
+    /// Runs the cluster at a date that suits it.
     fn first_run(&mut self) -> TrialRun {
         let scenario = self.start_scenario();
         self.calibration.epoch =
             certificates::start_date(&self.description.text, &self.survey.borrow());
         let mut run = self.run(&scenario, 1);
 
-        // Each run can reveal more programs and certificates, which the next one takes into
-        // account.
+        // Each run can reveal more certificates, which the next one takes into account.
         for _ in 0..MAX_ADJUSTMENTS {
             let usage = self.survey.borrow();
-            let path = self.calibration.needed_path(&usage);
             let epoch = certificates::start_date(&self.description.text, &usage);
             drop(usage);
-            if path == self.calibration.path && epoch == self.calibration.epoch {
+            if epoch == self.calibration.epoch {
                 break;
             }
 
             let spin_loops = std::mem::take(&mut self.calibration.spin_loops);
             self.calibration =
-                Calibration { path, epoch, spin_loops, ..Calibration::assumed(self.description) };
+                Calibration { epoch, spin_loops, ..Calibration::assumed(self.description) };
             run = self.run(&scenario, 1);
         }
         run

@@ -6,8 +6,10 @@ use squall_system::{BootContext, Contract, Effects, Halt, HaltReason, Input, Nan
 use squall_trace::Event;
 
 use crate::config::Config;
-use crate::core_file::{CoreError, CoreFile};
+use crate::core_file::{CoreError, CoreFile, CoreRequest};
 use crate::cost::Cost;
+use crate::description::Description;
+use crate::inputs::Inputs;
 
 /// Runs a plan on nodes that refuse to start.
 pub(crate) fn run(
@@ -21,10 +23,16 @@ pub(crate) fn run(
 pub(crate) fn write_cores(
     _: &Plan,
     _: &Config,
-    _: u64,
-    _: &std::path::Path,
+    _: &CoreRequest<'_>,
 ) -> Result<Vec<CoreFile>, CoreError> {
     Err(CoreError::UnsupportedPlatform)
+}
+
+pub(crate) fn describe_inputs(
+    _: &Description,
+    _: &std::collections::BTreeMap<String, bool>,
+) -> Inputs {
+    Inputs::new()
 }
 
 pub(crate) fn can_fix_addresses() -> bool {

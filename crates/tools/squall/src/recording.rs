@@ -50,7 +50,11 @@ pub(crate) fn build_info(sut: &Sut) -> BuildInfo {
 /// Returns the trace header for a plan.
 pub(crate) fn trace_header(sut: &Sut, plan: &Plan, overrides: &[(String, String)]) -> TraceHeader {
     // A reader of the trace may not have this system, so record the effective cluster size.
-    sut.with_minimum_voters(plan).to_trace_header(overrides, build_info(sut))
+    TraceHeader {
+        #[cfg(feature = "cli")]
+        trial: sut.server.as_ref().map(squall_server::Server::recorded_trial),
+        ..sut.with_minimum_voters(plan).to_trace_header(overrides, build_info(sut))
+    }
 }
 
 /// A function that simulates one plan, and passes every event to its argument.
@@ -129,6 +133,7 @@ impl Recording {
             reason,
             signature: report.verdict.signature(),
             counts,
+            host: report.host.clone(),
         };
         writer.finish(&footer)?;
         trace.footer = Some(footer);

@@ -36,6 +36,9 @@ pub struct Sut {
     config_text: FromScenario<String>,
     contract: FromScenario<Contract>,
     runner: Runner,
+    /// The server binary that the runner runs, if it is one.
+    #[cfg(feature = "cli")]
+    pub(crate) server: Option<squall_server::Server>,
 }
 
 impl Sut {
@@ -105,6 +108,8 @@ impl Sut {
             config_text,
             contract,
             runner,
+            #[cfg(feature = "cli")]
+            server: None,
         }
     }
 

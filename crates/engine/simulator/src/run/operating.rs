@@ -8,7 +8,7 @@ use squall_trace::{Event, EventKind, FaultId, FaultKind, Violation};
 use super::Simulator;
 use crate::cluster::NodeLifecycle;
 use crate::erased::Message;
-use crate::operator::{Job, OPERATOR, Obstacle};
+use crate::operator::{Job, Moment, OPERATOR, Obstacle};
 use crate::phase::Phase;
 use crate::plan;
 use crate::world::{ScheduledEvent, initial_voters};
@@ -19,6 +19,7 @@ pub(super) struct Operating {
     /// The time for which the operator's next turn is scheduled.
     wake_at: Option<Nanos>,
     have_clients_begun: bool,
+    has_command_begun: bool,
     /// The latest phase that has assigned jobs, and the number of them.
     assigned: Option<(Phase, usize)>,
     /// The nodes of the latest comparison of digests.
@@ -90,6 +91,55 @@ impl Simulator<'_> {
     pub(super) fn begin_task(&mut self, fault: FaultId) {
         if plan::fault(self.world.plan, fault).fault.kind() == FaultKind::Task {
             self.run_operator();
+        }
+    }
+
+    /// Returns the moment and the machine of the user's command. A hidden probe is no part of the run
+    /// that the user knows, so the command never starts in one.
+    pub(super) fn pending_command(&self) -> Option<(Moment, NodeId)> {
+        if self.world.abandoned_at().is_some() {
+            return None;
+        }
+        self.cluster.operator.as_ref()?.pending_command()
+    }
+
+    pub(super) fn begin_command_if_due(&mut self) {
+        if let Some((moment, machine)) = self.pending_command()
+            && moment.is_reached(self.world.events(), self.world.now())
+        {
+            self.begin_command(machine);
+        }
+    }
+
+    fn begin_command(&mut self, machine: NodeId) {
+        let Some(operator) = &mut self.cluster.operator else { return };
+        if std::mem::replace(&mut self.operating.has_command_begun, true) {
+            return;
+        }
+
+        let has_begun = operator.assign(Job::Command);
+        self.run_operator();
+        if has_begun && machine != OPERATOR {
+            self.cluster[machine].schedule_turn(&mut self.world);
+        }
+    }
+
+    /// Keeps the machines of a run that has ended going, until the user's command is over. The
+    /// most interesting moment is often the last.
+    pub(super) fn finish_command(&mut self) {
+        use ScheduledEvent::{Arrival, Node, Operator, OperatorMessage};
+        const MAX_STEPS: u64 = 10_000_000;
+
+        let Some((_, machine)) = self.pending_command() else { return };
+        self.begin_command(machine);
+        for _ in 0..MAX_STEPS {
+            match self.pending_command().and_then(|_| self.world.step()) {
+                Some(event @ (Arrival(_) | Node { .. } | Operator | OperatorMessage { .. })) => {
+                    self.dispatch(event)
+                }
+                Some(_) => {}
+                None => return,
+            }
         }
     }
 

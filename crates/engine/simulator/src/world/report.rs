@@ -95,6 +95,7 @@ impl World<'_> {
             crash_outcomes: self.chosen_loss.outcomes,
             spins: BTreeSet::new(),
             reached_functions: BTreeSet::new(),
+            host: BTreeMap::new(),
             next_effect: self.chosen_loss.next_effect,
             unsupported: self.effective_plan.unsupported.clone(),
             knobs: self.plan.knobs.clone(),
@@ -200,6 +201,8 @@ pub struct RunReport {
     pub application_coverage: BTreeMap<String, u32>,
     /// The IDs of the functions that a server has entered, if `node.function-coverage` is set.
     pub reached_functions: BTreeSet<u64>,
+    /// The host's inputs to a server's run, for the [footer](squall_trace::TraceFooter) of its trace.
+    pub host: BTreeMap<String, Vec<String>>,
     /// The functions in which a thread of a server has spun for at least a second.
     pub spins: BTreeSet<String>,
     /// The name of each check, and whether the run produced anything for it to verify.

@@ -60,6 +60,7 @@ any! { source;
     };
     for MessageName: MessageName::new(&format!("m{}", text(source))).expect("the name is not empty");
     for RaftEventKinds: source.list(3, |source| source.choose(&RaftEventKind::ALL)).into_iter().collect();
+    for BTreeMap<String, Vec<String>>: source.any::<Vec<_>>().into_iter().collect();
     for BTreeMap<String, u64>: source.any::<Vec<_>>().into_iter().collect();
     for FaultParameter: match source.below(4) {
         0 => FaultParameter::Number(source.0.next_u64() as i64),

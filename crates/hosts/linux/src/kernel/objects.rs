@@ -5,6 +5,7 @@
 pub(crate) mod descriptor;
 pub(crate) mod disk;
 pub(crate) mod futex;
+pub(crate) mod host_files;
 pub(crate) mod inet;
 pub(crate) mod interfaces;
 pub(crate) mod locks;

@@ -373,7 +373,7 @@ impl Kernel {
 
                     self.scheduler.has_worked = false;
                     let result = self.handle(call);
-                    let has_failed = matches!(result, Err(Break::Errno(_) | Break::Free(_)));
+                    let has_failed = matches!(result, Err(Break::Errno(_) | Break::Free(1..)));
                     self.meter.count_stop(metered_name(number), has_failed);
                     self.update_streak(call, &result)?;
                     match result {
@@ -462,6 +462,8 @@ impl Kernel {
         if !self.can_run(id) {
             return Ok(None);
         }
+
+        self.current = id;
 
         // A signal's default action can stop or kill the thread, so check again afterwards.
         let pending = self.deliver_signal(id)?;

@@ -11,7 +11,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::image::{Image, Language};
+use super::image::{Frame, Image, Language};
 use super::memory::Memory;
 use super::patch::open_memory;
 use super::sys::{PAGE_BYTES, Registers};
@@ -137,6 +137,20 @@ impl Code {
 
         let address = addresses.into_iter().find(|address| self.is_application(*address))?;
         Some(self.module_at(address)?.name_at(address))
+    }
+
+    /// Names the application's innermost function from `frame` on. Unlike
+    /// [`name_caller`](Self::name_caller), this is slow, and never guesses.
+    pub(crate) fn top_frame(&self, memory: Memory, mut frame: Frame) -> Option<String> {
+        for _ in 0..MAX_FRAMES {
+            let module = self.module_at(frame.instruction)?;
+            let address = module.to_image(frame.instruction);
+            if module.image.is_application_code(address) {
+                return Some(module.name_at(frame.instruction));
+            }
+            frame = module.image.caller(address, frame, memory)?;
+        }
+        None
     }
 
     /// Follows the frame pointers from `frame`, for as long as they lead to Go code.

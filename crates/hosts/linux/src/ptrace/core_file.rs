@@ -5,10 +5,11 @@
 //! `fs/binfmt_elf.c`: a segment of notes with the registers of each thread, and one segment for each
 //! region of memory.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::memory::{Memory, Region};
 use super::sys::{self, Pid, Registers};
@@ -33,7 +34,7 @@ pub struct StoppedProcess {
     pub(crate) id: Pid,
     /// The host's path of the program.
     pub(crate) program: String,
-    /// The ID and the registers of each thread.
+    /// The ID and the registers of each thread. A debugger opens on the first.
     pub(crate) threads: Vec<(Pid, Registers)>,
     /// If the process has exited in the simulation, the host's process, which still has its memory.
     pub(crate) remains: Option<HostProcess>,
@@ -85,6 +86,14 @@ impl StoppedProcess {
     #[must_use]
     pub fn program(&self) -> &Path {
         Path::new(&self.program)
+    }
+
+    /// Returns the host's directories with the process's libraries, which it may know under other paths.
+    #[must_use]
+    pub fn library_directories(&self) -> BTreeSet<PathBuf> {
+        let regions = self.memory.regions();
+        let libraries = regions.iter().filter(|region| region.path.contains(".so"));
+        libraries.filter_map(|region| Some(Path::new(&region.path).parent()?.to_owned())).collect()
     }
 
     /// Returns whether the process has exited. Its memory then lasts as long as this value.

@@ -1,5 +1,7 @@
 //! Access to ELF files, which may be malformed.
 
+use object::elf::{DT_RPATH, DT_RUNPATH};
+use object::read::elf::{Dyn, ProgramHeader};
 use object::{LittleEndian, Object, ObjectSection, ObjectSymbol};
 
 /// The first bytes of a 64-bit ELF file.
@@ -27,4 +29,26 @@ pub(crate) fn find_symbol(bytes: &[u8], name: &str) -> Option<Definition> {
         let offset = start.checked_add(symbol.address().checked_sub(section.address())?)?;
         Some(Definition { offset, len: symbol.size() })
     })
+}
+
+/// Returns the path of the dynamic loader of the program with these `bytes`, if it has one.
+pub(crate) fn loader(bytes: &[u8]) -> Option<&[u8]> {
+    let headers = Elf::parse(bytes).ok()?.elf_program_headers();
+    headers.iter().find_map(|header| header.interpreter(LittleEndian, bytes).ok()?)
+}
+
+/// Returns the `RPATH` and the `RUNPATH` of the program with these `bytes`.
+pub(crate) fn library_paths(bytes: &[u8]) -> Vec<String> {
+    let Ok(elf) = Elf::parse(bytes) else { return Vec::new() };
+    let sections = elf.elf_section_table();
+    let Ok(Some((entries, link))) = sections.dynamic(LittleEndian, bytes) else {
+        return Vec::new();
+    };
+    let strings = sections.strings(LittleEndian, bytes, link).unwrap_or_default();
+
+    let paths = entries
+        .iter()
+        .filter(|entry| matches!(entry.tag32(LittleEndian), Some(DT_RPATH | DT_RUNPATH)));
+    let paths = paths.filter_map(|entry| entry.string(LittleEndian, strings).ok());
+    paths.map(|path| String::from_utf8_lossy(path).into_owned()).collect()
 }

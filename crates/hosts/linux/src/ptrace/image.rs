@@ -6,6 +6,7 @@
 mod function;
 mod go;
 mod native;
+mod unwind;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -19,11 +20,13 @@ use object::{Object, ObjectSection};
 use squall_system::Digest;
 
 use super::elf::Elf;
+use super::memory::Memory;
 use super::sys;
 use crate::abi::Address;
 pub(crate) use function::Function;
 use function::Origin;
 pub(crate) use go::GoRuntime;
+pub(crate) use unwind::Frame;
 
 /// The names of the libraries that belong to a language, and not to a server.
 const RUNTIME_LIBRARIES: [&str; 9] =
@@ -192,6 +195,11 @@ impl Image {
     pub(crate) fn application(&self) -> impl Iterator<Item = (usize, &Function)> {
         let functions = if self.is_runtime_library() { &[] } else { &self.table().functions[..] };
         functions.iter().enumerate().filter(|(_, function)| function.origin == Origin::Application)
+    }
+
+    /// Returns the caller of a `frame` whose instruction is at `address` in this image.
+    pub(crate) fn caller(&self, address: Address, frame: Frame, memory: Memory) -> Option<Frame> {
+        unwind::caller(&Elf::parse(&*self.bytes).ok()?, address, frame, memory)
     }
 
     /// Returns whether `address` may be in the code of the server, and not in that of its language.

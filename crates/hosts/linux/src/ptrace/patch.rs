@@ -4,14 +4,12 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-use squall_system::Random;
-
 use super::clock::{CODE_ADDRESS, SECONDS_ADDRESS, TIME_OF_DAY_ADDRESS};
 use super::elf::find_symbol;
 use super::memory::Memory;
+use super::startup::AuxiliaryVector;
 use super::sys;
-use crate::abi::{Address, Wire, structs};
-use crate::random::random_bytes;
+use crate::abi::{Address, Wire};
 
 /// The function behind C++'s `std::random_device`, which uses `RDSEED` or `RDRAND` in libstdc++.
 const RANDOM_DEVICE: &str = "_ZNSt13random_device9_M_getvalEv";
@@ -42,40 +40,20 @@ const VDSO: [(&str, i64, &[u8]); 6] = [
     ("__vdso_getrandom", -libc::ENOSYS as i64, RETURN),
 ];
 
-structs! {
-    /// `Elf64_auxv_t`.
-    struct AuxiliaryValue {
-        kind: u64,
-        value: u64,
-    }
-}
-
 /// Opens a process's memory as a file, through which even its code can be changed.
 pub(super) fn open_memory(memory: Memory) -> io::Result<File> {
     File::options().read(true).write(true).open(format!("/proc/{}/mem", memory.0))
 }
 
-/// Patches a program that has not run yet: the random bytes in its auxiliary vector, its vDSO and
-/// its own code. Returns the address of a `syscall` instruction.
-pub(crate) fn patch_program(memory: Memory, random: &mut dyn Random) -> io::Result<Address> {
-    let image = open_memory(memory)?;
-    let vector = std::fs::read(format!("/proc/{}/auxv", memory.0))?;
-
-    let mut syscall_instruction = None;
-    for entry in vector.chunks_exact(AuxiliaryValue::BYTES).filter_map(AuxiliaryValue::decode) {
-        match entry.kind {
-            libc::AT_RANDOM => image.write_all_at(&random_bytes(random, 16), entry.value)?,
-            libc::AT_SYSINFO_EHDR => syscall_instruction = patch_vdso(memory, &image, entry.value)?,
-            libc::AT_ENTRY => {
-                // A program may be executable without being readable.
-                if let Ok(program) = File::open(format!("/proc/{}/exe", memory.0)) {
-                    patch_library(memory, &program, entry.value)?;
-                }
-            }
-            _ => {}
-        }
+/// Patches the vDSO and the code of a program that has not run yet. Returns the address of a
+/// `syscall` instruction.
+pub(super) fn patch_program(memory: Memory, vector: &AuxiliaryVector) -> io::Result<Address> {
+    if let Some(entry) = vector.get(&libc::AT_ENTRY) {
+        patch_library(memory, &File::open(format!("/proc/{}/exe", memory.0))?, *entry)?;
     }
 
+    let vdso = vector.get(&libc::AT_SYSINFO_EHDR).copied().unwrap_or(0);
+    let syscall_instruction = patch_vdso(memory, &open_memory(memory)?, vdso)?;
     syscall_instruction.ok_or_else(|| io::Error::other("the host's kernel provides no vDSO"))
 }
 

@@ -31,6 +31,8 @@ pub(crate) type Registers = libc::user_regs_struct;
 
 pub(crate) const PAGE_BYTES: usize = 4096;
 
+const STACK_BYTES: u64 = 8 << 20;
+
 /// The ID that stands for the calling thread in the calls for affinity.
 const CALLING_THREAD: NixPid = NixPid::from_raw(0);
 
@@ -65,7 +67,7 @@ pub(crate) fn spawn(command: &mut Command) -> io::Result<Pid> {
             for signal in 1..=64 {
                 libc::signal(signal, libc::SIG_DFL);
             }
-            for (resource, limit) in [(libc::RLIMIT_CORE, 0), (libc::RLIMIT_STACK, 8 << 20)] {
+            for (resource, limit) in [(libc::RLIMIT_CORE, 0), (libc::RLIMIT_STACK, STACK_BYTES)] {
                 check(libc::setrlimit(
                     resource,
                     &libc::rlimit { rlim_cur: limit, rlim_max: limit },
@@ -268,6 +270,11 @@ pub(crate) fn thread_cpu_time() -> Duration {
 /// Returns the host's free swap space, in bytes.
 pub(crate) fn free_swap() -> Option<u64> {
     Some(nix::sys::sysinfo::sysinfo().ok()?.swap_free())
+}
+
+/// Returns whether the hard limit allows the stack that [`spawn`] gives to a program.
+pub(crate) fn allows_usual_stack() -> bool {
+    getrlimit(Resource::RLIMIT_STACK).is_ok_and(|(_, hard)| hard >= STACK_BYTES)
 }
 
 /// Raises this process's limit on open files as far as it is allowed to.

@@ -12,13 +12,14 @@ use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-use squall_system::{Nanos, Random};
+use squall_system::Nanos;
 
 use super::clock::{BUFFER_ADDRESS, BUFFER_BYTES, Clock, SHARED_ADDRESS, SHARED_BYTES};
 use super::code::{Code, INT3};
 use super::memory::Memory;
 use super::page_table::{UNMAPPING_CALLS, UnmapGuard, is_only_guarded};
 use super::patch::patch_program;
+use super::startup::{PADDING_OFFSET, Startup, auxiliary_vector, vdso_padding};
 use super::sys::{self, Pid, Registers};
 use super::watchdog::{Runaway, Watchdog};
 use crate::abi::signal::{SignalInfo, SignalSet};
@@ -167,10 +168,9 @@ impl HostProcess {
     pub(crate) fn start(
         program: &Program,
         untraced: impl Iterator<Item = i64>,
-        clock: &Clock,
-        random: &mut dyn Random,
+        mut startup: Startup<'_>,
     ) -> Result<(HostProcess, Tracee), Exit> {
-        let id = spawn(program)?;
+        let id = spawn(program, startup.path)?;
         let mut process = HostProcess {
             id,
             others: Vec::new(),
@@ -181,10 +181,21 @@ impl HostProcess {
         sys::set_trace_options(id)?;
         let mut main = Tracee::new(id)?;
 
-        process.syscall_instruction = patch_program(process.memory(), random)?;
+        process.patch(&mut main, &mut startup)?;
         process.install_filter(&mut main, &filter(untraced))?;
-        process.map_clock(&mut main, clock)?;
+        process.map_clock(&mut main, startup.clock)?;
         Ok((process, main))
+    }
+
+    /// Removes the marks of the host from a program that has not run yet.
+    fn patch(&mut self, thread: &mut Tracee, startup: &mut Startup<'_>) -> io::Result<()> {
+        let vector = auxiliary_vector(self.memory())?;
+        self.syscall_instruction = patch_program(self.memory(), &vector)?;
+
+        let stack = startup.rewrite_stack(self.memory(), &vector, thread.registers.rsp);
+        thread.edit_registers().rsp =
+            stack.map_err(|_| io::Error::other("its stack is invalid"))?;
+        Ok(())
     }
 
     pub(crate) fn memory(&self) -> Memory {
@@ -410,8 +421,7 @@ impl HostProcess {
         thread: &mut Tracee,
         number: i64,
         args: &[u64],
-        clock: &Clock,
-        random: &mut dyn Random,
+        mut startup: Startup<'_>,
     ) -> Result<Result<(), i64>, Exit> {
         assert!(self.others.is_empty(), "the other threads have ended");
 
@@ -424,8 +434,8 @@ impl HostProcess {
         *thread = Tracee::new(thread.id)?;
         self.code = Code::default();
         self.release_guard();
-        self.syscall_instruction = patch_program(self.memory(), random)?;
-        self.map_clock(thread, clock).map(Ok)
+        self.patch(thread, &mut startup)?;
+        self.map_clock(thread, startup.clock).map(Ok)
     }
 
     /// Makes a thread run the call `number` until it stops at the ptrace `event`. Returns the
@@ -595,7 +605,7 @@ impl HostProcess {
         }
     }
 
-    /// Maps the pages that all processes of a machine share with Squall.
+    /// Maps the pages that all processes of a machine share with Squall, and pads the vDSO.
     fn map_clock(&mut self, thread: &mut Tracee, clock: &Clock) -> Result<(), Exit> {
         let fd = self.with_copy(thread, &reopen_path(clock.file()), |process, thread, path| {
             process.execute(thread, libc::SYS_open, &[path, libc::O_RDWR as u64])
@@ -608,6 +618,12 @@ impl HostProcess {
             let problem = "cannot share a clock with the server; check that /proc is mounted, and \
                            that the security policy allows executable shared memory";
             return Err(Exit::Unsupported(problem.to_owned()));
+        }
+
+        if let Some(padding) = vdso_padding(self.memory()) {
+            let flags = (libc::MAP_PRIVATE | libc::MAP_FIXED_NOREPLACE) as u64;
+            let args = [padding.start, padding.end - padding.start, 0, flags, fd, PADDING_OFFSET];
+            self.execute(thread, libc::SYS_mmap, &args)?;
         }
 
         self.execute(thread, libc::SYS_close, &[fd])?;
@@ -646,7 +662,7 @@ impl Drop for HostProcess {
 }
 
 /// Starts a program, and waits until it has stopped before its first instruction.
-fn spawn(program: &Program) -> Result<Pid, Exit> {
+fn spawn(program: &Program, visible_path: &[u8]) -> Result<Pid, Exit> {
     sys::raise_file_limit();
 
     let mut command = Command::new(&program.path);
@@ -655,12 +671,11 @@ fn spawn(program: &Program) -> Result<Pid, Exit> {
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
 
     let id = sys::spawn(&mut command).map_err(|error| match error.raw_os_error() {
+        Some(libc::EPERM) if !sys::allows_usual_stack() => {
+            Exit::Unsupported("programs need a stack of 8 MiB; raise `ulimit -Hs`".to_owned())
+        }
         Some(libc::EPERM | libc::EINVAL | libc::ENOSYS) => cannot_trace(&error),
-        _ => Exit::Unsupported(format!(
-            "cannot execute {}: {error}; it must be an executable x86-64 program, or a script whose \
-             interpreter exists",
-            program.path.display()
-        )),
+        _ => Exit::cannot_execute(visible_path, &error),
     })?;
 
     wait(id)?;

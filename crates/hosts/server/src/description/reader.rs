@@ -17,9 +17,10 @@ use super::file::{
 };
 use super::{
     Action, Actions, CommandLine, Description, ExpectedExits, Interface, LogPatterns, NodeRole,
-    Setting, Start, find_program, user_path,
+    Setting, Start,
 };
 use crate::Error;
+use crate::layout::{HERE, Layout};
 use crate::operations::{Endpoint, Meaning, MemberList, Operations};
 use crate::options::KernelOptions;
 use crate::template::Placeholder::{
@@ -44,7 +45,8 @@ const NO_PROGRAM: &str = "cannot find the program";
 const WHOLE_FILE: Range<usize> = 0..0;
 
 pub(super) fn read(path: &Path, directory: PathBuf, text: String) -> Result<Description, Error> {
-    let mut reader = Reader { directory, source: text.clone(), ..Reader::default() };
+    let mut reader =
+        Reader { layout: Layout::new(directory), source: text.clone(), ..Reader::default() };
     let description = match toml::from_str(&text) {
         Ok(file) => Some(reader.description(&file, path, &text)),
         Err(error) => {
@@ -70,9 +72,9 @@ pub(super) fn read(path: &Path, directory: PathBuf, text: String) -> Result<Desc
 #[derive(Default)]
 struct Reader {
     source: String,
-    directory: PathBuf,
+    layout: Layout,
     errors: Vec<Diagnostic>,
-    programs: Vec<PathBuf>,
+    programs: BTreeMap<PathBuf, PathBuf>,
     missing_release: Option<String>,
     settings: Vec<String>,
     /// The positions of the settings that a template contains.
@@ -146,7 +148,6 @@ impl Reader {
         let description = Description {
             name: path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
             text: text.to_owned(),
-            directory: self.directory.clone(),
             start,
             previous_start,
             missing_release: self.missing_release.take(),
@@ -181,6 +182,7 @@ impl Reader {
             max_value_bytes: file.max_value_bytes,
             actions: self.actions(file),
             programs: std::mem::take(&mut self.programs),
+            layout: std::mem::take(&mut self.layout),
         };
 
         self.check_completeness(file, &description);
@@ -408,16 +410,36 @@ impl Reader {
             .into_iter()
             .flatten()
         {
-            let sibling =
-                command.program.with_file_name(setup.program.file_name().unwrap_or_default());
             if setup.program == current.program && words.len() == 1 {
                 setup.program.clone_from(&command.program);
-            } else if setup.program.parent() == current.program.parent() && sibling.is_file() {
-                self.programs.push(sibling.clone());
-                setup.program = sibling;
+            } else if let Some(tool) = self.previous_tool(setup, current, &command) {
+                setup.program = tool;
             }
         }
         Some(start)
+    }
+
+    /// Returns the path of the `previous` release's copy of a `tool` that is next to the `current` one.
+    fn previous_tool(
+        &mut self,
+        tool: &CommandLine,
+        current: &CommandLine,
+        previous: &CommandLine,
+    ) -> Option<PathBuf> {
+        let tool = self.programs.get(&tool.program)?;
+        let name = tool.file_name()?.to_str()?;
+        let sibling = self.programs.get(&previous.program)?.with_file_name(name);
+        let is_bundled = tool.parent() == self.programs.get(&current.program)?.parent();
+        if !is_bundled || !sibling.is_file() || sibling == *tool {
+            return None;
+        }
+
+        let path = match previous.has_path {
+            true => previous.program.with_file_name(name),
+            false => self.layout.install(&format!("{name}.previous"), &sibling),
+        };
+        self.programs.insert(path.clone(), sibling);
+        Some(path)
     }
 
     /// Returns `command`, preceded by the description's wrapper if it has one.
@@ -482,15 +504,11 @@ impl Reader {
 
         let errors = self.errors.len();
         let template = self.template(name, &[Here], Extras::None);
-        let expanded = template.fill_placeholders(&|_| self.directory.display().to_string());
+        let expanded = template.fill_placeholders(&|_| HERE.to_owned());
 
         let has_path = expanded.contains('/');
-        let (directories, place) = if has_path {
-            (vec![self.directory.clone()], "a path is relative to this file")
-        } else {
-            (user_path(), "not found in PATH")
-        };
-        let program = find_program(&directories, Path::new(&expanded));
+        let place = if has_path { "a path is relative to this file" } else { "not found in PATH" };
+        let program = self.layout.find(&expanded);
 
         // An invalid name has already been reported, and has expanded to nothing.
         if program.is_none() && self.errors.len() == errors {
@@ -502,11 +520,11 @@ impl Reader {
             };
             self.error("S017", name.0.span(), message, label);
         }
-        self.programs.extend(program.clone());
+        self.programs.extend(program.clone().map(|(host, fixed)| (fixed, host)));
 
         let arguments = arguments.iter().map(|text| self.template(text, placeholders, extras));
         CommandLine {
-            program: program.unwrap_or_default(),
+            program: program.map(|(_, fixed)| fixed).unwrap_or_default(),
             has_path,
             arguments: arguments.collect(),
         }

@@ -85,6 +85,7 @@ impl ClientProgram {
             seed,
             observer: Log::new(&wire.deployment, wire.node, Some("client")),
             meter: wire.deployment.meter.clone(),
+            mounts: wire.deployment.config.description.clone(),
         })?;
         kernel.breakpoints.loops = wire.deployment.config.calibration.spin_loops.clone();
         kernel.start(&launch.program)?;

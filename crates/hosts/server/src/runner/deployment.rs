@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_linux::{Meter, Spin, StoppedProcess};
+use squall_linux::{Meter, Program, Spin, StoppedProcess};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::Network;
 use squall_simulator::operator::{PlannedStall, Reporter};
@@ -58,6 +58,8 @@ pub(super) struct NodeRecord {
     pub(super) has_logged_ready: bool,
     /// The `thread-stall` fault that is active in the latest boot.
     pub(super) stall: Option<PlannedStall>,
+    /// The user's command, if it starts at the node's next turn.
+    pub(super) guest: Option<Program>,
     /// The server's current spins, apart from those that its trial has accepted.
     pub(super) unusual_spins: Vec<Spin>,
     /// Whether the server has ever performed an operation.

@@ -4,6 +4,7 @@ use squall_linux::{ASSERTIONS_PATH, Program, volumes};
 
 use crate::config::Config;
 use crate::description::{CommandLine, Subject};
+use crate::layout::{DEFAULT_PATH, LINKS};
 use crate::template::{MissingFile, Template, Variables};
 
 /// The environment of every program apart from `PATH`, unless the description overrides it.
@@ -41,9 +42,8 @@ impl Config {
             }
         }
 
-        let path = self.calibration.search_path();
-        let path: Vec<_> = path.iter().map(|directory| directory.to_string_lossy()).collect();
-        let mut environment = vec![("PATH".to_owned(), path.join(":"))];
+        let path = format!("{LINKS}:{}", DEFAULT_PATH.join(":"));
+        let mut environment = vec![("PATH".to_owned(), path)];
         environment.extend(ENVIRONMENT.map(|(name, value)| (name.to_owned(), value.to_owned())));
         environment.extend(fill_all(&description.environment)?);
 

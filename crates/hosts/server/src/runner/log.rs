@@ -6,7 +6,7 @@ use std::net::SocketAddrV4;
 use std::rc::Rc;
 
 use squall_linux::volumes::DATA;
-use squall_linux::{Exit, Observer, PathUse, StallPlace};
+use squall_linux::{Exit, Observer, PathUse, StallPlace, Stream};
 use squall_simulator::exit::MAX_SHUTDOWN_TIME;
 use squall_simulator::operator::PlannedStall;
 use squall_system::diagnostics::format_truncated;
@@ -20,6 +20,7 @@ use super::exit::{LastWords, is_abort, is_panic, is_runtime_error};
 use super::repeats::{MAX_REPEATS, Repeats};
 use crate::NOTE_PROGRAM;
 use crate::calibration::wording;
+use crate::layout::{LINKS, below};
 use crate::template::{Pattern, Placeholder};
 
 /// The length at which a line is split.
@@ -29,6 +30,9 @@ const MAX_LINE_BYTES: usize = 16 << 10;
 const MAX_ASSERTION_BYTES: usize = 16 << 20;
 
 const MAX_RECENT_LINES: usize = 4096;
+
+/// The number of the host's paths beyond which a trace only lists those that were read.
+const MAX_USED_PATHS: usize = 20_000;
 
 /// The amount of output from one run that becomes events, which may be kept in memory.
 const MAX_REPORTED_BYTES: usize = 64 << 20;
@@ -322,6 +326,11 @@ impl Log {
         guess_fatal_line(self.lines_from(start)).map(|offset| start + offset)
     }
 
+    /// Returns the application's innermost function in the stack trace after the fatal line.
+    pub(super) fn top_frame(&self, now: Nanos) -> Option<String> {
+        top_frame(self.lines_from(self.fatal_line(now)? + 1)).map(str::to_owned)
+    }
+
     /// Returns the words that tell this exit from others, or `None` if the log doesn't explain it.
     pub(super) fn signature(&mut self, now: Nanos) -> Option<String> {
         self.end_line(now);
@@ -421,19 +430,39 @@ impl Observer for Log {
 
     fn path_used(&mut self, path: &str, kind: PathUse) {
         let deployment = &self.deployment;
-        let is_library = kind == PathUse::Opened && path.contains(".so");
-        if self.program.is_none() && (is_library || kind == PathUse::Executed) {
-            deployment.survey(|usage| _ = usage.binaries.insert(path.into()));
+        if kind == PathUse::Refused {
+            return deployment.show(|activity| activity.clues.record_refused_path(path));
         }
 
-        match kind {
-            PathUse::Probed => deployment.survey(|usage| _ = usage.probed.insert(path.into())),
-            PathUse::Opened => deployment.survey(|usage| _ = usage.opened.insert(path.into())),
-            PathUse::Executed => deployment.survey(|usage| _ = usage.executed.insert(path.into())),
-            PathUse::Refused => {
-                deployment.show(|activity| activity.clues.record_refused_path(path))
-            }
+        let is_read = kind != PathUse::Probed;
+        if let Some(paths) = &deployment.config.used_paths
+            && (is_read || paths.borrow().len() < MAX_USED_PATHS)
+        {
+            *paths.borrow_mut().entry(path.to_owned()).or_default() |= is_read;
         }
+
+        deployment.survey(|usage| {
+            usage.searched.extend(below(path, LINKS).map(str::to_owned));
+            let files = match kind {
+                PathUse::Opened => &mut usage.opened,
+                PathUse::Executed => &mut usage.executed,
+                PathUse::Probed | PathUse::Listed | PathUse::Refused => return,
+            };
+
+            let Some(host) = deployment.config.description.layout.host_path(path) else { return };
+            files.insert(host.display().to_string());
+            if self.program.is_none() && (kind == PathUse::Executed || path.contains(".so")) {
+                usage.binaries.insert(host);
+            }
+        });
+    }
+
+    fn write_guest(&mut self, stream: Stream, bytes: &[u8]) {
+        self.deployment.write_guest(stream, bytes);
+    }
+
+    fn guest_exited(&mut self, exit: &Exit) {
+        self.deployment.end_guest(exit);
     }
 
     fn feature_refused(&mut self, feature: &str) {
@@ -572,6 +601,15 @@ fn own_function(line: &str) -> Option<&str> {
     }
 
     function.rsplit('/').next()
+}
+
+/// Returns the first function in a stack trace of Go or Java that does more than report the failure.
+fn top_frame<'a>(lines: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    const REPORTERS: [&str; 6] =
+        ["zapcore.", "logrus.", "zerolog.", ".Panic", ".Fatal", "Logger)."];
+
+    let mut functions = lines.filter_map(own_function);
+    functions.find(|function| !REPORTERS.iter().any(|part| function.contains(part)))
 }
 
 /// Converts a name such as `main.(*fsm).Apply` to `main-fsm-apply`.
@@ -714,5 +752,15 @@ mod tests {
         ] {
             assert_eq!(summarize(line), summary);
         }
+    }
+
+    #[test]
+    fn top_frame_is_the_caller_of_the_logger() {
+        let lines = [
+            "goroutine 7 [running]:",
+            "go.uber.org/zap.(*SugaredLogger).Panicf(...)",
+            "go.etcd.io/raft.(*raftLog).commitTo(0xc0, 0x7)",
+        ];
+        assert_eq!(top_frame(lines.into_iter()), Some("raft.(*raftLog).commitTo"));
     }
 }

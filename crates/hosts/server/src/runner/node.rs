@@ -176,6 +176,7 @@ impl System for ServerNode {
             seed: random.next_u64(),
             observer: log.clone(),
             meter: deployment.meter.clone(),
+            mounts: deployment.config.description.clone(),
         };
         let mut kernel = Kernel::new(machine).map_err(runner_error)?;
         kernel.breakpoints.reached = deployment.config.reached_functions.clone();
@@ -269,6 +270,11 @@ impl System for ServerNode {
             return effects.halt(Halt { reason: HaltReason::Removed, detail });
         }
 
+        let guest = self.deployment.node(self.id).guest.take();
+        if let Some(program) = guest {
+            self.deployment.start_guest(&mut self.kernel, program);
+        }
+
         self.test_readiness();
         self.run();
         self.stop_if_child_has_crashed();
@@ -347,8 +353,8 @@ impl Drop for ServerNode {
         self.deployment.node(self.id).processes.retain(StoppedProcess::has_exited);
 
         // The client program outlives the crash, and its sockets are part of the node's network.
+        self.kernel.kill_all_processes();
         if let Client::Program(mut client) = std::mem::replace(&mut self.client, Client::None) {
-            self.kernel.kill_all_processes();
             client.abandon_requests();
             let net = std::mem::replace(&mut self.kernel.net, Network::new(0, 0, 0));
             self.deployment.node(self.id).parked = Some((client, net));
@@ -1086,7 +1092,13 @@ impl ServerNode {
             }
         });
 
-        let detail = self.kernel.explain(exit.clone());
+        let mut detail = self.kernel.explain(exit.clone());
+        if matches!(facts.reason, HaltReason::Crashed | HaltReason::Aborted) {
+            let logged = self.log.borrow().top_frame(self.kernel.now());
+            if let Some(function) = logged.as_deref().or(self.kernel.crash_site()) {
+                detail += &format!(" (top frame: `{function}`)");
+            }
+        }
         self.deployment.reporter.explain_halt(self.id, facts, self.exit_event(&exit, &detail));
         Halt { reason: facts.reason, detail }
     }

@@ -12,7 +12,7 @@ use squall_posix::fs::FileSystem;
 use squall_posix::net::{Network, Packet};
 use squall_scenario::RoleName;
 use squall_simulator::operator::{
-    Job, OPERATOR, Obstacle, Operator, OperatorContext, OperatorTurn, Replacement,
+    Job, Moment, OPERATOR, Obstacle, Operator, OperatorContext, OperatorTurn, Replacement,
 };
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
@@ -26,6 +26,7 @@ use super::launch::Launch;
 use super::log::Log;
 use crate::config::Config;
 use crate::description::{Action, Subject};
+use crate::exec::{EXEC_PROGRAM, EXEC_RESPONSE_PAUSE, EXEC_RESPONSE_TIME};
 use crate::monitor::Awaited;
 use crate::operations::Meaning;
 use crate::template::{MissingFile, Placeholder};
@@ -53,6 +54,9 @@ const MAX_DIGEST_BYTES: usize = 100;
 
 /// The exit statuses with which a shell reports that it could not start a program.
 const SHELL_FAILURES: [i32; 2] = [126, 127];
+
+/// The time for which the user's command can keep a run from ending.
+const MAX_COMMAND_TIME: Nanos = 120 * SECOND;
 
 /// The reason why the operator performs an action.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -150,6 +154,35 @@ struct Comparison {
     obstacle: Obstacle,
 }
 
+/// The progress of the user's command, and of the servers' response to it.
+#[derive(Default)]
+struct CommandProgress {
+    began_at: Nanos,
+    ended_at: Option<Nanos>,
+    /// The length of all logs, and the time at which it last grew.
+    logged_bytes: usize,
+    logged_at: Nanos,
+}
+
+impl CommandProgress {
+    fn update(&mut self, now: Nanos, deployment: &Deployment) {
+        if deployment.config.exec.as_ref().is_some_and(|exec| exec.output.borrow().ending.is_some())
+        {
+            self.ended_at.get_or_insert(now);
+        }
+        if self.logged_bytes != deployment.logged_bytes.get() {
+            self.logged_bytes = deployment.logged_bytes.get();
+            self.logged_at = now;
+        }
+    }
+
+    fn is_over(&self, now: Nanos) -> bool {
+        let has_responded = self.ended_at.is_some_and(|at| at + EXEC_RESPONSE_TIME <= now)
+            && self.logged_at + EXEC_RESPONSE_PAUSE <= now;
+        has_responded || self.began_at + MAX_COMMAND_TIME <= now
+    }
+}
+
 pub(super) struct OperatorMachine {
     deployment: Rc<Deployment>,
     random: Box<dyn Random>,
@@ -164,11 +197,18 @@ pub(super) struct OperatorMachine {
     awaits_workload: bool,
     comparison: Option<Comparison>,
     setup_error: Option<String>,
+    /// The kernel of the user's command, if that runs on this machine.
+    guest: Option<Box<Kernel>>,
+    command: Option<CommandProgress>,
 }
 
 impl OperatorMachine {
     pub(super) fn new(config: Config, context: OperatorContext, meter: Meter) -> Self {
         let OperatorContext { mut random, reporter } = context;
+        if let Some(exec) = &config.exec {
+            // An earlier simulation of this run may have started the command too.
+            exec.output.take();
+        }
         let deployment = Rc::new(Deployment::new(config, reporter, meter, random.next_u64()));
 
         let events = deployment.config.description.log.events.keys();
@@ -189,6 +229,8 @@ impl OperatorMachine {
             awaits_workload: false,
             comparison: None,
             setup_error: None,
+            guest: None,
+            command: None,
         }
     }
 
@@ -346,8 +388,7 @@ impl OperatorMachine {
         Ok(state)
     }
 
-    fn start_program(&mut self, purpose: &Purpose, launch: &Launch) -> Result<State, Exit> {
-        let log = Log::new(&self.deployment, OPERATOR, Some(purpose.name()));
+    fn new_kernel(&mut self, log: Rc<RefCell<Log>>) -> Result<Kernel, Exit> {
         let mut kernel = Kernel::new(Machine {
             id: OPERATOR,
             user: self.deployment.config.description.user,
@@ -356,10 +397,53 @@ impl OperatorMachine {
             fs: FileSystem::new(0),
             net: Network::new(OPERATOR, 0, 0),
             seed: self.random.next_u64(),
-            observer: log.clone(),
+            observer: log,
+            mounts: self.deployment.config.description.clone(),
             meter: self.deployment.meter.clone(),
         })?;
         kernel.breakpoints.loops = self.deployment.config.calibration.spin_loops.clone();
+        Ok(kernel)
+    }
+
+    /// Starts the user's command here, or leaves it for its node's next turn.
+    fn begin_command(&mut self) -> Result<(), String> {
+        let deployment = Rc::clone(&self.deployment);
+        let config = &deployment.config;
+        let exec = config.exec.as_ref().expect("a command is pending");
+        let node = exec.machine;
+        self.command = Some(CommandProgress { began_at: self.now, ..CommandProgress::default() });
+        deployment.report(EventKind::ProgramStart { program: EXEC_PROGRAM.into(), about: node });
+
+        // The response must appear even if the servers have flooded their logs.
+        deployment.logged_bytes.set(0);
+
+        let subject = Subject { node: node.max(1), members: config.initial_members, seconds: 0 };
+        let launch =
+            deployment.with_variables(|variables| config.launch(&exec.command, subject, variables));
+        let Launch { program, files } = launch.map_err(|missing| missing.to_string())?;
+        if node != OPERATOR {
+            let mut record = deployment.node(node);
+            if !record.is_up || record.is_waiting_to_join {
+                return Err(format!("n{node} is not running at that moment"));
+            }
+            record.guest = Some(program);
+            return Ok(());
+        }
+
+        let log = Log::new(&deployment, OPERATOR, Some(EXEC_PROGRAM));
+        let mut kernel = self.new_kernel(log).map_err(|exit| exit.to_string())?;
+        on_machine(&mut kernel, &mut self.net, &deployment, |kernel| {
+            let wall_time = kernel.wall_time();
+            files::add_config_files(&mut kernel.fs, &files, wall_time);
+            deployment.start_guest(kernel, program);
+        });
+        self.guest = Some(Box::new(kernel));
+        Ok(())
+    }
+
+    fn start_program(&mut self, purpose: &Purpose, launch: &Launch) -> Result<State, Exit> {
+        let log = Log::new(&self.deployment, OPERATOR, Some(purpose.name()));
+        let mut kernel = self.new_kernel(Rc::clone(&log))?;
 
         let number = self.started;
         on_machine(&mut kernel, &mut self.net, &self.deployment, |kernel| {
@@ -375,11 +459,13 @@ impl OperatorMachine {
     fn work(&mut self) -> Vec<(Purpose, Result<String, String>)> {
         loop {
             let packets = self.net.packets_received;
-            for duty in self.duties.values_mut() {
-                if let State::Program(kernel, _) = &mut duty.state {
-                    kernel.clock.synchronize(self.now);
-                    on_machine(kernel, &mut self.net, &self.deployment, Kernel::run);
-                }
+            let programs = self.duties.values_mut().filter_map(|duty| match &mut duty.state {
+                State::Program(kernel, _) => Some(kernel),
+                State::Due(_) | State::Request(_) => None,
+            });
+            for kernel in programs.chain(&mut self.guest) {
+                kernel.clock.synchronize(self.now);
+                on_machine(kernel, &mut self.net, &self.deployment, Kernel::run);
             }
             if self.net.packets_received == packets {
                 break;
@@ -681,6 +767,9 @@ impl Operator<Packet> for OperatorMachine {
                 let purpose = Purpose::Task(name, node);
                 !self.duties.contains_key(&purpose) && self.add_duty(purpose, 0)
             }
+            Job::Command => {
+                self.begin_command().map_err(|reason| self.deployment.refuse_guest(reason)).is_ok()
+            }
             Job::StallThread(node, stall) => {
                 self.deployment.node(node).stall = stall;
                 true
@@ -739,10 +828,15 @@ impl Operator<Packet> for OperatorMachine {
             self.conclude(purpose, result);
         }
 
+        if let Some(command) = &mut self.command {
+            command.update(now, &self.deployment);
+        }
+
         let programs = self.duties.values().filter_map(|duty| match &duty.state {
             State::Program(kernel, _) => kernel.deadline(),
             State::Due(_) | State::Request(_) => None,
         });
+        let programs = programs.chain(self.guest.as_deref().and_then(Kernel::deadline));
         let deadline = programs.chain(self.net.deadline()).chain(self.http.deadline()).min();
         let poll = self.election_timeout() / POLLS_PER_TIMEOUT;
         let wake_after =
@@ -778,6 +872,12 @@ impl Operator<Packet> for OperatorMachine {
 
     fn replacement(&self) -> Option<Replacement> {
         self.deployment.config.description.replacement
+    }
+
+    fn pending_command(&self) -> Option<(Moment, NodeId)> {
+        let exec = self.deployment.config.exec.as_ref()?;
+        let is_over = self.command.as_ref().is_some_and(|command| command.is_over(self.now));
+        (!is_over).then_some((exec.moment, exec.machine))
     }
 
     fn can_compare(&self) -> bool {

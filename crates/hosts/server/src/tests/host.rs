@@ -31,6 +31,59 @@ fn description_chooses_the_user() {
     run_script("user = 'root'", script).assert_logged("root 0 0");
 }
 
+#[test]
+fn leftovers_in_tmp_and_the_real_proc_are_hidden() {
+    let stray = tempfile::tempdir_in("/tmp").unwrap();
+    let script =
+        format!("mkdir {} && cat /squall-opt/cat/proc/sys/kernel/hostname", stray.path().display());
+    run_script("", &script).assert_logged("n1");
+}
+
+#[test]
+fn programs_find_their_files_relative_to_themselves() {
+    let directory = Directory::new();
+    directory.write_program("bin/tool", b"#!/bin/sh\ncat $(dirname $(dirname $0))/data");
+    let launcher = directory.write_program("scripts/tool", b"#!/bin/sh\n${0%/*}/../bin/tool");
+    directory.write("data", "found\n");
+
+    let text = format!("command = ['sh', '-c', 'tool; cat {{here}}/../data']{INTERFACE}");
+    let server = Server::load(&directory.write("scripts/fixture.toml", &text)).unwrap();
+    server.description.layout.install("tool", &launcher);
+    assert_eq!(run(&server, 1, "", &[]).log[..2], ["found", "found"]);
+}
+
+#[test]
+fn only_sources_of_caches_show_their_modification_time() {
+    let directory = Directory::new();
+    for name in ["a.py", "a.txt"] {
+        let file = fs::File::create(directory.path().join(name)).unwrap();
+        file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    }
+
+    let text = format!("command = ['sh', '-c', 'stat -c %u:%Y {{here}}/a.*']{INTERFACE}");
+    let server = Server::load(&directory.write("fixture.toml", &text)).unwrap();
+    assert_eq!(run(&server, 1, "", &[]).log[..2], ["0:0", "0:1577836800"]);
+}
+
+#[test]
+fn recorded_trial_keeps_its_spin_loops_and_chooses_no_files() {
+    let server = fixture(&["rename"]);
+    let mut record = server.recorded_trial();
+    assert!(server.with_recorded_trial(&record).unwrap().is_none());
+
+    record["description"] = server.description.checksum().into();
+    record["spin_loops"] = ["spin+0x1/0"].into();
+    record["binaries"] = ["/etc/shadow"].into();
+    let restored = server.with_recorded_trial(&record).unwrap().unwrap();
+    assert_eq!(restored.recorded_trial()["spin_loops"], record["spin_loops"]);
+    assert_eq!(restored.calibration.binaries, server.calibration.binaries);
+
+    record["programs"][fixture_path()] = 7.into();
+    assert!(server.with_recorded_trial(&record).unwrap().is_none());
+    record["epoch"] = 0.into();
+    assert!(server.with_recorded_trial(&record).is_err());
+}
+
 /// Returns what the test [`print_results`] prints in a process of its own, which `launcher` starts.
 fn results_under(launcher: &str) -> Vec<String> {
     let output = std::process::Command::new(launcher)

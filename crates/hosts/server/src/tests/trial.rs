@@ -276,14 +276,6 @@ fn result_is_cached_until_a_script_changes_and_the_version_covers_it() {
     directory.write("start.sh", &script);
     assert_eq!(try_out().notes().count(), 1);
 
-    // A cache from elsewhere must not add to the directories in which programs are found.
-    let text = std::fs::read_to_string(&entry).unwrap();
-    let mut forged: serde_json::Value = serde_json::from_str(&text).unwrap();
-    forged["calibration"]["path"] = serde_json::json!([directory.path()]);
-    std::fs::write(&entry, forged.to_string()).unwrap();
-    assert_eq!(try_out().calibration.path, first.calibration.path);
-    std::fs::write(&entry, text).unwrap();
-
     directory.write("start.sh", &format!("# A change.\n{script}"));
     let mut reason = String::new();
     let changed = Server::load(&path).unwrap().try_out_with_progress(Some(&cache), &mut |news| {

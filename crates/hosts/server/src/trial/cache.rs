@@ -10,8 +10,8 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use crate::calibration::{Calibration, Usage, checksum_of, directory_of};
-use crate::description::{Description, user_path};
+use crate::calibration::{Calibration, Usage, checksum_of};
+use crate::description::Description;
 
 /// The running executable, even if a newer build has replaced its file.
 const SQUALL: &str = "/proc/self/exe";
@@ -26,8 +26,8 @@ struct Entry {
     keys: BTreeMap<String, u32>,
     /// The programs that the description names.
     programs: Vec<PathBuf>,
-    /// The directory of the user's `PATH` that has each program for which a script has searched.
-    searches: BTreeMap<PathBuf, Option<PathBuf>>,
+    /// The location of each program for which a script has searched.
+    searches: BTreeMap<String, Option<PathBuf>>,
     files: BTreeMap<PathBuf, Option<FileState>>,
 }
 
@@ -85,7 +85,7 @@ impl<'a> Cache<'a> {
         description: &'a Description,
         has_fixed_addresses: bool,
     ) -> Self {
-        let place = crc32fast::hash(description.directory.as_os_str().as_encoded_bytes());
+        let place = crc32fast::hash(description.layout.here.as_os_str().as_encoded_bytes());
         let path = directory.join(format!("{}-{place:08x}.json", description.name));
         Cache { description, has_fixed_addresses, path }
     }
@@ -123,20 +123,14 @@ impl<'a> Cache<'a> {
         }
 
         // Each name must stand for the same program as before.
-        let path = user_path();
-        let mut programs = self.description.programs.iter();
+        let mut programs = self.description.programs.values();
         if let Some(program) = programs.find(|program| !entry.programs.contains(program)) {
             return Some(format!("the description now runs {}", program.display()));
         }
-        for (name, directory) in &entry.searches {
-            if directory_of(&path, name) != *directory {
-                return Some(format!("PATH has changed for `{}`", name.display()));
+        for (name, program) in &entry.searches {
+            if self.locate(name) != *program {
+                return Some(format!("PATH has changed for `{name}`"));
             }
-        }
-
-        // The cache may have come in an archive, so it must not decide which programs run.
-        if let Some(lost) = entry.calibration.path.iter().find(|needed| !path.contains(needed)) {
-            return Some(format!("{} is no longer in PATH", lost.display()));
         }
 
         for (file, state) in &mut entry.files {
@@ -145,6 +139,12 @@ impl<'a> Cache<'a> {
             }
         }
         None
+    }
+
+    /// Returns the path of a program in its real directory. A link in another directory may behave
+    /// differently, as that to Python does in a virtual environment.
+    fn locate(&self, name: &str) -> Option<PathBuf> {
+        Some(self.description.layout.search(name)?.parent()?.canonicalize().ok()?.join(name))
     }
 
     /// Returns checksums of the description's values, which ignore its comments and its layout.
@@ -157,19 +157,18 @@ impl<'a> Cache<'a> {
     }
 
     pub(super) fn store(&self, calibration: &Calibration, usage: &Usage) -> io::Result<()> {
-        let programs = &self.description.programs;
+        let programs = Vec::from_iter(self.description.programs.values().cloned());
         let used = usage.opened.union(&usage.executed).map(Path::new);
         let files = used.chain(programs.iter().map(PathBuf::as_path));
 
-        let path = user_path();
-        let searches = calibration.searched_programs(usage).into_iter();
+        let searches = usage.searched.iter();
         self.write(&Entry {
             calibration: calibration.clone(),
             has_fixed_addresses: self.has_fixed_addresses,
             squall: FileState::of(Path::new(SQUALL), None),
             keys: self.keys(),
             programs: programs.clone(),
-            searches: searches.map(|name| (name.to_owned(), directory_of(&path, name))).collect(),
+            searches: searches.map(|name| (name.to_owned(), self.locate(name))).collect(),
             files: files.map(|file| (file.to_owned(), FileState::of(file, None))).collect(),
         })
     }

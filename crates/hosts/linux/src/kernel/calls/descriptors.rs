@@ -196,7 +196,7 @@ impl Kernel {
         match &mut self.description(call, fd)?.borrow_mut().object {
             Object::File(file) => Ok(self.fs.seek(file, distance, whence)?),
             Object::ReadOnly(file) => file.seek(distance, whence),
-            Object::Pipe(_) | Object::Socket(_) | Object::Log => errno(ESPIPE),
+            Object::Pipe(_) | Object::Socket(_) | Object::Log(_) => errno(ESPIPE),
             _ => Ok(0),
         }
     }
@@ -218,7 +218,7 @@ impl Kernel {
             | Object::Random
             | Object::ThreadName(_)
             | Object::Assertions => device_status(&description.object),
-            Object::Pipe(_) | Object::Log => anonymous(S_IFIFO | 0o600),
+            Object::Pipe(_) | Object::Log(_) => anonymous(S_IFIFO | 0o600),
             Object::Socket(_) => anonymous(S_IFSOCK | 0o777),
             Object::Counter(_) | Object::Timer(_) | Object::Signals(_) | Object::Epoll(_) => {
                 anonymous(0o600)

@@ -1,24 +1,27 @@
 //! The calls that replace a process's program.
 //!
 //! Squall finds the program and follows `#!` lines itself, because the host knows nothing of the
-//! node's file system. The host then loads the final ELF file.
+//! node's paths. The host then loads the final ELF file.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
 use libc::*;
 
-use super::check_flags;
 use super::processes::refusal;
+use super::{check_flags, untraced_calls};
 use crate::abi::{Address, Fd, Pointer, Wire};
 use crate::kernel::objects::process::Thread;
 use crate::kernel::objects::timer::TimerId;
-use crate::kernel::{Break, Call, CallResult, Kernel, errno, host_result};
+use crate::kernel::{Attempt, Break, Call, CallResult, Kernel, errno, host_result};
 use crate::observer::PathUse;
-use crate::program::Exit;
+use crate::program::{Exit, Program};
 use crate::ptrace::clock::{BUFFER_ADDRESS, BUFFER_BYTES};
 use crate::ptrace::elf;
-use crate::ptrace::tracee::Tracee;
+use crate::ptrace::memory::Memory;
+use crate::ptrace::startup::{Startup, padded_path};
+use crate::ptrace::sys;
+use crate::ptrace::tracee::{HostProcess, Tracee};
 
 /// The number of bytes at the start of a file in which its `#!` line must end.
 const HEADER_BYTES: usize = 256;
@@ -31,12 +34,12 @@ pub(super) struct Executable {
     /// The path, with all symbolic links resolved.
     pub(super) path: String,
     pub(super) file: File,
-    /// Whether the host can find the file under `path`.
-    pub(super) is_on_host: bool,
+    /// The host's path of the file, unless it is in the node's file system.
+    pub(super) host_path: Option<String>,
 }
 
 /// An ELF file, with the arguments that replace the first one if it interprets a script.
-struct Program {
+struct Resolved {
     executable: Executable,
     leading_arguments: Vec<Vec<u8>>,
 }
@@ -84,18 +87,19 @@ impl Kernel {
         }
         let name = String::from_utf8_lossy(path.rsplit(|byte| *byte == b'/').next().unwrap_or(&[]));
 
-        let Program { executable, leading_arguments } = self.find_program(call, &path)?;
+        let Resolved { executable, leading_arguments } = self.find_program(call, &path)?;
 
         let mut staging = Staging::default();
-        let host_path =
-            staging.add(if executable.is_on_host { executable.path.as_bytes() } else { b"" })?;
+        let host_path = executable.host_path.as_deref().map(padded_path).unwrap_or_default();
+        let host_path = staging.add(host_path.as_bytes())?;
         let arguments = replace_first_argument(call, &mut staging, arguments, &leading_arguments)?;
 
         let had_other_threads = self.end_other_threads(call)?;
 
         // The caller is now the main thread, whose ID is that of the process.
         let call = Call { thread: call.process, ..call };
-        let result = self.load(call, &executable, &staging, [host_path, arguments, environment]);
+        let result =
+            self.load(call, &executable, &path, &staging, [host_path, arguments, environment]);
         match result {
             Ok(()) => self.forget_old_program(call, executable.path, &name),
             // The caller has gone too, so there is nobody to return the error to.
@@ -107,20 +111,79 @@ impl Kernel {
         Ok(0)
     }
 
+    /// Starts a program in a new process of the host. Also returns the path of its ELF file.
+    pub(crate) fn start_on_host(
+        &mut self,
+        program: &Program,
+    ) -> Result<(HostProcess, Tracee, String), Exit> {
+        for (_, paths) in program.environment.iter().filter(|(name, _)| name.ends_with("PATH")) {
+            self.host_files.reveal(paths);
+        }
+
+        // Find the ELF file as `execve` would, on behalf of no process.
+        let path = program.path.as_os_str().as_encoded_bytes();
+        let call = Call {
+            thread: 0,
+            process: 0,
+            memory: Memory(0),
+            number: SYS_execve,
+            args: [0; 6],
+            attempt: Attempt::First,
+        };
+        let Resolved { executable, leading_arguments } = match self.find_program(call, path) {
+            Ok(resolved) => resolved,
+            Err(Break::Errno(error) | Break::Free(error)) => {
+                return Err(Exit::cannot_execute(path, &std::io::Error::from_raw_os_error(error)));
+            }
+            Err(Break::Exit(exit)) => return Err(exit),
+            Err(_) => unreachable!("opening a program doesn't wait"),
+        };
+
+        let mut words =
+            leading_arguments.iter().map(|word| String::from_utf8_lossy(word).into_owned());
+        let on_host = Program {
+            path: executable.host_path.as_deref().map(padded_path).unwrap_or_default().into(),
+            name: words.next().map_or_else(|| program.name.clone(), Into::into),
+            arguments: words.chain(program.arguments.iter().cloned()).collect(),
+            environment: program.environment.clone(),
+        };
+        let startup =
+            Startup { path, user: self.user, clock: &self.clock, random: &mut self.random.entropy };
+        let (host, tracee) = HostProcess::start(&on_host, untraced_calls(), startup)?;
+        Ok((host, tracee, executable.path))
+    }
+
+    /// Lets a program find its libraries in the host's `/tmp`, and reports its loader, which the host
+    /// opens unseen.
+    fn prepare_loader(&mut self, call: Call, program: &File) {
+        let Ok(bytes) = sys::map_file(program) else { return };
+        for paths in elf::library_paths(&bytes) {
+            self.host_files.reveal(&paths);
+        }
+        if let Some(Ok(loader)) = elf::loader(&bytes).map(|path| self.open_executable(call, path)) {
+            self.observer.borrow_mut().path_used(&loader.path, PathUse::Opened);
+        }
+    }
+
     /// Follows the `#!` lines from the file at `path` to an ELF file.
-    fn find_program(&mut self, call: Call, path: &[u8]) -> CallResult<Program> {
+    fn find_program(&mut self, call: Call, path: &[u8]) -> CallResult<Resolved> {
         let mut path = path.to_vec();
         let mut leading_arguments = Vec::new();
         for _ in 0..=MAX_SCRIPT_DEPTH {
             let executable = self.open_executable(call, &path)?;
             let mut header = vec![0; HEADER_BYTES];
             let len = executable.file.read_at(&mut header, 0)?;
-            if executable.is_on_host {
+            if executable.host_path.is_some() {
                 self.observer.borrow_mut().path_used(&executable.path, PathUse::Executed);
             }
 
+            if let Some(name) = self.host_files.mounts.launch_path(&String::from_utf8_lossy(&path))
+            {
+                leading_arguments.splice(..leading_arguments.len().min(1), [name.into_bytes()]);
+            }
             if header.starts_with(elf::MAGIC) {
-                return Ok(Program { executable, leading_arguments });
+                self.prepare_loader(call, &executable.file);
+                return Ok(Resolved { executable, leading_arguments });
             }
 
             let interpreter = parse_interpreter(&header[..len]).ok_or(Break::Errno(ENOEXEC))?;
@@ -160,29 +223,32 @@ impl Kernel {
         Ok(true)
     }
 
-    /// Makes the host run `execve` with `args`, which may refer to `staging`.
+    /// Makes the host run `execve` with `args`, which may refer to `staging`. `path` is the one that
+    /// the caller has given.
     fn load(
         &mut self,
         call: Call,
         executable: &Executable,
+        path: &[u8],
         staging: &Staging,
         args: [Address; 3],
     ) -> CallResult<()> {
-        let random = &mut self.random.entropy;
+        let startup =
+            Startup { path, user: self.user, clock: &self.clock, random: &mut self.random.entropy };
         let process = self.processes.get_mut(&call.process).expect("the caller exists");
         let thread = &mut self.threads.get_mut(&call.thread).expect("the caller exists").tracee;
         let host = &mut process.host;
 
         host.stage(&staging.0)?;
-        if executable.is_on_host {
-            let result = host.replace_program(thread, SYS_execve, &args, &self.clock, random)?;
+        if executable.host_path.is_some() {
+            let result = host.replace_program(thread, SYS_execve, &args, startup)?;
             return result.map_err(refusal);
         }
 
         let fd = host_result(host.open(thread, &executable.file, O_RDONLY)?)?;
         let [empty_path, arguments, environment] = args;
         let args = [fd, empty_path, arguments, environment, AT_EMPTY_PATH as u64];
-        let result = host.replace_program(thread, SYS_execveat, &args, &self.clock, random)?;
+        let result = host.replace_program(thread, SYS_execveat, &args, startup)?;
         // A successful call has closed the descriptor, which has `O_CLOEXEC`.
         if result.is_err() {
             host.execute(thread, SYS_close, &[fd])?;

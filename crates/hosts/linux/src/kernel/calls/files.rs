@@ -163,7 +163,7 @@ impl Kernel {
         len: i64,
         advice: i32,
     ) -> CallResult {
-        if matches!(self.description(call, fd)?.borrow().object, Object::Pipe(_) | Object::Log) {
+        if matches!(self.description(call, fd)?.borrow().object, Object::Pipe(_) | Object::Log(_)) {
             return errno(ESPIPE);
         }
         let is_known = (POSIX_FADV_NORMAL..=POSIX_FADV_NOREUSE).contains(&advice);

@@ -246,7 +246,7 @@ impl Kernel {
     /// Reads from an object that has no offset. Fails with `EAGAIN` if there is nothing to read yet.
     fn read_stream(&mut self, call: Call, object: &mut Object, len: u64) -> CallResult<Vec<u8>> {
         match object {
-            Object::Null | Object::Log | Object::Assertions => Ok(Vec::new()),
+            Object::Null | Object::Log(_) | Object::Assertions => Ok(Vec::new()),
             Object::Zero => Ok(vec![0; len as usize]),
             Object::Random => Ok(random_bytes(&mut self.random.entropy, len as usize)),
             Object::ThreadName(id) => {
@@ -353,7 +353,16 @@ impl Kernel {
                 return self.write_pipe(call, &open, source);
             }
             Object::Null | Object::Zero | Object::Random => {}
-            Object::Log => {
+            Object::Log(Some(stream)) => {
+                self.scheduler.record_copy(source.len());
+                self.observer.borrow_mut().write_guest(*stream, &source.all()?);
+            }
+            Object::Log(None) => {
+                // Go writes its stacks a word at a time, which must not pass for an endless loop.
+                if self.guest.is_some() {
+                    self.scheduler.record_work();
+                }
+
                 let now = self.now();
                 self.scheduler.record_copy(source.len());
                 self.observer.borrow_mut().write(&source.all()?, now);

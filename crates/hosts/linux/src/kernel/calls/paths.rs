@@ -16,7 +16,6 @@ use crate::abi::{Address, Fd, FileSystemStat, Pointer, Stat, Time, Timespec, Tim
 use crate::kernel::objects::descriptor::Object;
 use crate::kernel::objects::disk::Continuation;
 use crate::kernel::objects::pseudo_files::visible_path;
-use crate::kernel::objects::read_only_files::open_on_host;
 use crate::kernel::{Attempt, Break, Call, CallResult, Kernel, errno};
 
 /// The number of times that one path can leave the node's own file system.
@@ -36,7 +35,9 @@ struct Times {
 impl Kernel {
     fn directory(&self, call: Call, fd: Fd) -> CallResult<Directory> {
         if fd == AT_FDCWD {
-            return Ok(self.process(call).working_directory.clone());
+            // The first program of a process is located before the process exists.
+            let process = self.processes.get(&call.process).ok_or(Break::Errno(ENOENT))?;
+            return Ok(process.working_directory.clone());
         }
         match &self.description(call, fd)?.borrow().object {
             Object::ReadOnly(file) => Ok(Directory::Host(file.path.clone())),
@@ -149,6 +150,15 @@ impl Kernel {
 
     /// Opens a file for `execve`.
     pub(super) fn open_executable(&mut self, call: Call, path: &[u8]) -> CallResult<Executable> {
+        // A program that the machine's `/tmp` lacks may be installed in the host's.
+        let name = String::from_utf8_lossy(path);
+        if name.starts_with("/tmp/")
+            && self.find_inode(call, path).is_err()
+            && std::path::Path::new(&*name).is_file()
+        {
+            self.host_files.reveal(&name);
+        }
+
         let place = self.locate(call, AT_FDCWD, path, Follow::Yes)?;
         let status = self.status_at(call, &place)?;
         if !status.has_type(S_IFREG) || status.mode & 0o111 == 0 {
@@ -156,11 +166,14 @@ impl Kernel {
         }
 
         Ok(match place {
-            Place::Host(path) => Executable { file: open_on_host(&path)?, path, is_on_host: true },
+            Place::Host(path) => {
+                let (file, host_path) = self.host_files.open(&path)?;
+                Executable { path, file, host_path: Some(host_path) }
+            }
             Place::Own(_) => Executable {
                 path: self.fs.path(status.inode).unwrap_or_default(),
                 file: self.fs.memory(status.inode)?.try_clone()?,
-                is_on_host: false,
+                host_path: None,
             },
         })
     }
@@ -264,8 +277,18 @@ impl Kernel {
         }
 
         let place = self.place_with_flags(call, directory, path, flags)?;
-        call.memory.write(result, &self.status_at(call, &place)?)?;
-        Ok(0)
+        let status = self.status_at(call, &place)?;
+        call.memory.write(result, &status)?;
+
+        // The loader looks for directories such as `../lib`, and may find unrelated ones.
+        match place {
+            Place::Host(path)
+                if status.has_type(S_IFDIR) && self.host_files.is_relocated(&path) =>
+            {
+                Err(Break::Free(0))
+            }
+            _ => Ok(0),
+        }
     }
 
     pub(super) fn sys_statfs(

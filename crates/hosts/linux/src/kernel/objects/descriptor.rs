@@ -19,6 +19,7 @@ use super::timer::TimerDescriptor;
 use crate::abi::Fd;
 use crate::abi::signal::SignalSet;
 use crate::kernel::{Break, Call, CallResult, Kernel};
+use crate::observer::Stream;
 
 /// The flags of `open` that are not part of a description.
 const CREATION_FLAGS: i32 = O_CLOEXEC | O_CREAT | O_EXCL | O_NOCTTY | O_TRUNC;
@@ -58,8 +59,8 @@ impl Description {
 pub(crate) enum Object {
     File(OpenFile),
     ReadOnly(ReadOnlyFile),
-    /// Standard output or standard error.
-    Log,
+    /// Standard output or standard error, with the stream if it belongs to the guest.
+    Log(Option<Stream>),
     /// The file to which the Antithesis SDKs write. It is always empty.
     Assertions,
     Null,
@@ -281,7 +282,7 @@ impl Kernel {
                 let edges: u64 = pending.map(|ready| ready.edges + 1).sum();
                 Readiness::new(edges > 0, false, edges)
             }
-            Object::Log => Readiness::new(false, true, 0),
+            Object::Log(_) => Readiness::new(false, true, 0),
             Object::File(_)
             | Object::ReadOnly(_)
             | Object::Assertions

@@ -13,14 +13,16 @@ use super::signal::{Actions, SignalQueue, Target};
 use super::timer::{SignalTimer, TimerId};
 use crate::abi::signal::SignalInfo;
 use crate::abi::{Address, Fd, Limit, Pointer};
-use crate::kernel::calls::{AioContext, Segments, untraced_calls};
+use crate::kernel::calls::{AioContext, Segments};
 use crate::kernel::spin::Streak;
 use crate::kernel::{Blocked, CallState, Kernel, Wait};
 use crate::meter::{Account, Meter};
-use crate::observer::PathUse;
+use crate::observer::Stream;
 use crate::program::{Exit, FailedChild, Program};
+use crate::ptrace::code::Code;
 use crate::ptrace::core_file::StoppedProcess;
 use crate::ptrace::goroutine::Parking;
+use crate::ptrace::image::Frame;
 use crate::ptrace::memory::Memory;
 use crate::ptrace::tracee::{FAULTS, HostProcess, Tracee};
 use crate::volumes::data_directory;
@@ -299,25 +301,43 @@ impl Kernel {
         self.last_id = FIRST_ID - 1 + (earlier % MAX_PROGRAMS) as ProcessId * IDS_PER_PROGRAM;
         self.exit = None;
         self.fatal_fault = None;
+        self.crash_site = None;
         self.failed_child = None;
         self.main = self.spawn(program)?;
         Ok(())
     }
 
+    /// Starts a guest: a program that runs beside the others, as if a user had logged in. Its output
+    /// and its exit are [reported separately](crate::Observer::write_guest), and its failure is not
+    /// the machine's. The variable `MAINPID` has the ID of the main process, as under systemd.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the program cannot be started or traced.
+    pub fn start_guest(&mut self, mut program: Program) -> Result<(), Exit> {
+        if self.processes.contains_key(&self.main) {
+            program.environment.push(("MAINPID".to_owned(), self.main.to_string()));
+        }
+
+        self.last_id = self.last_id.max(FIRST_ID - 1);
+        let id = self.spawn(&program)?;
+        self.redirect(id, libc::STDOUT_FILENO, Object::Log(Some(Stream::Output)), libc::O_WRONLY);
+        self.redirect(id, libc::STDERR_FILENO, Object::Log(Some(Stream::Error)), libc::O_WRONLY);
+        self.guest = Some(id);
+        Ok(())
+    }
+
     /// Starts a program in a new session. It has no input, and its output goes to the observer.
     fn spawn(&mut self, program: &Program) -> Result<ProcessId, Exit> {
-        let (host, tracee) =
-            HostProcess::start(program, untraced_calls(), &self.clock, &mut self.random.entropy)?;
+        let (host, tracee, path) = self.start_on_host(program)?;
         let id = self.next_id();
-        let path = host.program()?;
-        self.observer.borrow_mut().path_used(&path, PathUse::Executed);
         self.meter.count_start(host.memory().0, &path);
 
         let directory = Directory::Own(self.fs.hold(data_directory(&self.fs)));
         let mut process = Process::new(id, host, path, directory, &self.meter);
 
         let input = self.new_description(Object::Null, libc::O_RDONLY);
-        let output = self.new_description(Object::Log, libc::O_WRONLY);
+        let output = self.new_description(Object::Log(None), libc::O_WRONLY);
         process.descriptors.insert(libc::STDIN_FILENO, input, false);
         process.descriptors.insert(libc::STDOUT_FILENO, output.clone(), false);
         process.descriptors.insert(libc::STDERR_FILENO, output, false);
@@ -333,15 +353,20 @@ impl Kernel {
     pub fn open_pipes(&mut self) -> Pipes {
         let (standard_input, input) = PipeEnd::pair();
         let (output, standard_output) = PipeEnd::pair();
-        self.redirect(libc::STDIN_FILENO, Object::Pipe(standard_input), libc::O_RDONLY);
-        self.redirect(libc::STDOUT_FILENO, Object::Pipe(standard_output), libc::O_WRONLY);
+        self.redirect(self.main, libc::STDIN_FILENO, Object::Pipe(standard_input), libc::O_RDONLY);
+        self.redirect(
+            self.main,
+            libc::STDOUT_FILENO,
+            Object::Pipe(standard_output),
+            libc::O_WRONLY,
+        );
         Pipes { input, output }
     }
 
-    /// Replaces one of the standard descriptors of the main process.
-    fn redirect(&mut self, fd: Fd, object: Object, flags: i32) {
+    /// Replaces one of the standard descriptors of a process.
+    fn redirect(&mut self, id: ProcessId, fd: Fd, object: Object, flags: i32) {
         let description = self.new_description(object, flags);
-        if let Some(process) = self.processes.get_mut(&self.main) {
+        if let Some(process) = self.processes.get_mut(&id) {
             process.descriptors.insert(fd, description, false);
         }
     }
@@ -388,6 +413,13 @@ impl Kernel {
 
     /// Kills all processes at once, and closes their sockets.
     pub fn kill_all_processes(&mut self) {
+        if self.guest.take().is_some_and(|id| self.processes.contains_key(&id)) {
+            let imposed = self.exit.clone().filter(Exit::is_imposed);
+            self.observer
+                .borrow_mut()
+                .guest_exited(&imposed.unwrap_or(Exit::Signal(libc::SIGKILL)));
+        }
+
         self.threads.clear();
         self.processes.clear();
         self.zombies.clear();
@@ -413,14 +445,33 @@ impl Kernel {
     /// Returns the state of a process for its core file, unless the host has killed it.
     fn stopped_process(&self, id: ProcessId) -> Option<StoppedProcess> {
         let process = self.processes.get(&id)?;
-        let own = self.threads.iter().filter(|(_, thread)| thread.process == id);
+        let mut threads = self.threads_of(id);
+        threads.sort_by_key(|thread| *thread != self.current);
         Some(StoppedProcess {
             memory: process.host.memory(),
             id,
             program: process.host.program().ok()?,
-            threads: own.map(|(id, thread)| (*id, thread.tracee.registers())).collect(),
+            threads: threads.iter().map(|id| (*id, self.threads[id].tracee.registers())).collect(),
             remains: None,
         })
+    }
+
+    /// Names the function in which the current thread has crashed, if that is why its process ends.
+    fn find_crash_site(&self, id: ProcessId, exit: &Exit) -> Option<String> {
+        let thread = self.threads.get(&self.current).filter(|thread| thread.process == id)?;
+        let memory = self.processes.get(&id)?.host.memory();
+
+        // A handler may have run since the fault.
+        let mut registers = thread.tracee.registers();
+        match thread.last_fault {
+            Some(fault) if self.fatal_fault.is_some() => {
+                [registers.rsp, registers.rip] = fault.place
+            }
+            _ if matches!(exit, Exit::Signal(SIGABRT)) => {}
+            _ => return None,
+        }
+        let frame = Frame { instruction: registers.rip, stack: registers.rsp, base: registers.rbp };
+        Code::of(memory).top_frame(memory, frame)
     }
 
     /// Ends a process with all of its threads, and tells its parent.
@@ -433,8 +484,15 @@ impl Kernel {
                 return;
             }
         };
-        if event.code == CLD_KILLED && FAULTS.contains(&event.status) {
-            self.fatal_fault.get_or_insert(event.status);
+
+        let is_guest = self.family_of(id).is_some_and(|family| self.guest == Some(family.session));
+        if self.guest == Some(id) {
+            self.observer.borrow_mut().guest_exited(&exit);
+        } else if !is_guest {
+            if event.code == CLD_KILLED && FAULTS.contains(&event.status) {
+                self.fatal_fault.get_or_insert(event.status);
+            }
+            self.crash_site = self.find_crash_site(id, &exit).or(self.crash_site.take());
         }
 
         // A core file needs the threads' registers, so take them before the threads are removed.
@@ -464,7 +522,9 @@ impl Kernel {
             return self.end_main_process(exit);
         }
 
-        if self.fatal_fault.is_some() || matches!(exit, Exit::Status(1..) | Exit::Signal(SIGABRT)) {
+        let has_failed =
+            self.fatal_fault.is_some() || matches!(exit, Exit::Status(1..) | Exit::Signal(SIGABRT));
+        if has_failed && !is_guest {
             self.failed_child = Some(FailedChild { exit, started_at });
         }
 

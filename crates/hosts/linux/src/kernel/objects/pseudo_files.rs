@@ -17,6 +17,7 @@ use crate::abi::{Fd, Limit};
 use crate::kernel::{Call, Kernel};
 use crate::observer::ASSERTIONS_PATH;
 use crate::ptrace::memory::MEMORY_BYTES;
+use crate::ptrace::startup::is_vdso_padding;
 use crate::random::random_bytes;
 use crate::volumes::{MOUNT_POINT, PRIVATE_DIRECTORIES};
 
@@ -370,7 +371,7 @@ impl Kernel {
         }
 
         let name = match own.object {
-            Object::Pipe(_) | Object::Log => format!("pipe:[{}]", own.inode()),
+            Object::Pipe(_) | Object::Log(_) => format!("pipe:[{}]", own.inode()),
             Object::Socket(_) => format!("socket:[{}]", own.id),
             _ => format!("anon_inode:[{}]", own.id),
         };
@@ -487,16 +488,21 @@ impl Kernel {
         table
     }
 
-    /// Returns the contents of `/proc/PID/maps`, without the host's device and inode numbers.
+    /// Returns the contents of `/proc/PID/maps`, without the host's paths and inode numbers, and
+    /// without the regions that depend on its kernel.
     fn memory_map(&self, id: ProcessId) -> String {
         let mut map = String::new();
         for region in self.processes[&id].host.memory().regions() {
-            let is_file = region.path.starts_with('/');
-            let inode = if is_file { crc32fast::hash(region.path.as_bytes()) } else { 0 };
+            if region.path.starts_with("[v") || is_vdso_padding(&region) {
+                continue;
+            }
+
+            let path = self.host_files.visible_path(&region.path);
+            let inode = if path.starts_with('/') { self.host_files.inode(path) } else { 0 };
             let _ = writeln!(
                 map,
-                "{:08x}-{:08x} {} {:08x} 00:00 {inode} {}",
-                region.start, region.end, region.permissions, region.offset, region.path
+                "{:08x}-{:08x} {} {:08x} 00:00 {inode} {path}",
+                region.start, region.end, region.permissions, region.offset
             );
         }
         map

@@ -3,17 +3,17 @@
 //! The [`pseudo_files`] are simulated, and are the same on every host. All other paths belong to the
 //! host, whose regular files and directories a program can read but not change.
 
-use std::fs::{self, File, Metadata};
-use std::io;
+use std::fs::File;
 use std::os::unix::ffi::OsStringExt;
-use std::os::unix::fs::{DirEntryExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 
 use libc::*;
 
 use super::descriptor::{Object, Shared};
 use super::disk::Continuation;
+use super::host_files::host_error;
 use super::pseudo_files::{self, Node};
-use crate::abi::{DirectoryEntry, Stat, Timespec};
+use crate::abi::{DirectoryEntry, Stat};
 use crate::kernel::{Break, Call, CallResult, Kernel, errno};
 use crate::observer::PathUse;
 use crate::volumes::{MOUNT_POINT, PRIVATE_DIRECTORIES};
@@ -126,8 +126,13 @@ impl Kernel {
                 }
             } else if next == MOUNT_POINT {
                 return Ok(format!("{next}{rest}"));
-            } else if PRIVATE_DIRECTORIES.contains(&resolved.as_str()) && !is_visible_on_host(&next)
+            } else if PRIVATE_DIRECTORIES.contains(&resolved.as_str())
+                && !self.host_files.shows_through(&next)
             {
+                if resolved == "/tmp" && std::path::Path::new(&next).exists() {
+                    let feature = format!("the host's {next} (move it next to the description)");
+                    self.observer.borrow_mut().feature_refused(&feature);
+                }
                 return Ok(format!("{MOUNT_POINT}{next}{rest}"));
             } else if (follows || !rest.is_empty())
                 && let Some(target) = self.link_to_follow(call, &next)
@@ -156,9 +161,9 @@ impl Kernel {
 
     fn link_to_follow(&self, call: Call, path: &str) -> Option<String> {
         if !pseudo_files::contains(path) {
-            let target = fs::read_link(path).ok()?;
+            let target = self.host_files.read_link(path).ok()?;
             self.observer.borrow_mut().path_used(path, PathUse::Probed);
-            return target.into_os_string().into_string().ok();
+            return String::from_utf8(target).ok();
         }
 
         match self.pseudo_node(call, path)? {
@@ -182,7 +187,8 @@ impl Kernel {
     /// Returns the target of a symbolic link at a resolved path.
     pub(crate) fn read_only_link(&self, call: Call, path: &str) -> CallResult<Vec<u8>> {
         if !pseudo_files::contains(path) {
-            return Ok(fs::read_link(path).map_err(host_error)?.into_os_string().into_vec());
+            self.observer.borrow_mut().path_used(path, PathUse::Probed);
+            return self.host_files.read_link(path);
         }
 
         match self.require_pseudo_node(call, path)? {
@@ -196,7 +202,7 @@ impl Kernel {
     pub(crate) fn read_only_status(&self, call: Call, path: &str) -> CallResult<Stat> {
         if !pseudo_files::contains(path) {
             self.observer.borrow_mut().path_used(path, PathUse::Probed);
-            return Ok(host_status(&fs::symlink_metadata(path).map_err(host_error)?));
+            return self.host_files.status(path);
         }
 
         let mode = match self.require_pseudo_node(call, path)? {
@@ -260,7 +266,7 @@ impl Kernel {
             (Some(Node::File(file)), _) => Contents::Text(self.pseudo_contents(file)),
             (None, S_IFREG) => {
                 self.observer.borrow_mut().path_used(path, PathUse::Opened);
-                Contents::Host(open_on_host(path)?)
+                Contents::Host(self.host_files.open(path)?.0)
             }
             // The host's devices, FIFOs and sockets lead out of the simulation.
             _ => return errno(EACCES),
@@ -273,7 +279,7 @@ impl Kernel {
     /// Opens an object that has no name again, through `/proc/self/fd`.
     fn reopen(&mut self, call: Call, description: &Shared, flags: i32) -> CallResult {
         let object = match &description.borrow().object {
-            Object::Log => Object::Log,
+            Object::Log(guest) => Object::Log(*guest),
             Object::Pipe(end) => Object::Pipe(end.reopen(flags)),
             Object::File(file) => {
                 let change = self.fs.open(&squall_posix::fs::Entry::of(file.inode()), flags, 0)?;
@@ -321,14 +327,21 @@ impl Kernel {
             return Ok(entries);
         }
 
-        for entry in fs::read_dir(path).map_err(host_error)?.flatten() {
+        self.observer.borrow_mut().path_used(path, PathUse::Listed);
+        for entry in self.host_files.list(path)? {
             let kind = match entry.file_type() {
                 Ok(kind) if kind.is_dir() => DT_DIR,
                 Ok(kind) if kind.is_file() => DT_REG,
                 Ok(kind) if kind.is_symlink() => DT_LNK,
                 _ => DT_UNKNOWN,
             };
-            entries.push(Entry { name: entry.file_name().into_vec(), inode: entry.ino(), kind });
+            let name = entry.file_name();
+            let child = format!("{}/{}", path.trim_end_matches('/'), name.to_string_lossy());
+            entries.push(Entry {
+                name: name.into_vec(),
+                inode: self.host_files.inode(&child),
+                kind,
+            });
         }
 
         if path == "/" {
@@ -340,20 +353,6 @@ impl Kernel {
         entries.dedup_by(|first, second| first.name == second.name);
         Ok(entries)
     }
-}
-
-/// Returns whether an entry of the host shows through a private directory, because programs may be
-/// installed there. In `/run`, that is only true of NixOS's profile and of removable drives.
-fn is_visible_on_host(path: &str) -> bool {
-    let may_have_programs =
-        path.starts_with("/tmp/") || matches!(path, "/run/current-system" | "/run/media");
-    may_have_programs
-        && fs::metadata(path).is_ok_and(|metadata| metadata.is_dir() || metadata.is_file())
-}
-
-/// Opens a regular file of the host for reading.
-pub(crate) fn open_on_host(path: &str) -> CallResult<File> {
-    File::options().read(true).custom_flags(O_NONBLOCK | O_NOFOLLOW).open(path).map_err(host_error)
 }
 
 /// Returns the status of one of the objects that have a name in `/dev` or `/proc`.
@@ -368,35 +367,4 @@ pub(crate) fn device_status(object: &Object) -> Stat {
 
     let status = Stat::new(PSEUDO_DEVICE, minor.into(), S_IFCHR | 0o666);
     Stat { represented_device: makedev(MEMORY_DEVICES, minor), ..status }
-}
-
-/// Converts the status of a file of the host. Reading a file must not change the result, and
-/// neither must adding one to a directory, as Squall does when it saves a trace.
-fn host_status(metadata: &Metadata) -> Stat {
-    let identity = Stat {
-        user: metadata.uid(),
-        group: metadata.gid(),
-        ..Stat::new(metadata.dev(), metadata.ino(), metadata.mode())
-    };
-    if metadata.is_dir() {
-        return Stat { len: identity.block_bytes, ..identity };
-    }
-
-    let modified = Timespec { seconds: metadata.mtime(), nanoseconds: metadata.mtime_nsec() };
-    Stat {
-        links: metadata.nlink(),
-        len: metadata.len(),
-        sectors: metadata.len().div_ceil(512),
-        accessed: modified,
-        modified,
-        changed: modified,
-        ..identity
-    }
-}
-
-fn host_error(error: io::Error) -> Break {
-    match error.raw_os_error().unwrap_or(EIO) {
-        ENOENT => Break::Free(ENOENT),
-        error => Break::Errno(error),
-    }
 }

@@ -11,24 +11,31 @@
 //! A case is run and compared only with its expected verdict. If its own seed doesn't have its bug,
 //! other seeds run too.
 
+mod server;
+
 use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
 use serde_json::json;
+use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Case, ExpectedCaseVerdict};
 use squall_simulator::RunReport;
+use squall_simulator::operator::{Moment, OPERATOR};
 use squall_sweep::workers::protocol::Job;
-use squall_trace::{TraceHeader, Verdict};
+use squall_system::NodeId;
+use squall_trace::{Event, TraceHeader, Verdict};
 
+use self::server::Stop;
 use crate::cli::args::OutputArgs;
 use crate::cli::context::Context;
-use crate::cli::execution::breakpoint::{self, Breakpoint};
+use crate::cli::execution::breakpoint::Breakpoint;
 use crate::cli::execution::case;
 use crate::cli::execution::logs::{self, LogArgs};
-use crate::cli::execution::rerun;
+use crate::cli::execution::{record, rerun};
 use crate::cli::exit;
 use crate::cli::input::find;
 use crate::cli::input::known_failures::KnownFailureArgs;
+use crate::cli::input::registry::server::keeping_data;
 use crate::cli::input::traces::{self, RecordedRun, ReplayResult};
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style, detail};
 use crate::cli::printing::{format, invocation};
@@ -37,6 +44,9 @@ use crate::planned_run::PlannedRun;
 use crate::verification::{self, CaseOutcome, CaseResult};
 use crate::{Sut, recording};
 
+/// The trace of the latest replay that has diverged. It is not a saved run, so `latest` stays.
+const DIVERGED_TRACE: &str = ".squall/diverged.jsonl.zst";
+
 /// Arguments of `squall replay`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct ReplayArgs {
@@ -44,9 +54,15 @@ pub(crate) struct ReplayArgs {
     #[arg(value_name = "TARGET")]
     target: String,
     /// Under gdb or lldb, stop just before a node handles or produces the event with this number.
-    /// For a server binary, write a core file of the node at that event.
-    #[arg(long, value_name = "SEQ")]
-    break_at: Option<u64>,
+    /// For a server binary, write core files at that event, or at a time such as 2.5s.
+    #[arg(long, value_name = "MOMENT", value_parser = parse_moment)]
+    break_at: Option<Moment>,
+    /// Instead of writing core files, run this shell command in the simulation.
+    #[arg(long, value_name = "COMMAND", requires = "break_at", conflicts_with_all = ["keep_data", "format"])]
+    exec: Option<String>,
+    /// The machine to examine: a node such as n2, or `operator`. Defaults to the event's.
+    #[arg(long, value_name = "MACHINE", requires = "break_at", value_parser = parse_machine)]
+    on: Option<NodeId>,
     /// For a server binary, copy each node's data directory to DIR, at each of its starts and at
     /// the end.
     #[arg(long, value_name = "DIR")]
@@ -59,11 +75,36 @@ pub(crate) struct ReplayArgs {
     output: OutputArgs,
 }
 
+fn parse_moment(text: &str) -> Result<Moment, &'static str> {
+    let moment = text.parse().ok().map(Moment::Event).or(parse_duration(text).map(Moment::Time));
+    moment.ok_or("expected the number of an event, or a time such as 2.5s")
+}
+
+fn parse_machine(text: &str) -> Result<NodeId, &'static str> {
+    match text.strip_prefix('n').map(str::parse) {
+        Some(Ok(node @ 1..)) => Ok(node),
+        _ if text == "operator" => Ok(OPERATOR),
+        _ => Err("expected a node such as n2, or `operator`"),
+    }
+}
+
 impl ReplayArgs {
+    /// Returns the place at which to examine a server whose `run` has these `events`, if there is one.
+    fn stop<'a>(
+        &self,
+        run: &'a PlannedRun,
+        events: &'a [Event],
+    ) -> Result<Option<Stop<'a>>, CommandError> {
+        let (Some(moment), Some(server)) = (self.break_at, &run.sut.server) else {
+            return Ok(None);
+        };
+        Stop::find(run, server, events, moment, self.on).map(Some)
+    }
+
     /// Makes the nodes of `run` keep their data, if that was requested.
-    fn keep_data(&self, run: &mut PlannedRun, context: &Context) -> Result<(), CommandError> {
+    fn keep_data(&self, run: &mut PlannedRun) -> Result<(), CommandError> {
         if let Some(directory) = &self.keep_data {
-            run.sut = context.systems.server_keeping_data(&run.plan.scenario, directory)?;
+            run.sut = keeping_data(&run.sut, directory)?;
         }
         Ok(())
     }
@@ -75,13 +116,15 @@ impl ReplayArgs {
         context: &Context,
         replay: impl FnOnce() -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
-        self.log.activate()?;
-        let Some(seq) = self.break_at else { return logs::printing(replay) };
-
-        if let Some(server) = context.systems.server(&run.plan.scenario, context.color)? {
-            breakpoint::write_cores(&server, &run.plan, seq)?;
-            return logs::printing(replay);
-        }
+        let seq = match self.break_at.filter(|_| run.sut.server.is_none()) {
+            None => return logs::printing(replay),
+            Some(Moment::Event(seq)) if self.exec.is_none() && self.on.is_none() => seq,
+            Some(_) => {
+                return Err(CommandError::bad_input(
+                    "--exec, --on and a time in --break-at need a run of a server binary",
+                ));
+            }
+        };
 
         let located: Result<Breakpoint, String> = rerun::ask_child(run, Job::Locate(seq), context)?;
         let session = located.map_err(CommandError::bad_input)?.session(seq)?;
@@ -100,6 +143,7 @@ impl ReplayArgs {
 
 /// Runs `squall replay` and returns its exit code.
 pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, CommandError> {
+    args.log.activate()?;
     let path = saved_runs::resolve(&args.target)?;
     if find::is_case(&path)? {
         return replay_case(args, &path, context);
@@ -114,12 +158,34 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     let events = format::format_count(recorded.footer.events, "event", "events");
     args.announce(&recorded.run, &events, context.color);
 
-    args.keep_data(&mut recorded.run, context)?;
+    args.keep_data(&mut recorded.run)?;
+    let stop = args.stop(&recorded.run, &recorded.events)?;
+    if let (Some(stop), Some(script)) = (&stop, &args.exec)
+        && stop.exec(script)?
+    {
+        return Ok(exit::PASS);
+    }
+
     let result = args.debug(&recorded.run, context, || traces::compare(&recorded, context))?;
     logs::print_backtrace(&result.report);
+    match stop {
+        Some(stop) if result.difference.is_none() && args.exec.is_none() => stop.write_cores()?,
+        Some(_) => {
+            output::eprint_line("warning: --break-at has no effect, because the run has diverged")
+        }
+        None => {}
+    }
+
+    let mut text = result.to_text(context.color.on_stdout());
+    if result.difference.is_some() {
+        match record::run_traced_to_file(Path::new(DIVERGED_TRACE), &recorded.run) {
+            Ok(_) => text += &detail("new trace", DIVERGED_TRACE),
+            Err(error) => error.warn(),
+        }
+    }
 
     output::print_result(&match args.output.result.format {
-        Format::Human => result.to_text(context.color.on_stdout()),
+        Format::Human => text,
         Format::Json => result.to_json(&path),
     })?;
     Ok(result.code)
@@ -142,7 +208,10 @@ impl ReplayResult<'_> {
         };
 
         let now = case::verdict_label(report);
-        let built = describe_build_change(recorded);
+        let mut inputs = recorded.describe_changed_inputs(report);
+        if let Some(change) = describe_build_change(recorded) {
+            inputs += &detail("differs", &change);
+        }
         let TraceHeader { name, seed, overrides, .. } = &recorded.header;
         let again = detail("reproduce", &invocation::reproduce_command(name, *seed, overrides));
 
@@ -155,13 +224,16 @@ impl ReplayResult<'_> {
         }
 
         let time = squall_trace::text::format_time(difference.at);
-        let changed = format!("{built}; first difference at event {} (sim {time})", difference.seq);
+        let changed = format!("first difference at event {} (sim {time})", difference.seq);
+        let [old, new] = difference.excerpts();
+        let evidence =
+            format!("{}{}{inputs}{again}", detail("recorded", &old), detail("now", &new));
         if *code == exit::FAIL {
             let label = output::verdict(&report.verdict, color);
             return format::wrap_lines(&format!(
                 "{label}  {now}  the system has changed, and the run still fails\n          \
-                 {changed}\n{again}"
-            ));
+                 {changed}\n"
+            )) + &evidence;
         }
 
         if *code == exit::NOT_REPRODUCED {
@@ -175,13 +247,12 @@ impl ReplayResult<'_> {
                     )
                 }
             };
-            return format::wrap_lines(&format!(
-                "{label}  {problem}\n          {changed}\n{again}"
-            ));
+            return format::wrap_lines(&format!("{label}  {problem}\n          {changed}\n"))
+                + &evidence;
         }
 
         let head = difference.to_text(color);
-        format!("{head}          the verdict was {was} and is now {now}; {built}\n{again}")
+        format!("{head}          the verdict was {was} and is now {now}\n{inputs}{again}")
     }
 
     fn to_json(&self, path: &Path) -> String {
@@ -196,6 +267,7 @@ impl ReplayResult<'_> {
             "exit": code,
             "same": self.difference.is_none(),
             "diverged": self.difference,
+            "changed_inputs": self.recorded.changed_inputs(&self.report),
             "recorded": {
                 "verdict": footer.verdict,
                 "sig": footer.signature,
@@ -216,8 +288,8 @@ fn report_json(report: &RunReport) -> serde_json::Value {
     })
 }
 
-/// Describes how the build that recorded the trace differs from the current one.
-fn describe_build_change(recorded: &RecordedRun) -> String {
+/// Describes how the build that recorded the trace differs from the current one, if it does.
+fn describe_build_change(recorded: &RecordedRun) -> Option<String> {
     let then = &recorded.header.build;
     let now = recording::build_info(&recorded.run.sut);
     let parts = |build: &squall_trace::BuildInfo| {
@@ -241,10 +313,7 @@ fn describe_build_change(recorded: &RecordedRun) -> String {
 
     let pairs = parts(then).into_iter().zip(parts(&now));
     let (then, now): (Vec<_>, Vec<_>) = pairs.filter(|(then, now)| then != now).unzip();
-    match then.is_empty() {
-        true => "the recorded versions match this build".to_owned(),
-        false => format!("recorded with {}, now {}", then.join(", "), now.join(", ")),
-    }
+    (!then.is_empty()).then(|| format!("recorded with {}, now {}", then.join(", "), now.join(", ")))
 }
 
 /// Runs a case and prints the result. A failure produces exit code 100 even if the case expects it.
@@ -252,9 +321,29 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
     let (case, mut run) = args.known_failures.load_case(path, context)?;
     args.announce(&run, &case.title, context.color);
 
+    // A case has no events, so its moments are those of a run on this host, as in `inspect`.
+    let mut events = Vec::new();
+    if args.break_at.is_some() && run.sut.server.is_some() {
+        let report = run.observe(&mut |event| events.push(event.clone()));
+        crate::error::check_setup(&report)?;
+        if !case::hash_change_note(&case, &run.sut, &report).is_empty() {
+            output::eprint_line(
+                "warning: the case runs differently than when it was saved; take the moment from `inspect`",
+            );
+        }
+    }
+    match (args.stop(&run, &events)?, &args.exec) {
+        (Some(stop), Some(script)) if stop.exec(script)? => return Ok(exit::PASS),
+        (Some(_), Some(_)) => {
+            return Err(CommandError::new(exit::NONDETERMINISM, "two runs of the case differ"));
+        }
+        (Some(stop), None) => stop.write_cores()?,
+        (None, _) => {}
+    }
+
     // The other seeds must not overwrite the data of the saved one.
     let saved = run.clone();
-    args.keep_data(&mut run, context)?;
+    args.keep_data(&mut run)?;
     let (mut outcome, report) = args.debug(&run, context, || case::run(&case, &run, context))?;
     logs::print_backtrace(&report);
 

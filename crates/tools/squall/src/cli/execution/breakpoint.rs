@@ -3,16 +3,11 @@
 //! Most events are effects, which are recorded only after the node's code has returned. A
 //! preliminary run is therefore needed to find the call to stop at. That run happens in a child
 //! process, so that it doesn't hit the user's breakpoints or repeat the node's output.
-//!
-//! A debugger can't attach to a server, which Squall already traces, so a server gets core files.
 
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 
 use serde::{Deserialize, Serialize};
-use squall_scenario::Plan;
-use squall_server::Server;
 use squall_system::diagnostics::DiagnosticsContext;
 use squall_trace::EventKind;
 use squall_trace::text::format_event_line;
@@ -20,22 +15,6 @@ use squall_trace::text::format_event_line;
 use crate::cli::execution::supervisor;
 use crate::cli::printing::output::{self, CommandError};
 use crate::planned_run::PlannedRun;
-
-/// The directory for the core files of servers.
-const CORES_DIRECTORY: &str = ".squall/cores";
-
-/// Writes a core file for each process of the server at which the event `seq` occurs, and prints
-/// the commands that open it.
-pub(crate) fn write_cores(server: &Server, plan: &Plan, seq: u64) -> Result<(), CommandError> {
-    let cores = server.write_cores(plan, seq, Path::new(CORES_DIRECTORY));
-    for core in cores.map_err(CommandError::bad_input)? {
-        let files = format!("{} {}", core.program.display(), core.path.display());
-        output::eprint_unwrapped(&format!(
-            "wrote a core file at event {seq}; open it with one of:\n  gdb {files}\n  dlv core {files}"
-        ));
-    }
-    Ok(())
-}
 
 /// The point at which to stop in the debugger: the call into a node that handles or produces a
 /// given event.

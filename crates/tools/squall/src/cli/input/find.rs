@@ -244,7 +244,8 @@ pub(crate) fn recorded_run(
 
     locate_description(&mut plan.scenario, file);
     context.systems.name_recorded_system(&mut plan.scenario, &header.build.system).map_err(bad)?;
-    let sut = context.systems.select(&plan.scenario, context.color)?;
+    let sut =
+        context.systems.select_recorded(&plan.scenario, header.trial.as_ref(), context.color)?;
     Ok(PlannedRun { sut, plan, overrides: header.overrides.clone() })
 }
 

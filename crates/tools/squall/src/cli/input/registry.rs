@@ -4,7 +4,7 @@
 //! The lookup happens once, when a scenario, case or trace is loaded. From then on, the system
 //! travels with the plan.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -32,6 +32,8 @@ pub(crate) struct Systems {
     subprocesses: RefCell<BTreeMap<String, Sut>>,
     /// The servers that have passed their trial, by the path of their description.
     servers: RefCell<BTreeMap<String, Server>>,
+    /// Whether a server has been loaded with the trial in a trace.
+    has_recorded_server: Cell<bool>,
     /// The wall-clock time that a subprocess adapter may take to respond.
     hang_limit: Duration,
 }
@@ -50,6 +52,7 @@ impl Systems {
             demo: supervised(demo::sut()),
             subprocesses: RefCell::default(),
             servers: RefCell::default(),
+            has_recorded_server: Cell::new(false),
             hang_limit,
         }
     }

@@ -3,7 +3,9 @@
 use std::fs::File;
 use std::path::Path;
 
+use squall_server::ChangedInput;
 use squall_simulator::RunReport;
+use squall_trace::text::escape_controls;
 use squall_trace::{LoadedTrace, SignaturePattern, TraceFooter, TraceHeader, Violation};
 
 use crate::cli::context::Context;
@@ -15,7 +17,7 @@ use crate::cli::printing::output::{self, CommandError};
 use crate::logging;
 use crate::planned_run::PlannedRun;
 
-use squall_system::diagnostics::{LogFilter, LogRecord};
+use squall_system::diagnostics::{DiagnosticsContext, LogFilter, LogRecord};
 use squall_trace::Event;
 
 /// A complete trace that has been read and validated.
@@ -24,7 +26,7 @@ pub(crate) struct RecordedRun {
     pub(crate) run: PlannedRun,
     pub(crate) footer: TraceFooter,
     /// The event lines, without the header, footer and checkpoints.
-    events: Vec<Event>,
+    pub(crate) events: Vec<Event>,
 }
 
 impl RecordedRun {
@@ -41,6 +43,30 @@ impl RecordedRun {
             self.run.plan.scenario.known_failures.clear();
         }
         self
+    }
+
+    /// Returns the host's inputs that differ in a new run of a server.
+    pub(crate) fn changed_inputs(&self, report: &RunReport) -> Vec<ChangedInput> {
+        let server = self.run.sut.server.as_ref();
+        server.map(|server| server.changed_inputs(&self.footer, report)).unwrap_or_default()
+    }
+
+    /// Returns a line for each of the first [changed inputs](Self::changed_inputs).
+    pub(crate) fn describe_changed_inputs(&self, report: &RunReport) -> String {
+        const MAX_SHOWN: usize = 12;
+
+        let changes = self.changed_inputs(report);
+        let mut text = String::new();
+        for ChangedInput { name, recorded, now } in changes.iter().take(MAX_SHOWN) {
+            let line = format!("{name}: was {recorded}; now {now}");
+            text += &output::detail("differs", &escape_controls(&line));
+        }
+        if changes.len() > MAX_SHOWN {
+            let more =
+                format!("{} more inputs; --format json lists all", changes.len() - MAX_SHOWN);
+            text += &output::detail("differs", &more);
+        }
+        text
     }
 
     pub(crate) fn has_panic_moved(&self, report: &RunReport) -> bool {
@@ -129,9 +155,16 @@ pub(crate) fn compare<'a>(
     context: &Context,
 ) -> Result<ReplayResult<'a>, CommandError> {
     let mut lines = recorded.events.iter().cloned();
-    let (report, difference) = recorded.run.compare(&mut lines);
+    let mut session = DiagnosticsContext::current();
+    if recorded.run.sut.server.is_some() {
+        session = session.with_message_contents();
+    }
+    let (report, difference) = session.scope(|| recorded.run.compare(&mut lines));
     let difference = difference.map(TraceDifference::from);
-    crate::error::check_setup(&report)?;
+    if let Err(error) = crate::error::check_setup(&report) {
+        let message = format!("{error}\n{}", recorded.describe_changed_inputs(&report));
+        return Err(CommandError::bad_input(message.trim_end()));
+    }
 
     // A known failure with the same signature doesn't reproduce a new one.
     let is_same_failure = match (recorded.first_violation(), report.verdict.violations().first()) {

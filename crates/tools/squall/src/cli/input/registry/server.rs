@@ -39,33 +39,30 @@ impl Systems {
             return Ok(Some(known.clone()));
         }
 
-        trust::check(&Program::server(Path::new(path))?)?;
         let server = try_out(Path::new(path), color)?;
         self.servers.borrow_mut().insert(path.to_owned(), server.clone());
         Ok(Some(server))
     }
 
-    /// Returns the server that `scenario` selects, with nodes that copy their data directories to
-    /// `directory`, which must be new or empty.
-    pub(crate) fn server_keeping_data(
+    /// Returns the system of a trace. A server gets the recorded `trial`, if that still applies.
+    pub(crate) fn select_recorded(
         &self,
         scenario: &Scenario,
-        directory: &Path,
+        trial: Option<&serde_json::Value>,
+        color: Color,
     ) -> Result<Sut, CommandError> {
-        let Some(server) = self.server(scenario, Color::Never)? else {
-            return Err(CommandError::bad_input(
-                "--keep-data needs a run of a server binary (--sut server:FILE)",
-            ));
+        let (Some(path), Some(trial)) = (description_path(scenario), trial) else {
+            return self.select(scenario, color);
         };
+        let recorded =
+            load(path, color)?.with_recorded_trial(trial).map_err(CommandError::bad_input)?;
+        let Some(server) = recorded else { return self.select(scenario, color) };
 
-        if directory.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
-            let path = directory.display();
-            return Err(CommandError::bad_input(format!(
-                "cannot keep the data in {path}: the directory is not empty"
-            )));
-        }
-
-        Ok(sut(&server, Some(directory)))
+        // The record may be forged, so no other file that names the description gets this server.
+        self.has_recorded_server.set(true);
+        let sut = sut(&watched(&server), None);
+        sut.validate(scenario)?;
+        Ok(sut)
     }
 
     /// Returns the server that `scenario` selects, as a system that stores the `cost` of its first
@@ -85,7 +82,7 @@ impl Systems {
 
     /// Names the usual cause of a nondeterministic run, if this command tests a server.
     pub(crate) fn explain_nondeterminism(&self) {
-        if !self.servers.borrow().is_empty() {
+        if self.has_recorded_server.get() || !self.servers.borrow().is_empty() {
             output::eprint_line(
                 "note: if two runs of a server differ, it probably uses the processor's random \
              instructions (RDRAND or RDSEED), which Squall cannot intercept. It replaces only \
@@ -97,6 +94,25 @@ impl Systems {
             );
         }
     }
+}
+
+/// Returns the server `original` with nodes that copy their data directories to `directory`, which
+/// must be new or empty.
+pub(crate) fn keeping_data(original: &Sut, directory: &Path) -> Result<Sut, CommandError> {
+    let Some(server) = &original.server else {
+        return Err(CommandError::bad_input(
+            "--keep-data needs a run of a server binary (--sut server:FILE)",
+        ));
+    };
+
+    if directory.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+        let path = directory.display();
+        return Err(CommandError::bad_input(format!(
+            "cannot keep the data in {path}: the directory is not empty"
+        )));
+    }
+
+    Ok(sut(server, Some(directory)))
 }
 
 /// Returns `server` as a system whose nodes copy their data to `kept_data`, if that is given.
@@ -112,20 +128,28 @@ fn sut_with(
 ) -> Sut {
     let for_contract = server.clone();
     let for_runs = server.clone();
-    supervised(Sut::with_runner(
+    let mut sut = Sut::with_runner(
         server.name(),
         &server.version(),
         move |scenario| for_contract.contract(scenario),
         move |plan, observer| run(&for_runs, plan, observer),
-    ))
+    );
+    sut.server = Some(server.clone());
+    supervised(sut)
+}
+
+/// Reads a description, if the user has chosen it.
+fn load(path: &Path, color: Color) -> Result<Server, CommandError> {
+    trust::check(&Program::server(path)?)?;
+    Server::load(path).map_err(|error| match error {
+        Error::Invalid(diagnostics) => CommandError::diagnostics(&diagnostics, color),
+        other => CommandError::bad_input(other),
+    })
 }
 
 /// Reads a description and runs its trial, unless an earlier one still applies.
 fn try_out(path: &Path, color: Color) -> Result<Server, CommandError> {
-    let described = Server::load(path).map_err(|error| match error {
-        Error::Invalid(diagnostics) => CommandError::diagnostics(&diagnostics, color),
-        other => CommandError::bad_input(other),
-    })?;
+    let described = load(path, color)?;
 
     let cache = Some(Path::new(TRIALS_DIRECTORY));
     status::set_in_trial(true);
@@ -210,10 +234,15 @@ fn save_trace(server: &Server, run: &TrialRun) -> Result<PathBuf, CommandError> 
 /// trace that `scenario` comes from.
 ///
 /// A relative path was valid where the file was saved, which is usually the file's directory or one
-/// of its ancestors. The nearest of these that has the description wins.
+/// of its ancestors. The nearest of these that has the description wins. If the path leads
+/// nowhere, the description has moved, so ever shorter ends of the path are tried.
 pub(crate) fn locate_description(scenario: &mut Scenario, saved: &Path) {
-    let Some(path) = description_path(scenario).filter(|path| path.is_relative()) else { return };
-    let Some(found) = find_near(path, saved) else { return };
+    let Some(path) = description_path(scenario) else { return };
+    let parts: Vec<_> = path.components().collect();
+    let mut ends = (0..parts.len()).map(|start| PathBuf::from_iter(&parts[start..]));
+    let found = ends.find_map(|end| find_near(&end, saved).or(end.is_file().then_some(end)));
+
+    let Some(found) = found else { return };
     if path.canonicalize().ok() != found.canonicalize().ok() {
         scenario.sut = Some(format!("{SERVER_PREFIX}{}", found.display()));
     }

@@ -1,0 +1,49 @@
+//! The inputs that a run takes from its host, and their comparison.
+
+use std::collections::BTreeMap;
+
+use crate::layout::Layout;
+
+/// The facts about each input, by its path in the simulation or by a name such as "the kernel". A file
+/// that was only looked up lacks the last fact, its checksum.
+pub(crate) type Inputs = BTreeMap<String, Vec<String>>;
+
+/// The words that begin the facts which differ between most checkouts, and rarely matter.
+pub(crate) const ENTRIES: &str = "entries";
+pub(crate) const MODIFIED: &str = "modified at";
+
+/// An input that differs between two runs.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+pub struct ChangedInput {
+    /// The path of a file on this host, or a name such as "the processor".
+    pub name: String,
+    /// The state in the recorded run, such as "missing".
+    pub recorded: String,
+    /// The state in the new run.
+    pub now: String,
+}
+
+/// Returns the inputs that differ, starting with the likeliest causes of a divergence.
+///
+/// Two runs use the same paths until they diverge, so the cause is among those that both have used.
+/// A path that only the record names is never looked at, so a forged one reveals nothing.
+pub(crate) fn compare(layout: &Layout, recorded: &Inputs, now: &Inputs) -> Vec<ChangedInput> {
+    let mut changes = Vec::new();
+    for (name, facts) in now {
+        let Some(old) = recorded.get(name) else { continue };
+        let Some((old_fact, fact)) = old.iter().zip(facts).rfind(|(old, new)| old != new) else {
+            continue;
+        };
+
+        let is_minor = fact.starts_with(ENTRIES)
+            || old[0] == facts[0] && fact.starts_with(MODIFIED)
+            || [old_fact, fact].iter().any(|fact| *fact == "directory");
+        let rank = (is_minor, !fact.starts_with("checksum"));
+        let name = layout.host_path(name).map_or(name.clone(), |path| path.display().to_string());
+        changes
+            .push((rank, ChangedInput { name, recorded: old.join(", "), now: facts.join(", ") }));
+    }
+
+    changes.sort_by_key(|(rank, _)| *rank);
+    changes.into_iter().map(|(_, change)| change).collect()
+}
