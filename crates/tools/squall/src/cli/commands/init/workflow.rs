@@ -88,6 +88,10 @@ struct Sweep<'a> {
     command: &'a str,
     /// The arguments that select the scenarios and the system.
     subject: &'a str,
+    /// The steps that create the `artifact`.
+    pack: &'a str,
+    /// The path to upload after a failure.
+    artifact: &'a str,
 }
 
 impl Sweep<'_> {
@@ -98,6 +102,8 @@ impl Sweep<'_> {
         variables: "",
         command: "squall",
         subject: "swarm scenarios/*.toml",
+        pack: "",
+        artifact: ".squall",
     };
 
     fn render(&self) -> String {
@@ -105,6 +111,8 @@ impl Sweep<'_> {
             .replace("COMMAND ", &format!("{}{} ", self.variables, self.command))
             .replace("PRINTED", self.command)
             .replace("SUBJECT", self.subject)
+            .replace("      # PACK\n", self.pack)
+            .replace("ARTIFACT", self.artifact)
             .replace("# HEADER\n", self.header);
         with_setup(&text, self.squall, self.setup)
     }
@@ -162,11 +170,14 @@ pub(super) fn for_go_module(squall: &Revision) -> String {
 pub(super) fn for_server(squall: &Revision) -> String {
     let sweep = Sweep {
         header: "# This workflow tests the server that server.toml describes. A run's hash depends on \
-                 the machine and\n# on the server's binary, so only the verdicts of the saved cases \
+                 the server's binary\n# and libraries, so only the verdicts of the saved cases \
                  are verified.\n",
         squall: Some(squall),
         setup: include_str!("workflow/install-server.yml"),
         subject: "swarm --sut server:server.toml",
+        variables: "PATH=\"$PWD/.squall/bin:$PATH\" ",
+        pack: include_str!("workflow/pack-server.yml"),
+        artifact: "squall.tar",
         ..Sweep::DEFAULT
     };
     sweep.render()

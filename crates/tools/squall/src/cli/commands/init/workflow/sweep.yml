@@ -23,7 +23,7 @@ jobs:
     runs-on: ubuntu-latest
     outputs:
       again: ${{ steps.again.outputs.commands }}
-    timeout-minutes: 150
+    timeout-minutes: 200
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
@@ -34,15 +34,16 @@ jobs:
         run: COMMAND corpus verify --known-failures known-failures.toml
       - name: Sweep seeds derived from the commit
         if: ${{ github.event_name == 'pull_request' }}
-        run: COMMAND sweep SUBJECT --known-failures known-failures.toml --seed git --seeds 100000 --budget 3m | tee sweep.txt
+        run: COMMAND sweep SUBJECT --known-failures known-failures.toml --seed git --seeds 100000 --budget 3m --shrink | tee sweep.txt
       - name: Sweep a new range of seeds
         if: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
-        run: COMMAND sweep SUBJECT --known-failures known-failures.toml --seed $((GITHUB_RUN_NUMBER * 10000000)) --seeds 10000000 --budget 2h
+        run: COMMAND sweep SUBJECT --known-failures known-failures.toml --seed $((GITHUB_RUN_NUMBER * 10000000)) --seeds 10000000 --budget 2h --shrink
+      # PACK
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         if: ${{ failure() }}
         with:
           name: squall
-          path: .squall
+          path: ARTIFACT
           include-hidden-files: true
       - name: Collect the reproduce commands
         id: again
