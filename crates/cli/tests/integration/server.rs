@@ -275,6 +275,11 @@ fn moved_trace_replays_without_a_trial_or_names_the_changed_file() {
     let result = tmp.run(&replay);
     assert!(result.stdout.contains("same hash") && !tmp.path(".squall").exists(), "{result:?}");
 
+    // The hash doesn't cover the text of a log, but the change is still worth a line.
+    tmp.write("motd", "howdy\n");
+    let result = tmp.run(&replay);
+    assert!(result.code == 0 && result.stdout.contains("/motd: was 6 bytes, mode"), "{result:?}");
+
     tmp.write("motd", "hello\nagain\n");
     for flag in ["--on=n1", "--exec=echo answer"] {
         let result = tmp.run(&[&replay[..], &["--break-at=300ms", flag]].concat());
@@ -295,10 +300,10 @@ fn command_runs_at_any_moment_of_a_replay() {
     for (moment, machine, script, code, stdout, stderr) in [
         ("200ms", "n1", "cat state; kill -QUIT $MAINPID", 0, "7\n", "n1  my stacks"),
         (last, "n1", "sleep 3; echo {ip}; kill -QUIT $MAINPID", 0, "127.0.0.11\n", "n1  my stacks"),
-        ("200ms", "operator", "uname -n; date +%S.%1N; exit 3", 0, "operator\n00.2\n", "status 3"),
-        ("200ms", "n1", "kill -SEGV $$", 0, "", "verdict    pass"),
-        ("200ms", "n1", "sleep 1000", 0, "", "ended with its machine"),
-        ("200ms", "operator", "sleep 1000", 0, "", "had not ended"),
+        ("200ms", "operator", "uname -n; date +%S.%1N; exit 3", 1, "operator\n00.2\n", "status 3"),
+        ("200ms", "n1", "kill -SEGV $$", 1, "", "verdict    pass"),
+        ("200ms", "n1", "sleep 1000", 1, "", "ended with its server"),
+        ("200ms", "operator", "sleep 1000", 1, "", "unfinished"),
         ("200ms", "n1", "echo {nope}", 2, "", "unknown placeholder"),
         ("200ms", "n2", "true", 2, "", "no node n2"),
         ("999s", "n1", "true", 2, "", "after the end"),

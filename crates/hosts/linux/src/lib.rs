@@ -83,7 +83,7 @@ pub use kernel::spin::Spin;
 pub use kernel::stall::StallPoint;
 pub use kernel::{Kernel, Machine};
 pub use meter::Meter;
-pub use mounts::{Mounts, Source, shows_modification_time};
+pub use mounts::{Mounts, Source, shown_permissions, shows_modification_time};
 pub use observer::{ASSERTIONS_PATH, Observer, PathUse, StallPlace, Stream};
 pub use program::{Exit, FailedChild, Program};
 pub use ptrace::clock::{Clock, monotonic};

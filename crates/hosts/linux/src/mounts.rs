@@ -55,3 +55,15 @@ pub fn shows_modification_time(path: &str) -> bool {
     let extension = Path::new(path).extension().unwrap_or_default();
     TIMED_EXTENSIONS.iter().any(|timed| extension == *timed)
 }
+
+/// Returns the permissions that programs see for a file of the host with this `mode`. A private file
+/// stays private, because servers refuse a key that others can read.
+#[must_use]
+pub fn shown_permissions(mode: u32) -> u32 {
+    match mode {
+        _ if mode & libc::S_IFMT == libc::S_IFLNK => 0o777,
+        _ if mode & 0o111 != 0 => 0o755,
+        _ if mode & libc::S_IROTH == 0 => 0o600,
+        _ => 0o644,
+    }
+}

@@ -206,7 +206,7 @@ impl Description {
         };
         let script = Template::parse(script, scope).map_err(|name| {
             Error::Exec(format!(
-                "unknown placeholder `{{{name}}}`; for literal braces, add a space or quotes"
+                "unknown placeholder `{{{name}}}`; for literal braces, write `{{ {name} }}`"
             ))
         })?;
 

@@ -37,6 +37,8 @@ pub struct ExecOutput {
     pub stderr: Vec<u8>,
     /// Whether the command has written more than is kept.
     pub is_truncated: bool,
+    /// Whether the command has exited with the status 0.
+    pub has_succeeded: bool,
     /// The way in which the command has ended, or the reason why it could not start. `None` if it was
     /// still running at the end.
     pub ending: Option<Result<String, String>>,

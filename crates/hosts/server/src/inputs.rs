@@ -12,6 +12,10 @@ pub(crate) type Inputs = BTreeMap<String, Vec<String>>;
 pub(crate) const ENTRIES: &str = "entries";
 pub(crate) const MODIFIED: &str = "modified at";
 
+/// The names of the inputs that differ between most hosts.
+pub(crate) const KERNEL: &str = "the kernel";
+pub(crate) const PROCESSOR: &str = "the processor";
+
 /// An input that differs between two runs.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct ChangedInput {
@@ -21,6 +25,9 @@ pub struct ChangedInput {
     pub recorded: String,
     /// The state in the new run.
     pub now: String,
+    /// Whether such a difference is common, and rarely affects a run.
+    #[serde(skip)]
+    pub is_minor: bool,
 }
 
 /// Returns the inputs that differ, starting with the likeliest causes of a divergence.
@@ -35,13 +42,16 @@ pub(crate) fn compare(layout: &Layout, recorded: &Inputs, now: &Inputs) -> Vec<C
             continue;
         };
 
-        let is_minor = fact.starts_with(ENTRIES)
+        let is_minor = [KERNEL, PROCESSOR].contains(&name.as_str())
+            || fact.starts_with(ENTRIES)
             || old[0] == facts[0] && fact.starts_with(MODIFIED)
             || [old_fact, fact].iter().any(|fact| *fact == "directory");
-        let rank = (is_minor, !fact.starts_with("checksum"));
+        let rank = (is_minor, fact.starts_with(MODIFIED), !fact.starts_with("checksum"));
         let name = layout.host_path(name).map_or(name.clone(), |path| path.display().to_string());
-        changes
-            .push((rank, ChangedInput { name, recorded: old.join(", "), now: facts.join(", ") }));
+        changes.push((
+            rank,
+            ChangedInput { name, recorded: old.join(", "), now: facts.join(", "), is_minor },
+        ));
     }
 
     changes.sort_by_key(|(rank, _)| *rank);

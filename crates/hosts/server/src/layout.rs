@@ -5,7 +5,8 @@
 //!
 //! | Path | Contents |
 //! |---|---|
-//! | `/squall-bin/NAME` | A link to the program `NAME` in the user's `PATH` |
+//! | `/squall-path/bin/NAME` | A link to the program `NAME` in the user's `PATH` |
+//! | `/squall-path` | The parents of the directories in `PATH`, merged, for paths relative to such a link |
 //! | `/squall-opt/NAME/_/_/_/_/_/bin` | The directory of that program |
 //! | `/squall-here/_/_/_/_/_/_` | The directory of the description |
 //!
@@ -22,8 +23,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The directory with a link to each program.
-pub(crate) const LINKS: &str = "/squall-bin";
+/// The directory with a link to each program, and its parent.
+pub(crate) const LINKS: &str = "/squall-path/bin";
+pub(crate) const PREFIX: &str = "/squall-path";
 
 /// The directory with the tree of each program.
 pub(crate) const TREES: &str = "/squall-opt";
@@ -74,7 +76,9 @@ impl Installation {
         let directory = file.parent()?.canonicalize().ok()?;
 
         // Some programs insist on being in `bin`, but a script may start its namesake in `../bin`.
-        let leaf = if is_script && !directory.ends_with("bin") { "_" } else { "bin" };
+        let has_namesake =
+            !directory.ends_with("bin") && directory.with_file_name("bin").join(name).exists();
+        let leaf = if is_script && has_namesake { "_" } else { "bin" };
         let path =
             format!("{TREES}/{name}/{}/{leaf}/{}", LEVELS.join("/"), file.file_name()?.to_str()?);
         Some(Installation { directory, leaf, path, needs_launch_path })
@@ -139,17 +143,35 @@ impl Layout {
         self.installations().get(name).cloned()
     }
 
-    /// Returns the host's path for a resolved path of the simulation, unless that belongs to a program
-    /// which doesn't exist.
+    /// Returns the host's path for a resolved path of the simulation, if there is one.
     pub(crate) fn host_path(&self, path: &str) -> Option<PathBuf> {
         if let Some(rest) = below(path, HERE_TREE) {
             return Some(in_tree(&self.here, "_", rest));
+        }
+        if let Some(rest) = below(path, PREFIX) {
+            return self.find_near_programs(rest);
         }
 
         let Some(rest) = below(path, TREES) else { return Some(path.into()) };
         let (name, rest) = rest.split_once('/').unwrap_or((rest, ""));
         let installation = self.installation(name)?;
         Some(in_tree(&installation.directory, installation.leaf, rest))
+    }
+
+    /// Returns the first file at a `path` that is relative to the parent of a directory in `PATH`.
+    fn find_near_programs(&self, path: &str) -> Option<PathBuf> {
+        // One virtual environment must not capture every other Python.
+        if path == "pyvenv.cfg" {
+            return None;
+        }
+
+        let directories =
+            self.search_path.iter().filter_map(|directory| directory.canonicalize().ok());
+        let mut files = directories.map(|directory| match below(path, "bin") {
+            Some(rest) => directory.join(rest),
+            None => directory.with_file_name(path),
+        });
+        files.find(|file| file.exists())
     }
 
     /// Returns whether the description or a part of `PATH` is in the host's `directory`.

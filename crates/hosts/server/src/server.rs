@@ -281,7 +281,7 @@ impl Server {
         self.run_with(plan, None, None, observer)
     }
 
-    /// Runs a plan with a command of the user. The events are those of [`run`](Self::run) until the
+    /// Runs a plan with a command of the user. The events match [`run`](Self::run) until the
     /// `program.start` of [`EXEC_PROGRAM`](crate::EXEC_PROGRAM).
     ///
     /// # Errors

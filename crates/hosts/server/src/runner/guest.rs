@@ -43,7 +43,7 @@ impl Deployment {
         let Some(exec) = &self.config.exec else { return };
         let detail = match exit {
             Exit::Signal(libc::SIGKILL) => {
-                "the process was killed, or ended with its machine".to_owned()
+                "the process was killed, or ended with its server or the run".to_owned()
             }
             _ => exit.to_string(),
         };
@@ -56,6 +56,7 @@ impl Deployment {
             summary: "".into(),
             detail: detail.as_str().into(),
         });
+        exec.output.borrow_mut().has_succeeded = matches!(exit, Exit::Status(0));
         exec.output.borrow_mut().ending = Some(Ok(detail));
     }
 }

@@ -6,23 +6,24 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::{fs, io};
 
-use squall_linux::{Mounts, Source, can_fix_addresses, shows_modification_time};
+use squall_linux::{Mounts, Source, can_fix_addresses, shown_permissions, shows_modification_time};
 
 use crate::calibration::checksum_of;
 use crate::description::Description;
-use crate::inputs::{ENTRIES, Inputs, MODIFIED};
-use crate::layout::{HERE, LINKS, TREES, below};
+use crate::inputs::{ENTRIES, Inputs, KERNEL, MODIFIED, PROCESSOR};
+use crate::layout::{HERE, LINKS, PREFIX, TREES, below};
 
 impl Mounts for Description {
     fn source(&self, path: &str) -> Source {
-        let source = match below(path, LINKS) {
-            _ if path == LINKS || path == TREES => Some(Source::Directory),
-            Some(name) => self.layout.installation(name).map(|program| Source::Link(program.path)),
-            None => {
-                self.layout.host_path(path).map(|host| Source::Host(host.display().to_string()))
-            }
-        };
-        source.unwrap_or(Source::Missing)
+        if [LINKS, PREFIX, TREES].contains(&path) {
+            return Source::Directory;
+        }
+        if let Some(program) = below(path, LINKS).and_then(|name| self.layout.installation(name)) {
+            return Source::Link(program.path);
+        }
+        self.layout
+            .host_path(path)
+            .map_or(Source::Missing, |host| Source::Host(host.display().to_string()))
     }
 
     // The JVM compares its class path with the real paths from which its archive was built.
@@ -67,8 +68,8 @@ pub(crate) fn describe_inputs(description: &Description, paths: &BTreeMap<String
     for (name, fact) in [
         ("address randomization", if can_fix_addresses() { "off" } else { "on" }),
         ("the description", &format!("checksum {:08x}", description.checksum())),
-        ("the kernel", &kernel),
-        ("the processor", model.unwrap_or_default()),
+        (KERNEL, &kernel),
+        (PROCESSOR, model.unwrap_or_default()),
     ] {
         inputs.insert(name.to_owned(), vec![fact.trim().to_owned()]);
     }
@@ -94,8 +95,8 @@ fn describe_file(path: &str, was_read: bool) -> io::Result<Vec<String>> {
         return Ok(facts);
     }
 
-    let kind = if metadata.mode() & 0o111 == 0 { "" } else { " (executable)" };
-    facts.push(format!("{} bytes{kind}", metadata.len()));
+    facts.push(format!("{} bytes", metadata.len()));
+    facts.push(format!("mode {:o}", shown_permissions(metadata.mode())));
     if shows_modification_time(path) {
         facts.push(format!("{MODIFIED} {}", metadata.mtime()));
     }

@@ -424,7 +424,9 @@ impl OperatorMachine {
         if node != OPERATOR {
             let mut record = deployment.node(node);
             if !record.is_up || record.is_waiting_to_join {
-                return Err(format!("n{node} is not running at that moment"));
+                return Err(format!(
+                    "n{node} is not running at that moment; `inspect` lists its starts as `k:node.ready`"
+                ));
             }
             record.guest = Some(program);
             return Ok(());

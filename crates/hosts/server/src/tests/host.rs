@@ -53,6 +53,12 @@ fn programs_find_their_files_relative_to_themselves() {
 }
 
 #[test]
+fn paths_relative_to_a_search_result_work() {
+    run_script("", "[ -d $(dirname $(command -v env))/../share ] && echo found")
+        .assert_logged("found");
+}
+
+#[test]
 fn only_sources_of_caches_show_their_modification_time() {
     let directory = Directory::new();
     for name in ["a.py", "a.txt"] {

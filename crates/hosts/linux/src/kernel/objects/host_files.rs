@@ -15,7 +15,7 @@ use squall_system::Digest;
 use super::pseudo_files;
 use crate::abi::{Stat, Timespec};
 use crate::kernel::{Break, CallResult, errno};
-use crate::mounts::{Mounts, Source, shows_modification_time};
+use crate::mounts::{Mounts, Source, shown_permissions, shows_modification_time};
 
 /// The device number of the root file system, as in `/proc/self/mountinfo`.
 const DEVICE: u64 = makedev(254, 0);
@@ -69,14 +69,7 @@ impl HostFiles {
             return Ok(directory);
         }
 
-        // Servers refuse a private key that others can read.
-        let permissions = match metadata.mode() {
-            _ if metadata.is_symlink() => 0o777,
-            mode if mode & 0o111 != 0 => 0o755,
-            mode if mode & S_IROTH == 0 => 0o600,
-            _ => 0o644,
-        };
-        status.mode = metadata.mode() & S_IFMT | permissions;
+        status.mode = metadata.mode() & S_IFMT | shown_permissions(metadata.mode());
         status.len = metadata.len();
         status.sectors = metadata.len().div_ceil(512);
 

@@ -307,8 +307,8 @@ impl Kernel {
         Ok(())
     }
 
-    /// Starts a guest: a program that runs beside the others, as if a user had logged in. Its output
-    /// and its exit are [reported separately](crate::Observer::write_guest), and its failure is not
+    /// Starts a guest: a program that runs beside the others, as if a user had logged in. The output
+    /// and the exit are [reported separately](crate::Observer::write_guest), and its failure is not
     /// the machine's. The variable `MAINPID` has the ID of the main process, as under systemd.
     ///
     /// # Errors

@@ -155,15 +155,20 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     }
 
     let mut recorded = traces::read(&path, context)?;
+    if recorded.events.iter().any(server::is_command_start) {
+        return Err(CommandError::bad_input(
+            "a trace doesn't record the command of --exec; replay the original trace instead",
+        ));
+    }
     let events = format::format_count(recorded.footer.events, "event", "events");
     args.announce(&recorded.run, &events, context.color);
 
     args.keep_data(&mut recorded.run)?;
     let stop = args.stop(&recorded.run, &recorded.events)?;
     if let (Some(stop), Some(script)) = (&stop, &args.exec)
-        && stop.exec(script)?
+        && let Some(code) = stop.exec(script)?
     {
-        return Ok(exit::PASS);
+        return Ok(code);
     }
 
     let result = args.debug(&recorded.run, context, || traces::compare(&recorded, context))?;
@@ -204,7 +209,8 @@ impl ReplayResult<'_> {
             };
             let label = output::verdict(&report.verdict, color);
             let hash = squall_trace::format_hash(report.hash);
-            return format!("{label}  {name}same events, same hash {hash}\n");
+            let inputs = recorded.describe_changed_inputs(report);
+            return format!("{label}  {name}same events, same hash {hash}\n{inputs}");
         };
 
         let now = case::verdict_label(report);
@@ -321,7 +327,7 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
     let (case, mut run) = args.known_failures.load_case(path, context)?;
     args.announce(&run, &case.title, context.color);
 
-    // A case has no events, so its moments are those of a run on this host, as in `inspect`.
+    // A case has no events, so the moment refers to a run on this host, as in `inspect`.
     let mut events = Vec::new();
     if args.break_at.is_some() && run.sut.server.is_some() {
         let report = run.observe(&mut |event| events.push(event.clone()));
@@ -333,9 +339,11 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
         }
     }
     match (args.stop(&run, &events)?, &args.exec) {
-        (Some(stop), Some(script)) if stop.exec(script)? => return Ok(exit::PASS),
-        (Some(_), Some(_)) => {
-            return Err(CommandError::new(exit::NONDETERMINISM, "two runs of the case differ"));
+        (Some(stop), Some(script)) => {
+            let code = stop.exec(script)?;
+            return code.ok_or_else(|| {
+                CommandError::new(exit::NONDETERMINISM, "two runs of the case differ")
+            });
         }
         (Some(stop), None) => stop.write_cores()?,
         (None, _) => {}

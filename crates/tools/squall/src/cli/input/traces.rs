@@ -51,13 +51,15 @@ impl RecordedRun {
         server.map(|server| server.changed_inputs(&self.footer, report)).unwrap_or_default()
     }
 
-    /// Returns a line for each of the first [changed inputs](Self::changed_inputs).
+    /// Returns a line for each of the first [changed inputs](Self::changed_inputs). The minor ones
+    /// only appear if the run has diverged.
     pub(crate) fn describe_changed_inputs(&self, report: &RunReport) -> String {
         const MAX_SHOWN: usize = 12;
 
-        let changes = self.changed_inputs(report);
+        let mut changes = self.changed_inputs(report);
+        changes.retain(|change| !change.is_minor || report.hash != self.footer.hash);
         let mut text = String::new();
-        for ChangedInput { name, recorded, now } in changes.iter().take(MAX_SHOWN) {
+        for ChangedInput { name, recorded, now, .. } in changes.iter().take(MAX_SHOWN) {
             let line = format!("{name}: was {recorded}; now {now}");
             text += &output::detail("differs", &escape_controls(&line));
         }

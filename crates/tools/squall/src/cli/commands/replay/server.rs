@@ -14,6 +14,7 @@ use squall_trace::text::{escape_controls, format_time, shell_quote};
 use squall_trace::{Event, EventKind, RunHash};
 
 use crate::cli::execution::{case, logs};
+use crate::cli::exit;
 use crate::cli::printing::format::quote_path;
 use crate::cli::printing::output::{self, CommandError, detail};
 use crate::cli::storage::saved_runs;
@@ -99,9 +100,13 @@ impl<'a> Stop<'a> {
         Ok(())
     }
 
-    /// Runs `script` at the moment, and prints its output and the servers' response. Returns `false`,
-    /// and prints nothing, if the run has diverged before the moment.
-    pub(super) fn exec(&self, script: &str) -> Result<bool, CommandError> {
+    /// Runs `script` at the moment, and prints its output and the servers' response. Returns the exit
+    /// code, or `None` without any output if the run has diverged before the moment.
+    pub(super) fn exec(&self, script: &str) -> Result<Option<u8>, CommandError> {
+        if self.machine == OPERATOR && script.contains("MAINPID") {
+            return Err(CommandError::bad_input("$MAINPID needs a node; choose one with --on"));
+        }
+
         let exec = Exec { script: script.to_owned(), moment: self.moment, machine: self.machine };
         let mut events = Vec::new();
         let session = DiagnosticsContext::current().with_message_contents();
@@ -113,22 +118,22 @@ impl<'a> Stop<'a> {
         });
         let (report, output) = result.map_err(CommandError::bad_input)?;
 
-        let start = events.iter().position(|event| matches!(&event.kind, EventKind::ProgramStart { program, .. } if program == EXEC_PROGRAM));
-        let Some(start) = start else { return Ok(false) };
+        let Some(start) = events.iter().position(is_command_start) else { return Ok(None) };
         if self.events.get(..start).map(hash_of) != Some(hash_of(&events[..start])) {
-            return Ok(false);
+            return Ok(None);
         }
 
+        let code = if output.has_succeeded { exit::PASS } else { exit::ENVIRONMENT };
         self.print(&events[start..], output)?;
         self.save(&events, &report)?;
-        Ok(true)
+        Ok(Some(code))
     }
 
     /// Prints the results of a command, given the `events` from its start on.
     fn print(&self, events: &[Event], output: ExecOutput) -> Result<(), CommandError> {
-        let ExecOutput { stdout, stderr, is_truncated, ending } = output;
+        let ExecOutput { stdout, stderr, is_truncated, ending, .. } = output;
         let ending = ending.unwrap_or_else(|| {
-            Ok("it had not ended when the run did; is its node paused?".to_owned())
+            Ok("unfinished after two minutes, or its node is paused".to_owned())
         });
         let ending = ending.map_err(|reason| {
             CommandError::bad_input(format!("cannot run the command: {reason}"))
@@ -179,7 +184,7 @@ impl<'a> Stop<'a> {
         Ok(())
     }
 
-    /// Saves the trace of a run with a command, and says how the run has ended.
+    /// Saves the trace of a run with a command, and prints the verdict.
     fn save(&self, events: &[Event], report: &RunReport) -> Result<(), CommandError> {
         saved_runs::write_atomically(Path::new(EXEC_TRACE), |out| {
             Recording::new(&self.run.header(), None, out, &|observer| {
@@ -189,11 +194,15 @@ impl<'a> Stop<'a> {
         })?;
         print_detail(
             "verdict",
-            &format!("{}, in the run with the command", case::verdict_label(report)),
+            &format!("{} (including the effects of the command)", case::verdict_label(report)),
         );
         print_detail("trace", EXEC_TRACE);
         Ok(())
     }
+}
+
+pub(super) fn is_command_start(event: &Event) -> bool {
+    matches!(&event.kind, EventKind::ProgramStart { program, .. } if program == EXEC_PROGRAM)
 }
 
 fn print_detail(about: &str, text: &str) {

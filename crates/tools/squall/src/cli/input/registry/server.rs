@@ -234,8 +234,8 @@ fn save_trace(server: &Server, run: &TrialRun) -> Result<PathBuf, CommandError> 
 /// trace that `scenario` comes from.
 ///
 /// A relative path was valid where the file was saved, which is usually the file's directory or one
-/// of its ancestors. The nearest of these that has the description wins. If the path leads
-/// nowhere, the description has moved, so ever shorter ends of the path are tried.
+/// of its ancestors. The nearest of these that has the description wins. If the description
+/// has moved, each suffix of the path is tried.
 pub(crate) fn locate_description(scenario: &mut Scenario, saved: &Path) {
     let Some(path) = description_path(scenario) else { return };
     let parts: Vec<_> = path.components().collect();
