@@ -32,6 +32,7 @@ const BUGS: &[(&str, &str, u64)] = &[
     ("raft-0.7-lease-outlives-its-time", "partitions", 0),
     ("raft-0.7-removed-leader-panics", "grow-and-shrink", 12),
     ("raft-0.7-unsaved-commit-revives-old-members", "swarm", 355),
+    ("openraft-0.9-closed-stream-ends-the-node", "catch-up-crashes", 45),
     ("openraft-0.9-purge-before-snapshot", "snapshot-storm", 0),
     ("openraft-0.9-write-never-answered", "partitions", 14),
     ("omnipaxos-0.2-delta-snapshot-loses-entries", "crashes", 0),
