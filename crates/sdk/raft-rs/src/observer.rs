@@ -80,6 +80,8 @@ pub struct Observer {
     persisted: Option<Durable>,
     /// The last index that snapshots had replaced in the log as of the previous `Ready`.
     compacted: u64,
+    /// The index of the latest snapshot that was taken or installed, until it has been read back.
+    unchecked_snapshot: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -209,6 +211,7 @@ impl Observer {
             unpersisted: VecDeque::new(),
             persisted: None,
             compacted: first_index - 1,
+            unchecked_snapshot: None,
         };
 
         observer.report(RaftEvent::Recovered {
@@ -256,6 +259,7 @@ impl Observer {
             self.report(RaftEvent::SnapshotInstalled { index, term, digest: None });
             self.report_config(index, metadata.get_conf_state());
             self.limit_unpersisted(index);
+            self.unchecked_snapshot = Some(index);
         }
 
         let entries = &ready.entries()[..];
@@ -342,6 +346,27 @@ impl Observer {
     pub fn on_snapshot_taken(&mut self, index: u64) {
         let term = self.state.entry(index).map(|entry| entry.term);
         self.report(RaftEvent::SnapshotTaken { index, term, digest: None });
+        self.unchecked_snapshot = Some(index);
+    }
+
+    /// Checks that `Storage::snapshot` is at least as new as the latest snapshot that the node has
+    /// taken or installed. Call this after [`Observer::on_advanced`], unless your `Storage::snapshot`
+    /// has side effects.
+    ///
+    /// Without this call, an old snapshot is only noticed if the node sends it to a follower.
+    pub fn check_snapshot<S: Storage>(&mut self, node: &RawNode<S>) {
+        if self.unpersisted.is_empty()
+            && let Some(latest) = self.unchecked_snapshot.take()
+            && let Ok(snapshot) = node.store().snapshot(0, node.raft.id)
+        {
+            let index = snapshot.get_metadata().index;
+            squall_assert::always!(
+                index >= latest,
+                "snapshot-is-current",
+                "`Storage::snapshot` returned index {index}, although the node had taken or \
+                 installed a snapshot at index {latest}"
+            );
+        }
     }
 
     fn status(&self) -> RaftStatus {
@@ -574,6 +599,16 @@ mod tests {
         observer.check_sent_snapshots(&sent);
         let second = std::panic::AssertUnwindSafe(|| observer.check_sent_snapshots(&sent));
         assert_eq!(std::panic::catch_unwind(second).is_err(), squall_assert::ENABLED);
+    }
+
+    #[test]
+    fn snapshot_that_the_storage_has_not_kept_is_rejected() {
+        let (node, mut observer, _events) = follower();
+        observer.check_snapshot(&node);
+
+        observer.on_snapshot_taken(5);
+        let check = std::panic::AssertUnwindSafe(|| observer.check_snapshot(&node));
+        assert_eq!(std::panic::catch_unwind(check).is_err(), squall_assert::ENABLED);
     }
 
     #[test]

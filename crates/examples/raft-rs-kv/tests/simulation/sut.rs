@@ -178,6 +178,7 @@ impl Environment for Hooks {
 
     fn on_advanced(&mut self, node: &RawNode<Log>) {
         self.1.on_advanced(node);
+        self.1.check_snapshot(node);
     }
 
     fn on_applied(&mut self, node: &RawNode<Log>, entry: &Entry, data: &Data) {
