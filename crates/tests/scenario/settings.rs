@@ -24,6 +24,7 @@ const CONTRACT: Contract = Contract {
         options: Tuning::SPECS,
         ..SettingsSupport::ALL
     },
+    storage_methods: &["append"],
     ..Contract::MINIMAL
 };
 
@@ -67,6 +68,24 @@ fn mistakes_in_a_file_are_located() {
         ),
         ("[[draw]]\n'node.batch-size' = [1, 0]", "S018", "0", "1 to 100"),
         ("[[draw]]\n'node.lingr' = ['1s', '2s']", "S010", "'node.lingr'", "named `linger`"),
+        (
+            "[[fault]]\npause = { when.call = 'x', for = '1s', node = 'n1' }",
+            "S017",
+            "'x'",
+            "`append`",
+        ),
+        (
+            "[[fault]]\npause = { at = '1s', until.call = 'x', for = '1s', node = 'n1' }",
+            "S017",
+            "'x'",
+            "`append`",
+        ),
+        (
+            "[[swarm]]\npause = { when.call = 'x', every = '1s', for = '1s', target = 'any' }",
+            "S017",
+            "'x'",
+            "`append`",
+        ),
         (&restart("batch-size = 0"), "S018", "0", "1 to 100"),
         (&restart("pre-vot = true"), "S010", "pre-vot", "named `pre-vote`"),
         (&restart("linger = '1s'"), "S010", "linger", "the same on all nodes"),

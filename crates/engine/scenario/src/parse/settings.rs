@@ -10,7 +10,7 @@ use squall_system::{ConfigOverrides, Contract, OptionValues, PortableSettings, R
 
 use super::{decode_text, finish, overrides, parse_tree};
 use crate::diagnostic::Diagnostics;
-use crate::faults::TICK;
+use crate::faults::{TICK, Trigger};
 use crate::scenario::{DEFAULT_PROFILE, Scenario};
 use crate::syntax::codec::{Section as _, ValueCodec};
 use crate::syntax::quantity::format_duration;
@@ -75,7 +75,8 @@ pub(super) fn node_table<'a>(
 /// * an unsupported setting that was given with `--set`.
 ///
 /// Also returns every other `--set` value that the run would ignore or replace, and the `[workload]`
-/// keys that scripted operations make irrelevant.
+/// keys that scripted operations make irrelevant. If the system declares storage methods, a trigger may
+/// name no others.
 pub fn check_settings(
     file_name: &str,
     bytes: &[u8],
@@ -106,6 +107,11 @@ pub fn check_settings(
     let faults = entries(&root, "fault").chain(entries(&root, "swarm"));
     let setups = faults.filter_map(|fault| fault.get("restart")?.get("setup"));
     setups.flat_map(Node::fields).for_each(|field| check.restart(field));
+
+    for entry in ["fault", "swarm", "op"].into_iter().flat_map(|key| entries(&root, key)) {
+        check.storage_methods(entry);
+        entry.fields().iter().for_each(|field| check.storage_methods(&field.node));
+    }
 
     check.read_mode_and_profile(&root, scenario);
     check.ignored_workload_keys(file_name, &root, scenario);
@@ -200,6 +206,27 @@ impl SettingsCheck<'_> {
 
         for value in field.node.items() {
             self.setting(key, field.span, value, SettingsTable::Setup);
+        }
+    }
+
+    /// Checks the storage methods that the conditions in `table` name. A system that declares none skips
+    /// such faults instead, so that one scenario can run on many systems.
+    fn storage_methods(&mut self, table: &Node) {
+        let known = self.contract.storage_methods;
+        if known.is_empty() {
+            return;
+        }
+
+        for condition in entries(table, "when").chain(entries(table, "until")) {
+            if let Some(call) = condition.get("call")
+                && let Some(method) = self.reader.nonempty(call)
+                && method != Trigger::ANY_METHOD
+                && !known.contains(&method.as_str())
+            {
+                let message = format!("unknown storage method `{method}`");
+                let help = format!("the system under test declares {}", quoted(known));
+                self.reader.error("S017", message, call.span, "").help = Some(help);
+            }
         }
     }
 
