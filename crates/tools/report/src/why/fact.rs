@@ -127,6 +127,9 @@ claims! {
     // Storage.
     PersistedAfterError { path: String }
         "reported its state as persisted after an operation on `{path}` had failed.",
+    ReusedAfterFailedSync { path: String }
+        "restarted and kept using `{path}` after a sync of it had failed. That sync left its data \
+         only in the page cache, where it was readable until the power failed.",
     PersistedWithoutWrite { term: u64 }
         "entered term {term} and reported it as persisted, without writing to its disk in between.",
     AppendedAfterError { path: String, at: DisplayTime }

@@ -303,6 +303,7 @@ pub(super) fn explain_data_loss(trace: Trace<'_>, node: NodeId, recovery: &Event
 
     let unsynced = UnsyncedChanges::before(trace, node, loss.stop.seq);
     let mut facts = Vec::from_iter(loss.ignored_error());
+    facts.extend(loss.dropped_writes());
     facts.extend(loss.unsynced_writes(&unsynced));
     facts.extend(loss.unsynced_names(&unsynced));
 
@@ -354,6 +355,61 @@ impl<'a> DataLoss<'a> {
         self.named_files.is_empty() || path.is_empty() || self.named_files.contains(path)
     }
 
+    /// Returns `true` if `change` apparently need not be durable, as for a file of statistics. No
+    /// error names `path`, the node never syncs or replaces that file, and a sync of another one accounts
+    /// for its next report of a persisted state.
+    fn is_incidental(&self, path: &str, change: &Event) -> bool {
+        use EffectKind::{Rename, Sync};
+        let DataLoss { trace, node, stop, .. } = *self;
+
+        let is_meant_to_last = trace.at(node, 0..stop.seq).any(|event| {
+            matches!(&event.kind, EventKind::Disk { act: Sync | Rename, path: file, .. } if **file == *path)
+        });
+        let has_contents =
+            trace.at(node, 0..stop.seq).filter_map(disk_operation).any(|(act, file)| {
+                file == path && matches!(act, EffectKind::Append | EffectKind::Write)
+            });
+        if is_meant_to_last || !has_contents || self.named_files.contains(path) {
+            return false;
+        }
+
+        trace
+            .at(node, change.seq..stop.seq)
+            .take_while(|event| !matches!(raft(event), Some(RaftEvent::Persisted { .. })))
+            .any(|event| matches!(disk_operation(event), Some((Sync, _))))
+    }
+
+    /// Returns a fact if a failed sync has left data only in the page cache, where a later process could
+    /// read it until the power failed.
+    fn dropped_writes(&self) -> Option<Fact> {
+        let DataLoss { trace, node, stop, .. } = *self;
+        if !has_lost_data(stop) {
+            return None;
+        }
+
+        // Find the last such sync since the cache was last emptied, and the restart after it.
+        let cached = trace.at(node, 0..stop.seq).rev();
+        let mut cached = cached.take_while(|event| !is_power_failure(event));
+        let (path, failed) = cached.find_map(|event| match &event.kind {
+            EventKind::DiskFault { what: DiskFault::SyncDrops, path, .. } => Some((&**path, event)),
+            _ => None,
+        })?;
+        let restart = trace.last_start(node, stop.seq).filter(|start| start.seq > failed.seq)?;
+
+        // The data only matters if the node has kept the file, and has built on it.
+        let later = trace.at(node, failed.seq..stop.seq).filter_map(disk_operation);
+        let acts: Vec<_> = later.filter(|(_, file)| *file == path).map(|(act, _)| act).collect();
+        let replacements =
+            [EffectKind::Create, EffectKind::Truncate, EffectKind::Rename, EffectKind::Remove];
+        let is_replaced = acts.iter().any(|act| replacements.contains(act));
+        if is_replaced || !acts.contains(&EffectKind::Sync) || !self.is_relevant(path) {
+            return None;
+        }
+
+        let claim = Claim::ReusedAfterFailedSync { path: path.to_owned() };
+        Some(Fact::new(restart, claim).citing([failed, stop]))
+    }
+
     /// Returns a fact if an injected disk fault accounts for the loss that `recovery` shows.
     fn disk_fault(&self, recovery: &Event) -> Option<Fact> {
         let DataLoss { trace, node, stop, .. } = *self;
@@ -394,7 +450,8 @@ impl<'a> DataLoss<'a> {
 
     /// Returns a fact if the node has ignored a failed disk operation.
     fn ignored_error(&self) -> Option<Fact> {
-        let mut ignored = self.failures().filter_map(|(path, failed)| {
+        let failures = self.failures().filter(|(path, failed)| !self.is_incidental(path, failed));
+        let mut ignored = failures.filter_map(|(path, failed)| {
             persisted_after_error(self.trace, path, failed, self.stop.seq)
         });
 
@@ -431,7 +488,9 @@ impl<'a> DataLoss<'a> {
             Some(Fact::new(step, claim).citing([write, loss, stop]))
         };
 
-        let relevant = unsynced.writes.iter().filter(|(path, _)| self.is_relevant(path));
+        let relevant = unsynced.writes.iter().filter(|(path, (write, _))| {
+            self.is_relevant(path) && !self.is_incidental(path, write)
+        });
         relevant.filter_map(|(path, &(write, rename))| explain(path, write, rename)).collect()
     }
 
@@ -446,6 +505,7 @@ impl<'a> DataLoss<'a> {
         let mut facts = Vec::new();
         for (&path, &change) in &unsynced.directory_changes {
             if self.is_relevant(path)
+                && !self.is_incidental(path, change)
                 && let Some(step) = first_dependent_step(trace, (path, change), stop, true)
             {
                 let claim = Claim::UnsyncedName { path: path.to_owned() };

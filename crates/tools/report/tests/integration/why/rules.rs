@@ -100,6 +100,17 @@ fn failed_recovery(script: &str, complaint: &str) -> Vec<&'static str> {
         match line.split_once(' ').unwrap_or((line, "")) {
             ("persisted", term) => trace.persisted(1, term.parse().unwrap(), 0),
             ("fail", path) => trace.failed(1, EffectKind::Sync, path),
+            ("drop", path) => {
+                let what = squall_system::DiskFault::SyncDrops;
+                trace.add(EventKind::DiskFault {
+                    node: 1,
+                    fault: 1,
+                    what,
+                    path: path.into(),
+                    bytes: 1,
+                });
+                trace.failed(1, EffectKind::Sync, path)
+            }
             ("write-back", path) => trace.add(EventKind::WriteBack { node: 1, path: path.into() }),
             ("restart", _) => {
                 trace.crash(1, CrashKind::Kill);
@@ -130,6 +141,7 @@ fn failed_recovery_is_traced_to_the_change_that_the_node_relied_on() {
         ("append s.a; sync s.a; append s.b; rename s.b>s; sync-dir", "s: bad", "RenamedBeforeSync"),
         ("append wal/2; sync wal/2; append wal/1", "wal/2 is missing", "UnsyncedName"),
         ("create wal/2; append wal/1", "wal/2 is missing", "UnsyncedName"),
+        ("drop wal/1; restart; sync wal/1", "corrupt", "ReusedAfterFailedSync"),
         ("fail wal/1; sync wal/1; persisted 1", "wal/1 is corrupt", "PersistedAfterError"),
     ] {
         assert_eq!(failed_recovery(script, complaint), [expected], "{script}");
@@ -161,6 +173,8 @@ fn forgotten_term_is_traced_to_a_report_that_no_write_preceded() {
 fn harmless_or_unrelated_unsynced_changes_are_not_blamed() {
     for (script, complaint) in [
         ("append wal/1", "wal/1 is corrupt"),
+        ("append stats; append wal/1; sync wal/1; persisted 1", "corrupt"),
+        ("drop wal/1; restart; truncate wal/1; sync wal/1", "corrupt"),
         ("append wal/1; append snap.tmp", "wal/1 is corrupt"),
         ("append wal/2; sync wal/2; sync-dir wal; remove wal/1; append wal/2", "wal/2: gap"),
         ("append wal/1; write-back wal/1; persisted 1", "wal/1 is corrupt"),
@@ -195,7 +209,10 @@ fn unsynced_data_is_followed_through_renames() {
                 script += &format!("rename {name}>{other_name}; ");
             }
         }
-        let found = failed_recovery(&format!("{script}sync-dir; persisted 1"), "corrupt");
+
+        // A file that has never been synced might not matter.
+        let earlier = "sync a; remove a; sync b; remove b; ";
+        let found = failed_recovery(&format!("{earlier}{script}sync-dir; persisted 1"), "corrupt");
         assert_eq!(
             found.len(),
             is_dirty.iter().filter(|file| **file == Some(true)).count(),

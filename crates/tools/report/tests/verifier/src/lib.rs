@@ -501,6 +501,10 @@ impl<'a> Check<'a> {
             Claim::PersistedAfterError { path } => {
                 is_persisted && since().any(|(_, file, is_ok)| file == path && !is_ok)
             }
+            Claim::ReusedAfterFailedSync { path } => {
+                self.step.kind.name() == "node.start"
+                    && since().any(|operation| operation == (EffectKind::Sync, path, false))
+            }
             Claim::PersistedWithoutWrite { term } => {
                 let reported = raft(self.step).map(|(_, raft_event)| raft_event);
                 matches!(reported, Some(RaftEvent::Persisted { term: found, .. }) if found == *term)
