@@ -424,7 +424,7 @@ mod tests {
         for value in values(ValueAlphabet::Bytes) {
             let shown = format_bytes(&value);
             assert_eq!(value.len(), 64);
-            assert!(shown.starts_with("1.") && shown.len() < 32, "{shown}");
+            assert!(shown.trim_matches('"').starts_with("1.") && shown.len() < 34, "{shown}");
             assert!(shown.is_ascii() && !shown.contains(char::is_control), "{shown}");
         }
     }

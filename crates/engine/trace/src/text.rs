@@ -21,12 +21,15 @@ const SECOND: Nanos = 1_000_000_000;
 
 /// Formats a key or value for display: as text if it is printable UTF-8, and otherwise as `0x`
 /// followed by hex digits. Any filler bytes that the workload added to enlarge the value are
-/// omitted, and the unusual bytes in such a value are escaped.
+/// omitted, and such a value is quoted and escaped if it has unusual bytes.
 #[must_use]
 pub fn format_bytes(bytes: &[u8]) -> String {
     let stripped = squall_history::display::strip_padding(bytes);
     if *stripped != *bytes {
-        return stripped.escape_ascii().to_string();
+        let is_plain =
+            stripped.iter().all(|byte| byte.is_ascii_alphanumeric() || b".;+".contains(byte));
+        let quote = if is_plain { "" } else { "\"" };
+        return format!("{quote}{}{quote}", stripped.escape_ascii());
     }
 
     if let Ok(text) = std::str::from_utf8(bytes)
@@ -363,7 +366,9 @@ fn crash(
 
     let mut text = format!("crashes: {how}{}", fault.map(fault_suffix).unwrap_or_default());
     if let Some(effect) = during {
-        text += &format!(" during {}", effect.name());
+        // A storage method may have the same name as a disk operation.
+        let device = if effect.is_disk_effect() { "disk " } else { "" };
+        text += &format!(" during {device}{}", effect.name());
     }
     if lost_bytes > 0 {
         text += &format!(", {} lost", quantity(lost_bytes, "byte", "bytes"));
@@ -710,6 +715,12 @@ mod tests {
     fn unplanned_fault_has_no_id() {
         let end = |fault| describe_event(&EventKind::FaultEnd { fault, kind: FaultKind::Unhealed });
         assert_eq!([end(0), end(1)], ["fault (unhealed) ends", "fault f1 (unhealed) ends"]);
+    }
+
+    #[test]
+    fn only_unusual_values_are_quoted() {
+        assert_eq!(format_bytes(b"4.1___5.2;"), "4.1+5.2;");
+        assert_eq!(format_bytes(b"4.1___, \t"), r#""4.1+, \t""#);
     }
 
     #[test]
