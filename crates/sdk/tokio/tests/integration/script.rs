@@ -96,15 +96,19 @@ impl Script {
         Script { scenario: format!("{}\n[[fault]]\n{fault}", self.scenario), ..self }
     }
 
-    pub(crate) fn run(&self) -> Run {
+    pub(crate) fn plan(&self) -> Plan {
         let Script { nodes, seconds, scenario, .. } = self;
         let scenario = format!(
             "cluster = {{ nodes = {nodes}, clients = 0 }}\n\
              limits = {{ duration = '{seconds}s', settle = '100ms' }}\n{scenario}"
         );
+        plan(&scenario, self.seed)
+    }
+
+    pub(crate) fn run(&self) -> Run {
         let config = Script { log: Log::default(), ..self.clone() };
         let mut exits = Vec::new();
-        let plan = plan(&scenario, self.seed);
+        let plan = self.plan();
         let report =
             squall_simulator::run_system::<TokioNode<Script>>(&plan, &config, &mut |event| {
                 match &event.kind {

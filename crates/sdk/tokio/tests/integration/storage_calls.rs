@@ -2,6 +2,10 @@
 
 use std::fs;
 
+use squall_scenario::Trigger;
+use squall_simulator::run_system;
+use squall_simulator::shrink::shrink;
+use squall_tokio::TokioNode;
 use tokio::time::sleep;
 
 use crate::script::{Script, millis, script};
@@ -40,6 +44,40 @@ fn crash_counts_from_the_start_of_the_call_and_precedes_its_return() {
              effect = {effect}, of = 'write', place = 'before' }}"
         );
         assert_eq!(three_calls().fault(&fault).log().last().unwrap(), files);
+    }
+}
+
+#[test]
+fn shrunk_crash_names_the_call() {
+    let two_steps = script(async |node, _| {
+        let [first, second] = ["a", "b"].map(|name| node.data_dir().join(name));
+        assert_eq!(first.exists(), second.exists());
+        sleep(millis(10)).await;
+        node.storage_call("rare", || {
+            fs::File::create(first)?.sync_all()?;
+            Ok(fs::File::create(second)?.sync_all()?)
+        })
+    });
+
+    for aim in ["when.call = 'rare', target = 'subject'", "at = '5ms', node = 'n1'"] {
+        let fault =
+            format!("crash = {{ {aim}, for = '1ms', how = 'kill', effect = 1, of = 'sync' }}");
+        let script = two_steps.clone().fault(&fault);
+        let signature = script.run().report.verdict.signature().unwrap();
+        let result = shrink(
+            &script.plan(),
+            &signature,
+            20_000,
+            &mut |plan, observer| run_system::<TokioNode<Script>>(plan, &script, observer),
+            &mut |_| true,
+        );
+
+        let fault = result.unwrap().best.scenario.faults.remove(0);
+        assert_eq!(
+            fault.when.map(|when| when.trigger),
+            Some(Trigger::Call("rare".into())),
+            "{aim}"
+        );
     }
 }
 
