@@ -93,6 +93,8 @@ impl FileSystem {
             // The path ends with `.`, `..` or the top of a volume.
             return Err(Errno(if !is_directory {
                 EISDIR
+            } else if entry.is_parent {
+                ENOTEMPTY
             } else if self.mounts.contains_key(&id) {
                 EBUSY
             } else {

@@ -71,13 +71,15 @@ pub struct Entry {
     /// The directory and the name, unless the path ends with `.`, `..` or the top of a volume.
     pub(super) slot: Option<(InodeId, Rc<str>)>,
     pub(super) has_trailing_slash: bool,
+    /// Whether the path ends with `..`.
+    pub(super) is_parent: bool,
 }
 
 impl Entry {
     /// Returns an entry that refers to a file without naming it.
     #[must_use]
     pub fn of(inode: InodeId) -> Self {
-        Entry { inode: Some(inode), slot: None, has_trailing_slash: false }
+        Entry { inode: Some(inode), slot: None, has_trailing_slash: false, is_parent: false }
     }
 
     /// Returns the file that the name refers to.
@@ -167,14 +169,17 @@ impl FileSystem {
         let mount = self.mounts.get(&directory);
         Ok(match (name, parent, mount) {
             (".", ..) => Place::Own(Entry::of(directory)),
-            ("..", Some(parent), _) => Place::Own(Entry::of(parent)),
+            ("..", Some(parent), _) => Place::Own(Entry { is_parent: true, ..Entry::of(parent) }),
             ("..", None, None) => return Err(Errno(ENOENT)),
             ("..", None, Some(mount)) => self.step_outside(&mount.path, name),
             _ => Place::Own(match self.lookup(directory, name) {
                 Some(root) if self.mounts.contains_key(&root) => Entry::of(root),
-                inode => {
-                    Entry { inode, slot: Some((directory, name.into())), has_trailing_slash: false }
-                }
+                inode => Entry {
+                    inode,
+                    slot: Some((directory, name.into())),
+                    has_trailing_slash: false,
+                    is_parent: false,
+                },
             }),
         })
     }

@@ -132,6 +132,12 @@ cases! {
         show!([get(semaphore, 8), get(semaphore, 8), get(semaphore, 8)]);
     }
 
+    fn eventfd_read_wakes_a_writer() {
+        let counter = eventfd(5, 0);
+        when_blocked(move || _ = get(counter, 8));
+        show!(eventfd_write(counter, u64::MAX - 2));
+    }
+
     fn epoll_triggers_on_levels_edges_or_once() {
         for mode in [0, EPOLLET, EPOLLONESHOT] {
             let epoll = epoll_create1(0);

@@ -65,6 +65,12 @@ cases! {
         show!(CStr::from_bytes_until_nul(&name));
     }
 
+    fn thread_name_can_be_read_in_parts() {
+        prctl(PR_SET_NAME, c"name".as_ptr());
+        let file = open(c"/proc/thread-self/comm".as_ptr(), O_RDONLY);
+        show!([get(file, 3), get(file, 3), get(file, 3)]);
+    }
+
     fn niceness_is_inherited() {
         show!(setpriority(PRIO_PROCESS, 0, 19));
         outcome(spawn(|| show!(getpriority(PRIO_PROCESS, 0))));

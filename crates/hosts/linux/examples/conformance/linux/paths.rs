@@ -39,7 +39,7 @@ cases! {
             show!(result(fs::rename(from, to)));
         }
         show!(renameat2(AT_FDCWD, c"d".as_ptr(), AT_FDCWD, c"empty".as_ptr(), RENAME_NOREPLACE));
-        for path in [".", "file", "missing", "d/"] {
+        for path in [".", "d/..", "file", "missing", "d/"] {
             show!(result(fs::remove_dir(path)));
         }
         show!(result(fs::remove_file("empty")));

@@ -100,6 +100,13 @@ cases! {
         show!(handled());
     }
 
+    fn read_restarts_after_a_one_shot_handler() {
+        handle(SIGUSR1, SA_RESTART | SA_RESETHAND);
+        let [reader, writer] = new_pipe(0);
+        interrupt(SIGUSR1, move || _ = put(writer, "x"));
+        show!(get(reader, 1));
+    }
+
     fn interrupted_write_returns_its_progress() {
         handle(SIGUSR1, SA_RESTART);
         let data = vec![0; 1 << 20];

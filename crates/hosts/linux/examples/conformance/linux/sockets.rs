@@ -140,6 +140,22 @@ cases! {
         show!(get(server, 1));
     }
 
+    fn reset_outlasts_a_partial_transfer() {
+        for is_write in [false, true] {
+            let (client, server) = connection();
+            put(client, "a");
+            wait_for(server, POLLIN);
+            set(client, SOL_SOCKET, SO_LINGER, linger { l_onoff: 1, l_linger: 0 });
+            let mut data = vec![0_u8; 32 << 20];
+            when_blocked(move || _ = close(client));
+            let len = match is_write {
+                true => send(server, data.as_ptr().cast(), data.len(), MSG_NOSIGNAL),
+                false => recv(server, data.as_mut_ptr().cast(), 2, MSG_WAITALL),
+            };
+            show!((len > 0, option(server, SOL_SOCKET, SO_ERROR)));
+        }
+    }
+
     fn connection_stays_open_while_a_child_has_it() {
         let (client, server) = connection();
         let [reader, writer] = new_pipe(0);

@@ -58,6 +58,15 @@ cases! {
         show!(second.read());
     }
 
+    fn futex_operation_wakes_despite_a_limit_of_zero() {
+        let first = shared_memory::<u32>();
+        let second = shared_memory::<u32>();
+        start_waiter(first);
+        start_waiter(second);
+        let add_if_zero = FUTEX_OP(FUTEX_OP_ADD, 5, FUTEX_OP_CMP_EQ, 0);
+        show!(syscall(SYS_futex, first, FUTEX_WAKE_OP, 0, 0_usize, second, add_if_zero));
+    }
+
     fn robust_mutex_reports_a_dead_owner() {
         let mutex = shared_mutex(|attributes| pthread_mutexattr_setrobust(attributes, PTHREAD_MUTEX_ROBUST));
         let owner = spawn(|| {

@@ -182,7 +182,8 @@ impl Kernel {
     pub(super) fn sys_eventfd2(&mut self, call: Call, count: u32, flags: i32) -> CallResult {
         check_flags(flags, EFD_CLOEXEC | EFD_NONBLOCK | EFD_SEMAPHORE)?;
         let is_semaphore = flags & EFD_SEMAPHORE != 0;
-        let counter = Counter { count: count.into(), is_semaphore, edges: 0 };
+        let counter =
+            Counter { count: count.into(), is_semaphore, has_refused_write: false, edges: 0 };
         self.install(call, Object::Counter(counter), O_RDWR | flags & !EFD_SEMAPHORE)
     }
 
@@ -216,7 +217,7 @@ impl Kernel {
             Object::Null
             | Object::Zero
             | Object::Random
-            | Object::ThreadName(_)
+            | Object::ThreadName { .. }
             | Object::Assertions => device_status(&description.object),
             Object::Pipe(_) | Object::Log(_) => anonymous(S_IFIFO | 0o600),
             Object::Socket(_) => anonymous(S_IFSOCK | 0o777),

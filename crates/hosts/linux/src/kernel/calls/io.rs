@@ -249,13 +249,12 @@ impl Kernel {
             Object::Null | Object::Log(_) | Object::Assertions => Ok(Vec::new()),
             Object::Zero => Ok(vec![0; len as usize]),
             Object::Random => Ok(random_bytes(&mut self.random.entropy, len as usize)),
-            Object::ThreadName(id) => {
-                // This object has no offset, so it turns into `/dev/null` to make the next read
-                // return the end of the file. Unlike on Linux, a short read loses the rest of the
-                // name, and later writes to this description don't rename the thread.
+            Object::ThreadName { id, offset } => {
                 let line = self.threads.get(id).map(|thread| format!("{}\n", thread.name));
-                *object = Object::Null;
-                Ok(line.unwrap_or_default().into_bytes())
+                let bytes = line.unwrap_or_default().into_bytes();
+                let part: Vec<u8> = bytes.into_iter().skip(*offset).take(len as usize).collect();
+                *offset += part.len();
+                Ok(part)
             }
             Object::Pipe(end) => {
                 let bytes = end.read(len)?;
@@ -266,10 +265,10 @@ impl Kernel {
             Object::Counter(_) | Object::Timer(_) if len < u64::BYTES as u64 => errno(EINVAL),
             Object::Counter(Counter { count: 0, .. }) => errno(EAGAIN),
             Object::Counter(counter) => {
-                // `poll` reports only a full counter as unwritable. Unlike on Linux, this read
-                // doesn't wake a writer that is blocked because its amount doesn't fit in a lower
-                // count.
-                if counter.count >= Counter::MAX {
+                // `poll` reports only a full counter as unwritable, but a large amount may not have fit
+                // into a lower count either.
+                let has_refused = std::mem::take(&mut counter.has_refused_write);
+                if has_refused || counter.count >= Counter::MAX {
                     self.scheduler.notify();
                 }
                 let taken = if counter.is_semaphore { 1 } else { counter.count };
@@ -375,7 +374,7 @@ impl Kernel {
                 let now = self.now();
                 self.observer.borrow_mut().write_assertions(&source.all()?, now);
             }
-            Object::ThreadName(id) => {
+            Object::ThreadName { id, .. } => {
                 let thread = self.threads.get_mut(id).ok_or(Break::Errno(ESRCH))?;
                 thread.rename(source.all()?.trim_ascii_end());
             }
@@ -384,6 +383,7 @@ impl Kernel {
                 let amount = amount.ok_or(Break::Errno(EINVAL))?;
 
                 if counter.count.saturating_add(amount) > Counter::MAX {
+                    counter.has_refused_write = true;
                     drop(description);
                     return self.block(call, &open, None);
                 }
@@ -438,8 +438,7 @@ impl Kernel {
             }
         };
 
-        // A partial write returns its length instead of the error. Linux's TCP keeps a reset for
-        // the next call, but here it has already been taken from the socket, and is lost.
+        // A partial write returns its length instead of the error.
         match failure {
             Err(Break::Errno(_)) if written > 0 => Ok(written),
             failure => failure,

@@ -296,6 +296,10 @@ impl Kernel {
         let is_stream = socket.kind == SOCK_STREAM;
         let mut len = source.len() - offset;
         match (&mut socket.family, envelope.to.clone()) {
+            // After a partial write, TCP keeps its error for the next call.
+            (Family::Inet(inet), _) if offset > 0 && inet.has_failed(&self.net) => {
+                return errno(ECONNRESET);
+            }
             (Family::Inet(own), _) if is_stream => {
                 len = own.room_for(&self.net, len)?;
                 own.write(&mut self.net, &source.part(offset, len)?)?;
@@ -438,7 +442,17 @@ impl Kernel {
         let mut filled = self.thread(call).call_state.transferred.min(buffers.len());
         loop {
             let room = buffers.len() - filled;
-            let result = open.with_socket(|socket| self.receive_part(socket, room, peeks));
+            let result = open.with_socket(|socket| match &socket.family {
+                // After a partial read, TCP keeps its error for the next call.
+                Family::Inet(inet)
+                    if filled > 0
+                        && inet.has_failed(&self.net)
+                        && inet.unread_bytes(&self.net) == 0 =>
+                {
+                    errno(ECONNRESET)
+                }
+                _ => self.receive_part(socket, room, peeks),
+            });
 
             let result = match result {
                 Err(Break::Errno(EAGAIN)) => {
@@ -448,8 +462,7 @@ impl Kernel {
                 result => result,
             };
 
-            // A partial read returns its length instead of the error. Linux's TCP keeps a reset for
-            // the next call, but here it has already been taken from the socket, and is lost.
+            // A partial read returns its length instead of the error.
             let message = match result {
                 Err(Break::Errno(_)) if filled > 0 => Message::new(Vec::new()),
                 result => result?,

@@ -82,7 +82,7 @@ impl Kernel {
                 let deadline = timeout()?.map(|time| self.to_monotonic(clock, time));
                 wait(call, futex, value, extra, deadline)
             }
-            // As on Linux, these two commands wake one waiter even if the limit is 0.
+            // As on Linux, these commands and `FUTEX_WAKE_OP` wake one waiter even if the limit is 0.
             FUTEX_WAKE => Ok(self.wake_futex(futex, u32::MAX, value.max(1))),
             FUTEX_WAKE_BITSET => Ok(self.wake_futex(futex, extra, value.max(1))),
             FUTEX_CMP_REQUEUE if call.memory.read(word)? != extra => errno(EAGAIN),
@@ -96,8 +96,8 @@ impl Kernel {
                 let (new, wakes_other) = apply_operation(call.memory.read(other_word)?, extra)?;
                 call.memory.write(other_word, &new)?;
 
-                let other_limit = if wakes_other { timeout_or_limit as u32 } else { 0 };
-                let woken = self.wake_futex(futex, u32::MAX, value);
+                let other_limit = if wakes_other { (timeout_or_limit as u32).max(1) } else { 0 };
+                let woken = self.wake_futex(futex, u32::MAX, value.max(1));
                 Ok(woken + self.wake_futex(other, u32::MAX, other_limit))
             }
             FUTEX_LOCK_PI | FUTEX_LOCK_PI2 => {

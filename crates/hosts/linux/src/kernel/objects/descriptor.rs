@@ -67,7 +67,10 @@ pub(crate) enum Object {
     Zero,
     Random,
     /// The file through which a thread is renamed.
-    ThreadName(ThreadId),
+    ThreadName {
+        id: ThreadId,
+        offset: usize,
+    },
     Pipe(PipeEnd),
     Socket(Socket),
     Counter(Counter),
@@ -94,6 +97,8 @@ impl Object {
 pub(crate) struct Counter {
     pub(crate) count: u64,
     pub(crate) is_semaphore: bool,
+    /// Whether a writer may be waiting for the next read.
+    pub(crate) has_refused_write: bool,
     pub(crate) edges: u64,
 }
 
@@ -289,7 +294,7 @@ impl Kernel {
             | Object::Null
             | Object::Zero
             | Object::Random
-            | Object::ThreadName(_) => Readiness::new(true, true, 0),
+            | Object::ThreadName { .. } => Readiness::new(true, true, 0),
         };
 
         readiness

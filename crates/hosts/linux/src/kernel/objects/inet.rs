@@ -364,6 +364,11 @@ impl InetSocket {
         }
     }
 
+    /// Returns whether the connection has failed, without taking its error.
+    pub(crate) fn has_failed(&self, net: &Network) -> bool {
+        self.end().is_some_and(|end| net.connection(end).error.is_some())
+    }
+
     /// Returns the pending error. Each error is returned only once.
     pub(crate) fn take_error(&mut self, net: &Network) -> Option<i32> {
         if std::mem::take(&mut self.was_refused) {

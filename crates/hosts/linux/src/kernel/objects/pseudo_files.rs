@@ -344,7 +344,7 @@ impl Kernel {
             [] | ["fd" | "task"] => Node::Directory,
             ["cgroup"] => text("0::/\n"),
             ["cmdline"] => Node::File(PseudoFile::CommandLine(path.process)),
-            ["comm"] => Node::Device(Object::ThreadName(path.thread)),
+            ["comm"] => Node::Device(Object::ThreadName { id: path.thread, offset: 0 }),
             ["cwd"] => Node::Link(self.directory_path(&process.working_directory)?),
             ["exe"] => Node::Link(visible_path(&process.program).to_owned()),
             ["fd", fd] => self.descriptor_node(path.process, fd.parse().ok()?)?,

@@ -111,7 +111,7 @@ impl Actions {
     /// Records that the handler for `signal` is about to run.
     fn enter_handler(&mut self, signal: i32) {
         if self.get(signal).has(SA_RESETHAND) {
-            self.set(signal, Action::default());
+            self.set(signal, Action { handler: SIG_DFL as Address, ..self.get(signal) });
         }
     }
 }
