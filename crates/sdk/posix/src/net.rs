@@ -387,9 +387,6 @@ impl Connection {
 
     /// Returns the segments for the unacknowledged bytes from position `start` on.
     fn segments(&mut self, start: usize) -> Vec<Segment> {
-        // Each segment carries an acknowledgment, which replaces the delayed one. That one is
-        // canceled even if there is no segment to send, so the peer may have to retransmit.
-        self.ack_at = None;
         let ack = self.received;
 
         let offset = self.acknowledged + start as u64;
@@ -736,6 +733,8 @@ impl Network {
         let connection = self.connection_mut(end);
         let segments = connection.segments(start);
         if !segments.is_empty() {
+            // Each segment carries an acknowledgment, which replaces the delayed one.
+            connection.ack_at = None;
             connection.retransmit_at.get_or_insert(now + connection.backoff);
         }
         segments.into_iter().for_each(|segment| self.send(end, segment));
@@ -999,6 +998,18 @@ mod tests {
         deliver(&mut client, &mut server);
         assert_eq!(server.listeners.get(address).items.len(), 1);
         assert_eq!(server.deadline(), None);
+    }
+
+    #[test]
+    fn empty_write_keeps_the_delayed_acknowledgment() {
+        let Pair { mut client, mut server, sending, receiving } = Pair::new();
+        client.write(sending, b"a").unwrap();
+        deliver(&mut client, &mut server);
+        server.write(receiving, b"").unwrap();
+
+        server.advance(MIN_RETRANSMIT);
+        deliver(&mut server, &mut client);
+        assert_eq!(client.deadline(), None);
     }
 
     #[test]
