@@ -20,6 +20,7 @@ pub(super) struct Inode {
     /// The top-level directory of the file's volume.
     pub(super) volume: InodeId,
     pub(super) accessed: Nanos,
+    created: Nanos,
     pub(super) modified: Nanos,
     pub(super) changed: Nanos,
     /// The contents that the simulated disk has. They lack the latest stores to memory maps.
@@ -45,6 +46,7 @@ impl Inode {
             permissions,
             volume,
             accessed: now,
+            created: now,
             modified: now,
             changed: now,
             contents: FileContents::default(),
@@ -115,6 +117,8 @@ pub struct Metadata {
     pub blocks: u64,
     /// The time of creation, unless it has been set since. Reads don't update it (`noatime`).
     pub accessed: Nanos,
+    /// The time at which the file was created, or loaded from the disk.
+    pub created: Nanos,
     /// The time of the last change to the contents.
     pub modified: Nanos,
     /// The time of the last change to the contents or the metadata.
@@ -166,6 +170,7 @@ impl FileSystem {
             len,
             blocks: inode.contents.memory_bytes() / 512,
             accessed: inode.accessed,
+            created: inode.created,
             modified: inode.modified,
             changed: inode.changed,
         }

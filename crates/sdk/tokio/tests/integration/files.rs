@@ -416,3 +416,15 @@ fn engine_that_blocks_in_c_does_not_keep_the_executable_from_exiting() {
     });
     waits.assert_fails_with("`--sut server:FILE`");
 }
+
+#[test]
+fn birth_time_is_independent_of_the_access_time() {
+    let script = script(async |node, log| {
+        let file = fs::File::create(node.data_dir().join("file"))?;
+        let created = file.metadata()?.created()?;
+        file.set_times(fs::FileTimes::new().set_accessed(std::time::UNIX_EPOCH))?;
+        log.push(file.metadata()?.created()? == created);
+        Ok(())
+    });
+    assert_eq!(script.log()[0], "true");
+}

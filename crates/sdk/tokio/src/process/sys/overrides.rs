@@ -520,7 +520,7 @@ fn to_statx(thread: &Thread, metadata: Metadata) -> libc::statx {
 
     for (field, time) in [
         (&mut out.stx_atime, metadata.accessed),
-        (&mut out.stx_btime, metadata.accessed),
+        (&mut out.stx_btime, metadata.created),
         (&mut out.stx_mtime, metadata.modified),
         (&mut out.stx_ctime, metadata.changed),
     ] {
