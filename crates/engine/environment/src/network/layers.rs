@@ -125,7 +125,8 @@ impl Layers {
 
         let actual = options_without(None);
         let faults = self.layers.iter().filter_map(|layer| layer.fault);
-        faults.filter(move |fault| options_without(Some(*fault)) != actual)
+        let is_spared = self.is_spared(from, to);
+        faults.filter(move |fault| !is_spared && options_without(Some(*fault)) != actual)
     }
 
     /// Returns the positions of the permanent overrides that apply to a message.
@@ -176,13 +177,17 @@ impl Layers {
     /// Returns whether a fault overrides the conditions of all messages on the link.
     pub(super) fn is_degraded(&self, from: u64, to: u64) -> bool {
         let mut faults = self.layers.iter().filter(|layer| layer.fault.is_some());
-        faults.any(|layer| layer.kinds == u64::MAX && layer.applies_to(from, to, 0.into()))
+        !self.is_spared(from, to)
+            && faults.any(|layer| layer.kinds == u64::MAX && layer.applies_to(from, to, 0.into()))
     }
 
     /// Returns true if the link drops all messages of every type.
     pub(super) fn loses_everything(&self, from: u64, to: u64) -> bool {
-        let applies =
-            |layer: &Layer| layer.kinds == u64::MAX && layer.applies_to(from, to, 0.into());
+        let applies = |layer: &Layer| {
+            !self.is_spared(from, to)
+                && layer.kinds == u64::MAX
+                && layer.applies_to(from, to, 0.into())
+        };
         self.global.unwrap_or_else(|| self.overlay(applies)).loss == super::MILLION
     }
 
@@ -373,5 +378,25 @@ impl Clogs {
         let clogs = self.ends.len();
         let layers = self.links.len();
         assert!(clogs == layers, "{clogs} clogs have an end time, but {layers} have links");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::network::MILLION;
+
+    #[test]
+    fn spared_link_is_not_faulty() {
+        let mut layers = Layers::new(NetworkOptions::default());
+        let lossy = LinkConditions { loss: Some(MILLION), ..LinkConditions::default() };
+        layers.add(Some(1), &MessageScope::ALL, lossy);
+        layers.spare(NodeSet::first_n(2));
+
+        for (to, is_faulty) in [(2, false), (3, true)] {
+            assert_eq!(layers.is_degraded(1, to), is_faulty);
+            assert_eq!(layers.loses_everything(1, to), is_faulty);
+            assert_eq!(layers.faults_on(1, to, 0.into()).count(), usize::from(is_faulty));
+        }
     }
 }
