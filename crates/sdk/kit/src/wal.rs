@@ -240,7 +240,8 @@ fn apply_record(recovered: &mut DurableState, mut reader: Reader) -> Option<()> 
             let data = reader.read_bytes()?;
             recovered.snapshot = Snapshot { index, term, context, data };
         }
-        _ => apply_entries(recovered, &mut reader)?,
+        ENTRIES => apply_entries(recovered, &mut reader)?,
+        _ => return None,
     }
 
     reader.is_empty().then_some(())
@@ -313,6 +314,13 @@ mod tests {
             replay(&file(&[entries_record(3, &[entry(1, "a")])])).is_err(),
             "a gap in the log must be rejected"
         );
+    }
+
+    #[test]
+    fn unknown_tag_is_rejected() {
+        let mut record = entries_record(1, &[entry(1, "a")]).to_vec();
+        record[0] = 9;
+        assert_eq!(apply_record(&mut DurableState::default(), Reader::new(record.into())), None);
     }
 
     #[test]
