@@ -78,6 +78,19 @@ fn failed_submission_halts_node() {
 }
 
 #[test]
+fn fault_in_a_submission_has_the_cause_of_its_operation() {
+    let mut scenario = with_fault("node = \"n2\"", "sync-keeps", true);
+    scenario.disk.sync = squall_scenario::Delay::Fixed(30 * squall::scenario::MILLISECOND);
+    let mut causes = Vec::new();
+    squall_bugs::run(&squall_simulator::build_plan(&scenario, 1), &mut |event| {
+        if let EventKind::DiskFault { .. } | EventKind::Disk { error: Some(_), .. } = event.kind {
+            causes.push(event.cause);
+        }
+    });
+    assert_eq!(causes[0], causes[1]);
+}
+
+#[test]
 fn async_leader_survives_disk_stall() {
     // During a one-second disk stall, a synchronous leader is deposed. An asynchronous one keeps
     // committing through its followers.

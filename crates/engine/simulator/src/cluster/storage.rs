@@ -110,13 +110,12 @@ impl Storage {
     }
 
     /// Applies an operation to the disk and records the result. `cause` is the event that caused
-    /// the operation, and `fault_cause` the one to cite for the faults that the disk injects.
+    /// the operation.
     pub(super) fn apply<M>(
         &mut self,
         world: &mut World<'_>,
         effect: &Effect<M>,
         cause: u64,
-        fault_cause: u64,
     ) -> Result<(), DiskError> {
         self.disk_mut().advance(world.now());
         self.record_write_back(world, Event::NO_CAUSE);
@@ -124,7 +123,7 @@ impl Storage {
         let result = self.disk_mut().perform(effect);
         let result = self.disk_mut().record_if_error(result);
         if self.disk().has_injected_faults() {
-            self.record_faults(world, 0, fault_cause);
+            self.record_faults(world, 0, cause);
         }
 
         let event = EventKind::Disk {

@@ -44,7 +44,7 @@ impl SimNode {
     /// Applies a disk operation whose latency has elapsed. If it fails, the remaining effects are
     /// dropped.
     pub(super) fn complete_disk(&mut self, world: &mut World<'_>, effect: &Effect<Message>) {
-        if let Err(error) = self.storage.apply(world, effect, self.cause, self.cause)
+        if let Err(error) = self.storage.apply(world, effect, self.cause)
             && !is_resolved(effect)
         {
             self.drop_effects(DiskFailure::new(effect, error));
@@ -105,7 +105,7 @@ impl SimNode {
             }
 
             let delay = self.submissions.pending_latency();
-            let latency = self.storage.begin(world, &effect, delay, self.cause);
+            let latency = self.storage.begin(world, &effect, delay, self.submissions.cause());
             if let Some(armed) = crash {
                 // The node keeps running during the sync, so the moment of the crash matters.
                 let mut stream = iteration_stream(world, armed.fault, self.id, self.incarnation);
@@ -136,8 +136,7 @@ impl SimNode {
     /// Applies an asynchronous operation to the disk. If the operation fails, all pending batches
     /// of asynchronous operations fail too.
     fn complete_submitted(&mut self, world: &mut World<'_>, effect: &FileEffect) {
-        if let Err(error) = self.storage.apply(world, effect, self.submissions.cause(), self.cause)
-        {
+        if let Err(error) = self.storage.apply(world, effect, self.submissions.cause()) {
             self.submissions.fail(DiskFailure::new(effect, error), &mut self.mailbox);
         }
     }
