@@ -26,7 +26,7 @@ use squall_system::{
     BootContext, ConfigOverrides, Effect, Halt, NodeId, NodeSet, NodeStatus, RaftEvent, StartMode,
 };
 use squall_trace::{
-    DiskContents, DropReason, Event, EventKind, Excuse, Exemption, FaultId, MessageId,
+    DiskContents, DropReason, Event, EventKind, Excuse, Exemption, FaultId, MessageId, NO_FAULT,
 };
 
 use self::traffic::Activity;
@@ -154,7 +154,7 @@ impl Cluster {
         node.incarnation += 1;
         node.cause = cause;
         if node.disk().has_injected_faults() {
-            node.record_disk_faults(world, 0);
+            node.record_disk_faults(world, NO_FAULT);
         }
 
         match booted {
@@ -184,7 +184,7 @@ impl Cluster {
         for node in self.iter_mut().filter(|node| !members.contains(node.id)) {
             let is_stopped = matches!(node.lifecycle, NodeLifecycle::Down | NodeLifecycle::Removed);
             if is_stopped && node.setup.get(ConfigOverrides::MEMBERS_KEY).is_none() {
-                node.destroy(world, 0);
+                node.destroy(world, NO_FAULT);
             }
         }
     }
@@ -200,9 +200,9 @@ impl Cluster {
             if node.is_up() {
                 node.crash(world, CrashMode::Kill, None, 0);
             }
-            node.destroy(world, 0);
+            node.destroy(world, NO_FAULT);
             node.wipe(false);
-            node.record_disk_faults(world, 0);
+            node.record_disk_faults(world, NO_FAULT);
 
             node.down_until = world.now();
             node.awaits_replacement = voters.contains(id);

@@ -90,7 +90,7 @@ pub use line::{LineError, parse_line, write_line};
 pub use query::{Query, QueryError};
 pub use read::{LoadedTrace, MAX_LINE_BYTES, TraceError, TraceLine, TraceReader, open_trace};
 pub use signature::{Circumstance, InvalidSignature, Signature, SignaturePattern};
-pub use subject::{EventSubject, FaultId, MessageId};
+pub use subject::{EventSubject, FaultId, MessageId, NO_FAULT};
 pub use suggest::closest_match;
 #[cfg(feature = "schema")]
 pub use trace_schema::trace_schema;

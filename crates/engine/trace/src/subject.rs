@@ -7,8 +7,11 @@ use squall_history::line::{parse_canonical_number, parse_prefixed_number};
 use squall_system::{MessageKind, NodeId};
 
 /// The ID of a fault: its one-based position in the run's fault schedule, displayed as `f1`, `f2`
-/// and so on. Zero means no fault.
+/// and so on.
 pub type FaultId = u32;
+
+/// The ID that stands for no planned fault, as when the simulator itself stops a node.
+pub const NO_FAULT: FaultId = 0;
 
 /// Identifies a message by its sender, its receiver and its sequence number on that link.
 ///

@@ -810,6 +810,7 @@ impl Trial<'_> {
         // Some servers refuse changes until their members have been healthy for a few seconds.
         let duration = 2 * self.calibration.formation + 8 * timescale + 12 * SECOND;
         let scenario = self.scenario_with_spares(duration, &faults, 1);
+        let addition = scenario.faults[0].id.clone();
         let run = self.run_steps(scenario, None);
 
         // A change that never completes has a better explanation below.
@@ -822,8 +823,8 @@ impl Trial<'_> {
         }
 
         let Some(missed) = run.report.missed.first() else { return Ok(()) };
-        let text = match (missed.id.as_str(), run.has_been_ready(SPARE)) {
-            ("f1", _) => "n4 could not be added; check [add] and [members]",
+        let text = match (missed.id == addition, run.has_been_ready(SPARE)) {
+            (true, _) => "n4 could not be added; check [add] and [members]",
             (_, false) => "n4 was added, but did not become ready; check `join`",
             (_, true) => "n4 could not be removed; check [remove] and [members]",
         };

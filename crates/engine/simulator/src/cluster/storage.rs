@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use squall_environment::{Disk, InjectedDiskFault, PowerLossReport, SharedDisk};
 use squall_system::{CrashModel, DiskError, DiskFault, Effect, FilePath, Nanos, NodeId};
-use squall_trace::{Event, EventKind, Excuse, Exemption, FaultId};
+use squall_trace::{Event, EventKind, Excuse, Exemption, FaultId, NO_FAULT};
 
 use crate::cluster::troubles::Troubles;
 use crate::erased::{EffectQueue, Program};
@@ -123,7 +123,7 @@ impl Storage {
         let result = self.disk_mut().perform(effect);
         let result = self.disk_mut().record_if_error(result);
         if self.disk().has_injected_faults() {
-            self.record_faults(world, 0, cause);
+            self.record_faults(world, NO_FAULT, cause);
         }
 
         let event = EventKind::Disk {
@@ -209,7 +209,7 @@ impl Storage {
     /// Until it restarts, it reads an intact copy of those from its page cache instead.
     pub(super) fn record_reads(&mut self, world: &mut World<'_>, incarnation: u64) {
         if self.disk().has_injected_faults() {
-            self.record_faults(world, 0, Event::NO_CAUSE);
+            self.record_faults(world, NO_FAULT, Event::NO_CAUSE);
         }
 
         let reads = self.disk_mut().take_damage_reads();

@@ -5,7 +5,7 @@
 
 use squall_checker::liveness::Liveness;
 use squall_system::{ConfChange, ConfigOverrides, Nanos, NodeId, NodeSet};
-use squall_trace::{Event, Excuse, Exemption, Violation};
+use squall_trace::{Event, Excuse, Exemption, NO_FAULT, Violation};
 
 use super::Injector;
 use super::admin::Origin;
@@ -27,14 +27,14 @@ impl Injector<'_, '_> {
                 self.world.counters_mut().replacements += 1;
             }
             Some(Replacement::Rejoin) => {
-                self.cluster[id].destroy(self.world, 0);
+                self.cluster[id].destroy(self.world, NO_FAULT);
                 self.cluster[id].awaits_replacement = true;
             }
         }
     }
 
     pub(super) fn keep_down(&mut self, id: NodeId, reason: &str) {
-        self.cluster[id].destroy(self.world, 0);
+        self.cluster[id].destroy(self.world, NO_FAULT);
         let detail = format!("n{id} has lost its disk, and is kept down because {reason}");
         self.world.excuse(Excuse::new(Exemption::DamagedNode, [id], detail));
     }

@@ -7,7 +7,7 @@
 use std::ops::ControlFlow;
 
 use squall_system::{CallStage, Effect};
-use squall_trace::{EventKind, FaultId};
+use squall_trace::{EventKind, FaultId, NO_FAULT};
 
 use super::SimNode;
 use crate::protocol::{MAX_OPEN_CALLS, ProtocolError};
@@ -85,7 +85,7 @@ impl SimNode {
 
         // A read is not an effect, so its failure has not been recorded yet.
         if self.disk().has_injected_faults() {
-            self.record_disk_faults(world, 0);
+            self.record_disk_faults(world, NO_FAULT);
         }
 
         // This is the last moment for a crash that is confined to the call.

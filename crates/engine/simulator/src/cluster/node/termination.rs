@@ -12,7 +12,7 @@ use squall_scenario::{CrashMode, EffectClass, EffectStage};
 use squall_system::diagnostics::format_truncated;
 use squall_system::panics::Panic;
 use squall_system::{DiskError, DiskFault, Effect, EffectKind, Halt, HaltReason, Input, Nanos};
-use squall_trace::{CrashKind, Event, EventKind, Excuse, Exemption, FaultId};
+use squall_trace::{CrashKind, Event, EventKind, Excuse, Exemption, FaultId, NO_FAULT};
 
 use super::{NodeLifecycle, SimNode, iteration_stream};
 use crate::cluster::crashes::{ArmedCrash, Stopping, is_in_class};
@@ -365,7 +365,10 @@ impl SimNode {
         let cause = self.cause;
         let path = String::new().into();
         let what = DiskFault::Quarantined;
-        world.record(cause, EventKind::DiskFault { node: self.id, fault: 0, what, path, bytes: 0 });
+        world.record(
+            cause,
+            EventKind::DiskFault { node: self.id, fault: NO_FAULT, what, path, bytes: 0 },
+        );
     }
 
     /// Handles a panic while the node is processing input.
