@@ -373,3 +373,13 @@ fn trace_output_preserves_symlinks_and_pipes() {
     let kind = std::fs::metadata(tmp.path("pipe")).expect("there").file_type();
     assert!(std::os::unix::fs::FileTypeExt::is_fifo(&kind));
 }
+
+#[test]
+fn pass_counts_only_the_faults_that_had_an_effect() {
+    let tmp = TestDir::with_scenarios("effective-faults");
+    let scenario = "about = 'x'\nlimits.duration = '1s'\n[[fault]]\noptional = true\n\
+                    links = { at = '500ms', for = '1ns', loss = 1 }";
+    fs::write(tmp.path("brief.toml"), scenario).unwrap();
+    let result = tmp.run(&["run", "brief.toml", "--seed=1"]);
+    assert!(result.stdout.contains(" 0 faults "), "{result:?}");
+}

@@ -256,6 +256,8 @@ pub(crate) struct Misses {
     links: Vec<usize>,
     /// For each supported kind of fault in the plan, whether at least one such fault had an effect.
     pub(crate) fault_kinds: BTreeMap<String, bool>,
+    /// The number of faults that did have an effect.
+    pub(crate) effective_faults: u64,
 }
 
 impl MissTracker {
@@ -371,6 +373,7 @@ impl MissTracker {
 
         let mut faults = Vec::new();
         let mut fault_kinds = BTreeMap::new();
+        let mut effective_faults = 0;
         for ((number, fault), progress) in (1..).zip(&plan.faults).zip(self.faults) {
             let weakened = effective_plan.weakening_reason(number).map(MissReason::Weakened);
             let reason = progress.miss_reason(is_complete).or(weakened);
@@ -386,6 +389,7 @@ impl MissTracker {
             };
             if let Some(had_effect) = had_effect {
                 *fault_kinds.entry(kind_name(&fault.fault)).or_default() |= had_effect;
+                effective_faults += u64::from(had_effect);
             }
 
             faults.extend(missed);
@@ -401,7 +405,7 @@ impl MissTracker {
         }
 
         let links = if is_complete { self.unmatched_links } else { Vec::new() };
-        Misses { faults, operations, links, fault_kinds }
+        Misses { faults, operations, links, fault_kinds, effective_faults }
     }
 }
 

@@ -89,6 +89,7 @@ impl World<'_> {
             availability,
             health: self.recorder.health,
             excuses: self.recorder.excuses,
+            effective_faults: misses.effective_faults,
             missed: misses.faults,
             missed_operations: misses.operations,
             fault_kinds: misses.fault_kinds,
@@ -193,6 +194,8 @@ pub struct RunReport {
     pub election_timeout: Nanos,
     /// Counts of notable events in the run, such as crashes, elections and lost messages.
     pub counters: Counters,
+    /// The number of planned faults that had an effect.
+    pub effective_faults: u64,
     /// The coverage points that the run reached.
     pub coverage: Vec<ReachedPoint>,
     /// The hit count of each `sometimes!` and `buggify!` macro in application code, keyed by

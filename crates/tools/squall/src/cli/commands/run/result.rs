@@ -134,7 +134,7 @@ impl RunResult<'_> {
             Verdict::Pass => format!(
                 "{label}  {}, {}   hash {}   {}\n{rest}",
                 format_count(self.report.counters.invoked, "op", "ops"),
-                format_count(self.report.counters.faults, "fault", "faults"),
+                format_count(self.report.effective_faults, "fault", "faults"),
                 squall_trace::format_hash(self.report.hash),
                 self.format_times(),
             ),
