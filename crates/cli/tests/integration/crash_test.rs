@@ -26,7 +26,10 @@ fn result_lists_tested_crash_points() {
 #[test]
 fn first_failing_run_is_saved() {
     let tmp = TestDir::with_scenarios("crash-test-bug");
-    let result = tmp.run(&[&SHORT[..], &["--inject-bug", "torn-tail-fatal"]].concat());
+    let pause =
+        "--set=fault=[{ id = 'crash-like', pause = { at = '1ms', for = '1ms', node = 'n1' } }]";
+    let result = tmp.run(&[&SHORT[..], &["--inject-bug", "torn-tail-fatal", pause]].concat());
+    assert!(!result.stdout.contains("pause"), "{result:?}");
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stdout.contains("    FAIL  sut/halt#corrupt  at "), "{result:?}");
     assert!(result.stdout.contains("  first: n1 loses power "), "{result:?}");

@@ -116,7 +116,7 @@ pub(crate) fn crash_test(args: &CrashTestArgs, context: &Context) -> Result<u8, 
     let kept = found
         .failures
         .iter()
-        .map(|(signature, (count, plan))| save_failure(signature, *count, &sut, plan));
+        .map(|(signature, (count, failing))| save_failure(signature, *count, &sut, &plan, failing));
     let kept = kept.collect::<Result<Vec<SavedFailure>, CommandError>>()?;
 
     let document = to_json(&plan, args, &found, &kept);
@@ -178,11 +178,12 @@ fn banner(plan: &Plan) -> String {
     )
 }
 
-/// Reruns a failing plan to save its trace.
+/// Saves the trace of a failing `plan`, whose added crashes precede the faults of the `original`.
 fn save_failure(
     signature: &Signature,
     count: u64,
     sut: &Sut,
+    original: &Plan,
     plan: &Plan,
 ) -> Result<SavedFailure, CommandError> {
     let run = PlannedRun { sut: sut.clone(), plan: plan.clone(), overrides: Vec::new() };
@@ -190,7 +191,7 @@ fn save_failure(
     let trace =
         saved.ok_or_else(|| CommandError::environment(format!("cannot save {signature}")))?;
 
-    let crashes = plan.faults.iter().filter(|fault| fault.id.starts_with("crash"));
+    let crashes = plan.faults.iter().take(plan.faults.len() - original.faults.len());
     let crashes: Vec<String> = crashes.map(|crash| describe_crash(&crash.fault)).collect();
     Ok(SavedFailure { signature: signature.to_owned(), count, crash: crashes.join("; "), trace })
 }
