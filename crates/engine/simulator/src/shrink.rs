@@ -419,6 +419,12 @@ fn new_failure(report: &RunReport) -> Option<Signature> {
     Some(report.verdict.new_violations().next()?.signature.clone())
 }
 
+/// Returns `true` if the parser accepts `scenario`.
+fn is_valid(scenario: &Scenario) -> bool {
+    let text = scenario.to_json_document().to_string();
+    squall_scenario::parse_scenario("candidate.json", &text, &[]).is_ok()
+}
+
 /// Returns the highest weight that is not significantly more than `weight`.
 fn with_tolerance(weight: u64) -> u64 {
     weight + weight / 32
@@ -717,6 +723,11 @@ impl<'a> Search<'a> {
         self.failing_runs += 1;
         let mut failure = Reproduction::new(candidate, found, &plan, &report);
         if failure.size.weight() > weight_max {
+            return None;
+        }
+
+        // The simulator also runs some scenarios that the parser rejects, but their cases wouldn't load.
+        if !is_valid(&failure.candidate.scenario) && is_valid(&self.original) {
             return None;
         }
 

@@ -9,7 +9,7 @@ use squall_scenario::{
     ScriptedFault, ScriptedOp, Trigger, TriggerCondition,
 };
 use squall_system::options::{Delay, MICROSECOND, MILLISECOND};
-use squall_system::{ClientId, Nanos, NodeId, Op, OptionValues};
+use squall_system::{ClientId, ConfigOverrides, Nanos, NodeId, Op, OptionValues};
 use squall_trace::Query;
 
 use super::failed_run::{FailedRun, Operation, Suspect};
@@ -348,7 +348,10 @@ impl<'a> Slice<'a> {
             fault.duration = self.recipe.stretched(fault.duration);
         }
 
-        if let [target] = &mut fault.fault.targets_mut()[..] {
+        // A forced membership names its survivors, so it must keep its target.
+        let names_members = matches!(&fault.fault, Fault::Restart(restart)
+            if restart.setup.get(ConfigOverrides::MEMBERS_KEY).is_some());
+        if !names_members && let [target] = &mut fault.fault.targets_mut()[..] {
             **target = self.target(suspect, **target);
         }
         self.aim(&mut fault, suspect);
