@@ -16,7 +16,7 @@ fn shrink_produces_a_short_reproducible_case() {
     let result = tmp.run(&["shrink", "latest"]);
     assert_eq!(result.code, 0, "{result:?}");
     for word in
-        ["    done  ", "nothing more can be removed", "timing  ", " other seeds", "reproduce  "]
+        ["    done  ", "a larger --budget won't help", "timing  ", " other seeds", "reproduce  "]
     {
         assert!(result.stdout.contains(word), "{word}: {result:?}");
     }
@@ -53,7 +53,7 @@ fn stopped_search_omits_untested_ranges() {
     let tmp = TestDir::with_scenarios("shrink-stopped");
     assert_eq!(tmp.run(&FAILING_RUN).code, 100);
     let result = tmp.run(&["shrink", "latest", "--budget", "1k"]);
-    assert!(result.code == 0 && result.stdout.contains("a larger --budget"), "{result:?}");
+    assert!(result.code == 0 && result.stdout.contains("--budget may remove"), "{result:?}");
     assert!(result.stdout.contains(" stopped  "), "{result:?}");
     assert!(!result.stdout.contains("timing"), "{result:?}");
 

@@ -23,7 +23,8 @@ pub(crate) struct ShrinkArgs {
     pub(crate) out: Option<PathBuf>,
     /// Stop after simulating this many events, such as 500k or 100M, and keep the smallest case
     /// found. A duration such as 30s limits the wall-clock time instead, which makes the result
-    /// depend on the machine. [default: 8M, for at most 5 minutes]
+    /// depend on the machine. About six runs are always needed.
+    /// [default: 8M, for at most 5 minutes]
     #[arg(long, value_name = "EVENTS", value_parser = shrinking::parse_budget)]
     pub(crate) budget: Option<Budget>,
     #[command(flatten)]

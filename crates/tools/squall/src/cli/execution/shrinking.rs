@@ -50,6 +50,22 @@ impl Default for Budget {
     }
 }
 
+impl Budget {
+    /// Returns the time at which a pass must end: after `percent` of the budget, or early enough for the
+    /// closing runs, each of which takes `run_time`. The default budget has no such reserve, because
+    /// a slow system would then not be shrunk at all.
+    fn time_limit(self, percent: u32, run_time: Duration) -> Duration {
+        /// The runs that finish the current attempt, and confirm, verify and report the result.
+        const CLOSING_RUNS: u32 = 7;
+
+        let limit = self.wall / 100 * percent;
+        if self == Budget::default() {
+            return limit;
+        }
+        limit.min(self.wall.saturating_sub(run_time * CLOSING_RUNS))
+    }
+}
+
 pub(crate) fn parse_budget(text: &str) -> Result<Budget, String> {
     let scaled = |(suffix, scale): (&str, u64)| {
         text.strip_suffix(suffix)?.parse::<u64>().ok()?.checked_mul(scale)
@@ -201,7 +217,9 @@ fn search(
     let mut keep_going = |progress: &ShrinkProgress<'_>| {
         let end =
             if progress.pass == TRIGGER_PASS { TRIGGERS_END_PERCENT } else { SEARCH_END_PERCENT };
-        let time_limit = budget.wall / 100 * end;
+        let run_time =
+            started.elapsed().mul_f64(progress.size.events as f64 / progress.events.max(1) as f64);
+        let time_limit = budget.time_limit(end, run_time);
         if !quiet {
             let left = Budget {
                 events: budget.events.saturating_sub(progress.events),
@@ -525,7 +543,7 @@ pub(crate) fn render_text(result: &ShrinkOutput, color: bool) -> String {
 fn format_summary(result: &ShrinkOutput, color: bool) -> String {
     let [before, after] = &result.shrunk.size;
     let (word, style, end) = match result.shrunk.is_minimal {
-        true => ("done", Style::Success, "nothing more can be removed"),
+        true => ("done", Style::Success, "a larger --budget won't help"),
         false => ("stopped", Style::Plain, "a larger --budget may remove more"),
     };
     let runs = format::format_count(result.shrunk.runs, "run", "runs");
@@ -607,6 +625,14 @@ mod tests {
         for text in ["", "M", "1.5M", "-1", "99999999999999999M"] {
             assert!(parse_budget(text).is_err_and(|error| error.contains("500k")), "{text}");
         }
+    }
+
+    #[test]
+    fn search_leaves_time_for_slow_closing_runs() {
+        let budget = parse_budget("100s").unwrap();
+        let limits =
+            [1, 10, 20].map(|run| budget.time_limit(70, Duration::from_secs(run)).as_secs());
+        assert_eq!(limits, [70, 30, 0]);
     }
 
     #[test]
