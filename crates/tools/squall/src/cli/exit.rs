@@ -29,7 +29,7 @@ pub(crate) const UNTESTED: u8 = 6;
 pub(crate) const NOT_REPRODUCED: u8 = 7;
 /// Two runs with the same scenario and seed produced different events.
 pub(crate) const NONDETERMINISM: u8 = 8;
-/// The work is incomplete, and rerunning the command resumes it (`EX_TEMPFAIL`).
+/// The work is incomplete, and can be resumed (`EX_TEMPFAIL`).
 pub(crate) const INCOMPLETE: u8 = 75;
 /// A check found a violation.
 pub(crate) const FAIL: u8 = 100;
@@ -75,7 +75,7 @@ pub(crate) const EXIT_CODES: &[ExitCodeInfo] = &[
         &["NONDET", "NONDETERMINISTIC"],
         "nondeterminism: the same seed produced two different runs",
     ),
-    code(INCOMPLETE, &["INCOMPLETE"], "incomplete: run the same command again to resume"),
+    code(INCOMPLETE, &["INCOMPLETE"], "incomplete: resume with the printed command"),
     code(FAIL, &["FAIL"], "a failure was found"),
     code(101, &[], "internal error: squall itself panicked"),
     code(130, &[], "interrupted by SIGINT"),
