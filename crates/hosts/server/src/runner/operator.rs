@@ -579,9 +579,7 @@ impl OperatorMachine {
         // A script that has failed to reach the server often prints nothing, and still succeeds.
         let is_empty = result.as_ref().is_ok_and(|digest| digest.trim().is_empty());
         let result = if is_empty { Err("it is empty".to_owned()) } else { result };
-
-        // Go's protobuf library varies the spaces in JSON from one build to the next, on purpose.
-        comparison.results.insert(node, result.map(|digest| digest.replace(", ", ",")));
+        comparison.results.insert(node, result);
 
         if comparison.results.len() == comparison.nodes.len() {
             let results = std::mem::take(&mut comparison.results);
