@@ -36,6 +36,8 @@ const RUNTIME_ERRORS: &[&str] = &[
     "ArithmeticException",
     "ConcurrentModificationException",
     "StackOverflowError",
+    "NegativeArraySizeException",
+    "IllegalMonitorStateException",
     // Rust
     "index out of bounds: the len is",
     "out of range for slice",
@@ -43,6 +45,9 @@ const RUNTIME_ERRORS: &[&str] = &[
     " with overflow",
     "attempt to divide by zero",
     "has overflowed its stack",
+    "is not a char boundary",
+    "already borrowed",
+    "already mutably borrowed",
     // Python
     "AttributeError:",
     "IndexError:",
@@ -54,6 +59,9 @@ const RUNTIME_ERRORS: &[&str] = &[
     "ZeroDivisionError:",
     // glibc
     "double free",
+    "free(): invalid",
+    "malloc(): corrupted",
+    "buffer overflow detected",
     "stack smashing detected",
 ];
 
