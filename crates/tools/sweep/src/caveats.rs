@@ -210,8 +210,8 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
         summary.signatures.iter().filter(|group| group.expected && group.known.is_none());
     caveats.extend(Caveat::list("expected failures", expected.map(|group| &*group.sig)));
 
+    caveats.extend(tables::long_outages(summary).map(Caveat::sentence));
     let weak_runs = [
-        ("slow-recoveries", "a healthy quorum had a long outage"),
         ("long-spins", "a thread spun for over a second (`thread.spin`)"),
         ("mostly-unsuccessful", "most reads or most writes did not succeed"),
     ];

@@ -271,6 +271,20 @@ fn availability(summary: &SweepSummary) -> Vec<String> {
     [reads, writes, probes, slow].into_iter().flatten().collect()
 }
 
+/// Counts the runs with a long outage, if there are any, and names the run with the longest one.
+pub(crate) fn long_outages(summary: &SweepSummary) -> Option<String> {
+    let runs = count_runs(summary, "slow-recoveries", "long outages")?;
+    let outages = summary.scenarios.iter().filter_map(|scenario| {
+        let AvailabilityStats { longest_read_outage, longest_write_outage } = scenario.availability;
+        Some((SlowestRun::slower(longest_read_outage, longest_write_outage)?, &scenario.name))
+    });
+
+    Some(match outages.max_by_key(|(run, _)| run.t) {
+        Some((run, scenario)) => format!("{runs}; longest: {scenario} seed {}", run.seed),
+        None => runs,
+    })
+}
+
 /// Formats `what` with the number of runs in which `counter` is 1. Returns `None` if there are none.
 pub(crate) fn count_runs(summary: &SweepSummary, counter: &str, what: &str) -> Option<String> {
     let runs = counter_total(summary, counter);
