@@ -530,3 +530,17 @@ fn failed_start_is_not_blamed_on_a_directory() {
     trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
     assert_eq!(claims(&trace.explain(&[])), ["FirstStartInterrupted"]);
 }
+
+#[test]
+fn roles_are_named() {
+    let mut trace = servers(2);
+    trace.add(EventKind::Launch {
+        node: 2,
+        role: "proxy".into(),
+        release: "".into(),
+        command: Default::default(),
+        environment: Default::default(),
+    });
+    let explanation = format!("{:?}", lost_write(trace, "put ok"));
+    assert!(explanation.contains("Roles: proxy {n2}."), "{explanation}");
+}
