@@ -27,6 +27,7 @@ const ALL: Capabilities = Capabilities {
     always_replies: true,
     tolerates_partial_partitions: true,
     tolerates_degraded_nodes: true,
+    ..Capabilities::NONE
 };
 
 const FULL: Contract = Contract {

@@ -92,6 +92,7 @@ pub struct Outage {
 
 /// A finding of the liveness check that doesn't fail the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum LivenessNote {
     /// An outage was long enough for a probe, in which the cluster recovered.
     SlowRecovery {

@@ -21,7 +21,9 @@ use crate::role::{RoleCounts, RoleName};
 use crate::syntax::codec::{Choice, Nodes, section};
 use crate::workload::Workload;
 
-pub use squall_environment::{DiskOptions, LinkConditions as LinkFault, NetworkOptions};
+pub use squall_environment::{
+    DiskOptions, LinkConditions as LinkFault, NetworkOptions, PathPrefix,
+};
 pub use squall_system::options::{Delay, Ppm};
 
 /// A test specification: the cluster, its workload, the faults to inject and the expected result.
@@ -83,6 +85,9 @@ pub struct Scenario {
     /// The checks that a sweep is not required to exercise, each mapped to the reason for the
     /// exemption.
     pub exempt: BTreeMap<String, String>,
+    /// Reserves room for new fields. Unlike `#[non_exhaustive]`, it allows the `..base` syntax.
+    #[doc(hidden)]
+    pub _non_exhaustive: (),
 }
 
 impl Scenario {

@@ -14,6 +14,7 @@ macro_rules! exemptions {
     ($($(#[doc = $doc:literal])+ $Variant:ident = $name:literal,)+) => {
         squall_system::named! {
             /// A rule that excuses a failure or skips a check.
+            #[non_exhaustive]
             pub enum Exemption { $($(#[doc = $doc])+ $Variant = $name,)+ }
         }
 

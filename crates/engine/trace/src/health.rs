@@ -11,6 +11,7 @@ use crate::codec::{Name, NonEmptyNodes, fields};
 
 squall_system::named! {
     /// A property that a healed cluster must have before the final power failure.
+    #[non_exhaustive]
     pub enum Obligation {
         /// Every node serves the operations that it would serve without faults.
         Service = "service",
@@ -25,6 +26,7 @@ squall_system::named! {
 
 squall_system::named! {
     /// Whether an [`Obligation`] was met or violated, or else the reason why it was not checked.
+    #[non_exhaustive]
     pub enum HealthOutcome {
         /// The obligation was met.
         Met = "met",

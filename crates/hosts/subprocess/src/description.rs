@@ -378,6 +378,7 @@ impl JsonDescription {
             always_replies: has(Capability::AlwaysReplies),
             tolerates_partial_partitions: has(Capability::ToleratesPartialPartitions),
             tolerates_degraded_nodes: has(Capability::ToleratesDegradedNodes),
+            ..Capabilities::NONE
         }
     }
 
@@ -399,6 +400,7 @@ impl JsonDescription {
             read_mode: self.support(Setting::ReadMode, |mode| ReadMode::named(mode.as_str()?))?,
             options: options.leak(),
             profiles: &[],
+            ..SettingsSupport::UNKNOWN
         })
     }
 

@@ -61,6 +61,7 @@ impl StatusUpdate {
             voters: nodes(self.voters, old.voters),
             outgoing: nodes(self.outgoing, old.outgoing),
             learners: nodes(self.learners, old.learners),
+            ..NodeStatus::default()
         }
     }
 }

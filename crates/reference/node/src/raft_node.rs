@@ -157,6 +157,7 @@ impl System for RaftNode {
                 // A leader that writes in the background keeps sending heartbeats while its disk
                 // hangs, but may stop applying entries.
                 tolerates_degraded_nodes: !config.async_persist,
+                ..Capabilities::NONE
             },
             ..Contract::MINIMAL
         }

@@ -297,6 +297,7 @@ impl State {
             voters,
             outgoing,
             learners,
+            ..NodeStatus::default()
         }
     }
 }

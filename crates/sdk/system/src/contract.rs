@@ -93,6 +93,9 @@ pub struct Contract {
     /// The rules of the `spec` check that the system is not held to, as signatures such as
     /// `spec/vote-not-durable`. Use this for a deliberate deviation that no variation describes.
     pub disabled_rules: &'static [&'static str],
+    /// Reserves room for new fields. Unlike `#[non_exhaustive]`, it allows the `..base` syntax.
+    #[doc(hidden)]
+    pub _non_exhaustive: (),
 }
 
 crate::named! {
@@ -164,6 +167,9 @@ pub struct LinkContract {
     /// The maximum message size in bytes, as reported in [`crate::MessageSummary::bytes`]. The
     /// transport drops larger messages; sending one is a bug in the system.
     pub max_message_bytes: u32,
+    /// Reserves room for new fields. Unlike `#[non_exhaustive]`, it allows the `..base` syntax.
+    #[doc(hidden)]
+    pub _non_exhaustive: (),
 }
 
 /// Whether a system's nodes can recover from a crash.
@@ -232,6 +238,9 @@ pub struct Capabilities {
     /// keeps running with a hung or failing disk, a faulty clock or slow links. If false, a
     /// liveness probe isolates such nodes.
     pub tolerates_degraded_nodes: bool,
+    /// Reserves room for new fields. Unlike `#[non_exhaustive]`, it allows the `..base` syntax.
+    #[doc(hidden)]
+    pub _non_exhaustive: (),
 }
 
 /// The object types ([`crate::Model`]s, such as queues or locks) whose operations a system can
@@ -283,6 +292,7 @@ impl Contract {
         segment_entries_max: 2048,
         variations: &RaftVariation::ALL,
         disabled_rules: &[],
+        _non_exhaustive: (),
     };
 }
 
@@ -293,6 +303,7 @@ impl LinkContract {
         duplicates: true,
         reordering: true,
         max_message_bytes: u32::MAX,
+        _non_exhaustive: (),
     };
 
     /// Links that deliver every message exactly once and in order.
@@ -301,6 +312,7 @@ impl LinkContract {
         duplicates: false,
         reordering: false,
         max_message_bytes: u32::MAX,
+        _non_exhaustive: (),
     };
 }
 
@@ -320,6 +332,7 @@ impl Capabilities {
         always_replies: false,
         tolerates_partial_partitions: false,
         tolerates_degraded_nodes: false,
+        _non_exhaustive: (),
     };
 
     /// Returns whether the system supports operations of the given kind.

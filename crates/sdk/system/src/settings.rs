@@ -391,6 +391,9 @@ pub struct SettingsSupport {
     /// The names of the non-default behavior profiles that the system implements. A scenario
     /// selects one with its `profile` key.
     pub profiles: &'static [&'static str],
+    /// Reserves room for new fields. Unlike `#[non_exhaustive]`, it allows the `..base` syntax.
+    #[doc(hidden)]
+    pub _non_exhaustive: (),
 }
 
 impl SettingsSupport {
@@ -405,6 +408,7 @@ impl SettingsSupport {
         read_mode: Support::Unknown,
         options: &[],
         profiles: &[],
+        _non_exhaustive: (),
     };
 
     /// The declaration for a system that honors every portable setting and has no options of its

@@ -34,6 +34,9 @@ pub struct NodeStatus {
     pub outgoing: NodeSet,
     /// The learners in the current configuration.
     pub learners: NodeSet,
+    /// Reserves room for new fields. Unlike `#[non_exhaustive]`, it allows the `..base` syntax.
+    #[doc(hidden)]
+    pub _non_exhaustive: (),
 }
 
 /// The complete Raft state of a node. Converts to a [`NodeStatus`] in which every field is known.
@@ -81,6 +84,7 @@ impl From<RaftStatus> for NodeStatus {
             voters: status.voters,
             outgoing: status.outgoing,
             learners: status.learners,
+            _non_exhaustive: (),
         }
     }
 }

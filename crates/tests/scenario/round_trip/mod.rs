@@ -327,6 +327,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                     expect: end.1,
                     recovery,
                     exempt,
+                    ..Scenario::default()
                 }
             },
         )

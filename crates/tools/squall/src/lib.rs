@@ -219,30 +219,33 @@ pub use sut::Sut;
 
 /// The interface that a system under test implements. Start at [`System`](system::System).
 pub mod system {
-    pub use squall_system::diagnostics::{Level, LogFilter, LogRecord};
-    pub use squall_system::model::CallKind;
-    pub use squall_system::options::{OptionKind, OptionValue};
+    pub use squall_system::diagnostics::{Level, LogFilter, LogRecord, Turn};
+    pub use squall_system::model::{CallKind, ModelBinding};
+    pub use squall_system::options::{OptionKind, OptionValue, Ppm};
     pub use squall_system::{
-        AdminRequest, BootContext, CallStage, Capabilities, ConfChange, ConfTransition,
-        ConfigOverrides, Contract, Digest, DiskError, DiskFailure, DiskHandle, Effect, Effects,
-        EntryFingerprint, EntryKind, FileEffect, FilePath, FilePrefixes, Files, Halt, HaltReason,
-        Input, Key, LinkContract, MemoryLimit, MemoryUsage, MessageKind, MessageName,
-        MessageSummary, Model, ModelCall, ModelSupport, Nanos, NodeId, NodeSet, NodeSettings,
-        NodeStatus, Op, OpKind, OptionSpec, OptionValues, Output, PortableSettings, RaftEvent,
-        RaftEventKind, RaftEventKinds, RaftStatus, RaftVariation, Random, ReadMode, ReadPath,
-        Refusal, Reply, Request, RequestId, Response, RestartContract, Role, Sampling, SessionSeq,
-        SettingsSupport, StartMode, Support, System, SystemOptions, Timer, Value, ValueAlphabet,
-        system_options,
+        AdminRequest, BootContext, CallStage, Capabilities, ClientId, ConfChange, ConfTransition,
+        ConfigOverrides, Contract, CrashModel, DecodeError, Digest, DiskError, DiskFailure,
+        DiskFault, DiskHandle, DiskOutcome, Effect, EffectKind, Effects, EntryFingerprint,
+        EntryKind, FileContents, FileEffect, FileKind, FilePath, FilePrefixes, FileTree, Files,
+        Halt, HaltReason, Input, Key, LinkContract, MemoryLimit, MemoryUsage, MessageKind,
+        MessageName, MessageSummary, Model, ModelCall, ModelSupport, Nanos, NodeId, NodeSet,
+        NodeSettings, NodeStatus, Op, OpKind, OptionSpec, OptionValues, Output, OutputKind,
+        PortableSettings, RaftEvent, RaftEventKind, RaftEventKinds, RaftStatus, RaftVariation,
+        Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId, ResolvedEffect, Response,
+        RestartContract, Role, Sampling, SessionSeq, SettingsSupport, StartMode, StoredFile,
+        Support, System, SystemOptions, Timer, Value, ValueAlphabet, ValueChange, system_options,
     };
 }
 
 /// The data recorded during a run: events, the client history and statistics.
 pub mod trace {
     pub use squall_history::{History, OpId, Operation, Outcome};
-    pub use squall_simulator::Counters;
+    pub use squall_simulator::{Counters, LivenessNote, Outage};
     pub use squall_trace::{
-        Assessment, CoveragePoint, CrashKind, DropReason, Event, EventKind, Excuse, Exemption,
-        HealthOutcome, Obligation, Phase,
+        Assessment, CheckCategory, CheckId, Circumstance, CoveragePoint, CrashKind, DiskContents,
+        DropReason, Event, EventKind, EventSubject, Excuse, Exemption, FaultDetail, FaultId,
+        FaultParameter, HealthOutcome, InvalidSignature, MessageId, Obligation, PanicInfo, Phase,
+        Precondition, Query, QueryError, ReplyKind, SystemContract,
     };
 }
 

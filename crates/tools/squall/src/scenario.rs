@@ -12,9 +12,10 @@
 use std::path::{Path, PathBuf};
 
 pub use squall_scenario::{
-    Assertion, ClusterOptions, Delay, DiskOptions, FaultBudget, HealScope, KeyDistribution,
-    KnownFailure, LargeValueOptions, Limits, LinkOptions, ModelRef, NetworkOptions, OperationMix,
-    Pacing, RecoveryBounds, SampledOptions, ScriptedOp, SweepExpectation, Workload,
+    Assertion, ClusterOptions, Delay, Diagnostic, Diagnostics, DiskOptions, FaultBudget, HealScope,
+    KeyDistribution, KnownFailure, LargeValueOptions, Limits, LinkOptions, ModelRef,
+    NetworkOptions, OperationMix, Pacing, PathPrefix, RecoveryBounds, Requirement, RoleName,
+    SampledOptions, ScriptedOp, SweepExpectation, Workload,
 };
 pub use squall_system::options::{MICROSECOND, MILLISECOND, SECOND};
 
@@ -46,8 +47,8 @@ pub mod faults {
     pub use squall_scenario::LinkFault;
     pub use squall_scenario::faults::{
         ClockSkewDirection, Clog, Crash, CrashLoop, CrashMode, CrashPoint, CrashPointDistribution,
-        Destroy, Disk, DiskFaultKind, DiskFaultOptions, Drift, EffectClass, EffectStage, Endpoint,
-        Fault, FaultDistribution, FaultKind, FaultTarget, Flap, Hold, Jump,
+        DataLoss, Destroy, Disk, DiskFaultKind, DiskFaultOptions, Drift, EffectClass, EffectStage,
+        Endpoint, Fault, FaultDistribution, FaultKind, FaultTarget, Flap, Hold, Jump,
         LinkConditionsDistribution, LinkGroup, LinkSelector, Links, Load, LoadChange, MemberChange,
         MemberChangeDistribution, MemberChangeKind, Membership, MessageSelector, PacingOverride,
         Partition, Pause, RandomFaultGenerator, Reconfigure, Restart, RestartSettingChoices,

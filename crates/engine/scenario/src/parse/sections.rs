@@ -117,6 +117,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         known_failures: KnownFailure::read_list(reader, top),
         recovery,
         exempt,
+        _non_exhaustive: (),
     };
     check_setups(reader, top, &scenario);
     Some(scenario)
