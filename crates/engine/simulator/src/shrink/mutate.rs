@@ -447,7 +447,8 @@ mod tests {
             optional = true
             restart = { at = "1s", for = "1s", node = "n1", setup = { heartbeat-ticks = 9 } }
         "#;
-        for text in [include_str!("../../../../../scenarios/swarm.toml"), scripted] {
+        // The file is a symbolic link, which `cargo package` replaces with a copy.
+        for text in [include_str!("swarm.toml"), scripted] {
             let scenario = parse_scenario("s.toml", text, &[]).expect("valid scenario");
             let mut rng = KeyedRng::new(1).stream(StreamKey::Other(1));
             for seed in 0..10 {
