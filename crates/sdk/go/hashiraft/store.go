@@ -271,7 +271,7 @@ func (s *logStore) StoreLogs(entries []*raft.Log) error {
 	}
 	r := s.reporter
 	write := func() error { return s.LogStore.StoreLogs(entries) }
-	return s.update("LogStore.StoreLogs", storing(entries), write, writeEvents{
+	events := writeEvents{
 		started: func() {
 			for _, entry := range entries {
 				r.appended(entry)
@@ -286,7 +286,11 @@ func (s *logStore) StoreLogs(entries []*raft.Log) error {
 			}
 		},
 		failed: func() { r.unstored = entries[0].Index },
-	})
+	}
+	if entries[0].Type == raft.LogConfiguration && r.role.Role == squall.Leader && r.node.WorksAround(haltOnLostConfig.Key) {
+		events.failed = nil
+	}
+	return s.update("LogStore.StoreLogs", storing(entries), write, events)
 }
 
 func (s *logStore) DeleteRange(from, through uint64) error {

@@ -26,11 +26,12 @@ var (
 	muteStalledLeader  = squall.Workaround("mute-stalled-leader", "Stops a leader's heartbeats while its disk hangs. They would otherwise prevent an election.")
 	skipSameSnapshot   = squall.Workaround("skip-same-snapshot", "Refuses to take the latest snapshot again, which the library does forever while the log is empty.")
 	voteForStrangers   = squall.Workaround("vote-for-strangers", "Lets a node vote for a candidate that its outdated configuration doesn't list as a voter.")
+	haltOnLostConfig   = squall.Workaround("halt-on-lost-config", "Halts a leader that fails to store a configuration, which the library would use anyway.")
 
 	// workarounds lists those that apply to every application.
 	workarounds = []squall.Option{
 		bufferPipeline, queueHeartbeats, screenSnapshots, trimAppends, resetLog, refuseStuckTarget, transferBeforeExit,
-		muteStalledLeader, skipSameSnapshot, voteForStrangers,
+		muteStalledLeader, skipSameSnapshot, voteForStrangers, haltOnLostConfig,
 	}
 )
 
