@@ -121,7 +121,8 @@ jobs:
     timeout-minutes: 120
     container:
       image: debian:unstable
-      # Docker's default filter doesn't let Squall disable address randomization.
+      # Docker's default filter doesn't let Squall disable address randomization. The container
+      # starts before the checkout, so it can't use the repository's seccomp.json.
       options: --security-opt seccomp=unconfined
     strategy:
       fail-fast: false

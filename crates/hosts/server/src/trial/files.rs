@@ -42,7 +42,8 @@ pub(super) fn most_written<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<S
 }
 
 /// Replaces the variable part of each component of a path with `*`. That part begins at the first
-/// digit or special character, and ends before the extension.
+/// digit or special character, and ends before the extension. The letters in between may be random
+/// too, so files that differ only in them share a pattern, and a trigger hits whichever comes first.
 fn pattern(path: &str) -> String {
     let is_stable = |c: char| c.is_ascii_alphabetic() || "._-$".contains(c);
     let generalize = |name: &str| match name.split_once(|c| !is_stable(c)) {
