@@ -115,6 +115,12 @@ impl ActiveFault {
     fn applies_to(&self, path: &str) -> bool {
         self.spec.files.as_ref().is_none_or(|files| files.matches(path))
     }
+
+    /// Returns the latency of `effect` under this fault, given its `usual` latency.
+    fn latency_of<M>(&self, effect: &Effect<M>, usual: Nanos) -> Nanos {
+        let least = if effect.is_sync() { self.spec.min_sync_latency } else { 0 };
+        least.max(usual * u64::from(self.spec.slowdown))
+    }
 }
 
 /// The disk of one node. The [module documentation](self) describes its crash model.
@@ -181,8 +187,11 @@ impl Disk {
         );
         options.rates().assert_valid();
 
+        // Outcomes, latencies and read errors use distant parts of one random stream, so that they
+        // don't shift each other.
         let outcomes = rng.stream(StreamKey::Disk(node));
-        let [mut latencies, mut reads] = [outcomes.clone(), outcomes.clone()];
+        let mut latencies = outcomes.clone();
+        let mut reads = outcomes.clone();
         latencies.seek(LATENCY_STREAM_START);
         reads.seek(READ_ERROR_STREAM_START);
 
@@ -229,14 +238,16 @@ impl Disk {
     /// Panics if `effect` is not a file operation.
     pub fn sample_latency<M>(&mut self, effect: &Effect<M>) -> Nanos {
         assert!(effect.is_disk_effect(), "{} is not a file operation", effect.name());
+
+        // Sample the usual latency, which an active fault may increase.
         let delay = if effect.is_sync() { &self.options.sync } else { &self.options.write };
         let word = self.latencies.next_u64();
-
         let mut latency = delay.sample(word) + self.transfer_time(effect);
         if !self.faults.is_empty() {
             latency = self.apply_slowdown(effect, latency);
         }
 
+        // Add an occasional stall. It reuses the random word, so later latencies don't shift.
         if fault::fires(word, DiskFault::Stall, self.options.stall) {
             self.record_fault(DiskFault::Stall, String::new().into(), 0);
             latency += self.options.stall_for.sample(mix(word));
@@ -248,20 +259,20 @@ impl Disk {
     /// bandwidth.
     #[inline]
     fn transfer_time<M>(&self, effect: &Effect<M>) -> Nanos {
-        match self.options.bandwidth {
-            Some(bandwidth) if effect.is_sync() => {
-                let range = match effect {
-                    Effect::Resolved(called) => return self.transfer_time(&called.effect),
-                    Effect::SyncData { range, .. } => self.whole_sectors(range),
-                    _ => 0..u64::MAX,
-                };
-
-                let file = self.names.find_file(effect.path());
-                let bytes = file.map_or(0, |id| self.inode(id).dirty_bytes_in(&range));
-                bytes.saturating_mul(SECOND) / bandwidth
-            }
-            _ => 0,
+        let Some(bandwidth) = self.options.bandwidth else { return 0 };
+        if !effect.is_sync() {
+            return 0;
         }
+
+        let range = match effect {
+            Effect::Resolved(called) => return self.transfer_time(&called.effect),
+            Effect::SyncData { range, .. } => self.whole_sectors(range),
+            _ => 0..u64::MAX,
+        };
+
+        let file = self.names.find_file(effect.path());
+        let bytes = file.map_or(0, |id| self.inode(id).dirty_bytes_in(&range));
+        bytes.saturating_mul(SECOND) / bandwidth
     }
 
     /// Performs a file operation, and returns the number of bytes that it wrote or synced.
@@ -313,7 +324,9 @@ impl Disk {
         self.lose_power(Survivors::outcome(outcome))
     }
 
+    /// Reverts the disk to its durable state, plus the unsynced changes that `survivors` selects.
     fn lose_power(&mut self, mut survivors: Survivors<'_>) -> PowerLossReport {
+        // Calls that were never performed are lost. Changes that are due for write-back are safe.
         self.discard_pending_calls();
         self.discard_lookahead();
         if self.model != CrashModel::Minimal {
@@ -337,6 +350,7 @@ impl Disk {
         }
         loss.outcomes = survivors.outcomes();
 
+        // Everything that remains is durable, so reset the bookkeeping.
         self.unsynced_byte_count = 0;
         self.recent = None;
         self.undo_bytes = 0;
@@ -369,6 +383,7 @@ impl Disk {
         self.unsynced_byte_count
     }
 
+    /// Looks up the file at `path`, and caches it as the most recently used one.
     #[inline]
     fn find(&mut self, path: &FilePath) -> Option<InodeId> {
         if let Some((recent, id)) = &self.recent
@@ -389,22 +404,24 @@ impl Disk {
 
     /// Asserts that names, inodes and byte counts are consistent. This scans every file.
     fn assert_consistent(&self) {
-        let files = || self.inodes.iter().flatten();
-        let used: u64 = files().map(|inode| self.space_of(inode)).sum();
+        // The byte counters match the files.
+        let used: u64 = self.live_inodes().map(|inode| self.space_of(inode)).sum();
         assert!(self.used == used, "files hold {used} bytes, but the counter says {}", self.used);
 
-        let dirty: u64 = files().map(Inode::dirty_bytes).sum();
+        let dirty: u64 = self.live_inodes().map(Inode::dirty_bytes).sum();
         assert!(
             self.unsynced_byte_count == dirty,
             "files have {dirty} dirty bytes, but the counter says {}",
             self.unsynced_byte_count
         );
 
-        let live = files().count();
+        // Every inode is either in use or on the free list.
+        let live = self.live_inodes().count();
         let free = self.free.len();
         let all = self.inodes.len();
         assert!(live + free == all, "{live} used and {free} free inodes do not add up to {all}");
 
+        // Each inode's link count is the number of its names.
         let mut links = vec![0; all];
         for (_, id) in self.names.files() {
             links[id as usize] += 1;
@@ -414,7 +431,11 @@ impl Disk {
             assert!(counted == links[id], "inode {id} has {} names, not {counted}", links[id]);
         }
 
-        files().for_each(Inode::assert_dirty_count);
+        self.live_inodes().for_each(Inode::assert_dirty_count);
+    }
+
+    fn live_inodes(&self) -> impl Iterator<Item = &Inode> {
+        self.inodes.iter().flatten()
     }
 
     #[inline]
@@ -450,6 +471,7 @@ impl Disk {
         self.inodes[id as usize].as_mut().expect("the inode is in use")
     }
 
+    /// Decides the outcome of a file operation, and executes it. `crashes` interrupts it.
     #[inline]
     fn operate<M>(&mut self, effect: &Effect<M>, crashes: bool) -> Result<u64, DiskError> {
         if let Effect::Resolved(called) = effect {
@@ -509,6 +531,8 @@ impl Disk {
         }
     }
 
+    /// Writes `data` to a file's cache at `offset`, or at its end for `None`. Returns the number of
+    /// bytes written.
     fn write(
         &mut self,
         path: &FilePath,
@@ -518,22 +542,20 @@ impl Disk {
         outcome: OpOutcome,
     ) -> Result<u64, DiskError> {
         let known = self.find(path);
-        let offset = offset.unwrap_or_else(|| known.map_or(0, |id| self.inode(id).len()));
-        let fits = self.fitting_prefix(known, offset, data.len())?;
-
-        // Except in the minimal model, a partial write stops at a sector boundary.
-        let align = |len: usize| {
-            if self.model != CrashModel::Minimal && len < data.len() {
-                len.saturating_sub(((offset + len as u64) % self.sector_bytes()) as usize)
-            } else {
-                len
-            }
+        let offset = match (offset, known) {
+            (Some(offset), _) => offset,
+            (None, Some(id)) => self.inode(id).len(),
+            (None, None) => 0,
         };
-        let wanted = align(outcome.prefix(data.len()));
-        let written = align(wanted.min(fits));
+
+        // Decide how much is written. A fault, a crash or a lack of space may leave only a prefix.
+        let fits = self.fitting_prefix(known, offset, data.len())?;
+        let wanted = self.align_prefix(offset, outcome.prefix(data.len()), data.len());
+        let written = self.align_prefix(offset, wanted.min(fits), data.len());
         // A node that crashes during the write never sees an error.
         let is_full = written < wanted && !matches!(outcome, OpOutcome::Interrupted(_));
 
+        // Create a missing file, unless the write ends before it has any effect.
         let id = match known {
             Some(id) => id,
             None if written > 0 || outcome.takes_effect() && !is_full => {
@@ -546,6 +568,7 @@ impl Disk {
             None => return Ok(0),
         };
 
+        // Put the bytes into the cache, or in the wrong place if the write is misdirected.
         if let OpOutcome::Misdirected(bits) = outcome {
             self.misdirect(path, id, offset, &data[..written], stamp, bits);
         } else if self.model != CrashModel::Minimal && written > 0 {
@@ -554,12 +577,25 @@ impl Disk {
             self.put(id, offset, &data[..written], stamp);
         }
 
+        // Report any error. The prefix stays written regardless.
         let bytes = written as u64;
         match outcome {
             OpOutcome::Fails(_) => Err(self.fail_with(DiskFault::IoError, path, bytes)),
             _ if is_full => Err(self.fail_with(DiskFault::Full, path, bytes)),
             _ => Ok(bytes),
         }
+    }
+
+    /// Returns the length of a write of `len` bytes at `offset` that is cut off after `prefix`.
+    /// Except in the minimal model, a partial write stops at a sector boundary.
+    #[inline]
+    fn align_prefix(&self, offset: u64, prefix: usize, len: usize) -> usize {
+        if self.model == CrashModel::Minimal || prefix >= len {
+            return prefix;
+        }
+
+        let excess = (offset + prefix as u64) % self.sector_bytes();
+        prefix.saturating_sub(excess as usize)
     }
 
     /// Returns the length of the longest prefix of a write for which the disk has room. `file` is
@@ -575,15 +611,9 @@ impl Disk {
             return Err(DiskError::Full);
         }
 
-        let needed = |len: usize| {
-            let range = offset..offset + len as u64;
-            match file {
-                Some(id) => self.inode(id).space_needed(range),
-                None => self.new_file_space().needed_by_new_file(range),
-            }
-        };
+        // Usually, the whole write fits.
         let room = self.limit.saturating_sub(self.used);
-        let all = needed(len);
+        let all = self.space_needed(file, offset, len);
         if self.used + all > MAX_DISK_BYTES {
             return Err(DiskError::Full);
         }
@@ -596,13 +626,23 @@ impl Disk {
         let mut excessive = len;
         while excessive - fitting > 1 {
             let middle = fitting.midpoint(excessive);
-            if needed(middle) <= room {
+            if self.space_needed(file, offset, middle) <= room {
                 fitting = middle;
             } else {
                 excessive = middle;
             }
         }
         Ok(fitting)
+    }
+
+    /// Returns the additional space that a write takes, in bytes. `file` is `None` for a new file.
+    #[inline]
+    fn space_needed(&self, file: Option<InodeId>, offset: u64, len: usize) -> u64 {
+        let range = offset..offset + len as u64;
+        match file {
+            Some(id) => self.inode(id).space_needed(range),
+            None => self.new_file_space().needed_by_new_file(range),
+        }
     }
 
     /// Writes `data` together with the current contents of the sectors that it touches.
@@ -645,6 +685,7 @@ impl Disk {
         reserves: bool,
         stamp: Stamp,
     ) -> Result<(), DiskError> {
+        // Check that the new length fits. Holes are free, except in the minimal model.
         let id = self.find(path).ok_or(DiskError::NotFound)?;
         if len > self.max_file_bytes() {
             return Err(DiskError::Full);
@@ -654,6 +695,7 @@ impl Disk {
             return Err(self.fail_with(DiskFault::Full, path, 0));
         }
 
+        // Change the file, and account for the space that it gains or loses.
         let inode = self.inode_mut(id);
         let before = inode.space();
         let is_resized = len > inode.len() || len < inode.len() && !reserves;
@@ -759,6 +801,7 @@ impl Disk {
         visible.names.find_file(path).map(|id| visible.inode(id).content().clone())
     }
 
+    /// Passes a file's contents to `read`, unless a fault makes the read of `range` fail.
     fn read_with<T>(
         &mut self,
         path: &str,
@@ -769,6 +812,7 @@ impl Disk {
         let word = self.reads.next_u64();
         let rates = if self.faults.is_empty() { self.rates } else { self.rates_on(path) };
 
+        // The read succeeds unless it covers a lost sector or an I/O error is injected.
         let visible = self.visible();
         let Some(id) = visible.names.find_file(path) else { return Ok(None) };
         let inode = visible.inode(id);
@@ -888,6 +932,7 @@ impl Disk {
         self.used
     }
 
+    /// Recomputes the fault rates and the capacity from the baseline and the active faults.
     fn update_effective_faults(&mut self) {
         let rates = self.faults.iter().map(|fault| fault.spec.rates);
         self.rates = rates.fold(self.base_rates, DiskFaultRates::elementwise_max);
@@ -906,14 +951,13 @@ impl Disk {
     /// its normal latency.
     fn apply_slowdown<M>(&mut self, effect: &Effect<M>, usual: Nanos) -> Nanos {
         let path = effect.path();
-        let time = |spec: &DiskFaultSpec| {
-            let least = if effect.is_sync() { spec.min_sync_latency } else { 0 };
-            least.max(usual * u64::from(spec.slowdown))
-        };
-
         let here = self.faults.iter_mut().filter(|fault| fault.applies_to(path));
-        let Some(worst) = here.max_by_key(|fault| time(&fault.spec)) else { return usual };
-        let slowed = time(&worst.spec);
+        let Some(worst) = here.max_by_key(|fault| fault.latency_of(effect, usual)) else {
+            return usual;
+        };
+        let slowed = worst.latency_of(effect, usual);
+
+        // Report only the first operation that each fault slows down.
         if slowed > usual && !worst.has_slowed {
             worst.has_slowed = true;
             let fault = Some(worst.number);
@@ -1011,6 +1055,7 @@ impl Disk {
         stamp: Stamp,
         bits: u64,
     ) {
+        // The intended file still grows, but with zeros.
         let len = self.inode(id).len();
         let end = offset + data.len() as u64;
         if end > len {
@@ -1036,7 +1081,7 @@ impl Disk {
     }
 
     fn count_used(&mut self) {
-        self.used = self.inodes.iter().flatten().map(|inode| self.space_of(inode)).sum();
+        self.used = self.live_inodes().map(|inode| self.space_of(inode)).sum();
     }
 
     /// Picks a non-empty file uniformly at random, and then a random offset in that file.
@@ -1081,24 +1126,33 @@ impl Disk {
     #[must_use]
     pub fn capture_image(&self) -> FileTree {
         let mut first_names = BTreeMap::new();
-        let copy = |(index, (path, target))| match target {
-            Target::Directory(id) => StoredFile {
-                path,
-                kind: FileKind::Directory,
-                mode: self.names.mode(id),
-                contents: FileContents::default(),
-                same_as: None,
-            },
-            Target::File(id) => StoredFile {
-                path,
-                kind: self.inode(id).kind.clone(),
-                mode: self.inode(id).mode,
-                contents: self.inode(id).content().clone(),
-                same_as: Some(*first_names.entry(id).or_insert(index)).filter(|at| *at != index),
-            },
-        };
+        let entries = self.names.walk();
+        let mut files = Vec::with_capacity(entries.len());
+        for (index, (path, target)) in entries.into_iter().enumerate() {
+            let file = match target {
+                Target::Directory(id) => StoredFile {
+                    path,
+                    kind: FileKind::Directory,
+                    mode: self.names.mode(id),
+                    contents: FileContents::default(),
+                    same_as: None,
+                },
+                Target::File(id) => {
+                    // Further names of a file are hard links, which refer to its first name.
+                    let first = *first_names.entry(id).or_insert(index);
+                    let inode = self.inode(id);
+                    StoredFile {
+                        path,
+                        kind: inode.kind.clone(),
+                        mode: inode.mode,
+                        contents: inode.content().clone(),
+                        same_as: if first == index { None } else { Some(first) },
+                    }
+                }
+            };
+            files.push(file);
+        }
 
-        let files = self.names.walk().into_iter().enumerate().map(copy).collect();
         FileTree { mode: self.names.mode(ROOT), files }
     }
 
@@ -1111,6 +1165,7 @@ impl Disk {
 
         let mut targets: Vec<Target> = Vec::new();
         for StoredFile { path, kind, mode, contents, same_as } in &image.files {
+            // Create the file or directory, unless this is a hard link to an earlier file.
             let target = match same_as {
                 Some(index) => targets[*index],
                 None if *kind == FileKind::Directory => self.names.new_directory(*mode),
@@ -1122,6 +1177,7 @@ impl Disk {
                 }
             };
 
+            // Enter its name in the parent directory.
             if let Target::File(id) = target {
                 self.inode_mut(id).links += 1;
             }

@@ -139,6 +139,7 @@ impl Network {
         to: u64,
         message: impl Into<MessageInfo>,
     ) -> SentMessage {
+        // Look up the faults and conditions that apply to this message.
         let message = message.into();
         let cut = if self.holds { None } else { self.cuts.find(from, to) };
         let free_at = self.clogs.free_at(from, to);
@@ -150,6 +151,7 @@ impl Network {
         let randomness = MessageRandomness::draw(&mut link.stream);
         let departure = link.depart(now, message.bytes, options.bandwidth);
 
+        // Decide whether the message is lost and, if it isn't, when it arrives.
         let lost = match cut {
             Some(fault) => Some(LossCause::Partition(fault)),
             None if departure.is_none() => Some(LossCause::Backlog),
@@ -326,6 +328,7 @@ impl Network {
         link.map_or(0, |link| link.last_arrival)
     }
 
+    /// Returns the directed link from `from` to `to`, and creates it on first use.
     #[inline]
     fn link(&mut self, from: u64, to: u64) -> &mut Link {
         let row = from as usize;
@@ -342,6 +345,7 @@ impl Network {
     fn connect(&mut self, from: u64, to: u64) {
         assert!(from.max(to) <= MAX_ENDPOINT_ID, "endpoint {} is out of range", from.max(to));
 
+        // Grow the table to include the link.
         let row = from as usize;
         let column = to as usize;
         if self.links.len() <= row {
@@ -351,6 +355,7 @@ impl Network {
             self.links[row].resize_with(column + 1, || None);
         }
 
+        // Key the link's randomness by its endpoints, so that the order of creation doesn't matter.
         let stream = self.rng.stream(StreamKey::Link { from, to });
         let corruption = self.rng.stream(StreamKey::Corruption { from, to });
         let link = Link { stream, corruption, sent: 0, free_at: 0, last_arrival: 0 };
@@ -365,6 +370,7 @@ impl Network {
 fn assert_valid(conditions: &LinkConditions) {
     assert_ne!(conditions.bandwidth, Some(0), "the bandwidth must be positive");
     let chances = [conditions.loss, conditions.duplicate, conditions.reorder, conditions.corrupt];
-    let is_chance = |ppm: &Option<u32>| ppm.is_none_or(|ppm| ppm <= MILLION);
-    assert!(chances.iter().all(is_chance), "a probability exceeds one million ppm: {chances:?}");
+    for ppm in chances.into_iter().flatten() {
+        assert!(ppm <= MILLION, "a probability exceeds one million ppm: {chances:?}");
+    }
 }

@@ -93,6 +93,7 @@ impl<T> EventQueue<T> {
             self.now
         );
 
+        // Reuse a free slot, or grow the slab.
         let slot = self.free.pop().unwrap_or_else(|| {
             let slot = self.slots.len() as u32;
             assert!(slot >> SLOT_BITS == 0, "more than 2^26 events are pending");
@@ -101,6 +102,7 @@ impl<T> EventQueue<T> {
             slot
         });
 
+        // Prefer the wheel, which is faster. The heap takes the keys that the wheel rejects.
         let key = Key::new(at, self.pushed, slot);
         if !self.wheel.push(self.now, key) {
             self.heap.push(Reverse(key));
@@ -112,6 +114,7 @@ impl<T> EventQueue<T> {
     /// Removes the earliest event, advances the clock to its time, and returns both.
     #[inline]
     pub fn pop(&mut self) -> Option<(Nanos, T)> {
+        // Take the earlier of the wheel's and the heap's first keys.
         let key = match self.wheel.first(self.now) {
             Some(key) if self.heap.peek().is_none_or(|Reverse(other)| key < *other) => {
                 self.wheel.remove(key);
@@ -120,6 +123,7 @@ impl<T> EventQueue<T> {
             _ => self.heap.pop()?.0,
         };
 
+        // Jump to the event's time, and release its slot.
         assert!(key.at() >= self.now, "time went backward from {} to {}", self.now, key.at());
         self.now = key.at();
         self.free.push(key.slot());
@@ -195,6 +199,7 @@ impl Wheel {
             return false;
         }
 
+        // Start the bucket's list, or extend it if that keeps it sorted.
         let bucket = bucket(key.at());
         let word = &mut self.used[bucket / 64];
         let bit = 1 << (bucket % 64);
@@ -227,6 +232,7 @@ impl Wheel {
             return None;
         }
 
+        // Scan the bitmap for the first non-empty bucket, starting at the current time.
         let mut word = bucket(now) / 64;
         while self.used[word] == 0 {
             word = (word + 1) % WORDS;

@@ -83,7 +83,6 @@ pub(super) struct MessageRandomness {
 impl MessageRandomness {
     #[inline(always)]
     pub(super) fn draw(stream: &mut RngStream) -> Self {
-        let halves = |word: u64| [(word >> 32) as u32, word as u32];
         let [loss, duplicate] = halves(stream.next_u64());
         let [reorder, hold] = halves(stream.next_u64());
         MessageRandomness {
@@ -95,6 +94,12 @@ impl MessageRandomness {
             copy: stream.next_u64(),
         }
     }
+}
+
+/// Splits a word into its high and low halves.
+#[inline(always)]
+fn halves(word: u64) -> [u32; 2] {
+    [(word >> 32) as u32, word as u32]
 }
 
 impl Link {
@@ -114,6 +119,7 @@ impl Link {
             return None;
         }
 
+        // Transmit the message after those that are already queued.
         let takes = (u128::from(bytes) * SECOND).div_ceil(u128::from(bandwidth));
         let takes =
             Nanos::try_from(takes).expect("even 4 GiB at one byte per second fits in Nanos");
@@ -125,6 +131,8 @@ impl Link {
         Some(self.free_at)
     }
 
+    /// Decides when a message that is not lost arrives, and whether it is duplicated or corrupted.
+    /// `free_at` is the time at which the link's clogs end.
     #[inline(always)]
     pub(super) fn arrive(
         &mut self,
@@ -133,6 +141,7 @@ impl Link {
         randomness: &MessageRandomness,
         options: &NetworkOptions,
     ) -> MessageOutcome {
+        // Delay the message and any duplicate independently.
         let twice = hits(randomness.duplicate, options.duplicate);
         let mut arrival = departure + options.delay.sample(randomness.delay);
         let mut copy = twice.then(|| departure + options.delay.sample(randomness.copy));
@@ -141,6 +150,7 @@ impl Link {
         arrival = arrival.max(free_at);
         copy = copy.map(|copy| copy.max(free_at));
 
+        // Keep the link's order, or else sometimes hold the message back for others to overtake.
         if options.in_order {
             // Space arrivals one nanosecond apart, so that their order doesn't depend on
             // tie-breaking.
