@@ -152,15 +152,20 @@ pub fn shrink(
     run: &mut RunFn<'_>,
     on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
 ) -> Result<ShrinkResult, NotReproduced> {
+    // Reproduce the failure, which gives the first best run.
     let plan = relaxed(plan, signature);
     let mut search = Search::new(&plan, signature, budget, run, on_progress)?;
     let before = search.best.size;
 
+    // Prepare a server's run: wait less for replicas that have diverged, and name the functions at
+    // which threads are stalled.
     let restriction = search.constraints.restriction_message();
     let original = deadlines::begin_short_wait(&mut search);
     if restriction.is_none() {
         functions::name(&mut search);
     }
+
+    // Reduce the run. If the result only fails because of the short wait, start over without it.
     let failed_run = search.failed_run.take().filter(|_| restriction.is_none());
     let mut is_sliced = reduce(&mut search, failed_run.as_ref());
     if let Some(original) = original
@@ -248,6 +253,7 @@ fn relaxed(plan: &Plan, signature: &Signature) -> Plan {
 /// Applies the cheap passes, and then alternates between the random search and the systematic passes
 /// that the best run's size allows, until the search runs out of patience.
 fn explore(search: &mut Search<'_>) {
+    // Start with the cheap passes, because a shorter run makes every later attempt cheaper.
     deadlines::shorten(search);
     if search.best.size.events > LONG_RUN_EVENTS {
         times::truncate(search);
@@ -257,6 +263,7 @@ fn explore(search: &mut Search<'_>) {
         ddmin::faults(search);
     }
 
+    // Search for a different, shorter run, and simplify the best one when that is affordable.
     let mut random = RandomSearch::new(search.best.clone());
     while !search.is_stopped && search.events - search.progress_at < search.patience() {
         random.round(search);
@@ -273,10 +280,12 @@ fn explore(search: &mut Search<'_>) {
 
 /// Repeats the systematic passes until the best run stops getting smaller.
 fn tidy(search: &mut Search<'_>) {
+    // Remove the needless faults, and make the random targets and operations explicit.
     ddmin::faults(search);
     pin::pin(search);
     operations::script_workload(search);
 
+    // One simplification can enable another, so repeat them all.
     loop {
         let before = search.best.size.weight();
         cluster::fewer_nodes(search);
@@ -430,6 +439,53 @@ fn with_tolerance(weight: u64) -> u64 {
     weight + weight / 32
 }
 
+/// The cost and the findings of the runs that reproduce a failure before the search begins.
+#[derive(Default)]
+struct InitialRuns {
+    runs: u64,
+    events: u64,
+    contract: SystemContract,
+    failed_run: Option<FailedRun>,
+}
+
+impl InitialRuns {
+    /// Runs `candidate`, and checks that it fails with `signature`.
+    fn reproduce(
+        &mut self,
+        candidate: ShrinkCandidate,
+        signature: &Signature,
+        run: &mut RunFn<'_>,
+    ) -> Result<Reproduction, NotReproduced> {
+        // Run the candidate. Only an expensive system's events are kept, to derive slices from.
+        let plan = crate::build_plan(&candidate.scenario, candidate.seed);
+        let mut trace = Vec::new();
+        let report = run(&plan, &mut |event| {
+            if let EventKind::Contract { contract } = &event.kind {
+                self.contract = SystemContract::clone(contract);
+            }
+            if self.contract.is_expensive {
+                trace.push(event.clone());
+            }
+        });
+        self.runs += 1;
+        self.events += report.events;
+
+        // The first new violation must be the failure that is being shrunk.
+        let Some(violation) = report.verdict.new_violations().next() else {
+            return Err(NotReproduced::NoFailure(report.verdict.name()));
+        };
+        let found = violation.signature.clone();
+        if !signature.same_failure().matches(&found) {
+            return Err(NotReproduced::OtherFailure(found));
+        }
+
+        self.failed_run =
+            FailedRun::new(&candidate.scenario, &trace, violation, report.election_timeout);
+        Ok(Reproduction::new(candidate, found, &plan, &report))
+    }
+}
+
+/// The state that the shrinking passes share: the best run so far, and the budget.
 struct Search<'a> {
     run: &'a mut RunFn<'a>,
     on_progress: &'a mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
@@ -470,6 +526,7 @@ impl<'a> Search<'a> {
         run: &'a mut RunFn<'_>,
         on_progress: &'a mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
     ) -> Result<Self, NotReproduced> {
+        // Prepare two candidates: the whole run, and one that stops at its first violation.
         let mut whole = ShrinkCandidate::from_plan(plan);
         let constraints = ShrinkConstraints::new(plan, signature);
         constraints.remove_unrelated_assertions(&mut whole.scenario);
@@ -477,37 +534,13 @@ impl<'a> Search<'a> {
         let mut short = whole.clone();
         short.scenario.limits.stop_on_violation = true;
 
-        let mut runs = 0;
-        let mut events = 0;
-        let mut contract = SystemContract::default();
-        let mut failed_run = None;
-        let mut reproduce = |candidate: ShrinkCandidate| {
-            let plan = crate::build_plan(&candidate.scenario, candidate.seed);
-            let mut trace = Vec::new();
-            let report = run(&plan, &mut |event| {
-                if let EventKind::Contract { contract: recorded } = &event.kind {
-                    contract = SystemContract::clone(recorded);
-                }
-                if contract.is_expensive {
-                    trace.push(event.clone());
-                }
-            });
-            runs += 1;
-            events += report.events;
-
-            let Some(violation) = report.verdict.new_violations().next() else {
-                return Err(NotReproduced::NoFailure(report.verdict.name()));
-            };
-            let found = violation.signature.clone();
-            if !signature.same_failure().matches(&found) {
-                return Err(NotReproduced::OtherFailure(found));
-            }
-
-            failed_run =
-                FailedRun::new(&candidate.scenario, &trace, violation, report.election_timeout);
-            Ok(Reproduction::new(candidate, found, &plan, &report))
+        // Prefer the short one, if it has the same failure.
+        let mut initial = InitialRuns::default();
+        let best = match initial.reproduce(short, signature, run) {
+            Ok(best) => best,
+            Err(_) => initial.reproduce(whole, signature, run)?,
         };
-        let best = reproduce(short).or_else(|_| reproduce(whole))?;
+        let InitialRuns { runs, events, contract, failed_run } = initial;
 
         Ok(Search {
             run,
@@ -562,6 +595,7 @@ impl<'a> Search<'a> {
             return false;
         }
 
+        // Once the best run fails for many seeds, a candidate must pass the reliability test.
         let Some(mut test) = self.reliability.take() else {
             let failure = self.evaluate(candidate, weight_max);
             return self.conclude(failure);
@@ -602,12 +636,14 @@ impl<'a> Search<'a> {
             self.best = best;
         }
 
+        // Only a significant reduction renews the search's patience.
         let weight = self.best.size.weight();
         if with_tolerance(weight) < self.progress_weight {
             self.progress_at = self.events;
             self.progress_weight = weight;
         }
 
+        // Report the progress, and stop if the caller asks for it or the budget is spent.
         let progress = ShrinkProgress {
             pass: self.pass,
             runs: self.runs,
@@ -631,6 +667,7 @@ impl<'a> Search<'a> {
         }
     }
 
+    /// Runs a plan, with the short wait if there is one, and charges its events to the budget.
     fn simulate(&mut self, plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
         let mut plan = Cow::Borrowed(plan);
         if let Some(settle) = self.short_wait {
@@ -662,6 +699,7 @@ impl<'a> Search<'a> {
             return None;
         }
 
+        // Skip a candidate that breaks the constraints, or that could stall even a correct system.
         self.events += SETUP_EVENTS;
         let is_unfair =
             could_stall_correct_system(&candidate.scenario, &self.original, &self.best.signature);
@@ -669,8 +707,8 @@ impl<'a> Search<'a> {
             return None;
         }
 
+        // Limit the run's length. Most passing candidates would run far longer than the failure takes.
         let mut plan = crate::build_plan(&candidate.scenario, candidate.seed);
-        // Most passing candidates would run far longer than the failure takes.
         let limits = &mut plan.scenario.limits;
         let events = self.best.size.events;
         let headroom_max =
@@ -689,6 +727,8 @@ impl<'a> Search<'a> {
             limits.check_max = 1;
         }
 
+        // Run the candidate. In a search for a stall, a run that `events_max` has cut off after its
+        // fault phase is repeated with the higher limit.
         let mut report = self.simulate(&plan, &mut |_| {});
         let limits = &mut plan.scenario.limits;
         if is_stall(&self.best.signature)
@@ -698,17 +738,21 @@ impl<'a> Search<'a> {
             limits.events_max = whole_run_max;
             report = self.simulate(&plan, &mut |_| {});
         }
-        let found = new_failure(&report)?;
 
+        // Require a new failure, from a run that was neither cut off nor unfair.
+        let found = new_failure(&report)?;
         let limits = &plan.scenario.limits;
         let is_cut_off = report.events > limits.events_max || report.steps > limits.steps_max;
         if is_cut_off || could_stall_correct_system(&plan.scenario, &self.original, &found) {
             return None;
         }
 
+        // A stall under a shortened deadline only counts if it also misses the original one.
         let patient = deadlines::restored(&candidate.scenario, &self.original);
         let patient = patient.filter(|_| is_stall(&found));
 
+        // Never adopt a different failure, but keep its first example, unless a short deadline may
+        // have caused it.
         if !self.best.signature.same_failure().matches(&found) {
             let is_new =
                 !self.other_failures.keys().any(|other| other.same_failure().matches(&found));
@@ -720,6 +764,7 @@ impl<'a> Search<'a> {
             return None;
         }
 
+        // The failure is the same, but the run must also be small enough.
         self.failing_runs += 1;
         let mut failure = Reproduction::new(candidate, found, &plan, &report);
         if failure.size.weight() > weight_max {

@@ -53,21 +53,24 @@ fn reduce<T>(search: &mut Search<'_>, list: fn(&mut Scenario) -> &mut Vec<T>) {
             list(&mut candidate.scenario).drain(start..end);
 
             // Don't empty the script, which would enable the random workload.
-            let is_drawn = |candidate: &ShrinkCandidate| {
-                let Scenario { workload, cluster, .. } = &candidate.scenario;
-                workload.script.is_empty() && cluster.clients > 0
-            };
-            if !is_drawn(&candidate) || is_drawn(&search.best.candidate) {
+            if !has_random_workload(&candidate) || has_random_workload(&search.best.candidate) {
                 search.attempt(candidate);
             }
             end = start;
         }
 
+        // Halve the chunks. Single entries are tried again as long as that removes any.
         let is_shorter = length(search, list) < before;
         chunk = if chunk == 1 && is_shorter { 1 } else { chunk / 2 };
     }
 }
 
+fn has_random_workload(candidate: &ShrinkCandidate) -> bool {
+    let Scenario { workload, cluster, .. } = &candidate.scenario;
+    workload.script.is_empty() && cluster.clients > 0
+}
+
+/// Returns the number of entries in the best run's `list`.
 fn length<T>(search: &Search<'_>, list: fn(&mut Scenario) -> &mut Vec<T>) -> usize {
     list(&mut search.best.candidate.scenario.clone()).len()
 }
