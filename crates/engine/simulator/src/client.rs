@@ -41,6 +41,7 @@ const MIN_PAUSE: Nanos = 1_000_000;
 /// of an attempt. This is the least number of shares.
 const MIN_TURNS: u64 = 8;
 
+/// A client that performs one operation at a time, and records its invocation and its outcome.
 pub(crate) struct Client {
     id: ClientId,
     generator: WorkloadGenerator,
@@ -168,14 +169,18 @@ impl Client {
         alphabet: ValueAlphabet,
         rng: &KeyedRng,
     ) -> Self {
-        let own = || {
-            let own = workload.script.iter().enumerate().filter(|(_, op)| op.client == id);
-            own.map(|(index, op)| (index, op.clone())).collect()
-        };
+        // Pick this client's steps from the script, which all clients share.
+        let mut script = VecDeque::new();
+        for (index, step) in workload.script.iter().enumerate() {
+            if step.client == id {
+                script.push_back((index, step.clone()));
+            }
+        }
+
         Client {
             id,
             generator: WorkloadGenerator::new(workload, alphabet, id, rng),
-            script: (!workload.script.is_empty()).then(own),
+            script: if workload.script.is_empty() { None } else { Some(script) },
             script_index: None,
             number: 0,
             session: None,
@@ -209,12 +214,14 @@ impl Client {
         self.operation.as_mut().expect("an operation is in flight")
     }
 
+    /// Chooses the client's first node, and schedules its first operation.
     pub(crate) fn begin(&mut self, world: &mut World<'_>) {
         // Learners and spares only get the operations that have failed elsewhere.
         let initial = initial_voters(world.plan).union(world.role_nodes());
         self.preferred_node = pick_node(world.serving.intersection(initial), self.id - 1);
         self.pace_at = world.now();
 
+        // Register the conditions that scripted operations wait for.
         for (index, scripted) in self.script.iter().flatten() {
             if let Some(when) = &scripted.when {
                 world.wait_for(Action::StartOperation(*index), when, scripted.at);
@@ -263,6 +270,7 @@ impl Client {
     fn schedule_next_op(&mut self, world: &mut World<'_>) {
         let now = world.now();
         let at = match world.phases.phase() {
+            // In the fault phase, the script or the workload sets the pace.
             Phase::Faults => match &self.script {
                 Some(script) => match script.front() {
                     Some((_, next)) if next.when.is_none() => next.at.max(now),
@@ -270,6 +278,8 @@ impl Client {
                 },
                 None => self.pace_next_op(world),
             },
+            // Later phases only perform required operations. They pause after a failure and during
+            // the durability check, except on a visit to the replicas.
             _ if self.is_visiting_replicas() => now,
             _ if !self.has_required_ops() => return,
             _ if self.last_failure.is_some() => now + Timeouts::of(world).backoff,
@@ -286,12 +296,15 @@ impl Client {
 
     /// Chooses the start time of the next operation of a random workload.
     fn pace_next_op(&mut self, world: &mut World<'_>) -> Nanos {
+        // Sample a pause, which a `load` fault may scale.
         let workload = &world.scenario().workload;
         let mut pause = self.generator.pause(workload, self.number + 1);
         if let Some(load) = self.load_override {
             pause = load.scale_pause(pause, workload.pace);
         }
 
+        // A closed loop pauses after each operation. An open loop follows its own schedule, and
+        // catches up if it has fallen behind.
         let mut at = match workload.pace {
             Pacing::Closed { .. } => world.now() + pause,
             Pacing::Open { .. } => {
@@ -303,6 +316,7 @@ impl Client {
             at += MIN_PAUSE;
         }
 
+        // A `load` fault that pauses the client postpones the operation until the fault ends.
         match self.load_override {
             Some(load) if load.earliest_start() > at => {
                 world.misses_mut().confirm(load.fault);
@@ -320,6 +334,7 @@ impl Client {
             return;
         }
 
+        // Go back to sleep if the wake-up time has been postponed.
         self.scheduled = None;
         if now < self.wake_at {
             let at = self.wake_at;
@@ -336,13 +351,18 @@ impl Client {
 
     /// Returns the next operation of the current phase, if there is one.
     fn next_operation(&mut self, world: &mut World<'_>) -> Option<NextOp> {
+        // The workload ends with the fault phase.
         if !world.phases.is_fault_phase() {
             let op = self.next_required_op(&world.scenario().workload)?;
             return Some(NextOp { op, key: None, to: None });
         }
 
+        // Without a script, generate a random operation.
         let Some(script) = &mut self.script else { return Some(self.generate_op(world)) };
-        if script.front()?.1.when.is_some() {
+
+        // Take the script's next step, unless it is still waiting for its condition.
+        let (_, step) = script.front()?;
+        if step.when.is_some() {
             return None;
         }
 
@@ -352,6 +372,7 @@ impl Client {
         Some(NextOp { op: next.op, key: None, to: next.to })
     }
 
+    /// Generates the next operation of a random workload. A `load` fault may dictate its node.
     fn generate_op(&mut self, world: &mut World<'_>) -> NextOp {
         let workload = &world.scenario().workload;
         if let Some(load) = self.load_override
@@ -368,6 +389,7 @@ impl Client {
 
     /// Returns the next operation that a phase after the fault phase requires.
     fn next_required_op(&mut self, workload: &Workload) -> Option<Op> {
+        // Operations for particular replicas come first.
         if let Some(ReplicaOp { op, .. }) = self.replica_ops.front() {
             return Some(match op.is_read() {
                 true => op.clone(),
@@ -388,6 +410,7 @@ impl Client {
         Some(self.generator.repeat(workload, write, self.number + 1))
     }
 
+    /// Starts the next operation, if there is one.
     fn begin_operation(&mut self, world: &mut World<'_>) {
         let deadline = world.now() + Timeouts::of(world).operation;
         let Some(NextOp { op, key, to }) = self.next_operation(world) else { return };
@@ -396,10 +419,12 @@ impl Client {
         self.invoked_at = Some(world.now());
         let id = OpId { client: self.id, number: self.number };
 
+        // Record the invocation, which adds the operation to the history.
         let trigger = self.script_index.map(|index| world.cause_of(Action::StartOperation(index)));
         let cause = trigger.unwrap_or(Event::NO_CAUSE);
         let cause = world.record(cause, EventKind::Invoke { id, op: Box::new(op.clone()) });
 
+        // Make the first attempt.
         self.operation = Some(Operation {
             op,
             key,
@@ -429,6 +454,7 @@ impl Client {
             self.choose_next_node(world, 0);
         }
 
+        // Choose the node. The operation's own `to` only applies to its first attempt.
         let operation = self.operation.as_mut().expect("an operation is in flight");
         let to = operation.replica.or(operation.to.take()).unwrap_or(self.preferred_node);
         operation.attempt += 1;
@@ -436,6 +462,8 @@ impl Client {
             operation.replies.insert(to, "no reply");
         }
 
+        // Build the request. An operation keeps its sequence number when it is retried in the same
+        // session, so that the system can detect duplicates.
         let is_logged = !operation.op.is_read() || read == ReadMode::Log;
         let needs_session = workload.sessions && is_logged;
         let request = if needs_session && self.session.is_none() {
@@ -451,6 +479,7 @@ impl Client {
             Request::Op { op: operation.op.clone(), read, session: operation.session }
         };
 
+        // Send the request, and sleep until the attempt or the whole operation times out.
         let id = operation.id;
         let attempt = operation.attempt;
         let cause = operation.cause;
@@ -466,17 +495,15 @@ impl Client {
     /// otherwise moves on to the next node in round-robin order.
     fn choose_next_node(&mut self, world: &World<'_>, hint: NodeId) {
         let nodes = world.serving;
-        let after = |node| nodes.iter().find(|own| *own > node).unwrap_or(pick_node(nodes, 0));
-
         let preferred = &mut self.preferred_node;
         let is_usable =
             nodes.contains(hint) && hint != *preferred && world.phases.ideal_timeout.is_none();
-        *preferred = if is_usable { hint } else { after(*preferred) };
+        *preferred = if is_usable { hint } else { node_after(nodes, *preferred) };
 
         // After healing, skip the nodes that were left out. In a probe, one of them may be leader.
         for _ in 0..nodes.len() {
             if !world.phases.includes(*preferred) && world.phases.phase() != Phase::Probe {
-                *preferred = after(*preferred);
+                *preferred = node_after(nodes, *preferred);
             }
         }
     }
@@ -496,7 +523,7 @@ impl Client {
             return;
         }
 
-        let is_latest = operation.attempt == attempt && operation.waiting_for != WaitingFor::Retry;
+        // Remember each node's reply to a required operation, to explain a stall.
         if let Some(latest) = operation.replies.get_mut(&from) {
             match &reply {
                 Reply::Failed(refusal) => *latest = refusal.name(),
@@ -505,7 +532,9 @@ impl Client {
             }
         }
 
+        let is_latest = operation.attempt == attempt && operation.waiting_for != WaitingFor::Retry;
         match reply {
+            // The session is open, so the operation itself can be sent.
             Reply::Ok { response: Response::Session(session), .. } => {
                 if operation.waiting_for == WaitingFor::Session {
                     self.session = Some(session);
@@ -513,6 +542,7 @@ impl Client {
                     self.attempt(world);
                 }
             }
+            // A result completes the operation, whichever attempt it answers.
             Reply::Ok { response: Response::Output(output), index, path } => {
                 if let Some(key) = operation.key {
                     self.generator.observe_result(key, &operation.op, &output);
@@ -525,6 +555,8 @@ impl Client {
                 self.end_operation(world, from, Outcome::Ok { output, path, index }, cause);
             }
             Reply::Ok { response: Response::Changed, .. } => {}
+            // Only the attempt in flight can cause a retry. An unknown outcome of an earlier one
+            // may still make the operation ambiguous.
             Reply::Failed(refusal) if is_latest => self.handle_refusal(world, from, refusal, cause),
             Reply::Failed(_) => {}
             Reply::Unknown(_) if is_latest => self.attempt_timed_out(world),
@@ -553,6 +585,7 @@ impl Client {
         self.attempt(world);
     }
 
+    /// Handles the refusal of the attempt in flight, by scheduling a retry or ending the operation.
     fn handle_refusal(
         &mut self,
         world: &mut World<'_>,
@@ -560,11 +593,13 @@ impl Client {
         refusal: Refusal,
         cause: u64,
     ) {
+        // A retry must not apply a write twice, and a replica gets only one attempt.
         let operation = self.operation.as_mut().expect("an operation is in flight");
         let is_read = operation.op.is_read();
         let is_safe = is_read || operation.session.is_some() || !operation.ambiguous;
         let may_retry = is_safe && operation.replica.is_none();
 
+        // Choose another node or session for the retry, or end the operation if neither would help.
         match refusal {
             Refusal::NotLeader { hint } => self.choose_next_node(world, hint),
             // Retrying in a new session is safe for reads, and for writes that cannot have been
@@ -590,6 +625,7 @@ impl Client {
             return self.give_up(world, refusal.name());
         }
 
+        // A generated write that was definitely refused fails, unless the workload retries those.
         let at = world.now() + Timeouts::of(world).backoff;
         let is_generated = self.script.is_none() && world.phases.is_fault_phase();
         let operation = self.operation();
@@ -606,6 +642,7 @@ impl Client {
             return;
         }
 
+        // Retry after the backoff, unless the deadline comes first.
         operation.waiting_for = WaitingFor::Retry;
         operation.cause = cause;
         let at = at.min(operation.deadline);
@@ -617,9 +654,11 @@ impl Client {
     fn give_up(&mut self, world: &mut World<'_>, reason: &'static str) {
         let operation = self.operation();
         let is_pending = operation.waiting_for == WaitingFor::Reply && operation.attempt > 0;
-        let outcome = match !operation.op.is_read() && (operation.ambiguous || is_pending) {
-            true => Outcome::Unknown(reason.into()),
-            false => Outcome::Failed(reason.into()),
+        let may_be_applied = !operation.op.is_read() && (operation.ambiguous || is_pending);
+        let outcome = if may_be_applied {
+            Outcome::Unknown(reason.into())
+        } else {
+            Outcome::Failed(reason.into())
         };
 
         let cause = operation.cause;
@@ -627,19 +666,24 @@ impl Client {
         self.end_operation(world, 0, outcome, cause);
     }
 
+    /// Ends the operation in flight. `from` is the node that replied, or 0 if the client gave up.
     fn end_operation(&mut self, world: &mut World<'_>, from: NodeId, outcome: Outcome, cause: u64) {
         let Operation { id, op, is_required, replica, replies, .. } =
             self.operation.take().expect("an operation is in flight");
         let is_scripted = self.script_index.take().is_some();
+
+        // A request with an unknown outcome may still be applied, so later ones need a new session.
         if matches!(outcome, Outcome::Unknown(_)) {
             self.session = None;
         }
 
+        // Count the outcome toward the phase's requirements or the workload's statistics.
         let is_unsupported =
             matches!(&outcome, Outcome::Failed(reason) if *reason == Refusal::Unsupported.name());
         if is_required {
             world.outcomes.observe_required(&op, &outcome);
-            if matches!(&outcome, Outcome::Failed(reason) if world.outcomes.is_justified(&op, reason))
+            if let Outcome::Failed(reason) = &outcome
+                && world.outcomes.is_justified(&op, reason)
             {
                 world.assess(Obligation::Service, HealthOutcome::TooLarge, NodeSet::EMPTY);
             }
@@ -661,27 +705,34 @@ impl Client {
             world.outcomes.observe(op, &outcome);
         }
 
+        // Complete the operation in the history, and move on to the next one.
         world.record(cause, EventKind::Return { id, outcome: Box::new(outcome), node: from });
         self.schedule_next_op(world);
     }
 
+    /// Remembers a failed required operation. It inherits the replies to the previous failure, if
+    /// that had the same kind and key.
     fn fail_required(&mut self, mut failure: Failure) {
-        let is_alike = |earlier: &Failure| {
-            earlier.op.kind() == failure.op.kind() && earlier.op.key() == failure.op.key()
-        };
-        if let Some(earlier) = self.last_failure.take().filter(is_alike) {
+        if let Some(earlier) = self.last_failure.take()
+            && earlier.op.kind() == failure.op.kind()
+            && earlier.op.key() == failure.op.key()
+        {
             failure.replies = earlier.replies.into_iter().chain(failure.replies).collect();
         }
         self.last_failure = Some(failure);
     }
 
+    /// Removes the requirement that `op` has met, which counts as progress of the phase.
     fn complete_required(&mut self, world: &mut World<'_>, op: &Op) {
         self.last_failure = None;
         world.phases.progress_at = world.phases.progress_at.max(world.now());
-        match op.is_read() {
-            true => drop(self.pending_reads.pop_front()),
-            false if self.needs_write => self.needs_write = false,
-            false => self.last_write = None,
+
+        if op.is_read() {
+            self.pending_reads.pop_front();
+        } else if self.needs_write {
+            self.needs_write = false;
+        } else {
+            self.last_write = None;
         }
     }
 
@@ -714,6 +765,7 @@ impl Client {
     /// Returns a violation if the client has an operation in flight, or has yet to complete a
     /// required one.
     pub(crate) fn unfinished_operation(&self) -> Option<Violation> {
+        // Name the stall after the kind of operation that is outstanding.
         let (kind, problem) = match (self.needs_write, !self.pending_reads.is_empty()) {
             (false, false) if self.last_write.is_some() => (Liveness::NoWrite, "a write"),
             (false, false) if self.is_idle() => return None,
@@ -722,9 +774,13 @@ impl Client {
             _ => (Liveness::NoProgress, "any operation"),
         };
 
+        // Cite the latest failure, or else the operation in flight.
         let failure = self.last_failure.as_ref();
-        let current = self.operation.as_ref().map(|operation| operation.id);
-        let ops = failure.map(|failure| failure.id).or(current).into_iter().collect();
+        let ops = match (failure, &self.operation) {
+            (Some(failure), _) => vec![failure.id],
+            (None, Some(operation)) => vec![operation.id],
+            (None, None) => Vec::new(),
+        };
 
         let mut message = format!("client c{} could not complete {problem}", self.id);
         if let Some(failure) = failure {
@@ -751,6 +807,7 @@ impl Client {
     /// Makes the client perform `reads` and, unless the workload is read-only, a write if `writes`
     /// is set. The client retries each of them until it succeeds.
     pub(crate) fn require(&mut self, world: &mut World<'_>, writes: bool, reads: Vec<Op>) {
+        // Replace all earlier requirements.
         let workload = &world.scenario().workload;
         self.needs_write =
             writes && self.generator.final_write(workload, self.id, self.number + 1).is_some();
@@ -760,6 +817,7 @@ impl Client {
         self.replica_ops.clear();
         self.replica_results.clear();
 
+        // Move away from a node that has not been healed.
         if !world.phases.healed.contains(self.preferred_node) {
             self.choose_next_node(world, 0);
         }
@@ -776,7 +834,7 @@ impl Client {
     /// it overwrites no evidence of a lost write.
     pub(crate) fn require_like(&mut self, world: &mut World<'_>, op: Op) {
         self.pending_reads.push_back(read_of(&op));
-        self.last_write = (!op.is_read()).then_some(op);
+        self.last_write = if op.is_read() { None } else { Some(op) };
         if self.is_idle() {
             self.schedule_next_op(world);
         }
@@ -864,6 +922,11 @@ fn pick_node(nodes: NodeSet, position: u64) -> NodeId {
     nodes.iter().nth(position as usize).expect("the position is in range")
 }
 
+/// Returns the node that follows `current` in `nodes`, which wraps around.
+fn node_after(nodes: NodeSet, current: NodeId) -> NodeId {
+    nodes.iter().find(|node| *node > current).unwrap_or(pick_node(nodes, 0))
+}
+
 /// Describes the evidence against an unjustified permanent refusal. Returns `None` for any other kind
 /// of failure.
 fn describe_contradiction(op: &Op, outcome: &Outcome) -> Option<String> {
@@ -895,9 +958,12 @@ impl Timeouts {
             return Timeouts { attempt: attempt_timeout, operation: op_timeout, backoff };
         };
 
+        // Each attempt gets a share of the time that has passed without progress.
         let turns = world.nodes().max(MIN_TURNS);
         let waited = world.now().saturating_sub(world.phases.progress_at);
         let attempt = least.max(waited / turns);
+
+        // The backoff grows too, and faster if requests are expensive to simulate.
         let growing =
             if world.contract().is_expensive { waited / turns } else { waited / turns / turns };
         let backoff = world.backoff().max(growing);

@@ -54,9 +54,12 @@ impl Cluster {
         operator: Option<Box<dyn Operator<Message>>>,
     ) -> Self {
         let model = world.effective_plan.contract.crash_model;
-        let disk = |id| Disk::new(world.scenario().disk, id, &world.rng).with_crash_model(model);
-        let node = |id| SimNode::new(id, &*program, disk(id), world.bounds());
-        Cluster { nodes: (1..=world.nodes()).map(node).collect(), program, operator }
+        let mut nodes = Vec::with_capacity(world.nodes() as usize);
+        for id in 1..=world.nodes() {
+            let disk = Disk::new(world.scenario().disk, id, &world.rng).with_crash_model(model);
+            nodes.push(SimNode::new(id, &*program, disk, world.bounds()));
+        }
+        Cluster { program, nodes, operator }
     }
 
     /// Returns the number of nodes, which is also the highest node id.
@@ -105,12 +108,21 @@ impl Cluster {
             return self.leader();
         }
 
+        // Find the busiest running node that has any traffic. The highest ID wins a tie.
         let period = world.effective_plan.election_timeout();
-        let activity = |node: &&SimNode| node.traffic.activity(world.now(), period);
-        let candidates = self.iter().filter(|node| !world.role_nodes().contains(node.id));
-        let active = candidates.filter(|node| node.is_up() && activity(node) > Activity::default());
-        let busiest = active.max_by_key(activity)?;
-        Some(busiest.id)
+        let mut busiest = None;
+        let mut highest = Activity::default();
+        for node in self.iter() {
+            if !node.is_up() || world.role_nodes().contains(node.id) {
+                continue;
+            }
+            let activity = node.traffic.activity(world.now(), period);
+            if activity > Activity::default() && activity >= highest {
+                busiest = Some(node.id);
+                highest = activity;
+            }
+        }
+        busiest
     }
 
     /// Returns the leader with the highest term among `nodes`.
@@ -127,6 +139,7 @@ impl Cluster {
             return;
         }
 
+        // If this start forces a membership, keep the other nodes from forming a second cluster.
         if let Some(OptionValue::Int(bits)) = self[id].setup.get(ConfigOverrides::MEMBERS_KEY) {
             let voters = NodeSet::from_bits(bits);
             match self.operator {
@@ -137,6 +150,7 @@ impl Cluster {
             world.excuse(Excuse::new(Exemption::ForcedMembership, [id], detail));
         }
 
+        // End the faults that were waiting for this start, and record it.
         world.end_downtime(cause, id);
         let incarnation = self[id].incarnation;
         let reports = world.effective_plan.contract.raft_events;
@@ -145,6 +159,7 @@ impl Cluster {
         self[id].storage.notice_errors(world.now());
         self[id].storage.troubles.record_start(world.now());
 
+        // Let the system recover from its disk, as a new incarnation.
         world.begin_turn(id);
         let (effects, booted) = self.boot(world, id);
         world.end_turn(cause);
@@ -157,6 +172,7 @@ impl Cluster {
             node.record_disk_faults(world, NO_FAULT);
         }
 
+        // Run the node, unless it must stay down, has refused to start or has panicked.
         match booted {
             Ok(Ok(_)) if self.must_stay_down(world, id) => self[id].keep_down(world),
             Ok(Ok(system)) => {
@@ -258,6 +274,8 @@ impl Cluster {
     fn boot(&mut self, world: &World<'_>, id: NodeId) -> (Box<dyn EffectQueue>, Booted) {
         self[id].system.set_bounds(world.bounds());
 
+        // The initial members bootstrap the cluster. Any other node joins it, as does a replacement
+        // that rejoins.
         let voters = initial_voters(world.plan);
         let learners = initial_learners(world.plan);
         let has_rejoined = self[id].replaced_by == Some(Replacement::Rejoin);
@@ -267,6 +285,7 @@ impl Cluster {
             StartMode::Join
         };
 
+        // Boot the system with a new effect queue, and a random stream for this incarnation.
         let node = &self[id];
         let incarnation = node.incarnation;
         let boot = BootContext {
@@ -305,17 +324,25 @@ impl Cluster {
     /// Returns `true` if the system exposes its log's index range and entries. This lets the final
     /// durability check inspect the recovered logs directly.
     pub(crate) fn exposes_logs(&self) -> bool {
-        let last = |node: &SimNode| {
-            let status = node.status()?;
-            status.last_index.filter(|last| *last >= status.first_index.unwrap_or(1).max(1))
-        };
+        // If any log has entries, at least one node must reveal its last one.
+        let mut is_hidden = false;
+        for node in self.iter() {
+            if let Some(status) = node.status()
+                && let Some(last) = status.last_index
+                && last >= status.first_index.unwrap_or(1).max(1)
+            {
+                is_hidden = node.system.entry(last).is_none();
+                if !is_hidden {
+                    break;
+                }
+            }
+        }
+        if is_hidden {
+            return false;
+        }
 
-        let mut logs = self.iter().filter_map(|node| Some((node, last(node)?))).peekable();
-        let is_hidden =
-            logs.peek().is_some() && !logs.any(|(node, index)| node.system.entry(index).is_some());
-
-        !is_hidden
-            && self.iter().filter_map(SimNode::status).all(|status| status.last_index.is_some())
+        // Every status must also say where the log ends.
+        self.iter().filter_map(SimNode::status).all(|status| status.last_index.is_some())
     }
 
     /// Cuts the power of every node that has ever started, runs its recovery, and records the
@@ -334,7 +361,7 @@ impl Cluster {
 
     /// Runs a node's recovery, and returns the state that it finds on the disk.
     fn read_disk(&mut self, world: &mut World<'_>, id: NodeId) -> DiskContents {
-        let refused = |reason| DiskContents { refused: Some(reason), ..DiskContents::default() };
+        // Boot the node. If that fails, the reason takes the place of the disk's contents.
         let (effects, booted) = self.boot(world, id);
         let system = match booted {
             Ok(Ok(system)) => system,
@@ -383,6 +410,7 @@ impl Cluster {
             }
         }
 
+        // Read the recovered log, from the first entry that the node still has.
         let last = node.status().and_then(|status| status.last_index).unwrap_or(0);
         let mut kept = found.first_index..=last;
         found.first_index =
@@ -403,6 +431,7 @@ impl Cluster {
         let MessageId { from, to, .. } = arrival.message;
         let may_lose = world.effective_plan.contract.link.loss;
 
+        // Apply the faults that are on the link now, which may have begun after the message left.
         if world.apply_holds(&arrival) {
             return world.transport.hold(arrival);
         }
@@ -420,6 +449,7 @@ impl Cluster {
             return;
         }
 
+        // Drop the message if the receiver is down, detects corruption or, on a lossy link, is full.
         if !self[to].is_up() {
             self.drop_message(world, &arrival, DropReason::Down, 0);
             return self[from].notify_link_state(world, to, false, arrival.cause);
@@ -441,6 +471,8 @@ impl Cluster {
     #[inline(always)]
     fn hand_over(&mut self, world: &mut World<'_>, arrival: Arrival) {
         let MessageId { from, to, .. } = arrival.message;
+
+        // Record the receipt, unless a gradual pause defers that until the node takes the message.
         let is_deferred = self[to].mailbox.defers_receipts();
         let cause = match is_deferred {
             true => arrival.cause,
@@ -450,6 +482,7 @@ impl Cluster {
         self[from].report_delivery(world, to, arrival.report, true, cause);
         self[from].notify_link_state(world, to, true, cause);
 
+        // Charge the receiver for decoding the message.
         let receiver = &mut self[to];
         if world.scenario().cluster.cpu_bandwidth.is_some() {
             match catch_panic(|| arrival.body.summary()) {
@@ -483,6 +516,11 @@ impl Cluster {
         let cause = world.drop_message(lost, reason, fault);
         self[lost.message.from].report_delivery(world, lost.message.to, lost.report, false, cause);
     }
+}
+
+/// Returns the contents of a disk from which a node could not recover.
+fn refused(reason: String) -> DiskContents {
+    DiskContents { refused: Some(reason), ..DiskContents::default() }
 }
 
 impl Index<NodeId> for Cluster {

@@ -89,6 +89,7 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
 /// The new ID is the fault's position, such as `f3`. If that ID is taken, a number beyond the end
 /// of the plan is used instead, so that the two faults also get different random streams.
 pub(crate) fn assign_unique_ids(faults: &mut [ScriptedFault]) {
+    // The first fault with each ID keeps it.
     let mut used = BTreeSet::new();
     let mut unnamed = Vec::new();
     for (position, fault) in faults.iter().enumerate() {
@@ -97,6 +98,7 @@ pub(crate) fn assign_unique_ids(faults: &mut [ScriptedFault]) {
         }
     }
 
+    // Name each of the others after its position or, if that is taken, a number beyond the end.
     for position in unnamed {
         let numbers = [position + 1].into_iter().chain(faults.len() + 1..);
         let id = numbers.map(|number| format!("f{number}")).find(|id| used.insert(id.clone()));
@@ -108,12 +110,15 @@ pub(crate) fn assign_unique_ids(faults: &mut [ScriptedFault]) {
 /// and so on. The repetitions of a fault without an ID have none either.
 fn expand_repetitions(fault: &ScriptedFault) -> Vec<ScriptedFault> {
     let Some(when) = &fault.when else { return vec![fault.clone()] };
-    let once = |time| {
+
+    let mut repetitions = Vec::with_capacity(when.times as usize);
+    for time in 1..=when.times {
         let keeps_id = time == 1 || fault.id.is_empty();
         let id = if keeps_id { fault.id.clone() } else { format!("{}-{time}", fault.id) };
-        ScriptedFault { id, when: Some(when.for_repetition(time)), ..fault.clone() }
-    };
-    (1..=when.times).map(once).collect()
+        let trigger = when.for_repetition(time);
+        repetitions.push(ScriptedFault { id, when: Some(trigger), ..fault.clone() });
+    }
+    repetitions
 }
 
 /// A client operation that a plan specifies, computed without running the plan.
@@ -149,22 +154,26 @@ pub fn planned_operations(
     let clients = plan.scenario.cluster.clients;
     assert!((1..=clients).contains(&client), "the client must be one of c1 to c{clients}");
 
-    let id = |number| OpId { client, number };
+    // A script replaces the random workload of every client.
+    let mut planned = Vec::new();
     if !workload.script.is_empty() {
-        let own = workload.script.iter().filter(|op| op.client == client);
-        let planned = (1..=count).zip(own);
-        return planned
-            .map(|(n, op)| PlannedOp { id: id(n), at: op.at, scripted: true, op: op.op.clone() })
-            .collect();
+        let steps = workload.script.iter().filter(|step| step.client == client);
+        for (number, step) in (1..=count).zip(steps) {
+            let id = OpId { client, number };
+            planned.push(PlannedOp { id, at: step.at, scripted: true, op: step.op.clone() });
+        }
+        return planned;
     }
 
+    // Otherwise, generate the operations from the seed, as the client would.
     let mut generator =
         WorkloadGenerator::new(workload, alphabet, client, &KeyedRng::new(plan.seed));
-    let mut planned = |number| {
+    for number in 1..=count {
+        let id = OpId { client, number };
         let sampled = generator.generate(workload, number);
-        PlannedOp { id: id(number), at: sampled.pause, scripted: false, op: sampled.op }
-    };
-    (1..=count).map(&mut planned).collect()
+        planned.push(PlannedOp { id, at: sampled.pause, scripted: false, op: sampled.op });
+    }
+    planned
 }
 
 /// Returns the fault at this 1-based position in the plan.

@@ -215,9 +215,11 @@ impl<'a> Recorder<'a> {
     /// statically.
     #[inline(always)]
     fn dispatch(&mut self, cause: u64, kind: impl FnOnce() -> EventKind) -> u64 {
+        // Number the event, and add it to the run's hash.
         let event = self.events.next(cause, kind);
         self.events.add(&event);
 
+        // Update the statistics, the checks and the triggers.
         self.counters.observe(&event);
         self.misses.observe(&event);
         self.coverage.observe(&event, &self.checker);
@@ -231,6 +233,7 @@ impl<'a> Recorder<'a> {
         self.assertions.observe(&event);
         self.judge.observe(&event);
 
+        // Add client operations to the history, for the linearizability check.
         if matches!(event.kind, EventKind::Invoke { .. } | EventKind::Return { .. }) {
             squall_trace::client_history::add_to_history(&mut self.history, &event);
             if let (Some(values), EventKind::Invoke { id, op }) =
@@ -243,6 +246,8 @@ impl<'a> Recorder<'a> {
             self.answered = Some(*id);
             self.answers += 1;
         }
+
+        // Keep the health check's results and the exemptions for the report.
         if let EventKind::Health { assessment } = &event.kind {
             self.health.push(**assessment);
         }
@@ -269,6 +274,7 @@ impl<'a> Recorder<'a> {
     /// A linearizability check takes time proportional to the history, so long runs check only a
     /// sample of the responses. A violation may therefore be noticed slightly late.
     pub(crate) fn has_violation(&mut self, check_max: u64) -> bool {
+        // Look for a violated invariant or assertion. Each known failure is only judged once.
         while let Some(violation) = self.checker.violations().get(self.known_violations) {
             if !self.is_known(violation.clone()) {
                 return true;
@@ -283,14 +289,14 @@ impl<'a> Recorder<'a> {
             return false;
         }
 
-        let Some(operation) = self.answered.take().and_then(|id| self.history.find_operation(id))
-        else {
-            return false;
-        };
+        // Continue only if there is a new response, and it belongs to the sample.
+        let Some(id) = self.answered.take() else { return false };
+        let Some(operation) = self.history.find_operation(id) else { return false };
         if !self.answers.is_multiple_of(1 + self.answers / EARLY_CHECK_INTERVAL) {
             return false;
         }
 
+        // Check the history of that response's key, on a small budget.
         let key = operation.op.key();
         let budget = check_max.min(EARLY_CHECK_BUDGET);
         let operations: Vec<_> = self.history.operations_on_key(key).collect();
@@ -312,6 +318,7 @@ impl<'a> Recorder<'a> {
         true
     }
 
+    /// Returns whether the judge considers `violation` a known failure, given the events so far.
     fn is_known(&self, mut violation: Violation) -> bool {
         if let Some(formation) = self.checker.formation() {
             formation.qualify(&mut violation);

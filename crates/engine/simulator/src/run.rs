@@ -105,6 +105,7 @@ fn run_program(
     run_cluster(plan, program.contract(), &create_cluster, observer)
 }
 
+/// Simulates a plan, and starts over as often as its probes require. Returns the last report.
 fn run_cluster(
     plan: &Plan,
     contract: Contract,
@@ -134,6 +135,7 @@ fn run_cluster(
             }
         };
 
+        // Simulate from the beginning, with the results of the earlier probes.
         let mut world = World::new(&effective_plan, observer);
         world.repeat(observed.map_or(0, |seen| seen.events));
         let cluster = create_cluster(&world);
@@ -146,6 +148,7 @@ fn run_cluster(
             continue;
         }
 
+        // Run the final checks, and reach a verdict.
         drop(run.cluster);
         let (mut report, abandoned) = run.world.finish();
         if abandoned.is_some() {
@@ -223,8 +226,9 @@ struct Simulator<'a> {
 impl<'a> Simulator<'a> {
     fn new(world: World<'a>, cluster: Cluster, hindsight: Hindsight) -> Self {
         let scenario = world.scenario();
-        let client = |id| Client::new(id, &scenario.workload, world.contract().values, &world.rng);
-        let clients = (1..=scenario.cluster.clients).map(client).collect();
+        let clients = (1..=scenario.cluster.clients)
+            .map(|id| Client::new(id, &scenario.workload, world.contract().values, &world.rng))
+            .collect();
         Simulator {
             cluster,
             clients,
@@ -246,6 +250,7 @@ impl<'a> Simulator<'a> {
         world.begin(self.cluster.operator.is_some());
         world.update_health(NodeSet::EMPTY);
 
+        // Start the initial members, the operator if there is one, and the clients.
         let options = &world.scenario().cluster;
         for id in 1..=options.nodes + options.learners {
             self.cluster.start(world, id, Event::NO_CAUSE);
@@ -257,6 +262,7 @@ impl<'a> Simulator<'a> {
         }
         self.begin_clients();
 
+        // Schedule the rest of the plan. The first phase check is due when the fault phase is over.
         let world = &mut self.world;
         for (at, fault) in backup_times(world.plan) {
             world.schedule(at, ScheduledEvent::Backup(fault));
@@ -266,15 +272,17 @@ impl<'a> Simulator<'a> {
         world.schedule(0, ScheduledEvent::LivenessCheck);
     }
 
+    /// Hands a scheduled event to the component that it belongs to.
     #[inline(always)]
     fn dispatch(&mut self, event: ScheduledEvent) {
+        // An intervention may end a stall, so a postponed probe must begin before it.
         if event.is_intervention() {
             self.begin_postponed_probe();
         }
 
         let Simulator { world, cluster, clients, .. } = self;
-        let index = |client: ClientId| client as usize - 1;
         match event {
+            // The nodes receive messages, requests and their own events, such as timers.
             ScheduledEvent::Arrival(arrival) => cluster.deliver(world, arrival),
             ScheduledEvent::Node { node, incarnation, event } => {
                 if let Some(node) = cluster[node].if_running(incarnation) {
@@ -284,18 +292,22 @@ impl<'a> Simulator<'a> {
             ScheduledEvent::Request { to, id, request, cause } => {
                 cluster[to].handle_request(world, id, *request, cause)
             }
+
+            // The clients run the workload. Client 0 is the nemesis, with its admin requests.
             ScheduledEvent::Reply { id, from, reply, cause } => match split_request_id(id) {
                 (0, number, _) => self.injector().handle_admin_reply(number, *reply, cause),
                 (client, ..) => {
-                    clients[index(client)].handle_reply(world, id, from, *reply, cause);
+                    clients[client_index(client)].handle_reply(world, id, from, *reply, cause);
                     self.notice_formation();
                 }
             },
-            ScheduledEvent::Client { client } => clients[index(client)].wake(world),
+            ScheduledEvent::Client { client } => clients[client_index(client)].wake(world),
             ScheduledEvent::OperationTriggered { index: operation } => {
                 let client = world.scenario().workload.script[operation].client;
-                clients[index(client)].release_operation(world, operation);
+                clients[client_index(client)].release_operation(world, operation);
             }
+
+            // The nemesis starts and ends faults, which may change who can reach whom.
             ScheduledEvent::Admin { index } => self.injector().wake_admin(index),
             ScheduledEvent::Backup(fault) => self.injector().back_up(fault),
             ScheduledEvent::FaultStart(_) if self.probe.loaded.is_some() => {}
@@ -317,6 +329,8 @@ impl<'a> Simulator<'a> {
                 self.update_health();
                 self.cluster.release_held(&mut self.world);
             }
+
+            // Nodes come back after a crash or a removal.
             ScheduledEvent::Restart { node, incarnation } => {
                 cluster.restart(world, node, incarnation);
                 self.update_health();
@@ -324,10 +338,14 @@ impl<'a> Simulator<'a> {
             ScheduledEvent::Recall { node, incarnation } => {
                 cluster.restart_if_member(world, node, incarnation)
             }
+
+            // The operator looks after a cluster of servers.
             ScheduledEvent::Operator => self.wake_operator(),
             ScheduledEvent::OperatorMessage { from, to, message } => {
                 self.deliver_operator_message(from, to, message);
             }
+
+            // Periodic checks advance the phases and look for stalls.
             ScheduledEvent::PhaseCheck => self.check_phase(),
             ScheduledEvent::LivenessCheck => self.check_liveness(),
         }
@@ -343,12 +361,14 @@ impl<'a> Simulator<'a> {
             return;
         }
 
+        // Report slow recoveries, failed queries and tables that have outgrown their limits.
         self.world.check_recovery_time();
         self.cluster.report_query_failures(&mut self.world);
         if let Some(failure) = self.memory_limit_failure() {
             return self.world.fail_liveness(failure);
         }
 
+        // Schedule the next check, and look for a suspicious outage if the scenario asks for it.
         let next = self.world.now() + LIVENESS_CHECK_INTERVAL;
         self.world.schedule(next, ScheduledEvent::LivenessCheck);
         if self.world.scenario().limits.available_within > 0 {
@@ -366,24 +386,30 @@ impl<'a> Simulator<'a> {
     /// Returns a failure if one of a node's internal tables exceeds its declared bound, which
     /// indicates a leak or missing backpressure.
     fn memory_limit_failure(&self) -> Option<Violation> {
-        self.cluster.iter().find_map(|node| {
-            let tables = node.system.query(|system| system.memory_usage())?;
-            let max = |table: &MemoryUsage| match table.limit {
-                MemoryLimit::Fixed(max) => max,
-                MemoryLimit::PendingRequests => node.unanswered.len() as u64,
-            };
-            let table = tables.into_iter().find(|table| table.size > max(table))?;
+        for node in self.cluster.iter() {
+            let Some(tables) = node.system.query(|system| system.memory_usage()) else { continue };
+            let unanswered = node.unanswered.len() as u64;
 
-            let reason = match table.limit {
-                MemoryLimit::Fixed(max) => format!("its declared limit is {max}"),
-                MemoryLimit::PendingRequests => {
-                    format!("it has only {} unanswered requests", node.unanswered.len())
-                }
-            };
-            let message = format!("n{} holds {} {}, but {reason}", node.id, table.size, table.name);
-            Some(Violation { nodes: vec![node.id], ..Violation::new(Liveness::Backlog, message) })
-        })
+            for MemoryUsage { name, size, limit, .. } in tables {
+                let reason = match limit {
+                    MemoryLimit::Fixed(max) if size > max => format!("its declared limit is {max}"),
+                    MemoryLimit::PendingRequests if size > unanswered => {
+                        format!("it has only {unanswered} unanswered requests")
+                    }
+                    MemoryLimit::Fixed(_) | MemoryLimit::PendingRequests => continue,
+                };
+                let message = format!("n{} holds {size} {name}, but {reason}", node.id);
+                let violation = Violation::new(Liveness::Backlog, message);
+                return Some(Violation { nodes: vec![node.id], ..violation });
+            }
+        }
+        None
     }
+}
+
+/// Returns a client's position in the list of clients, whose IDs start at 1.
+fn client_index(client: ClientId) -> usize {
+    client as usize - 1
 }
 
 /// The first difference between two runs of the same plan.
@@ -416,8 +442,10 @@ pub fn check_determinism<S: System + 'static>(
 fn compare_runs(plan: &Plan, program: &Rc<dyn Program>) -> Result<RunReport, Box<RunDivergence>> {
     let mut events = Vec::new();
     let report = run_program(plan, program, &mut |event| events.push(event.clone()));
-    let rerun = |observer: &mut dyn FnMut(&Event)| run_program(plan, program, observer);
-    match first_divergence(&mut events.into_iter(), rerun).1 {
+
+    let (_, divergence) =
+        first_divergence(&mut events.into_iter(), |observer| run_program(plan, program, observer));
+    match divergence {
         None => Ok(report),
         Some(divergence) => Err(Box::new(divergence)),
     }
@@ -431,25 +459,36 @@ pub fn first_divergence(
     earlier: &mut dyn Iterator<Item = Event>,
     run: impl FnOnce(&mut dyn FnMut(&Event)) -> RunReport,
 ) -> (RunReport, Option<RunDivergence>) {
-    let hash = |event: &Event| {
-        let mut hash = RunHash::new();
-        hash.update(event);
-        hash
-    };
-    let mut compare = |seq, at, second: Option<&Event>| {
-        let first = earlier.next();
-        let is_same = first.as_ref().map(hash) == second.map(hash);
-        (!is_same).then(|| RunDivergence { seq, at, first, second: second.cloned() })
-    };
-
+    // Compare the runs event by event, until they first differ.
     let mut divergence = None;
     let report = run(&mut |event| {
         if divergence.is_none() {
-            divergence = compare(event.seq, event.at, Some(event));
+            divergence = compare_events(event.seq, event.at, earlier.next(), Some(event));
         }
     });
 
     // The earlier run may have had more events.
-    let divergence = divergence.or_else(|| compare(report.events, report.end_time, None));
+    if divergence.is_none() {
+        divergence = compare_events(report.events, report.end_time, earlier.next(), None);
+    }
     (report, divergence)
+}
+
+/// Returns a divergence if two runs differ at the event `seq`. A run that has ended has no event.
+fn compare_events(
+    seq: u64,
+    at: Nanos,
+    first: Option<Event>,
+    second: Option<&Event>,
+) -> Option<RunDivergence> {
+    if first.as_ref().map(hash_event) == second.map(hash_event) {
+        return None;
+    }
+    Some(RunDivergence { seq, at, first, second: second.cloned() })
+}
+
+fn hash_event(event: &Event) -> RunHash {
+    let mut hash = RunHash::new();
+    hash.update(event);
+    hash
 }

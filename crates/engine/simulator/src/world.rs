@@ -150,6 +150,7 @@ impl<'a> World<'a> {
         let contract = &effective_plan.contract;
         let rng = KeyedRng::new(plan.seed);
 
+        // Set up the recorder, with the checks that observe the run's events.
         let members = initial_members(plan);
         let cluster = &plan.scenario.cluster;
         let election_timeout = effective_plan.election_timeout();
@@ -169,6 +170,8 @@ impl<'a> World<'a> {
         recorder.misses = MissTracker::new(effective_plan);
         recorder.assertions = AssertionMonitor::new(plan);
 
+        // If the system doesn't report what it persists, a detailed trace shows which disk writes
+        // contain the clients' values.
         let session = DiagnosticsContext::current();
         if session.wants_message_contents()
             && !contract.raft_events.contains(RaftEventKind::Persisted)
@@ -267,6 +270,7 @@ impl<'a> World<'a> {
 
     /// Returns whether the read `id`, which is in flight, is linearizable if it returns `output` now.
     pub(crate) fn is_current(&self, id: OpId, output: &Output) -> bool {
+        // Complete a copy of the read, as if it had just returned.
         let history = &self.recorder.history;
         let Some(open) = history.find_operation(id) else { return false };
         let read = Operation {
@@ -276,9 +280,11 @@ impl<'a> World<'a> {
             ..open.clone()
         };
 
-        let operations = history.operations_on_key(open.op.key());
-        let operations: Vec<_> =
-            operations.map(|own| if own.id == id { &read } else { own }).collect();
+        // Check the key's history with that copy in place of the open read.
+        let operations: Vec<_> = history
+            .operations_on_key(open.op.key())
+            .map(|operation| if operation.id == id { &read } else { operation })
+            .collect();
         !has_violation(&operations, self.scenario().limits.check_max)
     }
 
@@ -384,6 +390,7 @@ impl<'a> World<'a> {
         seq
     }
 
+    /// Schedules the faults and operations whose conditions have just been met.
     #[inline(always)]
     fn schedule_triggered(&mut self) {
         while let Some(triggered) = self.recorder.conditions.take_triggered() {
@@ -431,13 +438,15 @@ impl<'a> World<'a> {
         // Recording a trace must not change the run, so a panic here is not a failure.
         let text = catch_panic(|| format_truncated(message, MAX_CONTENTS_BYTES));
         let text = text.unwrap_or_else(|panic| format!("<`describe` panicked: {}>", panic.message));
-        (!text.is_empty()).then(|| text.into())
+        if text.is_empty() { None } else { Some(text.into()) }
     }
 
     /// Returns the operations whose values `effect` writes, if the trace needs them.
     pub(crate) fn values_in<M>(&self, effect: &Effect<M>) -> Vec<OpId> {
-        let values = self.recorder.written_values.as_ref();
-        values.map_or_else(Vec::new, |values| values.find_in_effect(effect))
+        match &self.recorder.written_values {
+            Some(values) => values.find_in_effect(effect),
+            None => Vec::new(),
+        }
     }
 
     /// Returns the number of events recorded so far.
@@ -557,22 +566,29 @@ impl<'a> World<'a> {
     /// Reports the current link states, and the nodes that are `suspended`, to the availability
     /// meter.
     pub(crate) fn update_health(&mut self, suspended: NodeSet) {
-        let now = self.now();
         let nodes = self.nodes();
-        let network = self.transport.network();
-        let is_open = |a, b| !network.is_blocked(now, a, b) && !network.is_blocked(now, b, a);
 
         // To the clients, a cluster that they can't reach is not running.
         let mut clients = (1..=self.scenario().cluster.clients).map(client_endpoint);
         let is_reachable = !self.has_client_link_faults
-            || clients.any(|client| (1..=nodes).any(|node| is_open(client, node)));
+            || clients.any(|client| (1..=nodes).any(|node| self.is_connected(client, node)));
 
-        let peers = |node| match is_reachable && !suspended.contains(node) {
-            true => (1..=nodes).filter(|&peer| is_open(node, peer)).collect(),
-            false => NodeSet::EMPTY,
-        };
-        let peers = (1..=nodes).map(peers).collect();
-        self.recorder.availability.set_peers(now, peers);
+        // List the peers that each node can talk to. A suspended node has none.
+        let mut peers = Vec::with_capacity(nodes as usize);
+        for node in 1..=nodes {
+            if is_reachable && !suspended.contains(node) {
+                peers.push((1..=nodes).filter(|&peer| self.is_connected(node, peer)).collect());
+            } else {
+                peers.push(NodeSet::EMPTY);
+            }
+        }
+        self.recorder.availability.set_peers(self.queue.now(), peers);
+    }
+
+    /// Returns whether messages can currently pass between two endpoints in both directions.
+    fn is_connected(&self, a: u64, b: u64) -> bool {
+        let network = self.network();
+        !network.is_blocked(self.now(), a, b) && !network.is_blocked(self.now(), b, a)
     }
 
     pub(crate) fn scenario(&self) -> &'a Scenario {
@@ -624,15 +640,18 @@ impl<'a> World<'a> {
         report: Option<u64>,
         cause: u64,
     ) -> Option<u64> {
+        // Count the snapshot traffic to healed nodes, which shows that they are catching up.
         if summary.kind == MessageKind::Snapshot && self.phases.healed.contains(to) {
             self.snapshot_bytes += u64::from(summary.bytes);
         }
 
+        // Let the network decide the message's outcome.
         let contents = self.message_contents(&message);
         let info = self.transport.message_info(summary);
         let sent = self.transport.network_mut().send(self.queue.now(), from, to, info);
         self.confirm_network_faults(from, to, Some(info));
 
+        // Record the send, which is the cause of whatever happens to the message next.
         let id = MessageId { from, to, number: sent.number };
         let cause = self.record_by(|recorder| recorder.record_send(cause, id, summary, contents));
 
@@ -641,6 +660,7 @@ impl<'a> World<'a> {
         let corruption = sent.outcome.corruption;
         let arrival = Arrival { message: id, kind, name, body: message, cause, report, corruption };
 
+        // Drop the message if it is too large, or if the network has lost it.
         if u64::from(summary.bytes) > self.max_message_bytes() {
             return Some(self.drop_message(&arrival, DropReason::Size, 0));
         }
@@ -653,6 +673,7 @@ impl<'a> World<'a> {
             return Some(self.drop_message(&arrival, reason, fault));
         }
 
+        // A duplicate travels separately. It is never corrupted, and has no delivery report.
         if let Some(at) = sent.outcome.duplicate {
             self.record(cause, EventKind::Duplicate { message: id, kind, name });
             let copy = Arrival {
@@ -663,6 +684,8 @@ impl<'a> World<'a> {
             };
             self.queue.push(at, ScheduledEvent::Arrival(copy));
         }
+
+        // Schedule the arrival. Any corruption is recorded now, but only applied on delivery.
         if corruption.is_some() {
             self.record(cause, EventKind::Corrupt { message: id, kind, name });
         }
@@ -805,12 +828,16 @@ impl<'a> World<'a> {
             _ => return Some(event),
         };
 
+        // A clog delays the message, whereas a partition drops it.
         self.confirm_network_faults(from, to, None);
         if self.transport.is_delivery_blocked(from, to) {
             self.held_client_messages.push(event);
             return None;
         }
-        self.transport.cut_by(from, to).is_none().then_some(event)
+        if self.transport.cut_by(from, to).is_some() {
+            return None;
+        }
+        Some(event)
     }
 
     /// Retries the delivery of the requests and replies that clogs have held back.
@@ -820,11 +847,11 @@ impl<'a> World<'a> {
         }
     }
 
+    /// Returns `true` if the run has continued for long enough after its first invariant violation.
     fn has_old_violation(&self) -> bool {
-        self.recorder.checker.violations().first().is_some_and(|violation| {
-            let seq = violation.core.last().unwrap_or(&0);
-            self.recorder.events.count() > seq + MAX_EVENTS_AFTER_VIOLATION
-        })
+        let Some(violation) = self.recorder.checker.violations().first() else { return false };
+        let seq = violation.core.last().unwrap_or(&0);
+        self.recorder.events.count() > seq + MAX_EVENTS_AFTER_VIOLATION
     }
 
     /// Returns `true` if the run may continue. Otherwise, ends the run and returns `false`. A run
@@ -836,6 +863,7 @@ impl<'a> World<'a> {
             return self.cut_off(None);
         }
 
+        // Stop a flood of timers or messages before it exhausts the memory.
         if self.queue.len() > MAX_SCHEDULED_EVENTS {
             let reason = format!(
                 "the nodes scheduled more than {MAX_SCHEDULED_EVENTS} timers and messages at once"
@@ -843,6 +871,7 @@ impl<'a> World<'a> {
             return self.cut_off(Some(Inconclusive::new(UnknownCause::RunLimit, reason)));
         }
 
+        // Fail a system that stays busy without letting time advance.
         if self.steps.within_instant > MAX_INSTANT_STEPS {
             let message = format!(
                 "livelock: the simulation took {MAX_INSTANT_STEPS} steps at {} without time \
@@ -853,6 +882,7 @@ impl<'a> World<'a> {
             return false;
         }
 
+        // Enforce the scenario's limits on the length of the run.
         let limits = &self.scenario().limits;
         let (what, max) = if self.events() > limits.events_max {
             ("events", limits.events_max)
@@ -901,6 +931,8 @@ impl<'a> World<'a> {
         if violation.at == 0 {
             violation.at = self.now();
         }
+
+        // Add the context of the stall: the cluster's formation, and the first node's role.
         if let Some(formation) = self.checker().formation() {
             formation.qualify(&mut violation);
         }

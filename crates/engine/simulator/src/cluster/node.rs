@@ -303,6 +303,7 @@ impl SimNode {
     pub(crate) fn wake(&mut self, world: &mut World<'_>, event: ScheduledNodeEvent) {
         match event {
             ScheduledNodeEvent::Timer { generation } => self.fire_timer(world, generation),
+            // A hung disk completes nothing, so check again later.
             ScheduledNodeEvent::EffectDone
                 if self.storage.is_hung() && self.foreground.current().is_some() =>
             {
@@ -382,6 +383,7 @@ impl SimNode {
         let now = self.clock.read(world.now());
         let system = self.system.running();
 
+        // Give the node a turn with a batch of one input.
         world.begin_turn(self.id);
         let result = world.call_node(self.id, || {
             system.handle(now, input());
@@ -398,6 +400,7 @@ impl SimNode {
                 world.record(cause, EventKind::Timer { node: self.id, timer: timer.0.into() });
         }
 
+        // Handle a panic, and perform the effects that the turn has queued.
         if let Err(panic) = result {
             self.turn_panicked(world, panic);
         } else if !has_effects {
@@ -419,6 +422,7 @@ impl SimNode {
                 return;
             }
 
+            // Deliver the next batch. A gradual backlog leaves a gap after each input.
             self.mailbox.record_receipts(world);
             let is_gradual = self.mailbox.take_gradual_turn();
             self.drain_mailbox(world, is_gradual);
@@ -427,6 +431,7 @@ impl SimNode {
             }
         }
 
+        // A pause that keeps the node from running has had an effect.
         if let Some(fault) = self.paused_by {
             world.misses_mut().confirm(fault);
         }
@@ -447,12 +452,14 @@ impl SimNode {
 
     /// Delivers the next batch of queued inputs, followed by a single `flush`.
     fn drain_mailbox(&mut self, world: &mut World<'_>, is_gradual: bool) {
+        // Set aside the inputs that belong to a later batch.
         let postponed = self.batch_limit(is_gradual).map(|limit| self.mailbox.postpone(limit));
         let BatchTimers { only_timers, last_timer } = self.accept_batch(world);
         if postponed.is_none() {
             self.timers.mailbox_drained();
         }
 
+        // Give the node one turn for the whole batch.
         let now = self.clock.read(world.now());
         let system = self.system.running();
         world.begin_turn(self.id);
@@ -545,6 +552,7 @@ impl SimNode {
                 return false;
             }
 
+            // Perform the effect, unless it is invalid or an armed crash strikes at this point.
             let checked = self.check_effect(world, &effect);
             if self.enforce(world, checked).is_break() {
                 return false;
@@ -602,6 +610,7 @@ impl SimNode {
     fn perform_one(&mut self, world: &mut World<'_>, effect: Effect<Message>) -> ControlFlow<()> {
         match effect {
             Effect::RaftEvent(raft_event) => self.record_raft_event(world, raft_event),
+            // Nothing leaves the node until its earlier writes and CPU work have taken their time.
             Effect::Send { .. } | Effect::Reply { .. } if self.foreground.pending_latency() > 0 => {
                 self.effects.push_front(effect);
                 return self.wait(world, 0);
@@ -652,11 +661,13 @@ impl SimNode {
         self.run_until_blocked(world);
     }
 
+    /// Records a Raft event that the node has reported, or halts the node if the event is invalid.
     fn record_raft_event(&mut self, world: &mut World<'_>, raft_event: RaftEvent) {
         if self.enforce(world, world.bounds().raft_event(&raft_event)).is_break() {
             return;
         }
 
+        // Track the node's role, and whether it has made a term durable.
         match raft_event {
             RaftEvent::Role { role, term, .. } => self.role.observe_event(role, term),
             RaftEvent::Persisted { term: 1.., .. }
@@ -664,6 +675,7 @@ impl SimNode {
             _ => {}
         }
 
+        // A won election becomes the cause of the effects that follow it.
         let seq = world.record_raft_event(self.cause, self.id, raft_event);
         if let RaftEvent::Role { role: Role::Leader, .. } = raft_event {
             self.cause = seq;
@@ -694,6 +706,7 @@ impl SimNode {
             return self.handle_immediately(world, input, Some(timer), Event::NO_CAUSE);
         }
 
+        // Otherwise, the timer goes through the mailbox, unless a fault stalls it.
         if let Some(fault) = self.timers.stalled_by() {
             // During a stall, a periodic timer drops its ticks and a one-shot timer is delayed.
             next.get_or_insert(STALLED_RETRY);
@@ -702,6 +715,7 @@ impl SimNode {
             self.mailbox.post(Input::Timer(timer), Event::NO_CAUSE);
         }
 
+        // Schedule the next tick or retry, and let the node handle its inputs.
         if let Some(after) = next {
             self.schedule(world, after, ScheduledNodeEvent::Timer { generation });
         }
@@ -718,14 +732,16 @@ impl SimNode {
 
     /// Resumes the process if it was suspended by `fault`.
     pub(crate) fn resume(&mut self, world: &mut World<'_>, fault: FaultId, is_gradual: bool) {
-        if self.paused_by == Some(fault) {
-            self.paused_by = None;
-            if is_gradual {
-                let mut stream = iteration_stream(world, fault, self.id, 0);
-                self.mailbox.make_gradual(world.scenario().net.in_order, &mut stream);
-            }
-            self.run_until_blocked(world);
+        if self.paused_by != Some(fault) {
+            return;
         }
+
+        self.paused_by = None;
+        if is_gradual {
+            let mut stream = iteration_stream(world, fault, self.id, 0);
+            self.mailbox.make_gradual(world.scenario().net.in_order, &mut stream);
+        }
+        self.run_until_blocked(world);
     }
 
     /// Gives a server a turn, although none of its own timers has expired.
@@ -846,6 +862,7 @@ impl SimNode {
     }
 }
 
+/// Returns the random stream of `fault`, positioned at the values for one node and iteration.
 fn iteration_stream(world: &World<'_>, fault: FaultId, id: NodeId, iteration: u64) -> RngStream {
     let number = plan::fault(world.plan, fault).rng_stream_id(fault);
     let mut stream = world.rng.stream(StreamKey::Target(number));

@@ -109,14 +109,16 @@ impl Injector<'_, '_> {
             return false;
         }
 
-        let formation = self.world.checker().formation();
-        if formation.is_some_and(|formation| !formation.is_formed())
+        // Spare a cluster of servers until it has formed, unless the budget allows such faults.
+        if let Some(formation) = self.world.checker().formation()
+            && !formation.is_formed()
             && !self.world.scenario().budget.first_start
         {
             self.world.misses_mut().record(number, MissReason::FirstStart);
             return false;
         }
 
+        // Resolve the targets that depend on the trigger, the membership or a role.
         let planned = plan::fault(self.world.plan, number);
         let name = StreamKey::Target(planned.rng_stream_id(number));
         let mut stream = self.world.rng.stream(name);
@@ -124,6 +126,7 @@ impl Injector<'_, '_> {
         let duration = planned.duration;
         self.name_targets(&mut fault, number, &mut stream);
 
+        // Inject the fault, or record why it has no effect.
         let fault = &fault;
         let mut injection =
             Injection { number, duration, may_end_early: planned.until.is_some(), stream };
@@ -133,6 +136,7 @@ impl Injector<'_, '_> {
             return false;
         }
 
+        // A fault that is aimed inside a storage call may only strike during that call.
         if planned.is_inside_call()
             && let Some(call) = self.world.triggering_event(Action::StartFault(number))
             && let Some(node) = call.subject
@@ -140,6 +144,8 @@ impl Injector<'_, '_> {
             self.cluster[node].confine_to_call(call.seq, number);
         }
 
+        // Arrange for the fault to end: after its duration, on its condition, or when its victims
+        // have restarted.
         if fault.has_duration() || planned.until.is_some() {
             self.world.schedule(self.world.now() + duration, ScheduledEvent::FaultEnd(number));
         } else {
@@ -170,6 +176,7 @@ impl Injector<'_, '_> {
                     pick_one(up.difference(self.members().voters), stream)
                 }
                 FaultTarget::Role(role) => {
+                    // Prefer a node that has not been named yet and, among those, a running one.
                     let nodes = self.world.scenario().cluster.nodes_of(role);
                     let free = nodes.difference(named);
                     let up = free.intersection(self.cluster.ids(SimNode::is_up));
@@ -192,14 +199,25 @@ impl Injector<'_, '_> {
         let event = self.world.triggering_event(Action::StartFault(number));
         let up = self.cluster.ids(SimNode::is_up);
         let leader = self.cluster.presumed_leader(self.world);
-        let exists = |id: &NodeId| (1..=self.cluster.len()).contains(id);
+        let nodes = 1..=self.cluster.len();
 
-        let subject = event.and_then(|event| event.subject).filter(exists);
-        let subject = subject.or_else(|| pick_one(up, stream));
+        // If the event is not about a node, a random running one is the subject.
+        let subject = match event.and_then(|event| event.subject) {
+            Some(id) if nodes.contains(&id) => Some(id),
+            _ => pick_one(up, stream),
+        };
 
-        let named = [event.and_then(|event| event.peer), leader];
-        let peer = named.into_iter().flatten().filter(exists).find(|id| Some(*id) != subject);
-        (subject, peer.or_else(|| pick_one(up.difference(subject.into_iter().collect()), stream)))
+        // The peer is another node: the event's peer, the leader, or else a random running one.
+        for peer in [event.and_then(|event| event.peer), leader] {
+            if let Some(id) = peer
+                && nodes.contains(&id)
+                && peer != subject
+            {
+                return (subject, peer);
+            }
+        }
+        let others = up.difference(subject.into_iter().collect());
+        (subject, pick_one(others, stream))
     }
 
     /// Records the start of a planned fault, and returns the event's sequence number.
@@ -244,6 +262,7 @@ impl Injector<'_, '_> {
 
         for active in self.world.active_faults.clone().into_iter().filter(|active| active.id > 0) {
             let is_over = match &plan::fault(self.world.plan, active.id).fault {
+                // Healing doesn't end an admin request, or a fault that still awaits a restart.
                 _ if active.kind == FaultKind::Admin
                     || !active.awaited.intersection(down).is_empty() =>
                 {
@@ -277,6 +296,7 @@ impl Injector<'_, '_> {
             self.nemesis.open_ended.retain(|other| *other != number);
         }
 
+        // Undo the fault, and record its end.
         self.nemesis.cuts.end(number);
         let fault = &planned.fault;
         for_fault!(fault, one => one.end(self, number));
@@ -360,19 +380,16 @@ impl Injector<'_, '_> {
     fn within_budget(&self, victims: NodeSet, stream: &mut RngStream) -> NodeSet {
         let Some(budget) = self.world.scenario().budget.unavailable else { return victims };
 
+        // Victims that are already unavailable cost nothing. The others share the remaining room.
         let unavailable_now = self.unavailable(&[]);
+        let free = victims.intersection(unavailable_now);
         let room = budget.saturating_sub(unavailable_now.len() as u64);
-        let taken = victims.intersection(unavailable_now).union(pick_many(
-            victims.difference(unavailable_now),
-            room,
-            stream,
-        ));
+        let taken = free.union(pick_many(victims.difference(unavailable_now), room, stream));
 
         // Taking a node down can also cut others off from a majority.
-        if self.unavailable_without(taken, &[]).len() as u64
-            > budget.max(unavailable_now.len() as u64)
-        {
-            return victims.intersection(unavailable_now);
+        let unavailable_after = self.unavailable_without(taken, &[]);
+        if unavailable_after.len() as u64 > budget.max(unavailable_now.len() as u64) {
+            return free;
         }
         taken
     }
@@ -394,14 +411,16 @@ impl Injector<'_, '_> {
         self.unavailable_without(NodeSet::EMPTY, cut)
     }
 
+    /// Returns the members that would be unavailable without the nodes in `taken` and the links in
+    /// `cut`.
     fn unavailable_without(&self, taken: NodeSet, cut: &[DirectedLink]) -> NodeSet {
         let members = self
             .cluster
             .ids(|node| !matches!(node.lifecycle, NodeLifecycle::New | NodeLifecycle::Removed))
             .difference(self.world.role_nodes());
         let now = self.world.now();
-        let works = |id: NodeId| self.cluster[id].is_available(now);
-        let up: NodeSet = members.iter().filter(|&id| works(id) && !taken.contains(id)).collect();
+        let available = self.cluster.ids(|node| node.is_available(now));
+        let up = members.intersection(available).difference(taken);
 
         unavailable_nodes(members, up, |pair| {
             cut.contains(&pair) || self.nemesis.cuts.contains(pair)
@@ -458,12 +477,15 @@ pub fn unavailable_nodes(
     up: NodeSet,
     is_cut: impl Fn(DirectedLink) -> bool,
 ) -> NodeSet {
-    let reaches = |id, other| id == other || !is_cut((id, other)) && !is_cut((other, id));
-    let works = |id: NodeId| {
-        let reached = up.iter().filter(|&other| reaches(id, other)).count();
-        up.contains(id) && reached >= members.majority()
-    };
-    members.iter().filter(|&id| !works(id)).collect()
+    let mut unavailable = NodeSet::EMPTY;
+    for id in members.iter() {
+        let reached =
+            up.iter().filter(|&other| id == other || !is_cut((id, other)) && !is_cut((other, id)));
+        if reached.count() < members.majority() || !up.contains(id) {
+            unavailable.insert(id);
+        }
+    }
+    unavailable
 }
 
 #[cfg(test)]

@@ -72,6 +72,7 @@ impl Simulator<'_> {
             self.update_comparison();
         }
 
+        // The fault phase ends when its time is up. Each later phase ends when it meets its goal.
         if let Some(outage) = self.probe.loaded {
             self.check_loaded_probe(outage);
         } else if self.world.phases.is_fault_phase() {
@@ -107,18 +108,7 @@ impl Simulator<'_> {
         let operations = self.clients.iter().find_map(Client::unfinished_operation);
         match self.world.phases.phase() {
             _ if self.world.is_supervised() => self.unmet_server_goal(operations),
-            Phase::Probe => {
-                let healed = self.world.phases.healed;
-                let leader = self.cluster.leader_of(healed);
-                let leader = leader.or_else(|| self.cluster.leader_of(self.interfering_nodes()));
-
-                // The leader may be deposed by the last operation or request that the probe needs.
-                if self.probe.is_requesting {
-                    let unfinished = operations.or_else(|| self.injector().unfinished_request())?;
-                    return self.unstable_leader(leader).or(Some(unfinished));
-                }
-                self.unstable_leader(leader).or(operations)
-            }
+            Phase::Probe => self.unmet_probe_goal(operations),
             Phase::Settle => self.unsettled().or(operations),
             Phase::FinalWrites => {
                 let stalled = self.continue_tour().or(operations);
@@ -128,6 +118,26 @@ impl Simulator<'_> {
                 self.continue_tour().or(operations).or_else(|| self.injector().unfinished_change())
             }
         }
+    }
+
+    /// Returns the violation for a probe that is still waiting for a stable leader or a response.
+    /// `operations` is the violation for a client's unfinished operation, if there is one.
+    fn unmet_probe_goal(&mut self, operations: Option<Violation>) -> Option<Violation> {
+        let mut leader = self.cluster.leader_of(self.world.phases.healed);
+        if leader.is_none() {
+            leader = self.cluster.leader_of(self.interfering_nodes());
+        }
+        if !self.probe.is_requesting {
+            return self.unstable_leader(leader).or(operations);
+        }
+
+        // The leader may be deposed by the last operation or request that the probe needs, so it
+        // only matters while one of those is unfinished.
+        let unfinished = match operations {
+            Some(unfinished) => unfinished,
+            None => self.injector().unfinished_request()?,
+        };
+        Some(self.unstable_leader(leader).unwrap_or(unfinished))
     }
 
     /// Like [`unmet_goal`](Self::unmet_goal), for servers. Their roles come from patterns for log
@@ -154,6 +164,7 @@ impl Simulator<'_> {
         Violation { message, ops: stalled.ops, ..leaderless }
     }
 
+    /// Starts the next step of the run, now that the current goal is met.
     fn advance(&mut self) {
         if let Some(outage) = self.wait.outage.take() {
             self.note_slow_recovery(outage);
@@ -161,6 +172,8 @@ impl Simulator<'_> {
 
         let workload = &self.world.scenario().workload;
         match self.world.phases.phase() {
+            // In the second half of a probe, the quorum must serve the first client and the
+            // suspended admin requests.
             Phase::Probe if !self.probe.is_requesting => {
                 self.probe.is_requesting = true;
                 self.injector().resume_requests();
@@ -181,11 +194,13 @@ impl Simulator<'_> {
                 self.world.counters_mut().probed = u64::from(is_faulty);
                 return self.end_probe();
             }
+            // The cluster has recovered, so read every key to expose lost writes.
             Phase::Settle => {
                 self.world.phases.recovery = Some(self.world.now() - self.world.phases.healed_at);
                 self.world.enter(Phase::FinalReads);
                 self.read_keys(&self.final_reads());
             }
+            // Each guard starts a step if it is still due. Once none is, the final writes begin.
             Phase::FinalReads if self.injector().repeat_changes() => {}
             Phase::FinalReads if self.begin_read_tour(Self::final_reads) => {}
             Phase::FinalReads if self.stay_idle() => {}
@@ -194,6 +209,7 @@ impl Simulator<'_> {
                 self.continue_final_writes();
             }
             Phase::FinalWrites if !self.has_begun_final_writes => self.continue_final_writes(),
+            // After the writes and the operator's jobs, the health check is complete.
             Phase::FinalWrites => {
                 self.assess_service();
                 if !self.assign_next_job() {
@@ -202,6 +218,7 @@ impl Simulator<'_> {
                     self.begin_durability_check();
                 }
             }
+            // Visit the replicas and run the operator's jobs once more, and then end the run.
             Phase::DurabilityCheck
                 if self.world.effective_plan.allows_restarts()
                     && self.begin_read_tour(Self::durability_reads) => {}
@@ -256,6 +273,7 @@ impl Simulator<'_> {
         if let Some(trial) = self.probe.trial
             && trial.violations == self.world.checker().violations().len()
         {
+            // A trial has disturbed the run for nothing, so the simulation starts over without it.
             let excuses = self.world.excuses()[trial.excuses..].to_vec();
             self.hindsight.dismissed.push(excuses);
             self.world.phases.enter(Phase::Finished);
@@ -273,6 +291,8 @@ impl Simulator<'_> {
         }
         self.world.phases.progress_at = self.backlog_ends_at();
 
+        // Fix how much catching up counts as progress: entries up to the highest current index, and
+        // a limited amount of snapshot traffic.
         let statuses = self.cluster.iter().filter_map(SimNode::status);
         let indexes = statuses.filter_map(|status| status.last_index.max(status.applied));
 
@@ -314,15 +334,20 @@ impl Simulator<'_> {
         let statuses: Vec<_> = healed.filter_map(|id| self.cluster[id].status()).collect();
         let wait = &mut self.wait;
 
+        // Check whether the nodes have appended or applied more of the entries that count.
         let indexes = statuses.iter().flat_map(|status| [status.last_index, status.applied]);
         let sum = indexes.flatten().map(|index| index.min(wait.index_max)).sum();
         let has_advanced = sum > wait.index_sum;
         wait.index_sum = wait.index_sum.max(sum);
 
+        // Check whether more snapshot data has been sent while a node may still be behind.
         let sent = self.world.snapshot_bytes.min(wait.snapshot_bytes_max);
-        let is_receiving = sent > std::mem::replace(&mut wait.snapshot_bytes, sent)
+        let is_receiving = sent > wait.snapshot_bytes
             && self.world.now() < wait.snapshots_until
-            && statuses.iter().any(|status| status.applied.is_none_or(|own| own < wait.index_max));
+            && statuses
+                .iter()
+                .any(|status| status.applied.is_none_or(|index| index < wait.index_max));
+        wait.snapshot_bytes = sent;
 
         has_advanced || is_receiving
     }
@@ -335,12 +360,15 @@ impl Simulator<'_> {
             self.world.phases.progress_at = self.world.phases.progress_at.max(now);
         }
 
+        // Keep waiting until the time without progress becomes suspicious.
         let waited = now.saturating_sub(self.world.phases.progress_at);
         self.world.phases.accepts_stale_reads |= is_ideal && waited >= self.patience() / 2;
         if waited < self.suspicious_outage().min(self.patience()) {
             return;
         }
 
+        // Without a quorum, the goal is out of reach. With one, make the conditions ideal first,
+        // and only give up if the stall outlasts those too.
         if !self.has_intact_quorum() {
             self.skip_goal();
         } else if !is_ideal {
@@ -385,10 +413,12 @@ impl Simulator<'_> {
             return;
         }
 
+        // Try the remedies that the system may need, and keep waiting if one applies.
         if self.restart_after_disk_errors() || self.synchronize_clocks() {
             return;
         }
 
+        // Describe the conditions under which the cluster has stalled.
         let healthy: NodeSet = self.cluster.ids(SimNode::is_up).intersection(healed);
         let problem = &failure.message;
         let waited = format_time(waited);
@@ -402,6 +432,7 @@ impl Simulator<'_> {
         }
         failure.core = vec![self.world.phases.start_event];
 
+        // Fail the run, unless there is another experiment to try first.
         if !self.isolate_suspects(&failure) && !self.recall_retired_nodes(&failure) {
             self.assess_stall(&failure);
             self.record_health(HealthOutcome::EndedEarly);
@@ -455,6 +486,7 @@ impl Simulator<'_> {
             return Some(unstable);
         }
 
+        // The leader must have committed its whole log.
         let leader = leader?;
         let status = self.cluster.status(leader);
         if let Some((commit, last)) = status.commit.zip(status.last_index)
@@ -464,6 +496,7 @@ impl Simulator<'_> {
             return Some(stall(Liveness::NoCommit, message, [leader]));
         }
 
+        // Every healed member must have caught up with it.
         let members = status.voters.union(status.learners).intersection(healed);
         members.iter().find_map(|id| {
             let message = self.describe_lag(id, leader, &status)?;
@@ -475,7 +508,7 @@ impl Simulator<'_> {
     /// if the member has caught up, or is not required to.
     fn describe_lag(&self, id: NodeId, leader: NodeId, status: &NodeStatus) -> Option<String> {
         let node = &self.cluster[id];
-        let own = self.cluster.status(id);
+        let member = self.cluster.status(id);
 
         if !node.is_up() {
             // A node that lost durable data is right to stay down.
@@ -485,14 +518,15 @@ impl Simulator<'_> {
             return Some(format!("n{id} is down"));
         }
 
-        if let Some((applied, total)) = own.applied.zip(status.applied)
+        // A running member must agree with the leader, as far as both report their state.
+        if let (Some(applied), Some(total)) = (member.applied, status.applied)
             && applied != total
         {
             return Some(format!("n{id} has applied {applied} of {total} entries"));
         }
 
         let reports_leader = status.leader.is_some_and(|known| known != 0);
-        if reports_leader && own.leader.is_some_and(|known| known != leader) {
+        if reports_leader && member.leader.is_some_and(|known| known != leader) {
             return Some(format!("n{id} does not recognize n{leader} as its leader"));
         }
         None
@@ -558,6 +592,8 @@ impl Simulator<'_> {
             node.is_intact() || node.lifecycle == NodeLifecycle::Up && healed.contains(node.id)
         });
 
+        // Inspect the recovered logs if they can prove durability. Otherwise, the clients must read
+        // the keys back, which takes a quorum.
         if self.cluster.exposes_logs() && self.world.checker().can_verify_durability_from_logs() {
             self.read_disks();
         } else if self.world.checker().membership().is_quorum(can_serve) {

@@ -12,6 +12,7 @@ use crate::erased::Message;
 use crate::world::{ScheduledNodeEvent, World};
 
 impl SimNode {
+    /// Starts a disk operation from the node's own queue. Returns `Break` if the node must wait.
     pub(super) fn perform_disk(
         &mut self,
         world: &mut World<'_>,
@@ -29,6 +30,7 @@ impl SimNode {
             self.charge_cpu(world, data.len() as u64);
         }
 
+        // A blocking operation, such as a sync, only takes effect once its latency has elapsed.
         let delay = self.foreground.pending_latency();
         let latency = self.storage.begin(world, &effect, delay, self.cause);
         if latency.blocks && latency.duration + delay > 0 {
@@ -36,6 +38,7 @@ impl SimNode {
             return self.wait(world, latency.duration);
         }
 
+        // Any other takes effect now, and the node waits out the latency later.
         self.foreground.add_latency(latency.duration);
         self.complete_disk(world, &effect);
         ControlFlow::Continue(())
@@ -97,6 +100,8 @@ impl SimNode {
                 SubmissionStep::Idle => break,
             };
 
+            // If an armed crash is due at this operation, it strikes now, unless it is timed to
+            // fall within the operation.
             let crash = self.crashes.count_down(&effect);
             if let Some(armed) = crash
                 && !armed.is_timed_within(&effect)
@@ -104,6 +109,7 @@ impl SimNode {
                 return self.crash_at(world, armed, &effect);
             }
 
+            // Start the operation.
             let delay = self.submissions.pending_latency();
             let latency = self.storage.begin(world, &effect, delay, self.submissions.cause());
             if let Some(armed) = crash {
@@ -113,6 +119,7 @@ impl SimNode {
                 self.schedule(world, after, ScheduledNodeEvent::CrashDue);
             }
 
+            // Wait for a blocking operation that takes time, and complete any other at once.
             self.submissions.add_latency(latency.duration);
             if latency.blocks && self.submissions.pending_latency() > 0 {
                 self.submissions.block_on(effect);
@@ -121,6 +128,7 @@ impl SimNode {
             self.complete_submitted(world, &effect);
         }
 
+        // The queue is empty, so a disk operation that was waiting behind it may proceed.
         self.effects.set_batch_in_flight(false);
         if self.submissions.take_awaited() {
             self.foreground.unblock();

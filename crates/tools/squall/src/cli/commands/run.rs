@@ -73,9 +73,11 @@ pub(crate) struct RunArgs {
 impl RunArgs {
     /// Returns the scenario overrides, including those implied by shorthand flags.
     fn overrides(&self) -> Vec<(String, String)> {
-        let stop = ("limits.stop-on-violation".to_owned(), "true".to_owned());
-        let stop = self.stop_on_violation.then_some(stop);
-        self.overrides.to_pairs().into_iter().chain(stop).collect()
+        let mut overrides = self.overrides.to_pairs();
+        if self.stop_on_violation {
+            overrides.push(("limits.stop-on-violation".to_owned(), "true".to_owned()));
+        }
+        overrides
     }
 
     fn trace_output(&self) -> TraceOutput<'_> {
@@ -111,6 +113,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
         trust::begin_dry_run();
     }
 
+    // Load the scenario, and plan the run for one seed. A dry run ends with the plan.
     let overrides = args.overrides();
     let mut loaded = find::load_scenario(&args.scenario, &overrides, context)?;
     loaded.scenario.add_known_failures(args.known_failures.read(context)?);
@@ -120,6 +123,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
         return dry_run::print_dry_run(args.output.result.format, &run);
     }
 
+    // Make sure that the trace won't overwrite the scenario, and announce the run.
     let input = lookup::path_of(&args.scenario);
     destination::prepare_output_path(&[args.trace_path()], &[input.as_deref()])?;
     if !args.output.quiet {
@@ -127,6 +131,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
         output::eprint_line(&text);
     }
 
+    // If the system is a server, measure the real cost of running it.
     let cost = Arc::new(OnceLock::new());
     if let Some(sut) = context.systems.measured_server(&run.plan.scenario, Arc::clone(&cost))? {
         run.sut = sut;
@@ -135,12 +140,15 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     // A case's expectations only apply to its own run, without overrides or another seed.
     let is_unchanged = overrides.is_empty() && args.known_failures.path().is_none();
     let case = loaded.case.filter(|case| is_unchanged && case.seed == seed.value);
+
+    // Run the seed, and print the verdict.
     let result = run_and_verify(args, &run, case.as_ref(), loaded.is_custom, &cost, context)?;
     output::print_result(&match args.output.result.format {
         Format::Human => result.to_text(context.color.on_stdout()),
         Format::Json => format!("{}\n", result.to_json()),
     })?;
 
+    // Shrink a failure on request, starting from its saved trace.
     let code = result.exit_code();
     if args.shrink
         && code == exit::FAIL
@@ -162,6 +170,7 @@ fn run_and_verify<'a>(
     cost: &OnceLock<Cost>,
     context: &Context,
 ) -> Result<RunResult<'a>, CommandError> {
+    // Simulate the seed. A setup error is not a finding, so it ends the command.
     let started = Instant::now();
     let (report, explanation) = execute(run, args.trace_path())?;
     saved_runs::mark_unsaved();
@@ -169,9 +178,12 @@ fn run_and_verify<'a>(
     let wall = started.elapsed();
     logs::print_backtrace(&report);
 
+    // Collect the trace and the explanation of a failure.
     let reproduce = invocation::reproduce_command(&args.scenario, run.plan.seed, &run.overrides)
         + &squall_sweep::text::format_known_failures_flag(args.known_failures.path());
     let saved = gather_evidence(args.trace_output(), run, &report, explanation, &reproduce);
+
+    // Check that the failure is reproducible. If it isn't, look for where the runs diverge.
     let verified = match report.verdict {
         Verdict::Fail(_) if !saved.is_same => divergence(run, context)?,
         Verdict::Fail(_) if !args.no_verify => verify(run, report.hash, context)?,
@@ -278,12 +290,14 @@ fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Op
         return None;
     }
 
+    // A case only guards against its bug while it still reaches the same situations.
     let unreached =
         case.map(|case| verification::unreached_guards(case, report)).unwrap_or_default();
     if !unreached.is_empty() {
         return Some(format!("the case no longer reaches {}", unreached.join(", ")));
     }
 
+    // A bound on the recovery time means nothing unless a recovery was timed.
     let unmet = plan.scenario.unmet_requirements(&report.evidence());
     if unmet.contains(&Requirement::TimedRecovery) {
         let message = "`expect.recovery.max` was not checked, because a recovery was not timed";
@@ -293,6 +307,8 @@ fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Op
     None
 }
 
+/// Returns the lines that announce a run. If `is_verbose` is set, they include the cluster's size
+/// and the settings that the seed has sampled.
 fn banner(
     run: &PlannedRun,
     seed: Seed,
@@ -301,13 +317,9 @@ fn banner(
     color: Color,
 ) -> String {
     let scenario = &run.plan.scenario;
-    let line = |label, text: &str| {
-        format!("{}  {text}", output::label(label, Style::Plain, color.on_stderr()))
-    };
-
     let origin = if is_built_in { " (built in)" } else { "" };
     let about = format!("{}{origin}  seed {seed}", scenario.name);
-    let mut lines = vec![line("run", &format::header(&about, &run.sut))];
+    let mut lines = vec![banner_line("run", &format::header(&about, &run.sut), color)];
 
     if is_verbose {
         let size = format!(
@@ -316,13 +328,17 @@ fn banner(
             format::format_count(scenario.cluster.clients, "client", "clients"),
             squall_trace::text::format_time(scenario.limits.duration),
         );
-        lines.push(line("cluster", &size));
+        lines.push(banner_line("cluster", &size, color));
 
         let sampled = format::format_sampled_settings(&run.plan).join("\n          ");
         if !sampled.is_empty() {
-            lines.push(line("sampled", &sampled));
+            lines.push(banner_line("sampled", &sampled, color));
         }
     }
 
     lines.join("\n")
+}
+
+fn banner_line(label: &str, text: &str, color: Color) -> String {
+    format!("{}  {text}", output::label(label, Style::Plain, color.on_stderr()))
 }
