@@ -82,7 +82,9 @@ impl<'a> Judge<'a> {
         }
     }
 
+    /// Keeps the parts of an event that may later identify a known failure.
     fn collect_evidence(&mut self, event: &Event) {
+        // Track when each node was handling each operation, and which nodes each fault struck.
         match event.kind {
             // One violation is no evidence for another.
             EventKind::Violation { .. } => return,
@@ -109,6 +111,7 @@ impl<'a> Judge<'a> {
             _ => {}
         }
 
+        // Keep the event under every filter that it matches.
         for (filter, events) in &mut self.matches {
             if filter.matches(event) {
                 events.push(event.clone());
@@ -133,6 +136,7 @@ impl<'a> Judge<'a> {
     /// Returns the status of a violation, given the events so far.
     #[must_use]
     pub fn status(&self, violation: &Violation) -> Status {
+        // A known failure takes precedence, provided that the run has any evidence it requires.
         for entry in &self.scenario.known_failures {
             if entry.accepts(&violation.signature) && self.has_evidence(entry, violation) {
                 return Status::Known(entry.name.clone());
@@ -145,6 +149,8 @@ impl<'a> Judge<'a> {
         Status::New
     }
 
+    /// Returns whether the run's events meet the conditions under which `violation` counts as the
+    /// known failure `entry`.
     fn has_evidence(&self, entry: &KnownFailure, violation: &Violation) -> bool {
         // A run that took its process down has left no events, so nothing is known to be absent.
         if violation.core.is_empty() && !entry.absent.is_empty() {
@@ -153,6 +159,8 @@ impl<'a> Judge<'a> {
 
         // A violation without a time is about the whole run.
         let end = if violation.at == 0 { Nanos::MAX } else { violation.at };
+
+        // A filter may also match the violation itself, so express that as an event.
         let kind = EventKind::Violation { found: Box::new(violation.clone()) };
         let report = Event { seq: 0, at: violation.at, cause: Event::NO_CAUSE, kind };
 
@@ -169,14 +177,24 @@ impl<'a> Judge<'a> {
         // Look for one node that has all the evidence that the violation doesn't give itself.
         let filters: Vec<_> =
             entry.events.iter().filter(|filter| !filter.matches(&report)).collect();
-        (0..=self.scenario.cluster.total_nodes()).any(|node| {
+        for node in 0..=self.scenario.cluster.total_nodes() {
             let periods = self.periods(node, violation, entry.within, end);
-            filters.iter().all(|filter| {
-                self.matching(filter).any(|event| {
-                    self.is_on(node, event)
-                        && periods.iter().any(|period| period.contains(&event.at))
-                })
-            })
+            if filters.iter().all(|filter| self.has_match_on(node, filter, &periods)) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns whether an event on `node` has matched `filter` during one of `periods`.
+    fn has_match_on(
+        &self,
+        node: NodeId,
+        filter: &Query,
+        periods: &[RangeInclusive<Nanos>],
+    ) -> bool {
+        self.matching(filter).any(|event| {
+            self.is_on(node, event) && periods.iter().any(|period| period.contains(&event.at))
         })
     }
 
@@ -190,17 +208,24 @@ impl<'a> Judge<'a> {
     ) -> Vec<RangeInclusive<Nanos>> {
         let mut periods = Vec::new();
         if violation.key.is_some() {
+            // A violation about a key has a period for each cited request that the node handled.
             let visits = violation.ops.iter().filter_map(|id| self.visits.get(id)).flatten();
             for visit in visits.filter(|visit| visit.node == node) {
                 let start = visit.start.saturating_sub(within.unwrap_or(0));
                 periods.push(start..=visit.end.unwrap_or(end).min(end));
             }
         } else if violation.nodes.is_empty() || violation.nodes.contains(&node) {
-            periods.push(within.map_or(0, |within| end.saturating_sub(within))..=end);
+            // Any other violation has a single period, which leads up to it.
+            let start = match within {
+                Some(within) => end.saturating_sub(within),
+                None => 0,
+            };
+            periods.push(start..=end);
         }
         periods
     }
 
+    /// Returns whether `event` involves `node`. The end of a fault involves the fault's targets.
     fn is_on(&self, node: NodeId, event: &Event) -> bool {
         match &event.kind {
             EventKind::FaultEnd { fault, .. } => {
@@ -210,6 +235,7 @@ impl<'a> Judge<'a> {
         }
     }
 
+    /// Returns the events that have matched `filter`, oldest first.
     fn matching(&self, filter: &Query) -> impl Iterator<Item = &Event> {
         let found = self.matches.iter().find(|(other, _)| *other == filter);
         found.expect("the filter belongs to the scenario").1.iter()
@@ -223,12 +249,14 @@ impl<'a> Judge<'a> {
 /// conclusive if a limit has kept the checks from looking for a new one.
 #[must_use]
 pub fn decide(mut violations: Vec<Violation>, doubts: Vec<Inconclusive>) -> Verdict {
+    // Without violations, the run passes unless there is a doubt.
     violations.sort_by_key(Violation::precedence);
     let mut doubts = doubts.into_iter();
     let Some(first) = violations.first() else {
         return doubts.next().map_or(Verdict::Pass, Verdict::Unknown);
     };
 
+    // If the foremost violation is known, a limit may have hidden a new one.
     let limits = [UnknownCause::RunLimit, UnknownCause::SearchLimit];
     if let Status::Known(name) = &first.status
         && let Some(doubt) = doubts.find(|doubt| limits.contains(&doubt.cause))

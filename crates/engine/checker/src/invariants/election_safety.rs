@@ -73,6 +73,7 @@ impl ElectionSafety {
 
     /// Checks that a node that has just become leader is the first leader of its term.
     pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {
+        // Ignore everything but the start of a leadership.
         let RaftEvent::Role { role, term, .. } = *event.raft_event else { return };
         let leads = if role == Role::Leader { term } else { 0 };
         let led = std::mem::replace(&mut self.leads[event.node], leads);
@@ -80,6 +81,7 @@ impl ElectionSafety {
             return;
         }
 
+        // Record the term's leader. Any earlier one is a violation, even if it is the same node.
         let Some((first, seq)) = self.leaders.insert(term, (event.node, event.seq)) else { return };
         let evidence = [(first, seq), (event.node, event.seq)];
         if first == event.node {

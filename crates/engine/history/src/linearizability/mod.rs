@@ -123,15 +123,21 @@ pub fn explain_each_key(
 ) -> (Vec<Counterexample>, Option<String>) {
     let (failed_keys, unknown) = check_keys(history, limits, false, progress);
 
+    // Explain an object by its longest partial linearization, and a plain value by a reduced
+    // history that still fails.
     let initial = history.initial.as_deref();
-    let shown = failed_keys.iter().map(|FailedKey { operations, longest }| match longest {
-        Some(longest) => counterexample::from_object_order(initial, operations, longest),
-        None => counterexample::from_subhistory(
-            &shrink::counterexample(initial, operations, limits.budget().bytes),
-            operations,
-        ),
-    });
-    (shown.collect(), unknown)
+    let mut counterexamples = Vec::with_capacity(failed_keys.len());
+    for FailedKey { operations, longest } in &failed_keys {
+        let proof = match longest {
+            Some(longest) => counterexample::from_object_order(initial, operations, longest),
+            None => {
+                let reduced = shrink::counterexample(initial, operations, limits.budget().bytes);
+                counterexample::from_subhistory(&reduced, operations)
+            }
+        };
+        counterexamples.push(proof);
+    }
+    (counterexamples, unknown)
 }
 
 /// Checks whether `history` is linearizable, without building a counterexample.
@@ -193,18 +199,24 @@ fn check_keys<'a>(
     {
         return (vec![FailedKey { operations: vec![operation], longest: None }], None);
     }
-    let is_yes = |decision: &KeyDecision| *decision == KeyDecision::Yes;
-    if decisions.as_ref().is_some_and(|decisions| decisions.iter().all(is_yes)) {
+    if let Some(decisions) = &decisions
+        && decisions.iter().all(|decision| *decision == KeyDecision::Yes)
+    {
         return (Vec::new(), None);
     }
 
+    // Check the remaining keys one by one, on a shared budget.
     let initial = history.initial.as_deref();
     let mut budget = limits.budget();
     let mut failed_keys = Vec::new();
     let mut unknown = None;
     for (number, operations) in by_key(history, decisions.as_deref()) {
-        let decision =
-            decisions.as_ref().map_or(KeyDecision::Undecided, |decisions| decisions[number]);
+        // Objects have their own algorithms. A plain value only needs a search if neither the zone
+        // test nor the order of the log decides it.
+        let decision = match &decisions {
+            Some(decisions) => decisions[number],
+            None => KeyDecision::Undecided,
+        };
         let mut longest = None;
         let result = match decision {
             _ if objects::is_object(&operations) => {
@@ -225,6 +237,8 @@ fn check_keys<'a>(
             }
         };
 
+        // Note the result. Running out of budget doesn't end the loop, because a later key may
+        // still have a violation.
         match result {
             SearchResult::Yes => {}
             SearchResult::No => {
@@ -269,6 +283,7 @@ fn by_key<'a>(
     history: &'a History,
     decisions: Option<&[KeyDecision]>,
 ) -> Vec<(usize, Vec<&'a Operation>)> {
+    // Number every key, but only collect the operations of those that may have a violation.
     let mut numbers: BTreeMap<&[u8], usize> = BTreeMap::new();
     let mut keys: Vec<(usize, Vec<&Operation>)> = Vec::new();
     for operation in &history.operations {
@@ -282,6 +297,7 @@ fn by_key<'a>(
         }
     }
 
+    // Drop the other keys, and put each group in invocation order.
     keys.retain(|(_, operations)| !operations.is_empty());
     for (_, operations) in &mut keys {
         if !operations.is_sorted_by_key(|operation| operation.invoked_seq) {

@@ -40,6 +40,7 @@ fn search(
     let mut depth_enabled = method.has_depth();
     let mut turn = FIRST_TURN + FIRST_TURN_PER_ENDPOINT * model.endpoints.len() as u64;
     while budget.search_states > 0 {
+        // Give the frontier search a turn, with the memory that the other search leaves it.
         let mut is_steady = false;
         if let Some(search) = &mut frontier {
             let bytes =
@@ -51,6 +52,7 @@ fn search(
             }
         }
 
+        // If the frontier search is slowing down or absent, give the depth-first search a turn.
         if depth_enabled && !is_steady {
             let frontier_bytes = frontier.as_ref().map_or(0, FrontierSearch::bytes);
             let search = depth.get_or_insert_with(|| DepthFirstSearch::new(model));
@@ -68,6 +70,7 @@ fn search(
             }
         }
 
+        // Continue with longer turns, unless both searches have dropped out.
         if frontier.is_none() && !depth_enabled {
             return SearchResult::OutOfMemory;
         }
