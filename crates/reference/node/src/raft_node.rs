@@ -52,6 +52,12 @@ const TRANSFER_TIMEOUTS: u64 = 2;
 /// The number of election timeouts for which a node stays in [`Lifecycle::Leaving`].
 const LEAVING_TIMEOUTS: u64 = 20;
 
+/// The reply to a proposal that is still pending at its deadline.
+const TIMED_OUT: Reply = Reply::Unknown("timed out waiting for the entry to be applied");
+
+/// The reply to a proposal that is still pending when the node shuts down.
+const SHUTTING_DOWN: Reply = Reply::Unknown("the node is shutting down");
+
 /// Whether a node is running normally, leaving the cluster, or halted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Lifecycle {
@@ -192,12 +198,14 @@ impl System for RaftNode {
             }
             Input::Timer(TICK) => self.tick(now, effects),
             Input::Timer(_) => {}
+            // A removed node refuses requests and, while it still leads, ignores messages.
             Input::Message { .. } if is_leaving && self.is_leader() => {}
             Input::Message { message, .. } => self.step(message, effects),
             Input::Request { id, .. } if is_leaving => {
                 effects.reply(id, Reply::Failed(Refusal::Stopping));
             }
             Input::Request { id, request } => self.request(now, id, request, effects),
+            // Tell the library about the outcome of snapshots and about unreachable peers.
             Input::Delivery { .. } | Input::Link { .. } if is_leaving => {}
             Input::Delivery { to, token, delivered } => {
                 if self.deliveries.end(to, token) {
@@ -304,15 +312,22 @@ impl RaftNode {
             return 0;
         }
 
+        // Walk backward through the uncommitted entries of the current term.
         let log = &self.raw.raft.raft_log;
-        let term = self.raw.raft.term;
-        let open = (log.committed + 1..=log.last_index()).rev();
-        let entries = open.map_while(|index| self.raw.store().entry_at(index));
-        let own = entries.take_while(|entry| entry.term == term);
+        let mut all = 0;
+        let mut oldest = 0;
+        for index in (log.committed + 1..=log.last_index()).rev() {
+            let Some(entry) = self.raw.store().entry_at(index) else { break };
+            if entry.term != self.raw.raft.term {
+                break;
+            }
 
-        // Empty entries, such as a new leader's no-op, are exempt from the limit.
-        let sizes = own.map(|entry| entry.data.len() as u64).filter(|&bytes| bytes > 0);
-        let (all, oldest) = sizes.fold((0, 0), |(sum, _), bytes| (sum + bytes, bytes));
+            // Empty entries, such as a new leader's no-op, are exempt from the limit.
+            if !entry.data.is_empty() {
+                oldest = entry.data.len() as u64;
+                all += oldest;
+            }
+        }
         all - oldest
     }
 
@@ -343,6 +358,7 @@ impl RaftNode {
 
     /// Filters an incoming message and passes it to the library.
     fn step(&mut self, message: Box<Message>, effects: &Effects) {
+        // Handle snapshot chunks separately, and filter out messages that the library must not see.
         let Some(message) = self.intercept_chunk_message(message, effects) else { return };
         if !message::is_acceptable(&message, self.id) || self.is_repeated_read(&message) {
             return;
@@ -351,6 +367,7 @@ impl RaftNode {
             return;
         }
 
+        // Track when a leader was last heard from, because it may still hold a lease.
         let leader_heard = self.leader_heard;
         let now = self.ticks;
         assert!(
@@ -429,6 +446,7 @@ impl RaftNode {
     fn tick(&mut self, now: Nanos, effects: &Effects) {
         assert!(self.lifecycle != Lifecycle::Halted, "ticking a halted node");
 
+        // Tick the library, which may start an election or send heartbeats.
         self.ticks += 1;
         self.election_timeout.before_tick(&mut self.raw.raft);
         self.raw.tick();
@@ -442,6 +460,7 @@ impl RaftNode {
             return;
         }
 
+        // A removed node counts down to its halt.
         if let Lifecycle::Leaving { step_down_at, halt_at } = self.lifecycle {
             self.leave(step_down_at, halt_at, effects);
             // A snapshot that arrived before the leader was known may add this node back.
@@ -451,6 +470,7 @@ impl RaftNode {
             return;
         }
 
+        // Retry or time out the work in progress: reads, proposals and snapshot transfers.
         self.log_forced_members();
         self.retry_reads(now);
         self.expire_requests(effects);
@@ -461,26 +481,26 @@ impl RaftNode {
         }
     }
 
+    /// Replies to the requests whose deadlines have passed.
     fn expire_requests(&mut self, effects: &Effects) {
         self.reads.take_expired(self.ticks, |request| {
             effects.reply(request, Reply::Failed(Refusal::ReadTimeout));
         });
 
-        let late = |request| {
-            effects.reply(request, Reply::Unknown("timed out waiting for the entry to be applied"))
-        };
-        self.proposals.take_expired(self.ticks, late);
+        // Unlike a read, a proposal may still take effect, so its outcome is unknown.
+        self.proposals.take_expired(self.ticks, |request| effects.reply(request, TIMED_OUT));
 
         if self.ticks >= self.joint_deadline
             && let Some(request) = self.joint_request.take()
         {
-            late(request);
+            effects.reply(request, TIMED_OUT);
         }
     }
 
     /// Handles a client request. Replies now if it is refused or can be served immediately.
     fn request(&mut self, now: Nanos, id: RequestId, request: Request, effects: &Effects) {
         let result = match request {
+            // A `Get` bypasses the log unless the client asks otherwise.
             Request::Op { op: Op::Get { key }, read, .. } if read != ReadMode::Log => {
                 let pending = PendingRead {
                     request: id,
@@ -490,6 +510,7 @@ impl RaftNode {
                 self.read(now, pending, read, effects);
                 Ok(())
             }
+            // All other operations, and new sessions, are proposed as entries.
             Request::Op { op, session, .. } => check_op_size(&op).and_then(|()| {
                 let proposal = self.proposals.next_id();
                 let command = Command { id: proposal, session, action: CommandAction::Op(op) };
@@ -509,6 +530,7 @@ impl RaftNode {
             effects.reply(id, Reply::Failed(refusal));
         }
 
+        // Report any change of role, and answer the reads that need not wait.
         self.observe(effects);
         self.serve_reads(effects);
     }
@@ -520,6 +542,7 @@ impl RaftNode {
         command: &Command,
         effects: &Effects,
     ) -> Result<(), Refusal> {
+        // Refuse the command if it can't reach a leader, or if too many are pending.
         let is_leader = self.is_leader();
         if !is_leader && (!self.config.forward || self.raw.raft.leader_id == 0) {
             return Err(self.not_leader());
@@ -528,6 +551,7 @@ impl RaftNode {
             return Err(Refusal::Overloaded);
         }
 
+        // Hand it to the library, which appends or forwards it.
         let data = format::convert_to_format(self.config.format, command.encode());
         let len = data.len() as u64;
         debug_assert!(
@@ -540,6 +564,7 @@ impl RaftNode {
             Err(_) => return Err(Refusal::Dropped),
         }
 
+        // Remember the request, to reply once its entry is applied. Only a leader knows the index.
         effects.emit(RaftEvent::Proposed { request, forwarded: !is_leader });
         if self.acks_on_propose(&command.action) {
             effects.reply(request, ok(Response::Output(Output::Done), 0));
@@ -589,13 +614,17 @@ impl RaftNode {
         self.tick_after_election_timeouts(PROPOSAL_TIMEOUTS)
     }
 
+    /// Accepts a read that bypasses the log. [`RaftNode::serve_reads`] answers it.
     fn read(&mut self, now: Nanos, read: PendingRead, mode: ReadMode, effects: &Effects) {
+        // A leader can only use its lease once it has committed an entry of its own term.
         let raft = &self.raw.raft;
         let by_lease = mode == ReadMode::Lease
             && raft.state == StateRole::Leader
             && raft.commit_to_current_term()
             && self.lease.is_valid(now, raft.term);
 
+        // A local read, or one under a valid lease, needs no messages. Any other waits for a read
+        // index (*thesis §6.4*).
         if mode == ReadMode::Local {
             self.reads.confirm_immediately(read, 0, ReadPath::Local);
         } else if by_lease {
@@ -648,6 +677,7 @@ impl RaftNode {
         }
     }
 
+    /// Repeats the read index requests that have gone unanswered for too long.
     fn retry_reads(&mut self, now: Nanos) {
         if !self.can_confirm_reads() {
             return;
@@ -660,6 +690,7 @@ impl RaftNode {
         }
     }
 
+    /// Proposes a membership change. The reply follows when the change is complete.
     fn reconfigure(
         &mut self,
         request: RequestId,
@@ -667,6 +698,7 @@ impl RaftNode {
         transition: ConfTransition,
         effects: &Effects,
     ) -> Result<(), Refusal> {
+        // Only the leader changes the membership, and only one change at a time.
         if !self.is_leader() {
             return Err(self.not_leader());
         }
@@ -675,6 +707,7 @@ impl RaftNode {
         }
         self.conf.validate_changes(changes)?;
 
+        // Propose the change, with a context that identifies the proposal.
         let id = self.proposals.next_id();
         let context = self.change_context(id);
         debug_assert!(
@@ -686,6 +719,8 @@ impl RaftNode {
             return Err(Refusal::Dropped);
         }
 
+        // The library silently replaces a change that it won't accept with an empty entry, so check
+        // that it took this one before waiting for it.
         effects.emit(RaftEvent::Proposed { request, forwarded: false });
         let index = self.raw.raft.raft_log.last_index();
         let pending = self.raw.raft.pending_conf_index;
@@ -710,13 +745,13 @@ impl RaftNode {
     }
 
     fn change_context(&self, id: ProposalId) -> ChangeContext {
-        let is_complete = !self.config.semantics.bare_changes;
-        let included = |set| if is_complete { set } else { NodeSet::EMPTY };
-        let voters = included(self.conf.voters);
-        let learners = included(self.conf.learners);
-        ChangeContext { id, voters, learners }
+        if self.config.semantics.bare_changes {
+            return ChangeContext { id, voters: NodeSet::EMPTY, learners: NodeSet::EMPTY };
+        }
+        ChangeContext { id, voters: self.conf.voters, learners: self.conf.learners }
     }
 
+    /// Starts transferring the leadership to the voter `to`.
     fn transfer(
         &mut self,
         request: RequestId,
@@ -737,6 +772,8 @@ impl RaftNode {
             return Ok(());
         }
 
+        // Start the transfer. The target campaigns without waiting for the lease to expire, so give
+        // that up for the rest of the term.
         let term = self.raw.raft.term;
         let deadline = self.tick_after_election_timeouts(TRANSFER_TIMEOUTS);
         self.transfer = Some(Transfer { request, to, term, deadline });
@@ -755,8 +792,7 @@ impl RaftNode {
         }
 
         let others = self.conf.voters.intersection(candidates).iter().filter(|&id| id != self.id);
-        let matched = |id: &NodeId| self.raw.raft.prs().get(*id).map(|progress| progress.matched);
-        others.max_by_key(matched)
+        others.max_by_key(|id| self.raw.raft.prs().get(*id).map(|progress| progress.matched))
     }
 
     /// Replies to the pending leadership transfer if it has succeeded, failed or timed out.
@@ -855,14 +891,16 @@ impl RaftNode {
 
     /// Fails or abandons every pending request, because the node is shutting down.
     fn abort_pending_requests(&mut self, effects: &Effects) {
-        let unknown = |request| effects.reply(request, Reply::Unknown("the node is shutting down"));
-        self.proposals.take_all(unknown);
+        // Other nodes may still commit the proposals, so their outcome is unknown.
+        self.proposals.take_all(|request| effects.reply(request, SHUTTING_DOWN));
         if let Some(request) = self.joint_request.take() {
-            unknown(request);
+            effects.reply(request, SHUTTING_DOWN);
         }
 
-        let refused = |request| effects.reply(request, Reply::Failed(Refusal::Stopping));
-        self.reads.take_expired(u64::MAX, refused);
+        // Reads and a leadership transfer are reported as failed.
+        self.reads.take_expired(u64::MAX, |request| {
+            effects.reply(request, Reply::Failed(Refusal::Stopping));
+        });
 
         if let Some(transfer) = self.transfer.take() {
             effects.emit(RaftEvent::TransferEnded { to: transfer.to, moved: false });
@@ -881,6 +919,7 @@ pub(crate) fn boot(
     boot: BootContext,
     effects: &Effects,
 ) -> Result<RaftNode, Halt> {
+    // Recover the files. A node that has lost them must not start, because it could vote twice.
     let (mut store, mut recovered) = Store::open(config, effects)?;
     if boot.has_prior_state && recovered.is_blank {
         let detail =
@@ -892,6 +931,7 @@ pub(crate) fn boot(
     assert!((1..=NodeSet::MAX).contains(&boot.id), "node ID {} is out of range", boot.id);
     assert!(recovered.has_no_state || !recovered.is_blank, "recovered state without a WAL");
 
+    // An initial member without any state starts from the initial configuration.
     if recovered.has_no_state
         && let StartMode::Bootstrap { voters, learners } = boot.start
     {
@@ -904,6 +944,7 @@ pub(crate) fn boot(
         store.bootstrap(MemberConfiguration::initial(voters, learners).state);
     }
 
+    // Restore the state machine from the snapshot, and report the recovered state.
     let mut machine = ReplicatedState::with_state_machine(custom, config.sessions_max);
     let late_snapshot = config.semantics.restore_last.then(|| recovered.snapshot.clone());
     let (conf_index, applied) = restore(&mut machine, &mut recovered.snapshot)?;
@@ -918,6 +959,7 @@ pub(crate) fn boot(
         last_index: store.last_index(),
     };
 
+    // Start the library on top of the recovered store.
     let logger = squall_kit::logger();
     let raw = RawNode::new(&config.raft_config(boot.id, applied), store, &logger)
         .map_err(|error| Halt::library_error(&error))?;
@@ -963,6 +1005,7 @@ pub(crate) fn boot(
         unreachable: NodeSet::EMPTY,
     };
 
+    // Start ticking, and apply the committed entries that follow the snapshot.
     effects.set_timer(TICK, config.tick, true);
     node.process_ready(boot.now, effects);
     node.force_members();
@@ -1018,6 +1061,7 @@ fn report_recovered(
         return Err(Halt { reason: HaltReason::Inconsistent, detail });
     }
 
+    // Report the hard state and the snapshot, followed by every entry of the log.
     effects.emit(RaftEvent::Recovered {
         term: Some(hard_state.term),
         vote: hard_state.vote,

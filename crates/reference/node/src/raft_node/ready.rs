@@ -36,6 +36,9 @@ use crate::{format, message};
 /// index.
 const OVERWRITTEN: Reply = Reply::Failed(Refusal::Dropped);
 
+/// The reply to a client whose proposal may or may not be part of an installed snapshot.
+const REPLACED: Reply = Reply::Unknown("a snapshot replaced the entry");
+
 impl RaftNode {
     /// Processes the Raft library's output until there is none left. Then resolves any leadership
     /// transfer, takes a snapshot if one is due, and starts shutting down if this node was removed.
@@ -44,6 +47,8 @@ impl RaftNode {
             self.begin_reads(now);
             self.observe(effects);
             self.send_requested_snapshot();
+
+            // Handle the next piece of output. A demoted leader only steps down once none is left.
             if !self.raw.raft.msgs.is_empty() && self.has_only_messages() {
                 self.send_without_ready(effects);
             } else if self.raw.has_ready() {
@@ -111,9 +116,9 @@ impl RaftNode {
             self.report_commit(effects);
         }
 
-        let until = |index| self.config.semantics.read.required_applied_index(index);
         for read in ready.take_read_states() {
-            if let Some(attempt) = self.reads.confirm(&read.request_ctx, until(read.index)) {
+            let required = self.config.semantics.read.required_applied_index(read.index);
+            if let Some(attempt) = self.reads.confirm(&read.request_ctx, required) {
                 self.lease.renew(attempt);
             }
         }
@@ -125,6 +130,7 @@ impl RaftNode {
         self.begin_ready(&mut ready, effects);
         self.save_commit_of_change(ready.committed_entries());
 
+        // Send a leader's messages first, so that its followers write in parallel with it.
         let mut messages = ready.take_messages();
         let early = messages.len();
         assert!(
@@ -136,6 +142,7 @@ impl RaftNode {
             self.send(std::mem::take(&mut messages), effects);
         }
 
+        // Apply the committed entries, which are already durable.
         let mut committed = ready.take_committed_entries();
         let is_exclusive = committed.is_empty() || ready.snapshot().is_empty();
         assert!(
@@ -150,16 +157,19 @@ impl RaftNode {
             self.deliver(std::mem::take(&mut committed), effects);
         }
 
+        // Save the snapshot, the entries and the hard state.
         self.save(&mut ready, effects);
         if self.lifecycle == Lifecycle::Halted {
             return;
         }
         self.assert_saved();
 
+        // Send the messages that had to wait until that state was durable.
         self.release_held(!ready.snapshot().is_empty() || ready.must_sync(), effects);
         self.send(messages, effects);
         self.send(ready.take_persisted_messages(), effects);
 
+        // Tell the library that the entries are durable, which may advance the commit index.
         let mut light = self.raw.advance_append(ready);
         if light.commit_index().is_some() {
             let hard_state = self.raw.raft.hard_state();
@@ -167,6 +177,7 @@ impl RaftNode {
             self.save_commit_of_change(light.committed_entries());
         }
 
+        // Report, send and apply the consequences.
         self.observe(effects);
         self.report_commit(effects);
         self.send(light.take_messages(), effects);
@@ -219,6 +230,7 @@ impl RaftNode {
 
     /// Saves the snapshot, entries and hard state of a `Ready`, and syncs them if required.
     fn save(&mut self, ready: &mut Ready, effects: &Effects) {
+        // New entries, terms and votes must all be synced before they are acknowledged.
         let entries = ready.take_entries();
         let hard_state = ready.hs().cloned();
         let must_sync = ready.must_sync();
@@ -237,6 +249,7 @@ impl RaftNode {
             );
         }
 
+        // Append to the log or, if the leader has sent a snapshot, replace the log.
         if ready.snapshot().is_empty() {
             if !entries.is_empty() || hard_state.is_some() {
                 self.raw.mut_store().save(entries, hard_state.as_ref(), must_sync);
@@ -303,6 +316,8 @@ impl RaftNode {
                 self.id
             );
 
+            // A snapshot goes out in chunks, or else whole and with a request for a delivery
+            // report.
             if message.get_msg_type() == MessageType::MsgSnapshot
                 && let Some(state) = self.chunked.offered.clone()
             {
@@ -365,6 +380,7 @@ impl RaftNode {
         let committed = ready.take_committed_entries();
         self.deliver(committed, effects);
 
+        // Queue the writes, and move them to the background.
         let entries = ready.take_entries();
         let hard_state = ready.hs().cloned();
         let from = effects.len();
@@ -375,6 +391,7 @@ impl RaftNode {
         let is_submitted = effects.submit_effects_since(from, number);
         self.assert_saved();
 
+        // Hold back the acknowledgments until the writes complete, but let the library move on.
         let pending = PendingReady {
             number,
             is_submitted,
@@ -406,6 +423,7 @@ impl RaftNode {
             self.send(pending.messages, effects);
         }
 
+        // Tell the library which `Ready`s are now durable.
         if let Some(last) = last {
             self.raw.on_persist_ready(last);
             self.observe(effects);
@@ -432,6 +450,8 @@ impl RaftNode {
     /// tick.
     fn deliver(&mut self, entries: Vec<Entry>, effects: &Effects) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
+
+        // The entries must follow the previous ones, and be both committed and saved.
         let next = self.applied + self.deferred_entries.len() as u64 + 1;
         assert!(first.index == next, "got committed entry {}, expected entry {next}", first.index);
         let committed = self.raw.raft.raft_log.committed;
@@ -497,6 +517,7 @@ impl RaftNode {
     /// Applies committed entries in order and replies to the requests that proposed them.
     fn apply(&mut self, entries: Vec<Entry>, effects: &Effects) {
         for entry in entries {
+            // Advance the applied index, without gaps.
             let index = entry.index;
             assert!(
                 index == self.applied + 1,
@@ -510,6 +531,7 @@ impl RaftNode {
             let term = entry.term;
             assert!(term <= now, "applying entry {index} of term {term} in the earlier term {now}");
 
+            // Run the entry's command, if it has one, and report the resulting state.
             let skip = self.config.semantics.skip_empty && entry.data.is_empty();
             let is_command = skip || entry.get_entry_type() == EntryType::EntryNormal;
             let command = if is_command { self.command(&entry) } else { None };
@@ -517,6 +539,7 @@ impl RaftNode {
             let digest = self.machine.digest();
             effects.emit(RaftEvent::Apply { index, term: Some(entry.term), digest: Some(digest) });
 
+            // Find the request that proposed the entry, if it is waiting on this node.
             let context = if is_command { None } else { ChangeContext::decode(&entry.context) };
             let id = match &command {
                 Some(command) => Some(command.id),
@@ -526,6 +549,7 @@ impl RaftNode {
             // Any other proposal that this node appended at this index can no longer commit.
             self.proposals.take_overwritten(index, |request| effects.reply(request, OVERWRITTEN));
 
+            // Apply a membership change, or reply with the command's result.
             if !is_command {
                 self.apply_change(&entry, context, request, effects);
             } else if let (Some(request), Some(command), Some(reply)) = (request, &command, reply) {
@@ -562,6 +586,7 @@ impl RaftNode {
             }
         }
 
+        // Compute the new configuration, and refuse the request if the change is invalid.
         let change = decode_change(entry);
         let state = change.and_then(|change| match self.is_membership_forced() {
             true => self.logged_members_after(context, &change),
@@ -577,11 +602,13 @@ impl RaftNode {
             return;
         };
 
+        // Switch to the new configuration.
         self.enter_conf(MemberConfiguration::new(entry.index, state), effects);
         self.conf.assert_follows(&old);
         self.raw.mut_store().set_applied_conf_state(self.conf.state.clone());
         self.force_members();
 
+        // A joint configuration is only half of the change, so the reply waits until it ends.
         if self.conf.is_joint() {
             self.joint_deadline = self.proposal_deadline();
             self.joint_request = request;
@@ -604,17 +631,14 @@ impl RaftNode {
     /// Abandons the pending proposals at or before `index`, after a snapshot at that index has been
     /// installed. Their outcome is unknown, because the snapshot may or may not include them.
     pub(super) fn abandon_covered_proposals(&mut self, index: u64, effects: &Effects) {
-        let unknown = |request| {
-            effects.reply(request, Reply::Unknown("a snapshot replaced the entry"));
-        };
         let applied = self.applied;
         assert!(index == applied, "installed snapshot {index}, but the applied index is {applied}");
 
-        self.proposals.take_overwritten(index, unknown);
+        self.proposals.take_overwritten(index, |request| effects.reply(request, REPLACED));
         if !self.conf.is_joint()
             && let Some(request) = self.joint_request.take()
         {
-            unknown(request);
+            effects.reply(request, REPLACED);
         }
     }
 
@@ -635,6 +659,8 @@ impl RaftNode {
         let role = (self.role(), self.raw.raft.term, self.raw.raft.leader_id);
         let raft = &self.raw.raft;
         let vote = (raft.term, raft.vote);
+
+        // Report a new vote. Terms never decrease, and each has at most one vote.
         if vote != self.reported.vote {
             let (term, candidate) = self.reported.vote;
             assert!(raft.term >= term, "the term decreased from {term} to {}", raft.term);
@@ -650,6 +676,7 @@ impl RaftNode {
             }
         }
 
+        // Report a new role, term or leader.
         if role != self.reported.role {
             self.reported.role = role;
             let (role, term, leader) = role;
@@ -704,6 +731,7 @@ impl RaftNode {
     /// Asserts that the Raft library, the store, the state machine and the emitted events agree.
     /// This must hold at the end of every flush.
     fn assert_consistent(&self) {
+        // Only saved entries are committed, and only committed ones are applied.
         let log = &self.raw.raft.raft_log;
         let store = self.raw.store();
         let applied = self.applied;
@@ -712,6 +740,7 @@ impl RaftNode {
         assert!(applied <= committed, "applied index {applied} is past commit index {committed}");
         assert!(committed <= last, "commit index {committed} is past the last index {last}");
 
+        // The library knows what has been applied and saved.
         let taken = log.applied;
         let durable = log.persisted;
         assert!(taken == applied, "applied index is {applied}, but the library has {taken}");
@@ -721,6 +750,7 @@ impl RaftNode {
             "the log is saved up to {last}, but the library's persisted index is {durable}"
         );
 
+        // The events have reported the current state.
         let ReportedState { commit, last_index, .. } = self.reported;
         assert!(commit == committed, "commit index is {committed}, but {commit} was reported");
         assert!(last_index == last, "last index is {last}, but {last_index} was reported");
@@ -743,6 +773,7 @@ impl RaftNode {
             "the node is leaving but is still a member"
         );
 
+        // No request is waiting for something that has already happened.
         let next = self.proposals.first_appended();
         let is_answered = next.is_none_or(|index| index > applied);
         assert!(
