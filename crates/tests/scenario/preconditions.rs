@@ -10,8 +10,8 @@ fn requirements_follow_scenario_settings() {
         let scenario = parse_scenario("t.toml", &text, &[]).expect("valid scenario");
         scenario.unmet_precondition(point).map(|precondition| precondition.to_string())
     };
-    let links = |own: &str| {
-        format!("[[swarm]]\nlinks = {{ every = \"1s\", for = [\"1s\", \"2s\"], {own} }}")
+    let links = |fields: &str| {
+        format!("[[swarm]]\nlinks = {{ every = \"1s\", for = [\"1s\", \"2s\"], {fields} }}")
     };
     let damage = CoveragePoint::CorruptMessageDiscarded;
     assert!(unmet(damage, "").is_some_and(|precondition| precondition.contains("corrupt")));

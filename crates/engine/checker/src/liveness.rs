@@ -478,8 +478,8 @@ impl AvailabilityMeter {
     /// can't respond. The quorum is not to blame for the patience of these clients.
     fn is_stranded(&self, class: usize) -> bool {
         let clients = self.targets.iter().zip(&self.classes);
-        let own = clients.filter(|(_, own)| class == ANY || **own == class);
-        let mut targets = own.filter_map(|(target, _)| *target).peekable();
+        let in_class = clients.filter(|(_, client_class)| class == ANY || **client_class == class);
+        let mut targets = in_class.filter_map(|(target, _)| *target).peekable();
         targets.peek().is_some() && targets.all(|node| self.outsiders.contains(node))
     }
 

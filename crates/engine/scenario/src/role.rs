@@ -52,7 +52,7 @@ impl RoleName {
     /// Parses a name, and checks that the cluster has this role.
     pub(crate) fn parse_known(reader: &mut Reader, text: &str, span: Span) -> Option<Self> {
         let name = RoleName::parse(reader, text, span)?;
-        if reader.roles.as_ref().is_none_or(|roles| roles.iter().any(|own| own == text)) {
+        if reader.roles.as_ref().is_none_or(|roles| roles.iter().any(|role| role == text)) {
             return Some(name);
         }
 

@@ -346,7 +346,7 @@ impl SampledOptions {
     /// Returns `true` if `key` is one of the entry's key paths, or a parent or child of one.
     #[must_use]
     pub fn affects_key(&self, key: &str) -> bool {
-        self.keys.iter().any(|own| key_paths_overlap(own, key))
+        self.keys.iter().any(|drawn| key_paths_overlap(drawn, key))
     }
 
     /// Formats a choice as one `key=value` string per key, such as `cluster.nodes=3`.

@@ -370,7 +370,7 @@ impl FileSystem {
         self.name_count -= 1;
 
         let inode = self.inode_mut(id);
-        inode.names.retain(|(parent, own)| (*parent, &**own) != (directory, name));
+        inode.names.retain(|(parent, entry)| (*parent, &**entry) != (directory, name));
 
         // The name is part of the cached path of this file and of everything below it.
         inode.stored_path.take();

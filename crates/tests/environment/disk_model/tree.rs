@@ -69,7 +69,7 @@ impl Snapshot {
     }
 
     fn names_of(&self, id: Id) -> Vec<&(Id, String)> {
-        self.entries.iter().filter(|(_, own)| **own == id).map(|(slot, _)| slot).collect()
+        self.entries.iter().filter(|(_, target)| **target == id).map(|(slot, _)| slot).collect()
     }
 
     /// Applies an effect. Returns `None` if it is invalid.

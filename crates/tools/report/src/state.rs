@@ -204,7 +204,7 @@ impl StateTable {
     /// Returns whether `node` has been a member of the cluster, but is not in the configuration of
     /// the node with the highest commit index. A removed node may never learn of its removal.
     pub(crate) fn is_removed(&self, node: NodeId) -> bool {
-        let has_joined = self.replica(node).is_some_and(|own| own.configuration.is_some());
+        let has_joined = self.replica(node).is_some_and(|replica| replica.configuration.is_some());
         if !has_joined || !self.reported.contains(RaftEventKind::Commit) {
             return false;
         }

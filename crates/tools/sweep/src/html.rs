@@ -183,7 +183,9 @@ fn triage(summary: &SweepSummary, group: &FailureGroup) -> String {
         html += &note(&format!("Signatures: {}", signatures.join(", ")));
     }
 
-    if let Some(entry) = summary.known.iter().find(|own| Some(&own.name) == group.known.as_ref()) {
+    if let Some(entry) =
+        summary.known.iter().find(|entry| Some(&entry.name) == group.known.as_ref())
+    {
         html += &note(&format!("Reason: {}", entry.reason));
     } else if !group.expected {
         html +=

@@ -88,7 +88,7 @@ fn scenario_suite(
 /// Builds the test case for the check `name`. It is skipped if no run exercised the check.
 fn check_case(name: &str, scenario: &ScenarioSummary, failures: &[&FailureGroup]) -> TestCase {
     let own: Vec<_> =
-        failures.iter().filter(|group| failed_checks(group).any(|own| own == name)).collect();
+        failures.iter().filter(|group| failed_checks(group).any(|check| check == name)).collect();
     if own.is_empty()
         && let Some(reason) = scenario.unexercised_check_message(name)
     {
@@ -157,7 +157,8 @@ fn check_names<'a>(
 fn slow_recoveries(scenario: &ScenarioSummary, failures: &[&FailureGroup]) -> Vec<String> {
     let rerun = scenario.rerun.clone().unwrap_or_default();
     let found = scenario.slow.iter().map(|message| format!("{message}\n{rerun}"));
-    let runs = failures.iter().filter(|failure| failed_checks(failure).any(|own| own == RECOVERY));
+    let runs =
+        failures.iter().filter(|failure| failed_checks(failure).any(|check| check == RECOVERY));
     let runs = runs.map(|failure| failure_description(failure, scenario));
     found.chain(runs).collect()
 }

@@ -192,8 +192,9 @@ pub fn knob_correlations(summary: &SweepSummary) -> Vec<KnobCorrelation> {
         for scenario in &summary.scenarios {
             let fails = signature.scenarios.get(&scenario.name).copied().unwrap_or(0);
             for (name, knob) in &scenario.knobs {
-                let own = signature.signatures.keys().filter_map(|own| knob.failing.get(own));
-                let failing = own.sum::<u64>().min(fails);
+                let counts =
+                    signature.signatures.keys().filter_map(|signature| knob.failing.get(signature));
+                let failing = counts.sum::<u64>().min(fails);
                 let others = scenario.run.saturating_sub(knob.seeds);
                 let correlation = KnobCorrelation {
                     scenario: scenario.name.clone(),

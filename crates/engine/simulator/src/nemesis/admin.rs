@@ -168,7 +168,7 @@ impl Injector<'_, '_> {
             (Phase::Settle, _, Origin::Replacement(node)) => {
                 // If an earlier attempt has added the node, it becomes ready.
                 let may_be_done = op.unrecognized_errors > 0
-                    && joiners(&op.admin).iter().all(|own| self.is_ready(own));
+                    && joiners(&op.admin).iter().all(|joiner| self.is_ready(joiner));
                 may_be_done || !self.must_accept_replacement(node)
             }
             (Phase::FinalReads, _, Origin::Repetition(_)) => {

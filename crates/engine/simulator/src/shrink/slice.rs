@@ -101,7 +101,7 @@ impl ReliabilityTest {
     ) -> Option<Reproduction> {
         // A change that doesn't affect the run needs no other seeds. But the options of the disk and
         // the network are probabilities, which may matter only for those.
-        let [old, new] = [&search.best.candidate, &candidate].map(|own| &own.scenario);
+        let [old, new] = [&search.best.candidate, &candidate].map(|run| &run.scenario);
         let has_same_odds = (old.disk, old.net) == (new.disk, new.net);
         let has_same_script =
             (&old.faults, &old.workload.script) == (&new.faults, &new.workload.script);

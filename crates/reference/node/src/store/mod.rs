@@ -316,7 +316,7 @@ impl Store {
         );
 
         let terms = self.mark.map(|mark| (mark.term, self.log.term(mark.index)));
-        let terms_match = terms.is_none_or(|(term, own)| own == Some(term));
+        let terms_match = terms.is_none_or(|(term, log_term)| log_term == Some(term));
         assert!(
             terms_match,
             "the snapshot and the log disagree on the term ({terms:?}) at index {snapshot}"

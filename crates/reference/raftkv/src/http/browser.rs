@@ -41,7 +41,7 @@ pub(super) fn check_host_and_origin(
 
     let is_own = name.parse::<IpAddr>().is_ok()
         || name.eq_ignore_ascii_case("localhost")
-        || names.iter().any(|own| own.eq_ignore_ascii_case(name));
+        || names.iter().any(|allowed| allowed.eq_ignore_ascii_case(name));
     if !is_own {
         let reason =
             format!("unknown host name {name}; start the node with --allow-host to accept it");

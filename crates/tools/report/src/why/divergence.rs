@@ -71,8 +71,10 @@ fn conflict(index: u64, suspect: &[&Event], reference: &[&Event]) -> Option<Fact
     let minority = nodes(suspect);
     let majority = nodes(reference).difference(minority);
 
-    let own =
-        reference.iter().copied().rfind(|own| node_of(own) == Some(node) && own.seq < first.seq);
+    let own = reference
+        .iter()
+        .copied()
+        .rfind(|event| node_of(event) == Some(node) && event.seq < first.seq);
     let claim = match own {
         Some(_) => Claim::StateChanged { index },
         None if majority.is_empty() => return None,

@@ -111,9 +111,9 @@ impl<'a> Trace<'a> {
     /// Returns `true` if `event` reports an entry that a node read from its disk. Such entries
     /// follow the node's `Recovered` event, with no other Raft event in between.
     pub(super) fn is_recovered_entry(self, event: &Event) -> bool {
-        let own = self.at(node_of(event).unwrap_or(0), 0..event.seq.saturating_add(1));
-        let mut own = own.rev().filter(|own| raft(own).is_some());
-        let first = own.find(|own| !matches!(raft(own), Some(RaftEvent::Append { .. })));
+        let earlier = self.at(node_of(event).unwrap_or(0), 0..event.seq.saturating_add(1));
+        let mut earlier = earlier.rev().filter(|event| raft(event).is_some());
+        let first = earlier.find(|event| !matches!(raft(event), Some(RaftEvent::Append { .. })));
         first.is_some_and(|first| {
             matches!(raft(first), Some(RaftEvent::Recovered { .. })) && first.cause == event.cause
         })

@@ -656,7 +656,7 @@ fn has_failed_to_recover(
 
     // A node that has sent a message is taken to have completed its recovery.
     let mut earlier = trace.at(node, 0..event.seq);
-    let has_sent = earlier.any(|own| own.seq > start.seq && index::sent(own).is_some());
+    let has_sent = earlier.any(|event| event.seq > start.seq && index::sent(event).is_some());
     Some(event.kind.terminates_node() && !has_sent)
 }
 

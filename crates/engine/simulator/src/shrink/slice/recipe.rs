@@ -122,7 +122,8 @@ impl Recipe {
 
         let script = slice.script();
         scenario.cluster.clients = script.iter().map(|op| op.client).max().unwrap_or(1);
-        scenario.faults = (1..).zip(&slice.faults).map(|(id, own)| slice.fault(id, own)).collect();
+        scenario.faults =
+            (1..).zip(&slice.faults).map(|(id, fault)| slice.fault(id, fault)).collect();
         scenario.workload.script = operations::renamed(&script);
         scenario.workload.attempt_timeout = self.stretched(scenario.workload.attempt_timeout);
         scenario.workload.op_timeout = self.stretched(scenario.workload.op_timeout);
@@ -274,7 +275,7 @@ impl<'a> Slice<'a> {
     /// Numbers the clients in the order of their first operations.
     fn client(&self, operation: &Operation) -> ClientId {
         let mut clients = Vec::new();
-        for earlier in self.operations.iter().map(|own| own.id.client) {
+        for earlier in self.operations.iter().map(|operation| operation.id.client) {
             if earlier == operation.id.client {
                 break;
             }
@@ -364,7 +365,7 @@ impl<'a> Slice<'a> {
         let leader = suspect.observed.leader;
 
         let is_hit_again =
-            self.faults.iter().filter(|own| sole_victim(own) == Some(victim)).count() > 1;
+            self.faults.iter().filter(|fault| sole_victim(fault) == Some(victim)).count() > 1;
         let has_office =
             leader != 0 && self.run.scenario.cluster.nodes > 1 && self.run.may_vote(victim);
         if has_office && victim == leader {

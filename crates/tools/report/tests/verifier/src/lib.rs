@@ -648,7 +648,7 @@ impl<'a> Check<'a> {
             Claim::InterruptedRepeatedly { count, at } => {
                 let own = self
                     .before(self.step.seq + 1)
-                    .filter(|own| own.kind.subject().node == Some(self.node));
+                    .filter(|event| event.kind.subject().node == Some(self.node));
                 let count_stops = |stops, event: &Event| match is_ready(event) {
                     true => 0,
                     false => stops + usize::from(event.kind.terminates_node()),
@@ -674,10 +674,11 @@ impl<'a> Check<'a> {
             Claim::StoredInTime { op, nodes, path } => {
                 let reply = self.evidence().last()?;
                 let has_synced = |node| {
-                    let own =
-                        self.before(reply.seq).filter(|own| own.kind.subject().node == Some(node));
-                    let mut later = own.skip_while(|own| !has_value(own, *op));
-                    later.any(|own| own.kind.name() == "disk.sync")
+                    let on_node = self
+                        .before(reply.seq)
+                        .filter(|event| event.kind.subject().node == Some(node));
+                    let mut later = on_node.skip_while(|event| !has_value(event, *op));
+                    later.any(|event| event.kind.name() == "disk.sync")
                 };
                 reply.kind.subject().op == Some(*op)
                     && matches!(&first.kind, EventKind::Disk { path: file, .. } if **file == **path)
