@@ -341,7 +341,7 @@ impl Cluster {
             return false;
         }
 
-        // Every status must also say where the log ends.
+        // Every status must also include the last log index.
         self.iter().filter_map(SimNode::status).all(|status| status.last_index.is_some())
     }
 

@@ -98,7 +98,7 @@ pub(crate) fn assign_unique_ids(faults: &mut [ScriptedFault]) {
         }
     }
 
-    // Name each of the others after its position or, if that is taken, a number beyond the end.
+    // Name each remaining fault after its position or, if that is taken, a number beyond the end.
     for position in unnamed {
         let numbers = [position + 1].into_iter().chain(faults.len() + 1..);
         let id = numbers.map(|number| format!("f{number}")).find(|id| used.insert(id.clone()));

@@ -307,7 +307,7 @@ impl<'a> Simulator<'a> {
                 clients[client_index(client)].release_operation(world, operation);
             }
 
-            // The nemesis starts and ends faults, which may change who can reach whom.
+            // The nemesis injects and removes faults, which may change the nodes' connectivity.
             ScheduledEvent::Admin { index } => self.injector().wake_admin(index),
             ScheduledEvent::Backup(fault) => self.injector().back_up(fault),
             ScheduledEvent::FaultStart(_) if self.probe.loaded.is_some() => {}
@@ -368,7 +368,7 @@ impl<'a> Simulator<'a> {
             return self.world.fail_liveness(failure);
         }
 
-        // Schedule the next check, and look for a suspicious outage if the scenario asks for it.
+        // Schedule the next check, and look for a suspicious outage if that check is enabled.
         let next = self.world.now() + LIVENESS_CHECK_INTERVAL;
         self.world.schedule(next, ScheduledEvent::LivenessCheck);
         if self.world.scenario().limits.available_within > 0 {

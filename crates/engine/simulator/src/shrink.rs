@@ -643,7 +643,7 @@ impl<'a> Search<'a> {
             self.progress_weight = weight;
         }
 
-        // Report the progress, and stop if the caller asks for it or the budget is spent.
+        // Report the progress, and stop if the caller cancels or the budget is spent.
         let progress = ShrinkProgress {
             pass: self.pass,
             runs: self.runs,

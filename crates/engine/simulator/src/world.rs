@@ -170,7 +170,7 @@ impl<'a> World<'a> {
         recorder.misses = MissTracker::new(effective_plan);
         recorder.assertions = AssertionMonitor::new(plan);
 
-        // If the system doesn't report what it persists, a detailed trace shows which disk writes
+        // If the system emits no `Persisted` events, a detailed trace shows which disk writes
         // contain the clients' values.
         let session = DiagnosticsContext::current();
         if session.wants_message_contents()

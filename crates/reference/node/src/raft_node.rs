@@ -205,7 +205,7 @@ impl System for RaftNode {
                 effects.reply(id, Reply::Failed(Refusal::Stopping));
             }
             Input::Request { id, request } => self.request(now, id, request, effects),
-            // Tell the library about the outcome of snapshots and about unreachable peers.
+            // Report snapshot deliveries and unreachable peers to the library.
             Input::Delivery { .. } | Input::Link { .. } if is_leaving => {}
             Input::Delivery { to, token, delivered } => {
                 if self.deliveries.end(to, token) {
@@ -500,7 +500,7 @@ impl RaftNode {
     /// Handles a client request. Replies now if it is refused or can be served immediately.
     fn request(&mut self, now: Nanos, id: RequestId, request: Request, effects: &Effects) {
         let result = match request {
-            // A `Get` bypasses the log unless the client asks otherwise.
+            // A `Get` bypasses the log unless its read mode is `Log`.
             Request::Op { op: Op::Get { key }, read, .. } if read != ReadMode::Log => {
                 let pending = PendingRead {
                     request: id,

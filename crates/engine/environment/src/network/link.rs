@@ -119,7 +119,7 @@ impl Link {
             return None;
         }
 
-        // Transmit the message after those that are already queued.
+        // Transmit the message after the link's backlog.
         let takes = (u128::from(bytes) * SECOND).div_ceil(u128::from(bandwidth));
         let takes =
             Nanos::try_from(takes).expect("even 4 GiB at one byte per second fits in Nanos");

@@ -283,7 +283,7 @@ fn by_key<'a>(
     history: &'a History,
     decisions: Option<&[KeyDecision]>,
 ) -> Vec<(usize, Vec<&'a Operation>)> {
-    // Number every key, but only collect the operations of those that may have a violation.
+    // Number every key, but only collect the operations of keys that may have a violation.
     let mut numbers: BTreeMap<&[u8], usize> = BTreeMap::new();
     let mut keys: Vec<(usize, Vec<&Operation>)> = Vec::new();
     for operation in &history.operations {

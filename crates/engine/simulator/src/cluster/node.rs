@@ -303,7 +303,7 @@ impl SimNode {
     pub(crate) fn wake(&mut self, world: &mut World<'_>, event: ScheduledNodeEvent) {
         match event {
             ScheduledNodeEvent::Timer { generation } => self.fire_timer(world, generation),
-            // A hung disk completes nothing, so check again later.
+            // A hung disk can't complete the operation, so check again later.
             ScheduledNodeEvent::EffectDone
                 if self.storage.is_hung() && self.foreground.current().is_some() =>
             {
@@ -610,7 +610,7 @@ impl SimNode {
     fn perform_one(&mut self, world: &mut World<'_>, effect: Effect<Message>) -> ControlFlow<()> {
         match effect {
             Effect::RaftEvent(raft_event) => self.record_raft_event(world, raft_event),
-            // Nothing leaves the node until its earlier writes and CPU work have taken their time.
+            // Messages and replies wait out the latency of earlier writes and CPU work.
             Effect::Send { .. } | Effect::Reply { .. } if self.foreground.pending_latency() > 0 => {
                 self.effects.push_front(effect);
                 return self.wait(world, 0);

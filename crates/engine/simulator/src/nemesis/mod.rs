@@ -380,7 +380,7 @@ impl Injector<'_, '_> {
     fn within_budget(&self, victims: NodeSet, stream: &mut RngStream) -> NodeSet {
         let Some(budget) = self.world.scenario().budget.unavailable else { return victims };
 
-        // Victims that are already unavailable cost nothing. The others share the remaining room.
+        // Victims that are already unavailable are free. New ones must fit in the remaining budget.
         let unavailable_now = self.unavailable(&[]);
         let free = victims.intersection(unavailable_now);
         let room = budget.saturating_sub(unavailable_now.len() as u64);

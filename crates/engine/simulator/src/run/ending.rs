@@ -72,7 +72,7 @@ impl Simulator<'_> {
             self.update_comparison();
         }
 
-        // The fault phase ends when its time is up. Each later phase ends when it meets its goal.
+        // The fault phase has a time limit, whereas each later phase lasts until it meets its goal.
         if let Some(outage) = self.probe.loaded {
             self.check_loaded_probe(outage);
         } else if self.world.phases.is_fault_phase() {
@@ -132,7 +132,7 @@ impl Simulator<'_> {
         }
 
         // The leader may be deposed by the last operation or request that the probe needs, so it
-        // only matters while one of those is unfinished.
+        // only matters while that work is unfinished.
         let unfinished = match operations {
             Some(unfinished) => unfinished,
             None => self.injector().unfinished_request()?,
@@ -273,7 +273,7 @@ impl Simulator<'_> {
         if let Some(trial) = self.probe.trial
             && trial.violations == self.world.checker().violations().len()
         {
-            // A trial has disturbed the run for nothing, so the simulation starts over without it.
+            // The trial has needlessly changed the run, so the simulation starts over without it.
             let excuses = self.world.excuses()[trial.excuses..].to_vec();
             self.hindsight.dismissed.push(excuses);
             self.world.phases.enter(Phase::Finished);
@@ -368,7 +368,7 @@ impl Simulator<'_> {
         }
 
         // Without a quorum, the goal is out of reach. With one, make the conditions ideal first,
-        // and only give up if the stall outlasts those too.
+        // and only give up if the stall persists.
         if !self.has_intact_quorum() {
             self.skip_goal();
         } else if !is_ideal {

@@ -316,7 +316,7 @@ impl RaftNode {
                 self.id
             );
 
-            // A snapshot goes out in chunks, or else whole and with a request for a delivery
+            // A snapshot is sent in chunks, or else whole and with a request for a delivery
             // report.
             if message.get_msg_type() == MessageType::MsgSnapshot
                 && let Some(state) = self.chunked.offered.clone()
@@ -423,7 +423,7 @@ impl RaftNode {
             self.send(pending.messages, effects);
         }
 
-        // Tell the library which `Ready`s are now durable.
+        // Report the newest durable `Ready` to the library.
         if let Some(last) = last {
             self.raw.on_persist_ready(last);
             self.observe(effects);
@@ -740,7 +740,7 @@ impl RaftNode {
         assert!(applied <= committed, "applied index {applied} is past commit index {committed}");
         assert!(committed <= last, "commit index {committed} is past the last index {last}");
 
-        // The library knows what has been applied and saved.
+        // The library has the current applied and persisted indexes.
         let taken = log.applied;
         let durable = log.persisted;
         assert!(taken == applied, "applied index is {applied}, but the library has {taken}");
@@ -773,7 +773,7 @@ impl RaftNode {
             "the node is leaving but is still a member"
         );
 
-        // No request is waiting for something that has already happened.
+        // No request is waiting for an applied entry or a completed membership change.
         let next = self.proposals.first_appended();
         let is_answered = next.is_none_or(|index| index > applied);
         assert!(

@@ -113,7 +113,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
         trust::begin_dry_run();
     }
 
-    // Load the scenario, and plan the run for one seed. A dry run ends with the plan.
+    // Load the scenario, and plan the run for one seed. A dry run only prints the plan.
     let overrides = args.overrides();
     let mut loaded = find::load_scenario(&args.scenario, &overrides, context)?;
     loaded.scenario.add_known_failures(args.known_failures.read(context)?);
@@ -170,7 +170,7 @@ fn run_and_verify<'a>(
     cost: &OnceLock<Cost>,
     context: &Context,
 ) -> Result<RunResult<'a>, CommandError> {
-    // Simulate the seed. A setup error is not a finding, so it ends the command.
+    // Simulate the seed. A setup error is not a finding, so it aborts the command.
     let started = Instant::now();
     let (report, explanation) = execute(run, args.trace_path())?;
     saved_runs::mark_unsaved();
@@ -297,7 +297,7 @@ fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Op
         return Some(format!("the case no longer reaches {}", unreached.join(", ")));
     }
 
-    // A bound on the recovery time means nothing unless a recovery was timed.
+    // A bound on the recovery time is only checked if a recovery was timed.
     let unmet = plan.scenario.unmet_requirements(&report.evidence());
     if unmet.contains(&Requirement::TimedRecovery) {
         let message = "`expect.recovery.max` was not checked, because a recovery was not timed";
