@@ -70,8 +70,12 @@ function parseTerm(run, word) {
   }
   if (key === 'name') {
     const wanted = value.replaceAll('"', '');
-    if (!wanted) throw new Error(`invalid condition ${word}: expected a message name, as in name:MsgAppend`);
-    return event((event) => isMessage(event) && (event.name ?? event.type) === wanted);
+    if (!wanted) throw new Error(`invalid condition ${word}: expected a name, as in name:MsgAppend`);
+    return event((event) => {
+      if (event.k === 'app.sometimes') return event.reached && event.name === wanted;
+      if (event.k.startsWith('program.')) return event.program === wanted;
+      return isMessage(event) && (event.name ?? event.type) === wanted;
+    });
   }
   if (key === 'role') {
     known('role', roles);
