@@ -6,7 +6,7 @@ use squall_scenario::CrashMode::{Kill, Power, Stop};
 use squall_scenario::DiskFaultKind::Wipe;
 use squall_scenario::FaultTarget::{Any, Follower, Leader, Node, Subject};
 use squall_scenario::LinkSelector::{Isolate, Mute};
-use squall_scenario::MemberChangeKind::{self, Add, AddLearner, Promote, Remove, RemoveLeader};
+use squall_scenario::MemberChangeKind::{self, Remove, RemoveLeader};
 use squall_scenario::{CrashMode, FaultDistribution, RestartSettingChoices};
 use squall_system::options::{MILLISECOND as MS, OptionValue};
 use squall_system::{ConfigOverrides, Nanos, NodeId, NodeSet};
@@ -36,7 +36,7 @@ pub(super) fn sequence(seed: &mut Seed<'_>) {
     let mut at = 2 * seed.second();
     for procedure in draw(seed) {
         at = match procedure {
-            Procedure::AddNode => change_members(seed, additions(seed), at),
+            Procedure::AddNode => change_members(seed, seed.additions(), at),
             Procedure::RemoveNode => change_members(seed, &[Remove, RemoveLeader], at),
             Procedure::ReplaceNode => replace_node(seed, at),
             Procedure::RunTasks => run_tasks(seed, at),
@@ -87,15 +87,6 @@ fn draw(seed: &mut Seed<'_>) -> Vec<Procedure> {
         sequence.push(Procedure::RollingRestart);
     }
     sequence
-}
-
-/// Returns the ways in which a node can join.
-pub(super) fn additions(seed: &Seed<'_>) -> &'static [MemberChangeKind] {
-    if seed.description.capabilities().learners {
-        &[Add, AddLearner, Promote, Promote]
-    } else {
-        &[Add]
-    }
 }
 
 // Each procedure starts at `at` after the cluster has formed, and returns the time for the next one.

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use squall_environment::{KeyedRng, RngStream, StreamKey};
+use squall_scenario::MemberChangeKind::{self, Add, AddLearner, Promote};
 use squall_scenario::{SampledOptions, Scenario, TriggerCondition, format_duration};
 use squall_system::options::{MILLISECOND, SECOND};
 use squall_system::{Capabilities, Nanos};
@@ -143,6 +144,15 @@ impl<'a> Seed<'a> {
     /// however short their election timeout is.
     pub(super) fn second(&self) -> Nanos {
         self.timeout().max(SECOND)
+    }
+
+    /// Returns the ways in which a node can join.
+    pub(super) fn additions(&self) -> &'static [MemberChangeKind] {
+        if self.description.capabilities().learners {
+            &[Add, AddLearner, Promote, Promote]
+        } else {
+            &[Add]
+        }
     }
 
     pub(super) fn tasks(&self) -> Vec<&'a str> {

@@ -19,7 +19,6 @@ use squall_system::options::MILLISECOND as MS;
 use super::faults::{
     Faults, PERCENT, clog, crash, disk, event, membership, partition, pause, stall, task,
 };
-use super::procedures::additions;
 use super::seed::Seed;
 
 pub(super) fn mixed(seed: &mut Seed<'_>) {
@@ -118,7 +117,7 @@ fn add_routine(seed: &mut Seed<'_>) {
         let after_reply = crash(&[Any], &[Power]).on([event("k:op.ok"), event("k:op.reply")]);
         seed.add(80, after_reply.every(t..=4 * t).lasting(MS..=t / 8));
     } else if seed.description.can_change_members() {
-        let kinds = [additions(seed), &[Remove, RemoveLeader]].concat();
+        let kinds = [seed.additions(), &[Remove, RemoveLeader]].concat();
         seed.add(30, membership(&kinds, seed.nodes).every(7 * t..=20 * t).lasting(13 * t..=13 * t));
     }
 
