@@ -305,7 +305,7 @@ fn each_equivalent_request_is_checked_and_then_drawn() {
     let invalid = load(&with_second("request = 'PUT /{key}'")).unwrap_err().to_string();
     assert!(invalid.contains("[put] does not send `{value}`"), "{invalid}");
 
-    let server = tried(&with_second("request = 'PUT /{key}/{value}', body = 'second'"));
+    let server = tried(&with_second("request = 'PUT /{key}/{value}/second'"));
     let events = super::run(&server, 1, "", &[]).events;
     let is_second = events.iter().filter_map(|event| match event {
         EventKind::WireRequest { text, .. } if text.starts_with("PUT") => {

@@ -17,7 +17,8 @@ const STALE_LAG: u64 = 3;
 /// The time for which a node is cut off before it is asked for a read, in multiples of the timescale.
 const ISOLATION: u64 = 4;
 
-/// The time that the tasks get, in multiples of the timescale.
+/// The time that each task gets, in multiples of the timescale. They take turns, because one that changes
+/// the leader can make another fail.
 const TASKS: u64 = 4;
 
 /// The condition that a step waits for, in addition to the end of the previous one.
@@ -300,6 +301,10 @@ impl<'a> Script<'a> {
         self.timescale * if self.description.has_stale_reads() { STALE_LAG } else { 1 }
     }
 
+    fn task_time(&self) -> Nanos {
+        self.description.actions.tasks.len() as u64 * TASKS * self.timescale
+    }
+
     /// Returns the filter for the end of the step at this 1-based position.
     fn end_of(position: usize) -> String {
         format!("k:op.ok op:c1.{position}")
@@ -308,11 +313,12 @@ impl<'a> Script<'a> {
     /// Returns a generous estimate of the time that the script takes in a cluster that has formed.
     pub(super) fn duration(&self, latency: Nanos) -> Nanos {
         let waits = self.steps.iter().filter(|step| step.wait != Wait::Nothing).count() as u64;
-        let tasks = if self.description.actions.tasks.is_empty() { 0 } else { TASKS };
+        let tasks = self.task_time();
         let isolation = if self.isolated_read().is_some() { ISOLATION + 2 } else { 0 };
         self.rest
             + (waits + 1) * self.lag()
-            + (tasks + isolation) * self.timescale
+            + tasks
+            + isolation * self.timescale
             + 3 * self.steps.len() as u64 * latency
     }
 
@@ -327,7 +333,7 @@ impl<'a> Script<'a> {
                 Wait::Nothing => None,
                 Wait::Formation => condition("k:cluster.formed", self.rest),
                 Wait::Replication => condition(&Script::end_of(position), self.lag()),
-                Wait::Tasks => condition(&Script::end_of(position), TASKS * self.timescale),
+                Wait::Tasks => condition(&Script::end_of(position), self.task_time()),
                 Wait::Isolation => condition(&Script::end_of(position), ISOLATION * self.timescale),
             };
             ScriptedOp { when, to: step.to, ..ScriptedOp::new(1, 0, step.op.clone()) }
@@ -379,9 +385,9 @@ impl<'a> Script<'a> {
 
         let waiting = self.steps.iter().position(|step| step.wait == Wait::Tasks);
         let event = waiting.map_or("k:cluster.formed".to_owned(), Script::end_of);
-        for name in self.description.actions.tasks.keys() {
+        for (turn, name) in (0..).zip(self.description.actions.tasks.keys()) {
             for node in 1..=self.description.usual_nodes() {
-                let after = format_duration((node - 1) * self.timescale);
+                let after = format_duration((turn * TASKS + node - 1) * self.timescale);
                 faults.push_str(&format!(
                     "{{ optional = true, task = {{ name = '{name}', node = 'n{node}', \
                      when = {{ event = '{event}', after = '{after}' }} }} }},"
@@ -497,12 +503,16 @@ impl<'a> Script<'a> {
 /// Returns the outcome of an operation and the node that has ended it, unless the script was cut off
 /// before that operation.
 fn scripted_result(run: &TrialRun, id: OpId) -> Option<(&Outcome, NodeId)> {
-    let script_end = run.start_of(Phase::Settle).unwrap_or(Nanos::MAX);
+    // Later operations belong to a probe or to the final checks.
     let mut events = run.events.iter();
-    events.find(|event| {
-        matches!(event.kind, EventKind::Invoke { id: own, .. } if own == id)
-            && event.at < script_end
-    })?;
+    events
+        .by_ref()
+        .take_while(
+            |event| !matches!(event.kind, EventKind::Phase { name } if name != Phase::Faults),
+        )
+        .find(
+            |event| matches!(event.kind, EventKind::Invoke { id: invoked, .. } if invoked == id),
+        )?;
 
     events.find_map(|event| match &event.kind {
         EventKind::Return { id: own, outcome, node } if *own == id => Some((&**outcome, *node)),
