@@ -355,6 +355,9 @@ fn type_name(schema: &Value) -> String {
         Some("array") => "list".to_owned(),
         Some("object") => format!("name = {}", type_name(&schema["additionalProperties"])),
         Some(simple) => simple.to_owned(),
+        None if definition_name(&schema["anyOf"][0]).is_some() => {
+            format!("{} or list", type_name(&schema["anyOf"][0]))
+        }
         None => "one or more patterns".to_owned(),
     }
 }
