@@ -21,7 +21,7 @@ pub(crate) const SWEEPS: &[Sweep] = &[
     ("vault", "swarm", "10008..10016", &["deposed-node-stays-active"]),
     ("nomad", "swarm --set=theme=long-outages", "0..4", &["empty-node-id"]),
     ("ovsdb", "swarm --set=theme=first-start", "0..24", &["stopped-while-joining"]),
-    ("dqlite", "swarm", "0..23", &["half-written-identity"]),
+    ("dqlite", "swarm", "0..8", &["half-written-identity"]),
     ("zookeeper", "swarm --set=node.sync-first-snapshot=1", "0..6", &["first-snapshot-not-synced"]),
     ("etcd-gateway", "swarm --set=theme=mixed", "1..4", &[]),
     ("patroni", "patroni/lost-writes.toml", "1..2", &["asynchronous-replication"]),

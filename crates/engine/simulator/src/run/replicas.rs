@@ -304,6 +304,11 @@ impl Simulator<'_> {
         state.round = Round::default();
         let replicas = if state.kind == OpKind::Get { replicas.union(damaged) } else { replicas };
 
+        // A system may refuse a write while another is in progress, and the same member can lose that
+        // race in every round. Once a member stands out, one client therefore sends all writes in turn.
+        let takes_turns = state.kind != OpKind::Get && state.outliers.is_some();
+        let senders = if takes_turns { 1 } else { self.clients.len() };
+
         let mut shares = vec![Vec::new(); self.clients.len()];
         for (turn, node) in replicas.iter().enumerate() {
             let mut operations: Vec<&Op> = state.unserved(node).collect();
@@ -311,7 +316,7 @@ impl Simulator<'_> {
                 // A member that has served everything is sent one more, as a control.
                 operations.extend(state.operations[&node].first());
             }
-            let share = &mut shares[turn % self.clients.len()];
+            let share = &mut shares[turn % senders];
             share.extend(operations.into_iter().map(|op| ReplicaOp { node, op: op.clone() }));
         }
 
