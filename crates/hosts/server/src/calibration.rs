@@ -213,7 +213,9 @@ impl Usage {
     /// Returns a checksum of the executed programs, and of the other files that don't belong to the
     /// host's system. It doesn't depend on their paths.
     pub(crate) fn checksum(&self, description: &Description) -> u32 {
-        let is_own = |path: &&String| !SYSTEM_DIRECTORIES.iter().any(|own| path.starts_with(own));
+        let is_own = |path: &&String| {
+            !SYSTEM_DIRECTORIES.iter().any(|directory| path.starts_with(directory))
+        };
         let used = self.executed.iter().chain(self.opened.iter().filter(is_own)).map(PathBuf::from);
         let named = description.programs.values().filter_map(|path| path.canonicalize().ok());
         let paths: BTreeSet<PathBuf> = used.chain(named).collect();

@@ -85,7 +85,8 @@ impl Endpoint {
     /// Returns this endpoint with the values of a node for `{id}` and `{ip}` in its patterns.
     pub(crate) fn about(&self, node: NodeId) -> Endpoint {
         let value = |placeholder| describe_node(node, placeholder);
-        let patterns = self.patterns.iter().map(|(meaning, own)| (*meaning, own.bind(&value)));
+        let patterns =
+            self.patterns.iter().map(|(meaning, pattern)| (*meaning, pattern.bind(&value)));
         Endpoint { patterns: patterns.collect(), ..self.clone() }
     }
 

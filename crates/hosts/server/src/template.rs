@@ -94,7 +94,7 @@ impl Scope<'_> {
         {
             return Some(Part::Placeholder(placeholder));
         }
-        if let Some(position) = self.settings.iter().position(|own| own == name) {
+        if let Some(position) = self.settings.iter().position(|setting| setting == name) {
             return Some(Part::Setting(position));
         }
         match file_name(name) {
@@ -270,7 +270,7 @@ impl<'a> Captures<'a> {
     }
 
     pub(crate) fn all(&self, placeholder: Placeholder) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |(own, _)| *own == placeholder).map(|(_, text)| *text)
+        self.0.iter().filter(move |(captured, _)| *captured == placeholder).map(|(_, text)| *text)
     }
 }
 

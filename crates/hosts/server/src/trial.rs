@@ -486,19 +486,24 @@ impl Trial<'_> {
         };
 
         let operations = &run.report.history.operations;
-        let first_write = operations
-            .iter()
-            .find(|own| matches!((&own.op, &own.outcome), (Op::Put { .. }, Outcome::Ok { .. })));
+        let first_write = operations.iter().find(|operation| {
+            matches!((&operation.op, &operation.outcome), (Op::Put { .. }, Outcome::Ok { .. }))
+        });
         let since = first_write.map_or(0, |write| write.invoked_at);
         let uses_disk = run.events.iter().any(|event| {
             matches!(event.kind, EventKind::Disk { .. })
                 && (since..restarted_at).contains(&event.at)
         });
 
-        let values: Vec<String> =
-            operations.iter().filter_map(|own| own.op.value()).map(|value| escape(value)).collect();
+        let values: Vec<String> = operations
+            .iter()
+            .filter_map(|operation| operation.op.value())
+            .map(|value| escape(value))
+            .collect();
         let holds_value = |bytes: &[u8]| {
-            values.iter().any(|value| bytes.windows(value.len()).any(|own| own == value.as_bytes()))
+            values
+                .iter()
+                .any(|value| bytes.windows(value.len()).any(|window| window == value.as_bytes()))
         };
 
         // A server may encode its values, so any file is a suspect if the disk has not been used.

@@ -69,7 +69,7 @@ static HANDLED: AtomicI32 = AtomicI32::new(0);
 pub(super) fn main() {
     let filters: Vec<String> = std::env::args().skip(1).collect();
     let is_selected =
-        |name: &str| filters.is_empty() || filters.iter().any(|own| name.contains(own));
+        |name: &str| filters.is_empty() || filters.iter().any(|filter| name.contains(filter));
     // SAFETY: This process has only one thread, so its children may do anything.
     unsafe {
         for (name, body) in MODULES.concat().into_iter().filter(|(name, _)| is_selected(name)) {

@@ -537,7 +537,8 @@ impl Kernel {
         let Some(overrun) = self.scheduler.count_call(now) else { return Ok(()) };
 
         // A thread that has merely woken up at this moment is not to blame.
-        let suspects = self.threads.values().filter(|own| own.is_runnable() || is_yielding(own));
+        let suspects =
+            self.threads.values().filter(|thread| thread.is_runnable() || is_yielding(thread));
         let most_time = suspects.map(|thread| thread.cpu_time).max().unwrap_or(0);
         let calls = self.scheduler.busy.map_or(0, |busy| busy.calls);
         if self.threads[&id].cpu_time < most_time / 2 && calls < 2 * MAX_BUSY_CALLS {
@@ -640,7 +641,8 @@ impl Kernel {
         &mut self,
         predicate: impl Fn(&Thread, &Blocked) -> bool,
     ) -> Vec<Blocked> {
-        let matching = |thread: &Thread| thread.blocked.filter(|own| predicate(thread, own));
+        let matching =
+            |thread: &Thread| thread.blocked.filter(|blocked| predicate(thread, blocked));
         let mut calls: Vec<Blocked> = self.threads.values().filter_map(matching).collect();
         if calls.len() > 1 {
             let first = self.random.order.below(calls.len() as u64) as usize;

@@ -361,7 +361,8 @@ fn hash_memory(memory: Memory) -> io::Result<u64> {
             page_map.read_exact_at(&mut entries, first * u64::BYTES as u64)?;
 
             let entries = entries.chunks_exact(u64::BYTES).filter_map(u64::decode);
-            for (page, _) in (first..).zip(entries).filter(|(_, own)| own & PRESENT_OR_SWAPPED != 0)
+            for (page, _) in
+                (first..).zip(entries).filter(|(_, entry)| entry & PRESENT_OR_SWAPPED != 0)
             {
                 let contents = memory.read_bytes(page * PAGE, PAGE).unwrap_or_default();
                 (page, crc32fast::hash(&contents)).hash(&mut hasher);

@@ -299,11 +299,12 @@ impl Reader {
             } else if alternatives.0.get_ref().is_empty() {
                 self.error("S024", span, format!("the setting `{name}` has no alternatives"), "");
             } else {
-                let alternatives = alternatives.0.get_ref().iter().map(|own| match own {
-                    Alternative::Text(text) => text.clone(),
-                    Alternative::Number(number) => number.to_string(),
-                    Alternative::Flag(flag) => flag.to_string(),
-                });
+                let alternatives =
+                    alternatives.0.get_ref().iter().map(|alternative| match alternative {
+                        Alternative::Text(text) => text.clone(),
+                        Alternative::Number(number) => number.to_string(),
+                        Alternative::Flag(flag) => flag.to_string(),
+                    });
                 settings.push(Setting { name: name.clone(), alternatives: alternatives.collect() });
             }
         }
@@ -740,7 +741,8 @@ impl Reader {
             Err(unknown) => unknown,
         };
 
-        let mut names: Vec<&str> = placeholders.iter().map(|own| own.name()).collect();
+        let mut names: Vec<&str> =
+            placeholders.iter().map(|placeholder| placeholder.name()).collect();
         names.extend(settings.iter().map(String::as_str));
         if let Some(roles) = roles {
             names.push(VOTERS);

@@ -118,7 +118,7 @@ impl Deployment {
         const MAX_EXCUSES: usize = 1024;
 
         let mut known = self.excuses.borrow_mut();
-        let is_same_rule = |own: &Excuse| own.exemption == excuse.exemption;
+        let is_same_rule = |other: &Excuse| other.exemption == excuse.exemption;
         if known.contains(&excuse) || known.len() >= MAX_EXCUSES && known.iter().any(is_same_rule) {
             return;
         }
@@ -135,7 +135,7 @@ impl Deployment {
     /// restart names a `target`, and a new node gets the newest one that another node has.
     pub(super) fn choose_previous_release(&self, id: NodeId, target: Option<u64>) -> bool {
         let is_upgrading =
-            self.nodes.borrow().values().any(|own| own.is_on_previous == Some(false));
+            self.nodes.borrow().values().any(|record| record.is_on_previous == Some(false));
         let initial = self.config.starts_on_previous() && !is_upgrading;
 
         let mut record = self.node(id);
@@ -193,7 +193,7 @@ impl Deployment {
         let nodes = self.nodes.borrow();
         nodes
             .iter()
-            .filter(|(_, own)| own.is_on_previous == Some(true))
+            .filter(|(_, record)| record.is_on_previous == Some(true))
             .map(|(id, _)| *id)
             .collect()
     }

@@ -112,7 +112,8 @@ impl<P> HttpClient<P> {
             let remote = connection.remote;
             let is_local = *remote.ip() == net.address();
             let parsed = parse(&exchange.response, connection.is_at_end);
-            let is_reusable = is_local && parsed.as_ref().is_some_and(|own| own.is_reusable);
+            let is_reusable =
+                is_local && parsed.as_ref().is_some_and(|response| response.is_reusable);
             let is_closed = connection.is_at_end || connection.error.is_some();
 
             let response = if let Some(parsed) = parsed {
@@ -187,8 +188,9 @@ fn parse(bytes: &[u8], is_at_end: bool) -> Option<Response> {
 
     let rest = &bytes[len..];
     let status = head.code?;
-    let header = |name| head.headers.iter().find(|own| own.name.eq_ignore_ascii_case(name));
-    let has = |name, value| header(name).is_some_and(|own| own.value.eq_ignore_ascii_case(value));
+    let header = |name| head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name));
+    let has =
+        |name, value| header(name).is_some_and(|found| found.value.eq_ignore_ascii_case(value));
 
     let body = if (100..200).contains(&status) {
         return parse(rest, is_at_end);

@@ -27,7 +27,9 @@ impl Config {
         variables: Variables<'_>,
     ) -> Result<Launch, MissingFile> {
         let description = &self.description;
-        let fill = |text: &Template| text.fill(variables, &|own| description.value(subject, own));
+        let fill = |text: &Template| {
+            text.fill(variables, &|placeholder| description.value(subject, placeholder))
+        };
         let fill_all = |table: &[(String, Template)]| {
             let entries = table.iter().map(|(name, text)| Ok((name.clone(), fill(text)?)));
             entries.collect::<Result<Vec<_>, MissingFile>>()

@@ -239,7 +239,8 @@ impl Log {
             self.deployment.node(self.node).has_logged_ready = true;
         }
 
-        for (name, _) in patterns.events.iter().filter(|(_, own)| matches_any(own, line)) {
+        for (name, _) in patterns.events.iter().filter(|(_, patterns)| matches_any(patterns, line))
+        {
             let name = name.clone().into();
             self.report(EventKind::Sometimes { node: self.node, name, reached: true });
         }
@@ -594,7 +595,7 @@ fn own_function(line: &str) -> Option<&str> {
     let (function, _) = frame.strip_suffix(')')?.rsplit_once('(')?;
 
     let is_runtime =
-        ["runtime.", "runtime/", "java.", "jdk."].iter().any(|own| function.starts_with(own));
+        ["runtime.", "runtime/", "java.", "jdk."].iter().any(|prefix| function.starts_with(prefix));
     let is_function = function.contains('.') && !function.contains(' ');
     if !is_function || is_runtime {
         return None;

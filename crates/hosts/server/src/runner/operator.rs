@@ -260,7 +260,7 @@ impl OperatorMachine {
 
     fn cancel(&mut self, is_cancelled: impl Fn(&Purpose) -> bool) {
         let purposes: Vec<_> =
-            self.duties.keys().filter(|own| is_cancelled(own)).cloned().collect();
+            self.duties.keys().filter(|purpose| is_cancelled(purpose)).cloned().collect();
         for purpose in purposes {
             if let Some(Duty { state: State::Program(mut kernel, _), .. }) =
                 self.duties.remove(&purpose)
@@ -288,7 +288,9 @@ impl OperatorMachine {
             if !record.is_up || record.boots != view.boots {
                 view.boots = record.boots;
                 view.stage = Stage::Starting;
-                self.cancel(|own| [Purpose::OnStart(node), Purpose::Ready(node)].contains(own));
+                self.cancel(|purpose| {
+                    [Purpose::OnStart(node), Purpose::Ready(node)].contains(purpose)
+                });
                 self.net.peer_is_down(node);
             }
 
@@ -360,8 +362,8 @@ impl OperatorMachine {
 
         let state = match purpose.action(config).expect("a duty has an action") {
             Action::Program(command) => {
-                let launch =
-                    deployment.with_variables(|own| config.launch(command, subject, own))?;
+                let launch = deployment
+                    .with_variables(|variables| config.launch(command, subject, variables))?;
                 match self.start_program(purpose, &launch) {
                     Ok(state) => state,
                     Err(exit) => {
@@ -372,7 +374,8 @@ impl OperatorMachine {
             }
             Action::Request(endpoint) => {
                 let value = |placeholder| config.description.value(subject, placeholder);
-                let request = deployment.with_variables(|own| endpoint.fill(own, &value))?;
+                let request =
+                    deployment.with_variables(|variables| endpoint.fill(variables, &value))?;
 
                 let deadline =
                     monotonic(OPERATOR, self.now) + REQUEST_TIMEOUTS * self.election_timeout();
@@ -886,7 +889,7 @@ impl Operator<Packet> for OperatorMachine {
 
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle> {
         let is_listening =
-            |node| self.nodes.get(&node).is_some_and(|own| own.stage != Stage::Starting);
+            |node| self.nodes.get(&node).is_some_and(|view| view.stage != Stage::Starting);
         // The other roles may be unable to start before `init` has succeeded.
         let voters = members.difference(self.deployment.config.cluster.role_nodes());
         if voters.iter().all(is_listening)

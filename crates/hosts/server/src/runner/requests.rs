@@ -178,8 +178,9 @@ impl Requests {
             }
             Step::Change(change) => {
                 let endpoint = operations.change_endpoint(*change).expect("changes are supported");
-                let value =
-                    |own| describe_node(change.node, own).unwrap_or_else(|| known.to_owned());
+                let value = |placeholder| {
+                    describe_node(change.node, placeholder).unwrap_or_else(|| known.to_owned())
+                };
                 endpoint.fill(variables, &value)
             }
             Step::Lookup(_) | Step::Admission => {

@@ -16,7 +16,7 @@ impl Run {
     }
 
     fn starts(&self, program: &str) -> u64 {
-        self.cost.programs.iter().find(|own| own.name == program).map_or(0, |own| own.starts)
+        self.cost.programs.iter().find(|cost| cost.name == program).map_or(0, |cost| cost.starts)
     }
 }
 

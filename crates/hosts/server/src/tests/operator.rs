@@ -131,7 +131,7 @@ fn damage_counts_only_once_it_is_read() {
         run(&scripted(script, ""), 1, &faults, &budget)
     };
     let is_read =
-        |run: &Run| run.events.iter().any(|own| matches!(own, EventKind::DamageRead { .. }));
+        |run: &Run| run.events.iter().any(|event| matches!(event, EventKind::DamageRead { .. }));
     let unread = with("padding");
     assert!(!is_read(&unread) && unread.report.missed[0].reason.contains("no process read"));
     let read = with("store");

@@ -55,7 +55,8 @@ fn file_validities(path: &Path) -> Option<Vec<Range<u64>>> {
     let metadata = fs::metadata(path).ok().filter(|metadata| metadata.len() <= MAX_FILE_BYTES)?;
     let found = validities(&fs::read(path).ok()?);
 
-    let is_key_store = path.extension().is_some_and(|own| KEY_STORES.iter().any(|one| own == *one));
+    let is_key_store =
+        path.extension().is_some_and(|extension| KEY_STORES.iter().any(|one| extension == *one));
     if found.is_empty() && is_key_store {
         let written = metadata.modified().ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs();
         return Some(std::iter::once(written..written + 90 * DAY).collect());

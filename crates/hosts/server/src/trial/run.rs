@@ -160,8 +160,9 @@ impl TrialRun {
 
     /// Returns a heading and the last lines of a machine's log.
     fn log_excerpt(&self, node: NodeId) -> Vec<String> {
-        let own = self.log().filter(|(own, program, _)| *own == node && *program != NOTE_PROGRAM);
-        let tail: Vec<_> = own.rev().take(SHOWN_LINES).collect();
+        let lines =
+            self.log().filter(|(machine, program, _)| *machine == node && *program != NOTE_PROGRAM);
+        let tail: Vec<_> = lines.rev().take(SHOWN_LINES).collect();
         if tail.is_empty() && node == OPERATOR {
             return Vec::new();
         } else if tail.is_empty() {
@@ -275,7 +276,12 @@ impl TrialRun {
     }
 
     pub(super) fn op(&self, id: OpId) -> Option<&Op> {
-        self.report.history.operations.iter().find(|own| own.id == id).map(|own| &own.op)
+        self.report
+            .history
+            .operations
+            .iter()
+            .find(|operation| operation.id == id)
+            .map(|operation| &operation.op)
     }
 
     /// Returns the start and the end of the last attempt of each successful write.
@@ -316,7 +322,9 @@ impl TrialRun {
                 }
                 EventKind::WireResponse { node, id, text } if is_selected(*id) => {
                     let response = Some(text.to_string());
-                    match exchanges.iter_mut().rfind(|(own, sent)| own == id && sent.node == *node)
+                    match exchanges
+                        .iter_mut()
+                        .rfind(|(sent_id, sent)| sent_id == id && sent.node == *node)
                     {
                         Some((_, exchange)) => exchange.response = response,
                         None => {
@@ -429,7 +437,11 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
     };
     let advice = format!("check `command`, the peers' addresses{interface}{readiness}");
 
-    let node = run.exited_node().or(named).or(exchange.as_ref().map(|own| own.node)).unwrap_or(1);
+    let node = run
+        .exited_node()
+        .or(named)
+        .or(exchange.as_ref().map(|exchange| exchange.node))
+        .unwrap_or(1);
     let awaited = run.clues.awaited.iter().map(|step| format!("still waiting for {}", step.text));
     let details = awaited.collect();
 
@@ -495,7 +507,9 @@ impl Problem {
         let usage = survey.borrow();
 
         // Nothing else can work then, so the other evidence would only mislead.
-        if let Some((port, _)) = usage.protocols.iter().find(|(_, own)| **own == Protocol::Tls) {
+        if let Some((port, _)) =
+            usage.protocols.iter().find(|(_, protocol)| **protocol == Protocol::Tls)
+        {
             let problem = format!(
                 "port {port} answers with TLS, which Squall's own requests cannot use; turn TLS \
                  off for this port, or use a client program (`client`), and a `command` in each \

@@ -443,7 +443,7 @@ impl<'a> Script<'a> {
                 }
                 Outcome::Failed(_) | Outcome::Unknown(_) => self.describe_failure(step, expected),
             };
-            let exchange = run.last_exchange(|own| own == id);
+            let exchange = run.last_exchange(|other| other == id);
             return Err(Problem::new(text, run).with_exchange(exchange));
         }
 

@@ -397,7 +397,7 @@ cases! {
     fn loopback_interface_is_listed_first() {
         let mut entry = null_mut();
         show!(getifaddrs(&mut entry));
-        while (*entry).ifa_addr.as_ref().is_none_or(|own| i32::from(own.sa_family) != AF_INET) {
+        while (*entry).ifa_addr.as_ref().is_none_or(|address| i32::from(address.sa_family) != AF_INET) {
             entry = (*entry).ifa_next;
         }
         show!((CStr::from_ptr((*entry).ifa_name), (*entry).ifa_flags as i32 & IFF_LOOPBACK));

@@ -274,7 +274,8 @@ impl Kernel {
         process.aio_contexts.clear();
         process.timers.retain(|id, _| matches!(id, TimerId::Interval(_)));
 
-        let closing = process.descriptors.iter().filter(|(_, own)| own.closes_on_exec);
+        let closing =
+            process.descriptors.iter().filter(|(_, descriptor)| descriptor.closes_on_exec);
         for fd in closing.map(|(fd, _)| fd).collect::<Vec<_>>() {
             self.close_descriptor(call.process, fd);
         }

@@ -68,8 +68,10 @@ impl Kernel {
             (0.., _) => None,
             (_, 0) if clock & OF_THREAD != 0 => Some(self.thread(call).cpu_time),
             (_, 0) => Some(self.process(call).cpu_time),
-            (_, id) if clock & OF_THREAD != 0 => self.threads.get(&id).map(|own| own.cpu_time),
-            (_, id) => self.processes.get(&id).map(|own| own.cpu_time),
+            (_, id) if clock & OF_THREAD != 0 => {
+                self.threads.get(&id).map(|thread| thread.cpu_time)
+            }
+            (_, id) => self.processes.get(&id).map(|process| process.cpu_time),
         };
 
         cpu_time.map(Measure::Cpu).ok_or(Break::Errno(EINVAL))

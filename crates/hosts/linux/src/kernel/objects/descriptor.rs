@@ -219,7 +219,7 @@ impl Kernel {
 
     /// Closes a descriptor. Returns `false` if it was not open.
     pub(crate) fn close_descriptor(&mut self, id: ProcessId, fd: Fd) -> bool {
-        let closed = self.processes.get_mut(&id).and_then(|own| own.descriptors.remove(fd));
+        let closed = self.processes.get_mut(&id).and_then(|process| process.descriptors.remove(fd));
         let Some(Descriptor { description, .. }) = closed else { return false };
 
         self.locks.release_on_close(id, &description.borrow());
@@ -233,7 +233,9 @@ impl Kernel {
     pub(crate) fn descriptor_footprint(&self) -> usize {
         let mut seen = BTreeSet::new();
         let mut bytes = 0;
-        for (_, descriptor) in self.processes.values().flat_map(|own| own.descriptors.iter()) {
+        for (_, descriptor) in
+            self.processes.values().flat_map(|process| process.descriptors.iter())
+        {
             let description = descriptor.description.borrow();
             bytes += size_of::<Descriptor>();
             if seen.insert(description.id) {
@@ -282,8 +284,9 @@ impl Kernel {
                 Readiness::new(!pending.is_empty(), false, self.signals_sent)
             }
             Object::Epoll(interests) => {
-                let pending =
-                    interests.values().filter_map(|own| self.pending_events(own, observer, depth));
+                let pending = interests
+                    .values()
+                    .filter_map(|interest| self.pending_events(interest, observer, depth));
                 let edges: u64 = pending.map(|ready| ready.edges + 1).sum();
                 Readiness::new(edges > 0, false, edges)
             }

@@ -71,8 +71,10 @@ impl Bindings {
     }
 
     fn users_of(&self, protocol: Protocol, address: SocketAddrV4) -> Vec<Rc<Binding>> {
-        let same = self.iter().filter(|own| own.protocol == protocol && own.address == address);
-        same.filter(|own| own.uses_queue.get()).collect()
+        let same = self
+            .iter()
+            .filter(|binding| binding.protocol == protocol && binding.address == address);
+        same.filter(|binding| binding.uses_queue.get()).collect()
     }
 
     /// Makes a socket use the queue for its address, which sockets with `SO_REUSEPORT` share.
@@ -189,7 +191,8 @@ impl InetSocket {
                 uses_queue: Cell::new(false),
             }
         });
-        let is_free = |own: &Binding| !bindings.iter().any(|other| own.conflicts_with(&other));
+        let is_free =
+            |candidate: &Binding| !bindings.iter().any(|other| candidate.conflicts_with(&other));
         let binding = Rc::new(candidates.find(is_free).ok_or(Break::Errno(EADDRINUSE))?);
 
         // A TCP socket only needs its queue once it listens.
@@ -335,7 +338,8 @@ impl InetSocket {
     pub(crate) fn is_connected(&self, net: &Network) -> bool {
         let connection = self.end().map(|end| net.connection(end));
         matches!(self.state, State::Associated(_))
-            || connection.is_some_and(|own| own.is_established() && own.error.is_none())
+            || connection
+                .is_some_and(|connection| connection.is_established() && connection.error.is_none())
     }
 
     /// Returns Linux's number for the state of the socket, as in `TCP_INFO`.

@@ -584,7 +584,8 @@ impl Kernel {
 
     /// Passes the children of a process that has exited to the nearest reaper from `ancestor` up.
     fn find_parent_for_children(&mut self, exited: ProcessId, mut ancestor: ProcessId) {
-        while let Some(process) = self.processes.get(&ancestor).filter(|own| !own.is_reaper) {
+        while let Some(process) = self.processes.get(&ancestor).filter(|process| !process.is_reaper)
+        {
             ancestor = process.family.parent;
         }
         let children = self.families().filter(|(_, family)| family.parent == exited);

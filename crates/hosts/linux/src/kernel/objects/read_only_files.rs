@@ -95,7 +95,8 @@ impl ReadOnlyFile {
             _ => None,
         };
 
-        self.offset = target.filter(|own| *own <= i64::MAX as u64).ok_or(Break::Errno(EINVAL))?;
+        self.offset =
+            target.filter(|offset| *offset <= i64::MAX as u64).ok_or(Break::Errno(EINVAL))?;
         Ok(self.offset)
     }
 }

@@ -224,7 +224,8 @@ impl Options {
 
     /// Returns whether closing the socket resets its connection.
     pub(crate) fn aborts_on_close(&self) -> bool {
-        self.value::<Linger>(SO_LINGER).is_some_and(|own| own.is_enabled != 0 && own.seconds == 0)
+        self.value::<Linger>(SO_LINGER)
+            .is_some_and(|linger| linger.is_enabled != 0 && linger.seconds == 0)
     }
 }
 

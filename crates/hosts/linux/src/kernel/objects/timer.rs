@@ -126,9 +126,10 @@ impl TimerDescriptors {
 impl Kernel {
     /// Returns the monotonic time at which [`fire_timers`](Self::fire_timers) must next be called.
     pub(crate) fn next_timer(&self) -> Option<Nanos> {
-        let descriptors = self.timer_descriptors.iter().map(|own| own.borrow().timer.deadline());
+        let descriptors =
+            self.timer_descriptors.iter().map(|descriptor| descriptor.borrow().timer.deadline());
         let timers = self.processes.values().flat_map(|process| process.timers.values());
-        let timers = timers.filter(|own| !own.measures_cpu).map(|own| own.timer.deadline());
+        let timers = timers.filter(|entry| !entry.measures_cpu).map(|entry| entry.timer.deadline());
         descriptors.chain(timers).flatten().min()
     }
 
