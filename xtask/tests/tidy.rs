@@ -244,6 +244,16 @@ fn commands_are_independent_and_imports_are_acyclic() {
 }
 
 #[test]
+fn imports_of_the_server_runner_are_acyclic() {
+    let mut modules = Modules::new();
+    let runner = Path::new(ROOT).join("crates/hosts/server/src/runner");
+    let sh = Shell::new().unwrap();
+    read_modules(&sh, &runner.with_extension("rs"), &runner, "crate::runner", &mut modules);
+    assert!(modules.contains_key("crate::runner::node::service"));
+    assert_eq!(import_violations(&modules), [""; 0]);
+}
+
+#[test]
 fn imported_commands_and_cycles_are_reported() {
     let modules = [
         ("commands", "use run::RunArgs;"),

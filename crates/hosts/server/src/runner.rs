@@ -11,11 +11,16 @@ mod guest;
 mod host;
 mod http;
 mod launch;
+mod lifecycle;
 mod log;
+mod log_lines;
+mod membership;
 mod node;
 mod operator;
+mod readiness;
 mod repeats;
 mod requests;
+mod stall;
 mod stopwatch;
 mod tls;
 
@@ -28,7 +33,7 @@ pub(crate) use squall_linux::can_fix_addresses;
 use squall_scenario::Plan;
 use squall_simulator::operator::Operator;
 use squall_simulator::{RunReport, run_with_operator};
-use squall_system::{ConfigOverrides, NodeId};
+use squall_system::NodeId;
 use squall_trace::text::format_event_line;
 use squall_trace::{Event, RunHash};
 
@@ -111,8 +116,7 @@ fn run_at(
         let operator = OperatorMachine::new(config.clone(), context, meter);
         deployment.replace(Rc::downgrade(&operator.deployment()));
 
-        let overrides = ConfigOverrides::default();
-        let node_config = NodeConfig { deployment: operator.deployment(), overrides };
+        let node_config = NodeConfig::new(operator.deployment());
         (node_config, Box::new(operator) as Box<dyn Operator<_>>)
     };
 

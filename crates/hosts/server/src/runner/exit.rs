@@ -4,66 +4,18 @@
 //! Whether an exit is acceptable depends on how deliberate it was. A server that reports a problem
 //! and exits has handled it, one that panics has at least noticed it, and one that dereferences a
 //! null pointer has done neither. The exit status alone doesn't show this: Go exits with 2 for any
-//! panic, and a launch script may replace the status altogether. The phrases here are those of the
-//! languages' runtimes. Whatever is specific to a server comes from its description.
+//! panic, and a launch script may replace the status altogether.
 
 use squall_linux::Exit;
 use squall_system::{DiskError, HaltReason};
 
-use super::log::{has_fatal_level, matches_any};
+use super::log_lines::{
+    has_fatal_level, is_goroutine_heading, is_panic, is_runtime_error, matches_any,
+};
 use crate::description::ExpectedExits;
 
 /// The amount that a shell adds to the number of the signal that has killed its child.
 const SIGNAL_BASE: i32 = 128;
-
-/// The phrases that mark an error of a language's runtime, such as a nil dereference.
-const RUNTIME_ERRORS: &[&str] = &[
-    // Go
-    "runtime error:",
-    "interface conversion:",
-    "fatal error: concurrent map",
-    "fatal error: all goroutines are asleep",
-    "fatal error: stack overflow",
-    "fatal error: sync:",
-    "panic: assignment to entry in nil map",
-    "panic: send on closed channel",
-    "panic: close of ",
-    "panic: sync:",
-    // Java
-    "NullPointerException",
-    "OutOfBoundsException",
-    "ClassCastException",
-    "ArithmeticException",
-    "ConcurrentModificationException",
-    "StackOverflowError",
-    "NegativeArraySizeException",
-    "IllegalMonitorStateException",
-    // Rust
-    "index out of bounds: the len is",
-    "out of range for slice",
-    "on a `None` value",
-    " with overflow",
-    "attempt to divide by zero",
-    "has overflowed its stack",
-    "is not a char boundary",
-    "already borrowed",
-    "already mutably borrowed",
-    // Python
-    "AttributeError:",
-    "IndexError:",
-    "KeyError:",
-    "NameError:",
-    "RecursionError:",
-    "TypeError:",
-    "UnboundLocalError:",
-    "ZeroDivisionError:",
-    // glibc
-    "double free",
-    "free(): invalid",
-    "malloc(): corrupted",
-    "buffer overflow detected",
-    "stack smashing detected",
-];
 
 /// The output with which a server has ended.
 pub(super) struct LastWords {
@@ -148,24 +100,6 @@ pub(super) fn is_success(status: i32) -> bool {
 pub(super) fn is_abort(exit: &Exit) -> bool {
     let status = shell_status(exit);
     matches!(exit, Exit::Signal(_)) && !is_success(status) || status == SIGNAL_BASE + libc::SIGABRT
-}
-
-pub(super) fn is_runtime_error(line: &str) -> bool {
-    RUNTIME_ERRORS.iter().any(|phrase| line.contains(phrase))
-}
-
-fn is_goroutine_heading(line: &str) -> bool {
-    line.starts_with("goroutine ") && line.ends_with("]:")
-}
-
-/// Returns whether a line belongs to a panic or an uncaught exception of Go, Rust, Java or Python,
-/// or to a failed `assert` of C.
-pub(super) fn is_panic(line: &str) -> bool {
-    let starts = ["panic: ", "Exception in thread ", "Traceback (most recent call last)"];
-    is_goroutine_heading(line)
-        || line.contains(" panicked at ")
-        || line.contains(": Assertion `")
-        || starts.iter().any(|start| line.starts_with(start))
 }
 
 #[cfg(test)]

@@ -23,7 +23,9 @@ use super::deployment::Deployment;
 use super::files;
 use super::http::{Completion, HttpClient};
 use super::launch::Launch;
+use super::lifecycle::{Lifecycle, Release};
 use super::log::Log;
+use super::readiness::{Milestone, ReadinessStage};
 use crate::config::Config;
 use crate::description::{Action, Subject};
 use crate::exec::{EXEC_PROGRAM, EXEC_RESPONSE_PAUSE, EXEC_RESPONSE_TIME};
@@ -125,26 +127,6 @@ enum State {
     Request(u64),
 }
 
-/// The progress of one start of a node.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Stage {
-    #[default]
-    Starting,
-    /// `on-start` has yet to succeed.
-    Preparing,
-    Prepared,
-    /// `ready` has yet to succeed.
-    Checking,
-    Ready,
-}
-
-#[derive(Clone, Copy, Default)]
-struct NodeView {
-    boots: u64,
-    stage: Stage,
-    first_listened_at: Option<Nanos>,
-}
-
 /// The comparison of the replicas' digests, which is repeated in rounds until they agree.
 struct Comparison {
     nodes: NodeSet,
@@ -192,7 +174,8 @@ pub(super) struct OperatorMachine {
     /// The number of programs and requests that have been started.
     started: u64,
     duties: BTreeMap<Purpose, Duty>,
-    nodes: BTreeMap<NodeId, NodeView>,
+    /// The time at which each node was first seen to listen, which decides when `init` begins.
+    first_listened_at: BTreeMap<NodeId, Nanos>,
     has_begun_init: bool,
     awaits_workload: bool,
     comparison: Option<Comparison>,
@@ -224,7 +207,7 @@ impl OperatorMachine {
             now: 0,
             started: 0,
             duties: BTreeMap::new(),
-            nodes: BTreeMap::new(),
+            first_listened_at: BTreeMap::new(),
             has_begun_init: false,
             awaits_workload: false,
             comparison: None,
@@ -275,49 +258,10 @@ impl OperatorMachine {
         }
     }
 
-    /// Advances each node through the stages of its start.
+    /// Polls every node, and begins `init` once it is due.
     fn watch_nodes(&mut self) {
-        let deployment = Rc::clone(&self.deployment);
-        let config = &deployment.config;
-        for node in 1..=config.nodes {
-            // The description's actions are written for the voters.
-            let is_voter = config.role_of(node).is_none();
-            let mut view = self.nodes.get(&node).copied().unwrap_or_default();
-            let mut record = deployment.node(node);
-
-            if !record.is_up || record.boots != view.boots {
-                view.boots = record.boots;
-                view.stage = Stage::Starting;
-                self.cancel(|purpose| {
-                    [Purpose::OnStart(node), Purpose::Ready(node)].contains(purpose)
-                });
-                self.net.peer_is_down(node);
-            }
-
-            if record.is_up && view.stage == Stage::Starting && record.is_listening {
-                view.first_listened_at.get_or_insert(self.now);
-                let has_script = is_voter && self.add_duty(Purpose::OnStart(node), self.now);
-                view.stage = if has_script { Stage::Preparing } else { Stage::Prepared };
-            }
-
-            let may_be_ready = (record.has_logged_ready || config.ready_lines(node).is_empty())
-                && (record.has_served || !config.needs_first_read(node));
-            if view.stage == Stage::Prepared && may_be_ready {
-                if is_voter {
-                    self.add_duty(Purpose::Ready(node), self.now);
-                }
-                view.stage = Stage::Checking;
-            }
-
-            // Without a `ready` action there is no duty, so the node passes this stage at once.
-            if view.stage == Stage::Checking && !self.duties.contains_key(&Purpose::Ready(node)) {
-                view.stage = Stage::Ready;
-                record.has_been_ready = true;
-                record.is_recovering = false;
-                deployment.report(EventKind::Ready { node });
-            }
-
-            self.nodes.insert(node, view);
+        for node in 1..=self.deployment.config.nodes {
+            self.watch_node(node);
         }
 
         if !self.has_begun_init && self.is_init_due() {
@@ -326,12 +270,66 @@ impl OperatorMachine {
         }
     }
 
+    /// Advances a node through as many stages of its readiness as it has earned.
+    fn watch_node(&mut self, node: NodeId) {
+        let deployment = Rc::clone(&self.deployment);
+        let config = &deployment.config;
+        let is_up = deployment.node(node).lifecycle != Lifecycle::Down;
+        let readiness = &mut deployment.node(node).readiness;
+
+        // Start over if the node has booted again or is down.
+        if readiness.take_unseen_boot() || !is_up {
+            readiness.enter(ReadinessStage::Starting);
+            self.cancel(|purpose| [Purpose::OnStart(node), Purpose::Ready(node)].contains(purpose));
+            self.net.peer_is_down(node);
+        }
+
+        // Run `on-start` once the server listens. The description's actions are only for voters.
+        let is_voter = config.role_of(node).is_none();
+        if is_up
+            && readiness.stage() == ReadinessStage::Starting
+            && readiness.has(Milestone::Listened)
+        {
+            self.first_listened_at.entry(node).or_insert(self.now);
+            let has_script = is_voter && self.add_duty(Purpose::OnStart(node), self.now);
+            readiness.enter(if has_script {
+                ReadinessStage::Preparing
+            } else {
+                ReadinessStage::Prepared
+            });
+        }
+
+        // Run `ready` once the server has logged its line or served a read, if it needs to.
+        let needs_line =
+            !config.ready_lines(node).is_empty() && !readiness.has(Milestone::LoggedReady);
+        let needs_read = config.needs_first_read(node) && !readiness.has(Milestone::Served);
+        if readiness.stage() == ReadinessStage::Prepared && !needs_line && !needs_read {
+            if is_voter {
+                self.add_duty(Purpose::Ready(node), self.now);
+            }
+            readiness.enter(ReadinessStage::Checking);
+        }
+
+        // The node is ready when that action has succeeded, or at once if there is none.
+        if readiness.stage() == ReadinessStage::Checking
+            && !self.duties.contains_key(&Purpose::Ready(node))
+        {
+            readiness.enter(ReadinessStage::Ready);
+            deployment.membership().end_recovery(node);
+            deployment.report(EventKind::Ready { node });
+        }
+    }
+
     /// Returns whether all initial members have listened, or n1 has waited long enough for them.
     fn is_init_due(&self) -> bool {
-        let listened_at = |node| self.nodes.get(&node).and_then(|view| view.first_listened_at);
+        let members = self.deployment.config.initial_members;
         let patience = INIT_WAIT_TIMEOUTS * self.election_timeout();
-        self.deployment.config.initial_members.iter().all(|node| listened_at(node).is_some())
-            || listened_at(1).is_some_and(|at| at + patience <= self.now)
+        members.iter().all(|node| self.first_listened_at.contains_key(&node))
+            || self.first_listened_at.get(&1).is_some_and(|at| at + patience <= self.now)
+    }
+
+    fn stage_of(&self, node: NodeId) -> ReadinessStage {
+        self.deployment.node(node).readiness.stage()
     }
 
     fn start_due_duties(&mut self) {
@@ -426,7 +424,7 @@ impl OperatorMachine {
         let Launch { program, files } = launch.map_err(|missing| missing.to_string())?;
         if node != OPERATOR {
             let mut record = deployment.node(node);
-            if !record.is_up || record.is_waiting_to_join {
+            if record.lifecycle == Lifecycle::Down || record.lifecycle.is_waiting_to_join() {
                 return Err(format!(
                     "n{node} is not running at that moment; `inspect` lists its starts as `k:node.ready`"
                 ));
@@ -551,7 +549,7 @@ impl OperatorMachine {
         match (purpose, result) {
             (Purpose::Digest(node), result) => self.record_digest(node, result),
             (Purpose::OnStart(node), Ok(_)) => {
-                self.nodes.entry(node).or_default().stage = Stage::Prepared;
+                self.deployment.node(node).readiness.enter(ReadinessStage::Prepared);
             }
             (_, Ok(_)) => {}
             (Purpose::Task(name, node), Err(_)) => self.excuse_task(&name, node, &detail),
@@ -586,7 +584,7 @@ impl OperatorMachine {
 
         if comparison.results.len() == comparison.nodes.len() {
             let results = std::mem::take(&mut comparison.results);
-            let previous = self.deployment.nodes_on_previous_release();
+            let previous = self.deployment.nodes_on(Release::Previous);
             let Some(obstacle) = disagreement_of_releases(results, previous) else { return };
 
             comparison.obstacle = obstacle;
@@ -632,29 +630,38 @@ impl OperatorMachine {
     }
 
     /// Returns the step that keeps a running node from being ready, unless that is an action.
-    fn next_step_of(&self, node: NodeId, stage: Stage) -> Option<String> {
+    fn next_step_of(&self, node: NodeId) -> Option<String> {
         let config = &self.deployment.config;
         let record = self.deployment.node(node);
-        let needs_line = !record.has_logged_ready && !config.ready_lines(node).is_empty();
+        let needs_line =
+            !record.readiness.has(Milestone::LoggedReady) && !config.ready_lines(node).is_empty();
         let key = if config.role_of(node).is_some() { "ready-line" } else { "log.ready" };
 
-        Some(match (stage, config.port_of(node)) {
-            _ if !record.is_up => return None,
-            (Stage::Preparing | Stage::Checking | Stage::Ready, _) => return None,
-            _ if record.is_in_recovery_tool => "finish `recover-setup`".to_owned(),
-            _ if record.is_waiting_to_join => "be started for an attempt to join".to_owned(),
-            (Stage::Starting, Some(port)) => format!("listen on port {port} of its address"),
+        Some(match (record.readiness.stage(), config.port_of(node)) {
+            _ if record.lifecycle == Lifecycle::Down => return None,
+            (ReadinessStage::Preparing | ReadinessStage::Checking | ReadinessStage::Ready, _) => {
+                return None;
+            }
+            _ if record.lifecycle == Lifecycle::RecoverySetup => {
+                "finish `recover-setup`".to_owned()
+            }
+            _ if record.lifecycle.is_waiting_to_join() => {
+                "be started for an attempt to join".to_owned()
+            }
+            (ReadinessStage::Starting, Some(port)) => {
+                format!("listen on port {port} of its address")
+            }
             _ if needs_line => format!("log a line that matches `{key}`"),
-            (Stage::Starting, None) => "listen on any port".to_owned(),
-            (Stage::Prepared, _) => "serve a read".to_owned(),
+            (ReadinessStage::Starting, None) => "listen on any port".to_owned(),
+            (ReadinessStage::Prepared, _) => "serve a read".to_owned(),
         })
     }
 
     /// Lists the steps of the nodes and the actions that have yet to succeed.
     fn awaited(&self) -> Vec<Awaited> {
         let mut steps = BTreeMap::<String, NodeSet>::new();
-        for (&node, view) in &self.nodes {
-            if let Some(step) = self.next_step_of(node, view.stage) {
+        for node in 1..=self.deployment.config.nodes {
+            if let Some(step) = self.next_step_of(node) {
                 steps.entry(step).or_default().insert(node);
             }
         }
@@ -774,7 +781,7 @@ impl Operator<Packet> for OperatorMachine {
                 self.begin_command().map_err(|reason| self.deployment.refuse_guest(reason)).is_ok()
             }
             Job::StallThread(node, stall) => {
-                self.deployment.node(node).stall = stall;
+                self.deployment.node(node).stall.request(stall);
                 true
             }
             Job::AwaitWorkload => {
@@ -870,7 +877,7 @@ impl Operator<Packet> for OperatorMachine {
     }
 
     fn previous_release(&self) -> NodeSet {
-        self.deployment.nodes_on_previous_release()
+        self.deployment.nodes_on(Release::Previous)
     }
 
     fn replacement(&self) -> Option<Replacement> {
@@ -888,11 +895,9 @@ impl Operator<Packet> for OperatorMachine {
     }
 
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle> {
-        let is_listening =
-            |node| self.nodes.get(&node).is_some_and(|view| view.stage != Stage::Starting);
         // The other roles may be unable to start before `init` has succeeded.
         let voters = members.difference(self.deployment.config.cluster.role_nodes());
-        if voters.iter().all(is_listening)
+        if voters.iter().all(|node| self.stage_of(node) != ReadinessStage::Starting)
             && let Some(obstacle) = self.describe_unfinished(&Purpose::Init)
         {
             return Some(obstacle);
@@ -928,7 +933,6 @@ impl Drop for OperatorMachine {
 
         let is_check_unfinished = self.duties.contains_key(&Purpose::Check);
         self.deployment.survey(|usage| usage.is_check_unfinished |= is_check_unfinished);
-        self.deployment.close();
     }
 }
 

@@ -92,7 +92,7 @@ pub(super) struct Requests {
     http: HttpClient<(RequestId, Step)>,
     answers: Vec<Answer>,
     /// The members that a peer has listed in response to [`ask_for_members`](Self::ask_for_members).
-    pub(super) members: Option<NodeSet>,
+    listed_members: Option<NodeSet>,
 }
 
 fn operations(deployment: &Deployment) -> &Operations {
@@ -107,7 +107,7 @@ fn operations(deployment: &Deployment) -> &Operations {
 impl Requests {
     pub(super) fn new(wire: Wire) -> Self {
         let http = HttpClient::new(&wire.deployment);
-        Requests { wire, http, answers: Vec::new(), members: None }
+        Requests { wire, http, answers: Vec::new(), listed_members: None }
     }
 
     pub(super) fn can_list_members(&self) -> bool {
@@ -161,6 +161,11 @@ impl Requests {
             let purpose = (READINESS_READ, Step::Admission);
             self.http.send(net, &self.wire.deployment, peer, &request, purpose, deadline);
         }
+    }
+
+    /// Returns the members that a peer has listed since the last call.
+    pub(super) fn take_listed_members(&mut self) -> Option<NodeSet> {
+        self.listed_members.take()
     }
 
     /// Returns the request for a step. `known` is the key's version, or the server's name for the
@@ -305,7 +310,7 @@ impl Requests {
             Step::Admission => {
                 let members =
                     operations.members.as_ref().map(|list| list.members(net.nodes, response));
-                self.members = members.filter(|members| !members.is_empty());
+                self.listed_members = members.filter(|members| !members.is_empty());
                 return;
             }
         };

@@ -1,0 +1,408 @@
+//! The meaning of a program's lines of output: their levels, the line that explains an exit, and
+//! the words that tell that exit from others.
+//!
+//! The phrases here are those of the languages' runtimes and of common log formats. Whatever is
+//! specific to a server comes from its description.
+
+use crate::template::Pattern;
+
+/// The phrases that mark an error of a language's runtime, such as a nil dereference.
+const RUNTIME_ERRORS: &[&str] = &[
+    // Go
+    "runtime error:",
+    "interface conversion:",
+    "fatal error: concurrent map",
+    "fatal error: all goroutines are asleep",
+    "fatal error: stack overflow",
+    "fatal error: sync:",
+    "panic: assignment to entry in nil map",
+    "panic: send on closed channel",
+    "panic: close of ",
+    "panic: sync:",
+    // Java
+    "NullPointerException",
+    "OutOfBoundsException",
+    "ClassCastException",
+    "ArithmeticException",
+    "ConcurrentModificationException",
+    "StackOverflowError",
+    "NegativeArraySizeException",
+    "IllegalMonitorStateException",
+    // Rust
+    "index out of bounds: the len is",
+    "out of range for slice",
+    "on a `None` value",
+    " with overflow",
+    "attempt to divide by zero",
+    "has overflowed its stack",
+    "is not a char boundary",
+    "already borrowed",
+    "already mutably borrowed",
+    // Python
+    "AttributeError:",
+    "IndexError:",
+    "KeyError:",
+    "NameError:",
+    "RecursionError:",
+    "TypeError:",
+    "UnboundLocalError:",
+    "ZeroDivisionError:",
+    // glibc
+    "double free",
+    "free(): invalid",
+    "malloc(): corrupted",
+    "buffer overflow detected",
+    "stack smashing detected",
+];
+
+/// The words that mark the line that explains an exit, starting with the most telling.
+const FAILURE_WORDS: [&str; 6] = ["panic", "fatal", "assertion", "error", "exception", "fail"];
+
+/// The number of [`FAILURE_WORDS`], from the start, that mark a line as fatal.
+const FATAL_WORDS: usize = 3;
+
+/// The phrases with which a program announces its exit.
+const FAREWELLS: [&str; 4] = ["exiting jvm", "exiting with", "exit code", "shutting down"];
+
+/// The number of words of a fatal message that its summary keeps.
+const SUMMARY_WORDS: usize = 8;
+
+/// The number of words at the start of a line among which its level is.
+const HEADING_WORDS: usize = 3;
+
+/// The severity that a log format gives to a line.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Level {
+    Harmless,
+    Error,
+    Fatal,
+}
+
+impl Level {
+    /// Parses a level's name, its initial, or its initial and a date, as in glog's `F0101`.
+    fn parse(word: &str) -> Option<Level> {
+        let name = match word.as_bytes() {
+            [_] => word.to_owned(),
+            [_, date @ ..] if date.len() >= 4 && date.iter().all(u8::is_ascii_digit) => {
+                word[..1].to_owned()
+            }
+            _ => word.to_lowercase(),
+        };
+        match name.as_str() {
+            "D" | "I" | "W" | "trace" | "debug" | "inf" | "info" | "wrn" | "warn" | "warning" => {
+                Some(Level::Harmless)
+            }
+            "E" | "err" | "error" | "severe" => Some(Level::Error),
+            "C" | "F" | "crit" | "critical" | "emer" | "fatal" | "ftl" | "panic" => {
+                Some(Level::Fatal)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the level in the heading of `line`.
+    pub(super) fn of(line: &str) -> Option<Level> {
+        let words = line.split([' ', '\t', '|', '[', ']', ':', '"', '=']);
+        let words = words.filter(|word| word.starts_with(char::is_alphabetic));
+        words.take(HEADING_WORDS).find_map(Level::parse)
+    }
+}
+
+/// Returns whether `line` has a level with which servers announce their exit.
+pub(super) fn has_fatal_level(line: &str) -> bool {
+    matches!(Level::of(line), Some(Level::Fatal))
+}
+
+pub(super) fn is_runtime_error(line: &str) -> bool {
+    RUNTIME_ERRORS.iter().any(|phrase| line.contains(phrase))
+}
+
+pub(super) fn is_goroutine_heading(line: &str) -> bool {
+    line.starts_with("goroutine ") && line.ends_with("]:")
+}
+
+/// Returns whether a line belongs to a panic or an uncaught exception of Go, Rust, Java or Python,
+/// or to a failed `assert` of C.
+pub(super) fn is_panic(line: &str) -> bool {
+    let starts = ["panic: ", "Exception in thread ", "Traceback (most recent call last)"];
+    is_goroutine_heading(line)
+        || line.contains(" panicked at ")
+        || line.contains(": Assertion `")
+        || starts.iter().any(|start| line.starts_with(start))
+}
+
+/// Returns the position of the line that most likely explains an exit, among the last `lines`.
+///
+/// A stack trace or a usage message often follows the explanation, and harmless errors often
+/// precede it. So this is the first line that mentions a panic or the like, or else the last one
+/// that reports an error. A warning or a farewell only counts if there is neither.
+pub(super) fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Option<usize> {
+    let lines: Vec<(usize, &str)> = lines.enumerate().collect();
+    let mut serious = lines.clone();
+    serious.retain(|(_, line)| Level::of(line) != Some(Level::Harmless) && !is_farewell(line));
+
+    // Go prints a panic that occurs during another one below it.
+    let mut found =
+        serious.iter().find(|(_, line)| line.starts_with("\tpanic: ") && is_runtime_error(line));
+    for word in &FAILURE_WORDS[..FATAL_WORDS] {
+        found = found.or_else(|| serious.iter().find(|(_, line)| is_marked_as(line, word)));
+    }
+
+    // A last line such as "startup failed" only sums up the failures that directly precede it. If it
+    // is printed outside the log, those may be warnings.
+    if let Some(&(position, last)) = serious.last()
+        && last.to_lowercase().ends_with(" failed")
+    {
+        let causes = lines[..=position].iter().rev().take_while(|(_, line)| is_failure(line));
+        let is_logged = Level::of(last).is_some();
+        found = found.or(causes.filter(|cause| !is_logged || serious.contains(cause)).last());
+    }
+    found = found.or(serious.iter().rfind(|(_, line)| is_failure(line)));
+
+    // Settle for the last line that may be a reason.
+    let fallback = lines.iter().rfind(|(_, line)| match Level::of(line) {
+        Some(Level::Fatal) => true,
+        Some(Level::Harmless) => is_failure(line) && !is_farewell(line),
+        Some(Level::Error) | None => !is_stack_frame(line) && !is_farewell(line),
+    });
+    found.or(fallback).or(lines.last()).map(|(position, _)| *position)
+}
+
+/// Returns whether `line` mentions `word`, or has a level that means the same.
+fn is_marked_as(line: &str, word: &str) -> bool {
+    mentions(&line.to_lowercase(), word) || word == "fatal" && Level::of(line) == Some(Level::Fatal)
+}
+
+pub(super) fn is_failure(line: &str) -> bool {
+    let lower = line.to_lowercase();
+    let has_word = FAILURE_WORDS.iter().any(|word| lower.contains(word));
+    !is_stack_frame(line)
+        && (has_word || matches!(Level::of(line), Some(Level::Error | Level::Fatal)))
+}
+
+/// Returns whether `line` announces an exit, and has no other clause that could give the reason.
+fn is_farewell(line: &str) -> bool {
+    let mut message = message_of(line).to_lowercase();
+    for separator in [", ", "; ", ": ", ". ", " because ", " due to "] {
+        message = message.replace(separator, "\n");
+    }
+
+    // A single word is usually the name of a module.
+    let (farewells, others): (Vec<&str>, Vec<&str>) =
+        message.lines().partition(|clause| FAREWELLS.iter().any(|phrase| clause.contains(phrase)));
+    !farewells.is_empty() && others.iter().all(|clause| constant_words(clause).len() < 2)
+}
+
+/// Returns whether `line` has `word`, other than as the name of a source file such as `panic.go`.
+fn mentions(line: &str, word: &str) -> bool {
+    let is_extension = |rest: &str| {
+        rest.strip_prefix('.').is_some_and(|rest| rest.starts_with(char::is_alphabetic))
+    };
+    line.match_indices(word).any(|(at, _)| !is_extension(&line[at + word.len()..]))
+}
+
+/// Summarizes a fatal `line`. If its message comes from the language's runtime, and is therefore the
+/// same for unrelated bugs, the `following` lines supply the place.
+pub(super) fn signature<'a>(line: &str, mut following: impl Iterator<Item = &'a str>) -> String {
+    // Rust prints the file first, and the message on the next line.
+    if let Some((_, place)) = line.split_once(" panicked at ") {
+        let file = place.split(".rs").next().and_then(|path| path.rsplit('/').next());
+        let message = summarize(following.next().unwrap_or_default());
+        return format!("{message}-in-{}", words_of(file.unwrap_or_default()));
+    }
+
+    let class = exception_without_message(line);
+    let summary = class.map_or_else(|| summarize(line), words_of);
+    if (class.is_some() || is_runtime_error(line))
+        && let Some(function) = following.find_map(own_function)
+    {
+        return format!("{summary}-in-{}", words_of(function));
+    }
+    summary
+}
+
+/// Returns the simple name of the Java exception with which `line` ends, such as `EOFException`.
+fn exception_without_message(line: &str) -> Option<&str> {
+    let (package, class) = line.split_whitespace().next_back()?.rsplit_once('.')?;
+
+    // Go has types with that suffix too, such as `net.OpError`, and they appear in messages.
+    let is_error = package.starts_with("java.") && class.ends_with("Error");
+    (is_error || class.ends_with("Exception")).then_some(class)
+}
+
+/// Returns the function in a stack frame of Go or Java, unless it belongs to the runtime.
+fn own_function(line: &str) -> Option<&str> {
+    let frame = line.trim().trim_start_matches("at ");
+    let (function, _) = frame.strip_suffix(')')?.rsplit_once('(')?;
+
+    let is_runtime =
+        ["runtime.", "runtime/", "java.", "jdk."].iter().any(|prefix| function.starts_with(prefix));
+    let is_function = function.contains('.') && !function.contains(' ');
+    if !is_function || is_runtime {
+        return None;
+    }
+
+    function.rsplit('/').next()
+}
+
+/// Returns the first function in a stack trace of Go or Java that does more than report the failure.
+pub(super) fn top_frame<'a>(lines: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    const REPORTERS: [&str; 6] =
+        ["zapcore.", "logrus.", "zerolog.", ".Panic", ".Fatal", "Logger)."];
+
+    let mut functions = lines.filter_map(own_function);
+    functions.find(|function| !REPORTERS.iter().any(|part| function.contains(part)))
+}
+
+/// Converts a name such as `main.(*fsm).Apply` to `main-fsm-apply`.
+fn words_of(name: &str) -> String {
+    let words = name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    words.collect::<Vec<_>>().join("-").to_ascii_lowercase()
+}
+
+/// Returns whether a line is part of a stack trace of Go, Java, Python or Rust.
+fn is_stack_frame(line: &str) -> bool {
+    let text = line.trim_start_matches(' ');
+    let is_numbered = text.split_once(": ").is_some_and(|(start, _)| start.parse::<u16>().is_ok());
+    is_numbered || ["\t", "at ", "File \"", "raise "].iter().any(|start| text.starts_with(start))
+}
+
+pub(super) fn matches_any(patterns: &[Pattern], line: &str) -> bool {
+    patterns.iter().any(|pattern| pattern.find(line).is_some())
+}
+
+/// Returns the message field of a structured line, or else the whole line.
+fn message_of(line: &str) -> &str {
+    let keys = ["\"msg\":\"", "\"message\":\"", "\"@message\":\"", " msg=\""];
+    keys.into_iter().find_map(|key| line.split_once(key)?.1.split('"').next()).unwrap_or(line)
+}
+
+/// Reduces a fatal line to the first few constant words of its message.
+fn summarize(line: &str) -> String {
+    let mut words = constant_words(message_of(line));
+    words.truncate(SUMMARY_WORDS);
+    words.join("-").replace(['.', '_'], "-")
+}
+
+/// Returns the words of a message, without the time, level, numbers, IDs and paths that differ
+/// between two occurrences of the same failure.
+fn constant_words(message: &str) -> Vec<String> {
+    let is_separator = |c: char| c.is_whitespace() || "|[](){}\"'`,;=".contains(c);
+    let words = message.split(is_separator);
+    let words = words.map(|word| word.trim_matches(|c: char| ":.!?".contains(c)).to_lowercase());
+    let is_constant = |word: &String| {
+        word.len() > 1 && word.chars().all(|c| c.is_ascii_alphabetic() || "._-".contains(c))
+    };
+    let words: Vec<String> = words.filter(is_constant).collect();
+
+    let is_level = |word: &&String| Level::parse(word).is_some() || word.ends_with("exception");
+    // The words before a level name the program or the module.
+    let heading = words.iter().take(HEADING_WORDS).position(|word| is_level(&word));
+    let start = heading.filter(|position| position + 1 < words.len()).unwrap_or(0);
+
+    words[start..].iter().filter(|word| !is_level(word)).cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_of_the_runtime_are_told_apart_by_their_place() {
+        let of = |log: &str| signature(log.lines().next().unwrap(), log.lines().skip(1));
+        let go = "panic: runtime error: index out of range [3]\ngoroutine 1 [running]:\n\
+                  panic({0x1, 0x2})\nruntime.goPanicIndex(0x3)\nexample.com/kv.(*fsm).Apply(0xc0, {0x1})";
+        assert_eq!(of(go), "runtime-index-out-of-range-in-kv-fsm-apply");
+        assert_eq!(of("panic: invalid page type\nmain.open(0x1)"), "invalid-page-type");
+        let rust = "thread 'main' panicked at src/raft/log.rs:12:5:\nindex out of bounds: 3";
+        assert_eq!(of(rust), "index-out-of-bounds-in-log");
+        let java = "java.lang.NullPointerException\n\tat java.base/java.util.Objects.check(Objects.java:2)\n\
+                    \tat kv.Log.append(Log.java:7)";
+        assert_eq!(of(java), "nullpointerexception-in-kv-log-append");
+        let cause = "Caused by: java.io.EOFException\n\tat kv.Log.open(Log.java:3)";
+        assert_eq!(of(cause), "eofexception-in-kv-log-open");
+        let error = "java.lang.StackOverflowError\n\tat kv.Tree.walk(Tree.java:9)";
+        assert_eq!(of(error), "stackoverflowerror-in-kv-tree-walk");
+        assert!(of("panic: cannot encode *net.OpError").starts_with("cannot-encode"));
+    }
+
+    #[test]
+    fn runtime_error_during_a_panic_is_the_fatal_line() {
+        let with = |second| guess_fatal_line(["panic: no space left", second].into_iter());
+        assert_eq!(with("\tpanic: runtime error: nil dereference"), Some(1));
+        assert_eq!(with("\tpanic: giving up"), Some(0));
+    }
+
+    #[test]
+    fn critical_line_outranks_an_earlier_harmless_failure() {
+        let with = |line| guess_fatal_line(["failed to detect the host", line, "bye"].into_iter());
+        assert_eq!(with("2027-01-01 00:00:00.004 C | main: duplicate url"), Some(1));
+        assert_eq!(with("[7] 2027/01/01 00:00:00 [FTL] no store"), Some(1));
+        assert_eq!(with("2027-01-01T00:00:00Z|00003|raft|EMER|no schema"), Some(1));
+        assert_eq!(with("F0101 00:00:00.004 7 log.cc:12] bad term"), Some(1));
+        assert_eq!(with("00:00:00.004 I | main: closed the link to C"), Some(0));
+    }
+
+    #[test]
+    fn reason_outranks_warnings_and_farewells() {
+        for lines in [
+            ["WARN failed to export", "FATAL bad index, shutting down", "INFO bye"],
+            ["ERROR failed to export", "ERROR shutting down: bad index", "exiting with 1"],
+            ["WARN failed to export", "FATAL shutting down after a bad index", "INFO bye"],
+            ["WARN a non-fatal error", "bad index", "INFO bye"],
+            [r#"{"level":"warn","msg":"no panic handler"}"#, "ERROR bad index", "WARN failed"],
+            ["INFO started", "ERROR bad index", "FATAL main: shutting down"],
+            [
+                "INFO started",
+                "java.io.EOFException",
+                "[a b] ERROR kv.Main - Exiting JVM with code 1",
+            ],
+            ["INFO started", "WARN failed to open kv.db", "kv: configuration failed"],
+            ["WARN failed to export", "ERROR bad index", "ERROR startup failed"],
+            ["INFO started", "WARN failed to write", "INFO bye"],
+            [
+                "E0101 a.cc:1] failed",
+                "F20270101 a.cc:2] bad index",
+                "*** Check failure stack trace:",
+            ],
+        ] {
+            assert_eq!(guess_fatal_line(lines.into_iter()), Some(1), "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn name_of_a_source_file_does_not_mark_a_fatal_line() {
+        assert!(!mentions(r#"{"caller":"runtime/panic.go:860","msg":"opened"}"#, "panic"));
+        assert!(mentions("runtime/panic.go:860: panic: bad page", "panic"));
+        assert!(mentions("the thread panicked. giving up", "panic"));
+    }
+
+    #[test]
+    fn summary_keeps_only_the_constant_words() {
+        for (line, summary) in [
+            (
+                "raft2027/01/01 00:00:04 9d1f3c state.commit 51 is out of range [3, 40]",
+                "state-commit-is-out-of-range",
+            ),
+            ("Caused by: java.io.IOException: No snapshot found", "no-snapshot-found"),
+            ("panic: invalid page type: 0: 4", "invalid-page-type"),
+            (
+                r#"{"level":"fatal","ts":"2027","msg":"cannot open wal/7.wal","error":"EOF"}"#,
+                "cannot-open",
+            ),
+            ("2027-01-01T00:00:01Z|00003|raft|EMER|bad term 12", "bad-term"),
+        ] {
+            assert_eq!(summarize(line), summary);
+        }
+    }
+
+    #[test]
+    fn top_frame_is_the_caller_of_the_logger() {
+        let lines = [
+            "goroutine 7 [running]:",
+            "go.uber.org/zap.(*SugaredLogger).Panicf(...)",
+            "go.etcd.io/raft.(*raftLog).commitTo(0xc0, 0x7)",
+        ];
+        assert_eq!(top_frame(lines.into_iter()), Some("raft.(*raftLog).commitTo"));
+    }
+}

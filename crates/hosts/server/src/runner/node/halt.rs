@@ -1,0 +1,152 @@
+//! The exits of a node's processes, and the evidence with which they go before the [`judge`].
+
+use squall_linux::{Exit, FailedChild};
+use squall_simulator::exit::{ExitContext, ExitFacts, Judgment, ProcessFacts, Stage, judge};
+use squall_system::{Halt, HaltReason, Nanos};
+use squall_trace::{EventKind, Excuse, Exemption};
+
+use super::machine::{NodeMachine, Phase};
+use crate::runner::exit::{is_success, shell_status};
+use crate::runner::readiness::Milestone;
+
+/// Returns the halt for a server's end, and gives the simulator the evidence to judge it.
+pub(super) fn halt_for(machine: &mut NodeMachine, exit: Exit) -> Halt {
+    // Don't blame the server if Squall can't run it.
+    if let Exit::Unsupported(_) = exit {
+        return runner_error(exit);
+    }
+
+    // Parking a goroutine relies on details of Go's runtime, so Squall may have broken that.
+    let words = machine.log.borrow_mut().last_words(&exit, 0, machine.kernel.now());
+    if machine.kernel.has_parked_goroutine() && words.is_go_runtime_failure() {
+        let detail = machine.kernel.explain(exit);
+        let problem = format!("a stall at a function may have broken Go's runtime: {detail}");
+        return runner_error(Exit::Unsupported(problem));
+    }
+
+    // Collect the evidence. A trial accepts a stop with any status, and records it for later runs.
+    let stage = if machine.phase == Phase::Stopping { Stage::Stopping } else { Stage::Running };
+    let facts = exit_facts(machine, &exit, stage, 0);
+    machine.deployment.survey(|usage| {
+        if judge(facts, ExitContext::default()) == Judgment::Excused(Exemption::FailedStop) {
+            usage.stop_statuses.insert(shell_status(&exit));
+        }
+    });
+
+    // Describe the exit, with the function in which a crash or a panic has occurred.
+    let mut detail = machine.kernel.explain(exit.clone());
+    if matches!(facts.reason, HaltReason::Crashed | HaltReason::Aborted) {
+        let logged = machine.log.borrow().top_frame(machine.kernel.now());
+        if let Some(function) = logged.as_deref().or(machine.kernel.crash_site()) {
+            detail += &format!(" (top frame: `{function}`)");
+        }
+    }
+
+    // Leave the judgment to the simulator, which knows the faults that may justify the exit.
+    let event = exit_event(machine, &exit, &detail);
+    machine.deployment.reporter.explain_halt(machine.id, facts, event);
+    Halt { reason: facts.reason, detail }
+}
+
+/// Returns the halt for a process that Squall cannot run.
+pub(super) fn runner_error(exit: Exit) -> Halt {
+    let detail = match exit.is_imposed() {
+        true => exit.to_string(),
+        false => "the server exited before its first instruction".to_owned(),
+    };
+    Halt { reason: HaltReason::Unsupported, detail }
+}
+
+/// Treats the crash or panic of any process as the server's own. Otherwise, a script or a master
+/// process that restarts its child would hide it.
+pub(super) fn stop_if_child_has_crashed(machine: &mut NodeMachine) {
+    // A failed child only needs a judgment of its own if the server has survived it.
+    let Some(FailedChild { exit, started_at }) = machine.kernel.take_failed_child() else {
+        return;
+    };
+    if machine.kernel.exit().is_some() {
+        return;
+    }
+
+    // Stop the machine, unless the child has exited deliberately or may have been a probe.
+    let has_started = machine.has(Milestone::Listened) || machine.has(Milestone::BeenReady);
+    let stage = if has_started { Stage::Child } else { Stage::EarlyChild };
+    match judge(exit_facts(machine, &exit, stage, started_at), ExitContext::default()) {
+        Judgment::Finished => {}
+        Judgment::Excused(exemption @ Exemption::EarlyChildCrash) => {
+            machine.kernel.forget_fatal_fault();
+            excuse(machine, exemption, "a child process crashed before the server first listened");
+        }
+        _ => machine.kernel.abort(exit),
+    }
+}
+
+/// Stops a server that keeps logging the same unusual line without a pause.
+pub(super) fn stop_if_retrying_endlessly(machine: &mut NodeMachine) {
+    if let Some(problem) = machine.log.borrow_mut().retry_loop.take()
+        && machine.kernel.exit().is_none()
+    {
+        machine.kernel.abort(Exit::Endless(problem));
+    }
+}
+
+/// Reports the exit of a joining server as excused, if it may try again. Returns whether it may.
+pub(super) fn excuse_failed_join(machine: &mut NodeMachine, exit: &Exit) -> bool {
+    let facts = exit_facts(machine, exit, Stage::Joining, 0);
+    if judge(facts, ExitContext::default()) != Judgment::Excused(Exemption::JoinRetry) {
+        return false;
+    }
+
+    let detail = machine.kernel.explain(exit.clone());
+    machine.deployment.report(exit_event(machine, exit, &detail));
+    excuse(machine, Exemption::JoinRetry, &detail);
+    true
+}
+
+fn excuse(machine: &NodeMachine, exemption: Exemption, detail: &str) {
+    let detail = format!("on n{}, {detail}", machine.id);
+    machine.deployment.report(Excuse::new(exemption, [machine.id], detail).into());
+}
+
+/// Collects the evidence about the exit of a process that has existed since `started_at`.
+fn exit_facts(machine: &NodeMachine, exit: &Exit, stage: Stage, started_at: Nanos) -> ExitFacts {
+    let config = &machine.deployment.config;
+    let mut log = machine.log.borrow_mut();
+    let words = log.last_words(exit, started_at, machine.kernel.now());
+    let status = shell_status(exit);
+
+    ExitFacts {
+        reason: words.reason(exit, machine.kernel.fatal_fault().is_some()),
+        names_disk_error: log.has_disk_error && words.names_disk_error(),
+        process: Some(ProcessFacts {
+            stage,
+            status: if is_success(status) { 0 } else { status },
+            is_usual_stop_status: config.survey.is_some()
+                || config.calibration.stop_statuses.contains(&status),
+            is_declared: words.is_among(&config.description.expected_exits, exit),
+            claims_removal: log.claims_removal(),
+        }),
+    }
+}
+
+/// Returns the event that names an unexpected exit.
+fn exit_event(machine: &NodeMachine, exit: &Exit, detail: &str) -> EventKind {
+    let words = machine.log.borrow_mut().signature(machine.kernel.now());
+    let summary = match (exit, machine.kernel.fatal_fault(), words) {
+        (Exit::Endless(_), ..) => "endless-loop".to_owned(),
+        (Exit::OutOfMemory(_), ..) => "out-of-memory".to_owned(),
+        // Nothing announces a hardware fault, so the last lines don't explain it.
+        (_, Some(signal), _) => format!("signal-{signal}"),
+        (_, None, Some(words)) => words,
+        (Exit::Signal(signal), None, None) => format!("signal-{signal}"),
+        (Exit::Status(_) | Exit::Unsupported(_), None, None) => "exit".to_owned(),
+    };
+
+    EventKind::ProgramExit {
+        node: machine.id,
+        program: "".into(),
+        succeeded: false,
+        summary: summary.into(),
+        detail: detail.into(),
+    }
+}

@@ -1,0 +1,325 @@
+//! A node's simulated machine, on which the description's commands run.
+
+use std::cell::{RefCell, RefMut};
+use std::net::SocketAddrV4;
+use std::rc::Rc;
+
+use squall_linux::volumes::data_directory;
+use squall_linux::{Exit, Kernel, Machine};
+use squall_posix::fs::FileSystem;
+use squall_posix::net::{Network, Packet};
+use squall_system::{
+    BootContext, ConfigOverrides, Effects, Nanos, NodeId, NodeSet, Random, StartMode,
+};
+use squall_trace::EventKind;
+
+use super::outbox::Outbox;
+use crate::description::{CommandLine, Description, Start, Subject};
+use crate::runner::deployment::{Deployment, NodeRecord};
+use crate::runner::files;
+use crate::runner::launch::Launch;
+use crate::runner::lifecycle::{Lifecycle, Release};
+use crate::runner::log::Log;
+use crate::runner::readiness::Milestone;
+use crate::template::{MissingFile, Variables};
+
+/// The length up to which a trial examines a temporary file.
+const MAX_EXAMINED_BYTES: u64 = 16 << 20;
+
+/// The kernel of one boot of a node, with the values that its commands are filled in with.
+pub(super) struct NodeMachine {
+    pub(super) deployment: Rc<Deployment>,
+    pub(super) id: NodeId,
+    pub(super) kernel: Kernel,
+    pub(super) log: Rc<RefCell<Log>>,
+    pub(super) outbox: Outbox,
+    pub(super) phase: Phase,
+    /// The source of the node's own choices, and of the seeds of its kernels.
+    pub(super) random: Box<dyn Random>,
+    /// The node's local time.
+    pub(super) now: Nanos,
+    pub(super) release: Release,
+    /// The nodes that the next command names as the members.
+    pub(super) listed_members: NodeSet,
+    /// This node's alternative of each setting.
+    settings: Vec<String>,
+}
+
+/// The phase of one boot, whichever program the machine runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// The processes wait for the boot's disk operations, which format a new disk.
+    Mounting,
+    Running,
+    /// The program has been asked to stop.
+    Stopping,
+}
+
+impl NodeMachine {
+    pub(super) fn new(
+        deployment: &Rc<Deployment>,
+        overrides: &ConfigOverrides,
+        mut boot: BootContext,
+        files: FileSystem,
+    ) -> Result<Self, Exit> {
+        // Create a kernel that reports to the node's log, and can't reach any peer yet.
+        let config = &deployment.config;
+        let log = Log::new(deployment, boot.id, None);
+        let mut kernel = Kernel::new(Machine {
+            id: boot.id,
+            user: config.description.user,
+            epoch: config.calibration.epoch,
+            now: 0,
+            fs: files,
+            net: Network::new(boot.id, 0, 0),
+            seed: boot.random.next_u64(),
+            observer: log.clone(),
+            meter: deployment.meter.clone(),
+            mounts: config.description.clone(),
+        })?;
+        kernel.breakpoints.reached = config.reached_functions.clone();
+        kernel.breakpoints.loops = config.calibration.spin_loops.clone();
+        if config.writes_cores {
+            kernel.keep_failed_processes();
+        }
+
+        // Use the run's settings, apart from those that a restart has changed for this node.
+        let mut settings = Vec::new();
+        for (setting, common) in config.description.settings.iter().zip(&config.settings) {
+            let changed = setting.alternative(overrides.get(&setting.name));
+            settings.push(changed.unwrap_or(common).clone());
+        }
+
+        Ok(NodeMachine {
+            deployment: Rc::clone(deployment),
+            id: boot.id,
+            kernel,
+            log,
+            outbox: Outbox::default(),
+            phase: Phase::Mounting,
+            now: boot.now,
+            release: deployment.choose_release(boot.id, overrides.target_release()),
+            listed_members: presumed_members(deployment, &boot),
+            random: boot.random,
+            settings,
+        })
+    }
+
+    /// Returns the node's record. It must be dropped before a program runs, because the log uses it.
+    pub(super) fn record(&self) -> RefMut<'_, NodeRecord> {
+        self.deployment.node(self.id)
+    }
+
+    pub(super) fn lifecycle(&self) -> Lifecycle {
+        self.record().lifecycle
+    }
+
+    pub(super) fn has(&self, milestone: Milestone) -> bool {
+        self.record().readiness.has(milestone)
+    }
+
+    pub(super) fn has_data(&self) -> bool {
+        !self.kernel.fs.is_empty(data_directory(&self.kernel.fs))
+    }
+
+    /// Submits the operations that store the data directory on an empty disk.
+    pub(super) fn format_disk(&mut self, effects: &Effects<Packet>) -> Result<(), Exit> {
+        let data = data_directory(&self.kernel.fs);
+        let operations = self.kernel.fs.format(data, effects.disk()).map_err(|error| {
+            Exit::Unsupported(format!("cannot store the files of `setup`: {error}"))
+        })?;
+        effects.submit(0, operations);
+        Ok(())
+    }
+
+    /// Returns the voters' commands for this node's release.
+    pub(super) fn commands<'a>(&self, description: &'a Description) -> &'a Start {
+        match (self.release, &description.previous_start) {
+            (Release::Previous, Some(previous)) => previous,
+            _ => &description.start,
+        }
+    }
+
+    /// Fills in the placeholders of `command` for this node.
+    pub(super) fn fill(&self, command: &CommandLine) -> Result<Launch, MissingFile> {
+        let subject = Subject { node: self.id, members: self.listed_members, seconds: 0 };
+        self.deployment.with_variables(|common| {
+            let variables = Variables { settings: &self.settings, ..common };
+            self.deployment.config.launch(command, subject, variables)
+        })
+    }
+
+    /// Starts one of the description's commands as the machine's main process.
+    pub(super) fn start_command(&mut self, command: &CommandLine) -> Result<(), Exit> {
+        // The previous release only has to be installed once a node needs it.
+        if let Some(problem) = &self.deployment.config.description.missing_release
+            && self.release == Release::Previous
+        {
+            return Err(Exit::Unsupported(problem.clone()));
+        }
+
+        // Write the configuration files.
+        let launch = self.fill(command).expect("a node's command contains no file");
+        let wall_time = self.kernel.wall_time();
+        files::add_config_files(&mut self.kernel.fs, &launch.files, wall_time);
+
+        // Close the previous program's output, and record the new one before it starts.
+        self.log.borrow_mut().begin_program(self.kernel.now());
+        self.report_config_files(&launch);
+        self.report_launch(&launch);
+        self.kernel.start(&launch.program)
+    }
+
+    /// Reports the configuration files that have changed since the node's previous command.
+    fn report_config_files(&self, launch: &Launch) {
+        for (name, text) in &launch.files {
+            let previous = self.record().config_files.insert(name.clone(), text.clone());
+            if previous.as_ref() != Some(text) {
+                self.deployment.report(EventKind::ConfigFile {
+                    node: self.id,
+                    path: format!("{}/{name}", files::CONFIG).into(),
+                    text: text.as_str().into(),
+                });
+            }
+        }
+    }
+
+    /// Reports a program's command line and environment, with the node's role and release.
+    fn report_launch(&self, Launch { program, .. }: &Launch) {
+        let config = &self.deployment.config;
+        let mut command = vec![program.path.display().to_string()];
+        command.extend_from_slice(&program.arguments);
+
+        // Show only the description's variables, which follow those that every program gets.
+        let common = program.environment.len() - config.description.environment.len();
+        let described = &program.environment[common..];
+        let environment = described.iter().map(|(name, value)| format!("{name}={value}")).collect();
+
+        // Name the release only if the node takes part in an upgrade or a downgrade.
+        let release = match (config.role_of(self.id), self.release) {
+            (Some(role), _) if role.previous_command.is_none() => "",
+            (_, Release::Previous) => "previous",
+            (_, Release::Current) if config.starts_on_previous() => "current",
+            (_, Release::Current) => "",
+        };
+
+        let role = config.cluster.role_of(self.id).map(|role| role.to_string());
+        self.deployment.report(EventKind::Launch {
+            node: self.id,
+            role: role.unwrap_or_default().into(),
+            release: release.into(),
+            command,
+            environment,
+        });
+    }
+
+    /// Starts the user's command, if the operator has left it for this node.
+    pub(super) fn start_pending_guest(&mut self) {
+        let guest = self.record().guest.take();
+        if let Some(program) = guest {
+            self.deployment.start_guest(&mut self.kernel, program);
+        }
+    }
+
+    /// Stops the machine with `exit`, without another attempt to join.
+    pub(super) fn give_up(&mut self, exit: Exit) {
+        self.record().lifecycle.stop_joining();
+        self.kernel.abort(exit);
+    }
+
+    /// Updates the node's record at the end of a turn.
+    pub(super) fn update_record(&mut self) {
+        // Record the spins that the trial hasn't seen, because the final checks wait for those.
+        let usual = &self.deployment.config.calibration.usual_spins;
+        let mut spins = self.kernel.spins();
+        spins.retain(|spin| !usual.contains(&spin.function));
+        self.record().unusual_spins = spins;
+
+        // Notice when the server first listens. The sockets of `recover-setup` don't count.
+        if !self.has(Milestone::Listened)
+            && self.lifecycle() != Lifecycle::RecoverySetup
+            && self.is_listening()
+        {
+            self.record().readiness.record(Milestone::Listened);
+        }
+
+        // Record the processes of which a core file can be written until the next turn. Those that
+        // have ended the machine are kept, because the node may only halt some turns later.
+        if self.deployment.config.writes_cores {
+            let processes = &mut self.deployment.node(self.id).processes;
+            processes.retain(|process| process.has_exited() && self.kernel.exit().is_some());
+            processes.extend(self.kernel.take_stopped_processes());
+        }
+    }
+
+    /// Returns whether the server listens on its port. If the description names none, any port or the
+    /// `ready` line counts.
+    fn is_listening(&mut self) -> bool {
+        let has_logged_ready = self.has(Milestone::LoggedReady);
+        let net = &mut self.kernel.net;
+        match self.deployment.config.port_of(self.id) {
+            Some(port) => net.listeners.route(SocketAddrV4::new(net.address(), port)).is_some(),
+            None => {
+                let mut bound = net.listeners.addresses().chain(net.datagrams.addresses());
+                has_logged_ready || bound.next().is_some()
+            }
+        }
+    }
+
+    /// Saves the evidence that would be lost with the machine, and kills its processes.
+    pub(super) fn shut_down(&mut self) {
+        // Copy the data for `--keep-data`. The copy at the boot has shown that this is possible.
+        if let Some(directory) = &self.deployment.config.kept_data {
+            let _ = files::export(&self.kernel.fs, &directory.join(format!("n{}/end", self.id)));
+        }
+
+        // Keep the temporary files and the command lines, with which a trial explains mistakes.
+        self.deployment.survey(|usage| {
+            let files = files::temporary_files(&self.kernel.fs, MAX_EXAMINED_BYTES);
+            usage.temporary_files.extend(files);
+        });
+        self.deployment.show(|activity| {
+            activity.clues.processes.insert(self.id, self.kernel.command_lines());
+        });
+
+        self.record().record_shutdown();
+        self.kernel.kill_all_processes();
+    }
+}
+
+/// Creates a node's file system, with the files on its simulated disk unless that `is_new`.
+pub(super) fn mount(
+    deployment: &Deployment,
+    boot: &mut BootContext,
+    effects: &Effects<Packet>,
+    is_new: bool,
+) -> Result<FileSystem, Exit> {
+    let now = deployment.config.calibration.epoch + boot.now;
+    let mut files = files::create(boot.random.next_u64(), now);
+    if !is_new {
+        files.load(data_directory(&files), effects.disk(), now);
+    }
+
+    // Copy the data for `--keep-data`, as the server will find it.
+    if let Some(directory) = &deployment.config.kept_data {
+        let path = directory.join(format!("n{}/start-{}", boot.id, boot.incarnation));
+        if let Err(error) = files::export(&files, &path) {
+            return Err(Exit::Unsupported(format!("cannot write {}: {error}", path.display())));
+        }
+    }
+    Ok(files)
+}
+
+/// Returns the members that a node's commands name, unless a peer lists others.
+fn presumed_members(deployment: &Deployment, boot: &BootContext) -> NodeSet {
+    let config = &deployment.config;
+    let membership = deployment.membership();
+    match boot.start {
+        StartMode::Bootstrap { voters, .. } => voters,
+        StartMode::Join if config.role_of(boot.id).is_some() => config.initial_members,
+        StartMode::Join if membership.is_replacement(boot.id) => {
+            membership.members().union(NodeSet::from_iter([boot.id]))
+        }
+        StartMode::Join => NodeSet::first_n(boot.id),
+    }
+}

@@ -1,0 +1,73 @@
+//! The packets and replies that have yet to leave a node.
+//!
+//! Killing a process doesn't lose its stores to shared mappings. Those must therefore reach the
+//! simulated disk's page cache before anyone can observe their consequences.
+
+use squall_linux::{Exit, Kernel, WriteBack};
+use squall_posix::net::{Network, Packet};
+use squall_system::{DiskFailure, Effect, Effects, Halt, Reply, RequestId};
+
+/// A queue of outputs, each of which waits until the stores before it have been written back.
+#[derive(Default)]
+pub(super) struct Outbox {
+    /// The outputs for which no write-back has begun.
+    queued: Vec<Effect<Packet>>,
+    /// The outputs that wait for the write-back in flight, if there is one.
+    held: Option<Vec<Effect<Packet>>>,
+}
+
+impl Outbox {
+    /// Returns whether there are no outputs, apart from any that wait for a write-back in flight.
+    pub(super) fn is_empty(&self) -> bool {
+        self.queued.is_empty()
+    }
+
+    pub(super) fn add_reply(&mut self, request: RequestId, reply: Reply) {
+        self.queued.push(Effect::Reply { request, reply });
+    }
+
+    /// Takes the packets that the programs have sent to other machines.
+    pub(super) fn collect_packets(&mut self, net: &mut Network) {
+        for (to, message) in net.outgoing.drain(..) {
+            self.queued.push(Effect::Send { to, message, report: None });
+        }
+    }
+
+    /// Lets the outputs leave, or starts the write-back that they need if the disk is free.
+    pub(super) fn release(&mut self, kernel: &mut Kernel, effects: &Effects<Packet>) {
+        // An exit needs a write-back too, because the next start reads the files.
+        let is_observable = !self.queued.is_empty() || kernel.exit().is_some();
+        if !is_observable || self.held.is_some() {
+            return;
+        }
+
+        match kernel.write_back_mappings() {
+            Ok(WriteBack::Complete) => {
+                self.queued.drain(..).for_each(|output| effects.push(output))
+            }
+            Ok(WriteBack::Started) => self.held = Some(std::mem::take(&mut self.queued)),
+            Ok(WriteBack::Blocked) => {}
+            Err(error) => {
+                let problem = format!("cannot read a memory map of the server: {error}");
+                kernel.abort(Exit::Unsupported(problem));
+            }
+        }
+    }
+
+    /// Continues after the disk has completed one of the kernel's submissions.
+    pub(super) fn finish_submission(
+        &mut self,
+        kernel: &mut Kernel,
+        failure: Option<DiskFailure>,
+        effects: &Effects<Packet>,
+    ) {
+        match (self.held.take(), failure) {
+            // The write-back has succeeded, so its outputs may leave.
+            (Some(held), None) => held.into_iter().for_each(|output| effects.push(output)),
+            // No call can report a failed write-back, so halt as if by `SIGBUS`.
+            (Some(_), Some(failure)) => effects.halt(Halt::disk_failed(&failure)),
+            // Write back before the threads run, because they could keep the disk busy forever.
+            (None, _) => self.release(kernel, effects),
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! The way of a `thread-stall` fault from the operator to a node's kernel.
+
+use squall_linux::{Kernel, StallPoint};
+use squall_scenario::ThreadStall;
+use squall_simulator::operator::PlannedStall;
+use squall_trace::FaultId;
+
+/// The thread stall of one boot of a node. A request only takes effect at the node's next input,
+/// because the operator has no access to its kernel.
+#[derive(Default)]
+pub(super) struct StallControl {
+    requested: Option<PlannedStall>,
+    applied: Option<PlannedStall>,
+}
+
+impl StallControl {
+    /// Requests a stall or, with `None`, the end of the current one.
+    pub(super) fn request(&mut self, stall: Option<PlannedStall>) {
+        self.requested = stall;
+    }
+
+    /// Tells `kernel` if a stall has started or ended since the last call.
+    pub(super) fn apply(&mut self, kernel: &mut Kernel) {
+        if self.applied == self.requested {
+            return;
+        }
+        self.applied.clone_from(&self.requested);
+
+        let Some(stall) = &self.applied else { return kernel.set_stall(None) };
+        let point = match stall.function.as_deref() {
+            None => StallPoint::FileOperation,
+            Some(ThreadStall::ANY_FUNCTION) => StallPoint::SampledFunction(stall.seed),
+            Some(name) => StallPoint::Function(name.to_owned()),
+        };
+        kernel.set_stall(Some((point, stall.call)));
+    }
+
+    /// Returns the fault whose stall the kernel has been given.
+    pub(super) fn fault(&self) -> Option<FaultId> {
+        self.applied.as_ref().map(|stall| stall.fault)
+    }
+}
