@@ -1,6 +1,11 @@
 //! The scheduler, which decides when each thread of a machine runs and how long it waits.
 //!
 //! Only one thread runs at a time, whichever process it belongs to, and the seed chooses which.
+//! [`Kernel::run`] wakes the threads whose wait is over, picks one that can run, and resumes it from
+//! one *stop*, such as a system call, to the next, until it blocks or is preempted.
+//!
+//! Computation takes no virtual time, so a program that never waits could hold up the simulation
+//! forever. The scheduler therefore also stops a machine that stays busy or uses too much memory.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -87,7 +92,9 @@ const MAX_SETUP_BUSY_TIME: Nanos = MAX_SETUP_TIME / 60;
 /// The choices for the mean number of system calls after which another thread runs.
 const SLICES: [u64; 4] = [1, 4, 32, 1024];
 
+/// The state with which a machine preempts and wakes its threads, and notices that it is stuck.
 pub(crate) struct Scheduler {
+    /// The mean number of system calls after which a thread is preempted.
     slice: u64,
     watchdog: Watchdog,
     busy: Option<BusyPeriod>,
@@ -108,6 +115,15 @@ pub(crate) struct Scheduler {
     has_new_signals: bool,
     /// The monotonic time that the simulation must reach before any thread runs again.
     barrier: Nanos,
+}
+
+/// The scheduler's choice after a thread's stop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Preemption {
+    /// Another thread may run next.
+    Allowed,
+    /// The same thread continues if it can, and no random number is drawn for that.
+    Forbidden,
 }
 
 /// The time since all threads last waited.
@@ -149,6 +165,7 @@ impl CpuAllowance {
         CpuAllowance { refilled_at: 0, limit: MAX_CPU_BURST }
     }
 
+    /// Refills the bucket until `now`, and returns whether any CPU time is left.
     fn covers(&mut self, now: Moment) -> bool {
         let refill = Duration::from_nanos(now.time.saturating_sub(self.refilled_at));
         self.refilled_at = now.time;
@@ -220,11 +237,13 @@ impl Scheduler {
         let now = Moment { time, cpu_time: self.watchdog.cpu_time() };
         let is_within_allowance = self.allowance.covers(now);
 
+        // Add the call to the busy period. It counts as futile until it has moved data.
         let start = BusyPeriod { calls: 0, futile_calls: 0, futile_since: now.cpu_time };
         let busy = self.busy.get_or_insert(start);
         busy.calls += 1;
         busy.futile_calls += 1;
 
+        // Prefer the number of calls as evidence, because it is the same in every run.
         if busy.futile_calls >= MAX_FUTILE_CALLS || busy.calls >= MAX_BUSY_CALLS {
             Some(Overrun::Calls)
         } else if now.cpu_time >= busy.futile_since + CPU_LIMIT || !is_within_allowance {
@@ -243,14 +262,21 @@ impl Scheduler {
     }
 }
 
+/// Running threads.
 impl Kernel {
     /// Runs threads until all of them wait, the machine stops, or its clock is too far ahead.
     pub fn run(&mut self) {
         while self.exit.is_none() && !self.is_ahead() {
+            // Find the threads that can run, including those whose wait has just ended.
             self.wake_threads();
+            let mut runnable = Vec::new();
+            for (id, thread) in &self.threads {
+                if thread.is_runnable() {
+                    runnable.push(*id);
+                }
+            }
 
-            let runnable = self.threads.iter().filter(|(_, thread)| thread.is_runnable());
-            let runnable: Vec<ThreadId> = runnable.map(|(id, _)| *id).collect();
+            // If there are none, the busy period and the turn are over.
             if runnable.is_empty() {
                 self.scheduler.busy = None;
                 // A nap interrupts a loop, but doesn't make its reads new.
@@ -260,12 +286,14 @@ impl Kernel {
                 break;
             }
 
+            // Let a random one run.
             let chosen = runnable[self.random.order.below(runnable.len() as u64) as usize];
             if let Err(exit) = self.run_slice(chosen) {
                 self.exit.get_or_insert(exit);
             }
         }
 
+        // Don't let any process outlive a machine that has stopped.
         if self.exit.is_some() {
             self.kill_all_processes();
         }
@@ -282,6 +310,7 @@ impl Kernel {
         let mut now: Nanos = 0;
         let mut busy_time: Nanos = 0;
         loop {
+            // Give the program a turn, and see whether it has exited.
             self.run();
             match self.exit.clone() {
                 Some(Exit::Status(0)) => {
@@ -293,8 +322,11 @@ impl Kernel {
                 None => {}
             }
 
+            // Give up if its next deadline is too late, or if it has been busy for too long.
             let delay = self.deadline().map_or(MAX_SETUP_TIME, |at| self.clock.until(at));
-            busy_time += if self.is_ahead() { delay } else { 0 };
+            if self.is_ahead() {
+                busy_time += delay;
+            }
             now = now.saturating_add(delay);
             if now >= MAX_SETUP_TIME || busy_time >= MAX_SETUP_BUSY_TIME {
                 let problem = "it did not exit within a minute of virtual time, or within a second \
@@ -302,6 +334,7 @@ impl Kernel {
                 return Err(Exit::Unsupported(problem.to_owned()));
             }
 
+            // Skip ahead to that deadline.
             self.clock.synchronize(now);
             self.net.advance(self.now());
         }
@@ -309,27 +342,24 @@ impl Kernel {
 
     /// Returns the monotonic time at which [`run`](Self::run) must next be called.
     pub fn deadline(&self) -> Option<Nanos> {
-        let own = self.own_deadline();
-        own.into_iter().chain(self.net.deadline()).min()
+        [self.thread_deadline(), self.net.deadline()].into_iter().flatten().min()
     }
 
     /// Returns the monotonic time at which a thread or a timer next needs to run.
-    fn own_deadline(&self) -> Option<Nanos> {
+    fn thread_deadline(&self) -> Option<Nanos> {
         if self.exit.is_some() {
             return None;
         }
+
+        // A machine whose turn was cut short continues when the simulation has caught up.
         let now = self.now();
         if self.is_ahead() {
             return Some(now);
         }
 
-        let deadline = |thread: &Thread| match thread.blocked {
-            _ if thread.is_stopped || thread.is_stalled => None,
-            Some(blocked) => blocked.deadline,
-            None => Some(thread.naps_until.unwrap_or(now)),
-        };
-        let earliest = self.threads.values().filter_map(deadline).chain(self.next_timer()).min()?;
-
+        // Otherwise, wait for the first thread or timer, but never for less than the slack.
+        let threads = self.threads.values().filter_map(|thread| wake_time(thread, now));
+        let earliest = threads.chain(self.next_timer()).min()?;
         if earliest <= now {
             return Some(earliest);
         }
@@ -354,60 +384,11 @@ impl Kernel {
     /// Runs a thread until it blocks or is preempted.
     fn run_slice(&mut self, id: ThreadId) -> Result<(), Exit> {
         while let Some(stop) = self.resume(id)? {
-            // Whether a call has a cost depends on its result.
-            if !matches!(stop, Stop::Call { .. }) {
-                self.charge_stop(id);
+            if self.handle_stop(id, stop)? == Preemption::Forbidden {
+                continue;
             }
 
-            let process = self.threads[&id].process;
-            match stop {
-                Stop::Call { number, args } => {
-                    let memory = self.processes[&process].host.memory();
-                    let attempt = Attempt::First;
-                    let call = Call { thread: id, process, memory, number, args, attempt };
-                    self.check_progress(id, format_args!("calls {}", LazyName(number)))?;
-                    if ENDINGS.contains(&number) {
-                        self.fatal_fault =
-                            self.fatal_fault.or(self.threads[&id].fault_in_progress(memory));
-                    }
-
-                    self.scheduler.has_worked = false;
-                    let result = self.handle(call);
-                    let has_failed = matches!(result, Err(Break::Errno(_) | Break::Free(1..)));
-                    self.meter.count_stop(metered_name(number), has_failed);
-                    self.update_streak(call, &result)?;
-                    match result {
-                        // The call must take effect before another thread can observe its absence.
-                        Err(Break::Native) => {
-                            self.charge_stop(id);
-                            continue;
-                        }
-                        Err(Break::Free(_)) => {
-                            self.conclude(call, result);
-                            continue;
-                        }
-                        result => {
-                            self.charge_stop(id);
-                            self.conclude(call, result);
-                        }
-                    }
-                }
-                Stop::Tick => {
-                    self.meter.count_stop("rdtsc", false);
-                    self.count_sign(id, Sign::Call)?;
-                    self.check_progress(id, format_args!("reads the time"))?;
-                }
-                Stop::Unblocked | Stop::Breakpoint => continue,
-                Stop::Fault(signal) => {
-                    self.meter.count_stop("fault", false);
-                    self.check_progress(id, format_args!("faults with signal {signal}"))?;
-                    self.prepare_fault(id, signal)?;
-                    continue;
-                }
-                Stop::Killed(signal) => self.end_process(process, Exit::Signal(signal)),
-                Stop::Runaway(runaway) => return Err(self.give_up_on(id, &runaway)),
-            }
-
+            // Preempt the thread at random, or because it has ended the machine's turn.
             if self.random.preemption.below(self.scheduler.slice) == 0 || self.is_at_barrier() {
                 break;
             }
@@ -415,44 +396,75 @@ impl Kernel {
         Ok(())
     }
 
-    /// Counts a call as a sign of spinning, unless it has blocked or moved data.
-    fn update_streak(&mut self, call: Call, result: &CallResult) -> Result<(), Exit> {
-        let sign = match result {
-            Err(Break::Free(_) | Break::Native) => return Ok(()),
-            _ if call.number == libc::SYS_sched_yield => Sign::Yield,
-            _ if self.scheduler.has_worked || matches!(result, Err(Break::Wait(..))) => {
-                if let Some(thread) = self.threads.get_mut(&call.thread) {
-                    thread.streak = Streak::default();
-                }
-                return Ok(());
+    /// Deals with the reason why a thread has stopped.
+    fn handle_stop(&mut self, id: ThreadId, stop: Stop) -> Result<Preemption, Exit> {
+        // Let time pass. A call is charged later, because its cost depends on its result.
+        if !matches!(stop, Stop::Call { .. }) {
+            self.charge_stop(id);
+        }
+
+        let process = self.threads[&id].process;
+        match stop {
+            Stop::Call { number, args } => {
+                let memory = self.processes[&process].host.memory();
+                let attempt = Attempt::First;
+                self.serve_call(Call { thread: id, process, memory, number, args, attempt })
             }
-            _ if self.clock.is_overread() => Sign::ClockReads,
-            _ if POLLS.contains(&call.number) => Sign::Poll,
-            Err(Break::Errno(libc::EAGAIN)) => Sign::Poll,
-            _ => Sign::Call,
-        };
-        self.count_sign(call.thread, sign)
+            Stop::Tick => {
+                self.meter.count_stop("rdtsc", false);
+                self.count_sign(id, Sign::Call)?;
+                self.check_progress(id, format_args!("reads the time"))?;
+                Ok(Preemption::Allowed)
+            }
+            Stop::Unblocked | Stop::Breakpoint => Ok(Preemption::Forbidden),
+            Stop::Fault(signal) => {
+                self.meter.count_stop("fault", false);
+                self.check_progress(id, format_args!("faults with signal {signal}"))?;
+                self.prepare_fault(id, signal)?;
+                Ok(Preemption::Forbidden)
+            }
+            Stop::Killed(signal) => {
+                self.end_process(process, Exit::Signal(signal));
+                Ok(Preemption::Allowed)
+            }
+            Stop::Runaway(runaway) => Err(self.give_up_on(id, &runaway)),
+        }
     }
 
-    /// Returns the exit for a thread that doesn't reach another call.
-    fn give_up_on(&mut self, id: ThreadId, runaway: &Runaway) -> Exit {
-        let is_loop = matches!(runaway, Runaway::Spinning | Runaway::TooLong);
-        let place = if is_loop && !self.is_alone(id) { self.find_loop(id) } else { None };
-        let problem = format!("{} {runaway}", self.describe_thread(id));
+    /// Performs a system call that a thread has just entered.
+    fn serve_call(&mut self, call: Call) -> Result<Preemption, Exit> {
+        let id = call.thread;
+        self.check_progress(id, format_args!("calls {}", LazyName(call.number)))?;
 
-        match (runaway, place) {
-            (Runaway::TooLarge, _) => self.exhaust_memory(problem),
-            // CPU time alone proves nothing.
-            (Runaway::TooLong, _) if self.is_alone(id) => Exit::Unsupported(problem),
-            _ if self.is_alone(id) => Exit::Endless(problem),
-            (_, Some(name)) => {
-                self.observer.borrow_mut().loop_found(&name);
-                Exit::Unsupported(format!(
-                    "{problem}. To let other threads run during this loop, add this line to the \
-                     description: spin-loops = [{name:?}]"
-                ))
+        // Notice if the handler of a hardware fault ends the process, which would hide the fault.
+        if ENDINGS.contains(&call.number) && self.fatal_fault.is_none() {
+            self.fatal_fault = self.threads[&id].fault_in_progress(call.memory);
+        }
+
+        // Run the call's handler, and see whether the thread is getting anywhere.
+        self.scheduler.has_worked = false;
+        let result = self.handle(call);
+        let has_failed = matches!(result, Err(Break::Errno(_) | Break::Free(1..)));
+        self.meter.count_stop(metered_name(call.number), has_failed);
+        self.update_streak(call, &result)?;
+
+        match result {
+            // The host runs the call when the thread resumes, and no other thread may come between.
+            Err(Break::Native) => {
+                self.charge_stop(id);
+                Ok(Preemption::Forbidden)
             }
-            (_, None) => possible_spin_loop(&problem),
+            // The number of free calls depends on the host, so they must not affect the schedule.
+            Err(Break::Free(_)) => {
+                self.conclude(call, result);
+                Ok(Preemption::Forbidden)
+            }
+            // Any other call takes time, whether it returns or blocks.
+            _ => {
+                self.charge_stop(id);
+                self.conclude(call, result);
+                Ok(Preemption::Allowed)
+            }
         }
     }
 
@@ -463,14 +475,14 @@ impl Kernel {
             return Ok(None);
         }
 
+        // Deliver a pending signal. Its default action can stop or kill the thread, so check again.
         self.current = id;
-
-        // A signal's default action can stop or kill the thread, so check again afterwards.
         let pending = self.deliver_signal(id)?;
         if !self.can_run(id) {
             return Ok(None);
         }
 
+        // Run the thread past any breakpoints, unless one of them suspends it.
         let start = self.now();
         self.observer.borrow_mut().thread_resumed(id, &self.threads[&id].name);
         self.update_breakpoints(self.threads[&id].process)?;
@@ -484,16 +496,18 @@ impl Kernel {
             }
         };
 
-        // Reading the clock advances it.
+        // Charge it for its reads of the clock, which advance the time without a stop.
         self.add_cpu_time(id, self.now().saturating_sub(start));
         Ok(stop)
     }
 
+    /// Lets the real thread execute until its next stop, which may be a breakpoint.
     fn run_on_host(&mut self, id: ThreadId, pending: SignalSet) -> Result<Stop, Exit> {
         let thread = self.threads.get_mut(&id).expect("the thread can run");
         let process = self.processes.get_mut(&thread.process).expect("the process has a thread");
 
-        // A breakpoint that only exists while one thread runs is private to that thread.
+        // Catch the return of a goroutine that is being parked. The breakpoint only exists while
+        // this thread runs, so no other can hit it.
         let private = thread.parking.map(|parking| parking.return_address);
         if let Some(address) = private {
             process.host.set_breakpoint(&thread.tracee, address, true)?;
@@ -527,30 +541,94 @@ impl Kernel {
     fn can_run(&self, id: ThreadId) -> bool {
         self.exit.is_none() && self.threads.get(&id).is_some_and(Thread::is_runnable)
     }
+}
 
-    /// Counts one stop of a thread, and fails if the machine has been busy for too long.
+/// Noticing that a machine is stuck or too large.
+impl Kernel {
+    /// Counts a call as a sign of spinning, unless it has blocked or moved data.
+    fn update_streak(&mut self, call: Call, result: &CallResult) -> Result<(), Exit> {
+        // Free and native calls don't count at all, and a yield counts even though it may block.
+        if matches!(result, Err(Break::Free(_) | Break::Native)) {
+            return Ok(());
+        }
+        if call.number == libc::SYS_sched_yield {
+            return self.count_sign(call.thread, Sign::Yield);
+        }
+
+        // A thread that works or waits is not spinning.
+        if self.scheduler.has_worked || matches!(result, Err(Break::Wait(..))) {
+            if let Some(thread) = self.threads.get_mut(&call.thread) {
+                thread.streak = Streak::default();
+            }
+            return Ok(());
+        }
+
+        // Any other call extends the thread's streak.
+        let sign = if self.clock.is_overread() {
+            Sign::ClockReads
+        } else if POLLS.contains(&call.number) || matches!(result, Err(Break::Errno(libc::EAGAIN)))
+        {
+            Sign::Poll
+        } else {
+            Sign::Call
+        };
+        self.count_sign(call.thread, sign)
+    }
+
+    /// Returns the exit for a thread that doesn't reach another call.
+    fn give_up_on(&mut self, id: ThreadId, runaway: &Runaway) -> Exit {
+        // Locate a loop that may be waiting for something else to run.
+        let is_loop = matches!(runaway, Runaway::Spinning | Runaway::TooLong);
+        let place = if is_loop && !self.is_alone(id) { self.find_loop(id) } else { None };
+        let problem = format!("{} {runaway}", self.describe_thread(id));
+
+        match (runaway, place) {
+            (Runaway::TooLarge, _) => self.exhaust_memory(problem),
+            // CPU time alone proves nothing.
+            (Runaway::TooLong, _) if self.is_alone(id) => Exit::Unsupported(problem),
+            // Nothing could end this loop on Linux either.
+            _ if self.is_alone(id) => Exit::Endless(problem),
+            // Any other loop might have ended there, so don't blame the server.
+            (_, Some(name)) => {
+                self.observer.borrow_mut().loop_found(&name);
+                Exit::Unsupported(format!(
+                    "{problem}. To let other threads run during this loop, add this line to the \
+                     description: spin-loops = [{name:?}]"
+                ))
+            }
+            (_, None) => possible_spin_loop(&problem),
+        }
+    }
+
+    /// Counts one stop of a thread. Fails if the machine has been busy for too long, or uses too much
+    /// memory.
     fn check_progress(&mut self, id: ThreadId, action: fmt::Arguments<'_>) -> Result<(), Exit> {
         self.check_program_memory()?;
         self.check_kernel_memory()?;
-
         let now = self.now();
         let Some(overrun) = self.scheduler.count_call(now) else { return Ok(()) };
 
-        // A thread that has merely woken up at this moment is not to blame.
-        let suspects =
-            self.threads.values().filter(|thread| thread.is_runnable() || is_yielding(thread));
-        let most_time = suspects.map(|thread| thread.cpu_time).max().unwrap_or(0);
+        // The machine is stuck. Wait for one of its busiest threads, though not forever, because a
+        // thread that has merely woken up at this moment is not to blame.
+        let mut most_time = 0;
+        for thread in self.threads.values() {
+            if thread.is_runnable() || is_yielding(thread) {
+                most_time = most_time.max(thread.cpu_time);
+            }
+        }
         let calls = self.scheduler.busy.map_or(0, |busy| busy.calls);
         if self.threads[&id].cpu_time < most_time / 2 && calls < 2 * MAX_BUSY_CALLS {
             return Ok(());
         }
 
+        // Too many calls show an endless loop. Other threads get their turns between the calls, so
+        // Linux would be just as busy.
         let problem = self.describe_loop(id, action);
         if overrun == Overrun::Calls {
             return Err(Exit::Endless(problem));
         }
 
-        // Other threads get their turns between the calls, so Linux would be just as busy.
+        // Real CPU time depends on the host, so it only shows that the run is too slow.
         Err(Exit::Unsupported(format!(
             "{problem}. A busy loop is too slow to simulate. It may be a bug, such as a retry \
              without a delay. If it is by design, configure the server to block while it waits"
@@ -583,8 +661,15 @@ impl Kernel {
             return Ok(());
         }
 
-        let owners = self.processes.iter().filter(|(id, process)| process.address_space == **id);
-        let owners: Vec<Pid> = owners.map(|(_, process)| process.host.memory().0).collect();
+        // Count each address space once, even if several processes share it.
+        let mut owners: Vec<Pid> = Vec::new();
+        for (id, process) in &self.processes {
+            if process.address_space == *id {
+                owners.push(process.host.memory().0);
+            }
+        }
+
+        // Only measure exactly if an estimate exceeds half of the limit.
         let limit = MEMORY_BYTES.saturating_sub(self.fs.mapped_bytes());
         self.scheduler.is_memory_scarce = may_use_more_than(&owners, limit / 2);
         if !self.scheduler.is_memory_scarce || !use_more_than(&owners, limit) {
@@ -605,6 +690,7 @@ impl Kernel {
 
     /// Fails if the machine's descriptors and connections take too much of Squall's memory.
     fn check_kernel_memory(&mut self) -> Result<(), Exit> {
+        // Measuring visits every descriptor, so do it only at intervals.
         self.scheduler.calls_since_audit += 1;
         if self.scheduler.calls_since_audit < CALLS_PER_AUDIT {
             return Ok(());
@@ -629,7 +715,10 @@ impl Kernel {
         let function = self.name_function(id);
         format!("thread {id} (`{}`) of {}, in `{function}`,", thread.name, process.program)
     }
+}
 
+/// Waking threads.
+impl Kernel {
     /// Returns whether the thread that has made `call` still waits for `wait`.
     pub(crate) fn is_waiting(&self, call: Call, wait: Wait) -> bool {
         let blocked = self.threads.get(&call.thread).and_then(|thread| thread.blocked);
@@ -641,9 +730,15 @@ impl Kernel {
         &mut self,
         predicate: impl Fn(&Thread, &Blocked) -> bool,
     ) -> Vec<Blocked> {
-        let matching =
-            |thread: &Thread| thread.blocked.filter(|blocked| predicate(thread, blocked));
-        let mut calls: Vec<Blocked> = self.threads.values().filter_map(matching).collect();
+        let mut calls = Vec::new();
+        for thread in self.threads.values() {
+            if let Some(blocked) = &thread.blocked
+                && predicate(thread, blocked)
+            {
+                calls.push(*blocked);
+            }
+        }
+
         if calls.len() > 1 {
             let first = self.random.order.below(calls.len() as u64) as usize;
             calls.rotate_left(first);
@@ -654,24 +749,25 @@ impl Kernel {
     /// Continues the calls whose deadline has passed, whose condition may now hold, or that a signal
     /// interrupts.
     fn wake_threads(&mut self) {
+        // End the naps and fire the timers that are due.
         let now = self.now();
         for thread in self.threads.values_mut() {
             thread.naps_until.take_if(|end| *end <= now);
         }
-
         self.fire_timers();
+
         loop {
+            // Retry calls until none of them can have unblocked another.
             self.close_dropped_sockets();
             self.retry_due_calls();
-
             if self.exit.is_some() {
                 return;
             }
-            // A call that can complete does so, even if a signal has arrived at the same time.
             if self.has_new_io() {
                 continue;
             }
 
+            // Only then look at signals, so that they never interrupt a call that can complete.
             if !std::mem::take(&mut self.scheduler.has_new_signals) {
                 return;
             }
@@ -681,23 +777,26 @@ impl Kernel {
         }
     }
 
+    /// Gives another attempt to each blocked call whose wait may be over.
     fn retry_due_calls(&mut self) {
+        // Consume the notifications first, because the calls may cause new ones.
         let now = self.now();
         let has_new_io = self.has_new_io();
         let is_disk_idle = self.is_disk_idle();
         self.scheduler.has_new_io = false;
         self.scheduler.packets_seen = self.net.packets_received;
 
-        let is_expired = |blocked: &Blocked| blocked.deadline.is_some_and(|at| at <= now);
+        // Select the calls that new I/O, an idle disk or their deadline concerns.
         let due = self.blocked_calls(|thread, blocked| match blocked.wait {
             _ if thread.is_stopped => false,
             Wait::Io { .. } | Wait::Signal(_) if has_new_io => true,
             Wait::Disk => is_disk_idle,
-            _ => is_expired(blocked),
+            _ => is_expired(blocked, now),
         });
 
+        // A sleep or a wait for a futex has timed out. Any other call goes back to its handler.
         for blocked @ Blocked { call, wait, .. } in due {
-            let attempt = if is_expired(&blocked) { Attempt::Expired } else { Attempt::Again };
+            let attempt = if is_expired(&blocked, now) { Attempt::Expired } else { Attempt::Again };
             let result = match wait {
                 // An earlier call may have ended this one.
                 _ if !self.is_waiting(call, wait) => continue,
@@ -721,6 +820,21 @@ fn possible_spin_loop(problem: &str) -> Exit {
         "{problem}. Squall runs one thread at a time, so if this is a spin loop, configure the \
          server to block while it waits"
     ))
+}
+
+/// Returns the monotonic time at which a thread can run without any other event, if there is one.
+fn wake_time(thread: &Thread, now: Nanos) -> Option<Nanos> {
+    if thread.is_stopped || thread.is_stalled {
+        return None;
+    }
+    match thread.blocked {
+        Some(blocked) => blocked.deadline,
+        None => Some(thread.naps_until.unwrap_or(now)),
+    }
+}
+
+fn is_expired(blocked: &Blocked, now: Nanos) -> bool {
+    blocked.deadline.is_some_and(|deadline| deadline <= now)
 }
 
 fn is_yielding(thread: &Thread) -> bool {
