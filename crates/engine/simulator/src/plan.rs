@@ -48,6 +48,7 @@ const CALL_LENGTHS: [u64; 4] = [1, 2, 4, 16];
 /// others generate.
 #[must_use]
 pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
+    // If the scenario has a sampler, let that complete it for this seed, and plan the result.
     if let Some(sampler) = &scenario.sampler {
         let mut plan = build_plan(&sampler.complete(scenario, seed), seed);
         plan.knobs.extend(plan.scenario.theme.iter().map(|theme| (format!("theme={theme}"), 1)));
@@ -55,11 +56,14 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
         return plan;
     }
 
+    // Choose a value for each option that the scenario leaves to the seed.
     let rng = KeyedRng::new(seed);
     let (scenario, sampled) = scenario.resolve_sampled_options(|entry, choices| {
         rng.stream(StreamKey::Swarm(entry as u64)).uniform_below(choices as u64) as usize
     });
 
+    // Take the scripted faults, and add those of each generator that this seed enables. The knobs
+    // record the choices.
     let mut faults: Vec<ScriptedFault> =
         scenario.faults.iter().flat_map(expand_repetitions).collect();
     let mut knobs: Vec<(String, u64)> = sampled.into_iter().map(|message| (message, 1)).collect();
@@ -73,13 +77,13 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
         }
     }
 
+    // Put the faults in order of time, and give each a unique ID.
     knobs.sort();
     faults.sort_by_cached_key(|fault| fault.at);
     for fault in faults.iter_mut().filter(|fault| fault.until.is_some()) {
         // Without `for`, the fault may last for the whole fault phase.
         fault.duration = fault.duration.min(scenario.limits.duration);
     }
-
     assign_unique_ids(&mut faults);
     Plan { scenario, seed, faults, knobs }
 }
@@ -189,6 +193,7 @@ pub(crate) fn sample_swarm(
     rng: &KeyedRng,
     scenario: &Scenario,
 ) -> Option<(KnobValues, Vec<ScriptedFault>)> {
+    // Decide whether this seed uses the generator at all.
     let mut stream = rng.stream(StreamKey::Nemesis(kind));
     let scaled =
         u64::from(swarm.probability) * u64::from(scenario.budget.swarm_share) / u64::from(MILLION);
@@ -196,6 +201,7 @@ pub(crate) fn sample_swarm(
         return None;
     }
 
+    // Draw the parameters that all occurrences share, such as their mean interval.
     let mut knobs = rng.stream(StreamKey::Knob(kind));
     let every = swarm.every.map(|(least, most)| knobs.uniform_between(least, most));
     let mut fault = swarm.fault.clone();
@@ -207,6 +213,8 @@ pub(crate) fn sample_swarm(
     let mut faults = Vec::new();
     let mut aim = None;
     loop {
+        // Draw the next occurrence's time and duration. Stop at the end of the fault phase, or at
+        // the generator's limit.
         at = match every {
             Some(every) => at + stream.uniform_between(every / 2, every + every / 2).max(1),
             None => 0,
@@ -216,19 +224,21 @@ pub(crate) fn sample_swarm(
             return Some((values, faults));
         }
 
+        // Draw its own parameters, and one of the triggers if there are any.
         let fault = sample_occurrence(&fault, &mut stream);
         let when = (!swarm.when.is_empty()).then(|| stream.choose(&swarm.when).clone());
         let id = String::new();
         let mut planned =
             ScriptedFault { id, at, when, duration, until: None, optional: true, fault };
 
-        // Use the knobs' random stream, so that setting `aimed` doesn't change the faults that are
-        // not aimed.
+        // Aim some of the occurrences. This uses the knobs' random stream, so that setting `aimed`
+        // doesn't change the others.
         if knobs.with_probability(swarm.aimed) {
             let aim = aim.get_or_insert_with(|| Aim::sample(&planned.fault, &mut knobs));
             aim.apply(&mut planned, &mut knobs);
         }
 
+        // For a crash inside a storage call, choose the operation at which it strikes.
         if planned.is_inside_call()
             && let Fault::Crash(Crash { point: CrashPoint::Effect { n, .. }, .. }) =
                 &mut planned.fault
@@ -237,6 +247,7 @@ pub(crate) fn sample_swarm(
             *n = 1 + stream.uniform_below(length) as u32;
         }
 
+        // Measure the next interval from the end of this occurrence.
         faults.push(planned);
         at += duration;
     }

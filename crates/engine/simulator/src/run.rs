@@ -186,9 +186,12 @@ struct Hindsight {
 
 /// Runs a simulation until it ends.
 fn simulate(run: &mut Simulator<'_>) {
+    // Direct the system's assertion macros to this run.
     squall_assert::AssertionContext::new(run.world.instrumentation.clone()).scope(|| {
         run.begin();
         let has_command = run.pending_command().is_some();
+
+        // Handle the events in order of time, until the run finishes or exceeds a limit.
         while run.world.phases.phase() != Phase::Finished
             && let Some(event) = run.world.step()
         {
@@ -202,8 +205,12 @@ fn simulate(run: &mut Simulator<'_>) {
                 break;
             }
         }
+
+        // Keep the machines going until any command of `replay --exec` is over.
         run.finish_command();
     });
+
+    // Record the last failures of read-only methods, and any obligations that were left unchecked.
     run.cluster.report_query_failures(&mut run.world);
     run.record_health(HealthOutcome::EndedEarly);
 }

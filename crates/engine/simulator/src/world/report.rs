@@ -28,17 +28,19 @@ impl World<'_> {
     /// Runs the final checks and builds the report. If the run must be repeated, also returns the
     /// length and hash of the events that the observer has already received.
     pub(crate) fn finish(mut self) -> (RunReport, Option<Prefix>) {
-        // The assessment adds notes to the meter, so it comes before the meter is finished.
+        // Finish measuring the availability. Assessing the outcomes adds notes, so it comes first.
         let unexplained = self.assess_outcomes();
         let availability = self.recorder.availability.finish(self.queue.now());
         self.check_recovery_time();
 
+        // Close the clients' history, and find the faults and operations that had no effect.
         let history = std::mem::take(&mut self.recorder.history).finish();
         let is_complete = self.phases.healed_at > 0;
         let misses =
             std::mem::take(&mut self.recorder.misses).finish(self.effective_plan, is_complete);
         let counters = self.final_counters(&availability, &misses.faults);
 
+        // Work out which checks had anything to verify.
         let mut exercised = self.recorder.exercised;
         exercised.finish(&history);
         let vacuous = self.assess_coverage(exercised);
@@ -46,6 +48,7 @@ impl World<'_> {
         let raft_events = self.recorder.checker.reported_raft_events();
         let undetectable = self.recorder.checker.undetectable_signatures().collect();
 
+        // Run the checks that need the whole run, such as linearizability.
         let limits = self.check_limits();
         let (found, unchecked) = self.recorder.checker.into_findings(&history, limits);
         let assertions = std::mem::take(&mut self.recorder.assertions).finish();
@@ -53,23 +56,25 @@ impl World<'_> {
             checks.push((CheckId::Assertion.name(), assertions.undecided.is_none()));
         }
 
-        // Liveness violations and slow recoveries were added to the trace when they were found.
+        // Judge the violations and add them to the trace. Liveness violations and slow recoveries
+        // were added when they were found.
         let mut violations = self.recorder.judge.judge([found, assertions.violations].concat());
         self.recorder.events.add_violations(&violations);
         violations.extend(self.liveness);
         violations.extend(self.slow_recovery);
 
-        let because = |cause, reason: Option<String>| Some(Inconclusive::new(cause, reason?));
+        // List the reasons why the run may be inconclusive, in order of precedence.
         let doubts = [
-            because(UnknownCause::Unsupported, self.setup_error),
+            doubt(UnknownCause::Unsupported, self.setup_error),
             self.cut_off,
-            because(UnknownCause::MissedStep, misses.inconclusive_reason()),
+            doubt(UnknownCause::MissedStep, misses.inconclusive_reason()),
             unchecked,
-            because(UnknownCause::UndecidedAssertion, assertions.undecided),
-            because(UnknownCause::NothingTested, vacuous),
-            because(UnknownCause::UnknownOutcomes, unexplained),
+            doubt(UnknownCause::UndecidedAssertion, assertions.undecided),
+            doubt(UnknownCause::NothingTested, vacuous),
+            doubt(UnknownCause::UnknownOutcomes, unexplained),
         ];
 
+        // Decide on the verdict, and attach the statistics.
         let report = RunReport {
             verdict: judge::decide(violations, doubts.into_iter().flatten().collect()),
             hash: self.recorder.events.hash(),
@@ -133,10 +138,11 @@ impl World<'_> {
 
     /// Returns the counters, including those that are only known at the end of the run.
     fn final_counters(&self, availability: &Availability, missed: &[MissedFault]) -> Counters {
-        let is_long = |note: &LivenessNote| matches!(note, LivenessNote::LongOutage(_));
+        let has_long_outage =
+            availability.notes.iter().any(|note| matches!(note, LivenessNote::LongOutage(_)));
 
         let mut counters = self.recorder.counters.clone();
-        counters.slow_recoveries |= u64::from(availability.notes.iter().any(is_long));
+        counters.slow_recoveries |= u64::from(has_long_outage);
         counters.count_missed(missed);
         counters.mark_reported(self.recorder.checker.reported_raft_events());
         counters
@@ -175,6 +181,11 @@ impl World<'_> {
         let witness = self.rng.stream(StreamKey::LogOrder).with_probability(limits.witness);
         SearchLimits { use_log_order: witness, ..SearchLimits::new(limits.check_max) }
     }
+}
+
+/// Returns a doubt about the verdict, if there is a `reason` for one.
+fn doubt(cause: UnknownCause, reason: Option<String>) -> Option<Inconclusive> {
+    Some(Inconclusive::new(cause, reason?))
 }
 
 /// The verdict and statistics of a run.
