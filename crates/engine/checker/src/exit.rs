@@ -38,6 +38,8 @@ pub struct ProcessFacts {
     pub is_declared: bool,
     /// Whether the process has said that it exits because it was removed from the cluster.
     pub claims_removal: bool,
+    /// Whether its fatal message is an exception that names no cause outside the program.
+    pub has_unexplained_exception: bool,
 }
 
 /// A stage in the life of a server's process.
@@ -108,6 +110,10 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
     let is_prompt = context.disk_error_age.is_some_and(|age| age <= MAX_SHUTDOWN_TIME);
     let ExitContext { stops_on_disk_error, is_exposed_to_damage, .. } = context;
 
+    // A handler for all exceptions makes a bug look like a deliberate exit. After an unexplained
+    // exception, the circumstances alone therefore excuse nothing.
+    let is_deliberate = !process.has_unexplained_exception;
+
     match (exit.reason, process.stage) {
         // A server that runs away unprovoked would do so in every run.
         (HaltReason::Unsupported, _) => Unsupported,
@@ -126,10 +132,14 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         (Exited, Stage::Stopping) if status == 0 => Finished,
 
         // Many servers report a failure if they stop or join while they can't reach their peers.
-        (Exited, Stage::Stopping) if status == 1 || process.is_usual_stop_status => {
+        (Exited, Stage::Stopping)
+            if status == 1 && is_deliberate || process.is_usual_stop_status =>
+        {
             Excused(Exemption::FailedStop)
         }
-        (Exited, Stage::Joining) if !claims_removal => Excused(Exemption::JoinRetry),
+        (Exited, Stage::Joining) if !claims_removal && (is_deliberate || is_declared) => {
+            Excused(Exemption::JoinRetry)
+        }
         (Aborted, Stage::Joining) if is_declared => Excused(Exemption::JoinRetry),
         (HaltReason::Removed, _) if context.may_be_joining => Excused(Exemption::JoinRetry),
 
@@ -142,7 +152,7 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         (Exited | Aborted, _) if is_declared => Excused(DeclaredExit),
 
         // Without a panic, an exit that closely follows a disk error needs no message.
-        (Exited, _) if is_prompt => Excused(DiskErrorExit),
+        (Exited, _) if is_prompt && is_deliberate => Excused(DiskErrorExit),
         (Corrupt | Inconsistent | Library, _) if is_prompt && stops_on_disk_error => {
             Excused(DiskErrorExit)
         }
@@ -221,6 +231,13 @@ mod tests {
         (Aborted, "stops old-error named", Excused(DiskErrorExit)),
         (Aborted, "stops recent-error", Failed),
         (Crashed, "process stops recent-error named", Failed),
+        // Unexplained exceptions
+        (Exited, "process exception recent-error", Failed),
+        (Exited, "process exception recent-error named", Excused(DiskErrorExit)),
+        (Exited, "process exception stopping 1", Failed),
+        (Exited, "process exception joining", Failed),
+        (Exited, "process exception joining declared", Excused(JoinRetry)),
+        (Exited, "process exception exposed", Excused(DamagedExit)),
         // Damage
         (Corrupt, "untracked", Excused(DamagedExit)),
         (Inconsistent, "untracked", Failed),
@@ -245,6 +262,7 @@ mod tests {
                 "usual" => process.is_usual_stop_status = true,
                 "declared" => process.is_declared = true,
                 "claims-removal" => process.claims_removal = true,
+                "exception" => process.has_unexplained_exception = true,
                 "may-stop" => context.may_stop = true,
                 "may-leave" => context.may_leave = true,
                 "may-be-joining" => context.may_be_joining = true,

@@ -10,7 +10,8 @@ use squall_linux::Exit;
 use squall_system::{DiskError, HaltReason};
 
 use super::log_lines::{
-    has_fatal_level, is_goroutine_heading, is_panic, is_runtime_error, matches_any,
+    exceptions, has_fatal_level, is_goroutine_heading, is_panic, is_runtime_error, matches_any,
+    names_outside_cause,
 };
 use crate::description::ExpectedExits;
 
@@ -63,6 +64,18 @@ impl LastWords {
 
     pub(super) fn names_disk_error(&self) -> bool {
         self.message().any(|line| DiskError::is_named_in(line))
+    }
+
+    /// Returns whether the fatal message has an exception, and none of the last exceptions names a
+    /// cause outside the program. No list of runtime errors is complete, so this lists the excuses.
+    pub(super) fn has_unexplained_exception(&self) -> bool {
+        let fatal = exceptions(&self.fatal_message);
+        if fatal.is_empty() {
+            return false;
+        }
+
+        // The fatal line may be the last of a chain of causes, so look at the earlier ones too.
+        !fatal.into_iter().chain(exceptions(&self.lines)).any(names_outside_cause)
     }
 
     pub(super) fn is_among(&self, expected: &ExpectedExits, exit: &Exit) -> bool {

@@ -4,6 +4,8 @@
 //! The phrases here are those of the languages' runtimes and of common log formats. Whatever is
 //! specific to a server comes from its description.
 
+use squall_system::DiskError;
+
 use crate::template::Pattern;
 
 /// The phrases that mark an error of a language's runtime, such as a nil dereference.
@@ -53,6 +55,33 @@ const RUNTIME_ERRORS: &[&str] = &[
     "malloc(): corrupted",
     "buffer overflow detected",
     "stack smashing detected",
+];
+
+/// The fragments with which an exception blames the disk, the network, a peer or a request to stop.
+const OUTSIDE_CAUSES: &[&str] = &[
+    // The disk
+    "ioexception",
+    "ioerror",
+    "oserror",
+    "java.io.",
+    "java.nio.file.",
+    "storage",
+    // The network and the peers
+    "java.net.",
+    "socket",
+    "connect",
+    "timeout",
+    "timed out",
+    "unreachable",
+    "unavailable",
+    "leader",
+    "quorum",
+    // A stop
+    "interrupt",
+    "cancel",
+    "closed",
+    "shutdown",
+    "shutting down",
 ];
 
 /// The words that mark the line that explains an exit, starting with the most telling.
@@ -129,6 +158,27 @@ pub(super) fn is_panic(line: &str) -> bool {
         || line.contains(" panicked at ")
         || line.contains(": Assertion `")
         || starts.iter().any(|start| line.starts_with(start))
+}
+
+/// Returns the lines that name the class of an exception and are followed by its stack trace, as in
+/// Java, JavaScript, C# and Ruby.
+pub(super) fn exceptions(lines: &[String]) -> Vec<&str> {
+    let mut exceptions = Vec::new();
+    for (line, next) in lines.iter().zip(lines.iter().skip(1)) {
+        let mut words = line.split(|c: char| !c.is_ascii_alphanumeric());
+        let has_class = words
+            .any(|word| word.ends_with("Exception") || word.ends_with("Error") && word != "Error");
+        if has_class && !is_stack_frame(line) && is_stack_frame(next) {
+            exceptions.push(line.as_str());
+        }
+    }
+    exceptions
+}
+
+/// Returns whether an exception blames something other than the program itself.
+pub(super) fn names_outside_cause(exception: &str) -> bool {
+    let lower = exception.to_lowercase();
+    DiskError::is_named_in(exception) || OUTSIDE_CAUSES.iter().any(|cause| lower.contains(cause))
 }
 
 /// Returns the position of the line that most likely explains an exit, among the last `lines`.

@@ -76,6 +76,25 @@ fn disk_error_excuses_no_memory_fault_or_runtime_error() {
 }
 
 #[test]
+fn exception_after_a_disk_error_must_name_an_outside_cause() {
+    let with = |trace: &str| after_disk_error(&format!("printf '{trace}\\n'; exit 1"), "");
+    for trace in [
+        "java.util.NoSuchElementException\n\tat kv.Connection.next(Connection.java:7)",
+        "RangeError: Invalid array length\n    at append (log.js:7:1)",
+        "log.rb:7: undefined method for nil (NoMethodError)\n\tfrom kv.rb:3",
+    ] {
+        assert!(with(trace).signature().starts_with("sut/halt#"), "{trace}");
+    }
+
+    for trace in [
+        "java.io.SyncFailedException: sync failed\n\tat kv.Log.sync(Log.java:7)",
+        "kv.StorageException\n\tat kv.A.b(A.java:7)\nCaused by: kv.LogError\n\tat kv.C.d(C.java:3)",
+    ] {
+        with(trace).assert_excused(Exemption::DiskErrorExit);
+    }
+}
+
+#[test]
 fn failed_child_is_not_blamed_for_a_traceback_from_before_its_start() {
     let log = "echo 'Traceback (most recent call last):'";
     let with = |steps: String| {

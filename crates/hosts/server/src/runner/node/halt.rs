@@ -125,6 +125,7 @@ fn exit_facts(machine: &NodeMachine, exit: &Exit, stage: Stage, started_at: Nano
                 || config.calibration.stop_statuses.contains(&status),
             is_declared: words.is_among(&config.description.expected_exits, exit),
             claims_removal: log.claims_removal(),
+            has_unexplained_exception: words.has_unexplained_exception(),
         }),
     }
 }
