@@ -125,6 +125,9 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         (Exited, Stage::EarlyChild | Stage::Child) => Finished,
         (Aborted | Crashed, Stage::EarlyChild) => Excused(Exemption::EarlyChildCrash),
 
+        // A server that survives its workers may declare any way in which they end.
+        (Aborted | Crashed, Stage::Child) if is_declared => Excused(DeclaredExit),
+
         // A node may do what it was asked to.
         (HaltReason::Removed, _) if context.may_leave => Removed,
         (Exited, _) if claims_removal && context.may_leave => Removed,
@@ -188,6 +191,8 @@ mod tests {
         (Exited, "process child", Finished),
         (Aborted, "process child", Failed),
         (Crashed, "process early-child", Excused(EarlyChildCrash)),
+        (Crashed, "process child declared", Excused(DeclaredExit)),
+        (Crashed, "process declared", Failed),
         // Removals
         (Removed, "may-leave", Judgment::Removed),
         (Removed, "may-be-joining", Excused(JoinRetry)),

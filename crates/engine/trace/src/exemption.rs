@@ -63,7 +63,8 @@ exemptions! {
     DamagedNode = "damaged-node",
     /// A server may exit in a way that `expected-exits` in its description lists, and is restarted.
     /// A panic must be listed by its message, and an abort by its fatal line or its status. A memory
-    /// fault or a runtime error is never excused, and the cluster must still recover.
+    /// fault or a runtime error is only excused in a child that the server survives, by its signal's
+    /// status or its message. The cluster must still recover.
     DeclaredExit = "declared-exit",
     /// A server that was asked to stop may report a failure, with a status that its trial has seen
     /// or with status 1. This never excuses a panic.
@@ -99,8 +100,7 @@ exemptions! {
     /// either as the leader or before any fault.
     ForcedMembership = "forced-membership",
     /// A child process may crash before its node has ever listened or been ready, because some
-    /// servers probe their environment in that way. The server's own process may not, and neither may
-    /// a child at any later time.
+    /// servers probe their environment in that way. The server's own process may not.
     EarlyChildCrash = "early-child-crash",
 }
 

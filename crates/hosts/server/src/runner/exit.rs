@@ -78,7 +78,24 @@ impl LastWords {
         !fatal.into_iter().chain(exceptions(&self.lines)).any(names_outside_cause)
     }
 
-    pub(super) fn is_among(&self, expected: &ExpectedExits, exit: &Exit) -> bool {
+    /// Returns whether an exit is one of the `expected` ones. `fault` is the signal of a hardware fault.
+    pub(super) fn is_among(
+        &self,
+        expected: &ExpectedExits,
+        exit: &Exit,
+        fault: Option<i32>,
+    ) -> bool {
+        // A crash is only identified by its signal, or by the runtime's own message.
+        if let Some(signal) = fault {
+            return expected.statuses.contains(&(SIGNAL_BASE + signal));
+        }
+        if self.reason(exit, false) == HaltReason::Crashed {
+            return self
+                .lines
+                .iter()
+                .any(|line| is_runtime_error(line) && matches_any(&expected.lines, line));
+        }
+
         // Every panic has the same status and may follow any line, so only its message identifies it.
         let panic = self.lines.iter().position(|line| is_panic(line));
 

@@ -1,7 +1,7 @@
 //! Tests of the exemptions that concern servers. Each shows a server that is excused, and one just
 //! outside the bounds that is not.
 
-use squall_trace::{Exemption, HealthOutcome, UnknownCause};
+use squall_trace::{EventKind, Exemption, HealthOutcome, UnknownCause};
 
 use super::operator::{THREE_NODES, scripted, shell, store};
 use super::{INTERFACE, Run, fixture_path, load, run};
@@ -121,6 +121,22 @@ fn script_that_outlives_its_child_hides_no_crash() {
     let probe = "[ -e once ] || sh -c 'kill -ILL $$'; sleep 0.01";
     let script = format!("{probe}; {}", first_start("sleep 0.1; /bin/false; wait"));
     run(&scripted(&script, ""), 1, "", &[]).assert_excused(Exemption::EarlyChildCrash);
+}
+
+#[test]
+fn crash_can_be_declared_only_for_a_child() {
+    let with = |steps: &str| {
+        let script = first_start(&format!("sleep 0.11; {steps}; wait"));
+        run(&scripted(&script, "expected-exits = [139, 'nil dereference', 'retiring']"), 1, "", &[])
+    };
+    for child in ["sh -c 'kill -SEGV $$'", &format!("({NIL_DEREFERENCE}; exit 2)")] {
+        let run = with(child);
+        run.assert_excused(Exemption::DeclaredExit);
+        assert!(!run.events.iter().any(|event| matches!(event, EventKind::Halt { .. })));
+    }
+
+    with("sh -c 'echo FATAL retiring; kill -ILL $$'").assert_fails("sut/halt#signal-4");
+    with("kill -SEGV $$").assert_fails("sut/halt#signal-11");
 }
 
 /// Runs a server whose first start runs `steps`, and whose `log` table also has the key `pattern`.

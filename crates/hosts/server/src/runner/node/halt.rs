@@ -68,7 +68,7 @@ pub(super) fn stop_if_child_has_crashed(machine: &mut NodeMachine) {
         return;
     }
 
-    // Stop the machine, unless the child has exited deliberately or may have been a probe.
+    // Stop the machine, unless the child has exited deliberately or its crash is excused.
     let has_started = machine.has(Milestone::Listened) || machine.has(Milestone::BeenReady);
     let stage = if has_started { Stage::Child } else { Stage::EarlyChild };
     match judge(exit_facts(machine, &exit, stage, started_at), ExitContext::default()) {
@@ -76,6 +76,11 @@ pub(super) fn stop_if_child_has_crashed(machine: &mut NodeMachine) {
         Judgment::Excused(exemption @ Exemption::EarlyChildCrash) => {
             machine.kernel.forget_fatal_fault();
             excuse(machine, exemption, "a child process crashed before the server first listened");
+        }
+        Judgment::Excused(exemption @ Exemption::DeclaredExit) => {
+            let detail = format!("a child process failed: {}", machine.kernel.explain(exit));
+            machine.kernel.forget_fatal_fault();
+            excuse(machine, exemption, &detail);
         }
         _ => machine.kernel.abort(exit),
     }
@@ -114,16 +119,17 @@ fn exit_facts(machine: &NodeMachine, exit: &Exit, stage: Stage, started_at: Nano
     let mut log = machine.log.borrow_mut();
     let words = log.last_words(exit, started_at, machine.kernel.now());
     let status = shell_status(exit);
+    let fault = machine.kernel.fatal_fault();
 
     ExitFacts {
-        reason: words.reason(exit, machine.kernel.fatal_fault().is_some()),
+        reason: words.reason(exit, fault.is_some()),
         names_disk_error: log.has_disk_error && words.names_disk_error(),
         process: Some(ProcessFacts {
             stage,
             status: if is_success(status) { 0 } else { status },
             is_usual_stop_status: config.survey.is_some()
                 || config.calibration.stop_statuses.contains(&status),
-            is_declared: words.is_among(&config.description.expected_exits, exit),
+            is_declared: words.is_among(&config.description.expected_exits, exit, fault),
             claims_removal: log.claims_removal(),
             has_unexplained_exception: words.has_unexplained_exception(),
         }),
