@@ -48,6 +48,9 @@ pub(crate) struct Calibration {
     pub(crate) mishandles_large_values: bool,
     /// Whether the description also works for a cluster of five.
     pub(crate) has_five_voters: bool,
+    /// The target of a fault, such as `leader`, whose loss has stalled the cluster without any sign
+    /// that the other nodes are voters.
+    pub(crate) irreplaceable_node: Option<String>,
     /// The position among equivalent requests that all calls use, until the trial has checked each.
     pub(crate) request_on_trial: Option<usize>,
     /// The names of the kinds of operation that every serving node performs, once that is known.
@@ -103,6 +106,7 @@ impl Calibration {
             max_value_bytes: None,
             mishandles_large_values: false,
             has_five_voters: description.adapts_to_size(),
+            irreplaceable_node: None,
             request_on_trial: Some(0),
             common_operations: None,
             usual_alarms: None,

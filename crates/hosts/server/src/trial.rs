@@ -732,11 +732,12 @@ impl Trial<'_> {
         }
 
         // If a later failover works, the first one came before the cluster had really formed.
-        if self
-            .lose(target, MATURITY.max(20 * self.calibration.timescale))
-            .failover_time()
-            .is_none()
-        {
+        let late = self.lose(target, MATURITY.max(20 * self.calibration.timescale));
+        if late.failover_time().is_none() {
+            // Later runs only blame the server for such a stall if the description can't explain it.
+            if !late.has_reaction_to_loss() {
+                self.calibration.irreplaceable_node = Some(target.to_owned());
+            }
             self.note(
                 "the cluster did not recover from the loss of one node, even without other faults; \
                  if its nodes don't all become voters, that is a mistake in the description"

@@ -418,8 +418,19 @@ impl Simulator<'_> {
             return;
         }
 
-        // Describe the conditions under which the cluster has stalled.
+        // A stall while a voter is missing proves nothing if the cluster may not be redundant at all.
         let healthy: NodeSet = self.cluster.ids(SimNode::is_up).intersection(healed);
+        let missing = self.world.checker().membership().voters.difference(healthy);
+        if !missing.is_empty()
+            && let Some(operator) = &self.cluster.operator
+            && let Some(doubt) = operator.failover_doubt()
+        {
+            let reason = format!("the cluster stalled while a voter was missing, but {doubt}");
+            self.world.cut_off(Some(Inconclusive::new(UnknownCause::UnsuitableScenario, reason)));
+            return;
+        }
+
+        // Describe the conditions under which the cluster has stalled.
         let problem = &failure.message;
         let waited = format_time(waited);
         failure.message = format!("{problem}, after {waited} of ideal conditions for {healthy}");

@@ -876,6 +876,20 @@ impl Operator<Packet> for OperatorMachine {
         Some(OpKind::ALL.into_iter().filter(|kind| names.contains(kind.name())).collect())
     }
 
+    fn failover_doubt(&self) -> Option<String> {
+        // The trial judges its own stalls.
+        let config = &self.deployment.config;
+        if config.survey.is_some() {
+            return None;
+        }
+
+        let target = config.calibration.irreplaceable_node.as_ref()?;
+        Some(format!(
+            "even in the trial, no node was seen to take over from `{target}`. Either the \
+             description doesn't make all nodes voters, or the server can't fail over"
+        ))
+    }
+
     fn previous_release(&self) -> NodeSet {
         self.deployment.nodes_on(Release::Previous)
     }

@@ -7,7 +7,7 @@ use squall_scenario::Plan;
 use squall_simulator::operator::OPERATOR;
 use squall_simulator::{Liveness, RunReport};
 use squall_system::diagnostics::format_truncated;
-use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op, OpKind, Output, Value};
+use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op, OpKind, Output, Role, Value};
 use squall_trace::{CheckId, Event, EventKind, FaultKind, Phase, UnknownCause, Verdict, Violation};
 
 use crate::calibration::{Protocol, Survey};
@@ -308,6 +308,26 @@ impl TrialRun {
             matches!(kind, EventKind::FaultStart { kind: FaultKind::Destroy, .. })
         })?;
         self.writes().iter().find(|(start, _)| *start > lost_at).map(|(_, end)| end - lost_at)
+    }
+
+    /// Returns whether a node has logged an election or crashed after the destruction of another. A
+    /// description that fails to make it a voter would explain neither.
+    pub(super) fn has_reaction_to_loss(&self) -> bool {
+        let mut is_lost = false;
+        let mut highest_term = None;
+        for event in &self.events {
+            match event.kind {
+                EventKind::FaultStart { kind: FaultKind::Destroy, .. } => is_lost = true,
+                EventKind::Role { term, .. } if !is_lost => highest_term = highest_term.max(term),
+                EventKind::Role { role, term, .. }
+                    if role == Role::Leader || highest_term.is_some() && term > highest_term =>
+                {
+                    return true;
+                }
+                _ => {}
+            }
+        }
+        self.violations().iter().any(|violation| violation.check_id() == Some(CheckId::Sut))
     }
 
     /// Returns the last exchange of the selected operations, preferably one in which the server has
