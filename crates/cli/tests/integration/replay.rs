@@ -89,6 +89,43 @@ fn fixed_failure_exits_with_7() {
 }
 
 #[test]
+fn failure_that_has_left_a_trace_is_sought_with_other_seeds() {
+    let tmp = TestDir::with_scenarios("replay-moved");
+    let scenario = r#"
+        about = "Each seed has one of two bugs, or neither."
+        cluster = { nodes = 3, clients = 1 }
+        limits.duration = "500ms"
+        assert = [
+          { name = "first", at-most = 0, count = 'k:raft.role "is leader" node:n1' },
+          { name = "second", at-most = 0, count = 'k:raft.role "is leader" node:n2' },
+        ]"#;
+    tmp.write("two.toml", scenario);
+    let known = "[[failure]]\nname = 'other'\nreason = 'A test.'\nsignatures = ['assertion/too-many#second']";
+    tmp.write("known.toml", known);
+
+    // The search ends with the first bug, so that its trace remains.
+    let [passing, second, first] = ["PASS", "#second", "#first"].map(|verdict| {
+        let seed = (0..50).find(|seed| {
+            let result =
+                tmp.run(&["run", "two.toml", "--seed", &seed.to_string(), "--trace", "t.jsonl"]);
+            result.stdout.contains(verdict)
+        });
+        format!("\"seed\":{},", seed.expect(verdict))
+    });
+
+    // Simulate a change after which the recorded seed passes, or has only the other bug.
+    for seed in [passing, second] {
+        forge(&tmp, "t.jsonl", &first, &seed);
+        let result = tmp.run(&["replay", "forged.jsonl", "--known-failures", "known.toml"]);
+        assert_eq!(result.code, 100, "{result:?}");
+        assert!(result.stdout.contains("#first  the system has changed"), "{result:?}");
+
+        let moved = tmp.run(&["replay", ".squall/diverged.jsonl.zst"]);
+        assert!(moved.stdout.contains("#first  same signature"), "{moved:?}");
+    }
+}
+
+#[test]
 fn inspect_lists_events() {
     let tmp = TestDir::with_scenarios("inspect");
     tmp.run(&["run", "steady", "--seed", "4", "--trace", "t.jsonl"]);

@@ -528,7 +528,7 @@ fn verify_case(
         actual: case::verdict_label(report),
         message,
         unreached: verification::unreached_guards(&case, report),
-        other_seeds: result.other_seeds_json(path),
+        other_seeds: result.other_seeds_json(result.next_command(path)),
         is_updated,
         next: next_commands(path, directory, &result),
     })

@@ -6,7 +6,8 @@
 //! - The events differ, and so do those of two fresh runs. This is reported as nondeterminism.
 //! - The events differ, but the run fails in the same way, or with a panic that has moved to another
 //!   line. The failure is confirmed.
-//! - The events differ in any other way, so the recording no longer reproduces.
+//! - The events differ in any other way, so the recording no longer reproduces. If it had a
+//!   failure, its faults are then verified like a case.
 //!
 //! A case is run and compared only with its expected verdict. If its own seed doesn't have its bug,
 //! other seeds run too.
@@ -18,7 +19,7 @@ use std::path::{Path, PathBuf};
 use clap::Args as ClapArgs;
 use serde_json::json;
 use squall_scenario::parse::quantity::parse_duration;
-use squall_scenario::{Case, ExpectedCaseVerdict};
+use squall_scenario::{Case, ExpectedCaseVerdict, KnownFailure};
 use squall_simulator::RunReport;
 use squall_simulator::operator::{Moment, OPERATOR};
 use squall_sweep::workers::protocol::Job;
@@ -34,7 +35,7 @@ use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::{record, rerun};
 use crate::cli::exit;
 use crate::cli::input::find;
-use crate::cli::input::known_failures::KnownFailureArgs;
+use crate::cli::input::known_failures::{KnownFailureArgs, other_bugs};
 use crate::cli::input::registry::server::keeping_data;
 use crate::cli::input::traces::{self, RecordedRun, ReplayResult};
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style, detail};
@@ -44,7 +45,8 @@ use crate::planned_run::PlannedRun;
 use crate::verification::{self, CaseOutcome, CaseResult};
 use crate::{Sut, recording};
 
-/// The trace of the latest replay that has diverged. It is not a saved run, so `latest` stays.
+/// The trace of the latest replay that has diverged, or of the other seed that has failed in its
+/// place. It is not a saved run, so `latest` stays.
 const DIVERGED_TRACE: &str = ".squall/diverged.jsonl.zst";
 
 /// Arguments of `squall replay`.
@@ -148,12 +150,8 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     if find::is_case(&path)? {
         return replay_case(args, &path, context);
     }
-    if args.known_failures.path().is_some() {
-        let message =
-            "--known-failures needs a case; a trace keeps the list that it was recorded with";
-        return Err(CommandError::bad_input(message));
-    }
 
+    let known_failures = args.known_failures.read(context)?;
     let mut recorded = traces::read(&path, context)?;
     if recorded.events.iter().any(server::is_command_start) {
         return Err(CommandError::bad_input(
@@ -163,6 +161,8 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     let events = format::format_count(recorded.footer.events, "event", "events");
     args.announce(&recorded.run, &events, context.color);
 
+    // Other seeds must not overwrite the data of the recorded one.
+    let sut = recorded.run.sut.clone();
     args.keep_data(&mut recorded.run)?;
     let stop = args.stop(&recorded.run, &recorded.events)?;
     if let (Some(stop), Some(script)) = (&stop, &args.exec)
@@ -171,7 +171,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
         return Ok(code);
     }
 
-    let result = args.debug(&recorded.run, context, || traces::compare(&recorded, context))?;
+    let mut result = args.debug(&recorded.run, context, || traces::compare(&recorded, context))?;
     logs::print_backtrace(&result.report);
     match stop {
         Some(stop) if result.difference.is_none() && args.exec.is_none() => stop.write_cores()?,
@@ -181,9 +181,24 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
         None => {}
     }
 
-    let mut text = result.to_text(context.color.on_stdout());
+    // A failure may be gone only because the schedule has changed, so look for it with other seeds.
+    let mut verified = None;
+    if result.code == exit::NOT_REPRODUCED
+        && let Some(case) = recorded.failure_case()
+    {
+        let others = verify_failure(&case, &sut, known_failures, context);
+        result.code = exit_code(&case, others.outcome);
+        verified = Some(others);
+    }
+
+    // Describe the result, and keep a trace of the run that it rests on.
+    let mut text = result.to_text(verified.as_ref(), context.color.on_stdout());
     if result.difference.is_some() {
-        match record::run_traced_to_file(Path::new(DIVERGED_TRACE), &recorded.run) {
+        let run = match &verified {
+            Some(CaseResult { failed: Some(failed), .. }) => &failed.run,
+            _ => &recorded.run,
+        };
+        match record::run_traced_to_file(Path::new(DIVERGED_TRACE), run) {
             Ok(_) => text += &detail("new trace", DIVERGED_TRACE),
             Err(error) => error.warn(),
         }
@@ -191,13 +206,62 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
 
     output::print_result(&match args.output.result.format {
         Format::Human => text,
-        Format::Json => result.to_json(&path),
+        Format::Json => result.to_json(verified.as_ref(), &path),
     })?;
     Ok(result.code)
 }
 
+/// Verifies the `case` for a trace's failure, with the user's `known_failures`.
+fn verify_failure(
+    case: &Case,
+    sut: &Sut,
+    known_failures: Vec<KnownFailure>,
+    context: &Context,
+) -> CaseResult {
+    let mut saved = PlannedRun::new(sut, &case.scenario, case.seed, &[]);
+    saved.plan.scenario.add_known_failures(other_bugs(known_failures, case));
+
+    let report = saved.report();
+    let outcome = verification::outcome(case, &report);
+    case::verify(case, &saved, CaseResult::new(outcome, report), context)
+}
+
+/// Returns the exit code for a case's outcome. A failure has code 100 even if the case expects it.
+fn exit_code(case: &Case, outcome: CaseOutcome) -> u8 {
+    match (outcome, &case.expect) {
+        (CaseOutcome::AsExpected, ExpectedCaseVerdict::Fail { .. }) => exit::FAIL,
+        _ => outcome.exit_code(),
+    }
+}
+
+/// Describes the search of other seeds for the failure that a trace `was` recorded with.
+fn describe_verification(was: &str, result: &CaseResult, color: bool) -> String {
+    let now = case::verdict_label(result.decisive_report());
+    let gone = format!("does not reproduce: expected {was}, but the verdict is now {now}");
+    let (word, style, text) = match result.outcome {
+        CaseOutcome::AsExpected => {
+            ("FAIL", Style::Failure, format!("{now}  the system has changed, and still fails"))
+        }
+        CaseOutcome::Failed => {
+            ("FAIL", Style::Failure, format!("{now}  the recorded failure was {was}"))
+        }
+        CaseOutcome::Unknown => ("UNKNOWN", Style::Warning, gone),
+        _ => ("NO-REPRO", Style::Warning, gone),
+    };
+    format!("{}  {text}{}", output::label(word, style, color), result.other_seeds_note())
+}
+
+/// Returns the command that repeats the failure of another seed of a trace, or else sweeps its origin.
+fn next_command(result: &CaseResult) -> Option<String> {
+    let program = invocation::command_name();
+    match result.failed {
+        Some(_) => Some(format!("{program} replay {DIVERGED_TRACE}")),
+        None => result.sweep_command(&program),
+    }
+}
+
 impl ReplayResult<'_> {
-    fn to_text(&self, color: bool) -> String {
+    fn to_text(&self, verified: Option<&CaseResult>, color: bool) -> String {
         let ReplayResult { code, recorded, report, difference } = self;
         let was = recorded.footer.signature.as_deref().unwrap_or(&recorded.footer.verdict);
 
@@ -232,8 +296,19 @@ impl ReplayResult<'_> {
         let time = squall_trace::text::format_time(difference.at);
         let changed = format!("first difference at event {} (sim {time})", difference.seq);
         let [old, new] = difference.excerpts();
-        let evidence =
-            format!("{}{}{inputs}{again}", detail("recorded", &old), detail("now", &new));
+        let evidence = format!("{}{}{inputs}", detail("recorded", &old), detail("now", &new));
+        if let Some(result) = verified {
+            let head = describe_verification(was, result, color);
+            let mut text =
+                format::wrap_lines(&format!("{head}\n          {changed}\n")) + &evidence;
+            if let Some(command) = next_command(result) {
+                text +=
+                    &detail(if result.failed.is_some() { "reproduce" } else { "sweep" }, &command);
+            }
+            return text;
+        }
+
+        let evidence = evidence + &again;
         if *code == exit::FAIL {
             let label = output::verdict(&report.verdict, color);
             return format::wrap_lines(&format!(
@@ -247,10 +322,7 @@ impl ReplayResult<'_> {
             let problem = match was == now {
                 true => format!("the system has changed, and the verdict is still {now}"),
                 false => {
-                    format!(
-                        "does not reproduce: expected {was}, but the verdict is now {now}; a trace \
-                         has only one seed, so it takes a sweep to verify a fix"
-                    )
+                    format!("does not reproduce: expected {was}, but the verdict is now {now}")
                 }
             };
             return format::wrap_lines(&format!("{label}  {problem}\n          {changed}\n"))
@@ -261,7 +333,7 @@ impl ReplayResult<'_> {
         format!("{head}          the verdict was {was} and is now {now}\n{inputs}{again}")
     }
 
-    fn to_json(&self, path: &Path) -> String {
+    fn to_json(&self, verified: Option<&CaseResult>, path: &Path) -> String {
         let ReplayResult { code, recorded: RecordedRun { header, footer, .. }, .. } = self;
         let line = json!({
             "type": "replay",
@@ -280,6 +352,7 @@ impl ReplayResult<'_> {
                 "hash": format!("{:016x}", footer.hash),
             },
             "now": report_json(&self.report),
+            "other_seeds": verified.map(|result| result.other_seeds_json(next_command(result))),
         });
         format!("{line}\n")
     }
@@ -363,10 +436,7 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
     }
 
     let result = case::verify(&case, &saved, CaseResult::new(outcome, report), context);
-    let code = match (result.outcome, &case.expect) {
-        (CaseOutcome::AsExpected, ExpectedCaseVerdict::Fail { .. }) => exit::FAIL,
-        (outcome, _) => outcome.exit_code(),
-    };
+    let code = exit_code(&case, result.outcome);
 
     let mut text = match args.output.result.format {
         Format::Human => render_text(&case, &run.sut, &result, context.color.on_stdout()),
@@ -440,7 +510,7 @@ fn json_line(case: &Case, code: u8, result: &CaseResult, path: &Path) -> String 
         "expect": { "verdict": case.expect.name(), "sig": case.expect.signature() },
         "recorded": recorded.map(|r| json!({ "hash": r.hash, "events": r.events })),
         "now": report_json(report),
-        "other_seeds": result.other_seeds_json(path),
+        "other_seeds": result.other_seeds_json(result.next_command(path)),
     });
     format!("{line}\n")
 }

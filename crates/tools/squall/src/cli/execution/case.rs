@@ -106,14 +106,14 @@ impl CaseResult {
         self.notes.iter().map(|note| format!("\n          {note}")).collect()
     }
 
-    /// Returns the result of the other seeds as JSON. `path` is the case's file.
-    pub(crate) fn other_seeds_json(&self, path: &Path) -> Value {
+    /// Returns the result of the other seeds as JSON, with the `next` command to run.
+    pub(crate) fn other_seeds_json(&self, next: Option<String>) -> Value {
         let failed = self.failed.as_ref();
         json!({
             "seed": failed.map(|failed| failed.run.plan.seed),
             "sig": failed.and_then(|failed| failed.report.verdict.signature()),
             "notes": self.notes,
-            "next": self.next_command(path),
+            "next": next,
         })
     }
 }

@@ -34,23 +34,27 @@ impl KnownFailureArgs {
         Ok(entries)
     }
 
-    /// Reads a case, and returns it with a run that has the known failures. Entries that could be
-    /// about the case's own bug are left out, because the case says whether that may occur.
+    /// Reads a case, and returns it with a run that has the [other bugs](other_bugs) of the list.
     pub(crate) fn load_case(
         &self,
         path: &Path,
         context: &Context,
     ) -> Result<(Case, PlannedRun), CommandError> {
-        let mut entries = self.read(context)?;
+        let entries = self.read(context)?;
         let (case, mut run) = find::load_case(path, context)?;
-        if let Some(bug) = case.expect.signature() {
-            entries.retain(|entry| {
-                let mut patterns = entry.signatures.iter();
-                !patterns.any(|pattern| pattern.same_failure().covers(bug) || bug.covers(pattern))
-            });
-        }
-
-        run.plan.scenario.add_known_failures(entries);
+        run.plan.scenario.add_known_failures(other_bugs(entries, &case));
         Ok((case, run))
     }
+}
+
+/// Leaves out the entries that could be about a case's own bug, because the case says whether that
+/// may occur.
+pub(crate) fn other_bugs(mut entries: Vec<KnownFailure>, case: &Case) -> Vec<KnownFailure> {
+    if let Some(bug) = case.expect.signature() {
+        entries.retain(|entry| {
+            let mut patterns = entry.signatures.iter();
+            !patterns.any(|pattern| pattern.same_failure().covers(bug) || bug.covers(pattern))
+        });
+    }
+    entries
 }

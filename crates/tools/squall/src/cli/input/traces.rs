@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::path::Path;
 
+use squall_scenario::{Case, ExpectedCaseVerdict};
 use squall_server::ChangedInput;
 use squall_simulator::RunReport;
 use squall_trace::text::escape_controls;
@@ -43,6 +44,30 @@ impl RecordedRun {
             self.run.plan.scenario.known_failures.clear();
         }
         self
+    }
+
+    /// Returns a case with the run's faults that expects its violations, if the run failed.
+    pub(crate) fn failure_case(&self) -> Option<Case> {
+        // Expect the first violation, and allow the others that no known failure covers.
+        let first = self.first_violation()?;
+        let mut also = Vec::new();
+        for violation in self.events.iter().filter_map(|event| event.kind.violation()) {
+            if violation.status.known_as().is_none() {
+                also.push(violation.signature.clone().into());
+            }
+        }
+        let expect = ExpectedCaseVerdict::Fail { signature: first.signature.clone().into(), also };
+
+        let plan = &self.run.plan;
+        let title = case::title(&first.message);
+        let recorded = case::recording(&self.run.sut, self.footer.hash, self.footer.events);
+        let mut case =
+            Case::from_run(title, expect, &plan.scenario, (plan.seed, &plan.faults), recorded);
+        case.origin = Some(case::origin(&self.run));
+
+        // If the failure is a known one, its entry would make it count as another bug.
+        case.scenario.known_failures.retain(|entry| first.status.known_as() != Some(&entry.name));
+        Some(case)
     }
 
     /// Returns the host's inputs that differ in a new run of a server.
