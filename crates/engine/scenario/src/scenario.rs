@@ -27,6 +27,9 @@ pub use squall_environment::{
 pub use squall_system::options::{Delay, Ppm};
 
 /// A test specification: the cluster, its workload, the faults to inject and the expected result.
+///
+/// Any release may add fields to a scenario and to its tables. Parse a scenario, or build it with
+/// `..Default::default()`, and end patterns with `..`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scenario {
     /// The scenario's name. Defaults to the file stem.

@@ -129,6 +129,8 @@ pub fn reported_raft_events<'a>(events: impl IntoIterator<Item = &'a Event>) -> 
 
 events! {
     /// The kind of an [`Event`], together with the data specific to that kind.
+    ///
+    /// Any release may add kinds, and fields to them, so match with `_` and `..`.
     #[derive(Clone, Debug, PartialEq, Eq)]
     #[non_exhaustive]
     // Every observer matches on the kind, and a plain tag is cheaper to decode than a niche.

@@ -64,6 +64,9 @@ macro_rules! faults {
         )+
 
         /// One occurrence of a fault. Targets such as "the leader" are resolved when it starts.
+        ///
+        /// Any release may add kinds of fault, and fields to them, so match with `_` and `..`. The
+        /// enum is only exhaustive so that Squall's own crates must handle every kind.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Fault {
             $(#[doc = $about] $name($name),)+
