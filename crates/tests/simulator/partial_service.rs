@@ -7,7 +7,7 @@ use std::rc::Rc;
 use squall_simulator::{LivenessNote, RunReport};
 use squall_system::{
     BootContext, Capabilities, Contract, Effects, Halt, Input, Key, NodeId, Op, ReadPath, Refusal,
-    Reply, Request, Response, RestartContract, System, Value,
+    Reply, Request, RequestId, Response, RestartContract, System, Timer, Value,
 };
 use squall_trace::{HealthOutcome, Inconclusive, UnknownCause, Verdict};
 
@@ -27,9 +27,11 @@ enum Behavior {
     /// Executes the request, but doesn't reveal its outcome.
     Conceal,
     Refuse(Refusal),
+    /// Takes this many milliseconds, and then refuses the request if another is still in progress.
+    Compete(u64),
 }
 
-use Behavior::{Conceal, Forget, Ignore, Refuse, Serve};
+use Behavior::{Compete, Conceal, Forget, Ignore, Refuse, Serve};
 
 const FOLLOWER: Behavior = Refuse(Refusal::NotLeader { hint: 0 });
 
@@ -38,6 +40,8 @@ struct Config {
     behavior: fn(&Call<'_>) -> Behavior,
     /// All nodes share one store, which stands in for perfect replication.
     store: Rc<RefCell<BTreeMap<Key, Value>>>,
+    /// The request with which each node is competing.
+    in_progress: Rc<RefCell<BTreeMap<NodeId, (RequestId, Op)>>>,
 }
 
 /// A node that reports nothing about its state, like a server binary.
@@ -61,21 +65,37 @@ impl System for Node {
     }
 
     fn handle(&mut self, now: u64, input: Input<()>, effects: &Effects<()>) {
-        let Input::Request { id, request: Request::Op { op, .. } } = input else { return };
-        let call = Call { node: self.id, incarnation: self.incarnation, now, op: &op };
+        let mut in_progress = self.config.in_progress.borrow_mut();
+        let (id, op, behavior) = match input {
+            Input::Request { id, request: Request::Op { op, .. } } => {
+                let call = Call { node: self.id, incarnation: self.incarnation, now, op: &op };
+                let behavior = (self.config.behavior)(&call);
+                (id, op, behavior)
+            }
+            Input::Timer(_) => {
+                let (id, op) = in_progress.remove(&self.id).expect("the node is competing");
+                (id, op, if in_progress.is_empty() { Serve } else { Refuse(Refusal::Overloaded) })
+            }
+            _ => return,
+        };
+
         let execute = || {
             let mut store = self.config.store.borrow_mut();
             let (value, output) = op.apply(store.get(op.key()));
             store.extend(value.map(|value| (op.key().clone(), value)));
             output
         };
-        let output = match (self.config.behavior)(&call) {
+        let output = match behavior {
             Serve => execute(),
             Forget => op.apply(None).1,
             Ignore => return,
             Conceal => {
                 execute();
                 return effects.reply(id, Reply::Unknown("concealed"));
+            }
+            Compete(millis) => {
+                in_progress.insert(self.id, (id, op));
+                return effects.set_timer(Timer("done"), millis * 1_000_000, false);
             }
             Refuse(refusal) => return effects.reply(id, Reply::Failed(refusal)),
         };
@@ -86,9 +106,13 @@ impl System for Node {
 
 /// Runs three nodes without faults. The only client starts at n1, and stays there while it is served.
 fn run(extra: &str, behavior: fn(&Call<'_>) -> Behavior) -> RunReport {
+    run_with_clients(1, extra, behavior)
+}
+
+fn run_with_clients(clients: u64, extra: &str, behavior: fn(&Call<'_>) -> Behavior) -> RunReport {
     let text = format!(
         "about = 'A test.'\n\
-         cluster = {{ nodes = 3, clients = 1 }}\n\
+         cluster = {{ nodes = 3, clients = {clients} }}\n\
          limits = {{ duration = '2s', settle = '2s' }}\n\
          [workload]\nkeys = 3\nroam = 0\npace = {{ closed = {{ think = '10ms' }} }}\n\
          mix = {{ get = 2, put = 2, cas = 1 }}\n{extra}"
@@ -96,7 +120,7 @@ fn run(extra: &str, behavior: fn(&Call<'_>) -> Behavior) -> RunReport {
     let scenario = squall_scenario::parse_scenario("test.toml", &text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     let plan = squall_simulator::build_plan(&scenario, 1);
-    let config = Config { behavior, store: Rc::default() };
+    let config = Config { behavior, store: Rc::default(), in_progress: Rc::default() };
     squall_simulator::run_system::<Node>(&plan, &config, &mut |_| {})
 }
 
@@ -151,6 +175,19 @@ fn replica_that_refuses_one_kind_of_write_until_it_restarts_fails() {
         "upgrade not checked (one-release)",
     ];
     assert_eq!(health, expected);
+}
+
+#[test]
+fn replica_that_loses_every_race_between_writes_passes() {
+    // In the health check, n3 refuses whenever n2 writes at the same time.
+    let report = run_with_clients(3, "", |call| match (call.node, call.op) {
+        _ if call.now < 2_000_000_000 => Serve,
+        (2, Op::Cas { .. }) => Compete(40),
+        (3, Op::Cas { .. }) => Compete(20),
+        _ => Serve,
+    });
+    assert_eq!(report.verdict, Verdict::Pass);
+    assert_eq!(report.health[0].outcome, HealthOutcome::Met);
 }
 
 #[test]
