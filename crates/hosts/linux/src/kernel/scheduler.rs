@@ -267,7 +267,7 @@ impl Kernel {
     /// Runs threads until all of them wait, the machine stops, or its clock is too far ahead.
     pub fn run(&mut self) {
         while self.exit.is_none() && !self.is_ahead() {
-            // Find the threads that can run, including those whose wait has just ended.
+            // Wake the threads whose wait is over, and list the runnable ones.
             self.wake_threads();
             let mut runnable = Vec::new();
             for (id, thread) in &self.threads {
@@ -577,7 +577,7 @@ impl Kernel {
 
     /// Returns the exit for a thread that doesn't reach another call.
     fn give_up_on(&mut self, id: ThreadId, runaway: &Runaway) -> Exit {
-        // Locate a loop that may be waiting for something else to run.
+        // Locate a loop that may be waiting for another thread, a process or a timer.
         let is_loop = matches!(runaway, Runaway::Spinning | Runaway::TooLong);
         let place = if is_loop && !self.is_alone(id) { self.find_loop(id) } else { None };
         let problem = format!("{} {runaway}", self.describe_thread(id));

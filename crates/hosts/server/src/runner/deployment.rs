@@ -137,7 +137,7 @@ impl Deployment {
             self.config.starts_on_previous() && self.nodes_on(Release::Current).is_empty();
         let initial = if is_before_upgrade { Release::Previous } else { Release::Current };
 
-        // A node keeps its release across restarts, unless this one asks for another.
+        // A node keeps its release across restarts, unless this one requests another.
         let mut record = self.node(id);
         let release = match (target, record.release) {
             (Some(1), _) => Release::Previous,

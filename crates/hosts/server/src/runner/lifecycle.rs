@@ -1,4 +1,4 @@
-//! The program that a node is running, and the release that it comes from.
+//! The program that a node is running, and its release.
 
 use squall_system::Nanos;
 
@@ -32,7 +32,7 @@ impl Lifecycle {
         self.retry_at().is_some()
     }
 
-    /// Ends any attempts to join, so that the server's exit halts the node.
+    /// Cancels any attempts to join, so that the server's exit halts the node.
     pub(super) fn stop_joining(&mut self) {
         if let Lifecycle::Joining(_) = self {
             *self = Lifecycle::Running;

@@ -1,5 +1,5 @@
 //! The meaning of a program's lines of output: their levels, the line that explains an exit, and
-//! the words that tell that exit from others.
+//! the signature of that exit.
 //!
 //! The phrases here are those of the languages' runtimes and of common log formats. Whatever is
 //! specific to a server comes from its description.
@@ -175,7 +175,7 @@ pub(super) fn exceptions(lines: &[String]) -> Vec<&str> {
     exceptions
 }
 
-/// Returns whether an exception blames something other than the program itself.
+/// Returns whether an exception blames the program's environment.
 pub(super) fn names_outside_cause(exception: &str) -> bool {
     let lower = exception.to_lowercase();
     DiskError::is_named_in(exception) || OUTSIDE_CAUSES.iter().any(|cause| lower.contains(cause))

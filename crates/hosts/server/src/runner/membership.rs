@@ -1,4 +1,4 @@
-//! The membership that has been asked of a cluster.
+//! The requested membership of a cluster.
 //!
 //! Squall can't see a server's own configuration, so this follows the requests and procedures.
 

@@ -119,7 +119,7 @@ impl System for ServerNode {
     }
 
     fn handle(&mut self, now: Nanos, input: Input<Packet>, effects: &Effects<Packet>) {
-        // Catch up with the time, and with any thread stall that has started or ended.
+        // Catch up with the time, and with any change of the thread stall.
         for kernel in self.kernels() {
             kernel.clock.synchronize(now);
         }
@@ -248,7 +248,7 @@ impl ServerNode {
         joining::advance(&mut self.machine, &mut self.service)
     }
 
-    /// Asks the server to stop, or halts at once if it is not running.
+    /// Requests a graceful stop, or halts at once if the server is not running.
     fn stop(&mut self, effects: &Effects<Packet>) {
         let machine = &mut self.machine;
         if machine.phase == Phase::Mounting || machine.lifecycle().is_waiting_to_join() {
@@ -285,7 +285,7 @@ impl ServerNode {
         [&mut self.machine.kernel].into_iter().chain(self.service.client_kernel())
     }
 
-    /// Returns the monotonic time at which the node next has something to do.
+    /// Returns the monotonic time of the node's next turn.
     fn deadline(&self) -> Option<Nanos> {
         let kernel = &self.machine.kernel;
         let retry_at = self.machine.lifecycle().retry_at();

@@ -1,6 +1,6 @@
 //! A node's progress from its boot until it counts as ready.
 //!
-//! The node and its log record [milestones](Milestone) as they occur. The operator polls those, and
+//! The node and its log record [milestones](Milestone) as they occur. The operator polls them, and
 //! moves the node through the [stages](ReadinessStage) in which the description's actions run.
 
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! The way of a `thread-stall` fault from the operator to a node's kernel.
+//! The delivery of a `thread-stall` fault from the operator to a node's kernel.
 
 use squall_linux::{Kernel, StallPoint};
 use squall_scenario::ThreadStall;
@@ -19,7 +19,7 @@ impl StallControl {
         self.requested = stall;
     }
 
-    /// Tells `kernel` if a stall has started or ended since the last call.
+    /// Updates `kernel` if the request has changed since the last call.
     pub(super) fn apply(&mut self, kernel: &mut Kernel) {
         if self.applied == self.requested {
             return;

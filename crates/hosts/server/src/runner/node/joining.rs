@@ -2,7 +2,7 @@
 //!
 //! Many servers exit if they can't reach their peers at that stage, so the server is started again, as
 //! a service manager would do. Some also exit unless they have already been added, so the node can
-//! first ask its peers whether they list it as a member.
+//! first look for itself in a peer's list of members.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub(super) fn begin(machine: &mut NodeMachine, needs_admission: bool) -> Result<
         let timeout = machine.deployment.config.description.election_timeout;
         attempts.retry_at = Some(machine.kernel.now() + timeout);
     } else {
-        // Ask a peer at the first turn.
+        // Query a peer at the first turn.
         attempts.retry_at = Some(0);
     }
 
@@ -103,7 +103,7 @@ fn seek_admission(
     is_question_due: bool,
 ) -> bool {
     // Adopt the members from the latest answer.
-    let client = service.http_client().expect("only a node that can ask needs admission");
+    let client = service.http_client().expect("only a node with a list needs admission");
     if let Some(members) = client.take_listed_members() {
         machine.listed_members = members;
         attempts.questions = 0;
@@ -112,7 +112,7 @@ fn seek_admission(
         }
     }
 
-    // Ask a peer, once per election timeout.
+    // Query a peer, once per election timeout.
     if is_question_due {
         let peer = choose_peer(machine);
         let config = &machine.deployment.config;
@@ -127,7 +127,7 @@ fn seek_admission(
     attempts.questions > MAX_QUESTIONS
 }
 
-/// Chooses the node to ask for the members.
+/// Chooses the peer to query for the members.
 fn choose_peer(machine: &mut NodeMachine) -> NodeId {
     // After a recovery, only the survivor could answer.
     let others = machine.listed_members.difference(NodeSet::from_iter([machine.id]));

@@ -51,7 +51,7 @@ pub(super) enum Phase {
     /// The processes wait for the boot's disk operations, which format a new disk.
     Mounting,
     Running,
-    /// The program has been asked to stop.
+    /// The program has been sent a request to stop.
     Stopping,
 }
 
@@ -83,7 +83,7 @@ impl NodeMachine {
             kernel.keep_failed_processes();
         }
 
-        // Use the run's settings, apart from those that a restart has changed for this node.
+        // Use the run's settings, with this node's overrides from a restart.
         let mut settings = Vec::new();
         for (setting, common) in config.description.settings.iter().zip(&config.settings) {
             let changed = setting.alternative(overrides.get(&setting.name));
@@ -190,7 +190,7 @@ impl NodeMachine {
         let mut command = vec![program.path.display().to_string()];
         command.extend_from_slice(&program.arguments);
 
-        // Show only the description's variables, which follow those that every program gets.
+        // Show only the description's variables, which follow the common ones.
         let common = program.environment.len() - config.description.environment.len();
         let described = &program.environment[common..];
         let environment = described.iter().map(|(name, value)| format!("{name}={value}")).collect();
@@ -229,7 +229,7 @@ impl NodeMachine {
 
     /// Updates the node's record at the end of a turn.
     pub(super) fn update_record(&mut self) {
-        // Record the spins that the trial hasn't seen, because the final checks wait for those.
+        // Record the spins that the trial hasn't seen, because the final checks wait for them.
         let usual = &self.deployment.config.calibration.usual_spins;
         let mut spins = self.kernel.spins();
         spins.retain(|spin| !usual.contains(&spin.function));
@@ -243,8 +243,8 @@ impl NodeMachine {
             self.record().readiness.record(Milestone::Listened);
         }
 
-        // Record the processes of which a core file can be written until the next turn. Those that
-        // have ended the machine are kept, because the node may only halt some turns later.
+        // Record the processes of which a core file can be written until the next turn. After an exit,
+        // failed processes are kept, because the node may only halt some turns later.
         if self.deployment.config.writes_cores {
             let processes = &mut self.deployment.node(self.id).processes;
             processes.retain(|process| process.has_exited() && self.kernel.exit().is_some());
@@ -310,7 +310,7 @@ pub(super) fn mount(
     Ok(files)
 }
 
-/// Returns the members that a node's commands name, unless a peer lists others.
+/// Returns the members that a node's commands name, unless a peer lists different ones.
 fn presumed_members(deployment: &Deployment, boot: &BootContext) -> NodeSet {
     let config = &deployment.config;
     let membership = deployment.membership();

@@ -1,4 +1,4 @@
-//! The way of a request from the simulator to a node's server, and of the response back.
+//! The path of a request from the simulator to a node's server, and of the response back.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use crate::runner::deployment::Deployment;
 use crate::runner::readiness::Milestone;
 use crate::runner::requests::{Answer, READINESS_READ, Requests, Wire, as_stale};
 
-/// The key whose read shows that a node has joined. Nothing writes it.
+/// The key whose read shows that a node has joined. It is never written.
 const READINESS_KEY: &str = "ready";
 
 /// The lengths at which an error message truncates a response and a value.
@@ -123,7 +123,7 @@ impl Service {
         }
     }
 
-    /// Returns the monotonic time at which the client next has something to do.
+    /// Returns the monotonic time at which the client must next run.
     pub(super) fn deadline(&self) -> Option<Nanos> {
         match &self.client {
             Client::None => None,
@@ -331,7 +331,7 @@ impl Service {
             return Ok(());
         }
 
-        // All of them were refused, so tell the user which response was misread.
+        // All of them were refused, so report which response was misread.
         let remedy = match self.client {
             Client::Program(_) => "The client program must report this as `info`",
             Client::None | Client::Http(_) => "Remove this response from `refused`",

@@ -48,7 +48,7 @@ pub(super) fn set_up(machine: &mut NodeMachine, entry: Entry) -> Result<(), Exit
     };
     let Some(setup) = setup else { return Ok(()) };
 
-    // Tell the monitor why the run is waiting, since the operator gets no turn meanwhile.
+    // Show the monitor why the run is waiting, since the operator gets no turn meanwhile.
     let text = format!("`setup` to exit on n{}", machine.id);
     deployment
         .show(|activity| activity.clues.awaited = vec![Awaited { machine: machine.id, text }]);
