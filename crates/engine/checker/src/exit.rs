@@ -111,7 +111,7 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
     let ExitContext { stops_on_disk_error, is_exposed_to_damage, .. } = context;
 
     // A handler for all exceptions makes a bug look like a deliberate exit. After an unexplained
-    // exception, the circumstances alone therefore excuse nothing.
+    // exception, a join, a recent disk error or a stop with status 1 is therefore no excuse alone.
     let is_deliberate = !process.has_unexplained_exception;
 
     match (exit.reason, process.stage) {

@@ -114,7 +114,7 @@ pub(crate) struct ReplicaResult {
     pub(crate) request: ReplicaOp,
     pub(crate) id: OpId,
     pub(crate) is_served: bool,
-    /// Whether the node refused the operation because it is not the leader.
+    /// Whether the node refused a read because it is not the leader.
     pub(crate) is_redirected: bool,
     /// Whether the node returned an outdated value, which the system allows for a while.
     pub(crate) is_stale: bool,
@@ -132,7 +132,7 @@ struct NextOp {
 /// An operation in flight.
 struct Operation {
     op: Op,
-    /// The index of the key, or `None` for scripted operations and final writes.
+    /// The index of the key, or `None` for scripted and required operations.
     key: Option<usize>,
     id: OpId,
     to: Option<NodeId>,
@@ -216,7 +216,7 @@ impl Client {
 
     /// Chooses the client's first node, and schedules its first operation.
     pub(crate) fn begin(&mut self, world: &mut World<'_>) {
-        // Learners and spares only get the operations that have failed elsewhere.
+        // No client starts at a learner or a spare, though roaming or a retry may lead it there.
         let initial = initial_voters(world.plan).union(world.role_nodes());
         self.preferred_node = pick_node(world.serving.intersection(initial), self.id - 1);
         self.pace_at = world.now();

@@ -1,8 +1,8 @@
 //! The recorder, through which every event of a run passes.
 //!
 //! It numbers and hashes each event, and forwards it to the checkers, the statistics and the
-//! caller's observer. None of these see anything else, so a trace contains all the evidence for its
-//! verdict.
+//! caller's observer. The safety checks see nothing else, so a trace contains all their evidence.
+//! The simulation also updates the statistics and the availability meter directly.
 
 use std::collections::BTreeSet;
 

@@ -375,7 +375,7 @@ impl<'a> Simulator<'a> {
             return self.world.fail_liveness(failure);
         }
 
-        // Schedule the next check, and look for a suspicious outage if that check is enabled.
+        // Schedule the next check, and look for a suspicious outage unless that is disabled.
         let next = self.world.now() + LIVENESS_CHECK_INTERVAL;
         self.world.schedule(next, ScheduledEvent::LivenessCheck);
         if self.world.scenario().limits.available_within > 0 {

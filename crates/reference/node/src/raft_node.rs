@@ -108,7 +108,7 @@ pub struct RaftNode {
     applied: u64,
     /// The total size of the entries applied since the last snapshot.
     applied_bytes: u64,
-    /// Committed entries that are waiting for the next tick to be applied.
+    /// Committed entries that are waiting for a later tick to be applied.
     deferred_entries: Vec<Entry>,
     reported: ReportedState,
     proposals: PendingProposals,

@@ -430,7 +430,7 @@ impl Injector<'_, '_> {
 
 /// Resolves a fault target, given the running nodes and the current leader. The result is empty if
 /// no running node matches. Targets that depend on the membership, on roles or on a trigger fall
-/// back to a random node.
+/// back to a random node, as does the leader if there is none.
 pub fn resolve_target(
     target: FaultTarget,
     up: NodeSet,

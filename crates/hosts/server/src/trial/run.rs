@@ -310,8 +310,8 @@ impl TrialRun {
         self.writes().iter().find(|(start, _)| *start > lost_at).map(|(_, end)| end - lost_at)
     }
 
-    /// Returns whether a node has logged an election or crashed after the destruction of another. A
-    /// description that fails to make it a voter would explain neither.
+    /// Returns whether a node has logged an election after another's destruction, or ever crashed.
+    /// A description that fails to make it a voter would explain neither.
     pub(super) fn has_reaction_to_loss(&self) -> bool {
         let mut is_lost = false;
         let mut highest_term = None;

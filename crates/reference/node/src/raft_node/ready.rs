@@ -446,7 +446,7 @@ impl RaftNode {
         }
     }
 
-    /// Accepts committed entries from the library and applies them, immediately or on the next
+    /// Accepts committed entries from the library and applies them, immediately or on a later
     /// tick.
     fn deliver(&mut self, entries: Vec<Entry>, effects: &Effects) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };

@@ -44,8 +44,8 @@ impl SimNode {
         ControlFlow::Continue(())
     }
 
-    /// Applies a disk operation whose latency has elapsed. If it fails, the remaining effects are
-    /// dropped.
+    /// Applies an operation to the disk. If it fails, the remaining effects are dropped, unless a
+    /// synchronous call has already returned the error.
     pub(super) fn complete_disk(&mut self, world: &mut World<'_>, effect: &Effect<Message>) {
         if let Err(error) = self.storage.apply(world, effect, self.cause)
             && !is_resolved(effect)

@@ -57,7 +57,7 @@ pub(super) fn runner_error(exit: Exit) -> Halt {
     Halt { reason: HaltReason::Unsupported, detail }
 }
 
-/// Treats the crash or panic of any process as the server's own. Otherwise, a script or a master
+/// Treats a child's unexcused crash or panic as the server's own. Otherwise, a script or a master
 /// process that restarts its child would hide it.
 pub(super) fn stop_if_child_has_crashed(machine: &mut NodeMachine) {
     // A failed child only needs a judgment of its own if the server has survived it.

@@ -1,8 +1,8 @@
 //! The `squall run` command, which runs one seed of one scenario.
 //!
-//! A passing seed is run once and writes no files. A failing seed is rerun three times: to explain
-//! the failure, to verify it in a fresh process, and to record its trace. If any rerun differs from
-//! the first run, the command also reports nondeterminism, and saves the events of the first run.
+//! A passing seed is run once and saves no trace. A failing seed is rerun twice: to record and
+//! explain the failure, and then to verify it in a fresh process. If either rerun differs from
+//! the first run, the command reports nondeterminism, and tries to save a rerun that fails alike.
 
 mod result;
 
