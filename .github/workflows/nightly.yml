@@ -1,5 +1,4 @@
-# Runs the suites of `cargo xtask nightly`, each on its own runner. A test in xtask checks that none
-# is missing.
+# The slow suites that run every night. They need only Rust and Go, and `manual.yml` has the others.
 name: nightly
 on:
   schedule:
@@ -13,132 +12,41 @@ jobs:
   suite:
     name: ${{ matrix.task }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    timeout-minutes: 180
     strategy:
       fail-fast: false
       matrix:
-        # Each entry has the arguments of `cargo xtask`, and the software that the task needs.
         include:
           - { task: docs, crates: mdbook@0.5.2 }
-          - { task: templates, apt: python3-venv, conda: actionlint }
-          - { task: licenses, crates: cargo-deny@0.19.0 }
-          - { task: lints }
-          - task: platforms
-            targets: aarch64-apple-darwin x86_64-pc-windows-msvc x86_64-unknown-linux-musl
           - { task: soak }
           - { task: determinism }
-          - { task: crash-test }
           - { task: detection }
-          - { task: debugger, apt: gdb }
-          - { task: slurm, apt: slurmctld slurmd slurm-client munge }
-          - { task: engines, apt: libsqlite3-dev liblmdb-dev }
           - { task: go, go: true }
-          # The browser tests use the runner's Chrome.
-          - { task: long-tests, free-disk: true }
-          - { task: package }
           - { task: projects, go: true }
-          - { task: workflows, go: true, free-disk: true }
-          - task: cross
-            apt: >-
-              gcc-i686-linux-gnu libc6-dev-i386-cross gcc-aarch64-linux-gnu libc6-dev-arm64-cross
-              qemu-user-static
-            targets: i686-unknown-linux-gnu aarch64-unknown-linux-gnu
-          - { task: ecosystem, apt: protobuf-compiler, free-disk: true }
           - { task: track-record, go: true }
-          - { task: findings adapters/ }
-          - { task: findings go/, go: true }
-          - { task: findings vault, conda: vault=2.0.1 }
-          - { task: findings zookeeper, apt: openjdk-17-jdk-headless maven }
-          - { task: adapters }
-          - { task: shrinking }
-
-          # A mutant that survives takes two minutes, so all of them could exceed the time limit of
-          # one job.
-          - { task: mutants raft }
-          - { task: mutants node }
-          - { task: mutants kit openraft-kv raft-rs-kv }
-
-          # The saved cases need the versions that they were recorded with.
           - { task: servers etcd, go: true }
-          - { task: servers etcd-gateway, go: true }
-          - { task: servers nats, go: true }
-          - { task: servers raftexample, go: true, apt: golang-etcd-server-dev }
-          - { task: servers consul, conda: consul=1.7.3 }
-          - { task: servers vault, conda: vault=2.0.1 }
-          - { task: servers nomad, conda: nomad=1.11.3 }
-          - { task: servers patroni, apt: patroni python3-etcd etcd-server, conda: postgresql=15 }
-          - { task: servers zookeeper, apt: openjdk-17-jdk-headless maven }
-          - { task: servers kafka, apt: openjdk-17-jdk-headless maven }
-          - { task: servers raft-java, apt: openjdk-17-jdk-headless maven }
-          - { task: servers openraft-rocksdb, apt: librocksdb-dev libclang-dev protobuf-compiler }
-          - { task: servers d-engine, apt: librocksdb-dev libclang-dev protobuf-compiler }
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
           persist-credentials: false
-      # A runner guarantees only 14 GB, and one of the long tests alone writes 12 GB.
-      - name: Free disk space
-        if: matrix.free-disk
-        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      # The Go release is exact, because a program's schedules depend on its build.
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         if: matrix.go
         with:
-          go-version: "1.26"
+          go-version: "1.26.8"
           cache: false
-      - name: Install Ubuntu packages
-        if: matrix.apt
-        run: |
-          sudo apt-get update
-          sudo apt-get install --yes --no-install-recommends ${{ matrix.apt }}
-      - name: Install conda-forge packages
-        if: matrix.conda
-        run: |
-          conda create --yes --prefix "$RUNNER_TEMP/conda" --override-channels \
-            --channel conda-forge ${{ matrix.conda }}
-          echo "$RUNNER_TEMP/conda/bin" >> "$GITHUB_PATH"
       - name: Install Rust tools
         if: matrix.crates
         run: cargo install --locked ${{ matrix.crates }}
-      - name: Install Rust targets
-        if: matrix.targets
-        run: rustup target add ${{ matrix.targets }}
       - run: cargo xtask ${{ matrix.task }}
 
-  # Creating a loop device needs root.
-  ext4:
+  oldest-rust:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
           persist-credentials: false
-      - run: sudo env "HOME=$HOME" "PATH=$PATH" cargo xtask ext4
-
-  # Only Debian's unstable release has the versions of these servers that their saved cases need.
-  debian:
-    name: ${{ matrix.task }}
-    runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    container:
-      image: debian:unstable
-      # Docker's default filter doesn't let Squall disable address randomization. The container
-      # starts before the checkout, so it can't use the repository's seccomp.json.
-      options: --security-opt seccomp=unconfined
-    strategy:
-      fail-fast: false
-      matrix:
-        include:
-          - { task: servers ovsdb, apt: openvswitch-common python3 socat }
-          - { task: servers dqlite, apt: go-dqlite }
-          - { task: findings ovsdb, apt: openvswitch-common strace }
-          - { task: findings dqlite, apt: go-dqlite curl }
-    steps:
-      - name: Install Rust and the server
-        run: |
-          apt-get update
-          apt-get install --yes --no-install-recommends \
-            build-essential ca-certificates cargo git ${{ matrix.apt }}
-      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
-        with:
-          persist-credentials: false
-      - run: cargo xtask ${{ matrix.task }}
+      - name: Install the release that Cargo.toml names
+        run: rustup default "$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
+      - run: cargo check --locked --all-targets

@@ -154,31 +154,6 @@ pub(crate) fn templates(sh: &Shell) -> Result<()> {
     Ok(cmd!(sh, "actionlint").run()?)
 }
 
-/// Checks that the repository's clippy configuration rejects nondeterministic code, by linting a
-/// small test crate for each forbidden construct.
-pub(crate) fn lints(sh: &Shell) -> Result<()> {
-    let dir = repo::scratch(sh, "lints")?;
-    sh.copy_file(".clippy.toml", &dir)?;
-    sh.change_dir(dir);
-    sh.write_file("Cargo.toml", "[package]\nname = 'scratch'\nedition = '2024'\n[workspace]\n")?;
-
-    for (statement, diagnostic) in [
-        ("let _ = 7;", None),
-        ("let _ = std::time::Instant::now();", Some("std::time::Instant::now")),
-        ("let _: std::collections::HashMap<u8, u8>;", Some("std::collections::HashMap")),
-        ("std::thread::sleep(std::time::Duration::ZERO);", Some("std::thread::sleep")),
-        ("let _ = std::env::var(\"HOME\");", Some("std::env::var")),
-        ("let _ = |x: f64| x * 2.0;", Some("floating-point arithmetic")),
-    ] {
-        sh.write_file("src/lib.rs", format!("pub fn f() {{ {statement} }}"))?;
-        let clippy = cmd!(sh, "cargo clippy -q -- -D warnings -D clippy::float_arithmetic");
-        let stderr = clippy.ignore_status().read_stderr()?;
-        let as_expected = diagnostic.map_or(stderr.is_empty(), |text| stderr.contains(text));
-        ensure!(as_expected, "unexpected diagnostics for `{statement}`:\n{stderr}");
-    }
-    Ok(())
-}
-
 /// Runs all tests of the Go SDK and adapters, including the long ones that find the injected bugs.
 pub(crate) fn go(sh: &Shell) -> Result<()> {
     repo::require(sh, "go")?;

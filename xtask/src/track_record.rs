@@ -117,6 +117,10 @@ enum Kind {
 enum Upstream {
     NoReportFound,
     Related(String),
+    /// A user has reported the symptom, but not its cause.
+    Symptom(String),
+    /// The source has a TODO at the defect.
+    Todo,
     Known(String),
     Fixed(String),
 }
@@ -250,6 +254,8 @@ mod tests {
             let upstream = match &self.upstream {
                 Upstream::NoReportFound => "No report found".to_owned(),
                 Upstream::Related(url) => format!("No report found ([related]({url}))"),
+                Upstream::Symptom(url) => format!("[Probably reported]({url}) by a user"),
+                Upstream::Todo => "A TODO in the source".to_owned(),
                 Upstream::Known(url) => format!("[Known]({url})"),
                 Upstream::Fixed(url) => format!("[Fixed]({url})"),
             };
@@ -292,8 +298,8 @@ mod tests {
     }
 
     fn count_row(name: &str, tested: &str, latest: &str, counts: [usize; 3]) -> String {
-        let [all, current, new] = counts;
-        format!("| {name} | {tested} | {latest} | {all} | {current} | {new} |\n")
+        let [all, current, _] = counts;
+        format!("| {name} | {tested} | {latest} | {all} | {current} |\n")
     }
 
     fn library_row(library: &Library) -> String {
@@ -322,7 +328,7 @@ mod tests {
     fn tables(record: &Record) -> String {
         let mut text = ranking(record);
         text += "\n## Bugs found\n\n| Library or server | Tested | Latest release | Bugs | Code \
-            defects in the latest release | Of those, no report found |\n|---|---|---|---|---|---|\n";
+            defects in the latest release |\n|---|---|---|---|---|\n";
         text.extend(libraries(record).map(library_row));
         text += &count_row("**Widely used libraries**", "", "", counts(widely_used(record)));
         text += &count_row("All libraries", "", "", counts(libraries(record)));
@@ -360,9 +366,9 @@ mod tests {
     }
 
     #[test]
-    fn nightly_workflow_reproduces_all_ten_serious_bugs() {
+    fn manual_workflow_reproduces_all_ten_serious_bugs() {
         let (sh, record) = open();
-        let workflow = sh.read_file(".github/workflows/nightly.yml").unwrap();
+        let workflow = sh.read_file(".github/workflows/manual.yml").unwrap();
         let jobs = workflow.split("task: findings ").skip(1);
         let filters: Vec<&str> = jobs.filter_map(|job| job.split([',', ' ']).next()).collect();
 

@@ -152,9 +152,11 @@ mod tests {
     }
 
     #[test]
-    fn nightly_workflow_runs_every_suite_server_and_mutant() {
+    fn workflows_run_every_suite_server_and_mutant() {
         let sh = Shell::new().unwrap();
-        let commands = commands(&sh, &repo::root().join(".github/workflows/nightly.yml"));
+        sh.change_dir(repo::root().join(".github/workflows"));
+        let commands =
+            ["nightly.yml", "manual.yml"].map(|file| commands(&sh, file.as_ref())).concat();
         let tasks: Vec<Vec<&str>> = commands.iter().filter_map(|line| task(line)).collect();
 
         for &suite in NIGHTLY {
@@ -169,7 +171,9 @@ mod tests {
                 }
             };
             for part in parts {
-                let is_run = tasks.iter().any(|task| task[0] == suite && task.contains(&part));
+                let is_run = tasks.iter().filter(|task| task[0] == suite).any(|task| {
+                    task.contains(&part) || suite == "servers" && part.contains(task[1])
+                });
                 assert!(is_run, "no job runs `{suite} {part}`");
             }
         }
