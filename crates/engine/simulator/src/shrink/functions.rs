@@ -5,6 +5,8 @@
 //! the run unchanged up to there, so a binary search finds that stall. If a few stalls are then all aimed
 //! at its function, many seeds fail, and the later passes can keep whichever they like.
 
+use std::collections::BTreeMap;
+
 use squall_scenario::{Fault, Scenario, ThreadStall};
 use squall_system::options::MILLISECOND;
 use squall_system::{Nanos, NodeId};
@@ -14,7 +16,7 @@ use super::slice::FailedRun;
 use super::{Search, ShrinkCandidate, pin};
 
 /// The number of stalls that are aimed at one function.
-const FOCUSED_STALLS: usize = 6;
+const FOCUSED_STALLS: usize = 8;
 
 /// The most functions at which they are aimed in turn, and the number of seeds for each.
 const MAX_SUSPECTS: usize = 3;
@@ -52,10 +54,11 @@ pub(super) fn name(search: &mut Search<'_>) {
     }
 
     // Find the first stall that is not needed.
+    let struck = strike_times(&original.scenario, &events);
     let mut unknown = 0..hits.len();
     while !unknown.is_empty() {
         let middle = unknown.start.midpoint(unknown.end);
-        if search.attempt_within(ending_before(named.clone(), hits.get(middle)), weight) {
+        if search.attempt_within(ending_before(named.clone(), hits.get(middle), &struck), weight) {
             unknown.end = middle;
         } else {
             unknown.start = middle + 1;
@@ -68,11 +71,12 @@ pub(super) fn name(search: &mut Search<'_>) {
     // The stall before it is the first suspect, but it may only have exposed the harm of an earlier one.
     let mut suspects: Vec<&Hit<'_>> = hits[..unknown.end].iter().rev().take(MAX_SUSPECTS).collect();
     suspects.sort_by_key(|hit| !violation.nodes.contains(&hit.node));
-    'suspects: for seed in (0..SEEDS).map(|offset| original.seed.wrapping_add(offset)) {
-        for suspect in &suspects {
+    'suspects: for suspect in suspects {
+        for seed in (0..SEEDS).map(|offset| original.seed.wrapping_add(offset)) {
             let mut focused = ShrinkCandidate { seed, ..original.clone() };
             random.iter().for_each(|index| aim(&mut focused.scenario, *index, suspect.function));
-            if search.attempt_within(ending_before(focused, hits.get(FOCUSED_STALLS)), weight) {
+            let focused = ending_before(focused, hits.get(FOCUSED_STALLS), &struck);
+            if search.attempt_within(focused, weight) {
                 break 'suspects;
             }
         }
@@ -89,13 +93,33 @@ pub(super) fn name(search: &mut Search<'_>) {
     }
 }
 
-/// Returns a candidate whose faults end just before a stall strikes, if there is one.
-fn ending_before(mut candidate: ShrinkCandidate, hit: Option<&Hit<'_>>) -> ShrinkCandidate {
+/// Returns the time at which each fault has struck, by its ID. A stall strikes when it catches a thread.
+fn strike_times(scenario: &Scenario, events: &[Event]) -> BTreeMap<String, Nanos> {
+    let mut times = BTreeMap::new();
+    for event in events {
+        if let EventKind::FaultStart { fault, .. } | EventKind::ThreadStall { fault, .. } =
+            &event.kind
+            && let Some(planned) = scenario.faults.get((*fault as usize).wrapping_sub(1))
+        {
+            times.insert(planned.id.clone(), event.at);
+        }
+    }
+    times
+}
+
+/// Returns a candidate that ends just before `hit`, if there is one, with only the faults that had
+/// `struck` by then.
+fn ending_before(
+    mut candidate: ShrinkCandidate,
+    hit: Option<&Hit<'_>>,
+    struck: &BTreeMap<String, Nanos>,
+) -> ShrinkCandidate {
     if let Some(hit) = hit {
         let end = (hit.at - hit.at % MILLISECOND).max(MILLISECOND);
-        candidate.scenario.limits.duration = end;
-        candidate.scenario.faults.retain(|planned| planned.at < end);
-        candidate.scenario.workload.script.retain(|operation| operation.at < end);
+        let scenario = &mut candidate.scenario;
+        scenario.limits.duration = end;
+        scenario.faults.retain(|planned| struck.get(&planned.id).is_some_and(|at| *at < end));
+        scenario.workload.script.retain(|operation| operation.at < end);
     }
     candidate
 }
