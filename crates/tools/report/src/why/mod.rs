@@ -197,7 +197,12 @@ impl<'a> Builder<'a> {
             if self.explanation.needs_cause {
                 findings = self.find_causes(findings, violation, &cited, ops, actors, last);
             }
-            self.explain_steps(findings, &cited, ops, actors, last);
+
+            // A replica that differs is the first suspect if it was stopped in the middle of its work.
+            let was_interrupted = violation.is_from(CheckId::Convergence)
+                && !server::interrupted_stalls(trace, nodes, last.seq).is_empty();
+            let suspects = if was_interrupted { nodes } else { actors };
+            self.explain_steps(findings, &cited, ops, suspects, last);
         }
 
         self.list(ExplanationSection::EXCHANGES, server::exchanges(trace, ops));
