@@ -1,10 +1,12 @@
 //! Tests that a run correctly reports which checks it exercised. Covers both the reference node and
 //! a node that emits almost no Raft events.
 
+use std::cell::Cell;
+
 use squall_bugs::{InjectionPoint, NodeEffect};
 use squall_scenario::Scenario;
 use squall_system::{Output, RaftEvent, Refusal, Reply, Response};
-use squall_trace::{Inconclusive, UnknownCause, Verdict};
+use squall_trace::{CheckId, Inconclusive, UnknownCause, Verdict};
 
 /// Suppresses all Raft events except role changes.
 const NO_NOTES: InjectionPoint = InjectionPoint::Effects(|_, effects| {
@@ -94,6 +96,29 @@ fn refused_reads_exercise_nothing() {
     let report = report(text, Some(unreadable));
     assert_eq!(report.verdict.signature().as_deref(), Some("liveness/no-read"));
     assert!(idle(&report).contains(&"linearizable"), "{:?}", idle(&report));
+}
+
+#[test]
+fn permanent_refusal_leaves_an_earlier_attempt_unknown() {
+    thread_local!(static IS_RETRY: Cell<bool> = const { Cell::new(false) });
+    let conceal_then_refuse = InjectionPoint::Effects(|_, effects| {
+        for effect in effects {
+            if let NodeEffect::Reply { reply, .. } = effect
+                && matches!(reply, Reply::Ok { response: Response::Output(Output::Done), .. })
+            {
+                *reply = match IS_RETRY.replace(!IS_RETRY.get()) {
+                    false => Reply::Unknown("concealed"),
+                    true => Reply::Failed(Refusal::TooLarge),
+                };
+            }
+        }
+    });
+    let text = "cluster.clients = 1\nworkload.mix = { get = 1, put = 1 }\nlimits.duration = '1s'";
+    let report = report(text, Some(conceal_then_refuse));
+
+    let violations = report.verdict.violations();
+    assert!(!idle(&report).contains(&"linearizable"));
+    assert!(!violations.iter().any(|found| found.is_from(CheckId::Linearizable)), "{violations:?}");
 }
 
 #[test]

@@ -296,6 +296,16 @@ fn operation_that_only_one_node_accepts_is_tried_elsewhere() {
 }
 
 #[test]
+fn follower_that_redirects_reads_but_ignores_writes_fails() {
+    let report = run("", |call| match call.node {
+        1 => Serve,
+        3 if !call.op.is_read() => Ignore,
+        _ => FOLLOWER,
+    });
+    assert_eq!(report.verdict.violations()[0].nodes, [3]);
+}
+
+#[test]
 fn consistent_size_limit_passes() {
     // A compare-and-swap with an expected value is twice as large as any other write.
     let report = run("", |call| match call.op.expected_value() {

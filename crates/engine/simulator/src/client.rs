@@ -114,7 +114,7 @@ pub(crate) struct ReplicaResult {
     pub(crate) request: ReplicaOp,
     pub(crate) id: OpId,
     pub(crate) is_served: bool,
-    /// Whether the node refused a read because it is not the leader.
+    /// Whether the node refused the operation because it is not the leader.
     pub(crate) is_redirected: bool,
     /// Whether the node returned an outdated value, which the system allows for a while.
     pub(crate) is_stale: bool,
@@ -611,6 +611,10 @@ impl Client {
             Refusal::SessionExpired | Refusal::Superseded => {
                 return self.give_up(world, refusal.name());
             }
+            // A permanent refusal says nothing about an earlier attempt, which another node may have accepted.
+            Refusal::TooLarge | Refusal::Unsupported if operation.ambiguous && !is_read => {
+                return self.give_up(world, refusal.name());
+            }
             Refusal::TooLarge | Refusal::Unsupported => {
                 if let (Refusal::Unsupported, Some(index)) = (refusal, self.script_index) {
                     world.misses_mut().record_operation(index, MissReason::Unsupported(OPERATION));
@@ -751,7 +755,7 @@ impl Client {
         }
 
         let redirect = Refusal::NotLeader { hint: 0 }.name();
-        let is_redirected = matches!(outcome, Outcome::Failed(reason) if *reason == redirect);
+        let is_redirected = matches!(outcome, Outcome::Failed(reason) | Outcome::Unknown(reason) if *reason == redirect);
         let is_stale = matches!(outcome, Outcome::Ok { path: ReadPath::Stale, .. });
         self.replica_results.push(ReplicaResult {
             request,
