@@ -114,7 +114,8 @@ impl CaseResult {
             None if deviation.is_some() => EXPECTED_FAILURES,
             None => return self,
         };
-        let passed = u64::from(deviation.is_none()) + self.run_other_seeds(case, saved, seeds);
+        let other_passes = self.run_other_seeds(case, saved, seeds);
+        let passed = u64::from(deviation.is_none()) + other_passes;
         if self.failed.is_some() || has_own_violation(&self.report) {
             return self;
         }
@@ -132,6 +133,9 @@ impl CaseResult {
                     Err(error) => self.notes.push(format!("cannot run its origin: {error}")),
                 }
             }
+        } else if other_passes == 0 && !must_pass {
+            self.outcome = CaseOutcome::Unknown;
+            self.notes.push("the saved seed passes, but no other runs as recorded".to_owned());
         } else {
             self.outcome =
                 if must_pass { CaseOutcome::AsExpected } else { CaseOutcome::NotReproduced };
