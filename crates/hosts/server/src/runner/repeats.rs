@@ -10,7 +10,7 @@ use squall_system::Nanos;
 use squall_system::options::MILLISECOND;
 
 /// The number of unexplained repetitions at which a loop counts as endless.
-pub(super) const MAX_REPEATS: u64 = 10_000;
+pub(super) const MAX_REPEATS: u64 = 2_000;
 
 const MIN_INTERVAL: Nanos = 2 * MILLISECOND;
 const LINES_PER_REQUEST: u64 = 4;
@@ -32,7 +32,9 @@ impl Repeats {
 
         let empty_at = self.0.entry(wording).or_default();
         *empty_at = explained.max(*empty_at) + 1;
-        *empty_at - explained >= MAX_REPEATS
+
+        // A node that replays its log may also write a line for every earlier request at once.
+        *empty_at - explained >= MAX_REPEATS + requests * LINES_PER_REQUEST
     }
 }
 
@@ -51,5 +53,12 @@ mod tests {
         assert!(is_loop(MIN_INTERVAL / 2, 0));
         assert!(!is_loop(MIN_INTERVAL, 0));
         assert!(!is_loop(0, 1));
+    }
+
+    #[test]
+    fn earlier_requests_explain_a_replay_but_not_a_loop() {
+        let mut repeats = Repeats::default();
+        let lines = (1..100_000).find(|_| repeats.is_excessive(7, 0, 5_000));
+        assert_eq!(lines, Some(22_000));
     }
 }
