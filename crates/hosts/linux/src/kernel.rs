@@ -248,8 +248,8 @@ pub struct Kernel {
     pub(crate) exit: Option<Exit>,
     /// The signal of the first hardware fault that has ended a process since the program started.
     pub(crate) fatal_fault: Option<i32>,
-    /// The latest failure of a process other than the main one, until it is taken.
-    pub(crate) failed_child: Option<FailedChild>,
+    /// The failures of processes other than the main one, until they are taken.
+    pub(crate) failed_children: Vec<FailedChild>,
     /// The processes that have failed and have not been taken yet, if the machine keeps them.
     pub(crate) failed_processes: Option<Vec<StoppedProcess>>,
 
@@ -305,7 +305,7 @@ impl Kernel {
             is_stopping: false,
             exit: None,
             fatal_fault: None,
-            failed_child: None,
+            failed_children: Vec::new(),
             failed_processes: None,
             signals_sent: 0,
             descriptions_created: 0,
@@ -352,10 +352,10 @@ impl Kernel {
         self.crash_site = None;
     }
 
-    /// Returns the latest process other than the main one that has failed since the last
+    /// Returns the processes other than the main one that have failed since the last
     /// call. Being killed by another process is not a failure.
-    pub fn take_failed_child(&mut self) -> Option<FailedChild> {
-        self.failed_child.take()
+    pub fn take_failed_children(&mut self) -> Vec<FailedChild> {
+        std::mem::take(&mut self.failed_children)
     }
 
     /// Stops the machine, and replaces any earlier reason with `exit`. The next call of
@@ -446,7 +446,7 @@ impl Kernel {
         }
 
         if let Some(signal) = self.fatal_fault
-            && !matches!(exit, Exit::Signal(own) if own == signal)
+            && !matches!(exit, Exit::Signal(last) if last == signal)
         {
             text += &format!(" because of signal {signal}");
         }

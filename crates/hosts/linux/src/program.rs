@@ -47,6 +47,8 @@ pub struct FailedChild {
     pub exit: Exit,
     /// The monotonic time at which it was created. Earlier output can't be its own.
     pub started_at: Nanos,
+    /// Whether it, or a process that ended before it, has had a fatal hardware fault.
+    pub follows_fault: bool,
 }
 
 impl Exit {

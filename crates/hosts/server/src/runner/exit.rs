@@ -66,16 +66,21 @@ impl LastWords {
         self.message().any(|line| DiskError::is_named_in(line))
     }
 
-    /// Returns whether the fatal message has an exception, and none of the last exceptions names a
+    /// Returns whether the fatal message has an exception, and no exception of its chain names a
     /// cause outside the program. No list of runtime errors is complete, so this lists the excuses.
     pub(super) fn has_unexplained_exception(&self) -> bool {
-        let fatal = exceptions(&self.fatal_message);
-        if fatal.is_empty() {
-            return false;
-        }
+        let mut chain = exceptions(&self.fatal_message);
+        let Some(&first) = chain.first() else { return false };
 
-        // The fatal line may be the last of a chain of causes, so look at the earlier ones too.
-        !fatal.into_iter().chain(exceptions(&self.lines)).any(names_outside_cause)
+        // The fatal line may be one of the causes, so add the exceptions that wrap it.
+        for exception in exceptions(&self.lines).into_iter().rev().skip_while(|line| *line != first)
+        {
+            chain.push(exception);
+            if !exception.starts_with("Caused by") {
+                break;
+            }
+        }
+        !chain.into_iter().any(names_outside_cause)
     }
 
     /// Returns whether an exit is one of the `expected` ones. `fault` is the signal of a hardware fault.

@@ -74,8 +74,9 @@ const OUTSIDE_CAUSES: &[&str] = &[
     "timed out",
     "unreachable",
     "unavailable",
-    "leader",
-    "quorum",
+    "notleader",
+    "no leader",
+    "no quorum",
     // A stop
     "interrupt",
     "cancel",

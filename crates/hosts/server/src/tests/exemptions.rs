@@ -80,6 +80,8 @@ fn exception_after_a_disk_error_must_name_an_outside_cause() {
     let with = |trace: &str| after_disk_error(&format!("printf '{trace}\\n'; exit 1"), "");
     for trace in [
         "java.util.NoSuchElementException\n\tat kv.Connection.next(Connection.java:7)",
+        "java.util.NoSuchElementException: leader\n\tat kv.A.b(A.java:7)",
+        "WARN java.net.ConnectException\n\tat kv.A.b(A.java:7)\nFATAL kv.GapException\n\tat kv.C.d(C.java:3)",
         "RangeError: Invalid array length\n    at append (log.js:7:1)",
         "log.rb:7: undefined method for nil (NoMethodError)\n\tfrom kv.rb:3",
     ] {
@@ -136,6 +138,10 @@ fn crash_can_be_declared_only_for_a_child() {
     }
 
     with("sh -c 'echo FATAL retiring; kill -ILL $$'").assert_fails("sut/halt#signal-4");
+    for [first, second] in [["SEGV", "ABRT"], ["ABRT", "SEGV"]] {
+        let both = with(&format!("sh -c 'kill -{first} $$' & sh -c 'kill -{second} $$'"));
+        assert!(both.signature().starts_with("sut/halt#"), "{first}, then {second}");
+    }
     with("kill -SEGV $$").assert_fails("sut/halt#signal-11");
 }
 

@@ -302,7 +302,7 @@ impl Kernel {
         self.exit = None;
         self.fatal_fault = None;
         self.crash_site = None;
-        self.failed_child = None;
+        self.failed_children.clear();
         self.main = self.spawn(program)?;
         Ok(())
     }
@@ -522,10 +522,10 @@ impl Kernel {
             return self.end_main_process(exit);
         }
 
-        let has_failed =
-            self.fatal_fault.is_some() || matches!(exit, Exit::Status(1..) | Exit::Signal(SIGABRT));
+        let follows_fault = self.fatal_fault.is_some();
+        let has_failed = follows_fault || matches!(exit, Exit::Status(1..) | Exit::Signal(SIGABRT));
         if has_failed && !is_guest {
-            self.failed_child = Some(FailedChild { exit, started_at });
+            self.failed_children.push(FailedChild { exit, started_at, follows_fault });
         }
 
         self.report_exit(id, Zombie { family, event, cpu_time });

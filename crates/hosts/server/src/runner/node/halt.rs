@@ -26,7 +26,7 @@ pub(super) fn halt_for(machine: &mut NodeMachine, exit: Exit) -> Halt {
 
     // Collect the evidence. A trial accepts a stop with any status, and records it for later runs.
     let stage = if machine.phase == Phase::Stopping { Stage::Stopping } else { Stage::Running };
-    let facts = exit_facts(machine, &exit, stage, 0);
+    let facts = exit_facts(machine, &exit, machine.kernel.fatal_fault(), stage, 0);
     machine.deployment.survey(|usage| {
         if judge(facts, ExitContext::default()) == Judgment::Excused(Exemption::FailedStop) {
             usage.stop_statuses.insert(shell_status(&exit));
@@ -61,28 +61,35 @@ pub(super) fn runner_error(exit: Exit) -> Halt {
 /// process that restarts its child would hide it.
 pub(super) fn stop_if_child_has_crashed(machine: &mut NodeMachine) {
     // A failed child only needs a judgment of its own if the server has survived it.
-    let Some(FailedChild { exit, started_at }) = machine.kernel.take_failed_child() else {
-        return;
-    };
-    if machine.kernel.exit().is_some() {
-        return;
+    for child in machine.kernel.take_failed_children() {
+        if machine.kernel.exit().is_none() {
+            judge_child(machine, child);
+        }
     }
+}
+
+fn judge_child(machine: &mut NodeMachine, child: FailedChild) {
+    let FailedChild { exit, started_at, follows_fault } = child;
+    let fault = if follows_fault { machine.kernel.fatal_fault() } else { None };
 
     // Stop the machine, unless the child has exited deliberately or its crash is excused.
     let has_started = machine.has(Milestone::Listened) || machine.has(Milestone::BeenReady);
     let stage = if has_started { Stage::Child } else { Stage::EarlyChild };
-    match judge(exit_facts(machine, &exit, stage, started_at), ExitContext::default()) {
-        Judgment::Finished => {}
+    match judge(exit_facts(machine, &exit, fault, stage, started_at), ExitContext::default()) {
+        Judgment::Finished => return,
         Judgment::Excused(exemption @ Exemption::EarlyChildCrash) => {
-            machine.kernel.forget_fatal_fault();
             excuse(machine, exemption, "a child process crashed before the server first listened");
         }
         Judgment::Excused(exemption @ Exemption::DeclaredExit) => {
             let detail = format!("a child process failed: {}", machine.kernel.explain(exit));
-            machine.kernel.forget_fatal_fault();
             excuse(machine, exemption, &detail);
         }
-        _ => machine.kernel.abort(exit),
+        _ => return machine.kernel.abort(exit),
+    }
+
+    // An excused fault must not reflect on a later exit, but a later child's has yet to be judged.
+    if fault == machine.kernel.fatal_fault() {
+        machine.kernel.forget_fatal_fault();
     }
 }
 
@@ -97,7 +104,7 @@ pub(super) fn stop_if_retrying_endlessly(machine: &mut NodeMachine) {
 
 /// Reports the exit of a joining server as excused, if it may try again. Returns whether it may.
 pub(super) fn excuse_failed_join(machine: &mut NodeMachine, exit: &Exit) -> bool {
-    let facts = exit_facts(machine, exit, Stage::Joining, 0);
+    let facts = exit_facts(machine, exit, machine.kernel.fatal_fault(), Stage::Joining, 0);
     if judge(facts, ExitContext::default()) != Judgment::Excused(Exemption::JoinRetry) {
         return false;
     }
@@ -114,12 +121,17 @@ fn excuse(machine: &NodeMachine, exemption: Exemption, detail: &str) {
 }
 
 /// Collects the evidence about the exit of a process that has existed since `started_at`.
-fn exit_facts(machine: &NodeMachine, exit: &Exit, stage: Stage, started_at: Nanos) -> ExitFacts {
+fn exit_facts(
+    machine: &NodeMachine,
+    exit: &Exit,
+    fault: Option<i32>,
+    stage: Stage,
+    started_at: Nanos,
+) -> ExitFacts {
     let config = &machine.deployment.config;
     let mut log = machine.log.borrow_mut();
     let words = log.last_words(exit, started_at, machine.kernel.now());
     let status = shell_status(exit);
-    let fault = machine.kernel.fatal_fault();
 
     ExitFacts {
         reason: words.reason(exit, fault.is_some()),
