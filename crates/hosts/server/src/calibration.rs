@@ -36,6 +36,8 @@ pub(crate) struct Calibration {
     pub(crate) epoch: Nanos,
     /// The smallest multiple of the election timeout that suits the server's writes and failovers.
     pub(crate) timescale: Nanos,
+    /// The usual duration of a write.
+    pub(crate) write_latency: Nanos,
     /// The time that the usual cluster takes to form.
     pub(crate) formation: Nanos,
     /// An event filter for each kind of operation on each file until then.
@@ -103,6 +105,7 @@ impl Calibration {
             formation: 0,
             first_start_steps: Vec::new(),
             data_files: Vec::new(),
+            write_latency: 0,
             max_value_bytes: None,
             mishandles_large_values: false,
             has_five_voters: description.adapts_to_size(),

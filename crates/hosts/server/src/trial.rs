@@ -122,7 +122,6 @@ impl Server {
                     calibration,
                     survey: Survey::default(),
                     monitor: self.monitor.clone().unwrap_or_default(),
-                    latency: 0,
                     release: 2,
                     first_digest: None,
                     progress,
@@ -152,8 +151,6 @@ struct Trial<'a> {
     monitor: Monitor,
     /// The `node.release` of the following runs.
     release: u64,
-    /// The time that a write takes.
-    latency: Nanos,
     /// The replicas' digest after a run with hardly any writes.
     first_digest: Option<String>,
     progress: &'a mut dyn FnMut(TrialProgress<'_>),
@@ -456,8 +453,8 @@ impl Trial<'_> {
         self.calibration.common_operations =
             Some(common.map(|kind| kind.name().to_owned()).collect());
 
-        self.latency = run.write_latency();
-        self.allow_for(self.latency);
+        self.calibration.write_latency = run.write_latency();
+        self.allow_for(self.calibration.write_latency);
         if let Some(restarted_at) = run.start_of(Phase::DurabilityCheck) {
             let recovered_at = run.first_success_after(restarted_at).unwrap_or(restarted_at);
             self.allow_for((recovered_at - restarted_at) / TIMEOUTS_PER_RECOVERY);
@@ -632,7 +629,7 @@ impl Trial<'_> {
     }
 
     fn run_script(&mut self, script: &Script<'_>) -> Result<TrialRun, Problem> {
-        let duration = self.calibration.formation + script.duration(self.latency);
+        let duration = self.calibration.formation + script.duration(self.calibration.write_latency);
         let mut scenario = self.scenario(duration, &script.faults());
         scenario.workload.script = script.operations();
         scenario.workload.op_timeout += self.calibration.formation;

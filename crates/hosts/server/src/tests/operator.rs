@@ -35,6 +35,17 @@ impl Run {
 }
 
 #[test]
+fn impatient_clients_do_not_fail_the_final_checks() {
+    let run = run(
+        &store(""),
+        1,
+        "",
+        &[THREE_NODES, ("workload.attempt-timeout", "1ms"), ("disk.sync", "5ms")],
+    );
+    assert_eq!(run.report.verdict.signature(), None);
+}
+
+#[test]
 fn init_is_retried_and_its_result_reaches_later_requests() {
     let init =
         shell("init", "echo attempt; [ -e tried ] || { : > tried; exit 1; }; echo abc > token");

@@ -114,6 +114,15 @@ impl NodeMachine {
         self.record().lifecycle
     }
 
+    /// Returns the monotonic time at which a client abandons a request that it sends now.
+    pub(super) fn request_deadline(&self) -> Nanos {
+        let config = &self.deployment.config;
+
+        // The final checks must not blame the server for an impatient client.
+        let least = if self.now < config.faults_end_at { 0 } else { config.calibration.timescale };
+        self.kernel.now() + config.request_timeout.max(least)
+    }
+
     pub(super) fn has(&self, milestone: Milestone) -> bool {
         self.record().readiness.has(milestone)
     }

@@ -166,7 +166,7 @@ impl Service {
 
         // Hand the change to the client.
         self.start_client(machine, id);
-        let deadline = machine.kernel.now() + machine.deployment.config.request_timeout;
+        let deadline = machine.request_deadline();
         let refusal = match (&mut self.client, change) {
             (_, None) => Some(Reply::Failed(Refusal::Unsupported)),
             (Client::None, _) => Some(Reply::Failed(Refusal::Stopping)),
@@ -193,7 +193,7 @@ impl Service {
 
         // Hand the operation to the client.
         self.start_client(machine, id);
-        let deadline = machine.kernel.now() + machine.deployment.config.request_timeout;
+        let deadline = machine.request_deadline();
         let refusal = match &mut self.client {
             Client::None => Some(Reply::Failed(Refusal::Stopping)),
             Client::Http(client) => {

@@ -10,7 +10,7 @@ use squall_system::{Capabilities, Nanos};
 use super::faults::{Faults, event};
 use crate::Server;
 use crate::calibration::Calibration;
-use crate::description::Description;
+use crate::description::{Description, Interface};
 
 /// The usual length of the fault phase once the cluster has formed, in election timeouts.
 pub(super) const USUAL_TIMEOUTS: u64 = 33;
@@ -37,9 +37,9 @@ pub(super) struct Seed<'a> {
     /// The number of operations that the clients perform in that time, if nothing holds them up.
     pub(super) operations: u64,
     clients: u64,
-    /// The number of election timeouts for which a client waits. Only a patient one sees how a node
+    /// The time for which a client waits. Only a patient one sees how a node
     /// responds after a pause, but a node only falls behind if the clients soon write elsewhere.
-    pub(super) patience: u64,
+    pub(super) patience: Nanos,
     /// Few keys expose stale reads. Many keep a lost write from being overwritten before it is read.
     pub(super) keys: u64,
     /// The length of the values, or `None` for small ones.
@@ -80,7 +80,7 @@ impl<'a> Seed<'a> {
             duration: USUAL_TIMEOUTS * calibration.timescale,
             operations: *random.choose(&[150, 250, 500]),
             clients: *random.choose(&[3, 6]),
-            patience: *random.choose(&[1, 3, 10]),
+            patience: random.choose(&[1, 3, 10]) * calibration.timescale,
             keys: *random.choose(&[1, 3, 3, 12, 12, 40]),
             value_bytes: value_bytes.min(calibration.max_value_bytes),
             runs_workload: random.uniform_below(2) == 0,
@@ -133,6 +133,14 @@ impl<'a> Seed<'a> {
         self.clients = 12;
         self.operations = self.clients * BURST / think;
         self.value_bytes = None;
+
+        // Some clients hang up during a brief delay, so that the server cancels requests halfway.
+        // Many keys keep the checker from having to order all the abandoned writes.
+        if self.chance(50) && matches!(self.description.interface, Interface::Http(_)) {
+            let hasty = 30 * MILLISECOND + 2 * self.calibration.write_latency;
+            self.patience = hasty.next_multiple_of(MILLISECOND);
+            self.keys = self.keys.max(12);
+        }
     }
 
     /// Returns the election timeout, or a multiple of it if the server is slow.
@@ -187,10 +195,9 @@ impl<'a> Seed<'a> {
             self.keys = self.keys.min(MAX_TOTAL_BYTES / 30 / u64::from(bytes));
         }
         let think = (self.duration * self.clients / self.operations).next_multiple_of(MILLISECOND);
-        let patience = self.patience * self.timeout();
         self.set("workload.pace", json!({ "closed": { "think": format_duration(think) } }));
-        self.set("workload.attempt-timeout", format_duration(patience));
-        self.set("workload.op-timeout", format_duration(patience + self.timeout()));
+        self.set("workload.attempt-timeout", format_duration(self.patience));
+        self.set("workload.op-timeout", format_duration(self.patience + self.timeout()));
         self.set("workload.keys", self.keys);
         let mix = self.mix();
         self.set("workload.mix", mix);

@@ -167,7 +167,7 @@ fn add_tasks_at_log_events(seed: &mut Seed<'_>) {
 
 pub(super) fn races(seed: &mut Seed<'_>) {
     // A stalled node must not hold up the load.
-    seed.patience = 1;
+    seed.patience = seed.timeout();
     seed.operations = 500;
     seed.keys = seed.keys.max(3);
 
@@ -259,7 +259,7 @@ pub(super) fn pauses(seed: &mut Seed<'_>) {
 
     // The leader freezes for longer than an election, and its clients wait for its answers.
     if seed.chance(50) && seed.nodes > 1 {
-        seed.patience = 10;
+        seed.patience = 10 * t;
         seed.operations = 500;
         seed.add(100, pause_during_request().every(t..=t).lasting(2 * t..=6 * t));
         return end_without_leader(seed);
@@ -269,7 +269,7 @@ pub(super) fn pauses(seed: &mut Seed<'_>) {
     seed.burst();
     seed.add(100, pause(Any).every(200 * MS..=600 * MS).lasting(5 * MS..=40 * MS));
     for faults in [stall(&[Leader, Any], None, 12), clog(&[Deaf(Follower), Deaf(Any), Mute(Any)])] {
-        seed.add(70, faults.every(20 * MS..=100 * MS).lasting(10 * MS..=80 * MS));
+        seed.add(70, faults.every(20 * MS..=100 * MS).lasting(10 * MS..=150 * MS));
     }
 
     // Tasks and a restart happen among those requests.
