@@ -20,7 +20,7 @@ const FOCUSED_STALLS: usize = 8;
 
 /// The most functions at which they are aimed in turn, and the number of seeds for each.
 const MAX_SUSPECTS: usize = 3;
-const SEEDS: u64 = 2;
+const SEEDS: u64 = 6;
 
 /// A stall at a random function that has struck.
 struct Hit<'a> {
@@ -74,6 +74,8 @@ pub(super) fn name(search: &mut Search<'_>) {
     'suspects: for suspect in suspects {
         for seed in (0..SEEDS).map(|offset| original.seed.wrapping_add(offset)) {
             let mut focused = ShrinkCandidate { seed, ..original.clone() };
+            // The description's workload may be needed, or may end the run with another failure.
+            focused.scenario.workload.external &= seed % 2 == 1;
             random.iter().for_each(|index| aim(&mut focused.scenario, *index, suspect.function));
             let focused = ending_before(focused, hits.get(FOCUSED_STALLS), &struck);
             if search.attempt_within(focused, weight) {

@@ -49,6 +49,9 @@ pub(super) fn name_events(search: &mut Search<'_>) {
                 break;
             }
         }
+
+        // Even a fault without alternatives has taken a run.
+        search.conclude(None);
     }
 
     search.is_stopped |= was_stopped;

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use squall_scenario::{Fault, Scenario, parse_scenario};
 use squall_simulator::build_plan;
-use squall_simulator::shrink::shrink;
+use squall_simulator::shrink::{ShrinkProgress, ShrinkResult, TRIGGER_PASS, shrink};
 use squall_trace::{EventKind, UnknownCause};
 
 use super::operator::scripted;
@@ -39,21 +39,36 @@ fn stall_at_a_function_exposes_a_race_behind_a_launch_script() {
     assert_eq!(never.report.missed[0].reason, "the node did not reach the function");
 }
 
-#[test]
-fn shrinking_names_the_random_function() {
+fn shrink_race(on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool) -> ShrinkResult {
     let server = fixture(&["race"]);
     let swarm = "swarm = [{ thread-stall = { every = '40ms', for = '30ms', target = 'any', function = '*' } }]";
     let plan = build_plan(&scenario(&format!("limits.duration = '1s'\n{swarm}")), 1);
     let signature = "sut/halt#lost-update".parse().unwrap();
 
-    let result = shrink(
+    shrink(
         &plan,
         &signature,
         u64::MAX,
         &mut |plan, observer| server.run(plan, None, observer),
-        &mut |progress| progress.pass == "functions",
-    );
-    for planned in result.unwrap().best.scenario.faults {
+        on_progress,
+    )
+    .unwrap()
+}
+
+#[test]
+fn shrinking_can_be_stopped_while_it_chooses_triggers() {
+    let mut started_at = None;
+    let result = shrink_race(&mut |progress| {
+        progress.pass == TRIGGER_PASS && *started_at.get_or_insert(progress.runs) == progress.runs
+    });
+    assert!(result.size[1].faults > 2);
+    assert!(result.runs <= started_at.unwrap() + 2, "{} runs", result.runs);
+}
+
+#[test]
+fn shrinking_names_the_random_function() {
+    let result = shrink_race(&mut |progress| progress.pass == "functions");
+    for planned in result.best.scenario.faults {
         let Fault::ThreadStall(stall) = planned.fault else { panic!("{planned:?}") };
         assert_eq!(stall.function.unwrap(), "server_fixture::linux::successor");
     }
