@@ -295,6 +295,7 @@ fn describe_fault(event: &Event) -> Option<String> {
         EventKind::Halt { node, reason: HaltReason::Stopped, .. } => format!("n{node} was stopped"),
         EventKind::Halt { node, .. } | EventKind::Panic { node, .. } => format!("n{node} exited"),
         EventKind::Start { node, incarnation: 1.., .. } => format!("n{node} restarted"),
+        EventKind::ThreadStall { node, .. } => format!("a thread of n{node} stalled"),
         EventKind::DiskFault { node, what, .. } => format!("{} on n{node}", what.name()),
         EventKind::FaultStart { kind, detail, .. } if detail.nodes.is_empty() => {
             kind.name().to_owned()
