@@ -149,6 +149,12 @@ impl Deployment {
         release
     }
 
+    /// Lets a node that is not a member get its release as a new one does. A cluster that has been
+    /// upgraded without it may refuse the previous release.
+    pub(super) fn uninstall_previous_release(&self, id: NodeId) {
+        self.node(id).release.take_if(|release| *release == Release::Previous);
+    }
+
     /// Returns the nodes that have last booted with `release`.
     pub(super) fn nodes_on(&self, release: Release) -> NodeSet {
         let mut nodes = NodeSet::EMPTY;
@@ -162,6 +168,8 @@ impl Deployment {
 
     /// Forgets the progress of a node that starts on an empty disk.
     pub(super) fn record_new_disk(&self, id: NodeId) {
+        self.uninstall_previous_release(id);
+
         let readiness = &mut self.node(id).readiness;
         self.membership().record_new_disk(id, readiness.has(Milestone::BeenReady));
         readiness.forget(Milestone::Served);

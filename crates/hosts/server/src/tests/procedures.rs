@@ -102,6 +102,22 @@ fn wiped_node_is_replaced_as_described_and_must_then_work() {
 }
 
 #[test]
+fn node_that_joins_after_an_upgrade_gets_the_new_release() {
+    let old =
+        format!("echo start n{{id}} old; [ {{id}} != 4 ] && exec {} proxy {{id}}", fixture_path());
+    let keys = format!("{CHANGES}replace = 'rejoin'\nprevious-command = ['sh', '-c', '{old}']");
+    let faults = "budget.data-loss = 1
+        node.release = 1
+        fault = [{ reconfigure = { at = '50ms', add = ['n4'] } },
+                 { restart = { at = '100ms', for = '1ms', node = 'n3', how = 'kill', setup = { release = 2 } } },
+                 { disk = { at = '300ms', for = '10ms', node = 'n2', what = 'wipe' } }]";
+
+    let run = operate(&cluster("", &keys), faults);
+    assert_eq!(run.starts_of("n2")[..2], ["old", "join"]);
+    assert_eq!(run.starts_of("n4")[..2], ["old", "join"]);
+}
+
+#[test]
 fn cluster_that_refuses_a_replacement_fails() {
     let keys = CHANGES.replacen("ok = '404'", "ok = '200', refused = '404'", 1) + RECOVERY;
     operate(&cluster("", &keys), WIPE).assert_fails("liveness/no-member-change");

@@ -78,6 +78,10 @@ pub(super) fn advance(machine: &mut NodeMachine, service: &mut Service) -> Resul
         Some(at) => at <= now,
     };
     if may_start {
+        // The other nodes may have been upgraded during the wait.
+        machine.deployment.uninstall_previous_release(machine.id);
+        machine.release = machine.deployment.choose_release(machine.id, None);
+
         machine.listed_members.insert(machine.id);
         attempts.questions = 0;
         attempts.retry_at = None;
