@@ -27,7 +27,7 @@ struct Release {
 #[derive(Clone, Copy)]
 enum Source {
     CondaForge,
-    /// A package of Debian 12.
+    /// A package of Debian 12. It is only unpacked, so its libraries must be installed.
     Debian(&'static str),
     /// A Go module that is built with the server's main package in `go/`.
     GoLibrary(&'static str),

@@ -384,7 +384,7 @@ mod tests {
         let readme = sh.read_file("README.md").unwrap().replace('\n', " ");
         let [_, current, new] = counts(widely_used(&record));
         let [all, ..] = counts(libraries(&record));
-        let [_, in_servers, _] = counts(servers(&record));
+        let [in_servers, ..] = counts(servers(&record));
         for claim in [
             format!("{current} bugs in the latest releases"),
             format!("no upstream report of {new}"),
