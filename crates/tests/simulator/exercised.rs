@@ -117,7 +117,8 @@ fn permanent_refusal_leaves_an_earlier_attempt_unknown() {
     let report = report(text, Some(conceal_then_refuse));
 
     let violations = report.verdict.violations();
-    assert!(!idle(&report).contains(&"linearizable"));
+    assert!(report.counters.invoked > 20, "{:?}", report.counters);
+    assert_eq!(report.counters.failed, 0);
     assert!(!violations.iter().any(|found| found.is_from(CheckId::Linearizable)), "{violations:?}");
 }
 

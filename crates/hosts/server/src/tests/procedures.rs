@@ -110,7 +110,7 @@ fn node_that_joins_after_an_upgrade_gets_the_new_release() {
         node.release = 1
         fault = [{ reconfigure = { at = '50ms', add = ['n4'] } },
                  { restart = { at = '100ms', for = '1ms', node = 'n3', how = 'kill', setup = { release = 2 } } },
-                 { disk = { at = '300ms', for = '10ms', node = 'n2', what = 'wipe' } }]";
+                 { disk = { at = '280ms', for = '10ms', node = 'n2', what = 'wipe' } }]";
 
     let run = operate(&cluster("", &keys), faults);
     assert_eq!(run.starts_of("n2")[..2], ["old", "join"]);
