@@ -62,6 +62,8 @@ pub(crate) fn report_assertion(
 pub(crate) struct HaltCheck {
     /// The nodes whose next halt an exemption excuses.
     excused: NodeSet,
+    /// The nodes with a declared exit. It may be that of a child, so it excuses no other kind of halt.
+    declared: NodeSet,
     /// The nodes that have been allowed to try joining again.
     rejoining: NodeSet,
     /// The nodes that a fault may have asked to stop.
@@ -100,6 +102,7 @@ impl HaltCheck {
             EventKind::Start { node, .. } => {
                 self.exits.remove(node);
                 self.excused.remove(*node);
+                self.declared.remove(*node);
                 self.rejoining.remove(*node);
             }
             EventKind::ProgramExit { node: node @ 1.., summary, detail, .. } => {
@@ -112,7 +115,9 @@ impl HaltCheck {
 
     fn on_excuse(&mut self, excuse: &Excuse) {
         use Exemption::{DamagedExit, DeclaredExit, DiskErrorExit};
-        if matches!(excuse.exemption, DiskErrorExit | DamagedExit | DeclaredExit) {
+        if excuse.exemption == DeclaredExit {
+            self.declared = self.declared.union(excuse.nodes);
+        } else if matches!(excuse.exemption, DiskErrorExit | DamagedExit) {
             self.excused = self.excused.union(excuse.nodes);
         } else if excuse.exemption == Exemption::JoinRetry {
             self.rejoining = self.rejoining.union(excuse.nodes);
@@ -179,7 +184,11 @@ impl HaltCheck {
             Judgment::Failed => false,
             Judgment::Finished | Judgment::Removed | Judgment::Unsupported => true,
         };
-        if is_acceptable || self.excused.contains(node) && !reason.is_loss_of_control() {
+        let is_declared = reason == HaltReason::Declared && self.declared.contains(node);
+        if is_acceptable
+            || is_declared
+            || self.excused.contains(node) && !reason.is_loss_of_control()
+        {
             return;
         }
 
