@@ -445,6 +445,23 @@ mod tests {
     }
 
     #[test]
+    fn saved_seed_alone_does_not_show_that_a_bug_is_gone() {
+        // The fault waits for a crash that never comes, so no other seed runs as recorded.
+        let text = "squall-case = '1.2'\ntitle = 'x'\nseed = 1\nlimits.duration = '100ms'\n\
+            cluster = { nodes = 1, clients = 1 }\nexpect = { verdict = 'fail', sig = 'sut/*' }\n\
+            failure-rate = { failed = 1, seeds = 1 }\n[[fault]]\n\
+            pause = { when = { event = 'k:node.crash' }, node = 'n1', for = '1ms' }";
+        let case = squall_scenario::parse_case("x.case.toml", text, &[]).unwrap();
+        let saved = PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]);
+
+        let report = RunReport { verdict: Verdict::Pass, missed: Vec::new(), ..saved.report() };
+        let result = CaseResult::new(outcome(&case, &report), report);
+        let result = result.verify(&case, &saved, &|_| Err(String::new()));
+        assert_eq!(result.outcome, CaseOutcome::Unknown);
+        assert!(result.notes.concat().contains("no other runs as recorded"), "{:?}", result.notes);
+    }
+
+    #[test]
     fn failed_task_or_new_exemption_is_no_evidence_of_a_fix() {
         let text = "squall-case = '1.2'\ntitle = 'x'\nseed = 1\nlimits.duration = '100ms'\n\
             cluster = { nodes = 1, clients = 1 }\nexpect = { verdict = 'fail', sig = 'sut/*' }\n\
