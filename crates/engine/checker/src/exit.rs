@@ -47,6 +47,8 @@ pub struct ProcessFacts {
 pub enum Stage {
     /// The process is a child of a server that has never listened or been ready.
     EarlyChild,
+    /// The process is the server itself, as the child of a script or a supervisor that outlives it.
+    Supervised,
     /// The process is any other child.
     Child,
     /// The server has yet to join the cluster.
@@ -111,7 +113,7 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
     let ExitContext { stops_on_disk_error, is_exposed_to_damage, .. } = context;
 
     // A handler for all exceptions makes a bug look like a deliberate exit. After an unexplained
-    // exception, a join, a recent disk error or a stop with status 1 is therefore no excuse alone.
+    // exception, a join, a recent disk error or a stop is therefore no excuse alone.
     let is_deliberate = !process.has_unexplained_exception;
 
     match (exit.reason, process.stage) {
@@ -122,8 +124,12 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         }
 
         // Until a server first listens, its children may be probes that are expected to crash.
-        (Exited, Stage::EarlyChild | Stage::Child) => Finished,
+        (Exited, Stage::EarlyChild) => Finished,
         (Aborted | Crashed, Stage::EarlyChild) => Excused(Exemption::EarlyChildCrash),
+
+        // Helper programs routinely fail, but a supervisor doesn't entitle the server to do so.
+        (Exited, Stage::Child | Stage::Supervised) if status == 0 => Finished,
+        (Exited, Stage::Child) if is_deliberate => Finished,
 
         // A server that survives its workers may declare any way in which they end.
         (Aborted | Crashed, Stage::Child) if is_declared => Excused(DeclaredExit),
@@ -136,7 +142,7 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
 
         // Many servers report a failure if they stop or join while they can't reach their peers.
         (Exited, Stage::Stopping)
-            if status == 1 && is_deliberate || process.is_usual_stop_status =>
+            if is_deliberate && (status == 1 || process.is_usual_stop_status) =>
         {
             Excused(Exemption::FailedStop)
         }
@@ -188,7 +194,11 @@ mod tests {
         (Hung, "process exposed declared recent-error named", Failed),
         (ProtocolError, "stops recent-error named exposed", Failed),
         // Children
-        (Exited, "process child", Finished),
+        (Exited, "process child 1", Finished),
+        (Exited, "process supervised 0", Finished),
+        (Exited, "process supervised 1", Failed),
+        (Exited, "process supervised 1 declared", Excused(DeclaredExit)),
+        (Crashed, "process supervised declared", Failed),
         (Aborted, "process child", Failed),
         (Crashed, "process early-child", Excused(EarlyChildCrash)),
         (Crashed, "process child declared", Excused(DeclaredExit)),
@@ -240,6 +250,9 @@ mod tests {
         (Exited, "process exception recent-error", Failed),
         (Exited, "process exception recent-error named", Excused(DiskErrorExit)),
         (Exited, "process exception stopping 1", Failed),
+        (Exited, "process exception stopping 2 usual", Failed),
+        (Exited, "process exception child 1", Failed),
+        (Exited, "process exception child 1 declared", Excused(DeclaredExit)),
         (Exited, "process exception joining", Failed),
         (Exited, "process exception joining declared", Excused(JoinRetry)),
         (Exited, "process exception exposed", Excused(DamagedExit)),
@@ -262,6 +275,7 @@ mod tests {
                 "named" => exit.names_disk_error = true,
                 "early-child" => process.stage = Stage::EarlyChild,
                 "child" => process.stage = Stage::Child,
+                "supervised" => process.stage = Stage::Supervised,
                 "joining" => process.stage = Stage::Joining,
                 "stopping" => process.stage = Stage::Stopping,
                 "usual" => process.is_usual_stop_status = true,

@@ -1,5 +1,6 @@
 //! A program to start, and the ways in which it can end.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
@@ -49,6 +50,8 @@ pub struct FailedChild {
     pub started_at: Nanos,
     /// Whether it, or a process that ended before it, has had a fatal hardware fault.
     pub follows_fault: bool,
+    /// The TCP ports on which it has listened, without those of inherited sockets.
+    pub ports: BTreeSet<u16>,
 }
 
 impl Exit {

@@ -249,9 +249,10 @@ impl Log {
 
         let first_own = self.recent.partition_point(|(at, _)| *at < started_at);
         let copy_from = |position| self.lines_from(position).map(str::to_owned).collect();
+        let fatal_line = self.fatal_line(now).map(|position| position.max(first_own));
         LastWords {
             lines: copy_from(self.window_start(now).max(first_own)),
-            fatal_message: self.fatal_line(now).map(copy_from).unwrap_or_default(),
+            fatal_message: fatal_line.map(copy_from).unwrap_or_default(),
         }
     }
 

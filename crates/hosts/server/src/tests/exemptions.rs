@@ -117,6 +117,10 @@ fn script_that_outlives_its_child_hides_no_crash() {
     with("sh -c 'kill -SEGV $$'").assert_fails("sut/halt#signal-11");
     with("echo 'panic: bad index'; exit 2").assert_fails("sut/halt#bad-index");
 
+    let exception = "echo 'kv.NoTermException: bad term'; echo '  at kv.Log.get(Log.java:7)'";
+    with(&format!("{exception}; exit 1")).assert_fails("sut/halt#bad-term");
+
+    assert_eq!(with(&format!("{exception}; sleep 0.001; /bin/false; :")).signature(), "Pass");
     assert_eq!(with("echo not found; exit 1").signature(), "Pass");
     assert_eq!(with("sh -c 'kill -KILL $$'").signature(), "Pass");
 
@@ -143,6 +147,10 @@ fn crash_can_be_declared_only_for_a_child() {
         assert!(both.signature().starts_with("sut/halt"), "{first} first: {}", both.signature());
     }
     with("kill -SEGV $$").assert_fails("sut/halt#signal-11");
+
+    // This child is the server. Rust's handler for stack overflows ignores the first signal.
+    with("kill -SEGV $!; sleep 0.001; kill -SEGV $!; wait; FIXTURE mmap")
+        .assert_fails("sut/halt#signal-11");
 }
 
 /// Runs a server whose first start runs `steps`, and whose `log` table also has the key `pattern`.

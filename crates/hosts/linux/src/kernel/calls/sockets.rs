@@ -179,7 +179,7 @@ impl Kernel {
 
     pub(super) fn sys_listen(&mut self, call: Call, fd: Fd, _backlog: i32) -> CallResult {
         self.open_descriptor(call, fd)?.with_socket(|socket| match &mut socket.family {
-            Family::Inet(own) => own.listen(self),
+            Family::Inet(own) => own.listen(self, call),
             Family::Unix(own) => own.listen(),
             Family::Netlink(_) => errno(EOPNOTSUPP),
         })?;

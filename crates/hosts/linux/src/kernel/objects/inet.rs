@@ -8,7 +8,7 @@ use libc::*;
 use squall_posix::net::{self, End, Network, Readiness};
 
 use super::socket::{Message, Options, SocketAddress};
-use crate::kernel::{Break, CallResult, Kernel, errno};
+use crate::kernel::{Break, Call, CallResult, Kernel, errno};
 
 pub(crate) const MAX_DATAGRAM_BYTES: u64 = 65507;
 
@@ -212,13 +212,14 @@ impl InetSocket {
         self.binding.clone().ok_or(Break::Errno(EINVAL))
     }
 
-    pub(crate) fn listen(&mut self, kernel: &mut Kernel) -> CallResult<()> {
+    pub(crate) fn listen(&mut self, kernel: &mut Kernel, call: Call) -> CallResult<()> {
         match self.state {
             _ if self.protocol == Protocol::Udp => errno(EOPNOTSUPP),
             State::Unconnected => {
                 let binding = self.ensure_bound(kernel)?;
                 kernel.bindings.open_queue(&mut kernel.net, &binding)?;
                 self.state = State::Listening(binding.address);
+                kernel.process_mut(call).ports.insert(binding.address.port());
                 kernel.observer.borrow_mut().listening(binding.address);
                 Ok(())
             }

@@ -1,6 +1,6 @@
 //! Processes and threads, from their start until their parent has learned of their exit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use libc::{CLD_EXITED, CLD_KILLED, SIGABRT, SIGCHLD, SIGTERM};
 use squall_posix::fs::Directory;
@@ -97,6 +97,8 @@ pub(crate) struct Process {
     pub(crate) is_dumpable: bool,
     /// Whether the process has called `execve` since it was forked.
     pub(crate) has_new_program: bool,
+    /// The TCP ports on which the process itself has called `listen`.
+    pub(crate) ports: BTreeSet<u16>,
 
     pub(crate) actions: Actions,
     /// Whether the host may have removed the handler for `SIGSEGV`. It does that if a thread reads
@@ -147,6 +149,7 @@ impl Process {
             policy: libc::SCHED_OTHER,
             is_dumpable: true,
             has_new_program: false,
+            ports: BTreeSet::new(),
             actions: Actions::default(),
             may_lack_fault_handler: false,
             signals: SignalQueue::default(),
@@ -505,6 +508,7 @@ impl Kernel {
         let Some(process) = self.processes.remove(&id) else { return };
         let family = process.family;
         let started_at = process.started_at;
+        let ports = process.ports.clone();
         let cpu_time = process.cpu_time.saturating_add(process.children_cpu_time);
         let host = process.into_host();
         match (&mut self.failed_processes, stopped) {
@@ -525,7 +529,7 @@ impl Kernel {
         let follows_fault = self.fatal_fault.is_some();
         let has_failed = follows_fault || matches!(exit, Exit::Status(1..) | Exit::Signal(SIGABRT));
         if has_failed && !is_guest {
-            self.failed_children.push(FailedChild { exit, started_at, follows_fault });
+            self.failed_children.push(FailedChild { exit, started_at, follows_fault, ports });
         }
 
         self.report_exit(id, Zombie { family, event, cpu_time });

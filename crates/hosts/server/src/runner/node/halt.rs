@@ -57,7 +57,7 @@ pub(super) fn runner_error(exit: Exit) -> Halt {
     Halt { reason: HaltReason::Unsupported, detail }
 }
 
-/// Treats a child's unexcused crash or panic as the server's own. Otherwise, a script or a master
+/// Treats a child's unexcused failure as the server's own. Otherwise, a script or a master
 /// process that restarts its child would hide it.
 pub(super) fn stop_if_child_has_crashed(machine: &mut NodeMachine) {
     // A failed child only needs a judgment of its own if the server has survived it.
@@ -69,12 +69,22 @@ pub(super) fn stop_if_child_has_crashed(machine: &mut NodeMachine) {
 }
 
 fn judge_child(machine: &mut NodeMachine, child: FailedChild) {
-    let FailedChild { exit, started_at, follows_fault } = child;
+    let FailedChild { exit, started_at, follows_fault, ports } = child;
     let fault = if follows_fault { machine.kernel.fatal_fault() } else { None };
 
-    // Stop the machine, unless the child has exited deliberately or its crash is excused.
+    // The process that has opened the server's port is the server, whichever program has started it.
+    let is_server = match machine.deployment.config.port_of(machine.id) {
+        Some(port) => ports.contains(&port),
+        None => !ports.is_empty(),
+    };
     let has_started = machine.has(Milestone::Listened) || machine.has(Milestone::BeenReady);
-    let stage = if has_started { Stage::Child } else { Stage::EarlyChild };
+    let stage = match (has_started, is_server) {
+        (false, _) => Stage::EarlyChild,
+        (true, false) => Stage::Child,
+        (true, true) => Stage::Supervised,
+    };
+
+    // Stop the machine, unless the child has ended normally or its failure is excused.
     match judge(exit_facts(machine, &exit, fault, stage, started_at), ExitContext::default()) {
         Judgment::Finished => return,
         Judgment::Excused(exemption @ Exemption::EarlyChildCrash) => {
