@@ -56,9 +56,9 @@ fn correct_node_survives_each_kind_of_crash_point() {
 /// injected, it would never terminate.
 #[test]
 fn terminates_with_scripted_crash() {
-    let own =
+    let crash =
         "[{ crash = { at = '250ms', node = 'n1', effect = 1, place = 'before', for = '20ms' } }]";
-    let plan = short(4, &[("fault", own)]).expect("the run passes without crashes");
+    let plan = short(4, &[("fault", crash)]).expect("the run passes without crashes");
     let mut runs = 0;
     let on_progress = &mut |_| {
         runs += 1;

@@ -50,9 +50,10 @@ fn every_option_is_drawn_or_excluded() {
         let paths = keys.map(|key| format!("{section}.{key}"));
         undrawn.extend(paths.filter(|path| !scenario.draws.iter().any(|d| d.affects_key(path))));
     }
-    let own = options.iter().filter(|option| matches!(option.sampling, Sampling::Excluded(_)));
-    let own = own.map(|option| format!("node.{}", option.key));
-    let excluded = EXCLUDED.iter().map(|(path, _)| (*path).to_owned()).chain(own);
+    let excluded_options =
+        options.iter().filter(|option| matches!(option.sampling, Sampling::Excluded(_)));
+    let option_paths = excluded_options.map(|option| format!("node.{}", option.key));
+    let excluded = EXCLUDED.iter().map(|(path, _)| (*path).to_owned()).chain(option_paths);
     assert_eq!(undrawn, excluded.collect());
 }
 

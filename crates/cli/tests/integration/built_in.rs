@@ -25,8 +25,8 @@ fn builtin_scenarios_run_in_any_directory() {
 fn local_scenario_shadows_builtin() {
     let tmp = TestDir::empty("built-in-here");
     fs::create_dir(tmp.path("scenarios")).expect("cannot create directory");
-    let own = "about = 'mine'\n[cluster]\nnodes = 1\n[limits]\nduration = '1s'\n";
-    tmp.write("scenarios/steady.toml", own);
+    let scenario = "about = 'mine'\n[cluster]\nnodes = 1\n[limits]\nduration = '1s'\n";
+    tmp.write("scenarios/steady.toml", scenario);
     let result = tmp.run(&["run", "steady", "--seed", "1", "-v"]);
     assert!(
         result.stderr.contains("steady  seed 1") && result.stderr.contains("1 node"),

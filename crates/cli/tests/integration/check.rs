@@ -291,7 +291,7 @@ fn export_preserves_verdict_and_round_trips() {
     let tmp = two_traces("export");
     for (trace, code) in [("good", 0), ("bad", 100)] {
         let from = format!("{trace}.jsonl");
-        let own = tmp.run(&["check", &from, "--format", "json"]).json();
+        let baseline = tmp.run(&["check", &from, "--format", "json"]).json();
         let lines = format!("{trace}-lines.jsonl");
         let result = tmp.run(&["export", &from, "--to", "history", "--out", &lines]);
         assert_eq!(result.code, 0, "{result:?}");
@@ -305,10 +305,16 @@ fn export_preserves_verdict_and_round_trips() {
             let output = checked.json();
             assert_eq!(output["format"], format);
             for field in ["operations", "unknown", "keys", "verdict"] {
-                assert_eq!(output[field], own[field], "{format}: {field}");
+                assert_eq!(output[field], baseline[field], "{format}: {field}");
             }
-            assert_eq!(output["violations"][0]["sig"], own["violations"][0]["sig"], "{format}");
-            assert_eq!(output["violations"][0]["ops"], own["violations"][0]["ops"], "{format}");
+            assert_eq!(
+                output["violations"][0]["sig"], baseline["violations"][0]["sig"],
+                "{format}"
+            );
+            assert_eq!(
+                output["violations"][0]["ops"], baseline["violations"][0]["ops"],
+                "{format}"
+            );
             let result = tmp.run(&["export", &once, "--to", format, "--out", &twice]);
             assert_eq!(result.code, 0, "{result:?}");
             let read = |name: &str| fs::read(tmp.path(name)).expect("cannot read the export");

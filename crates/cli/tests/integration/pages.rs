@@ -315,14 +315,14 @@ fn tutorial_skips_no_command_and_no_output() {
 /// Appends a table row for each key of an object's schema. The keys of a table that several keys
 /// share, such as an action, get a table of their own.
 fn describe_keys(schema: &Value, definitions: &Value, prefix: &str, text: &mut String) {
-    for (key, own) in schema["properties"].as_object().into_iter().flatten() {
+    for (key, property) in schema["properties"].as_object().into_iter().flatten() {
         let is_required =
             schema["required"].as_array().is_some_and(|keys| keys.contains(&key.as_str().into()));
         let required = if is_required { " (required)" } else { "" };
-        let meaning = markdown(&own["description"]);
-        let kind = type_name(own);
+        let meaning = markdown(&property["description"]);
+        let kind = type_name(property);
         text.push_str(&format!("| `{prefix}{key}`{required} | {kind} | {meaning} |\n"));
-        let name = definition_name(own).filter(|_| kind == "table");
+        let name = definition_name(property).filter(|_| kind == "table");
         if let Some(name) = name {
             describe_keys(&definitions[name], definitions, &format!("{key}."), text);
         }

@@ -167,7 +167,7 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         /// The number of events in the trace.
         "events": int(0, MAX_INT_OPTION),
     };
-    let own = properties! {
+    let case_properties = properties! {
         /// The version of the case format: "1.2".
         "squall-case": matching("^1\\.[0-9]+$"),
         /// A one-sentence summary of the behavior that the case demonstrates.
@@ -185,7 +185,7 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         "recorded": table(&["squall", "system", "hash", "events"], recorded),
     };
 
-    for (key, value) in own {
+    for (key, value) in case_properties {
         schema["properties"][key] = value;
     }
     schema["required"] = json!(["squall-case", "title", "expect", "seed"]);

@@ -81,9 +81,9 @@ macro_rules! integers {
             const BYTES: usize = size_of::<$integer>();
 
             fn take(bytes: &mut &[u8]) -> Self {
-                let (own, rest) = bytes.split_first_chunk().expect("the length has been checked");
+                let (head, rest) = bytes.split_first_chunk().expect("the length has been checked");
                 *bytes = rest;
-                <$integer>::from_le_bytes(*own)
+                <$integer>::from_le_bytes(*head)
             }
 
             fn put(&self, bytes: &mut Vec<u8>) {
@@ -133,11 +133,11 @@ impl<T: Wire, const N: usize> Wire for [T; N] {
 
 /// Declares structs whose fields follow each other in memory. Padding must be a field too.
 macro_rules! structs {
-    ($($(#[$doc:meta])* struct $name:ident { $($(#[$own:meta])* $field:ident: $type:ty,)* })*) => {$(
+    ($($(#[$doc:meta])* struct $name:ident { $($(#[$field_doc:meta])* $field:ident: $type:ty,)* })*) => {$(
         $(#[$doc])*
         #[derive(Clone, Copy, Default)]
         pub(crate) struct $name {
-            $($(#[$own])* pub(crate) $field: $type,)*
+            $($(#[$field_doc])* pub(crate) $field: $type,)*
         }
 
         impl $crate::abi::Wire for $name {

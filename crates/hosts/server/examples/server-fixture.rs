@@ -410,8 +410,8 @@ mod linux {
                 .text
                 .split_inclusive('\n')
                 .filter(|line| !line.starts_with(&format!("{key}=")));
-            let own = value.map(|value| format!("{key}={value}\n"));
-            self.text = others.chain(own.as_deref()).collect();
+            let entry = value.map(|value| format!("{key}={value}\n"));
+            self.text = others.chain(entry.as_deref()).collect();
             self.save()
         }
 

@@ -216,15 +216,16 @@ impl Description {
 
     /// Returns the value of one of the placeholders that commands can contain.
     pub(crate) fn value(&self, subject: Subject, placeholder: Placeholder) -> String {
-        let own = |node, placeholder| describe_node(node, placeholder).unwrap_or_default();
-        let member = |node| self.member.fill_placeholders(&|placeholder| own(node, placeholder));
+        let node_value = |node, placeholder| describe_node(node, placeholder).unwrap_or_default();
+        let member =
+            |node| self.member.fill_placeholders(&|placeholder| node_value(node, placeholder));
 
         match placeholder {
             Nodes => subject.members.len().to_string(),
             Cluster => subject.members.iter().map(member).collect::<Vec<_>>().join(&self.separator),
             Here => HERE.to_owned(),
             Seconds => subject.seconds.to_string(),
-            _ => own(subject.node, placeholder),
+            _ => node_value(subject.node, placeholder),
         }
     }
 

@@ -202,7 +202,7 @@ impl Template {
     pub(crate) fn contains(&self, placeholders: &[Placeholder]) -> bool {
         self.0
             .iter()
-            .any(|part| matches!(part, Part::Placeholder(own) if placeholders.contains(own)))
+            .any(|part| matches!(part, Part::Placeholder(used) if placeholders.contains(used)))
     }
 
     /// Returns the positions of the settings that the template contains.

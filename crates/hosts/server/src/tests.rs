@@ -311,7 +311,7 @@ fn disk_errors_reach_the_server_and_it_is_restarted() {
         let run = run(&fixture(&["rename"]), 1, &fault, &[]);
         run.assert_logged(line);
         assert!(run.events.iter().any(
-            |event| matches!(event, EventKind::Disk { error: Some(own), .. } if *own == error)
+            |event| matches!(event, EventKind::Disk { error: Some(found), .. } if *found == error)
         ));
         assert_eq!(run.report.verdict, Verdict::Pass);
     }

@@ -88,13 +88,15 @@ impl HangMeter {
 
 /// Returns the threads of a process and of its descendants, other than the calling thread.
 fn threads_of(process: u32) -> Vec<Thread> {
-    let own = fs::canonicalize("/proc/thread-self").unwrap_or_default();
+    let current_thread = fs::canonicalize("/proc/thread-self").unwrap_or_default();
     let mut threads = Vec::new();
     let mut processes = vec![process.to_string()];
 
     while let Some(process) = processes.pop() {
         let Ok(entries) = fs::read_dir(format!("/proc/{process}/task")) else { continue };
-        for directory in entries.flatten().map(|entry| entry.path()).filter(|path| *path != own) {
+        for directory in
+            entries.flatten().map(|entry| entry.path()).filter(|path| *path != current_thread)
+        {
             let children = fs::read_to_string(directory.join("children")).unwrap_or_default();
             processes.extend(children.split_whitespace().map(str::to_owned));
             threads.extend(read_thread(&directory));

@@ -63,10 +63,10 @@ impl PendingProposals {
         index: u64,
         deadline: u64,
     ) {
-        let own = (self.origin, self.nonce);
+        let incarnation = (self.origin, self.nonce);
         assert!(
-            (id.origin, id.nonce) == own,
-            "{id:?} does not belong to this incarnation, {own:?}"
+            (id.origin, id.nonce) == incarnation,
+            "{id:?} does not belong to this incarnation, {incarnation:?}"
         );
 
         // Deadlines must be in order, because `take_expired` only checks the first.

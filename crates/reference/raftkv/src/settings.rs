@@ -61,7 +61,7 @@ impl ServerSettings {
         let cluster = args.cluster.clone();
         check_cluster(&cluster)?;
         let position = usize::try_from(args.id).ok().and_then(|id| id.checked_sub(1));
-        let Some(own) = position.and_then(|position| cluster.get(position)) else {
+        let Some(local_peer) = position.and_then(|position| cluster.get(position)) else {
             let count = cluster.len();
             return Err(format!(
                 "--id {} is out of range: --cluster lists nodes 1 to {count}",
@@ -83,7 +83,7 @@ impl ServerSettings {
 
         let listen_peers = match args.listen_peers {
             Some(address) => (address.ip().to_string(), address.port()),
-            None => (own.host.clone(), own.port),
+            None => (local_peer.host.clone(), local_peer.port),
         };
 
         let voters = NodeSet::first_n(cluster.len() as u64);

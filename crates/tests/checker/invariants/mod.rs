@@ -351,7 +351,7 @@ fn halt_needs_an_event_that_supports_its_reason() {
         let admin = Box::new(AdminRequest::Reconfigure { changes, transition });
         EventKind::AdminInvoke { id: squall_history::OpId { client: 0, number: 1 }, admin }
     };
-    for (reason, [own, other]) in [
+    for (reason, [cause, other]) in [
         (HaltReason::Stopped, [1, 2].map(|node| fault(FaultKind::Crash, "stop", node))),
         (
             HaltReason::DiskFailed,
@@ -360,7 +360,7 @@ fn halt_needs_an_event_that_supports_its_reason() {
         (HaltReason::Removed, [1, 2].map(remove)),
     ] {
         let halt = || EventKind::Halt { node: 1, reason, detail: "".into() };
-        Run::new().event(own).event(halt()).assert_ok();
+        Run::new().event(cause).event(halt()).assert_ok();
         let signature = format!("sut/halt#{}", reason.name());
         Run::new().event(other).event(halt()).assert_violation(&signature);
     }

@@ -354,9 +354,9 @@ impl Case<'_> {
             })
         };
         // Either nobody released the lock in between, or at least its holder didn't.
-        let own =
+        let is_by_holder =
             |o: &&Operation| o.id.client == holder.id.client && o.invoked_seq > holder.invoked_seq;
-        assert!(releases().count() == 0 || releases().filter(own).count() == 0);
+        assert!(releases().count() == 0 || releases().filter(is_by_holder).count() == 0);
     }
 
     fn not_held(&self, other: Option<&Operation>) {

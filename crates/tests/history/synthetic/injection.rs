@@ -172,14 +172,14 @@ fn stale_read(operations: &mut [Operation]) -> bool {
         // Avoid positions where the checker would report a non-monotonic read or a lost update
         // instead.
         let fresh = made(&operations[hiding]).cloned();
-        let own = |o: &&Operation| {
+        let is_client_observation = |o: &&Operation| {
             o.id.client == read.id.client && o.op.key() == read.op.key() && seen(o).is_some()
         };
         let start = pos.saturating_sub(LOOK_BACK);
         let end = (pos + LOOK_BACK).min(operations.len());
         let alone = operations[start..pos]
             .iter()
-            .rfind(own)
+            .rfind(is_client_observation)
             .is_none_or(|o| seen(o).is_none_or(|saw| saw.as_ref() == Some(&value)));
         let is_seen = operations[start..end]
             .iter()

@@ -253,9 +253,9 @@ fn every_fault_of_a_plan_is_a_known_variant() {
             let kind =
                 squall_scenario::FAULTS.iter().find(|spec| spec.kind == planned.fault.kind());
             let known = (kind.expect("the fault kind is declared").variants)();
-            let own = planned.fault.variants();
-            assert_eq!(own.is_empty(), known.is_empty(), "{}", planned.fault.kind());
-            assert!(own.iter().all(|variant| known.contains(variant)), "{own:?}");
+            let variants = planned.fault.variants();
+            assert_eq!(variants.is_empty(), known.is_empty(), "{}", planned.fault.kind());
+            assert!(variants.iter().all(|variant| known.contains(variant)), "{variants:?}");
         }
     }
 }

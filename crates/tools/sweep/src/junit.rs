@@ -87,16 +87,17 @@ fn scenario_suite(
 
 /// Builds the test case for the check `name`. It is skipped if no run exercised the check.
 fn check_case(name: &str, scenario: &ScenarioSummary, failures: &[&FailureGroup]) -> TestCase {
-    let own: Vec<_> =
+    let groups: Vec<_> =
         failures.iter().filter(|group| failed_checks(group).any(|check| check == name)).collect();
-    if own.is_empty()
+    if groups.is_empty()
         && let Some(reason) = scenario.unexercised_check_message(name)
     {
         return skipped_case(name, &scenario.name, &reason);
     }
 
-    let kind = own.first().map_or("", |group| &group.sig);
-    let found: Vec<String> = own.iter().map(|group| failure_description(group, scenario)).collect();
+    let kind = groups.first().map_or("", |group| &group.sig);
+    let found: Vec<String> =
+        groups.iter().map(|group| failure_description(group, scenario)).collect();
     test_case(name, &scenario.name, kind, &found)
 }
 

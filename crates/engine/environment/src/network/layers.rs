@@ -270,8 +270,8 @@ impl LinkSets {
             union.merge(layer);
         }
         let all = union.count();
-        let own = self.union.count();
-        assert!(all == own, "the faults cover {all} links, but the cached union has {own}");
+        let cached = self.union.count();
+        assert!(all == cached, "the faults cover {all} links, but the cached union has {cached}");
 
         let mut faults: Vec<u32> = self.layers.iter().map(|&(fault, _)| fault).collect();
         faults.sort_unstable();

@@ -202,12 +202,12 @@ fn replaced(
     }
 
     let same_client = all.iter().filter(|o| o.id.client == last.id.client && precedes(o, last));
-    let own = same_client.filter(|o| seen_by(o).is_some()).max_by_key(|o| o.returned_seq);
-    if let Some(own) = own
+    let previous = same_client.filter(|o| seen_by(o).is_some()).max_by_key(|o| o.returned_seq);
+    if let Some(previous) = previous
         && last.op.is_read()
-        && contradicts(&own)
+        && contradicts(&previous)
     {
-        return claim(own, AnomalyKind::NonMonotonicReads);
+        return claim(previous, AnomalyKind::NonMonotonicReads);
     }
 
     let writes = |o: &&&Operation| {

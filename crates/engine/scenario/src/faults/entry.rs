@@ -257,9 +257,9 @@ fn kind_table<'a>(
         FAULTS.iter().map(|spec| (spec.kind, [false, true].map(spec.keys).map(names))).collect()
     });
 
-    let own = &KEYS[&spec.kind][usize::from(times.contains(&"every"))];
+    let kind_keys = &KEYS[&spec.kind][usize::from(times.contains(&"every"))];
     let node = entry.get(spec.kind.name()).expect("the entry contains the key of its kind");
-    reader.table(node, what, &[times, own].concat())
+    reader.table(node, what, &[times, kind_keys].concat())
 }
 
 /// Serializes a fault as a JSON document that [`crate::parse_fault`] reads back.
@@ -334,7 +334,7 @@ pub(crate) fn swarm_schema() -> Json {
 
 /// Returns the JSON schema of a `[[fault]]` entry.
 pub(crate) fn fault_schema() -> Json {
-    let own = properties! {
+    let common = properties! {
         /// A unique name for the fault. Default: f1, f2 and so on, by position.
         "id": text(),
         /// Allows the run to pass even if this fault has no effect. By default, such a run is
@@ -347,7 +347,7 @@ pub(crate) fn fault_schema() -> Json {
         "at": reference("duration"),
         "when": TriggerCondition::schema(),
     };
-    one_kind(&own, &[], &kinds(false, "duration", &times))
+    one_kind(&common, &[], &kinds(false, "duration", &times))
 }
 
 /// Returns the name and table schema of each kind of fault.

@@ -237,8 +237,8 @@ impl FaultField for Vec<ConfChange> {
         }
 
         for (nth, (key, _)) in LISTS.iter().enumerate() {
-            let own = changes.iter().filter(|change| list_of(change) == nth);
-            let names: Vec<String> = own.map(|change| format!("n{}", change.node())).collect();
+            let listed = changes.iter().filter(|change| list_of(change) == nth);
+            let names: Vec<String> = listed.map(|change| format!("n{}", change.node())).collect();
             if !names.is_empty() {
                 table[*key] = json!(names);
             }

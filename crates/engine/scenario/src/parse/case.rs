@@ -122,15 +122,15 @@ fn case(
 fn scenario_tree(root: &Node, top: Table<'_>) -> Option<Node> {
     let Value::Table(fields) = &root.value else { return None };
     let is_scenario_key = |key: &str| TOP_KEYS.contains(&key) && !CASE_KEYS.contains(&key);
-    let mut own: Vec<_> =
+    let mut scenario_fields: Vec<_> =
         fields.iter().filter(|field| is_scenario_key(&field.name)).cloned().collect();
     if top.get("about").is_none()
         && let Some(title) = fields.iter().find(|field| field.name == "title")
     {
-        own.push(Field { name: "about".to_owned(), ..title.clone() });
+        scenario_fields.push(Field { name: "about".to_owned(), ..title.clone() });
     }
 
-    let mut tree = Node { span: top.span(), value: Value::Table(own) };
+    let mut tree = Node { span: top.span(), value: Value::Table(scenario_fields) };
     if top.get("recorded").is_some() {
         make_operations_optional(&mut tree);
     }

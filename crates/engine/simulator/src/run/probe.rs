@@ -477,12 +477,12 @@ impl Simulator<'_> {
     pub(super) fn completed_to_quorum(&self, mut nodes: NodeSet) -> NodeSet {
         let intact = self.eligible_nodes().difference(self.probe.retired);
         nodes = nodes.union(self.world.role_nodes().intersection(intact));
-        let own = nodes.iter().map(|id| {
+        let node_views = nodes.iter().map(|id| {
             let NodeStatus { voters, outgoing, .. } = self.cluster.status(id);
             Membership { voters, outgoing, ..Membership::default() }
         });
 
-        for membership in [self.world.checker().membership()].into_iter().chain(own) {
+        for membership in [self.world.checker().membership()].into_iter().chain(node_views) {
             let is_enough = |nodes: NodeSet| membership.is_quorum(nodes.intersection(intact));
             if is_enough(nodes) {
                 continue;
@@ -676,7 +676,7 @@ impl Simulator<'_> {
     fn degradation(&self, id: NodeId) -> Option<String> {
         match self.cluster[id].degradation(self.world.now()) {
             None if self.has_degraded_links(id) => Some("has slow or lossy links".to_owned()),
-            own => own,
+            degradation => degradation,
         }
     }
 

@@ -107,10 +107,10 @@ impl ReliabilityTest {
             (&old.faults, &old.workload.script) == (&new.faults, &new.workload.script);
         if has_same_odds
             && has_same_script
-            && let Some(own) = run(search, candidate.clone())
-            && own.hash == search.best.hash
+            && let Some(rerun) = run(search, candidate.clone())
+            && rerun.hash == search.best.hash
         {
-            return Some(own);
+            return Some(rerun);
         }
 
         let mut sample = Sample::default();

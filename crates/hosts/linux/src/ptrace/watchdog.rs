@@ -401,10 +401,10 @@ mod tests {
     fn memory_of_several_processes_adds_up() {
         const LIMIT: u64 = 64 << 30;
         let touched = std::hint::black_box(vec![1_u8; 1 << 20]);
-        let own = std::process::id() as Pid;
-        assert!(!use_more_than(&[own], LIMIT));
-        assert!(use_more_than(&[own], touched.len() as u64));
+        let pid = std::process::id() as Pid;
+        assert!(!use_more_than(&[pid], LIMIT));
+        assert!(use_more_than(&[pid], touched.len() as u64));
         // Other tests change the size of this process, but not by this factor.
-        assert!(use_more_than(&[own; 64], 2 * resident_bytes(own)));
+        assert!(use_more_than(&[pid; 64], 2 * resident_bytes(pid)));
     }
 }

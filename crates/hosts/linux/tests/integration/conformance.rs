@@ -117,11 +117,11 @@ fn simulator_is_deterministic_and_differs_from_linux_only_as_listed() {
             };
             if !is_correct {
                 writeln!(problems, "\n{case}, seed {seed}: `{}`", values(actual)).unwrap();
-                for (label, own, other) in
+                for (label, shown, other) in
                     [("Linux ", expected, actual), ("Squall", actual, expected)]
                 {
                     let lines =
-                        own.iter().enumerate().filter(|(at, line)| other.get(*at) != Some(line));
+                        shown.iter().enumerate().filter(|(at, line)| other.get(*at) != Some(line));
                     lines.for_each(|(_, line)| writeln!(problems, "  {label}  {line}").unwrap());
                 }
             }

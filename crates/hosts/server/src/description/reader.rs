@@ -1006,13 +1006,13 @@ fn options(settings: &[Setting]) -> &'static [OptionSpec] {
         return KernelOptions::SPECS;
     }
 
-    let own = settings.iter().map(|setting| {
+    let setting_specs = settings.iter().map(|setting| {
         let about = "The position of this setting's alternative in the description, from 1.";
         let kind = OptionKind::Int(1, setting.alternatives.len() as u64);
         let option = OptionSpec::new(setting.name.clone().leak(), about, kind, 1);
         OptionSpec { per_node: true, ..option }
     });
-    KernelOptions::SPECS.iter().copied().chain(own).collect::<Vec<_>>().leak()
+    KernelOptions::SPECS.iter().copied().chain(setting_specs).collect::<Vec<_>>().leak()
 }
 
 /// Returns `true` if a description has HTTP requests other than the clients' operations.

@@ -515,7 +515,9 @@ fn scripted_result(run: &TrialRun, id: OpId) -> Option<(&Outcome, NodeId)> {
         )?;
 
     events.find_map(|event| match &event.kind {
-        EventKind::Return { id: own, outcome, node } if *own == id => Some((&**outcome, *node)),
+        EventKind::Return { id: returned, outcome, node } if *returned == id => {
+            Some((&**outcome, *node))
+        }
         _ => None,
     })
 }

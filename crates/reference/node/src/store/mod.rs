@@ -177,10 +177,10 @@ impl Store {
         if let Some(metadata) = snapshot.as_ref().map(Snapshot::get_metadata) {
             let index = metadata.index;
             let term = Some(metadata.term);
-            let own = self.log.term(index);
+            let log_term = self.log.term(index);
             assert!(
-                own == term,
-                "snapshot at index {index} has term {term:?}, but the log has {own:?}"
+                log_term == term,
+                "snapshot at index {index} has term {term:?}, but the log has {log_term:?}"
             );
         }
         self.outgoing = snapshot;

@@ -320,14 +320,15 @@ pub(super) fn agent(args: &ServerArgs) -> Result<Agent, String> {
     if let Some(path) = &args.tls_key {
         credentials::check_private("--tls-key", path)?;
     }
-    let own = args.tls_cert.as_deref().zip(args.tls_key.as_deref());
+    let identity = args.tls_cert.as_deref().zip(args.tls_key.as_deref());
 
     // ureq panics if the key doesn't match the certificate, so let rustls validate the files first.
-    let provider = Arc::clone(credentials::tls_client_config(authority, own)?.crypto_provider());
+    let provider =
+        Arc::clone(credentials::tls_client_config(authority, identity)?.crypto_provider());
     let tls = TlsConfig::builder()
         .unversioned_rustls_crypto_provider(provider)
         .root_certs(RootCerts::new_with_certs(&certificates(authority)?))
-        .client_cert(own.map(client_certificate).transpose()?);
+        .client_cert(identity.map(client_certificate).transpose()?);
     Ok(config.https_only(true).tls_config(tls.build()).build().new_agent())
 }
 

@@ -519,15 +519,15 @@ impl Driver {
             return;
         };
 
-        let own = self.shared.settings.id;
+        let local_id = self.shared.settings.id;
         let members = self.members();
         let known =
             value.and_then(|value| u64::from_str_radix(std::str::from_utf8(&value).ok()?, 16).ok());
         if let Some(disk) = known {
             self.shared.update_address_book(|book| book.record_disk(id, disk));
-        } else if id == own && members.len() > 1 && members.contains(own) {
+        } else if id == local_id && members.len() > 1 && members.contains(local_id) {
             let value = format!("{:016x}", self.shared.disk).into();
-            let op = Op::Cas { key: address_book::disk_key(own), expect: None, value };
+            let op = Op::Cas { key: address_book::disk_key(local_id), expect: None, value };
             self.submit_local(op, Requester::Record);
         }
     }

@@ -76,8 +76,8 @@ mod tests {
 
     #[test]
     fn unknown_host_is_rejected() {
-        for own in ["127.0.0.1:9121", "[::1]:9121", "10.0.0.1", "LocalHost:1", "kv.example:9121"] {
-            assert_eq!(refused(own, None), None, "{own}");
+        for host in ["127.0.0.1:9121", "[::1]:9121", "10.0.0.1", "LocalHost:1", "kv.example:9121"] {
+            assert_eq!(refused(host, None), None, "{host}");
         }
         for other in ["evil.example", "localhost.evil.example:9121", "127.0.0.1.evil.example"] {
             assert_eq!(refused(other, None), Some(StatusCode::FORBIDDEN), "{other}");

@@ -391,12 +391,12 @@ fn member(shared: &SharedState, view: &RaftStatus, id: NodeId) -> Value {
     let (address, client) = shared.address_book(|book| {
         (book.url(id).map(ToString::to_string), book.client_url(id).map(str::to_owned))
     });
-    let own = |url: &str| is_self.then(|| url.to_owned());
+    let if_self = |url: &str| is_self.then(|| url.to_owned());
     json!({
         "id": id,
         "voter": view.voters.contains(id) || view.outgoing.contains(id),
         "address": address,
-        "client": client.or_else(|| own(&shared.settings.client_url)),
+        "client": client.or_else(|| if_self(&shared.settings.client_url)),
         "reachable": is_self || shared.is_up(id),
         "disk": shared.address_book(|book| book.disk_id(id)).map(|disk| format!("{disk:016x}")),
     })

@@ -6,8 +6,8 @@ use crate::support::{Cluster, Node, eventually, free_port};
 
 /// Runs node 1 as a single-node cluster on its usual directory, and writes a key.
 fn run_first_node_alone(cluster: &Cluster) {
-    let own = cluster.addresses.split(',').next().unwrap();
-    let mut single = Node::new(&cluster.dir, 1, own, &[]);
+    let address = cluster.addresses.split(',').next().unwrap();
+    let mut single = Node::new(&cluster.dir, 1, address, &[]);
     single.start();
     eventually("the single node accepts a write", || single.put("/old", "v").status == 204);
 }

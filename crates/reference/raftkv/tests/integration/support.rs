@@ -90,10 +90,10 @@ impl Node {
 
     /// Starts the node with additional arguments, which apply to this start only.
     pub(crate) fn start_with(&mut self, arguments: &[&str]) {
-        let own = self.arguments.len();
+        let original_len = self.arguments.len();
         self.arguments.extend(arguments.iter().map(|&arg| arg.to_owned()));
         self.start();
-        self.arguments.truncate(own);
+        self.arguments.truncate(original_len);
     }
 
     /// Starts the node with the given arguments to `ulimit`. A file size limit, such as `-f 64`,

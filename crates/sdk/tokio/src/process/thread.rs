@@ -338,9 +338,9 @@ impl Thread {
         let process = &self.process;
         let (woken, preempts) = process.wake_futex(address, count);
 
-        let (_, own, _) = self.waiter(address);
+        let (_, this_process, _) = self.waiter(address);
         let waiters = (address, 0, 0)..=(address, usize::MAX, u64::MAX);
-        if woken == 0 && waiting_workers().range(waiters).any(|waiter| waiter.1 != own) {
+        if woken == 0 && waiting_workers().range(waiters).any(|waiter| waiter.1 != this_process) {
             process.unsupported_engine(
                 "the node handed work to another node's thread, as happens with a global thread pool",
             );

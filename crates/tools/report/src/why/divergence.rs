@@ -71,11 +71,11 @@ fn conflict(index: u64, suspect: &[&Event], reference: &[&Event]) -> Option<Fact
     let minority = nodes(suspect);
     let majority = nodes(reference).difference(minority);
 
-    let own = reference
+    let previous = reference
         .iter()
         .copied()
         .rfind(|event| node_of(event) == Some(node) && event.seq < first.seq);
-    let claim = match own {
+    let claim = match previous {
         Some(_) => Claim::StateChanged { index },
         None if majority.is_empty() => return None,
         None if minority.len() < majority.len() => {
@@ -83,7 +83,7 @@ fn conflict(index: u64, suspect: &[&Event], reference: &[&Event]) -> Option<Fact
         }
         None => Claim::StatesTied { index, others: majority },
     };
-    Some(Fact::new(first, claim).citing([own.unwrap_or(reference[0])]))
+    Some(Fact::new(first, claim).citing([previous.unwrap_or(reference[0])]))
 }
 
 /// Returns a fact if the `digest` that `report` has for `index` had been reported for another index

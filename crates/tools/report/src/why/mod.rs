@@ -364,10 +364,10 @@ impl<'a> Builder<'a> {
             }
         }
 
-        let own = preceding_events(trace, last);
-        let notable = own.clone().filter(|event| is_notable(event));
+        let preceding = preceding_events(trace, last);
+        let notable = preceding.clone().filter(|event| is_notable(event));
         self.list("Causal chain", sorted(trace.causes(last).take(MAX_EVENTS)));
-        self.list("Preceding events at the same node", sorted(own.take(TIMELINE_ROWS)));
+        self.list("Preceding events at the same node", sorted(preceding.take(TIMELINE_ROWS)));
         self.list("Last notable events at the node", sorted(notable.take(MAX_EVENTS)));
 
         let timeline = sorted(shown.into_iter()).into_iter().map(Fact::event).collect();

@@ -189,8 +189,10 @@ fn served_after_absence(trace: Trace<'_>, read: &Completed<'_>) -> Option<Fact> 
     // After a restart, or once it has served another value, the node is not simply behind.
     let back = end.map_or(read.invoked.seq, |end| end.seq).min(read.invoked.seq);
     let has_caught_up = |event: &Event| match event.kind {
-        EventKind::Start { node: own, .. } => own == node,
-        EventKind::Return { node: own, id, .. } if own == node && value_of(event).is_some() => {
+        EventKind::Start { node: event_node, .. } => event_node == node,
+        EventKind::Return { node: event_node, id, .. }
+            if event_node == node && value_of(event).is_some() =>
+        {
             value_of(event) != value_of(read.returned)
                 && completed(trace, id).is_some_and(|other| other.op.key() == read.op.key())
         }
@@ -269,8 +271,9 @@ fn served_after_election(trace: Trace<'_>, read: &Completed<'_>, received: &Even
     }
 
     let node = node_of(received)?;
-    let own = trace.at(node, 0..received.seq).rfind(|event| has_role(event, Role::Leader))?;
-    let later = trace.between(own.seq..read.invoked.seq);
+    let old_election =
+        trace.at(node, 0..received.seq).rfind(|event| has_role(event, Role::Leader))?;
+    let later = trace.between(old_election.seq..read.invoked.seq);
     let elected = later.iter().rfind(|event| has_role(event, Role::Leader))?;
     let leader = node_of(elected)?;
     if leader == node {

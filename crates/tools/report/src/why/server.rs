@@ -176,9 +176,9 @@ pub(super) fn damage(trace: Trace<'_>, nodes: NodeSet, end: u64) -> Option<Fact>
 /// its stops may be the cause. The fact cites the writes that the stop may have lost, or else the
 /// last disk operations, and a thread that was stalled at the time.
 pub(super) fn failed_restart(trace: Trace<'_>, node: NodeId, end: u64) -> Option<Fact> {
-    let own = trace.at(node, 0..end.saturating_add(1));
-    let ready = own.clone().rfind(|event| matches!(event.kind, EventKind::Ready { .. }));
-    let later = own.filter(|event| ready.is_none_or(|ready| event.seq > ready.seq));
+    let node_events = trace.at(node, 0..end.saturating_add(1));
+    let ready = node_events.clone().rfind(|event| matches!(event.kind, EventKind::Ready { .. }));
+    let later = node_events.filter(|event| ready.is_none_or(|ready| event.seq > ready.seq));
 
     // Find the first restart that failed, or else the last one.
     let first_stop = later.clone().find(|event| event.kind.terminates_node())?;

@@ -232,11 +232,12 @@ impl<'a> Stall<'a> {
     /// Returns a fact if a node is in a later term than the leader, or is sent none of the entries
     /// that it lacks.
     fn stuck_follower(&self, node: NodeId, leader: NodeId) -> Option<Fact> {
-        let (old, new, own) = self.states(node)?;
+        let (old, new, follower) = self.states(node)?;
         let (led, _, theirs) = self.states(leader)?;
         if old.term > Some(theirs.term) {
-            let claim = Claim::InLaterTerm { term: own.term, leader, leader_term: theirs.term };
-            return self.fact(own.since.role, claim, &[theirs.since.role]);
+            let claim =
+                Claim::InLaterTerm { term: follower.term, leader, leader_term: theirs.term };
+            return self.fact(follower.since.role, claim, &[theirs.since.role]);
         }
 
         let (last, _) = new.last?;
@@ -263,7 +264,7 @@ impl<'a> Stall<'a> {
         let step = previous.map_or(theirs.log.seq_at(end), |event| event.seq);
         let outcome = self.trace.between(step..self.end).iter().find(|event| event.cause == step);
         let claim = Claim::NotReplicating { to: node, own: end, theirs: last, since: self.since };
-        Some(self.fact(step, claim, &[own.log.seq_at(last)])?.citing(outcome))
+        Some(self.fact(step, claim, &[follower.log.seq_at(last)])?.citing(outcome))
     }
 
     /// Returns a fact if the leader has not committed an entry that a quorum stores, or has not left

@@ -180,8 +180,8 @@ fn out_of_range(
     actions: &[Action],
     failing: usize,
 ) -> Option<ViolationExplanation> {
-    let own = actions[failing].adds;
-    let mut low = initial + own;
+    let delta = actions[failing].adds;
+    let mut low = initial + delta;
     let mut high = low;
     for (pos, (call, action)) in calls.iter().zip(actions).enumerate() {
         if pos == failing {
@@ -197,7 +197,7 @@ fn out_of_range(
         }
     }
 
-    if (low..=high).contains(&(actions[failing].observes? + own)) {
+    if (low..=high).contains(&(actions[failing].observes? + delta)) {
         return None;
     }
     Some(ViolationExplanation::OutOfRange(low as i64..=high as i64))

@@ -205,8 +205,8 @@ impl<'a> SetHistory<'a> {
         // Look for an earlier call with the opposite presence that no update can have undone.
         let is_earlier = |pos: &usize| calls[*pos].returned < calls[failing].invoked;
         let recent = self.reads[..self.reads.partition_point(is_earlier)].iter().rev();
-        let own = self.updates[element].iter().chain(&self.tests[element]);
-        let by = *own.chain(recent.take(MAX_READS)).find(|pos| {
+        let accesses = self.updates[element].iter().chain(&self.tests[element]);
+        let by = *accesses.chain(recent.take(MAX_READS)).find(|pos| {
             is_earlier(pos) && !is_same(pos) && until.is_none_or(|at| at < calls[**pos].invoked)
         })?;
 

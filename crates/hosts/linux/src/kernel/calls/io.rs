@@ -475,8 +475,8 @@ pub(super) fn open_flags_for(flags: i32) -> CallResult<i32> {
     }
 
     let mut open_flags = 0;
-    for (own, open) in [(RWF_DSYNC, O_DSYNC), (RWF_SYNC, O_SYNC), (RWF_APPEND, O_APPEND)] {
-        if flags & own != 0 {
+    for (rwf_flag, open) in [(RWF_DSYNC, O_DSYNC), (RWF_SYNC, O_SYNC), (RWF_APPEND, O_APPEND)] {
+        if flags & rwf_flag != 0 {
             open_flags |= open;
         }
     }

@@ -82,12 +82,16 @@ impl Kernel {
         self.lock(call, file, lock, matches!(command, F_SETLKW | F_OFD_SETLKW))
     }
 
-    fn locked_range(&self, own: &Description, record: &LockRecord) -> CallResult<Range<u64>> {
-        let origin = match (i32::from(record.whence), &own.object) {
+    fn locked_range(
+        &self,
+        description: &Description,
+        record: &LockRecord,
+    ) -> CallResult<Range<u64>> {
+        let origin = match (i32::from(record.whence), &description.object) {
             (SEEK_CUR, Object::File(file)) => file.offset(),
             (SEEK_CUR, Object::ReadOnly(file)) => file.offset,
             (SEEK_SET | SEEK_CUR, _) => 0,
-            (SEEK_END, _) => self.status_of(own).len,
+            (SEEK_END, _) => self.status_of(description).len,
             _ => return errno(EINVAL),
         };
 

@@ -266,7 +266,7 @@ impl Kernel {
 
         let blocks = timeout != Some(0) && open.description.borrow().flags & O_NONBLOCK == 0;
         let len = open.with_socket(|socket| match &socket.family {
-            Family::Inet(own) if !blocks => Ok(own.shorten_write(&mut self.net, source.len())),
+            Family::Inet(inet) if !blocks => Ok(inet.shorten_write(&mut self.net, source.len())),
             _ => Ok(source.len()),
         })?;
         let source = if len < source.len() { &Source::Bytes(source.part(0, len)?) } else { source };
@@ -300,26 +300,26 @@ impl Kernel {
             (Family::Inet(inet), _) if offset > 0 && inet.has_failed(&self.net) => {
                 return errno(ECONNRESET);
             }
-            (Family::Inet(own), _) if is_stream => {
-                len = own.room_for(&self.net, len)?;
-                own.write(&mut self.net, &source.part(offset, len)?)?;
+            (Family::Inet(inet), _) if is_stream => {
+                len = inet.room_for(&self.net, len)?;
+                inet.write(&mut self.net, &source.part(offset, len)?)?;
             }
             (Family::Inet(_), _) if len > MAX_DATAGRAM_BYTES => return errno(EMSGSIZE),
-            (Family::Inet(own), None) => own.send_datagram(self, None, &source.part(0, len)?)?,
-            (Family::Inet(own), Some(SocketAddress::Inet(to))) => {
-                own.send_datagram(self, Some(to), &source.part(0, len)?)?;
+            (Family::Inet(inet), None) => inet.send_datagram(self, None, &source.part(0, len)?)?,
+            (Family::Inet(inet), Some(SocketAddress::Inet(to))) => {
+                inet.send_datagram(self, Some(to), &source.part(0, len)?)?;
             }
             (Family::Inet(_), Some(_)) => return errno(EAFNOSUPPORT),
             (Family::Unix(_), _) if !is_stream && len > unix::BUFFER_BYTES as u64 => {
                 return errno(EMSGSIZE);
             }
-            (Family::Unix(own), to) => {
+            (Family::Unix(unix), to) => {
                 let recipient = match to {
                     Some(SocketAddress::Unix(name)) if socket.kind == SOCK_DGRAM => {
                         self.find_unix(call, name)?
                     }
                     Some(_) if is_stream => return errno(EISCONN),
-                    _ => own.recipient()?,
+                    _ => unix.recipient()?,
                 };
 
                 let room = recipient.room()?;
@@ -329,11 +329,11 @@ impl Kernel {
                     process: Some(call.process),
                     ..Message::new(source.part(offset, len)?)
                 };
-                own.send(&recipient, message)?;
+                unix.send(&recipient, message)?;
                 self.scheduler.notify();
             }
-            (Family::Netlink(own), _) => {
-                own.request(&source.part(0, len)?)?;
+            (Family::Netlink(netlink), _) => {
+                netlink.request(&source.part(0, len)?)?;
                 self.scheduler.notify();
             }
         }
@@ -489,9 +489,9 @@ impl Kernel {
     fn receive_part(&mut self, socket: &mut Socket, room: u64, peeks: bool) -> CallResult<Message> {
         let is_stream = socket.kind == SOCK_STREAM;
         let len = match &socket.family {
-            Family::Inet(own) if is_stream && !peeks && own.unread_bytes(&self.net) > 0 => {
-                let available = room.min(own.unread_bytes(&self.net) as u64);
-                own.shorten(&mut self.net, available)
+            Family::Inet(inet) if is_stream && !peeks && inet.unread_bytes(&self.net) > 0 => {
+                let available = room.min(inet.unread_bytes(&self.net) as u64);
+                inet.shorten(&mut self.net, available)
             }
             _ => room,
         };
@@ -508,7 +508,7 @@ impl Kernel {
         timeout: Option<Nanos>,
     ) -> CallResult<()> {
         let is_incomplete = open.with_socket(|socket| {
-            Ok(matches!(&socket.family, Family::Inet(own) if own.awaits_bytes(&self.net, len)))
+            Ok(matches!(&socket.family, Family::Inet(inet) if inet.awaits_bytes(&self.net, len)))
         })?;
         if !is_incomplete {
             return Ok(());

@@ -163,10 +163,10 @@ impl Kernel {
         };
 
         let report = self.wait_for_child(call, selection, options)?;
-        let own = report
+        let child_info = report
             .as_ref()
             .map(|report| SignalInfo::from_child(report.child, report.event, self.user));
-        call.memory.write_optional(info, &own.unwrap_or_default())?;
+        call.memory.write_optional(info, &child_info.unwrap_or_default())?;
         call.memory.write_optional(usage, &usage_of(report.map_or(0, |report| report.cpu_time)))?;
         Ok(0)
     }

@@ -134,12 +134,12 @@ impl Kernel {
     ) -> CallResult {
         self.open_descriptor(call, fd)?.with_socket(|socket| {
             match (&mut socket.family, read_address(call, address, len)?) {
-                (Family::Inet(own), SocketAddress::Inet(address)) => {
-                    own.bind(self, address, &socket.options)?;
+                (Family::Inet(inet), SocketAddress::Inet(address)) => {
+                    inet.bind(self, address, &socket.options)?;
                 }
                 (Family::Inet(_), _) => return errno(EAFNOSUPPORT),
-                (Family::Unix(own), SocketAddress::Unix(name)) => {
-                    self.bind_unix(call, own, name)?
+                (Family::Unix(unix), SocketAddress::Unix(name)) => {
+                    self.bind_unix(call, unix, name)?
                 }
                 (Family::Netlink(_), SocketAddress::Netlink) => {}
                 (Family::Unix(_) | Family::Netlink(_), _) => return errno(EINVAL),
@@ -179,8 +179,8 @@ impl Kernel {
 
     pub(super) fn sys_listen(&mut self, call: Call, fd: Fd, _backlog: i32) -> CallResult {
         self.open_descriptor(call, fd)?.with_socket(|socket| match &mut socket.family {
-            Family::Inet(own) => own.listen(self, call),
-            Family::Unix(own) => own.listen(),
+            Family::Inet(inet) => inet.listen(self, call),
+            Family::Unix(unix) => unix.listen(),
             Family::Netlink(_) => errno(EOPNOTSUPP),
         })?;
         Ok(0)
@@ -198,14 +198,14 @@ impl Kernel {
         let to = read_address(call, address, len)?;
 
         let result = open.with_socket(|socket| match (&mut socket.family, to) {
-            (Family::Inet(own), SocketAddress::Inet(to)) => own.connect(self, to),
-            (Family::Inet(own), SocketAddress::Unspecified) => {
-                own.disconnect(true);
+            (Family::Inet(inet), SocketAddress::Inet(to)) => inet.connect(self, to),
+            (Family::Inet(inet), SocketAddress::Unspecified) => {
+                inet.disconnect(true);
                 Ok(())
             }
             (Family::Inet(_), _) => errno(EAFNOSUPPORT),
-            (Family::Unix(own), SocketAddress::Unix(name)) => {
-                own.connect(&self.find_unix(call, name)?).inspect(|()| self.scheduler.notify())
+            (Family::Unix(unix), SocketAddress::Unix(name)) => {
+                unix.connect(&self.find_unix(call, name)?).inspect(|()| self.scheduler.notify())
             }
             (Family::Netlink(_), SocketAddress::Netlink) => Ok(()),
             (Family::Unix(_) | Family::Netlink(_), _) => errno(EINVAL),
@@ -251,8 +251,8 @@ impl Kernel {
 
         let accepted = open.with_socket(|socket| {
             let family = match &socket.family {
-                Family::Inet(own) => Family::Inet(own.accept(self)?),
-                Family::Unix(own) => Family::Unix(own.accept()?),
+                Family::Inet(inet) => Family::Inet(inet.accept(self)?),
+                Family::Unix(unix) => Family::Unix(unix.accept()?),
                 Family::Netlink(_) => return errno(EOPNOTSUPP),
             };
             Ok(Socket { kind: socket.kind, family, options: socket.options.clone() })
@@ -274,9 +274,9 @@ impl Kernel {
         let result =
             self.open_descriptor(call, fd)?.with_socket(|socket| match &mut socket.family {
                 _ if !matches!(how, SHUT_RD | SHUT_WR | SHUT_RDWR) => errno(EINVAL),
-                Family::Inet(own) => own.shut_down(&mut self.net, how),
-                Family::Unix(own) => {
-                    own.shut_down(how);
+                Family::Inet(inet) => inet.shut_down(&mut self.net, how),
+                Family::Unix(unix) => {
+                    unix.shut_down(how);
                     Ok(())
                 }
                 Family::Netlink(_) => errno(EOPNOTSUPP),
@@ -296,8 +296,8 @@ impl Kernel {
     ) -> CallResult {
         self.open_descriptor(call, fd)?.with_socket(|socket| {
             let name = match &socket.family {
-                Family::Inet(own) => SocketAddress::Inet(own.local_address(&self.net)),
-                Family::Unix(own) => SocketAddress::Unix(own.name()),
+                Family::Inet(inet) => SocketAddress::Inet(inet.local_address(&self.net)),
+                Family::Unix(unix) => SocketAddress::Unix(unix.name()),
                 Family::Netlink(_) => SocketAddress::Netlink,
             };
             write_address(call, &name, address, len)
@@ -313,7 +313,7 @@ impl Kernel {
     ) -> CallResult {
         self.open_descriptor(call, fd)?.with_socket(|socket| {
             let name = match &socket.family {
-                Family::Inet(own) if !own.is_connected(&self.net) => None,
+                Family::Inet(inet) if !inet.is_connected(&self.net) => None,
                 _ => self.peer_address(socket),
             };
             write_address(call, &name.ok_or(Break::Errno(ENOTCONN))?, address, len)
@@ -322,8 +322,8 @@ impl Kernel {
 
     fn peer_address(&self, socket: &Socket) -> Option<SocketAddress> {
         match &socket.family {
-            Family::Inet(own) => own.remote_address(&self.net).map(SocketAddress::Inet),
-            Family::Unix(own) => own.peer_name().map(SocketAddress::Unix),
+            Family::Inet(inet) => inet.remote_address(&self.net).map(SocketAddress::Inet),
+            Family::Unix(unix) => unix.peer_name().map(SocketAddress::Unix),
             Family::Netlink(_) => Some(SocketAddress::Netlink),
         }
     }
@@ -361,19 +361,19 @@ impl Kernel {
     fn socket_option(&self, socket: &mut Socket, name: i32) -> CallResult<Vec<u8>> {
         let number = match (name, &mut socket.family) {
             (SO_TYPE, _) => socket.kind,
-            (SO_ERROR, Family::Inet(own)) => own.take_error(&self.net).unwrap_or(0),
-            (SO_ERROR, Family::Unix(own)) => own.take_error().unwrap_or(0),
+            (SO_ERROR, Family::Inet(inet)) => inet.take_error(&self.net).unwrap_or(0),
+            (SO_ERROR, Family::Unix(unix)) => unix.take_error().unwrap_or(0),
             (SO_DOMAIN, Family::Inet(_)) => AF_INET,
             (SO_DOMAIN, Family::Unix(_)) => AF_UNIX,
             (SO_DOMAIN, Family::Netlink(_)) => AF_NETLINK,
-            (SO_PROTOCOL, Family::Inet(own)) if own.protocol == Protocol::Tcp => IPPROTO_TCP,
+            (SO_PROTOCOL, Family::Inet(inet)) if inet.protocol == Protocol::Tcp => IPPROTO_TCP,
             (SO_PROTOCOL, Family::Inet(_)) => IPPROTO_UDP,
-            (SO_ACCEPTCONN, Family::Inet(own)) => own.is_listening().into(),
-            (SO_ACCEPTCONN, Family::Unix(own)) => own.is_listening().into(),
+            (SO_ACCEPTCONN, Family::Inet(inet)) => inet.is_listening().into(),
+            (SO_ACCEPTCONN, Family::Unix(unix)) => unix.is_listening().into(),
             (SO_ERROR | SO_PROTOCOL | SO_ACCEPTCONN, _) => 0,
             (SO_RCVLOWAT | SO_SNDLOWAT, _) => 1,
-            (SO_PEERCRED, Family::Unix(own)) => {
-                let process = own.peer_process().unwrap_or(0);
+            (SO_PEERCRED, Family::Unix(unix)) => {
+                let process = unix.peer_process().unwrap_or(0);
                 return Ok(Credentials::of(process, self.user).encode());
             }
             _ => return socket.options.get(SOL_SOCKET, name),
@@ -403,7 +403,7 @@ impl Kernel {
 fn check_level(socket: &Socket, level: i32) -> CallResult<()> {
     match (level, &socket.family) {
         (SOL_SOCKET, _) | (IPPROTO_IP, Family::Inet(_)) => Ok(()),
-        (IPPROTO_TCP, Family::Inet(own)) if own.protocol == Protocol::Tcp => Ok(()),
+        (IPPROTO_TCP, Family::Inet(inet)) if inet.protocol == Protocol::Tcp => Ok(()),
         (_, Family::Unix(_)) => errno(EOPNOTSUPP),
         _ => errno(ENOPROTOOPT),
     }

@@ -308,12 +308,12 @@ impl Kernel {
         old: Pointer<Setting<T>>,
     ) -> CallResult {
         let process = self.processes.get_mut(&call.process).expect("the caller exists");
-        let own = process.timers.get_mut(&id).ok_or(Break::Errno(EINVAL))?;
+        let timer = process.timers.get_mut(&id).ok_or(Break::Errno(EINVAL))?;
 
-        let now = if own.measures_cpu { process.cpu_time } else { self.clock.now() };
-        let reading = if own.measures_cpu { now } else { self.clock.read(own.clock) };
+        let now = if timer.measures_cpu { process.cpu_time } else { self.clock.now() };
+        let reading = if timer.measures_cpu { now } else { self.clock.read(timer.clock) };
         let origin = if flags & TIMER_ABSTIME == 0 { 0 } else { reading };
-        exchange(call, &mut own.timer, now, origin, new, old)
+        exchange(call, &mut timer.timer, now, origin, new, old)
     }
 
     pub(super) fn sys_timerfd_create(&mut self, call: Call, clock: i32, flags: i32) -> CallResult {
@@ -336,11 +336,12 @@ impl Kernel {
     ) -> CallResult {
         check_flags(flags, TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET)?;
         let descriptor = self.timer_descriptor(call, fd)?;
-        let mut own = descriptor.borrow_mut();
+        let mut timerfd = descriptor.borrow_mut();
 
-        let origin = if flags & TFD_TIMER_ABSTIME == 0 { 0 } else { self.clock.read(own.clock) };
-        exchange(call, &mut own.timer, self.now(), origin, new, old)?;
-        own.expirations = 0;
+        let origin =
+            if flags & TFD_TIMER_ABSTIME == 0 { 0 } else { self.clock.read(timerfd.clock) };
+        exchange(call, &mut timerfd.timer, self.now(), origin, new, old)?;
+        timerfd.expirations = 0;
         Ok(0)
     }
 

@@ -271,8 +271,13 @@ impl Kernel {
         (events != 0 && !is_repeat).then_some(Readiness { events, edges })
     }
 
-    fn nested_readiness(&self, own: &Description, observer: ThreadId, depth: u32) -> Readiness {
-        let readiness = match &own.object {
+    fn nested_readiness(
+        &self,
+        description: &Description,
+        observer: ThreadId,
+        depth: u32,
+    ) -> Readiness {
+        let readiness = match &description.object {
             Object::Socket(socket) => socket.readiness(&self.net),
             Object::Pipe(end) => end.readiness(),
             Object::Counter(Counter { count, edges, .. }) => {

@@ -49,9 +49,9 @@ pub(crate) enum Owner {
 impl Owner {
     fn is(&self, other: &Owner) -> bool {
         match (self, other) {
-            (Owner::Process(own), Owner::Process(other)) => own == other,
-            (Owner::Description(own), Owner::Description(other))
-            | (Owner::WholeFile(own), Owner::WholeFile(other)) => own.ptr_eq(other),
+            (Owner::Process(this), Owner::Process(other)) => this == other,
+            (Owner::Description(this), Owner::Description(other))
+            | (Owner::WholeFile(this), Owner::WholeFile(other)) => this.ptr_eq(other),
             _ => false,
         }
     }
@@ -59,7 +59,9 @@ impl Owner {
     fn exists(&self) -> bool {
         match self {
             Owner::Process(_) => true,
-            Owner::Description(own) | Owner::WholeFile(own) => own.strong_count() > 0,
+            Owner::Description(description) | Owner::WholeFile(description) => {
+                description.strong_count() > 0
+            }
         }
     }
 

@@ -381,8 +381,8 @@ impl Kernel {
 
     /// Returns the IDs of a process's threads, starting with the main thread.
     pub(crate) fn threads_of(&self, process: ProcessId) -> Vec<ThreadId> {
-        let own = self.threads.iter().filter(|(_, thread)| thread.process == process);
-        own.map(|(id, _)| *id).collect()
+        let threads = self.threads.iter().filter(|(_, thread)| thread.process == process);
+        threads.map(|(id, _)| *id).collect()
     }
 
     /// Returns the family of a process, which may be a zombie.

@@ -365,15 +365,15 @@ impl Kernel {
     fn descriptor_node(&self, process: ProcessId, fd: Fd) -> Option<Node> {
         let description = &self.processes[&process].descriptors.get(fd).ok()?.description;
         // The caller may be using the description, for example to list this directory.
-        let own = description.try_borrow().ok()?;
-        if let Some(path) = self.path_of(&own.object) {
+        let borrowed = description.try_borrow().ok()?;
+        if let Some(path) = self.path_of(&borrowed.object) {
             return Some(Node::Link(visible_path(&path).to_owned()));
         }
 
-        let name = match own.object {
-            Object::Pipe(_) | Object::Log(_) => format!("pipe:[{}]", own.inode()),
-            Object::Socket(_) => format!("socket:[{}]", own.id),
-            _ => format!("anon_inode:[{}]", own.id),
+        let name = match borrowed.object {
+            Object::Pipe(_) | Object::Log(_) => format!("pipe:[{}]", borrowed.inode()),
+            Object::Socket(_) => format!("socket:[{}]", borrowed.id),
+            _ => format!("anon_inode:[{}]", borrowed.id),
         };
         Some(Node::Anonymous { name, description: description.clone() })
     }

@@ -144,11 +144,12 @@ impl Kernel {
         // Sending a signal can end a process, so collect the signals first.
         let mut signals = Vec::new();
         for process in self.processes.values_mut() {
-            for own in process.timers.values_mut() {
-                let count = own.timer.expire(if own.measures_cpu { process.cpu_time } else { now });
+            for timer in process.timers.values_mut() {
+                let count =
+                    timer.timer.expire(if timer.measures_cpu { process.cpu_time } else { now });
                 if let Some(overruns) = count.checked_sub(1) {
-                    own.overruns = overruns.min(i32::MAX as u64) as u32;
-                    signals.push((own.target, SignalInfo { user: own.overruns, ..own.info }));
+                    timer.overruns = overruns.min(i32::MAX as u64) as u32;
+                    signals.push((timer.target, SignalInfo { user: timer.overruns, ..timer.info }));
                 }
             }
         }

@@ -192,25 +192,25 @@ impl UnixSocket {
     }
 
     pub(crate) fn listen(&self) -> CallResult<()> {
-        let mut own = self.0.borrow_mut();
-        if own.kind == SOCK_DGRAM {
+        let mut state = self.0.borrow_mut();
+        if state.kind == SOCK_DGRAM {
             return errno(EOPNOTSUPP);
         }
-        if own.name.is_empty() || own.peer.is_some() {
+        if state.name.is_empty() || state.peer.is_some() {
             return errno(EINVAL);
         }
 
-        own.backlog.get_or_insert_default();
+        state.backlog.get_or_insert_default();
         Ok(())
     }
 
     /// Returns the next connection. Fails with `EAGAIN` if there is none.
     pub(crate) fn accept(&self) -> CallResult<UnixSocket> {
-        let mut own = self.0.borrow_mut();
-        let backlog = own.backlog.as_mut().ok_or(Break::Errno(EINVAL))?;
+        let mut state = self.0.borrow_mut();
+        let backlog = state.backlog.as_mut().ok_or(Break::Errno(EINVAL))?;
         match backlog.pop_front() {
             Some(connection) => Ok(connection),
-            None if own.is_read_closed => errno(EINVAL),
+            None if state.is_read_closed => errno(EINVAL),
             None => errno(EAGAIN),
         }
     }
@@ -260,9 +260,9 @@ impl UnixSocket {
         };
 
         close(&self.0, how != SHUT_WR, how != SHUT_RD);
-        let own = self.0.borrow();
-        if own.kind != SOCK_DGRAM
-            && let Some(peer) = own.peer()
+        let state = self.0.borrow();
+        if state.kind != SOCK_DGRAM
+            && let Some(peer) = state.peer()
         {
             close(&peer, how != SHUT_RD, how != SHUT_WR);
         }
@@ -274,32 +274,36 @@ impl UnixSocket {
     }
 
     pub(crate) fn readiness(&self) -> Readiness {
-        let own = self.0.borrow();
-        let has_connection = own.backlog.as_ref().is_some_and(|backlog| !backlog.is_empty());
-        let is_readable = has_connection || !own.inbox.is_empty() || own.is_read_closed;
-        let is_blocked = own.peer().is_some_and(|peer| peer.borrow().is_full());
-        let is_unconnected = own.kind != SOCK_DGRAM && own.peer.is_none() && own.backlog.is_none();
-        Readiness::new(is_readable, own.backlog.is_none() && !is_blocked, own.edges)
-            .with(Readiness::READ_CLOSED, own.is_read_closed)
-            .with(Readiness::HUNG_UP, is_unconnected || own.is_read_closed && own.is_write_closed)
-            .with(Readiness::ERROR, own.was_reset)
+        let state = self.0.borrow();
+        let has_connection = state.backlog.as_ref().is_some_and(|backlog| !backlog.is_empty());
+        let is_readable = has_connection || !state.inbox.is_empty() || state.is_read_closed;
+        let is_blocked = state.peer().is_some_and(|peer| peer.borrow().is_full());
+        let is_unconnected =
+            state.kind != SOCK_DGRAM && state.peer.is_none() && state.backlog.is_none();
+        Readiness::new(is_readable, state.backlog.is_none() && !is_blocked, state.edges)
+            .with(Readiness::READ_CLOSED, state.is_read_closed)
+            .with(
+                Readiness::HUNG_UP,
+                is_unconnected || state.is_read_closed && state.is_write_closed,
+            )
+            .with(Readiness::ERROR, state.was_reset)
     }
 
     /// Returns the socket at the other end of the connection, if it can still be written to.
     pub(crate) fn recipient(&self) -> CallResult<UnixSocket> {
-        let own = self.0.borrow();
-        match own.peer() {
-            _ if own.is_write_closed => errno(EPIPE),
+        let state = self.0.borrow();
+        match state.peer() {
+            _ if state.is_write_closed => errno(EPIPE),
             Some(peer) => Ok(UnixSocket(peer)),
-            None if own.peer.is_some() => errno(ECONNREFUSED),
+            None if state.peer.is_some() => errno(ECONNREFUSED),
             None => errno(ENOTCONN),
         }
     }
 
     /// Returns the number of bytes that this socket accepts now. Fails with `EAGAIN` if it is full.
     pub(crate) fn room(&self) -> CallResult {
-        let own = self.0.borrow();
-        if own.is_full() { errno(EAGAIN) } else { Ok((BUFFER_BYTES - own.buffered) as u64) }
+        let state = self.0.borrow();
+        if state.is_full() { errno(EAGAIN) } else { Ok((BUFFER_BYTES - state.buffered) as u64) }
     }
 
     /// Adds a message to the inbox of `recipient`.
@@ -326,31 +330,31 @@ impl UnixSocket {
     /// Returns at most `len` bytes of a stream, or the next message. Fails with `EAGAIN` if there
     /// is nothing to read yet.
     pub(crate) fn receive(&self, len: usize, peeks: bool) -> CallResult<Message> {
-        let mut own = self.0.borrow_mut();
-        let Some(first) = own.inbox.front() else {
-            let was_reset = std::mem::take(&mut own.was_reset);
-            return match own.kind {
+        let mut state = self.0.borrow_mut();
+        let Some(first) = state.inbox.front() else {
+            let was_reset = std::mem::take(&mut state.was_reset);
+            return match state.kind {
                 _ if was_reset => errno(ECONNRESET),
-                SOCK_STREAM if own.peer.is_none() => errno(EINVAL),
-                SOCK_SEQPACKET if own.peer.is_none() => errno(ENOTCONN),
+                SOCK_STREAM if state.peer.is_none() => errno(EINVAL),
+                SOCK_SEQPACKET if state.peer.is_none() => errno(ENOTCONN),
                 SOCK_STREAM if len == 0 => Ok(Message::new(Vec::new())),
-                _ if own.is_read_closed => Ok(Message::new(Vec::new())),
+                _ if state.is_read_closed => Ok(Message::new(Vec::new())),
                 _ => errno(EAGAIN),
             };
         };
 
-        let is_stream = own.kind == SOCK_STREAM;
-        let message = if is_stream { start_of_stream(&own.inbox, len) } else { first.clone() };
+        let is_stream = state.kind == SOCK_STREAM;
+        let message = if is_stream { start_of_stream(&state.inbox, len) } else { first.clone() };
         if peeks {
             return Ok(message);
         }
 
-        let was_full = own.is_full();
-        own.consume(message.bytes.len());
+        let was_full = state.is_full();
+        state.consume(message.bytes.len());
 
         // A datagram socket can be its own peer, so end the borrow first.
-        let writer = if was_full { own.peer() } else { None };
-        drop(own);
+        let writer = if was_full { state.peer() } else { None };
+        drop(state);
         if let Some(writer) = writer {
             writer.borrow_mut().edges += 1;
         }
@@ -359,14 +363,14 @@ impl UnixSocket {
 
     /// Returns the memory that the inbox takes, and those of the connections in the backlog.
     pub(crate) fn footprint(&self) -> usize {
-        let own = self.0.borrow();
-        own.buffered + own.backlog.iter().flatten().map(UnixSocket::footprint).sum::<usize>()
+        let state = self.0.borrow();
+        state.buffered + state.backlog.iter().flatten().map(UnixSocket::footprint).sum::<usize>()
     }
 
     pub(crate) fn unread_bytes(&self) -> usize {
-        let own = self.0.borrow();
-        let count = if own.kind == SOCK_STREAM { own.inbox.len() } else { 1 };
-        own.inbox.iter().take(count).map(|message| message.bytes.len()).sum()
+        let state = self.0.borrow();
+        let count = if state.kind == SOCK_STREAM { state.inbox.len() } else { 1 };
+        state.inbox.iter().take(count).map(|message| message.bytes.len()).sum()
     }
 }
 

@@ -195,17 +195,17 @@ fn unsynced_data_is_followed_through_renames() {
         let mut is_dirty = [None; 2];
         let mut script = String::new();
         for choice in (0..4).map(|step| choices / 6_usize.pow(step) % 6) {
-            let own = choice % 2;
+            let chosen = choice % 2;
             let other = 1 - choice % 2;
-            let [name, other_name] = [own, other].map(|file| ["a", "b"][file]);
-            if choice < 2 || is_dirty[own].is_none() {
-                is_dirty[own] = Some(true);
+            let [name, other_name] = [chosen, other].map(|file| ["a", "b"][file]);
+            if choice < 2 || is_dirty[chosen].is_none() {
+                is_dirty[chosen] = Some(true);
                 script = format!("{script}append {name}; ");
             } else if choice < 4 {
-                is_dirty[own] = Some(false);
+                is_dirty[chosen] = Some(false);
                 script = format!("{script}sync {name}; ");
             } else {
-                is_dirty[other] = is_dirty[own].take();
+                is_dirty[other] = is_dirty[chosen].take();
                 script += &format!("rename {name}>{other_name}; ");
             }
         }

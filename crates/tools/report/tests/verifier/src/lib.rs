@@ -389,7 +389,7 @@ impl<'a> Check<'a> {
         let reports = || self.events.iter().filter_map(state);
         // Checks that `index` is the first conflict, and that `others` reported another state.
         let first_conflict = |index, others: NodeSet| {
-            let (_, own, _) = state(self.step).filter(|(at, ..)| *at == index)?;
+            let (_, step_digest, _) = state(self.step).filter(|(at, ..)| *at == index)?;
             let mut groups: BTreeMap<(u64, u64), NodeSet> = BTreeMap::new();
             for (index, digest, node) in reports().filter(|report| report.0 <= index) {
                 groups.entry((index, digest)).or_default().insert(node);
@@ -397,9 +397,11 @@ impl<'a> Check<'a> {
             let lower: Vec<u64> = groups.keys().map(|key| key.0).filter(|at| *at < index).collect();
             let is_first = lower.len() == lower.iter().collect::<BTreeSet<_>>().len();
             let differ = groups.iter().any(|(key, nodes)| {
-                key.0 == index && key.1 != own && nodes.difference(groups[&(index, own)]) == others
+                key.0 == index
+                    && key.1 != step_digest
+                    && nodes.difference(groups[&(index, step_digest)]) == others
             });
-            (is_first && differ).then(|| groups[&(index, own)])
+            (is_first && differ).then(|| groups[&(index, step_digest)])
         };
         Some(match self.fact.claim {
             Claim::StateDiverged { index, minority, majority } => {
@@ -646,14 +648,14 @@ impl<'a> Check<'a> {
         };
         Some(match &self.fact.claim {
             Claim::InterruptedRepeatedly { count, at } => {
-                let own = self
+                let node_events = self
                     .before(self.step.seq + 1)
                     .filter(|event| event.kind.subject().node == Some(self.node));
                 let count_stops = |stops, event: &Event| match is_ready(event) {
                     true => 0,
                     false => stops + usize::from(event.kind.terminates_node()),
                 };
-                has_failed_restart(*at) && own.fold(0, count_stops) == *count
+                has_failed_restart(*at) && node_events.fold(0, count_stops) == *count
             }
             Claim::NeverRecovered { at } => has_failed_restart(*at),
             Claim::FirstStartInterrupted { at } => {
@@ -721,10 +723,10 @@ impl<'a> Check<'a> {
                     && !in_flight.any(has_leader)
             }
             &Claim::ServedAsOldLeader { op, term, leader, leader_term } => {
-                let own = self.model(self.node, self.step.seq);
+                let model = self.model(self.node, self.step.seq);
                 let theirs = self.model(leader, first.seq + 1);
                 self.step.kind == EventKind::Request { node: self.node, id: op }
-                    && (own.is_leader() && own.term == Some(term))
+                    && (model.is_leader() && model.term == Some(term))
                     && (theirs.is_leader() && theirs.term == Some(leader_term))
                     && term < leader_term
             }
@@ -840,12 +842,12 @@ impl<'a> Check<'a> {
                 sent(to, since).filter(|message| message.kind == Snapshot).count() == count
                     && earlier(to, since).applied == self.model(to, end).applied
             }
-            Claim::NotReplicating { to, own, theirs, since } => {
+            Claim::NotReplicating { to, own: ours, theirs, since } => {
                 let has_data = |sent: MessageSummary| {
                     sent.kind == Snapshot || sent.kind == Append && sent.entries != Some(0)
                 };
                 self.model(node, end).is_leader()
-                    && (last(node)?, last(to)?) == (own, theirs)
+                    && (last(node)?, last(to)?) == (ours, theirs)
                     && !sent(to, since).any(has_data)
             }
             _ => false,
@@ -855,7 +857,7 @@ impl<'a> Check<'a> {
     fn stalled_node(&self) -> Option<bool> {
         let node = self.node;
         let end = self.end;
-        let own = || self.model(node, end);
+        let final_model = || self.model(node, end);
         Some(match self.fact.claim {
             Claim::StayedDown {} => {
                 let mut later = self.before(end).skip(self.step.seq as usize);
@@ -863,25 +865,25 @@ impl<'a> Check<'a> {
                     && !later.any(|event| matches!(event.kind, EventKind::Start { node: at, .. } if at == node))
             }
             Claim::NotCommitting { index, commit, copies } => {
-                let own = own();
-                let term = own.log.get(&index)?;
-                let (_, [voters, outgoing, _]) = own.configuration?;
+                let model = final_model();
+                let term = model.log.get(&index)?;
+                let (_, [voters, outgoing, _]) = model.configuration?;
                 let is_majority =
                     |of: NodeSet| of.is_empty() || 2 * of.intersection(copies).len() > of.len();
                 let holds =
                     |other: Node| other.log.get(&index) == Some(term) && other.persisted >= index;
-                (own.is_leader() && own.commit? == commit && commit < index)
+                (model.is_leader() && model.commit? == commit && commit < index)
                     && (is_majority(voters) && is_majority(outgoing))
                     && copies.iter().all(|other| holds(self.model(other, end)))
             }
             Claim::StayedJoint { index } => {
-                let (at, [_, outgoing, _]) = own().configuration?;
-                own().is_leader() && at == index && !outgoing.is_empty()
+                let (at, [_, outgoing, _]) = final_model().configuration?;
+                final_model().is_leader() && at == index && !outgoing.is_empty()
             }
             Claim::InLaterTerm { term, leader, leader_term } => {
-                let own = own();
+                let model = final_model();
                 let theirs = self.model(leader, end);
-                (own.term?, theirs.term?, theirs.role?) == (term, leader_term, Role::Leader)
+                (model.term?, theirs.term?, theirs.role?) == (term, leader_term, Role::Leader)
                     && term > leader_term
             }
 

@@ -49,11 +49,12 @@ impl Breakpoint {
         };
 
         let node = event.kind.subject().node;
-        let mut own = (0..).zip(turns.try_iter()).filter(|(_, turn)| Some(turn.node) == node);
+        let mut node_turns =
+            (0..).zip(turns.try_iter()).filter(|(_, turn)| Some(turn.node) == node);
         let turn = match event.kind {
             // These inputs are recorded before the call that handles them.
             EventKind::Start { .. } | EventKind::Receive { .. } | EventKind::Request { .. } => {
-                own.find(|(_, turn)| turn.events > seq)
+                node_turns.find(|(_, turn)| turn.events > seq)
             }
             EventKind::Timer { .. }
             | EventKind::Raft { .. }
@@ -63,7 +64,9 @@ impl Breakpoint {
             | EventKind::StorageReturn { .. }
             | EventKind::SyncStart { .. }
             | EventKind::Halt { .. }
-            | EventKind::Panic { .. } => own.take_while(|(_, turn)| turn.events <= seq).last(),
+            | EventKind::Panic { .. } => {
+                node_turns.take_while(|(_, turn)| turn.events <= seq).last()
+            }
             _ => None,
         };
 

@@ -299,12 +299,12 @@ fn validate(schema: &Value, value: &Value, at: &str) -> Result<(), String> {
     }
     fields.iter().try_for_each(|(name, value)| {
         let at = format!("{at}/{name}");
-        let own = schema.get("properties").and_then(|properties| properties.get(name));
+        let property = schema.get("properties").and_then(|properties| properties.get(name));
         // Maps with numeric keys are described by `patternProperties`.
         let numbered =
             schema.get("patternProperties").and_then(|all| all.as_object()?.values().next());
         let others = numbered.or(schema.get("additionalProperties"));
-        let schema = own.or(others).ok_or(format!("{at}: unknown field"))?;
+        let schema = property.or(others).ok_or(format!("{at}: unknown field"))?;
         validate(schema, value, &at)
     })
 }

@@ -171,8 +171,8 @@ impl RunResult<'_> {
             lines.push(format!("longest outage: {outages}"));
         }
 
-        let own = self.report.application_coverage.iter().filter(|(_, hits)| **hits > 0);
-        let mut reached: Vec<&str> = own.map(|(name, _)| name.as_str()).collect();
+        let covered = self.report.application_coverage.iter().filter(|(_, hits)| **hits > 0);
+        let mut reached: Vec<&str> = covered.map(|(name, _)| name.as_str()).collect();
         reached.extend(self.report.coverage.iter().map(|reached| -> &str { reached.point.name() }));
         if !reached.is_empty() {
             lines.push(format!("coverage: {}", reached.join(", ")));
