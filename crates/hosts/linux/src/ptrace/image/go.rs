@@ -13,7 +13,7 @@ use crate::ptrace::elf::Elf;
 use crate::ptrace::sys::find_bytes;
 
 /// The minor version of the newest release whose goroutines are known to survive being parked.
-const NEWEST_RELEASE: u32 = 26;
+const NEWEST_RELEASE: u32 = 27;
 
 /// The top-level directories of the standard library. A module's name need not have a dot.
 const STANDARD_LIBRARY: &str = "archive bufio bytes cmp compress container context crypto database \
@@ -49,9 +49,7 @@ impl GoRuntime {
     pub(super) fn find(elf: &Elf<'_>, functions: &[Function]) -> Option<GoRuntime> {
         const MAX_PROLOGUE_BYTES: usize = 96;
 
-        if !is_known_release(elf.section_by_name(".go.buildinfo")?.data().ok()?) {
-            return None;
-        }
+        known_release(elf)?;
 
         let enter_call = named(functions, "runtime.entersyscallblock")?.entry;
         let mut prologue = bytes_at(elf, enter_call)?.windows(6).take(MAX_PROLOGUE_BYTES);
@@ -66,20 +64,26 @@ impl GoRuntime {
     }
 }
 
-/// Examines the section `.go.buildinfo`, which exists since Go 1.13 and contains the version since 1.18.
-fn is_known_release(info: &[u8]) -> bool {
+/// Returns the minor version of the program's Go release, unless Squall doesn't know that release.
+fn known_release(elf: &Elf<'_>) -> Option<u32> {
+    parse_known_release(elf.section_by_name(".go.buildinfo")?.data().ok()?)
+}
+
+/// Parses the section `.go.buildinfo`. It exists since Go 1.13, but only contains the version since
+/// 1.18, so the earlier releases all count as 1.13.
+fn parse_known_release(info: &[u8]) -> Option<u32> {
     const FLAGS: usize = 15;
     const HAS_VERSION: u8 = 2;
     const VERSION: usize = 32;
 
     if info.get(FLAGS).is_some_and(|flags| flags & HAS_VERSION == 0) {
-        return true;
+        return Some(13);
     }
-    let Some([len, text @ ..]) = info.get(VERSION..) else { return false };
+    let (len, text) = info.get(VERSION..)?.split_first()?;
     let version = String::from_utf8_lossy(text.get(..usize::from(*len)).unwrap_or_default());
-    let Some(rest) = version.strip_prefix("go1.") else { return false };
+    let rest = version.strip_prefix("go1.")?;
     let minor = rest.split(|c: char| !c.is_ascii_digit()).next().unwrap_or(rest);
-    minor.parse().is_ok_and(|minor: u32| minor <= NEWEST_RELEASE)
+    minor.parse().ok().filter(|minor| *minor <= NEWEST_RELEASE)
 }
 
 pub(super) fn is_go(elf: &Elf<'_>) -> bool {
@@ -118,7 +122,8 @@ fn is_wrapper(name: &str) -> bool {
     last.ends_with("-fm") || prefixes.iter().any(|prefix| last.starts_with(prefix))
 }
 
-/// Returns the entries of the functions that are also inlined somewhere. Needs Go 1.18 or later.
+/// Returns the entries of the functions that are also inlined somewhere. Needs a known release
+/// of Go, 1.18 or later.
 pub(super) fn inlined(elf: &Elf<'_>) -> Option<BTreeSet<Address>> {
     const INLINE_INDEX_TABLE: u64 = 2;
     const INLINE_TREE: u64 = 3;
@@ -129,7 +134,8 @@ pub(super) fn inlined(elf: &Elf<'_>) -> Option<BTreeSet<Address>> {
     let (data_word, fields, call_bytes, name_offset) = match table.layout {
         Layout::Go2 | Layout::Go16 => return None,
         Layout::Go18 => (38, 9, 20, 12),
-        Layout::Go20 => (40, 10, 16, 4),
+        Layout::Go20 if known_release(elf)? < 27 => (40, 10, 16, 4),
+        Layout::Go20 => (43, 10, 16, 4),
     };
     let data = bytes_at(elf, module_word(elf, table.address, data_word)?)?;
 
@@ -333,13 +339,13 @@ mod tests {
 
     #[test]
     fn future_and_unnamed_releases_are_unknown() {
-        for (version, is_known) in
-            [("go1.19.8", true), ("go1.26rc1", true), ("go1.99.0", false), ("devel", false)]
+        for (version, minor) in
+            [("go1.19.8", Some(19)), ("go1.27rc1", Some(27)), ("go1.99.0", None), ("devel", None)]
         {
             let mut info = vec![2; 32];
             info.push(version.len() as u8);
             info.extend(version.bytes());
-            assert_eq!(is_known_release(&info), is_known, "{version}");
+            assert_eq!(parse_known_release(&info), minor, "{version}");
         }
     }
 }
