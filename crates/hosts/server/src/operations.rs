@@ -286,17 +286,22 @@ pub(crate) fn escape(bytes: &[u8]) -> String {
 
 pub(crate) fn unescape(mut text: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    loop {
-        let digit = |index: usize| char::from(*text.get(index)?).to_digit(16);
-        let (byte, len) = match (text, digit(1).zip(digit(2))) {
-            ([], _) => return bytes,
-            ([b'~', b'~', ..], _) => (None, 2),
-            ([b'~', ..], Some((high, low))) => (Some((high << 4 | low) as u8), 3),
-            ([byte, ..], _) => (Some(*byte), 1),
+    while let Some(start) = text.iter().position(|byte| *byte == b'~') {
+        bytes.extend_from_slice(&text[..start]);
+        text = &text[start..];
+
+        let digits = [1, 2].map(|index| char::from(*text.get(index)?).to_digit(16));
+        let (byte, len) = match (text, digits) {
+            ([_, b'~', ..], _) => (None, 2),
+            (_, [Some(high), Some(low)]) => (Some((high << 4 | low) as u8), 3),
+            _ => (Some(b'~'), 1),
         };
         bytes.extend(byte);
         text = &text[len..];
     }
+
+    bytes.extend_from_slice(text);
+    bytes
 }
 
 #[cfg(test)]
