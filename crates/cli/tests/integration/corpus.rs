@@ -286,6 +286,7 @@ fn regression_test_for_a_stall_has_the_default_deadline() {
 }
 
 #[test]
+#[ignore = "slow; run by cargo xtask nightly"]
 fn shrunk_stall_passes_once_the_bug_is_fixed() {
     let tmp = TestDir::empty("shrunk-stall");
     let run = "run membership-storm --seed 0 --inject-bug removed-node-stops-early";

@@ -15,13 +15,16 @@ reconfigure = { at = '1500ms', remove = ['n2'] }
 crash = { at = '2s', for = '100ms', target = 'leader' }
 ";
 
-/// Returns a directory with [`SCENARIO`] and raftkv's description, to which `edit` is applied.
+const SMALL_VALUES: &str = "max-value-bytes = 1000\n";
+
+/// Returns a directory with [`SCENARIO`] and raftkv's description, to which `edit` is applied. Its
+/// values are small, which shortens the trial.
 fn directory(name: &str, edit: impl Fn(String) -> String) -> TestDir {
     let tmp = TestDir::empty(name);
     let program = format!("{:?}, ", example("raftkv-fixture"));
     let text =
         include_str!("../../../reference/raftkv/raftkv.toml").replacen("\"raftkv\", ", &program, 1);
-    tmp.write("raftkv.toml", edit(text));
+    tmp.write("raftkv.toml", edit(format!("{SMALL_VALUES}{text}")));
     tmp.write("s.toml", SCENARIO);
     tmp
 }
@@ -43,7 +46,7 @@ fn with_single_node(name: &str) -> TestDir {
 
 #[test]
 fn raftkv_survives_power_failures_and_replays_with_its_log() {
-    let tmp = directory("server-replay", |text| text);
+    let tmp = directory("server-replay", |text| text.replace(SMALL_VALUES, ""));
     let run = ["run", "s.toml", "--sut", "server:raftkv.toml", "--seed", "1", "--trace", "t.jsonl"];
     let result = tmp.run(&run);
     assert_eq!(result.code, 0, "{result:?}");
@@ -59,6 +62,9 @@ fn raftkv_survives_power_failures_and_replays_with_its_log() {
     assert!(roles.stdout.contains("is leader"), "{roles:?}");
     let log = tmp.run(&["inspect", "t.jsonl", "k:log leader"]);
     assert!(log.stdout.contains("role changed"), "{log:?}");
+
+    // This needs the same slow trial, which is now cached.
+    assert_sweep_says_what_never_happened(&tmp);
 }
 
 #[test]
@@ -104,7 +110,7 @@ fn built_in_scenarios_adapt_to_the_server_but_overrides_do_not() {
 #[test]
 fn mistakes_in_the_setup_are_invalid_input() {
     for (from, to, expected) in [
-        ("{ip}:9021", "{host}:9021", "--> raftkv.toml:8:"),
+        ("{ip}:9021", "{host}:9021", "--> raftkv.toml:9:"),
         ("--data-dir", "--data", "unexpected argument '--data'"),
     ] {
         let tmp = directory("server-mistake", |text| text.replace(from, to));
@@ -172,9 +178,9 @@ fn hang_limit_applies_to_servers() {
 #[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
 fn no_server_survives_a_killed_squall() {
     let marker = format!("--cluster-name=orphan-{}", std::process::id());
-    let tmp = directory("server-orphans", |text| {
-        text.replace("\"--id=", &format!("{marker:?}, \"--id="))
-    });
+    let tmp = with_single_node("server-orphans");
+    let text = std::fs::read_to_string(tmp.path("raftkv.toml")).unwrap();
+    tmp.write("raftkv.toml", text.replace("\"--id=", &format!("{marker:?}, \"--id=")));
     let wait_until = |is_running: bool| {
         for _ in 0..3000 {
             let entries = std::fs::read_dir("/proc").unwrap().flatten();
@@ -357,11 +363,9 @@ fn sweep_explains_failures_without_running_each_of_them_twice() {
     assert!(explanation.contains("Requests and responses"), "{explanation}");
 }
 
-#[test]
-fn sweep_says_what_never_happened() {
-    let tmp = directory("server-never", |text| text);
+fn assert_sweep_says_what_never_happened(tmp: &TestDir) {
     let sweep = "sweep s.toml --sut server:raftkv.toml --seeds 1..2 --verify none";
-    let output = crate::sweep::run(&tmp, sweep).stdout;
+    let output = crate::sweep::run(tmp, sweep).stdout;
 
     // The scenario changes the members.
     assert!(output.contains("never happened: upgrade (see `previous-command`), task"), "{output}");

@@ -39,6 +39,7 @@ fn wait_for_chunks(tmp: &TestDir, directory: &str, count: usize) {
 }
 
 #[test]
+#[ignore = "slow; run by cargo xtask nightly"]
 fn repeatedly_killed_sweep_gives_same_result() {
     let tmp = sweep_dir("killed");
     let kills = std::env::var("SQUALL_KILLS").ok().and_then(|text| text.parse().ok());

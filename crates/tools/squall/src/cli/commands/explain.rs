@@ -352,14 +352,15 @@ mod tests {
         words
             .extend(squall_simulator::all_signatures().map(|(signature, _)| signature.to_string()));
         words.extend(squall_sweep::WORKER_FAILURE_SIGNATURES.iter().map(|one| one.0.to_owned()));
-        words.extend(
-            keys::all_key_docs(context.systems.declared_options()).into_iter().map(|key| key.path),
-        );
+        // A table's explanation includes those of its keys.
+        let keys = keys::all_key_docs(context.systems.declared_options());
+        words.extend(keys.into_iter().map(|key| key.path).filter(|path| !path.contains('.')));
+        words.extend(["cluster.nodes", "fault.crash.how"].map(String::from));
         words.extend(EventKind::all().map(|(kind, _)| kind.to_owned()));
         words.extend(CoveragePoint::ALL.iter().map(|point| format!("coverage/{}", point.name())));
         words.extend(exit::EXIT_CODES.iter().map(|exit| exit.code.to_string()));
         words.extend(["S001", "previous-command", "log.events", "add.request"].map(String::from));
-        assert!(words.len() > 400, "{words:?}");
+        assert!(words.len() > 200, "{words:?}");
         for word in words {
             let text =
                 explanation(&word, &context).unwrap_or_else(|error| panic!("{}", error.message));
