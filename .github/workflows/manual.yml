@@ -37,6 +37,7 @@ jobs:
           - { task: ecosystem, apt: protobuf-compiler, free-disk: true }
           - { task: findings adapters/ }
           - { task: findings go/, go: true }
+          - { task: findings nats, go: true, modules: github.com/nats-io/nats-server/v2@v2.15.3 }
           - { task: findings vault, conda: vault=2.0.1 }
           - { task: findings zookeeper, apt: openjdk-17-jdk-headless maven }
           - { task: adapters }
@@ -83,6 +84,9 @@ jobs:
           conda create --yes --prefix "$RUNNER_TEMP/conda" --override-channels \
             --channel conda-forge ${{ matrix.conda }}
           echo "$RUNNER_TEMP/conda/bin" >> "$GITHUB_PATH"
+      - name: Install Go programs
+        if: matrix.modules
+        run: go install ${{ matrix.modules }}
       - name: Install Rust tools
         if: matrix.crates
         run: cargo install --locked ${{ matrix.crates }}
