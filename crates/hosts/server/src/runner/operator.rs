@@ -747,17 +747,21 @@ fn disagreement(results: &BTreeMap<NodeId, Result<String, String>>) -> Option<Ob
         return None;
     }
 
-    // Long digests are shown from shortly before their first difference.
-    let first = holders.keys().next()?;
-    let last = holders.keys().next_back()?;
-    let common = first.chars().zip(last.chars()).take_while(|(a, b)| a == b).count();
-    let skipped = common.saturating_sub(MAX_DIGEST_BYTES / 2);
-    let describe = |(digest, nodes): (&&str, &NodeSet)| {
+    // Show a long digest from shortly before its first difference from the most similar one.
+    let mut digests = Vec::new();
+    for (digest, nodes) in &holders {
+        let mut common = 0;
+        for other in holders.keys().filter(|other| *other != digest) {
+            let pairs = digest.chars().zip(other.chars());
+            common = common.max(pairs.take_while(|(a, b)| a == b).count());
+        }
+
+        let skipped = common.saturating_sub(MAX_DIGEST_BYTES / 2);
         let rest: String = digest.chars().skip(skipped).collect();
         let ellipsis = if skipped > 0 { "..." } else { "" };
-        format!("`{ellipsis}{}` at {nodes}", format_truncated(rest, MAX_DIGEST_BYTES))
-    };
-    let digests: Vec<String> = holders.iter().map(describe).collect();
+        digests
+            .push(format!("`{ellipsis}{}` at {nodes}", format_truncated(rest, MAX_DIGEST_BYTES)));
+    }
 
     let minority = holders.values().copied().min_by_key(|nodes| nodes.len())?;
     let message = format!("the digests of the replicas differ: {}", digests.join(", "));
@@ -953,6 +957,20 @@ impl Drop for OperatorMachine {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn three_long_digests_each_show_a_difference() {
+        let middle = "-".repeat(2 * MAX_DIGEST_BYTES);
+        let digests = [format!("1{middle}a"), format!("2{middle}b"), format!("2{middle}c")];
+        let Some(Obstacle::Diverged(_, text)) = disagreement(&(1..).zip(digests.map(Ok)).collect())
+        else {
+            panic!("the digests differ");
+        };
+        assert!(
+            ["`1-", "-b` at {n2}", "-c` at {n3}"].iter().all(|part| text.contains(part)),
+            "{text}"
+        );
+    }
 
     #[test]
     fn digests_only_prove_a_divergence_within_one_release() {
