@@ -199,6 +199,16 @@ pub(super) fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Opti
         found = found.or_else(|| serious.iter().find(|(_, line)| is_marked_as(line, word)));
     }
 
+    // A library may announce its own panic after the fatal error that has caused it. A panic of the
+    // language's runtime has its own message.
+    while let Some(&(position, line)) = found
+        && !is_panic(line.trim_start())
+        && let Some(previous) = serious.iter().find(|(earlier, _)| earlier + 1 == position)
+        && is_marked_as(previous.1, "fatal")
+    {
+        found = Some(previous);
+    }
+
     // A last line such as "startup failed" only sums up the failures that directly precede it. If it
     // is printed outside the log, those may be warnings.
     if let Some(&(position, last)) = serious.last()
@@ -382,6 +392,18 @@ mod tests {
         let with = |second| guess_fatal_line(["panic: no space left", second].into_iter());
         assert_eq!(with("\tpanic: runtime error: nil dereference"), Some(1));
         assert_eq!(with("\tpanic: giving up"), Some(0));
+    }
+
+    #[test]
+    fn fatal_error_explains_the_panic_of_a_library_but_not_of_the_runtime() {
+        for (lines, expected) in [
+            (["ERROR fatal log failure: no space left", "ERROR DB_PANIC: restart"], 0),
+            (["ERROR cannot export: no space left", "ERROR DB_PANIC: restart"], 1),
+            (["WARN non-fatal: no space left", "ERROR DB_PANIC: restart"], 1),
+            (["ERROR fatal log failure: no space left", "panic: bad index"], 1),
+        ] {
+            assert_eq!(guess_fatal_line(lines.into_iter()), Some(expected), "{lines:?}");
+        }
     }
 
     #[test]
