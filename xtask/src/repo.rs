@@ -77,7 +77,7 @@ pub(crate) fn verdict(command: Cmd<'_>) -> Result<(i32, String)> {
     let line = command.to_string();
     let output = command.ignore_status().output()?;
     match output.status.code() {
-        Some(code @ (0 | 5 | 6 | VIOLATION)) => Ok((code, String::from_utf8(output.stdout)?)),
+        Some(code @ (0 | 5 | 6 | 7 | VIOLATION)) => Ok((code, String::from_utf8(output.stdout)?)),
         _ => bail!("`{line}`: {}\n{}", output.status, String::from_utf8_lossy(&output.stderr)),
     }
 }

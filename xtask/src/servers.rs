@@ -135,9 +135,10 @@ fn run_cases(sh: &Shell, squall: &Path, name: &str) -> Result<()> {
             continue;
         }
 
-        let run = repo::summary(cmd!(sh, "{squall} run {case}"))?;
-        if run["expected"] != true {
-            problems.push(format!("{file} no longer reproduces: its signature is {}", run["sig"]));
+        // Another build of the server has other schedules, so the failure may move to another seed.
+        let replay = repo::summary(cmd!(sh, "{squall} replay {case}"))?;
+        if replay["outcome"] != "ok" {
+            problems.push(format!("{file} no longer reproduces: {replay}"));
             continue;
         }
 
@@ -148,7 +149,8 @@ fn run_cases(sh: &Shell, squall: &Path, name: &str) -> Result<()> {
         }
 
         // Only a sweep applies the list.
-        let seed = run["seed"].to_string();
+        let moved = &replay["other_seeds"]["seed"];
+        let seed = if moved.is_null() { &replay["seed"] } else { moved }.to_string();
         let out = repo::scratch(sh, "case")?;
         let sweep = cmd!(sh, "{squall} sweep {case} --seed {seed} --seeds 1 --out {out}");
         let summary = repo::summary(sweep.args(["--verify=none", "--known-failures", &list]))?;
@@ -192,7 +194,9 @@ fn install(sh: &Shell, name: &str, prefix: &Path) -> Result<()> {
         }
         "etcd" | "etcd-gateway" | "nats" => {
             repo::require(sh, "go")?;
-            cmd!(sh, "go -C go build -o {bin} ./... github.com/nats-io/nats-server/v2").run()?;
+            // The checkout's path and commit must not change the binaries, and thus the schedules.
+            let build = cmd!(sh, "go -C go build -trimpath -buildvcs=false -o {bin}");
+            build.args(["./...", "github.com/nats-io/nats-server/v2"]).run()?;
         }
         "raftexample" => {
             require_path("/usr/share/gocode/src/go.etcd.io/etcd/raft", "golang-etcd-server-dev")?;
