@@ -144,8 +144,8 @@ pub enum Obstacle {
     Program(String),
     /// A node has not responded with a digest.
     NoDigest(NodeId, String),
-    /// The digests of these nodes differ.
-    Diverged(NodeSet, String),
+    /// The digests differ. There are at least two sets, and the nodes of each share one digest.
+    Diverged(Vec<NodeSet>, String),
     /// A thread of this node is spinning in this function.
     Spin(NodeId, String),
 }

@@ -922,9 +922,22 @@ impl<'a> World<'a> {
         self.recorder.events.abandon();
     }
 
-    /// Records a liveness violation and ends the run. Unless the violation says otherwise, it
-    /// happens now and cites the latest event.
-    pub(crate) fn fail_liveness(&mut self, mut violation: Violation) {
+    /// Records a liveness violation and ends the run.
+    pub(crate) fn fail_liveness(&mut self, violation: Violation) {
+        let violation = self.record_violation(self.complete_stall(violation));
+        self.liveness.get_or_insert(violation);
+        self.phases.enter(Phase::Finished);
+    }
+
+    /// Returns `true` if ending the run with `violation` now would count as a known failure.
+    pub(crate) fn is_known_stall(&self, violation: &Violation) -> bool {
+        let violation = self.complete_stall(violation.clone());
+        self.recorder.judge.status(&violation).known_as().is_some()
+    }
+
+    /// Fills in a liveness violation. Unless it says otherwise, it happens now and cites the latest
+    /// event.
+    fn complete_stall(&self, mut violation: Violation) -> Violation {
         if violation.core.is_empty() {
             violation.core.push(self.events() - 1);
         }
@@ -941,10 +954,7 @@ impl<'a> World<'a> {
         {
             violation.message += &format!("; n{node} has the role `{role}`");
         }
-
-        let violation = self.record_violation(violation);
-        self.liveness.get_or_insert(violation);
-        self.phases.enter(Phase::Finished);
+        violation
     }
 
     /// Judges and records a violation that the simulator has found by experiment, and returns it.

@@ -1,5 +1,7 @@
 //! The part of a run that concerns its [operator](crate::operator), if it has one.
 
+use std::cmp::Reverse;
+
 use squall_checker::liveness::Liveness;
 use squall_scenario::RoleName;
 use squall_system::{Nanos, NodeId, NodeSet};
@@ -268,10 +270,29 @@ impl Simulator<'_> {
                 Violation { nodes: vec![node], ..Violation::new(Liveness::NotConverged, problem) }
             }
             Obstacle::Spin(node, function) => squall_checker::endless_spin(node, &function),
-            Obstacle::Diverged(nodes, problem) => {
-                Violation { nodes: nodes.iter().collect(), ..squall_checker::diverged(problem) }
-            }
+            Obstacle::Diverged(groups, problem) => self.divergence(groups, &problem),
         })
+    }
+
+    /// Returns the violation for replicas that fall into `groups` with different digests.
+    ///
+    /// Of any two groups, one is wrong: presumably the smaller, or either if they have the same size.
+    /// Three groups therefore have two wrong states. A known failure that explains one of them must
+    /// not hide the other, so this prefers a pair that none explains.
+    fn divergence(&self, mut groups: Vec<NodeSet>, problem: &str) -> Violation {
+        groups.sort_by_key(|group| Reverse(group.len()));
+
+        let mut violations = Vec::new();
+        for (index, &group) in groups.iter().enumerate() {
+            for &other in &groups[..index] {
+                let suspects = if group.len() < other.len() { group } else { group.union(other) };
+                let violation = squall_checker::diverged(problem.to_owned());
+                violations.push(Violation { nodes: suspects.iter().collect(), ..violation });
+            }
+        }
+
+        let new = violations.iter().position(|violation| !self.world.is_known_stall(violation));
+        violations.swap_remove(new.unwrap_or(0))
     }
 
     /// Assigns the next job of the current phase. Returns `false` if none is left.

@@ -763,9 +763,8 @@ fn disagreement(results: &BTreeMap<NodeId, Result<String, String>>) -> Option<Ob
             .push(format!("`{ellipsis}{}` at {nodes}", format_truncated(rest, MAX_DIGEST_BYTES)));
     }
 
-    let minority = holders.values().copied().min_by_key(|nodes| nodes.len())?;
     let message = format!("the digests of the replicas differ: {}", digests.join(", "));
-    Some(Obstacle::Diverged(minority, message))
+    Some(Obstacle::Diverged(holders.into_values().collect(), message))
 }
 
 impl Operator<Packet> for OperatorMachine {

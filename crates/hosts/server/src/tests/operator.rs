@@ -177,6 +177,23 @@ fn replicas_must_agree_on_their_digest() {
 }
 
 #[test]
+fn known_failure_on_one_replica_does_not_explain_three_digests() {
+    // Each row has the nodes with the known failure's evidence, and the suspects of a new failure.
+    for (damaged, suspects) in [("1", Some(vec![2, 3])), ("2", Some(vec![1, 3])), ("2|3", None)] {
+        let script =
+            format!("case {{id}} in {damaged}) echo damaged;; esac; exec FIXTURE proxy {{id}}");
+        let server = scripted(&script, &shell("digest", "echo state {id}"));
+        let known = "[[failure]]\nname = 'damage'\nreason = 'A test.'\n\
+                     signatures = ['convergence/*']\nevents = ['k:log damaged']";
+        let report = run(&server, 1, known, &[THREE_NODES, ("limits.settle", "2s")]).report;
+
+        let [violation] = report.verdict.violations() else { panic!("{:?}", report.verdict) };
+        let is_new = violation.status.known_as().is_none();
+        assert_eq!(is_new.then(|| violation.nodes.clone()), suspects, "{damaged}");
+    }
+}
+
+#[test]
 fn stale_reads_are_allowed_only_if_declared_and_writes_must_still_survive() {
     // This client answers its first reads with the initial state.
     let client = r#"while read -r line; do
