@@ -9,7 +9,7 @@ use squall_environment::{
     Delay, Disk, DiskFaultRates, DiskFaultSpec, DiskOptions, KeyedRng, RngStream, SharedDisk,
     StreamKey,
 };
-use squall_system::{DiskError, DiskFault, DiskHandle, Effect, Effects};
+use squall_system::{CrashModel, DiskError, DiskFault, DiskHandle, Effect, Effects};
 
 /// Creates a disk with 4-byte sectors, on which unsynced writes are torn with probability `tear`
 /// and lost otherwise.
@@ -98,6 +98,39 @@ fn calls_return_injected_errors_immediately() {
         let full = kind == DiskFault::Full;
         assert_eq!(bytes, if full { &b"old.ne"[..] } else { b"old." }, "{}", kind.name());
     }
+}
+
+#[test]
+fn read_counts_as_damaged_exactly_if_it_returns_a_flipped_bit() {
+    let options = DiskOptions::fault_free(Delay::Fixed(1), Delay::Fixed(2), 512, 0, 0);
+    let disk = Disk::new(options, 1, &KeyedRng::new(1)).with_crash_model(CrashModel::Ext4);
+    let disk = SharedDisk::new(disk);
+    let effects = effects(&disk);
+    let handle = effects.disk();
+    handle.append("f", b"old.").unwrap();
+    handle.sync("f").unwrap();
+    let is_damaged = || {
+        perform_all(&disk, &effects);
+        disk.borrow_mut().check_read("f", 0..4).unwrap();
+        !disk.borrow_mut().take_damage_reads().is_empty()
+    };
+    assert!(!is_damaged());
+
+    // A write to another part of the sector leaves the bit flipped.
+    disk.borrow_mut().flip_bits(&mut random(), 1, None);
+    handle.append("f", b"more").unwrap();
+    handle.sync("f").unwrap();
+    assert!(is_damaged());
+
+    // A power failure undoes a repair that wasn't synced.
+    handle.write_at("f", 0, b"old.").unwrap();
+    assert!(!is_damaged());
+    let rotten = after_power_loss(&disk, "f").unwrap();
+    assert!(is_damaged());
+
+    // The same bytes are intact if the node has written them.
+    handle.write_at("f", 0, &rotten).unwrap();
+    assert!(!is_damaged());
 }
 
 #[test]

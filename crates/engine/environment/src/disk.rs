@@ -571,10 +571,13 @@ impl Disk {
         // Put the bytes into the cache, or in the wrong place if the write is misdirected.
         if let OpOutcome::Misdirected(bits) = outcome {
             self.misdirect(path, id, offset, &data[..written], stamp, bits);
-        } else if self.model != CrashModel::Minimal && written > 0 {
-            self.put_sectors(id, offset, &data[..written], stamp);
         } else {
-            self.put(id, offset, &data[..written], stamp);
+            self.inode_mut(id).mark_intact(offset, &data[..written]);
+            if self.model != CrashModel::Minimal && written > 0 {
+                self.put_sectors(id, offset, &data[..written], stamp);
+            } else {
+                self.put(id, offset, &data[..written], stamp);
+            }
         }
 
         // Report any error. The prefix stays written regardless.

@@ -1,6 +1,6 @@
 //! The cached content of a file, and the undo log of its unsynced changes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use squall_system::contents::PAGE_BYTES;
@@ -33,8 +33,9 @@ pub(super) struct Inode {
     dirty_bytes: u64,
     /// The indexes of the unreadable sectors.
     unreadable: BTreeSet<u64>,
-    /// The offsets of the bytes that bit rot has changed since they were written.
-    rotten: BTreeSet<u64>,
+    /// The values that bit rot has produced, by their offset. An entry outlives a write of another
+    /// value, which a power failure may undo.
+    rotten: BTreeMap<u64, u8>,
 }
 
 /// The way in which a file takes up disk space.
@@ -355,14 +356,27 @@ impl Inode {
     /// Flips one bit, bypassing the undo log.
     pub(super) fn flip_bit(&mut self, offset: u64, bit: u32) {
         assert!(bit < 8, "bit index {bit} is out of range");
-        let byte = self.data.read(offset..offset + 1)[0];
-        self.data.write(offset, &[byte ^ 1 << bit]);
-        self.rotten.insert(offset);
+        let byte = self.data.read(offset..offset + 1)[0] ^ 1 << bit;
+        self.data.write(offset, &[byte]);
+        self.rotten.insert(offset, byte);
     }
 
     /// Returns whether bit rot has changed one of the `bytes`.
     pub(super) fn is_rotten(&self, bytes: &Range<u64>) -> bool {
-        self.rotten.iter().any(|offset| bytes.contains(offset) && *offset < self.len())
+        let stored = bytes.start..bytes.end.min(self.len());
+        self.rotten.iter().any(|(&offset, &byte)| {
+            stored.contains(&offset) && self.data.read(offset..offset + 1)[0] == byte
+        })
+    }
+
+    /// Records that the node has written `data` at `start`, so that none of it is taken for bit rot.
+    pub(super) fn mark_intact(&mut self, start: u64, data: &[u8]) {
+        if !self.rotten.is_empty() {
+            let written = start..start + data.len() as u64;
+            self.rotten.retain(|offset, byte| {
+                !written.contains(offset) || data[(offset - start) as usize] != *byte
+            });
+        }
     }
 
     /// Makes a sector unreadable until it is overwritten.
@@ -379,9 +393,6 @@ impl Inode {
 
     /// Makes the sectors that a write touches readable again, as a drive does by remapping them.
     pub(super) fn remap(&mut self, written: Range<u64>, sector_bytes: u64) {
-        if !self.rotten.is_empty() {
-            self.rotten.retain(|offset| !written.contains(offset));
-        }
         if !self.unreadable.is_empty() && !written.is_empty() {
             let touched = written.start / sector_bytes..written.end.div_ceil(sector_bytes);
             self.unreadable.retain(|sector| !touched.contains(sector));
