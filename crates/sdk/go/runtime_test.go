@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -21,7 +22,7 @@ func TestRuntimeDependsOnlyOnTheSeed(t *testing.T) {
 	}
 	run := func(seed, incarnation, turn int, env ...string) (responses string) {
 		process := exec.Command(probe)
-		process.Env = env
+		process.Env = append(env, fmt.Sprint("SQUALL_BOOT_SEED=", seed))
 		stdin, _ := process.StdinPipe()
 		stdout, _ := process.StdoutPipe()
 		if err := process.Start(); err != nil {
@@ -56,8 +57,15 @@ func TestRuntimeDependsOnlyOnTheSeed(t *testing.T) {
 		_, values, _ := strings.Cut(responses, ", random ")
 		return values
 	}
-	if random(run(2, 0, 1)) == random(first) {
+	second := run(2, 0, 1)
+	if random(second) == random(first) {
 		t.Error("the seed has no effect")
+	}
+	for _, name := range []string{"initial-random", "initial-time"} {
+		value := regexp.MustCompile(name + `=\w+`)
+		if value.FindString(second) == value.FindString(first) {
+			t.Errorf("the seed has no effect on %s", name)
+		}
 	}
 	if random(run(1, 0, 7)) != random(first) {
 		t.Error("random numbers depend on the number of earlier turns")

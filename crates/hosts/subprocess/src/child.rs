@@ -115,9 +115,15 @@ pub(crate) struct ChildProcess {
 impl ChildProcess {
     /// Starts a process with `PATH` as its only environment variable, apart from those for coverage.
     /// Scripts need `PATH` to find their interpreter. Other variables, such as `GODEBUG`, could change the run.
-    pub(crate) fn start(program: &SubprocessCommand) -> Result<ChildProcess, ExchangeError> {
+    ///
+    /// A node also gets its `seed`, for the initializers that run before it can read a request.
+    pub(crate) fn start(
+        program: &SubprocessCommand,
+        seed: Option<&str>,
+    ) -> Result<ChildProcess, ExchangeError> {
         let mut command = Command::new(&program.path);
         command.args(&program.arguments).env_clear();
+        command.envs(seed.map(|seed| ("SQUALL_BOOT_SEED", seed)));
 
         let inherit = |name| Some((name, std::env::var_os(name)?));
         let coverage: Vec<_> = COVERAGE_VARIABLES.into_iter().filter_map(inherit).collect();
@@ -353,7 +359,7 @@ mod tests {
         program.timeout = Duration::from_millis(millis);
         let state = &"x".repeat(request_bytes);
         let request = HostRequest::Step { model: "", state, call: "", argument: "" };
-        let mut child = ChildProcess::start(&program)?;
+        let mut child = ChildProcess::start(&program, None)?;
         let response = child.exchange(&request)?.to_vec();
         child.check_for_surplus_output().map(|()| response)
     }
@@ -407,7 +413,7 @@ mod tests {
         let marker = std::env::temp_dir().join(format!("squall-exited-{}", std::process::id()));
         let script = format!("read a; sleep 0.1; echo > {}", marker.display());
         let program = SubprocessCommand::new("sh", vec!["-c".to_owned(), script]);
-        let mut child = ChildProcess::start(&program).unwrap();
+        let mut child = ChildProcess::start(&program, None).unwrap();
         child.process.grace = Duration::from_millis(PATIENT);
         drop(child);
         std::fs::remove_file(marker).unwrap();
@@ -417,5 +423,13 @@ mod tests {
     fn environment_is_cleared() {
         let script = "read a; echo \"${CARGO_MANIFEST_DIR-unset} ${PATH+set}\"; read b";
         assert_eq!(exchange(script, 0, PATIENT).unwrap(), b"unset set");
+    }
+
+    #[test]
+    fn environment_has_the_seed() {
+        let script = "read a; echo $SQUALL_BOOT_SEED; read b".to_owned();
+        let program = SubprocessCommand::new("sh", vec!["-c".to_owned(), script]);
+        let mut child = ChildProcess::start(&program, Some("7")).unwrap();
+        assert_eq!(child.exchange(&HostRequest::Describe { protocol: 1 }).unwrap(), b"7");
     }
 }

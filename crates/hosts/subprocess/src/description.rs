@@ -78,7 +78,7 @@ impl SystemDescription {
     /// Fails if the program cannot be started or doesn't respond with a valid description.
     pub fn query(program: SubprocessCommand) -> Result<SystemDescription, DescribeError> {
         let name = program.path.display().to_string();
-        let child = ChildProcess::start(&program);
+        let child = ChildProcess::start(&program, None);
         let has_started = child.is_ok();
         let line = child.and_then(|mut child| {
             child

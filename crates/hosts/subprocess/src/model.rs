@@ -137,7 +137,7 @@ impl SubprocessModel {
     ) -> Result<T, String> {
         let mut child = match state.child.take() {
             Some(child) => child,
-            None => ChildProcess::start(&self.program).map_err(|error| error.to_string())?,
+            None => ChildProcess::start(&self.program, None).map_err(|error| error.to_string())?,
         };
         let line = child.exchange(request).map_err(|error| error.to_string())?;
         let response = wire::parse(line)?;

@@ -139,7 +139,8 @@ impl System for SubprocessNode {
         let request = boot_request(config, boot, read_files(description, effects)?);
         let members = [request.voters.0, request.learners.0];
         let mut node = SubprocessNode {
-            child: ChildProcess::start(&description.program).map_err(halt_or_unwind)?,
+            child: ChildProcess::start(&description.program, Some(&request.seed))
+                .map_err(halt_or_unwind)?,
             incarnation: request.incarnation,
             turn: 0,
             clock_jump: None,

@@ -47,7 +47,7 @@ var patches = []patch{
 	{"runtime/rand.go", "globalRand.state.Init(*seed)", "globalRand.state.Init([32]byte{1})"},
 	{"runtime/alg.go", "cpu.X86.HasAES &&", "false &&"},
 	{"runtime/alg.go", "&& cpu.ARM64.HasAES", "&& false && cpu.ARM64.HasAES"},
-	{"runtime/runtime1.go", "\tenvs = make([]string, n)\n", "\tenvs, n = squallEnvironment(n), 0\n"},
+	{"runtime/runtime1.go", "\tenvs = make([]string, n)\n", "\tsquallSeedInitializers(n)\n\tenvs, n = squallEnvironment(n), 0\n"},
 	// Refuse calls whose effects would be outside the simulation.
 	{"syscall/syscall_linux.go", "func Open(path string, mode int, perm uint32) (fd int, err error) {", `func Open(path string, mode int, perm uint32) (fd int, err error) {
 	if mode&(O_ACCMODE|O_CREAT) != O_RDONLY && runtime.SquallRefusesWrite(path) { return -1, EPERM }`},

@@ -19,6 +19,11 @@ import (
 
 var garbage []byte
 
+var (
+	initialRandom = crypto.Text()
+	initialTime   = time.Now().UnixNano()
+)
+
 func draw() string { return fmt.Sprint(rand.Int(), randv2.Int(), crypto.Text()) }
 
 func unrelatedDraw() { draw() }
@@ -70,6 +75,7 @@ func main() {
 		for pointer := range pointers {
 			order = append(order, *pointer)
 		}
-		return nil, fmt.Errorf("slept %v, env %v: %v %v, random %v", time.Since(start), os.Environ(), start.UnixNano(), order, draw())
+		return nil, fmt.Errorf("initial-random=%v initial-time=%v slept %v, env %v: %v %v, random %v",
+			initialRandom, initialTime, time.Since(start), os.Environ(), start.UnixNano(), order, draw())
 	}})
 }
