@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::marker::PhantomData;
 
-#[cfg(feature = "schema")]
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -19,7 +18,6 @@ use squall_system::{
     ReadPath, RequestId,
 };
 
-#[cfg(feature = "schema")]
 use crate::json::LineSchema;
 use crate::json::{
     ClientText, Data, DigestText, FLAT, FaultText, Line, LinkText, MessageText, NodeList, NodeText,
@@ -40,7 +38,6 @@ pub(crate) trait Codec<T> {
     /// Adds the node, message or other entity that the field names to the subject of its event.
     fn add_subject(_value: &T, _subject: &mut EventSubject) {}
 
-    #[cfg(feature = "schema")]
     fn add_schema(key: &str, about: &str, schema: &mut LineSchema<'_>);
 }
 
@@ -63,7 +60,6 @@ pub(crate) trait KindTable: Sized {
     fn add_subject(&self, _subject: &mut EventSubject) {}
 
     /// Adds the fields of the kind that `schema` describes, if it is one of this enum's kinds.
-    #[cfg(feature = "schema")]
     fn add_schema(_schema: &mut LineSchema<'_>) {}
 }
 
@@ -119,7 +115,6 @@ macro_rules! codecs {
                 $add;
             })?
 
-            #[cfg(feature = "schema")]
             fn add_schema(key: &str, about: &str, schema: &mut $crate::json::LineSchema<'_>) {
                 schema.field::<$Wire>([$($key,)? key][0], about);
             }
@@ -295,7 +290,6 @@ impl<T, F: Codec<T>> Codec<Option<T>> for Maybe<F> {
         value.iter().for_each(|value| F::add_subject(value, subject));
     }
 
-    #[cfg(feature = "schema")]
     fn add_schema(key: &str, about: &str, schema: &mut LineSchema<'_>) {
         F::add_schema(key, about, schema);
         schema.required.retain(|required| required != key);
@@ -321,7 +315,6 @@ impl Codec<Option<FaultId>> for MaybeFault {
         Fault::add_subject(&value.unwrap_or(0), subject);
     }
 
-    #[cfg(feature = "schema")]
     fn add_schema(key: &str, about: &str, schema: &mut LineSchema<'_>) {
         Fault::add_schema(key, about, schema);
     }
@@ -349,7 +342,6 @@ impl<T: Default + PartialEq, F: Codec<T>> Codec<T> for NonDefault<F> {
         }
     }
 
-    #[cfg(feature = "schema")]
     fn add_schema(key: &str, about: &str, schema: &mut LineSchema<'_>) {
         Maybe::<F>::add_schema(key, about, schema);
     }
@@ -366,7 +358,6 @@ impl<T, F: Codec<T>> Codec<T> for Unhashed<F> {
 
     fn hash(_: &T, _: &mut impl Hasher) {}
 
-    #[cfg(feature = "schema")]
     fn add_schema(key: &str, about: &str, schema: &mut LineSchema<'_>) {
         F::add_schema(key, about, schema);
     }
@@ -391,7 +382,6 @@ impl<T: KindTable> Codec<T> for Nested {
         value.add_subject(subject);
     }
 
-    #[cfg(feature = "schema")]
     fn add_schema(_: &str, _: &str, schema: &mut LineSchema<'_>) {
         T::add_schema(schema);
     }
@@ -428,7 +418,6 @@ macro_rules! fields {
                     $($Codec::add_subject(&value.$field, subject);)*
                 }
 
-                #[cfg(feature = "schema")]
                 fn add_schema(_: &str, _: &str, schema: &mut $crate::json::LineSchema<'_>) {
                     $(let key = first!($($key,)? stringify!($field));
                     <$Codec as Codec<$Value>>::add_schema(key, concat!($($part),*), schema);)*
@@ -539,7 +528,6 @@ impl KindTable for Box<Outcome> {
         }
     }
 
-    #[cfg(feature = "schema")]
     fn add_schema(schema: &mut LineSchema<'_>) {
         match schema.kind {
             "op.ok" => schema.field::<SuccessWire>(FLAT, ""),
@@ -548,8 +536,7 @@ impl KindTable for Box<Outcome> {
     }
 }
 
-#[derive(Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct ClientOpWire {
     /// The operation ID. `c2.5` is operation 5 of client 2.
     op: OpText,
@@ -557,8 +544,7 @@ struct ClientOpWire {
     client: ClientText,
 }
 
-#[derive(Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct RequestWire {
     /// The ID of the request.
     req: RequestId,
@@ -566,8 +552,7 @@ struct RequestWire {
     op: OpText,
 }
 
-#[derive(Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct MessageWire {
     /// The receiver for `msg.recv`, and the sender for all other message events.
     node: NodeText,
@@ -584,8 +569,7 @@ impl MessageWire {
     }
 }
 
-#[derive(Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct SummaryWire<'a> {
     /// The message type.
     r#type: Word<MessageKind>,
@@ -601,8 +585,7 @@ struct SummaryWire<'a> {
     d: RaftFields,
 }
 
-#[derive(Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct RaftFields {
     /// The number of log entries in the message.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -638,8 +621,7 @@ impl<'a> SummaryWire<'a> {
     }
 }
 
-#[derive(Hash, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Hash, Serialize, Deserialize, JsonSchema)]
 struct OpWire<'a> {
     /// The function that the client calls, such as `get` or `put`.
     f: Cow<'a, str>,
@@ -669,8 +651,7 @@ impl<'a> OpWire<'a> {
     }
 }
 
-#[derive(Hash, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Hash, Serialize, Deserialize, JsonSchema)]
 struct SuccessWire {
     /// The return value, if the operation has one.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
@@ -683,8 +664,7 @@ struct SuccessWire {
 }
 
 /// Whether a compare-and-swap succeeded, or the value of a key, or null if the key is absent.
-#[derive(Hash, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
 enum Answer {
     Swapped(bool),
@@ -711,8 +691,7 @@ impl SuccessWire {
     }
 }
 
-#[derive(Hash, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Hash, Serialize, Deserialize, JsonSchema)]
 struct AdminWire {
     /// The requested operation: `reconfigure` or `transfer`.
     f: CowStr,
@@ -771,8 +750,7 @@ impl AdminWire {
     }
 }
 
-#[derive(Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct ViolationWire {
     /// The check that failed.
     check: CowStr,

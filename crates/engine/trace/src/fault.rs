@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-#[cfg(feature = "schema")]
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use squall_history::CowStr;
@@ -104,8 +103,7 @@ fields! {
 }
 
 /// The value of a fault parameter.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
 pub enum FaultParameter {
     /// A numeric value. The parameter's name ends in the unit, as in `every_ns`.
@@ -117,7 +115,7 @@ pub enum FaultParameter {
     /// A set of nodes.
     Nodes(
         #[serde(with = "crate::json::node_list")]
-        #[cfg_attr(feature = "schema", schemars(with = "crate::json::NodeList"))]
+        #[schemars(with = "crate::json::NodeList")]
         NodeSet,
     ),
 }

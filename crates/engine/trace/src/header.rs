@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-#[cfg(feature = "schema")]
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -15,8 +14,7 @@ use crate::json::{ClientText, FLAT, Line, NodeText, read};
 pub const TRACE_VERSION: &str = "7.0";
 
 /// Identifies the binary that wrote a trace.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BuildInfo {
     /// The Squall version.
     pub squall: String,
@@ -66,12 +64,11 @@ pub struct TraceHeader {
 }
 
 /// The first line of a trace.
-#[derive(Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(rename = "header"))]
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "header")]
 pub(crate) struct HeaderWire {
     /// Identifies the file as a Squall trace.
-    #[cfg_attr(feature = "schema", schemars(extend("const" = "trace")))]
+    #[schemars(extend("const" = "trace"))]
     squall: String,
     /// The format version.
     v: String,
@@ -88,8 +85,7 @@ pub(crate) struct HeaderWire {
     trial: Option<Value>,
 }
 
-#[derive(Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Inputs {
     /// The name of the scenario.
     name: String,
@@ -106,8 +102,7 @@ struct Inputs {
     injected_bug: Option<String>,
 }
 
-#[derive(Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Plan {
     /// All planned faults, both scripted and random. The first one has the ID `f1`.
     faults: Vec<Value>,
@@ -115,8 +110,7 @@ struct Plan {
     knobs: BTreeMap<String, u64>,
 }
 
-#[derive(Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Cluster {
     /// All nodes, including those that may join later.
     nodes: Vec<NodeText>,

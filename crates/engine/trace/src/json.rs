@@ -3,12 +3,10 @@
 //! A line is assembled from fields. serde encodes and decodes each field, and schemars describes it.
 //! A struct that is stored under the key [`FLAT`] contributes its own fields to the line.
 
-#[cfg(feature = "schema")]
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 
 use bytes::Bytes;
-#[cfg(feature = "schema")]
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -62,7 +60,6 @@ pub(crate) fn read<T: DeserializeOwned>(key: &str, line: &Value) -> Result<T, St
 }
 
 /// The schema of one kind of line, while its fields are being added.
-#[cfg(feature = "schema")]
 pub(crate) struct LineSchema<'a> {
     pub(crate) generator: &'a mut SchemaGenerator,
     /// The name of the kind of line.
@@ -71,7 +68,6 @@ pub(crate) struct LineSchema<'a> {
     pub(crate) required: Vec<Value>,
 }
 
-#[cfg(feature = "schema")]
 impl LineSchema<'_> {
     pub(crate) fn field<T: JsonSchema>(&mut self, key: &str, about: &str) {
         if key == FLAT {
@@ -88,7 +84,6 @@ impl LineSchema<'_> {
 }
 
 /// Converts a doc comment to a description in a schema.
-#[cfg(feature = "schema")]
 pub(crate) fn description(about: &str) -> Value {
     about.trim().replace("[`", "`").replace("`]", "`").into()
 }
@@ -114,7 +109,6 @@ macro_rules! strings {
             }
         }
 
-        #[cfg(feature = "schema")]
         impl JsonSchema for $Name {
             fn schema_name() -> Cow<'static, str> {
                 stringify!($Name).trim_end_matches("Text").to_lowercase().into()
@@ -184,7 +178,6 @@ impl<'de, T: Named> Deserialize<'de> for Word<T> {
     }
 }
 
-#[cfg(feature = "schema")]
 impl<T: Named> JsonSchema for Word<T> {
     fn schema_name() -> Cow<'static, str> {
         std::any::type_name::<T>().rsplit(':').next().unwrap_or_default().into()
@@ -196,8 +189,7 @@ impl<T: Named> JsonSchema for Word<T> {
 }
 
 /// A set of nodes.
-#[derive(Clone, Copy, Debug, Hash, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Clone, Copy, Debug, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(into = "Vec<NodeText>", try_from = "Vec<NodeText>")]
 pub(crate) struct NodeList(pub(crate) NodeSet);
 
@@ -230,10 +222,9 @@ pub(crate) mod node_list {
 }
 
 /// A key or a value: a string, or `{"hex": "00ff"}` if the bytes are not valid UTF-8.
-#[derive(Clone, Debug, Hash, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[derive(Clone, Debug, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(into = "Value", try_from = "Value")]
-#[cfg_attr(feature = "schema", schemars(extend("type" = ["string", "object"])))]
+#[schemars(extend("type" = ["string", "object"]))]
 pub(crate) struct Data(pub(crate) Bytes);
 
 impl From<Data> for Value {

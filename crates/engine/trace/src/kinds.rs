@@ -2,7 +2,6 @@
 //! declaration.
 
 use squall_system::RaftEvent;
-#[cfg(feature = "schema")]
 use squall_system::{EntryKind, NodeId, NodeSet, ReadPath, RequestId, Role};
 
 use crate::codec::{
@@ -65,7 +64,6 @@ macro_rules! lines {
                 }
             }
 
-            #[cfg(feature = "schema")]
             fn add_schema(schema: &mut $crate::json::LineSchema<'_>) {
                 $(if $crate::kinds::name!(is $name, schema.kind) {
                     $(let key = first!($($key,)? stringify!($field));

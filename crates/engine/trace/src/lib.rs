@@ -21,13 +21,6 @@
 //! point, and does I/O only through `Read` and `Write`. It treats the scenario in a header as
 //! opaque JSON.
 //!
-//! # Feature flags
-//!
-//! Both are on by default.
-//!
-//! * `schema`: `trace_schema`, the JSON Schema of trace files.
-//! * `zstd`: reading and writing compressed traces.
-//!
 //! # Examples
 //!
 //! Parse a line of a trace and match it against a filter:
@@ -66,7 +59,6 @@ mod signature;
 mod subject;
 mod suggest;
 pub mod text;
-#[cfg(feature = "schema")]
 pub mod trace_schema;
 pub mod verdict;
 pub mod violation;
@@ -92,10 +84,7 @@ pub use read::{LoadedTrace, MAX_LINE_BYTES, TraceError, TraceLine, TraceReader, 
 pub use signature::{Circumstance, InvalidSignature, Signature, SignaturePattern};
 pub use subject::{EventSubject, FaultId, MessageId, NO_FAULT};
 pub use suggest::closest_match;
-#[cfg(feature = "schema")]
 pub use trace_schema::trace_schema;
 pub use verdict::{Inconclusive, UnknownCause, Verdict};
 pub use violation::{Status, Subject, Violation};
-#[cfg(feature = "zstd")]
-pub use write::zstd_encoder;
-pub use write::{CHECKPOINT_INTERVAL, TraceWriter};
+pub use write::{CHECKPOINT_INTERVAL, TraceWriter, zstd_encoder};

@@ -396,15 +396,9 @@ pub fn open_trace<'a, R: Read + 'a>(
     TraceReader::new(if compressed { decompress(input)? } else { Box::new(BufReader::new(input)) })
 }
 
-#[cfg(feature = "zstd")]
 fn decompress<'a>(input: impl Read + 'a) -> Result<Box<dyn BufRead + 'a>, TraceError> {
     let decoder = zstd::Decoder::new(input).map_err(|error| io_error(1, &error))?;
     Ok(Box::new(BufReader::new(decoder)))
-}
-
-#[cfg(not(feature = "zstd"))]
-fn decompress<'a>(_: impl Read + 'a) -> Result<Box<dyn BufRead + 'a>, TraceError> {
-    Err(error_at(1, "the file is compressed, which needs the `zstd` feature of squall-trace"))
 }
 
 #[cfg(test)]

@@ -134,7 +134,6 @@ impl<W: Write> TraceWriter<W> {
 /// # Errors
 ///
 /// Returns an error if the encoder cannot be initialized.
-#[cfg(feature = "zstd")]
 pub fn zstd_encoder<W: Write>(out: W) -> io::Result<zstd::Encoder<'static, W>> {
     let mut encoder = zstd::Encoder::new(out, 1)?;
     encoder.include_checksum(true)?;
