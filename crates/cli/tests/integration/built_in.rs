@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use crate::test_dir::TestDir;
 
@@ -44,14 +43,6 @@ fn local_scenario_shadows_builtin() {
     );
 }
 
-/// Returns the abbreviated hash of `HEAD`, or `None` outside a git repository.
-fn head() -> Option<String> {
-    let mut git = Command::new("git");
-    git.current_dir(Path::new(env!("CARGO_MANIFEST_DIR"))).args(["rev-parse", "HEAD"]);
-    let output = git.output().ok().filter(|output| output.status.success())?;
-    Some(String::from_utf8(output.stdout).ok()?[..12].to_owned())
-}
-
 #[test]
 fn version_trace_and_plan_include_the_revision() {
     let tmp = TestDir::empty("revision");
@@ -60,9 +51,9 @@ fn version_trace_and_plan_include_the_revision() {
         stdout.trim().strip_prefix("squall ").expect("the version starts with the program name");
     let revision = version.strip_prefix(concat!(env!("CARGO_PKG_VERSION"), "+"));
     let revision = revision.unwrap_or_else(|| panic!("no revision in {stdout}"));
-    match head() {
-        Some(head) => assert_eq!(revision.trim_end_matches("-dirty"), head),
-        None => assert!(!revision.is_empty()),
+    if Path::new(env!("CARGO_MANIFEST_DIR")).join("../../.git").exists() {
+        let hash = revision.trim_end_matches("-dirty");
+        assert!(hash.len() == 12 && u64::from_str_radix(hash, 16).is_ok(), "{revision}");
     }
     tmp.run(&["run", "steady", "--seed", "1", "--trace", "t.jsonl"]);
     let trace = fs::read_to_string(tmp.path("t.jsonl")).expect("cannot read the trace");

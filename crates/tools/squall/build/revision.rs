@@ -3,6 +3,10 @@
 //! The result is `VERSION+HASH`, with a `-dirty` suffix if the sources have uncommitted changes, or
 //! `VERSION+unknown` outside a git repository. A published package takes the hash from the
 //! `.cargo_vcs_info.json` file that `cargo package` adds.
+//!
+//! The revision is that of the checkout when the sources were last compiled. A commit alone doesn't
+//! refresh it, because that would recompile the library and everything that depends on it. For
+//! example, if you edit, build and then commit, the build keeps the parent's hash and `-dirty`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -48,29 +52,19 @@ fn from_git(root: &Path, crates: &[&str]) -> Option<String> {
 
     let hash = git(root, &["rev-parse", "HEAD"])?;
     let mut sources: Vec<String> =
-        ["Cargo.toml", "Cargo.lock", "scenarios"].map(str::to_owned).to_vec();
+        ["Cargo.toml", "Cargo.lock", "scenarios", ":!*/tests/*", ":!*.md"].map(str::to_owned).to_vec();
     sources.extend(crates.iter().map(|directory| format!("crates/{directory}")));
     let sources: Vec<&str> = sources.iter().map(String::as_str).collect();
     let changes = git(root, &[&["status", "--porcelain", "--"], &*sources].concat())?;
 
-    // Tests save their runs in these directories, which must not cause a rebuild.
+    // Only watch tracked files, because tests save their runs in these directories.
     let tracked = git(root, &[&["ls-files", "--"], &*sources].concat())?;
-    let watched = tracked.lines().map(|file| root.join(file));
-    for path in watched.chain(heads(root)).filter(|path| path.exists()) {
+    for path in tracked.lines().map(|file| root.join(file)).filter(|path| path.exists()) {
         println!("cargo::rerun-if-changed={}", path.display());
     }
 
     let hash = hash.get(..DIGITS)?;
     Some(if changes.is_empty() { hash.to_owned() } else { format!("{hash}-dirty") })
-}
-
-/// Returns the git files that change when a different commit is checked out, including in a linked
-/// worktree.
-fn heads(root: &Path) -> Vec<PathBuf> {
-    let mut names = vec!["HEAD".to_owned(), "logs/HEAD".to_owned(), "packed-refs".to_owned()];
-    names.extend(git(root, &["symbolic-ref", "--quiet", "HEAD"]));
-    let path = |name: &String| git(root, &["rev-parse", "--git-path", name]);
-    names.iter().filter_map(path).map(|path| root.join(path)).collect()
 }
 
 /// Runs git and returns its trimmed output, or `None` if git is missing or fails.
