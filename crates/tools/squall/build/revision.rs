@@ -52,7 +52,9 @@ fn from_git(root: &Path, crates: &[&str]) -> Option<String> {
 
     let hash = git(root, &["rev-parse", "HEAD"])?;
     let mut sources: Vec<String> =
-        ["Cargo.toml", "Cargo.lock", "scenarios", ":!*/tests/*", ":!*.md"].map(str::to_owned).to_vec();
+        ["Cargo.toml", "Cargo.lock", "scenarios", ":!*/tests/*", ":!*.md"]
+            .map(str::to_owned)
+            .to_vec();
     sources.extend(crates.iter().map(|directory| format!("crates/{directory}")));
     let sources: Vec<&str> = sources.iter().map(String::as_str).collect();
     let changes = git(root, &[&["status", "--porcelain", "--"], &*sources].concat())?;

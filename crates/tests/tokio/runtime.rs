@@ -306,7 +306,7 @@ fn panic_in_any_task_or_thread_fails_the_run_with_its_location() {
         Ok(())
     });
     task.assert_fails_with("in a task");
-    task.assert_fails_with("integration/runtime.rs:");
+    task.assert_fails_with("runtime.rs:");
     let thread = script(|_, _| async { Ok(spawn_blocking(|| panic!("in a thread")).await?) });
     thread.assert_fails_with("in a thread");
     script(|_, _| async { panic!("in main") }).assert_fails_with("in main");
