@@ -335,5 +335,9 @@ fn scenario_gives_the_command_that_tests_the_project() {
         assert_eq!(tmp.run(&["init", template, "--squall", CHECKOUT, "."]).code, 0);
         let scenario = fs::read_to_string(tmp.path(WRITTEN[0])).expect("the scenario exists");
         assert!(scenario.contains(command), "{scenario}");
+
+        // A release build would turn off the user's debug assertions and overflow checks.
+        let search = tmp.shell("grep -rE 'cargo (run|test).*--release' .").output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&search.stdout), "");
     }
 }

@@ -13,6 +13,9 @@ permissions:
 env:
   SCENARIOS: chaos crashes partitions
   SEEDS_EACH_NIGHT: "100000"
+  # These checks find bugs in your system, and a release build would turn them off.
+  CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS: "true"
+  CARGO_PROFILE_RELEASE_OVERFLOW_CHECKS: "true"
 
 jobs:
   plan:

@@ -5,6 +5,9 @@ stages: [plan, sweep, merge]
 variables:
   SCENARIOS: chaos crashes partitions
   SEEDS_EACH_NIGHT: "100000"
+  # These checks find bugs in your system, and a release build would turn them off.
+  CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS: "true"
+  CARGO_PROFILE_RELEASE_OVERFLOW_CHECKS: "true"
 
 .squall:
   image: rust:1

@@ -30,7 +30,8 @@
 //! ```
 //!
 //! Set `SQUALL_SEEDS=1000` to run more seeds without editing the test, for example in a nightly
-//! job. Simulations run much faster with optimizations, so consider `cargo test --release`.
+//! job. Simulations run much faster with optimizations, so consider setting
+//! `CARGO_PROFILE_TEST_OPT_LEVEL=1`. Unlike `--release`, that keeps your debug assertions on.
 //!
 //! # Asserting on a run
 //!

@@ -113,7 +113,7 @@ impl Sut {
         }
     }
 
-    /// Sets the command that starts this system's Squall binary, such as `cargo run --release --`.
+    /// Sets the command that starts this system's Squall binary, such as `cargo run -F cli --`.
     /// The commands that failed tests and the binary itself suggest start with it.
     #[must_use]
     pub fn with_command(mut self, command: &str) -> Self {

@@ -132,11 +132,16 @@ pub(super) fn for_reference_node(squall: &Revision) -> String {
     Sweep { header, squall: Some(squall), ..Sweep::DEFAULT }.render()
 }
 
+/// The prefix of a Cargo command that optimizes the user's crates. Unlike `--release`, it keeps their
+/// debug assertions and overflow checks, which find bugs.
+const OPTIMIZE: &str = "CARGO_PROFILE_TEST_OPT_LEVEL=1 ";
+
 pub(super) fn for_adapter_crate() -> String {
     let sweep = Sweep {
         header: "# This workflow tests the system that this crate passes to `squall::main`.\n# Remove \
                  `--set cluster.nodes=1` from the sweeps once your library can elect a leader.\n",
-        setup: &TEST_CRATE.replace("TEST", "cargo test --release -F cli"),
+        setup: &TEST_CRATE.replace("TEST", &format!("{OPTIMIZE}cargo test -F cli")),
+        variables: OPTIMIZE,
         command: super::ADAPTER.command,
         subject: "swarm scenarios/*.toml --set cluster.nodes=1",
         ..Sweep::DEFAULT
@@ -145,11 +150,10 @@ pub(super) fn for_adapter_crate() -> String {
 }
 
 pub(super) fn for_application_crate() -> String {
-    let variables = "CARGO_PROFILE_TEST_OPT_LEVEL=1 ";
     let sweep = Sweep {
         header: "# This workflow tests the system that examples/squall.rs passes to `squall::main`.\n",
-        setup: &TEST_CRATE.replace("TEST", &format!("{variables}cargo test -F cli")),
-        variables,
+        setup: &TEST_CRATE.replace("TEST", &format!("{OPTIMIZE}cargo test -F cli")),
+        variables: OPTIMIZE,
         command: super::APPLICATION.command,
         ..Sweep::DEFAULT
     };
