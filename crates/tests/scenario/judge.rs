@@ -5,8 +5,8 @@ use squall_scenario::judge::{MAX_SUBJECTS, decide};
 use squall_scenario::{Judge, Scenario};
 use squall_system::{NodeId, NodeSet};
 use squall_trace::{
-    Event, EventKind, FaultDetail, FaultKind, Inconclusive, ReplyKind, Signature, Status,
-    UnknownCause, Violation,
+    Circumstance, Event, EventKind, FaultDetail, FaultKind, Inconclusive, ReplyKind, Signature,
+    Status, UnknownCause, Violation,
 };
 
 const SECOND: u64 = 1_000_000_000;
@@ -122,6 +122,18 @@ fn earlier_and_absent_apply_to_every_node_up_to_the_violation() {
     let without_events = Violation::new(Signature::new("sut", "aborted"), "");
     assert!(is_known(&without_events, "", &[]));
     assert!(!is_known(&without_events, "absent = ['k:log']", &[]));
+}
+
+#[test]
+fn circumstance_is_not_matched_by_the_words_of_a_server() {
+    let entry = "circumstance = 'damage'";
+    let mut halt = violation("sut/halt#damage", &[1]);
+    assert!(!is_known(&halt, entry, &[]));
+
+    halt.circumstances.push(Circumstance::FirstStart);
+    assert!(!is_known(&halt, entry, &[]));
+    halt.circumstances.push(Circumstance::Damage);
+    assert!(is_known(&halt, entry, &[]));
 }
 
 #[test]

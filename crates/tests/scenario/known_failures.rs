@@ -9,6 +9,7 @@ const LIST: &str = r#"
     signatures = ["linearizable/*", "durability/*"]
     events = ["k:log retrying", "k:log resumed"]
     within = "2s"
+    circumstance = "damage"
     earlier = ["k:fault.start pause"]
     absent = ["k:log corrupt"]
 "#;

@@ -5,7 +5,7 @@
 //!
 //! Many servers also fail whenever their first start is interrupted, their files are damaged or their
 //! disk returns an error. Such a failure would hide the rarer ones with the same signature, so the
-//! signature names the circumstance, as in `liveness/no-leader#first-start`. A circumstance
+//! violation names the circumstance, as in `liveness/no-leader (first-start)`. A circumstance
 //! lasts only for an episode of one node, and qualifies only the violations that it can explain.
 
 use std::collections::BTreeSet;
@@ -157,13 +157,11 @@ impl Formation {
         self.ever_ready
     }
 
-    /// Adds the circumstances of a violation to its signature.
+    /// Fills in the circumstances of a violation.
     pub fn qualify(&self, violation: &mut Violation) {
         let episodes = self.episodes.iter().filter(|episode| episode.qualifies(violation));
         let circumstances: BTreeSet<_> = episodes.map(|episode| episode.circumstance).collect();
-        for circumstance in circumstances {
-            violation.signature.add_circumstance(circumstance);
-        }
+        violation.circumstances = circumstances.into_iter().collect();
     }
 }
 
@@ -181,20 +179,20 @@ mod tests {
         formation.begin(Circumstance::Damage, 2, 30);
 
         for (at, node, expected) in [
-            (15, 1, "sut/halt#first-start"),
+            (15, 1, "sut/halt (first-start)"),
             (15, 2, "sut/halt"),
             (25, 1, "sut/halt"),
-            (15, 2, "liveness/not-ready#first-start"),
+            (15, 2, "liveness/not-ready (first-start)"),
             (25, 2, "liveness/not-ready"),
             (15, 1, "durability/acked-write-lost"),
-            (35, 1, "durability/acked-write-lost#damage"),
+            (35, 1, "durability/acked-write-lost (damage)"),
             (35, 1, "sut/halt"),
-            (35, 2, "sut/halt#damage"),
+            (35, 2, "sut/halt (damage)"),
         ] {
-            let plain = expected.parse::<Signature>().unwrap().without_details();
+            let plain = expected.split(' ').next().unwrap().parse::<Signature>().unwrap();
             let mut violation = Violation { at, nodes: vec![node], ..Violation::new(plain, "") };
             formation.qualify(&mut violation);
-            assert_eq!(violation.signature, expected, "n{node} at {at}");
+            assert_eq!(violation.label(), expected, "n{node} at {at}");
         }
     }
 }

@@ -24,8 +24,8 @@ use squall_history::OpId;
 use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::query::involves_node;
 use squall_trace::{
-    Event, EventKind, FaultId, Inconclusive, Query, Signature, Status, Subject, UnknownCause,
-    Verdict, Violation,
+    Event, EventKind, FaultId, Inconclusive, Query, Status, Subject, UnknownCause, Verdict,
+    Violation,
 };
 
 use crate::known_failures::KnownFailure;
@@ -119,14 +119,16 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// Assigns a status to each violation. Returns the first one for each signature, status and
-    /// subject, up to [`MAX_SUBJECTS`]. Known violations therefore never displace a new one.
+    /// Assigns a status to each violation. Returns the first one for each signature, set of
+    /// circumstances, status and subject, up to [`MAX_SUBJECTS`].
+    ///
+    /// Known violations therefore never displace a new one.
     #[must_use]
     pub fn judge(&self, mut violations: Vec<Violation>) -> Vec<Violation> {
-        let mut reported: BTreeMap<(Signature, Status), BTreeSet<Subject>> = BTreeMap::new();
+        let mut reported: BTreeMap<(String, Status), BTreeSet<Subject>> = BTreeMap::new();
         violations.retain_mut(|violation| {
             violation.status = self.status(violation);
-            let group = (violation.signature.clone(), violation.status.clone());
+            let group = (violation.label(), violation.status.clone());
             let subjects = reported.entry(group).or_default();
             subjects.len() < MAX_SUBJECTS && subjects.insert(violation.subject())
         });
@@ -138,7 +140,7 @@ impl<'a> Judge<'a> {
     pub fn status(&self, violation: &Violation) -> Status {
         // A known failure takes precedence, provided that the run has any evidence it requires.
         for entry in &self.scenario.known_failures {
-            if entry.accepts(&violation.signature) && self.has_evidence(entry, violation) {
+            if entry.accepts(violation) && self.has_evidence(entry, violation) {
                 return Status::Known(entry.name.clone());
             }
         }

@@ -7,7 +7,8 @@
 //! [[failure]]
 //! name = "empty-log"
 //! reason = "A node that is killed in its first start restarts without any members."
-//! signatures = ["liveness/*first-start"]
+//! signatures = ["liveness/*"]
+//! circumstance = "first-start"
 //! events = ['k:log "restarting member" "at commit index 0"']
 //! absent = ["k:disk.damage-read"]
 //! ```
@@ -18,12 +19,12 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
-use squall_trace::{Query, Signature, SignaturePattern};
+use squall_trace::{Circumstance, Query, SignaturePattern, Violation};
 
 use crate::expect::signature;
 use crate::syntax::quantity::format_duration;
 use crate::syntax::reader::{Reader, Table};
-use crate::syntax::schema::{self, list, one_or_more, properties, reference, table, text};
+use crate::syntax::schema::{self, list, one_of, one_or_more, properties, reference, table, text};
 use crate::syntax::source::Node;
 use crate::trigger::event_filter;
 
@@ -36,6 +37,8 @@ pub struct KnownFailure {
     pub reason: String,
     /// The patterns of which a violation's signature must match one.
     pub signatures: Vec<SignaturePattern>,
+    /// The circumstance that the violation must have.
+    pub circumstance: Option<Circumstance>,
     /// The filters that must all match on one of the violation's nodes.
     pub events: Vec<Query>,
     /// The longest time by which those events may precede the violation or its operations.
@@ -58,7 +61,16 @@ impl KnownFailure {
 
     /// Parses an entry, and adds its name to the `names` of the earlier ones.
     fn read(reader: &mut Reader, node: &Node, names: &mut BTreeSet<String>) -> Option<Self> {
-        let keys = ["name", "reason", "signatures", "events", "within", "earlier", "absent"];
+        let keys = [
+            "name",
+            "reason",
+            "signatures",
+            "circumstance",
+            "events",
+            "within",
+            "earlier",
+            "absent",
+        ];
         let table = reader.table(node, "[[failure]]", &keys);
 
         let name = reader.required(table, "name", |reader, node| {
@@ -71,6 +83,10 @@ impl KnownFailure {
         });
         let reason = reader.required(table, "reason", Reader::nonempty);
         let signatures = reader.required(table, "signatures", |r, n| r.nonempty_list(n, signature));
+        let circumstance = reader.optional(table, "circumstance", |reader, node| {
+            let names = Circumstance::ALL.map(|circumstance| (circumstance.name(), circumstance));
+            reader.keyword(node, "circumstance", &names)
+        });
         let [events, earlier, absent] = ["events", "earlier", "absent"].map(|key| {
             reader.optional(table, key, |r, n| r.list(n, event_filter)).unwrap_or_default()
         });
@@ -83,17 +99,38 @@ impl KnownFailure {
         }
 
         let signatures = signatures?;
-        Some(Self { name: name?, reason: reason?, signatures, events, within, earlier, absent })
+        Some(Self {
+            name: name?,
+            reason: reason?,
+            signatures,
+            circumstance,
+            events,
+            within,
+            earlier,
+            absent,
+        })
     }
 
     /// Serializes the entry, without its empty lists.
     pub(crate) fn document(&self) -> Json {
-        let KnownFailure { name, reason, signatures, events, within, earlier, absent } = self;
+        let KnownFailure {
+            name,
+            reason,
+            signatures,
+            circumstance,
+            events,
+            within,
+            earlier,
+            absent,
+        } = self;
         let mut document = json!({ "name": name, "reason": reason, "signatures": signatures });
         for (key, filters) in [("events", events), ("earlier", earlier), ("absent", absent)] {
             if !filters.is_empty() {
                 document[key] = filters.iter().map(Query::as_str).collect();
             }
+        }
+        if let Some(circumstance) = circumstance {
+            document["circumstance"] = circumstance.name().into();
         }
         if let Some(within) = within {
             document["within"] = format_duration(*within).into();
@@ -110,6 +147,8 @@ impl KnownFailure {
             "reason": text(),
             /// The patterns of which a finding's signature must match one.
             "signatures": one_or_more(schema::signature()),
+            /// The circumstance that the finding must have.
+            "circumstance": one_of(&Circumstance::ALL.map(Circumstance::name)),
             /// Filters that must all match on one of the finding's nodes, before the finding. For
             /// wrong data, they must match while that node handles an operation that it cites.
             "events": list(text()),
@@ -123,10 +162,10 @@ impl KnownFailure {
         table(&["name", "reason", "signatures"], fields)
     }
 
-    /// Returns `true` if `signature` matches one of the entry's patterns.
-    #[must_use]
-    pub fn accepts(&self, signature: &Signature) -> bool {
-        self.signatures.iter().any(|pattern| pattern.matches(signature))
+    /// Returns `true` if `violation` has one of the entry's signatures, and its circumstance.
+    pub(crate) fn accepts(&self, violation: &Violation) -> bool {
+        self.signatures.iter().any(|pattern| pattern.matches(&violation.signature))
+            && self.circumstance.is_none_or(|required| violation.circumstances.contains(&required))
     }
 
     /// Returns `true` if the entry accepts wrong data without any evidence about that finding, so

@@ -54,7 +54,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario, SweepExpectation};
 use squall_system::{Digest, Nanos};
-use squall_trace::{CheckId, Event, EventKind, Signature, SystemContract};
+use squall_trace::{CheckId, Circumstance, Event, EventKind, Signature, SystemContract};
 
 use crate::RunReport;
 use constraints::{ShrinkConstraints, could_stall_correct_system, is_stall};
@@ -393,6 +393,7 @@ pub struct ShrinkProgress<'a> {
 struct Reproduction {
     candidate: ShrinkCandidate,
     signature: Signature,
+    circumstances: Vec<Circumstance>,
     hash: u64,
     size: RunSize,
     steps: u64,
@@ -411,9 +412,11 @@ impl Reproduction {
     ) -> Self {
         let size = RunSize::of(&plan.scenario, plan.faults.len(), report);
         let stretch = (report.election_timeout / plan.scenario.node.election_timeout()).max(1);
+        let found = report.verdict.new_violations().find(|found| found.signature == signature);
         Reproduction {
             candidate,
             signature,
+            circumstances: found.map(|found| found.circumstances.clone()).unwrap_or_default(),
             hash: report.hash,
             size,
             steps: report.steps,
@@ -768,6 +771,12 @@ impl<'a> Search<'a> {
         self.failing_runs += 1;
         let mut failure = Reproduction::new(candidate, found, &plan, &report);
         if failure.size.weight() > weight_max {
+            return None;
+        }
+
+        // A new circumstance suggests another bug with the same signature. For example, a crash that
+        // was moved earlier may now interrupt a server's first start.
+        if !failure.circumstances.iter().all(|new| self.best.circumstances.contains(new)) {
             return None;
         }
 

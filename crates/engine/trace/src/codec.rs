@@ -756,6 +756,9 @@ struct ViolationWire {
     check: CowStr,
     /// The signature of the violation, in the form `check/kind`.
     sig: String,
+    /// The circumstances in which a server has failed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    circumstances: Vec<crate::Circumstance>,
     /// Whether the violation is new, expected or a known failure.
     status: Status,
     /// The key whose data is wrong.
@@ -777,17 +780,39 @@ struct ViolationWire {
 
 impl ViolationWire {
     fn new(found: &Violation) -> Self {
-        let Violation { signature, status, key, message: msg, at, ops, nodes, indexes, core } =
-            found.clone();
+        let Violation {
+            signature,
+            circumstances,
+            status,
+            key,
+            message: msg,
+            at,
+            ops,
+            nodes,
+            indexes,
+            core,
+        } = found.clone();
         let check = signature.check_name().to_owned().into();
         let sig = signature.to_string();
         let ops = map(ops, OpText);
         let nodes = map(nodes, NodeText);
-        ViolationWire { check, sig, status, key, msg, at, ops, nodes, indexes, core }
+        ViolationWire { check, sig, circumstances, status, key, msg, at, ops, nodes, indexes, core }
     }
 
     fn into_violation(self) -> Result<Violation, String> {
-        let ViolationWire { check, sig, status, key, msg, at, ops, nodes, indexes, core } = self;
+        let ViolationWire {
+            check,
+            sig,
+            circumstances,
+            status,
+            key,
+            msg,
+            at,
+            ops,
+            nodes,
+            indexes,
+            core,
+        } = self;
         let signature = parse_signature(sig)?;
         if signature.check_name() != &*check {
             return Err(format!("field `sig`: expected a signature of the check `{check}`"));
@@ -795,7 +820,18 @@ impl ViolationWire {
 
         let ops = map(ops, |op| op.0);
         let nodes = map(nodes, |node| node.0);
-        Ok(Violation { signature, status, key, message: msg, at, ops, nodes, indexes, core })
+        Ok(Violation {
+            signature,
+            circumstances,
+            status,
+            key,
+            message: msg,
+            at,
+            ops,
+            nodes,
+            indexes,
+            core,
+        })
     }
 }
 

@@ -1,9 +1,9 @@
 //! Signatures, which name the ways in which a run can fail, and the patterns that select them.
 //!
 //! ```text
-//! sut/halt#invalid-page+first-start
-//! |   |    |            |
-//! |   kind location     circumstances
+//! sut/halt#invalid-page
+//! |   |    |
+//! |   kind location
 //! check
 //! ```
 //!
@@ -20,28 +20,56 @@ use crate::check_id::{CheckCategory, CheckId};
 /// The name of a failure, such as `linearizable/stale-read`. It dereferences to that text.
 ///
 /// ```
-/// use squall_trace::{CheckId, Circumstance, Signature};
+/// use squall_trace::{CheckId, Signature};
 ///
-/// let signature: Signature = "sut/halt#invalid-page+first-start".parse()?;
+/// let signature: Signature = "sut/halt#invalid-page".parse()?;
 /// assert_eq!(signature.check(), Some(CheckId::Sut));
 /// assert_eq!(signature.kind(), "halt");
-/// assert_eq!(signature.circumstances(), [Circumstance::FirstStart]);
 /// # Ok::<(), squall_trace::InvalidSignature>(())
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Signature(String);
 
-squall_system::named! {
-    /// An earlier event that makes many servers fail in one way or another. A signature ends with
-    /// the circumstances of its failure, as in `liveness/no-leader#first-start`.
-    pub enum Circumstance {
-        /// A node's first start was interrupted.
-        FirstStart = "first-start",
-        /// A process has read a damaged file.
-        Damage = "damage",
-        /// A process has received a disk error.
-        DiskError = "disk-error",
+/// An earlier event that makes many servers fail in one way or another.
+///
+/// Such failures are common, and would hide rarer ones with the same signature. A violation therefore
+/// lists its circumstances, and a known failure can require one. A circumstance is not a proven cause.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    schemars::JsonSchema,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum Circumstance {
+    /// A node's first start was interrupted.
+    FirstStart,
+    /// A process has read a damaged file.
+    Damage,
+    /// A process has received a disk error.
+    DiskError,
+}
+
+impl Circumstance {
+    /// Every circumstance.
+    pub const ALL: [Self; 3] = [Self::FirstStart, Self::Damage, Self::DiskError];
+
+    /// Returns the name that traces and known failures use, such as `first-start`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::FirstStart => "first-start",
+            Self::Damage => "damage",
+            Self::DiskError => "disk-error",
+        }
     }
 }
 
@@ -57,15 +85,10 @@ impl Signature {
         Signature(format!("{check}/{kind}"))
     }
 
-    /// Appends a location or a circumstance.
-    pub(crate) fn push_detail(&mut self, detail: &str) {
-        self.0.push(if self.0.contains('#') { '+' } else { '#' });
-        self.0.push_str(detail);
-    }
-
-    /// Appends a circumstance.
-    pub fn add_circumstance(&mut self, circumstance: Circumstance) {
-        self.push_detail(circumstance.name());
+    /// Appends a location.
+    pub(crate) fn push_location(&mut self, location: &str) {
+        self.0.push('#');
+        self.0.push_str(location);
     }
 
     /// Returns the check that failed, or `None` if this version of Squall doesn't have it.
@@ -92,19 +115,23 @@ impl Signature {
         strip_details(self.detailed_kind())
     }
 
-    /// Returns the kind of violation with its location and circumstances, such as `halt#corrupt`.
+    /// Returns the kind of violation with its location, such as `halt#corrupt`.
     #[must_use]
     pub fn detailed_kind(&self) -> &str {
         split_check(&self.0).1
     }
 
-    /// Returns the circumstances of the failure.
+    /// Formats the signature with the circumstances of a failure, as in `sut/halt (damage)`.
     #[must_use]
-    pub fn circumstances(&self) -> Vec<Circumstance> {
-        self.0.split(['#', '+']).skip(1).filter_map(Circumstance::named).collect()
+    pub fn label(&self, circumstances: &[Circumstance]) -> String {
+        if circumstances.is_empty() {
+            return self.0.clone();
+        }
+        let names: Vec<&str> = circumstances.iter().copied().map(Circumstance::name).collect();
+        format!("{self} ({})", names.join(", "))
     }
 
-    /// Returns the signature without its location and circumstances.
+    /// Returns the signature without its location.
     #[must_use]
     pub fn without_details(&self) -> Signature {
         Signature(strip_details(&self.0).to_owned())
@@ -135,9 +162,9 @@ impl TryFrom<String> for Signature {
 /// ```
 /// use squall_trace::SignaturePattern;
 ///
-/// let pattern: SignaturePattern = "sut|liveness/*page*first-start".parse()?;
-/// assert!(pattern.matches(&"sut/halt#bad-page-7+first-start".parse()?));
-/// assert!(!pattern.matches(&"sut/halt#bad-page-7".parse()?));
+/// let pattern: SignaturePattern = "sut|liveness/*page*".parse()?;
+/// assert!(pattern.matches(&"sut/halt#bad-page-7".parse()?));
+/// assert!(!pattern.matches(&"sut/halt#bad-checksum".parse()?));
 /// # Ok::<(), squall_trace::InvalidSignature>(())
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -200,7 +227,7 @@ impl SignaturePattern {
     }
 
     /// Returns `true` if, for each of its checks, the pattern can match one of the `declared`
-    /// signatures with some location or circumstances.
+    /// signatures with some location.
     #[must_use]
     pub fn is_satisfiable(&self, declared: &[Signature]) -> bool {
         // After a `*`, the pattern may be about a location, which could be any text.
@@ -304,7 +331,7 @@ mod tests {
     #[test]
     fn only_anomalies_of_data_count_as_the_same_failure() {
         for (first, second, expected) in [
-            ("linearizable/stale-read", "durability/acked-write-lost#damage", true),
+            ("linearizable/stale-read", "durability/acked-write-lost", true),
             ("linearizable/stale-read", "convergence/diverged", false),
             ("liveness/no-leader", "liveness/no-commit", false),
             ("sut/halt", "sut/halt#bad-page", false),

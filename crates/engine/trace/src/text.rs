@@ -269,7 +269,7 @@ pub fn describe_event(kind: &EventKind) -> String {
             format!("{nodes} are left idle for {}", format_duration(*duration))
         }
         EventKind::DiskContents { found, .. } => disk_contents(found),
-        EventKind::Violation { found } => format!("{}: {}", found.signature, found.message),
+        EventKind::Violation { found } => format!("{}: {}", found.label(), found.message),
     }
 }
 

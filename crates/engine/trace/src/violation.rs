@@ -8,7 +8,7 @@ use squall_history::{OpId, Operation, Outcome};
 use squall_system::{Nanos, NodeId};
 
 use crate::check_id::{CheckCategory, CheckId};
-use crate::signature::Signature;
+use crate::signature::{Circumstance, Signature};
 
 /// The description of a check, as declared with [`check!`](crate::check!).
 #[derive(Clone, Copy, Debug)]
@@ -163,6 +163,8 @@ impl fmt::Display for Subject {
 pub struct Violation {
     /// The check that failed, and the way in which it did.
     pub signature: Signature,
+    /// The circumstances in which a server has failed, in ascending order.
+    pub circumstances: Vec<Circumstance>,
     /// Whether the violation is new. Only the judge changes this.
     pub status: Status,
     /// The key whose data is wrong, if any. Bytes other than printable ASCII are escaped.
@@ -186,6 +188,7 @@ impl Violation {
     pub fn new(signature: impl Into<Signature>, message: impl Into<String>) -> Violation {
         Violation {
             signature: signature.into(),
+            circumstances: Vec::new(),
             status: Status::New,
             key: None,
             message: message.into(),
@@ -201,7 +204,7 @@ impl Violation {
     #[must_use]
     pub fn with_location(mut self, location: &str) -> Violation {
         if !location.is_empty() {
-            self.signature.push_detail(location);
+            self.signature.push_location(location);
         }
         self
     }
@@ -238,6 +241,12 @@ impl Violation {
             list.dedup();
         }
         self
+    }
+
+    /// Returns the signature and the circumstances, such as `sut/halt#bad-page (damage)`.
+    #[must_use]
+    pub fn label(&self) -> String {
+        self.signature.label(&self.circumstances)
     }
 
     /// Returns the check that failed, or `None` if it is unknown.

@@ -108,7 +108,7 @@ impl Run {
 
     fn signature(&self) -> String {
         let verdict = &self.report.verdict;
-        verdict.signature().map_or(format!("{verdict:?}"), |signature| signature.to_string())
+        verdict.violations().first().map_or(format!("{verdict:?}"), |found| found.label())
     }
 }
 

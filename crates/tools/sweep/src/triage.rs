@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use squall_trace::{CheckCategory, Circumstance, Signature, SignaturePattern, Status};
+use squall_trace::{CheckCategory, Signature, SignaturePattern, Status};
 
 use crate::format::COLUMNS;
 use crate::record::SeedFinding;
@@ -17,8 +17,8 @@ const MAX_NAME_CHARS: usize = 44;
 /// The property that the runs of one failure share.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FailureId {
-    /// The signatures of a new failure, and its circumstances.
-    New(SignaturePattern, Vec<Circumstance>),
+    /// The signatures of a new failure.
+    New(SignaturePattern),
     /// The name of a known failure.
     Known(String),
     /// A signature that the scenario expects.
@@ -31,7 +31,7 @@ impl SeedFinding {
     pub fn failure(&self) -> Option<FailureId> {
         let signature = self.sig.as_ref()?;
         Some(match &self.status {
-            Status::New => FailureId::New(signature.same_failure(), signature.circumstances()),
+            Status::New => FailureId::New(signature.same_failure()),
             Status::Known(name) => FailureId::Known(name.clone()),
             Status::Expected => FailureId::Expected(signature.clone()),
         })
@@ -49,12 +49,9 @@ fn is_wrong_data(signature: &Signature) -> bool {
 }
 
 /// Returns a key that sorts the most serious failures first: wrong or lost data, then crashes and
-/// stalls. Within both classes, those after an interrupted first start or file damage come last.
+/// stalls.
 fn severity(signature: &Signature) -> impl Ord + use<> {
-    let circumstances = signature.circumstances();
-    let is_provoked = circumstances.contains(&Circumstance::FirstStart)
-        || circumstances.contains(&Circumstance::Damage);
-    (!is_wrong_data(signature), is_provoked, signature.category())
+    (!is_wrong_data(signature), signature.category())
 }
 
 impl FailureGroup {

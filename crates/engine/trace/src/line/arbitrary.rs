@@ -22,13 +22,25 @@ use crate::event::{CrashKind, DropReason, Event, EventKind, Phase, ReplyKind};
 use crate::exemption::Exemption;
 use crate::fault::{FaultKind, FaultParameter};
 use crate::health::{HealthOutcome, Obligation};
+use crate::signature::Circumstance;
 use crate::signature::Signature;
 use crate::subject::MessageId;
 use crate::verdict::UnknownCause;
 use crate::violation::{Status, Violation};
 
 any_fields!(OpId { client, number });
-any_fields!(Violation { signature, status, key, message, at, ops, nodes, indexes, core });
+any_fields!(Violation {
+    signature,
+    circumstances,
+    status,
+    key,
+    message,
+    at,
+    ops,
+    nodes,
+    indexes,
+    core
+});
 any_fields!(MessageSummary { kind, name, reject, entries, bytes, term, index, log_term, commit });
 
 macro_rules! any {
@@ -75,6 +87,7 @@ any! { source;
         1 => Status::Expected,
         _ => Status::Known(source.any()),
     };
+    for Circumstance: source.choose(&Circumstance::ALL);
     for ReplyKind: source.choose(&ReplyKind::ALL);
     for Level: source.choose(&Level::ALL);
     for Role: source.choose(&Role::ALL);

@@ -56,7 +56,7 @@ fn exit_after_a_disk_error_must_be_prompt_or_name_the_error() {
         (&format!("echo No space left on device; {}", panic("bad index")), "bad-index"),
         ("echo assertion failed; kill -ABRT $$", "assertion-failed"),
     ] {
-        after_disk_error(reaction, "").assert_fails(&format!("sut/halt#{summary}+disk-error"));
+        after_disk_error(reaction, "").assert_fails(&format!("sut/halt#{summary} (disk-error)"));
     }
 }
 
@@ -71,7 +71,7 @@ fn disk_error_excuses_no_memory_fault_or_runtime_error() {
         (format!("{named}; exec FIXTURE handled-fault unblocked"), "signal-4"),
         (format!("{NIL_DEREFERENCE}; {named}; exit 2"), "runtime-nil-dereference"),
     ] {
-        after_disk_error(&reaction, "").assert_fails(&format!("sut/halt#{summary}+disk-error"));
+        after_disk_error(&reaction, "").assert_fails(&format!("sut/halt#{summary} (disk-error)"));
     }
 }
 
@@ -180,7 +180,7 @@ fn declared_fatal_line_only_explains_the_exit_that_it_announces() {
         ("kill -KILL $!; sleep 0.15; echo bad index; kill -ABRT $$", "bad-index"),
         ("echo 'put: Assertion `ok` failed.'; kill -ABRT $$", "put-assertion-ok-failed"),
     ] {
-        with(ending).assert_fails(&format!("sut/halt#{summary}+disk-error"));
+        with(ending).assert_fails(&format!("sut/halt#{summary} (disk-error)"));
     }
 }
 
@@ -240,7 +240,7 @@ fn unreachable_assertion_must_report_the_disk_error() {
         format!("{named}; sleep 0.15; {}", assertion("reachability")),
         format!("{named}; {}", assertion("always")),
     ] {
-        after_disk_error(&reaction, "").assert_fails("sut/assertion#bad+disk-error");
+        after_disk_error(&reaction, "").assert_fails("sut/assertion#bad (disk-error)");
     }
 }
 
@@ -271,8 +271,8 @@ fn damage_excuses_an_exit_only_until_the_server_has_recovered() {
     assert_eq!(with("exec FIXTURE rename").report.excuses, [], "the damage is never read");
     with("exec sleep 999").assert_fails("liveness/not-ready");
     with("read x < data; FIXTURE rename & sleep 0.15; kill -SEGV $$")
-        .assert_fails("sut/halt#signal-11+damage");
-    with("read x < data; exec FIXTURE loop").assert_fails("sut/hung#endless-loop+damage");
+        .assert_fails("sut/halt#signal-11 (damage)");
+    with("read x < data; exec FIXTURE loop").assert_fails("sut/hung#endless-loop (damage)");
 }
 
 #[test]

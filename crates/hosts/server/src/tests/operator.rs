@@ -116,7 +116,7 @@ fn interrupted_first_start_has_its_own_signature_and_can_be_ruled_out() {
     let crash = "[[fault]]\noptional = true\ncrash = { at = '40ms', for = '1ms', node = 'n1' }";
     let with =
         |is_allowed| run(&scripted(script, ""), 1, crash, &[("budget.first-start", is_allowed)]);
-    assert_eq!(with("true").signature(), "sut/halt#half-made+first-start");
+    assert_eq!(with("true").signature(), "sut/halt#half-made (first-start)");
     assert_eq!(with("false").report.verdict, Verdict::Pass);
 }
 

@@ -122,7 +122,7 @@ fn violations(events: &[Event]) -> impl Iterator<Item = (&Event, &Violation)> {
 }
 
 /// Returns the verdict's first violation that matches `pattern`, if there is one, and the event that
-/// reported it. The pattern may omit the location and the circumstances.
+/// reported it. The pattern may omit the location.
 fn find_violation<'a>(
     events: &'a [Event],
     pattern: Option<&SignaturePattern>,

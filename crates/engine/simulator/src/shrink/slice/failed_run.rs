@@ -74,7 +74,7 @@ impl FailedRun {
         timeout: Nanos,
     ) -> Option<FailedRun> {
         let formed_at = events.iter().find(|event| event.kind == EventKind::Formed {})?.at;
-        if violation.signature.circumstances().contains(&Circumstance::FirstStart) {
+        if violation.circumstances.contains(&Circumstance::FirstStart) {
             return None;
         }
 
