@@ -1,7 +1,7 @@
 //! Tests of case parsing and its diagnostics.
 
 use squall_scenario::{
-    Case, Crash, Diagnostics, ExpectedCaseVerdict, Fault, FaultTarget, is_case_file, parse_case,
+    Case, Crash, Diagnostics, Expectation, Fault, FaultTarget, is_case_file, parse_case,
 };
 
 const HEAD: &str = "squall-case = \"1.1\"\ntitle = \"A test.\"\nseed = 3\n";
@@ -36,7 +36,7 @@ fn parses_standalone_case() {
     assert_eq!((case.seed, case.scenario.cluster.nodes), (3, 3));
     assert_eq!(case.scenario.name, "t");
     assert_eq!(case.scenario.description, case.title);
-    assert_eq!(case.expect, ExpectedCaseVerdict::Pass { former_signature: None });
+    assert_eq!(case.scenario.expect, Expectation::default());
 }
 
 #[test]
@@ -81,9 +81,9 @@ fn errors_point_at_their_source() {
         &format!("{HEAD}expect = {{ verdict = \"fail\" }}"),
         "S011",
         "{ verdict = \"fail\" }",
-        &["missing the required key `sig`"],
+        &["missing the required key `signatures`"],
     );
-    let bad = "expect = { verdict = \"fail\", sig = \"stale\" }";
+    let bad = "expect = { verdict = \"fail\", signatures = [\"stale\"] }";
     assert_error(&format!("{HEAD}{bad}"), "S028", "\"stale\"", &["check/kind"]);
     let later = with("").replace("1.1", "2.0");
     assert_error(&later, "S041", "\"2.0\"", &["expected version 1.x"]);

@@ -1,6 +1,6 @@
 //! Tests of writing cases.
 
-use squall_scenario::{Case, CaseRecording, ExpectedCaseVerdict, parse_case, parse_scenario};
+use squall_scenario::{Case, CaseRecording, Expectation, parse_case, parse_scenario};
 
 #[test]
 fn case_round_trips() {
@@ -26,10 +26,7 @@ fn case_round_trips() {
         events: 7,
     };
     for (seed, signature) in [(3, "linearizable/stale-read"), (u64::MAX, "durability/*")] {
-        let expect = ExpectedCaseVerdict::Fail {
-            signature: signature.parse().unwrap(),
-            also: vec!["sut/*".parse().unwrap()],
-        };
+        let expect = Expectation { must_fail: true, signatures: vec![signature.parse().unwrap()] };
         let run = (seed, scenario.faults.as_slice());
         let title = "What it \"shows\".".to_owned();
         let case = Case::from_run(title, expect, &scenario, run, recorded.clone());
@@ -48,7 +45,7 @@ fn fault_free_case_pins_empty_fault_list() {
         hash: "0123456789ab".to_owned(),
         events: 0,
     };
-    let expect = ExpectedCaseVerdict::Pass { former_signature: None };
+    let expect = Expectation::default();
     let case = Case::from_run("t".to_owned(), expect, &scenario, (1, &[]), recorded);
     let text = case.to_toml();
     assert!(text.contains("fault = []") && !text.contains("[net]"), "{text}");

@@ -75,7 +75,7 @@ proptest! {
 const CASE: &str = r#"
 squall-case = "1.1"
 title = "A case."
-expect = { verdict = "fail", sig = "linearizable/stale-read" }
+expect = { verdict = "fail", signatures = ["linearizable/stale-read"] }
 seed = "18446744073709551615"
 origin = { scenario = 'swarm', set = ['cluster.nodes=3'] }
 failure-rate = { failed = 10, seeds = 23, exemptions = ['slow-stop'] }

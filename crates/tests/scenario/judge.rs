@@ -16,7 +16,7 @@ const READ: OpId = OpId { client: 1, number: 1 };
 fn scenario(evidence: &str) -> Scenario {
     let text = format!(
         "about = 'A test.'
-         expect = {{ verdict = 'fail', also = ['liveness/*'] }}
+         expect = {{ verdict = 'fail', signatures = ['liveness/*'] }}
          [[failure]]
          name = 'old'
          reason = 'Not fixed yet.'

@@ -142,12 +142,6 @@ crash = { at = "1s", for = "1s", node = "n1", place = "after" }"#;
     let text = r#"[[fault]]
 crash = { at = "1s", for = "1s", node = "n1", how = "stop", effect = 3 }"#;
     assert_error(text, "S014", "effect", &["`effect` cannot be combined with"]);
-    assert_error(
-        "[expect]\nverdict = \"pass\"\nwithin = 3",
-        "S014",
-        "within",
-        &["`within` requires `verdict"],
-    );
 }
 
 #[test]

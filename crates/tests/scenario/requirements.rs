@@ -9,7 +9,7 @@ fn one_run_is_enough_to_meet_a_requirement() {
     let text = format!(
         "about = 's'
          require.coverage = ['{}']
-         expect = {{ verdict = 'fail', signatures = ['a/*'], also = ['b/*'], recovery.max = '1s' }}",
+         expect = {{ verdict = 'fail', signatures = ['a/*'], recovery.max = '1s' }}",
         point.name()
     );
     let scenario = parse_scenario("s", &text, &[]).unwrap();

@@ -142,7 +142,7 @@ fn case_schema_rejects_plain_scenarios() {
         "squall-case": "1.0",
         "title": "x",
         "seed": "18446744073709551615",
-        "expect": { "verdict": "fail", "sig": "a/b" },
+        "expect": { "verdict": "fail", "signatures": ["a/b"] },
         "net": { "loss": 0.1 },
         "fault": [{ "crash": { "at": "1s", "for": "1s", "node": "n1" } }],
     });

@@ -7,7 +7,7 @@
 mod guard;
 
 use guard::{ContractMonitor, Declared, Restricted};
-use squall_scenario::{Scenario, SweepExpectation};
+use squall_scenario::Scenario;
 use squall_simulator::RunReport;
 use squall_system::{Capabilities, Contract, LinkContract, ModelSupport, RestartContract};
 use squall_trace::{UnknownCause, Verdict};
@@ -115,7 +115,7 @@ fn failures(seeds: std::ops::Range<u64>, fault_phase: Option<u64>) -> Vec<String
     let mut failures = Vec::new();
     for mut scenario in built_in() {
         // Skip scenarios that are expected to fail.
-        if scenario.expect != SweepExpectation::Pass {
+        if scenario.expect.must_fail {
             continue;
         }
         if let Some(fault_phase) = fault_phase {

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use squall_scenario::{Scenario, SweepExpectation};
+use squall_scenario::Scenario;
 use squall_simulator::Counters;
 use squall_trace::{Inconclusive, SignaturePattern, UnknownCause, Verdict};
 
@@ -31,19 +31,14 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
 #[test]
 fn every_scenario_has_expected_verdict() {
     for scenario in scenarios() {
-        match &scenario.expect {
-            SweepExpectation::Pass => {
-                for seed in 1..=crate::scaled(1) {
-                    let report = squall_bugs::run(
-                        &squall_simulator::build_plan(&scenario, seed),
-                        &mut |_| {},
-                    );
-                    assert_eq!(report.verdict, Verdict::Pass, "{} seed {seed}", scenario.name);
-                }
-            }
-            SweepExpectation::Fail { signatures, within, .. } => {
-                fails(&scenario, signatures, *within)
-            }
+        if scenario.expect.must_fail {
+            fails(&scenario, &scenario.expect.signatures, 50);
+            continue;
+        }
+        for seed in 1..=crate::scaled(1) {
+            let report =
+                squall_bugs::run(&squall_simulator::build_plan(&scenario, seed), &mut |_| {});
+            assert_eq!(report.verdict, Verdict::Pass, "{} seed {seed}", scenario.name);
         }
     }
 }

@@ -331,7 +331,7 @@ fn trace_has_the_verdict_of_its_run_whichever_check_decided_it() {
         ("inject-bug = 'blocked-ready-loop'", 100),
         ("expect.recovery.max = '1ms'", 100),
         ("assert = [{ never = 'k:node.halt', after = '60s' }]", 5),
-        ("cluster.clients = 0\nexempt.linearizable = 'no clients'", 0),
+        ("cluster.clients = 0", 0),
     ] {
         tmp.write("s.toml", format!("about = 'x'\nlimits.duration = '500ms'\n{entry}"));
         let run = tmp.run(&["run", "s.toml", "--seed", "1", "--trace", "t.jsonl", "--no-verify"]);

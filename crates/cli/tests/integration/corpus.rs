@@ -275,7 +275,7 @@ fn regression_test_for_a_stall_has_the_default_deadline() {
     for (signature, keeps_deadline) in [("liveness/no-leader", false), ("sut/panic", true)] {
         let case = format!(
             "squall-case = '1.1'\ntitle = 'x'\nseed = 1\n\
-             expect = {{ verdict = 'fail', sig = '{signature}' }}\n\
+             expect = {{ verdict = 'fail', signatures = ['{signature}'] }}\n\
              limits = {{ duration = '300ms', settle = '5s' }}"
         );
         tmp.write("fixed.case.toml", case);
@@ -364,7 +364,7 @@ fn case_without_an_origin_must_reach_its_conditions() {
 /// passes because it has no write.
 const UNRELIABLE: &str = "squall-case = '1.2'
 title = 'Writes are lost.'
-expect = { verdict = 'fail', sig = 'linearizable/lost-update' }
+expect = { verdict = 'fail', signatures = ['linearizable/lost-update'] }
 seed = 0 # A comment.
 sut = 'squall-demo'
 inject-bug = 'lost-writes'
@@ -419,7 +419,7 @@ fn failure_rate_determines_the_number_of_seeds() {
     replace_line(&tmp, &path, "failure-rate", "failure-rate = { failed = 10, seeds = 20 }\n");
 
     let output = words(&tmp, 7, "corpus verify");
-    assert!(output.contains("this case no longer fails: 11 seeds passed"), "{output}");
+    assert!(output.contains("this bug no longer occurs in 11 seeds"), "{output}");
     assert!(output.contains("cannot find its origin `new`"), "{output}");
     assert!(output.contains("squall sweep swarm --sut squall-demo"), "{output}");
 

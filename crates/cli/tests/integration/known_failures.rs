@@ -114,7 +114,7 @@ fn list_never_tolerates_the_bug_of_a_regression_test() {
     // For the test of another bug, these failures are not new, but they are no evidence either.
     let scenario = fs::read_to_string(tmp.path("two.toml")).unwrap();
     let head = "squall-case = '1.2'\ntitle = 'x'\nseed = 0\norigin.scenario = 'two.toml'";
-    let expect = "expect = { verdict = 'pass', sig = 'sut/halt' }";
+    let expect = "expect = { verdict = 'pass', signatures = ['sut/halt'] }";
     tmp.write("other.case.toml", format!("{head}\n{expect}\n{scenario}"));
     assert_eq!(run(&tmp, "replay other.case.toml").code, 100);
     let result = run(&tmp, "replay other.case.toml --known-failures known.toml");

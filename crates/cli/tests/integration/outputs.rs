@@ -171,7 +171,13 @@ fn known_violation_does_not_hide_a_later_one() {
 
     let expect = "--set expect.verdict=fail --set expect.signatures=assertion/too-few#halts";
     assert_eq!(sweep(expect).code, 100);
-    assert_eq!(sweep(&format!("{expect} --set expect.also=assertion/*")).code, 0);
+    assert_eq!(
+        sweep(&format!(
+            "{expect} --set failure=[{{name='x',reason='x',signatures='assertion/*crashes'}}]"
+        ))
+        .code,
+        0
+    );
 
     assert_eq!(run(&tmp, "run failing.toml --seed 1").code, 100);
     let added = run(&tmp, "corpus add latest").stdout;
@@ -188,14 +194,14 @@ fn known_violation_does_not_hide_a_later_one() {
 #[test]
 fn unmet_expectation_does_not_pass() {
     let tmp = with_trace("unmet");
-    let expect = "expect = { verdict = 'fail', signatures = ['assertion/*', 'sut/*'], within = 2 }";
+    let expect = "expect = { verdict = 'fail', signatures = ['assertion/*', 'sut/*'] }";
     tmp.write("failing.toml", format!("{FAILING}{expect}"));
     for seeds in [1, 2] {
         let result = run(&tmp, &format!("sweep failing.toml --seeds 0..{seeds}"));
-        assert!(result.code == 6 && result.stdout.contains("fail with sut/* within"), "{result:?}");
+        assert!(result.code == 6 && result.stdout.contains("fail with sut/*, but"), "{result:?}");
     }
     let case = "squall-case = '1.1'\ntitle = 'x'\nseed = 1\n\
-                expect = { verdict = 'fail', sig = 'sut/*' }";
+                expect = { verdict = 'fail', signatures = ['sut/*'] }";
     tmp.write("fixed.case.toml", format!("{case}\n{PASSING}"));
     tmp.write("changed.case.toml", format!("{case}\n{FAILING}"));
     fs::create_dir(tmp.path("traces")).unwrap();

@@ -415,7 +415,7 @@ fn case_is_inconclusive_if_its_faults_no_longer_take_place() {
         let case = format!(
             "squall-case = '1.2'
             title = 'A stale read.'
-            expect = {{ verdict = 'fail', sig = 'linearizable/stale-read' }}
+            expect = {{ verdict = 'fail', signatures = ['linearizable/stale-read'] }}
             seed = 1
             failure-rate = {{ failed = 10, seeds = 10, actions = 1 }}
             sut = 'server:raftkv.toml'
@@ -429,7 +429,7 @@ fn case_is_inconclusive_if_its_faults_no_longer_take_place() {
     };
 
     let in_time = replay("1400ms");
-    assert!(in_time.code == 7 && in_time.stdout.contains("no longer fails:"), "{in_time:?}");
+    assert!(in_time.code == 7 && in_time.stdout.contains("no longer occurs in"), "{in_time:?}");
     let too_early = replay("0s");
     assert!(too_early.code == 5 && too_early.stdout.contains("but no seed"), "{too_early:?}");
 }

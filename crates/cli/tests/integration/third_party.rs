@@ -106,22 +106,19 @@ fn async_system_is_run_and_checked() {
 #[test]
 fn unexercised_checks_are_reported() {
     let tmp = TestDir::empty("idle");
-    let exempt = "[exempt]\nlease = 'it has no leases'\n";
-    tmp.write("s.toml", format!("{SCENARIO}{exempt}"));
+    tmp.write("s.toml", SCENARIO);
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1", "-v"]);
     let (_, idle) =
         result.stdout.split_once("not exercised: ").unwrap_or_else(|| panic!("{result:?}"));
-    let (idle, _) = idle.split_once("exempt: ").unwrap_or_else(|| panic!("{result:?}"));
+    let (idle, _) = idle.split_once(" note ").unwrap_or((idle, ""));
     for check in ["config-safety", "log-matching", "commit-quorum", "vote-persistence"] {
         assert!(idle.contains(check), "{check}: {idle}");
     }
-    assert!(!idle.contains("linearizable") && !idle.contains("lease"), "{idle}");
-    assert!(result.stdout.contains("note  exempt: lease: it has no leases\n"), "{result:?}");
+    assert!(!idle.contains("linearizable"), "{idle}");
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]);
     let checks = &result.json()["checks"];
     assert_eq!(checks["linearizable"], "exercised", "{checks}");
     assert_eq!(checks["vote-persistence"], "not exercised", "{checks}");
-    assert_eq!(checks["lease"], "exempt: it has no leases", "{checks}");
     let sweep = ["sweep", "s.toml", "--seeds", "3", "--seed", "1", "--junit", "j.xml"];
     let result = run(&tmp, "", &sweep);
     assert_eq!(result.code, 0, "{result:?}");
@@ -156,16 +153,6 @@ fn results_are_not_reused_across_system_options() {
         result.stderr.contains("forget: false") && result.stderr.contains("forget: true"),
         "{result:?}"
     );
-}
-
-#[test]
-fn unknown_check_cannot_be_exempted() {
-    let tmp = TestDir::empty("exempt");
-    tmp.write("s.toml", format!("{SCENARIO}[exempt]\nleese = 'it has none'\n"));
-    let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);
-    assert_eq!(result.code, 2, "{result:?}");
-    assert!(result.stderr.contains("s.toml:11: `leese` is not a known check"), "{result:?}");
-    assert!(result.stderr.contains("did you mean the check `lease`?"), "{result:?}");
 }
 
 #[test]

@@ -7,7 +7,7 @@
 //! ```toml
 //! squall-case = "1.2"
 //! title = "A partitioned follower serves a stale read"
-//! expect = { verdict = "fail", sig = "linearizable/stale-read" }
+//! expect = { verdict = "fail", signatures = ["linearizable/stale-read"] }
 //! seed = 3
 //! origin = { scenario = "partitions", set = ["cluster.nodes=3"] }
 //! failure-rate = { failed = 10, seeds = 23, actions = 1 }
@@ -36,33 +36,25 @@ use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 
 use serde_json::{Map, Value};
-use squall_trace::{CheckId, Exemption, SignaturePattern};
+use squall_trace::Exemption;
 
-use crate::expect::SweepExpectation;
+use crate::expect::Expectation;
 use crate::faults::ScriptedFault;
 use crate::scenario::{Limits, Scenario};
-use crate::syntax::quantity::{format_duration, write_seed};
+use crate::syntax::quantity::write_seed;
 
 /// The version of the case format that is written. The parser accepts any version with the same
 /// major number.
 pub const CASE_VERSION: &str = "1.2";
-
-/// The `[exempt]` entry that is implied for every case with a failure signature. Shrinking removes
-/// all client operations that the failure doesn't need, so once the bug is fixed, the case may have
-/// no successful operations to check.
-const IMPLIED_EXEMPTION: (&str, &str) =
-    (CheckId::Linearizable.name(), "the case's failure may need no writes");
 
 /// A saved run: a scenario, a seed and the expected verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Case {
     /// A one-sentence summary of the behavior that the case demonstrates.
     pub title: String,
-    /// The expected verdict.
-    pub expect: ExpectedCaseVerdict,
     /// The checks that a passing run must exercise.
     pub required_checks: Vec<String>,
-    /// The scenario to run.
+    /// The scenario to run, which also has the expected verdict.
     pub scenario: Scenario,
     /// The seed to run the scenario with.
     pub seed: u64,
@@ -72,51 +64,6 @@ pub struct Case {
     pub failure_rate: Option<FailureRate>,
     /// Metadata about the run that the case was saved from.
     pub recorded: Option<CaseRecording>,
-}
-
-/// The verdict that a case expects.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ExpectedCaseVerdict {
-    /// The case must pass.
-    Pass {
-        /// The signature (`check/kind`) that the case failed with before the bug was fixed, if any.
-        former_signature: Option<SignaturePattern>,
-    },
-    /// The case must fail.
-    Fail {
-        /// The expected signature: `check/kind`, or `check/*` to accept any violation of that
-        /// check. Any signature of the [same failure](SignaturePattern::same_failure) counts.
-        signature: SignaturePattern,
-        /// The signatures of the other violations that the run may have.
-        also: Vec<SignaturePattern>,
-    },
-}
-
-impl ExpectedCaseVerdict {
-    /// Returns the failure signature that the case expects. For a case that must pass, returns the
-    /// signature that it failed with before the bug was fixed, if one was recorded.
-    #[must_use]
-    pub fn signature(&self) -> Option<&SignaturePattern> {
-        match self {
-            ExpectedCaseVerdict::Pass { former_signature } => former_signature.as_ref(),
-            ExpectedCaseVerdict::Fail { signature, .. } => Some(signature),
-        }
-    }
-
-    /// Returns the check that the [signature](Self::signature) belongs to.
-    #[must_use]
-    pub fn check(&self) -> Option<CheckId> {
-        self.signature()?.checks().next()
-    }
-
-    /// Returns the verdict as written in case files: `pass` or `fail`.
-    #[must_use]
-    pub fn name(&self) -> &'static str {
-        match self {
-            ExpectedCaseVerdict::Pass { .. } => "pass",
-            ExpectedCaseVerdict::Fail { .. } => "fail",
-        }
-    }
 }
 
 /// The result of running a case with other seeds while its bug was present.
@@ -182,7 +129,7 @@ impl Case {
     #[must_use]
     pub fn from_run(
         title: String,
-        expect: ExpectedCaseVerdict,
+        expect: Expectation,
         scenario: &Scenario,
         (seed, faults): (u64, &[ScriptedFault]),
         recorded: CaseRecording,
@@ -201,16 +148,15 @@ impl Case {
             swarm: Vec::new(),
             faults: faults.iter().map(readable).collect(),
             required_coverage: Vec::new(),
+            expect,
             recovery: scenario.recovery.for_single_run(),
             ..scenario.clone()
         };
 
         scenario.workload.script.iter_mut().for_each(|op| op.optional = true);
-        apply_expectation(&mut scenario, &expect);
 
         Case {
             title,
-            expect,
             required_checks: Vec::new(),
             scenario,
             seed,
@@ -225,10 +171,15 @@ impl Case {
     /// Options that have their default value are omitted.
     #[must_use]
     pub fn to_toml(&self) -> String {
+        let mut document = self.scenario.to_json_document();
+        if !self.required_checks.is_empty() {
+            document["expect"]["checks"] = self.required_checks.clone().into();
+        }
+
         let mut out = String::new();
         write_key(&mut out, "squall-case", &CASE_VERSION.into());
         write_key(&mut out, "title", &self.title.as_str().into());
-        write_key(&mut out, "expect", &expect_document(self));
+        write_key(&mut out, "expect", &document["expect"]);
         write_key(&mut out, "seed", &write_seed(self.seed));
         if let Some(CaseOrigin { scenario, overrides }) = &self.origin {
             let mut origin = serde_json::json!({ "scenario": scenario });
@@ -258,19 +209,9 @@ impl Case {
             write_key(&mut out, "about", &self.scenario.description.as_str().into());
         }
 
-        let document = self.scenario_document();
         self.write_options(&mut out, &document);
         self.write_entries(&mut out, &document);
         out
-    }
-
-    /// Serializes the scenario without the exemption that the expected verdict implies.
-    fn scenario_document(&self) -> Value {
-        let mut scenario = self.scenario.clone();
-        if self.expect.signature().is_some() {
-            scenario.exempt.retain(|check, reason| (&**check, &**reason) != IMPLIED_EXEMPTION);
-        }
-        scenario.to_json_document()
     }
 
     /// Writes the top-level values and the tables of `document` that differ from their defaults.
@@ -322,46 +263,6 @@ impl Case {
             }
         }
     }
-}
-
-/// Sets the scenario's `[expect]` and `[exempt]` sections to match a case's expected verdict.
-pub fn apply_expectation(scenario: &mut Scenario, expect: &ExpectedCaseVerdict) {
-    scenario.expect = match expect {
-        ExpectedCaseVerdict::Pass { .. } => SweepExpectation::Pass,
-        ExpectedCaseVerdict::Fail { signature, also } => SweepExpectation::Fail {
-            signatures: vec![signature.same_failure()],
-            also: also.iter().map(SignaturePattern::same_failure).collect(),
-            within: 1,
-        },
-    };
-
-    if expect.signature().is_some() {
-        let (check, reason) = IMPLIED_EXEMPTION;
-        scenario.exempt.entry(check.to_owned()).or_insert_with(|| reason.to_owned());
-    }
-}
-
-fn expect_document(case: &Case) -> Value {
-    let expect = &case.expect;
-    let mut fields = Map::new();
-    fields.insert("verdict".to_owned(), expect.name().into());
-
-    if let Some(signature) = expect.signature() {
-        fields.insert("sig".to_owned(), serde_json::json!(signature));
-    }
-    if let ExpectedCaseVerdict::Fail { also, .. } = expect
-        && !also.is_empty()
-    {
-        fields.insert("also".to_owned(), serde_json::json!(also));
-    }
-
-    if !case.required_checks.is_empty() {
-        fields.insert("checks".to_owned(), case.required_checks.clone().into());
-    }
-    if let Some(max) = case.scenario.recovery.max {
-        fields.insert("recovery".to_owned(), serde_json::json!({ "max": format_duration(max) }));
-    }
-    Value::Object(fields)
 }
 
 fn recorded_document(recorded: &CaseRecording) -> Value {

@@ -1,48 +1,70 @@
 //! The `[expect]` section: the expected verdict and the bounds on recovery time.
 
+use std::fmt;
+
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
-use squall_system::options::{MAX_INT_OPTION, MILLISECOND};
-use squall_trace::SignaturePattern;
+use squall_system::options::MILLISECOND;
+use squall_trace::{CheckId, Signature, SignaturePattern};
 
 use crate::syntax::quantity::format_duration;
 use crate::syntax::reader::{Reader, Table};
 use crate::syntax::schema::{
-    self, described, int, one_of, one_or_more, properties, reference, table as table_of,
+    self, described, one_of, one_or_more, properties, reference, table as table_of,
 };
 use crate::syntax::source::{Node, Value};
 
-/// The default of `expect.within`, in seeds.
-const DEFAULT_WITHIN: u64 = 50;
-
-/// The result that a scenario expects when it is run with many seeds: either all of them pass, or
-/// specific failures are found.
+/// The result that a scenario or a case expects. By default, every run must pass.
+///
+/// An expectation only names failures that *must* occur. A failure that *may* occur is a
+/// [`KnownFailure`](crate::KnownFailure).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum SweepExpectation {
-    /// Every seed must pass.
-    #[default]
-    Pass,
-    /// The scenario must fail: each listed failure signature must occur in at least one of the
-    /// first `within` seeds, and every violation must be listed.
-    Fail {
-        /// The expected signatures, each in the form `check/kind` or `check/*`.
-        signatures: Vec<SignaturePattern>,
-        /// Further signatures that may occur, but don't have to.
-        also: Vec<SignaturePattern>,
-        /// The number of seeds, starting from seed 0, within which all expected failures must
-        /// occur.
-        within: u64,
-    },
+pub struct Expectation {
+    /// Whether each of the `signatures` must occur in some run.
+    pub must_fail: bool,
+    /// The failures that the test is about. Any signature of the
+    /// [same failure](SignaturePattern::same_failure) counts. If the test must pass, these are the
+    /// failures that it had before its bug was fixed.
+    pub signatures: Vec<SignaturePattern>,
 }
 
-impl SweepExpectation {
-    /// Returns the patterns of all signatures that may occur.
-    pub fn patterns(&self) -> impl Iterator<Item = &SignaturePattern> {
-        let lists = match self {
-            SweepExpectation::Pass => [&[][..], &[]],
-            SweepExpectation::Fail { signatures, also, .. } => [&signatures[..], also],
-        };
-        lists.into_iter().flatten()
+impl Expectation {
+    /// Creates the expectation that one failure occurs.
+    #[must_use]
+    pub fn failure(signature: impl Into<SignaturePattern>) -> Self {
+        Expectation { must_fail: true, signatures: vec![signature.into()] }
+    }
+
+    /// Returns `true` if `signature` is one of the failures that the test is about, whether that
+    /// must occur or has been fixed.
+    #[must_use]
+    pub fn is_about(&self, signature: &Signature) -> bool {
+        self.signatures.iter().any(|pattern| pattern.same_failure().matches(signature))
+    }
+
+    /// Returns the check that the first signature belongs to.
+    #[must_use]
+    pub fn check(&self) -> Option<CheckId> {
+        self.signatures.first()?.checks().next()
+    }
+
+    /// Returns the verdict as it is written in a file: `pass` or `fail`.
+    #[must_use]
+    pub fn verdict(&self) -> &'static str {
+        if self.must_fail { "fail" } else { "pass" }
+    }
+}
+
+/// Formats the expectation as `pass`, or as in `fail linearizable/stale-read`.
+impl fmt::Display for Expectation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.verdict())?;
+        if self.must_fail {
+            for signature in &self.signatures {
+                write!(f, " {signature}")?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -80,12 +102,11 @@ impl RecoveryBounds {
 }
 
 /// Parses the `[expect]` section.
-pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (SweepExpectation, RecoveryBounds) {
+pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (Expectation, RecoveryBounds) {
     let Some(node) = top.get("expect") else {
-        return (SweepExpectation::Pass, RecoveryBounds::default());
+        return (Expectation::default(), RecoveryBounds::default());
     };
-    let table =
-        reader.table(node, "[expect]", &["verdict", "signatures", "also", "within", "recovery"]);
+    let table = reader.table(node, "[expect]", &["verdict", "signatures", "recovery"]);
     let bounds = reader.optional(table, "recovery", recovery);
 
     // A section that only bounds the recovery time may omit the verdict.
@@ -95,32 +116,15 @@ pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (SweepExpectation, 
         None => reader.required(table, "verdict", verdict),
         Some(_) => reader.optional(table, "verdict", verdict).or(Some(false)),
     };
-    let bounds = bounds.unwrap_or_default();
-
-    if fails != Some(true) {
-        for key in ["signatures", "also", "within"] {
-            if let Some(span) = table.key_span(key)
-                && fails == Some(false)
-            {
-                let message = format!("`{key}` requires `verdict = \"fail\"`");
-                reader.error("S014", message, span, "the verdict is \"pass\"");
-            }
-        }
-        return (SweepExpectation::Pass, bounds);
-    }
+    let must_fail = fails == Some(true);
 
     let list = |r: &mut Reader, n: &_| r.nonempty_list(n, signature);
-    let also = reader.optional(table, "also", list).unwrap_or_default();
-    let signatures = if also.is_empty() {
-        reader.required(table, "signatures", list)
-    } else {
-        reader.optional(table, "signatures", list)
+    let signatures = match must_fail {
+        true => reader.required(table, "signatures", list),
+        false => reader.optional(table, "signatures", list),
     };
     let signatures = signatures.unwrap_or_default();
-
-    let within = reader.optional(table, "within", |r, n| r.int(n, 1..=MAX_INT_OPTION));
-    let within = within.unwrap_or(DEFAULT_WITHIN);
-    (SweepExpectation::Fail { signatures, also, within }, bounds)
+    (Expectation { must_fail, signatures }, bounds.unwrap_or_default())
 }
 
 /// Parses `expect.recovery`, which must set at least one bound.
@@ -153,19 +157,11 @@ pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<SignaturePat
 }
 
 /// Serializes the `[expect]` section.
-pub(crate) fn expect_document(expect: &SweepExpectation, recovery: RecoveryBounds) -> Json {
-    let mut document = match expect {
-        SweepExpectation::Pass => json!({ "verdict": "pass" }),
-        SweepExpectation::Fail { signatures, also, within } => {
-            let mut document = json!({ "verdict": "fail", "within": within });
-            for (key, list) in [("signatures", signatures), ("also", also)] {
-                if !list.is_empty() {
-                    document[key] = json!(list);
-                }
-            }
-            document
-        }
-    };
+pub(crate) fn expect_document(expect: &Expectation, recovery: RecoveryBounds) -> Json {
+    let mut document = json!({ "verdict": expect.verdict() });
+    if !expect.signatures.is_empty() {
+        document["signatures"] = json!(expect.signatures);
+    }
 
     for (name, _, bound) in recovery.iter() {
         document["recovery"][name] = format_duration(bound).into();
@@ -184,18 +180,14 @@ pub(crate) fn expect_schema() -> Json {
         "max": reference("duration"),
     };
     let fields = properties! {
-        /// `pass` if every seed must pass, or `fail` if a sweep must find a failure.
+        /// `pass` if every seed must pass, or `fail` if the `signatures` must occur.
         "verdict": one_of(&["pass", "fail"]),
         /// Limits on the recovery time: how long a healthy quorum leaves clients waiting after a
         /// failover or after a lost quorum is restored.
         "recovery": table_of(&[], recovery),
-        /// The failure signatures that the sweep must find, each as check/kind or check/*.
+        /// The failures that must occur, each as check/kind or check/*. With the verdict `pass`, the
+        /// failures that occurred before the bug was fixed.
         "signatures": one_or_more(schema::signature()),
-        /// Further signatures that may occur. Any other violation fails the sweep.
-        "also": one_or_more(schema::signature()),
-        /// How many seeds the sweep may run, starting from seed 0, to find all of the expected
-        /// failures. Default: 50.
-        "within": int(1, MAX_INT_OPTION),
     };
     described(table_of(&[], fields), "The expected result. By default, every seed must pass.")
 }

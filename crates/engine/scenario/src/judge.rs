@@ -145,7 +145,8 @@ impl<'a> Judge<'a> {
             }
         }
 
-        if self.scenario.expect.patterns().any(|pattern| pattern.matches(&violation.signature)) {
+        let expect = &self.scenario.expect;
+        if expect.must_fail && expect.is_about(&violation.signature) {
             return Status::Expected;
         }
         Status::New

@@ -50,6 +50,21 @@ pub struct KnownFailure {
 }
 
 impl KnownFailure {
+    /// Creates an entry that tolerates `signatures` without asking for any evidence.
+    #[must_use]
+    pub fn new(name: &str, reason: &str, signatures: Vec<SignaturePattern>) -> Self {
+        KnownFailure {
+            name: name.to_owned(),
+            reason: reason.to_owned(),
+            signatures,
+            circumstance: None,
+            events: Vec::new(),
+            within: None,
+            earlier: Vec::new(),
+            absent: Vec::new(),
+        }
+    }
+
     /// Parses the `[[failure]]` entries of a file's top-level table.
     pub(crate) fn read_list(reader: &mut Reader, top: Table<'_>) -> Vec<KnownFailure> {
         let mut names = BTreeSet::new();

@@ -56,9 +56,9 @@ mod trigger;
 pub mod workload;
 
 pub use assertion::Assertion;
-pub use case::{CASE_VERSION, Case, CaseOrigin, CaseRecording, ExpectedCaseVerdict, FailureRate};
+pub use case::{CASE_VERSION, Case, CaseOrigin, CaseRecording, FailureRate};
 pub use diagnostic::{Diagnostic, Diagnostics};
-pub use expect::{RecoveryBounds, SweepExpectation};
+pub use expect::{Expectation, RecoveryBounds};
 pub use faults::*;
 pub use judge::Judge;
 pub use known_failures::KnownFailure;

@@ -242,9 +242,6 @@ impl Scenario {
         if !self.known_failures.is_empty() {
             fields["failure"] = self.known_failures.iter().map(KnownFailure::document).collect();
         }
-        if !self.exempt.is_empty() {
-            fields["exempt"] = json!(self.exempt);
-        }
         if let Some(injected_bug) = &self.injected_bug {
             fields["inject-bug"] = injected_bug.as_str().into();
         }

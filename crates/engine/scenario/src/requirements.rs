@@ -8,7 +8,6 @@ use std::fmt;
 use squall_trace::{CheckId, CoveragePoint, Signature, SignaturePattern};
 
 use crate::case::Case;
-use crate::expect::SweepExpectation;
 use crate::scenario::Scenario;
 
 /// The results of one or more runs, as far as expectations refer to them.
@@ -41,7 +40,7 @@ impl Evidence {
     pub fn meets(&self, requirement: &Requirement) -> bool {
         match requirement {
             Requirement::Failure(pattern) => {
-                self.signatures.iter().any(|signature| pattern.matches(signature))
+                self.signatures.iter().any(|signature| pattern.same_failure().matches(signature))
             }
             Requirement::Coverage(point) => self.coverage.contains(point),
             Requirement::Check(name) => self.checks.get(name) == Some(&true),
@@ -60,7 +59,7 @@ impl Evidence {
 /// A condition that at least one of the runs must meet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Requirement {
-    /// A violation occurs whose signature matches the pattern.
+    /// A violation occurs that is the [same failure](SignaturePattern::same_failure) as the pattern.
     Failure(SignaturePattern),
     /// The coverage point is reached.
     Coverage(CoveragePoint),
@@ -93,8 +92,8 @@ impl Scenario {
     #[must_use]
     pub fn unmet_requirements(&self, evidence: &Evidence) -> Vec<Requirement> {
         let mut required = Vec::new();
-        if let SweepExpectation::Fail { signatures, .. } = &self.expect {
-            required.extend(signatures.iter().cloned().map(Requirement::Failure));
+        if self.expect.must_fail {
+            required.extend(self.expect.signatures.iter().cloned().map(Requirement::Failure));
         }
         required.extend(self.required_coverage.iter().copied().map(Requirement::Coverage));
         required.extend(self.recovery.max.map(|_| Requirement::TimedRecovery));

@@ -14,7 +14,7 @@ use squall_system::{
 use squall_trace::CoveragePoint;
 
 use crate::assertion::Assertion;
-use crate::expect::{RecoveryBounds, SweepExpectation};
+use crate::expect::{Expectation, RecoveryBounds};
 use crate::faults::{LinkOptions, RandomFaultGenerator, ScriptedFault};
 use crate::known_failures::KnownFailure;
 use crate::role::{RoleCounts, RoleName};
@@ -80,14 +80,11 @@ pub struct Scenario {
     /// The duration of a run and its resource limits.
     pub limits: Limits,
     /// The expected verdict.
-    pub expect: SweepExpectation,
+    pub expect: Expectation,
     /// The bugs that are tolerated, from the `[[failure]]` tables.
     pub known_failures: Vec<KnownFailure>,
     /// Bounds on recovery times.
     pub recovery: RecoveryBounds,
-    /// The checks that a sweep is not required to exercise, each mapped to the reason for the
-    /// exemption.
-    pub exempt: BTreeMap<String, String>,
     /// Reserves room for new fields. Unlike `#[non_exhaustive]`, it allows the `..base` syntax.
     #[doc(hidden)]
     pub _non_exhaustive: (),
@@ -98,6 +95,15 @@ impl Scenario {
     pub fn add_known_failures(&mut self, entries: Vec<KnownFailure>) {
         self.known_failures.retain(|old| entries.iter().all(|entry| entry.name != old.name));
         self.known_failures.extend(entries);
+    }
+
+    /// Returns `true` if a run may pass although it has exercised no check.
+    ///
+    /// Shrinking removes every client operation that a failure doesn't need. For example, the case
+    /// of a panic during an election has none, and must still pass once the panic is fixed.
+    #[must_use]
+    pub fn may_exercise_nothing(&self) -> bool {
+        !self.expect.signatures.is_empty()
     }
 }
 

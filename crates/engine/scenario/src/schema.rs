@@ -17,7 +17,7 @@ use crate::scenario::{ClusterOptions, DiskOptions, FaultBudget, Limits};
 use crate::syntax::codec::{Section as _, ValueCodec};
 use crate::syntax::schema::{
     any_of, described, flag, int, list, matching, object, one_of, one_or_more, one_or_range, pair,
-    properties, reference, seed, signature, table, text,
+    properties, reference, seed, table, text,
 };
 use crate::syntax::settings::write_option;
 use crate::workload::{Workload, op_schema};
@@ -32,7 +32,6 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
         /// The coverage points that a sweep must reach. See `squall list coverage`.
         "coverage": list(one_of(&points)),
     };
-    let reason = json!({ "type": "string", "minLength": 1 });
 
     let keys = properties! {
         /// The scenario's name. Default: the file name without its extension.
@@ -77,9 +76,6 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
         "expect": expect_schema(),
         /// Known failures. `--known-failures` adds the entries of a separate file.
         "failure": list(KnownFailure::schema()),
-        /// Checks that a sweep does not need to exercise, as a table that maps each check's name to
-        /// the reason. Violations of these checks still fail the run.
-        "exempt": json!({ "type": "object", "additionalProperties": reason }),
     };
 
     let mut top = table(&["about"], keys);
@@ -128,18 +124,9 @@ fn draw() -> Value {
 pub fn case_schema(options: &[OptionSpec]) -> Value {
     let mut schema = scenario_schema(options);
 
-    let expect = properties! {
-        "verdict": one_of(&["pass", "fail"]),
-        /// The expected failure signature (check/kind). For a case that must pass, the signature
-        /// that it failed with before the bug was fixed.
-        "sig": signature(),
-        /// The signatures of the other violations that a failing case may have.
-        "also": one_or_more(signature()),
-        /// The checks that a passing run must exercise.
-        "checks": one_or_more(text()),
-        /// The upper bound on every recovery time. A run that exceeds it fails.
-        "recovery": table(&["max"], [("max", reference("duration"))]),
-    };
+    schema["properties"]["expect"]["properties"]["checks"] =
+        described(one_or_more(text()), "The checks that a passing run must exercise.");
+
     let failure_rate = properties! {
         /// The number of seeds that had the case's failure.
         "failed": int(0, MAX_INT_OPTION),
@@ -172,8 +159,6 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         "squall-case": matching("^1\\.[0-9]+$"),
         /// A one-sentence summary of the behavior that the case demonstrates.
         "title": text(),
-        /// The expected verdict.
-        "expect": table(&["verdict"], expect),
         /// The seed to run the scenario with.
         "seed": seed(),
         /// The scenario that the case came from. Sweeping it shows whether the bug is fixed.

@@ -52,7 +52,7 @@ mod triggers;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario, SweepExpectation};
+use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario};
 use squall_system::{Digest, Nanos};
 use squall_trace::{CheckId, Circumstance, Event, EventKind, Signature, SystemContract};
 
@@ -218,13 +218,9 @@ fn relaxed(plan: &Plan, signature: &Signature) -> Plan {
     let mut plan = plan.clone();
 
     // The search looks for a new violation, so the failure itself must not be expected.
-    if let SweepExpectation::Fail { signatures, also, .. } = &mut plan.scenario.expect {
-        also.append(signatures);
-        also.retain(|pattern| !pattern.same_failure().matches(signature));
-        if also.is_empty() {
-            plan.scenario.expect = SweepExpectation::Pass;
-        }
-    }
+    let expect = &mut plan.scenario.expect;
+    expect.signatures.retain(|pattern| !pattern.same_failure().matches(signature));
+    expect.must_fail &= !expect.signatures.is_empty();
 
     let check = signature.check();
     if check != Some(CheckId::Recovery) {

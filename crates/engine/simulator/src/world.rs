@@ -26,7 +26,7 @@ use squall_system::{
 };
 use squall_trace::text::format_time;
 use squall_trace::{
-    Assessment, CheckId, DropReason, Event, EventKind, Excuse, FaultDetail, FaultId, FaultKind,
+    Assessment, DropReason, Event, EventKind, Excuse, FaultDetail, FaultId, FaultKind,
     HealthOutcome, Inconclusive, MessageId, Obligation, PanicInfo, ReplyKind, SystemContract,
     UnknownCause, Violation,
 };
@@ -164,7 +164,7 @@ impl<'a> World<'a> {
         let judge = Judge::new(&plan.scenario);
         let mut recorder = Recorder::new(members, judge, contract.files, meter, observer);
 
-        if plan.scenario.exempt.contains_key(CheckId::Linearizable.name()) {
+        if plan.scenario.may_exercise_nothing() || cluster.clients == 0 {
             recorder.checker.allow_zero_successful_ops();
         }
         recorder.misses = MissTracker::new(effective_plan);

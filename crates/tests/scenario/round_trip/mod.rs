@@ -2,8 +2,6 @@
 
 mod faults;
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use faults::{fault, swarm};
 use proptest::collection::vec;
@@ -12,10 +10,10 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::json;
 use squall_scenario::{
-    Assertion, Case, CaseRecording, ClusterOptions, Delay, DiskOptions, ExpectedCaseVerdict,
-    FaultBudget, HealScope, KeyDistribution, LargeValueOptions, Limits, NetworkOptions,
-    OperationMix, Pacing, RecoveryBounds, SampledOptions, Scenario, ScriptedFault, ScriptedOp,
-    SweepExpectation, Workload, fault_to_json, parse_case, parse_fault, parse_scenario,
+    Assertion, Case, CaseRecording, ClusterOptions, Delay, DiskOptions, Expectation, FaultBudget,
+    HealScope, KeyDistribution, LargeValueOptions, Limits, NetworkOptions, OperationMix, Pacing,
+    RecoveryBounds, SampledOptions, Scenario, ScriptedFault, ScriptedOp, Workload, fault_to_json,
+    parse_case, parse_fault, parse_scenario,
 };
 use squall_system::options::OptionValue;
 use squall_system::{Op, ReadMode};
@@ -201,7 +199,7 @@ fn world() -> impl Strategy<Value = (NetworkOptions, DiskOptions)> {
     (net, disk).boxed()
 }
 
-fn end() -> impl Strategy<Value = (Limits, SweepExpectation)> {
+fn end() -> impl Strategy<Value = (Limits, Expectation)> {
     let heal = prop_oneof![Just(HealScope::All), Just(HealScope::Quorum)];
     let numbers = (1..=INT_MAX, 1..=INT_MAX, 1..=INT_MAX, ppm(), any::<bool>());
     let limits = (positive(), positive(), heal, nanos(), numbers).prop_map(
@@ -223,12 +221,11 @@ fn end() -> impl Strategy<Value = (Limits, SweepExpectation)> {
         },
     );
     let expect = prop_oneof![
-        Just(SweepExpectation::Pass),
-        (vec("[a-z-]{1,9}/([a-z-]{1,9}|\\*)", 1..3), 1..=INT_MAX).prop_map(
-            |(signatures, within)| SweepExpectation::Fail {
-                also: signatures[1..].iter().map(|text| text.parse().unwrap()).collect(),
-                signatures: signatures.iter().map(|text| text.parse().unwrap()).collect(),
-                within
+        Just(Expectation::default()),
+        (vec("[a-z-]{1,9}/([a-z-]{1,9}|\\*)", 1..3), any::<bool>()).prop_map(
+            |(signatures, must_fail)| Expectation {
+                must_fail,
+                signatures: signatures.iter().map(|text| text.parse().unwrap()).collect()
             }
         ),
     ];
@@ -281,10 +278,6 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                     p99: description.len().is_multiple_of(2).then_some(5_000_000_000),
                     max: None,
                 };
-                let exempt = match name.len() % 2 {
-                    0 => BTreeMap::new(),
-                    _ => BTreeMap::from([("lease".to_owned(), format!("No: {description}"))]),
-                };
                 // Arbitrary faults may be ineffective, which the parser only accepts if they are
                 // optional.
                 let faults = faults.into_iter().zip(1..).map(|(fault, number)| ScriptedFault {
@@ -326,7 +319,6 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                     limits: end.0,
                     expect: end.1,
                     recovery,
-                    exempt,
                     ..Scenario::default()
                 }
             },
@@ -363,7 +355,7 @@ proptest! {
             hash: "0123456789ab".to_owned(),
             events: seed >> 1,
         };
-        let expect = ExpectedCaseVerdict::Pass { former_signature: Some("a/b".parse().unwrap()) };
+        let expect = Expectation { must_fail: false, signatures: vec!["a/b".parse().unwrap()] };
         // Add a fault that starts as the fault phase ends, as shrinking can produce.
         let last = |fault: &ScriptedFault| ScriptedFault {
             id: "last".to_owned(), at: scenario.limits.duration, optional: false, ..fault.clone()

@@ -4,7 +4,7 @@
 //! These scenarios were tuned for the reference node, so their coverage and timing requirements are
 //! dropped for other systems.
 
-use squall_scenario::{RecoveryBounds, Scenario, SweepExpectation};
+use squall_scenario::{KnownFailure, RecoveryBounds, Scenario};
 use squall_trace::{CheckId, SignaturePattern};
 
 /// The name and TOML source of each built-in scenario, sorted by name. The build script generates
@@ -38,9 +38,10 @@ pub(crate) fn mentions_key(key: &str) -> bool {
 pub(crate) fn relax_expectations(scenario: &mut Scenario) {
     scenario.required_coverage.clear();
     scenario.recovery = RecoveryBounds::default();
-    if let SweepExpectation::Fail { signatures, also, .. } = &mut scenario.expect {
-        signatures.clear();
-        *also = CheckId::ALL.map(|check| SignaturePattern::any_of([check])).to_vec();
+    if std::mem::take(&mut scenario.expect).must_fail {
+        let reason = "The scenario breaks an assumption of Raft, so any check may fail.";
+        let anything = vec![SignaturePattern::any_of(CheckId::ALL)];
+        scenario.add_known_failures(vec![KnownFailure::new("unsafe-scenario", reason, anything)]);
     }
 }
 

@@ -6,7 +6,7 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use squall_scenario::{Case, Evidence, Requirement, SweepExpectation};
+use squall_scenario::{Case, Evidence, Requirement};
 use squall_simulator::RunDivergence;
 use squall_trace::text::{format_log_line, shell_quote};
 
@@ -120,9 +120,6 @@ impl Simulation {
     fn check_case(&self, case: &Case, selection: &Selection) -> Result<(), String> {
         let saved = self.run_scenario(&case.scenario, case.seed).checked();
         let saved = saved.map_err(|error| format!("invalid test setup: {error}"))?;
-        if saved.verdict().has_new_violation() {
-            return self.check_run(&saved, selection);
-        }
 
         let mut untested = Untested::default();
         untested.add(&saved);
@@ -141,7 +138,8 @@ impl Simulation {
         for unmet in case.unmet_requirements(&saved.report.evidence()) {
             text += &format!("case `{name}` {unmet}, which did not occur in seed {}\n", case.seed);
         }
-        text.extend(result.notes.iter().map(|note| format!("case `{name}`: {note}\n")));
+        let notes = result.answer.iter().chain(&result.notes);
+        text.extend(notes.map(|note| format!("case `{name}`: {note}\n")));
         if result.outcome == CaseOutcome::AsExpected {
             eprint!("{text}");
             return Ok(());
@@ -274,7 +272,7 @@ impl Untested {
 
     /// Prints a warning for each untested part. Returns an error if every fault was skipped.
     fn report(mut self, scenario: &Scenario, system: &str) -> Result<(), String> {
-        let Scenario { name: scenario, expect, recovery, .. } = scenario;
+        let Scenario { name: scenario, known_failures, recovery, .. } = scenario;
         if self.has_skipped_fault && self.fault_kinds.is_empty() {
             let skipped: Vec<String> = self.skipped.into_iter().collect();
             return Err(format!(
@@ -285,9 +283,8 @@ impl Untested {
             ));
         }
 
-        if matches!(expect, SweepExpectation::Fail { signatures, .. } if signatures.is_empty()) {
-            let message = "this scenario allows violations, but requires none";
-            self.skipped.insert(message.to_owned());
+        for entry in known_failures.iter().filter(|entry| entry.is_broad()) {
+            self.skipped.insert(format!("the known failure `{}` allows wrong data", entry.name));
         }
 
         if *recovery != recovery.for_single_run() {

@@ -12,10 +12,10 @@
 use std::path::{Path, PathBuf};
 
 pub use squall_scenario::{
-    Assertion, ClusterOptions, Delay, Diagnostic, Diagnostics, DiskOptions, FaultBudget, HealScope,
-    KeyDistribution, KnownFailure, LargeValueOptions, Limits, LinkOptions, ModelRef,
-    NetworkOptions, OperationMix, Pacing, PathPrefix, RecoveryBounds, Requirement, RoleName,
-    SampledOptions, ScriptedOp, SweepExpectation, Workload,
+    Assertion, ClusterOptions, Delay, Diagnostic, Diagnostics, DiskOptions, Expectation,
+    FaultBudget, HealScope, KeyDistribution, KnownFailure, LargeValueOptions, Limits, LinkOptions,
+    ModelRef, NetworkOptions, OperationMix, Pacing, PathPrefix, RecoveryBounds, Requirement,
+    RoleName, SampledOptions, ScriptedOp, Workload,
 };
 pub use squall_system::options::{MICROSECOND, MILLISECOND, SECOND};
 

@@ -9,15 +9,18 @@
 //! 3. If no seed of a regression test has [run as recorded](deviation), a few seeds of its origin run
 //!    instead.
 //!
+//! A young system has several bugs at once, so any of these runs may fail in a different way. That
+//! fails the case too, but the result first says what became of the case's own bug.
+//!
 //! None of this shows that a bug is fixed, because a shrunk case's fault may now strike something
 //! else. That takes a sweep of the origin.
 
-use squall_scenario::{
-    Case, CaseOrigin, ExpectedCaseVerdict, FailureRate, Requirement, Scenario, SweepExpectation,
-};
+use std::collections::BTreeSet;
+
+use squall_scenario::{Case, CaseOrigin, Expectation, FailureRate, Requirement, Scenario};
 use squall_simulator::{RunReport, shrink};
 use squall_trace::text::{format_overrides, shell_quote};
-use squall_trace::{CheckId, Exemption, Status, UnknownCause, Verdict};
+use squall_trace::{CheckId, Exemption, Status, UnknownCause, Verdict, Violation};
 
 use crate::lookup::ScenarioFile;
 use crate::planned_run::PlannedRun;
@@ -48,7 +51,7 @@ pub(crate) enum CaseOutcome {
     NotReached,
     /// The runs were inconclusive, or none of them ran as recorded.
     Unknown,
-    /// The case should have failed, but it passed or failed with a different signature.
+    /// The case should have failed, but its bug did not occur.
     NotReproduced,
     /// A run has a violation that the case doesn't list.
     Failed,
@@ -66,6 +69,8 @@ pub(crate) struct CaseResult {
     pub(crate) failed: Option<FailedSeed>,
     /// The scenario to sweep, with all its overrides, if no seed of the case has failed.
     pub(crate) origin: Option<CaseOrigin>,
+    /// A sentence that says whether the case's bug remains, if a different failure fails the case.
+    pub(crate) answer: Option<String>,
     /// Sentences that say which other seeds have run, and why.
     pub(crate) notes: Vec<String>,
 }
@@ -79,7 +84,7 @@ pub(crate) struct FailedSeed {
 impl CaseResult {
     /// Creates a result from the saved seed alone.
     pub(crate) fn new(outcome: CaseOutcome, report: RunReport) -> Self {
-        CaseResult { outcome, report, failed: None, origin: None, notes: Vec::new() }
+        CaseResult { outcome, report, failed: None, origin: None, answer: None, notes: Vec::new() }
     }
 
     /// Completes the result of the `saved` seed with as many other seeds as `case` needs. `load`
@@ -90,21 +95,26 @@ impl CaseResult {
         saved: &PlannedRun,
         load: &dyn Fn(&CaseOrigin) -> Result<Scenario, String>,
     ) -> Self {
+        // The saved seed settles the matter if it has the bug, or if the case names no bug.
+        let expect = &case.scenario.expect;
+        let must_pass = !expect.must_fail;
+        let has_saved_failed = self.report.verdict.has_new_violation();
         let is_open = match (self.outcome, &self.report.verdict) {
-            (CaseOutcome::AsExpected | CaseOutcome::NotReached, _) => {
-                !has_own_violation(&self.report)
-            }
             (CaseOutcome::Unknown, Verdict::Unknown(why)) => why.cause == UnknownCause::MissedStep,
+            (CaseOutcome::AsExpected | CaseOutcome::NotReached, _) => must_pass,
+            (CaseOutcome::Failed, _) if expect.must_fail => {
+                return self.fail_differently(saved, "this bug still occurs".to_owned());
+            }
+            (CaseOutcome::Failed, _) => !is_regression(case, &self.report),
             (outcome, _) => outcome == CaseOutcome::NotReproduced,
         };
-        let is_handwritten = case.origin.is_none() && case.expect.signature().is_none();
+        let is_handwritten = case.origin.is_none() && expect.signatures.is_empty();
         if !is_open || is_handwritten {
             return self;
         }
 
         // Look for the bug with other seeds. A regression test without a rate may be a long run
         // that only one seed ever failed, so it needs others only if that seed has deviated.
-        let must_pass = matches!(case.expect, ExpectedCaseVerdict::Pass { .. });
         let deviation = deviation(case, &self.report);
         let seeds = match case.failure_rate {
             Some(FailureRate { failed, seeds, .. }) => {
@@ -114,10 +124,22 @@ impl CaseResult {
             None if deviation.is_some() => EXPECTED_FAILURES,
             None => return self,
         };
-        let other_passes = self.run_other_seeds(case, saved, seeds);
-        let passed = u64::from(deviation.is_none()) + other_passes;
-        if self.failed.is_some() || has_own_violation(&self.report) {
-            return self;
+        let others = OtherSeeds::run(case, saved, seeds);
+        if let Some(found) = others.with_bug {
+            return self.report_moved_bug(case, saved, found, others.different);
+        }
+
+        // No seed has the bug. Only the passes count toward a fix, because a different failure may
+        // have come before the bug, or may be another symptom of it.
+        let passed = u64::from(deviation.is_none()) + others.passed;
+        if has_saved_failed || others.different.is_some() {
+            self.failed = others.different.filter(|_| !has_saved_failed);
+            let answer = match others.passed {
+                0 => "this bug did not occur, but no other seed has passed, so it may be hidden"
+                    .to_owned(),
+                _ => format!("this bug no longer occurs in {}", count_seeds(passed)),
+            };
+            return self.fail_differently(saved, answer);
         }
 
         // Nothing has failed, which only means something if a seed has run as recorded.
@@ -133,59 +155,65 @@ impl CaseResult {
                     Err(error) => self.notes.push(format!("cannot run its origin: {error}")),
                 }
             }
-        } else if other_passes == 0 && !must_pass {
+        } else if others.passed == 0 && !must_pass {
             self.outcome = CaseOutcome::Unknown;
             self.notes.push("the saved seed passes, but no other runs as recorded".to_owned());
         } else {
             self.outcome =
                 if must_pass { CaseOutcome::AsExpected } else { CaseOutcome::NotReproduced };
-            self.notes.push(format!("this case no longer fails: {} passed", count_seeds(passed)));
+            self.notes.push(format!("this bug no longer occurs in {}", count_seeds(passed)));
         }
 
         self.origin = Some(origin);
         self
     }
 
-    /// Looks for a failure in up to `seeds` other seeds. Returns how many have passed as recorded.
-    fn run_other_seeds(&mut self, case: &Case, saved: &PlannedRun, seeds: u64) -> u64 {
-        let must_pass = matches!(case.expect, ExpectedCaseVerdict::Pass { .. });
-        let has_saved_failed = self.report.verdict.has_new_violation();
+    /// Completes the result of a case whose bug was `found` with another seed than the saved one.
+    /// `different` is an earlier seed with a different failure.
+    fn report_moved_bug(
+        mut self,
+        case: &Case,
+        saved: &PlannedRun,
+        found: FailedSeed,
+        different: Option<FailedSeed>,
+    ) -> Self {
+        let seed = found.run.plan.seed;
+        let answer = format!("this bug still occurs with seed {seed}");
 
-        let mut passed = 0;
-        for (run, report) in sample(saved, &patient_scenario(case), &saved.overrides, seeds) {
-            let is_new = report.verdict.has_new_violation();
-            if is_new && self.failed.is_none() && !has_saved_failed {
-                self.outcome = CaseOutcome::Failed;
-                self.failed = Some(FailedSeed { run, report });
-
-                // A known bug may still turn up with a later seed.
-                if must_pass {
-                    break;
-                }
-            } else if !must_pass && outcome(case, &report) == CaseOutcome::AsExpected {
-                let moved = FailedSeed { run, report };
-
-                // The bug is still there, but that doesn't account for the saved seed's failure.
-                if has_saved_failed {
-                    self.outcome = CaseOutcome::Failed;
-                    self.notes.push(format!("its own bug remains: {}", moved.describe()));
-                    return passed;
-                }
-
-                self.outcome = CaseOutcome::AsExpected;
-                if let Some(other) = self.failed.replace(moved) {
-                    self.notes.push(format!("{}, which the case doesn't list", other.describe()));
-                }
-                break;
-            } else if deviation(case, &report).is_none() {
-                passed += 1;
-            }
+        // The bug is still there, but that doesn't account for the saved seed's failure.
+        if case.scenario.expect.must_fail && self.report.verdict.has_new_violation() {
+            return self.fail_differently(saved, answer);
         }
 
-        if let Some(failed) = &self.failed {
-            self.notes.push(format!("the saved seed doesn't fail, but {}", failed.describe()));
+        self.outcome = outcome(case, &found.report);
+        let note = format!("the saved seed doesn't have this bug, but {}", found.describe());
+        self.failed = Some(found);
+        if case.scenario.expect.must_fail && self.outcome == CaseOutcome::Failed {
+            return self.fail_differently(saved, answer);
         }
-        passed
+
+        self.notes.push(note);
+        if let Some(different) = different {
+            self.notes.push(format!("{}, which the case doesn't list", different.describe()));
+        }
+        self
+    }
+
+    /// Fails the case because of a failure that it is not about, in the [failed](Self::failed) seed
+    /// or else in the saved one. The `answer` says what became of the case's own bug.
+    fn fail_differently(mut self, saved: &PlannedRun, answer: String) -> Self {
+        let (seed, report) = match &self.failed {
+            Some(failed) => (failed.run.plan.seed, &failed.report),
+            None => (saved.plan.seed, &self.report),
+        };
+        let labels: BTreeSet<String> =
+            report.verdict.new_violations().map(Violation::label).collect();
+        let labels = Vec::from_iter(labels).join(", ");
+
+        self.notes.push(format!("seed {seed} has a different failure: {labels}"));
+        self.answer = Some(answer);
+        self.outcome = CaseOutcome::Failed;
+        self
     }
 
     /// Runs a few seeds of `scenario`, the origin of a regression test, in place of the test.
@@ -193,7 +221,7 @@ impl CaseResult {
         let ran = format!("ran `{}` instead", origin.scenario);
 
         // The origin may still expect the failure that the test guards against.
-        let scenario = &Scenario { expect: SweepExpectation::Pass, ..scenario.clone() };
+        let scenario = &Scenario { expect: Expectation::default(), ..scenario.clone() };
 
         let mut passed = 0;
         for (run, report) in sample(saved, scenario, &origin.overrides, ORIGIN_SEEDS) {
@@ -242,6 +270,39 @@ impl CaseResult {
     }
 }
 
+/// The results of the seeds that follow a case's saved one.
+#[derive(Default)]
+struct OtherSeeds {
+    /// The number of seeds that have passed and run as recorded.
+    passed: u64,
+    /// A seed with the case's bug, and if possible without any other.
+    with_bug: Option<FailedSeed>,
+    /// The first seed that has only a different failure.
+    different: Option<FailedSeed>,
+}
+
+impl OtherSeeds {
+    /// Runs up to `seeds` seeds of `case`, until one has its bug.
+    fn run(case: &Case, saved: &PlannedRun, seeds: u64) -> Self {
+        let mut others = OtherSeeds::default();
+        for (run, report) in sample(saved, &patient_scenario(case), &saved.overrides, seeds) {
+            let is_new = report.verdict.has_new_violation();
+            let has_bug = has_bug(case, &report);
+            if is_regression(case, &report) || has_bug && !is_new {
+                others.with_bug = Some(FailedSeed { run, report });
+                break;
+            } else if has_bug {
+                others.with_bug.get_or_insert(FailedSeed { run, report });
+            } else if is_new {
+                others.different.get_or_insert(FailedSeed { run, report });
+            } else if deviation(case, &report).is_none() {
+                others.passed += 1;
+            }
+        }
+        others
+    }
+}
+
 impl FailedSeed {
     fn describe(&self) -> String {
         let signature = self.report.verdict.signature().expect("the seed has failed");
@@ -253,13 +314,25 @@ fn count_seeds(count: u64) -> String {
     if count == 1 { "1 seed".to_owned() } else { format!("{count} seeds") }
 }
 
-/// Returns `true` if a run has a violation other than a known failure, which is about another bug.
-fn has_own_violation(report: &RunReport) -> bool {
-    report.verdict.violations().iter().any(|violation| violation.status.known_as().is_none())
+/// Returns `true` if a run has a failure that `case` expects, or had before its fix.
+pub(crate) fn has_bug(case: &Case, report: &RunReport) -> bool {
+    report.verdict.violations().iter().any(|found| {
+        found.status.known_as().is_none() && case.scenario.expect.is_about(&found.signature)
+    })
 }
 
-/// Compares a run with its case. A run can have several violations, so one of them must match the
-/// expected signature, and the case must list all of the others.
+/// Returns `true` if a case that must pass has its old bug again. If it names none, any new failure
+/// counts.
+fn is_regression(case: &Case, report: &RunReport) -> bool {
+    let expect = &case.scenario.expect;
+    if expect.signatures.is_empty() {
+        return report.verdict.has_new_violation();
+    }
+    !expect.must_fail && has_bug(case, report)
+}
+
+/// Compares a run with its case. A run can have several violations, so each expected signature must
+/// match one of them, and all of the others must be known failures.
 pub(crate) fn outcome(case: &Case, report: &RunReport) -> CaseOutcome {
     let unmet = case.unmet_requirements(&report.evidence());
     let is_missed = unmet.iter().any(|unmet| matches!(unmet, Requirement::Failure(_)));
@@ -289,6 +362,10 @@ pub(crate) fn unreached_guards(case: &Case, report: &RunReport) -> Vec<String> {
 fn deviation(case: &Case, report: &RunReport) -> Option<String> {
     if let Verdict::Unknown(reason) = &report.verdict {
         return Some(reason.to_string());
+    }
+
+    if let Some(violation) = report.verdict.new_violations().next() {
+        return Some(format!("it fails with {}", violation.signature));
     }
 
     // A known failure may have ended the run, or may be the case's own bug with misleading evidence.
@@ -351,7 +428,10 @@ pub(crate) fn measure(
     /// More failures than this would hardly improve the estimate.
     const ENOUGH_FAILURES: u64 = 10;
 
-    let signature = case.expect.signature()?;
+    if case.scenario.expect.signatures.is_empty() {
+        return None;
+    }
+
     let scenario = patient_scenario(case);
     let mut runs = sample(saved, &scenario, &saved.overrides, MAX_SAMPLE_SEEDS);
     let mut failures = Vec::new();
@@ -361,7 +441,7 @@ pub(crate) fn measure(
         && let Some((_, report)) = runs.next()
     {
         rate.seeds += 1;
-        if has_failure(&report, signature) {
+        if has_bug(case, &report) {
             rate.failed += 1;
             failures.push(report);
         }
@@ -373,26 +453,18 @@ pub(crate) fn measure(
     // Some exemptions apply to the final checks, which a run that stops at its violation skips.
     let mut complete = saved.clone();
     complete.plan.scenario.limits.stop_on_violation = false;
-    failures.extend(Some(complete.report()).filter(|report| has_failure(report, signature)));
+    failures.extend(Some(complete.report()).filter(|report| has_bug(case, report)));
 
     rate.actions = failures.iter().map(|report| actions(case, report)).min()?;
     rate.exemptions = failures.iter().flat_map(|report| report.exemptions().into_keys()).collect();
     Some(rate)
 }
 
-/// Returns whether any violation of a run, except known ones, is the same failure as `pattern`.
-#[cfg(feature = "cli")]
-pub(crate) fn has_failure(report: &RunReport, pattern: &squall_trace::SignaturePattern) -> bool {
-    report.evidence().meets(&Requirement::Failure(pattern.same_failure()))
-}
-
 /// Returns the scenario for a case's other seeds, with which even a correct system may miss the short
 /// deadline of a shrunk stall.
 fn patient_scenario(case: &Case) -> Scenario {
-    // The expected verdict may have changed since the case was read.
     let mut scenario = case.scenario.clone();
-    squall_scenario::case::apply_expectation(&mut scenario, &case.expect);
-    if case.expect.check() == Some(CheckId::Liveness) {
+    if case.scenario.expect.check() == Some(CheckId::Liveness) {
         shrink::reset_short_deadline(&mut scenario);
     }
     scenario
@@ -423,14 +495,14 @@ fn sample(
 
 #[cfg(test)]
 mod tests {
-    use squall_trace::{Excuse, Signature, Violation};
+    use squall_trace::{Excuse, Signature};
 
     use super::*;
 
     #[test]
     fn bug_in_another_seed_does_not_excuse_a_new_failure_of_the_saved_one() {
         let text = "squall-case = '1.2'\ntitle = 'x'\nseed = 1\nlimits.duration = '200ms'\n\
-            inject-bug = 'lost-writes'\nexpect = { verdict = 'fail', sig = 'linearizable/*' }";
+            inject-bug = 'lost-writes'\nexpect = { verdict = 'fail', signatures = ['linearizable/*'] }";
         let case = squall_scenario::parse_case("x.case.toml", text, &[]).unwrap();
         let saved = PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]);
 
@@ -448,7 +520,7 @@ mod tests {
     fn saved_seed_alone_does_not_show_that_a_bug_is_gone() {
         // The fault waits for a crash that never comes, so no other seed runs as recorded.
         let text = "squall-case = '1.2'\ntitle = 'x'\nseed = 1\nlimits.duration = '100ms'\n\
-            cluster = { nodes = 1, clients = 1 }\nexpect = { verdict = 'fail', sig = 'sut/*' }\n\
+            cluster = { nodes = 1, clients = 1 }\nexpect = { verdict = 'fail', signatures = ['sut/*'] }\n\
             failure-rate = { failed = 1, seeds = 1 }\n[[fault]]\n\
             pause = { when = { event = 'k:node.crash' }, node = 'n1', for = '1ms' }";
         let case = squall_scenario::parse_case("x.case.toml", text, &[]).unwrap();
@@ -464,7 +536,7 @@ mod tests {
     #[test]
     fn failed_task_or_new_exemption_is_no_evidence_of_a_fix() {
         let text = "squall-case = '1.2'\ntitle = 'x'\nseed = 1\nlimits.duration = '100ms'\n\
-            cluster = { nodes = 1, clients = 1 }\nexpect = { verdict = 'fail', sig = 'sut/*' }\n\
+            cluster = { nodes = 1, clients = 1 }\nexpect = { verdict = 'fail', signatures = ['sut/*'] }\n\
             failure-rate = { failed = 1, seeds = 1, exemptions = ['slow-stop', 'failed-task'] }";
         let case = squall_scenario::parse_case("x.case.toml", text, &[]).unwrap();
         let mut report = PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]).report();

@@ -246,7 +246,7 @@ fn case_file_finds_a_bug_that_moved_to_another_seed() {
     let case = |verdict: &str| {
         let text = format!(
             "squall-case = '1.2'\ntitle = 'Writes are lost.'\nseed = 4\n\
-             expect = {{ verdict = '{verdict}', sig = 'linearizable/lost-update' }}\n\
+             expect = {{ verdict = '{verdict}', signatures = ['linearizable/lost-update'] }}\n\
              failure-rate = {{ failed = 10, seeds = 20 }}\n\
              cluster = {{ nodes = 1, clients = 1 }}\nlimits.duration = '100ms'\n\
              [workload]\nkeys = 1\npace.closed.think = '20ms'\n\
@@ -262,14 +262,14 @@ fn case_file_finds_a_bug_that_moved_to_another_seed() {
 
     case("pass").check(0..1);
     let message = panic_message(&case("fail"));
-    assert!(message.contains("this case no longer fails: 11 seeds passed"), "{message}");
+    assert!(message.contains("this bug no longer occurs in 11 seeds"), "{message}");
     assert!(message.contains("squall sweep swarm"), "{message}");
 }
 
 #[test]
 fn case_file_runs_its_origin_if_no_seed_reaches_its_faults() {
     let text =
-        "squall-case = '1.2'\ntitle = 'x'\nseed = 4\nexpect = { verdict = 'pass', sig = 'sut/*' }
+        "squall-case = '1.2'\ntitle = 'x'\nseed = 4\nexpect = { verdict = 'pass', signatures = ['sut/*'] }
         origin = { scenario = 'steady', set = ['limits.duration=100ms'] }
         cluster = { nodes = 1, clients = 0 }\nlimits.duration = '10ms'
         fault = [{ pause = { when = 'k:node.halt', for = '1ms', node = 'n1' } }]";

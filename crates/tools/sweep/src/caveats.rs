@@ -236,12 +236,7 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
             .push(Caveat::sentence(format!("optional or random faults without effect: {count}")));
     }
 
-    let (unexercised, exempted) = tables::unexercised_check_lists(summary);
-    caveats.extend(Caveat::list("not exercised", unexercised));
-    if is_verbose {
-        let exempt = |(check, reason)| Caveat::sentence(format!("exempt: {check}: {reason}"));
-        caveats.extend(exempted.into_iter().map(exempt));
-    }
+    caveats.extend(Caveat::list("not exercised", tables::unexercised_checks(summary)));
     caveats
 }
 

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use squall_scenario::{Evidence, RecoveryBounds, Requirement, Scenario, SweepExpectation};
+use squall_scenario::{Evidence, RecoveryBounds, Requirement, Scenario};
 use squall_trace::{CoveragePoint, Histogram, Signature, Status};
 
 use crate::caveats;
@@ -196,12 +196,12 @@ fn summarize_scenario(
         name: planned.name.clone(),
         argument: planned.argument.clone(),
         injected_bug: scenario.injected_bug.clone(),
-        fails: scenario.expect != SweepExpectation::Pass,
+        fails: scenario.expect.must_fail,
         run: footer.run,
         pass: footer.pass,
         fail: footer.fail - expected,
         expected,
-        missed: missed_failure(&planned.name, sum, &scenario.expect, &unmet),
+        missed: missed_failure(&planned.name, sum, &unmet),
         unknown: footer.unknown,
         digest: add_digests(&footer.digest, ""),
         counters: footer.counters.clone(),
@@ -222,7 +222,6 @@ fn summarize_scenario(
         rerun,
         slow,
         unchecked,
-        exempt: scenario.exempt,
     }
 }
 
@@ -284,13 +283,7 @@ fn coverage_name(requirement: &Requirement) -> Option<String> {
 }
 
 /// Returns an error message if no run had one of the scenario's expected signatures.
-fn missed_failure(
-    name: &str,
-    sum: &ChunkRecord,
-    expect: &SweepExpectation,
-    unmet: &[Requirement],
-) -> Option<String> {
-    let SweepExpectation::Fail { within, .. } = expect else { return None };
+fn missed_failure(name: &str, sum: &ChunkRecord, unmet: &[Requirement]) -> Option<String> {
     let mut missed = Vec::new();
     for requirement in unmet {
         if let Requirement::Failure(pattern) = requirement {
@@ -303,11 +296,7 @@ fn missed_failure(
 
     let names = missed.join(" and ");
     let runs = format_thousands(sum.footer.run);
-    let hint = if sum.footer.run < *within { "; run more seeds" } else { "" };
-    Some(format!(
-        "{name} is expected to fail with {names} within {within} seeds, but did not in {runs} \
-         runs{hint}"
-    ))
+    Some(format!("{name} is expected to fail with {names}, but did not in {runs} runs"))
 }
 
 /// Returns each unreachable coverage point with the prerequisite it lacks. A point is unreachable

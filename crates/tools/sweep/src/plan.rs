@@ -15,7 +15,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use squall_scenario::{Scenario, SweepExpectation};
+use squall_scenario::Scenario;
 use squall_system::Digest;
 use squall_trace::BuildInfo;
 
@@ -143,19 +143,9 @@ impl PlannedScenario {
             SweepPlanError(format!("scenario {}: {}", self.name, messages.join("; ")))
         })
     }
-
-    /// Returns the number of seeds within which this scenario must fail when it is used as the
-    /// sweep's self-test (canary).
-    fn canary_seed_limit(&self) -> Result<u64, SweepPlanError> {
-        match self.parse()?.expect {
-            SweepExpectation::Fail { within, .. } => Ok(within),
-            SweepExpectation::Pass => Ok(CANARY_SEEDS),
-        }
-    }
 }
 
-/// The default number of seeds within which the canary (a scenario with a known bug) must fail.
-/// Used if the scenario has no `[expect]` table.
+/// The number of seeds within which the canary (a scenario with a known bug) must fail.
 const CANARY_SEEDS: u64 = 50;
 
 impl SweepPlan {
@@ -300,7 +290,7 @@ impl SweepPlan {
             return problem(format!("scenario `{name}` is listed twice"));
         }
 
-        self.canary.canary_seed_limit().map(|_| ())
+        self.canary.parse().map(|_| ())
     }
 
     /// Returns `true` if the plan tests a separate program. Such a program can load files that the
@@ -370,9 +360,7 @@ impl SweepPlan {
     pub fn scenario_of_chunk(&self, work: ChunkSpec) -> (&PlannedScenario, u64) {
         match work {
             ChunkSpec::Seeds { scenario, from, to } => (&self.scenarios[scenario], to - from),
-            ChunkSpec::Canary => {
-                (&self.canary, self.canary.canary_seed_limit().expect("the canary was validated"))
-            }
+            ChunkSpec::Canary => (&self.canary, CANARY_SEEDS),
         }
     }
 

@@ -339,9 +339,6 @@ pub struct ScenarioSummary {
     pub coverage: BTreeMap<String, CoverageTotals>,
     /// The number of runs that exercised each check.
     pub checks: BTreeMap<String, u64>,
-    /// The checks that the scenario doesn't need to exercise, each with the reason.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub exempt: BTreeMap<String, String>,
     /// The number of runs that skipped an unsupported fault or operation, keyed by the reason and
     /// then by the name of the fault or operation.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -441,15 +438,10 @@ impl ScenarioSummary {
         if self.checks.get(check) != Some(&0) || self.run == 0 {
             return None;
         }
-        Some(match self.exempt.get(check) {
-            Some(reason) => format!("not exercised: {reason}"),
-            None => {
-                format!(
-                    "not exercised: this check had nothing to verify in any of the {} runs",
-                    self.run
-                )
-            }
-        })
+        Some(format!(
+            "not exercised: this check had nothing to verify in any of the {} runs",
+            self.run
+        ))
     }
 }
 

@@ -38,27 +38,16 @@ pub struct CoverageRow {
     pub needs: Option<String>,
 }
 
-/// Returns the checks that had nothing to verify in any run, as two lists. The first holds the
-/// checks that should have been exercised. The second holds those that a scenario exempts, each
-/// with the reason.
+/// Returns the checks that no run of any scenario has exercised.
 #[must_use]
-pub fn unexercised_check_lists(summary: &SweepSummary) -> (Vec<&str>, Vec<(&str, &str)>) {
+pub fn unexercised_checks(summary: &SweepSummary) -> Vec<&str> {
     let scenarios = || summary.scenarios.iter().filter(|scenario| scenario.run > 0);
     let checks: BTreeSet<&str> =
         scenarios().flat_map(|scenario| scenario.checks.keys()).map(String::as_str).collect();
     let idle = checks.into_iter().filter(|check| {
         scenarios().all(|scenario| scenario.checks.get(*check).is_none_or(|runs| *runs == 0))
     });
-
-    let mut unexpected = Vec::new();
-    let mut exempted = Vec::new();
-    for check in idle {
-        match scenarios().find_map(|scenario| scenario.exempt.get(check)) {
-            Some(reason) => exempted.push((check, &**reason)),
-            None => unexpected.push(check),
-        }
-    }
-    (unexpected, exempted)
+    idle.collect()
 }
 
 /// Returns a row for every coverage point. Required points come before optional ones. Among

@@ -1,25 +1,19 @@
 //! The parser for case files, which combine a few case-specific keys with a scenario.
 
-use squall_system::Nanos;
-use squall_system::options::{MAX_INT_OPTION, MILLISECOND};
+use squall_system::options::MAX_INT_OPTION;
 use squall_trace::Exemption;
 
 use super::draw::{draws, restrict_to_overrides};
 use super::sections::{TOP_KEYS, scenario};
 use super::{decode_text, finish, overrides, parse_tree};
-use crate::case::{
-    CASE_VERSION, Case, CaseOrigin, CaseRecording, ExpectedCaseVerdict, FailureRate,
-    apply_expectation,
-};
+use crate::case::{CASE_VERSION, Case, CaseOrigin, CaseRecording, FailureRate};
 use crate::diagnostic::Diagnostics;
-use crate::expect::signature;
 use crate::syntax::reader::{Reader, Table};
 use crate::syntax::source::{Field, Node, Value};
 
-/// The top-level keys that a case file has in addition to those of a scenario. `expect` also exists
-/// in scenarios, but with a different syntax.
+/// The top-level keys that a case file has in addition to those of a scenario.
 pub(crate) const CASE_KEYS: &[&str] =
-    &["squall-case", "title", "expect", "seed", "origin", "failure-rate", "recorded"];
+    &["squall-case", "title", "seed", "origin", "failure-rate", "recorded"];
 
 /// Returns `true` if a file looks like a case: its name ends in `.case.toml` or `.case.json`, or
 /// its first 4 KiB contain a `squall-case` key.
@@ -83,7 +77,7 @@ fn case(
     let top = reader.table(root, "the case", &known);
     reader.required(top, "squall-case", version);
     let title = reader.required(top, "title", Reader::nonempty);
-    let expect = reader.required(top, "expect", expect);
+    let required_checks = reader.required(top, "expect", required_checks).unwrap_or_default();
     let seed = reader.required(top, "seed", Reader::seed);
     let origin = reader.optional(top, "origin", origin);
     let failure_rate = reader.optional(top, "failure-rate", failure_rate);
@@ -101,13 +95,15 @@ fn case(
         scenario.draws = draws(reader, &tree, stem, overrides);
     }
 
-    let ExpectTable { verdict: expect, required_checks, recovery_max } = expect?;
-    apply_expectation(&mut scenario, &expect);
-    // A bound that is already set comes from `--set`.
-    scenario.recovery.max = scenario.recovery.max.or(recovery_max);
+    if scenario.expect.must_fail
+        && let Some(checks) = top.get("expect")?.get("checks")
+    {
+        let message = "`checks` requires `verdict = \"pass\"`";
+        reader.error("S014", message, checks.span, "the verdict is \"fail\"");
+    }
+
     Some(Case {
         title: title?,
-        expect,
         required_checks,
         scenario,
         seed: seed?,
@@ -121,9 +117,13 @@ fn case(
 /// implies. Returns `None` if the file is not a table.
 fn scenario_tree(root: &Node, top: Table<'_>) -> Option<Node> {
     let Value::Table(fields) = &root.value else { return None };
-    let is_scenario_key = |key: &str| TOP_KEYS.contains(&key) && !CASE_KEYS.contains(&key);
     let mut scenario_fields: Vec<_> =
-        fields.iter().filter(|field| is_scenario_key(&field.name)).cloned().collect();
+        fields.iter().filter(|field| TOP_KEYS.contains(&&*field.name)).cloned().collect();
+    for field in scenario_fields.iter_mut().filter(|field| field.name == "expect") {
+        if let Value::Table(keys) = &mut field.node.value {
+            keys.retain(|key| key.name != "checks");
+        }
+    }
     if top.get("about").is_none()
         && let Some(title) = fields.iter().find(|field| field.name == "title")
     {
@@ -163,39 +163,13 @@ fn version(reader: &mut Reader, node: &Node) -> Option<()> {
     Some(())
 }
 
-/// The contents of a case's `expect` table.
-struct ExpectTable {
-    verdict: ExpectedCaseVerdict,
-    required_checks: Vec<String>,
-    recovery_max: Option<Nanos>,
-}
-
-fn expect(reader: &mut Reader, node: &Node) -> Option<ExpectTable> {
-    let table = reader.table(node, "`expect`", &["verdict", "sig", "also", "checks", "recovery"]);
-    let checks = reader.optional(table, "checks", |r, n| r.nonempty_list(n, Reader::nonempty));
-    let recovery_max = reader.optional(table, "recovery", |reader, node| {
-        let bounds = reader.table(node, "a case's `recovery`", &["max"]);
-        reader.required(bounds, "max", |r, n| r.duration_at_least(n, MILLISECOND))
-    });
-
-    let verdicts = [("pass", false), ("fail", true)];
-    let fails = reader.required(table, "verdict", |r, n| r.keyword(n, "verdict", &verdicts))?;
-
-    let (key, needed, actual) =
-        if fails { ("checks", "pass", "fail") } else { ("also", "fail", "pass") };
-    if let Some(span) = table.key_span(key) {
-        let message = format!("`{key}` requires `verdict = \"{needed}\"`");
-        reader.error("S014", message, span, format!("the verdict is \"{actual}\""));
+/// Parses `expect.checks`, which only a case has, and rejects the keys of `expect` that only make
+/// sense for a sweep.
+fn required_checks(reader: &mut Reader, expect: &Node) -> Option<Vec<String>> {
+    if let Some(recovery) = expect.get("recovery") {
+        reader.table(recovery, "a case's `recovery`", &["max"]);
     }
-
-    let also = reader.optional(table, "also", |r, n| r.nonempty_list(n, signature));
-    let verdict = if fails {
-        let signature = reader.required(table, "sig", signature)?;
-        ExpectedCaseVerdict::Fail { signature, also: also.unwrap_or_default() }
-    } else {
-        ExpectedCaseVerdict::Pass { former_signature: reader.optional(table, "sig", signature) }
-    };
-    Some(ExpectTable { verdict, required_checks: checks.unwrap_or_default(), recovery_max })
+    reader.nonempty_list(expect.get("checks")?, Reader::nonempty)
 }
 
 fn origin(reader: &mut Reader, node: &Node) -> Option<CaseOrigin> {

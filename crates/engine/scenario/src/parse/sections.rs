@@ -1,7 +1,5 @@
 //! The parser for a scenario's top-level table and its simple sections.
 
-use std::collections::BTreeMap;
-
 use squall_system::{NodeSet, OptionValues, PortableSettings};
 
 use super::ineffective;
@@ -45,7 +43,6 @@ pub(crate) const TOP_KEYS: &[&str] = &[
     "limits",
     "expect",
     "failure",
-    "exempt",
 ];
 
 /// Parses a whole scenario. Returns `None` only after reporting an error.
@@ -88,7 +85,6 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     }
 
     let (expect, recovery) = expect(reader, top);
-    let exempt = reader.optional(top, "exempt", exemptions).unwrap_or_default();
 
     let scenario = Scenario {
         name,
@@ -116,7 +112,6 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         expect,
         known_failures: KnownFailure::read_list(reader, top),
         recovery,
-        exempt,
         _non_exhaustive: (),
     };
     check_setups(reader, top, &scenario);
@@ -253,21 +248,6 @@ fn limits(reader: &mut Reader, top: Table<'_>) -> Limits {
         limits.steps_max = Limits::default_steps_max(limits.duration);
     }
     limits
-}
-
-/// Parses `[exempt]`, which maps check names to reasons. The names are validated later, by code
-/// that knows the available checks.
-fn exemptions(reader: &mut Reader, node: &Node) -> Option<BTreeMap<String, String>> {
-    let Value::Table(fields) = &node.value else {
-        return reader.wrong_type(node, "a table that maps check names to reasons");
-    };
-    let mut exemptions = BTreeMap::new();
-    for field in fields {
-        if let Some(reason) = reader.nonempty(&field.node) {
-            exemptions.insert(field.name.clone(), reason);
-        }
-    }
-    Some(exemptions)
 }
 
 /// Reports an error if two faults have the same ID.

@@ -128,8 +128,8 @@ impl World<'_> {
     /// Returns the reason for an inconclusive verdict if the run has exercised no check, although it
     /// was meant to.
     fn assess_coverage(&self, exercised: ExercisedChecks) -> Option<String> {
-        let may_test_nothing = self.scenario().exempt.contains_key(CheckId::Linearizable.name())
-            || self.tests_only_the_operator();
+        let may_test_nothing =
+            self.scenario().may_exercise_nothing() || self.tests_only_the_operator();
         if may_test_nothing || !exercised.is_nothing_exercised() {
             return None;
         }

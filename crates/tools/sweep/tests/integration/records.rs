@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use squall_scenario::{Judge, KnownFailure, Scenario, SweepExpectation};
+use squall_scenario::{Expectation, Judge, KnownFailure, Scenario};
 use squall_sweep::record::RunRecord;
 use squall_sweep::record_set::RecordError;
 use squall_sweep::summary::SweepVerdict;
@@ -16,7 +16,7 @@ use squall_sweep::{
 };
 use squall_trace::{BuildInfo, Histogram, Status, Violation};
 
-fn planned(name: &str, expect: SweepExpectation) -> PlannedScenario {
+fn planned(name: &str, expect: Expectation) -> PlannedScenario {
     let name = name.to_owned();
     let scenario = Scenario {
         name: name.clone(),
@@ -33,10 +33,9 @@ fn plan(scenarios: &[&str], seeds: Seeds, chunk: u64) -> SweepPlan {
         version: BuildInfo { squall: "1.2.3".to_owned(), ..BuildInfo::default() },
         build: "0123456789abcdef".to_owned(),
     };
-    let scenarios = scenarios.iter().map(|name| planned(name, SweepExpectation::Pass)).collect();
+    let scenarios = scenarios.iter().map(|name| planned(name, Expectation::default())).collect();
     let signatures = vec!["linearizable/*".parse().unwrap()];
-    let canary =
-        planned("canary", SweepExpectation::Fail { signatures, also: Vec::new(), within: 9 });
+    let canary = planned("canary", Expectation { must_fail: true, signatures });
     SweepPlan::new(&program, scenarios, &[], seeds, Some(chunk), VerifyPolicy::Sample, canary)
         .expect("the plan is valid")
 }
@@ -327,11 +326,11 @@ fn failures_are_grouped_by_signature() {
     assert!(text.contains("\n    squall run b --seed 7\n"), "{text}");
 }
 
-/// Summarizes a sweep of one scenario that expects the signature `expected` within `within` seeds.
-fn summarize_expecting(expected: &str, within: u64) -> SweepSummary {
+/// Summarizes a sweep of one scenario that expects the signature `expected`.
+fn summarize_expecting(expected: &str) -> SweepSummary {
     let whole = plan(&["b"], Seeds::Range { first: 0, end: 22 }, 5);
     let signatures = vec![expected.parse().unwrap()];
-    let scenario = planned("b", SweepExpectation::Fail { signatures, also: Vec::new(), within });
+    let scenario = planned("b", Expectation { must_fail: true, signatures });
     let program = BinaryInfo {
         command: "squall".to_owned(),
         version: BuildInfo { squall: "1.2.3".to_owned(), ..BuildInfo::default() },
@@ -364,22 +363,19 @@ fn summarize_expecting(expected: &str, within: u64) -> SweepSummary {
 #[test]
 fn expected_failures_are_counted_separately() {
     // Seeds 3 and 14 fail with a stale read, and seeds 7 and 18 with a halt.
-    let one = summarize_expecting("linearizable/*", 10);
+    let one = summarize_expecting("linearizable/*");
     assert_eq!((one.fail, one.expected, one.conclusion), (2, 2, SweepVerdict::Failure));
     assert_eq!(one.failures().map(|s| &*s.sig).collect::<Vec<_>>(), ["sut/halted"]);
-    let halts = summarize_expecting("sut/halted", 10);
+    let halts = summarize_expecting("sut/halted");
     assert_eq!((halts.fail, halts.expected), (2, 2));
     assert_eq!(halts.scenarios[0].missed, None);
 }
 
 #[test]
 fn missing_expected_failure_is_reported() {
-    let missed = summarize_expecting("durability/acked-write-lost", 22);
+    let missed = summarize_expecting("liveness/no-leader");
     let message = missed.scenarios[0].missed.as_ref().expect("the failure is reported as missed");
-    assert!(
-        message.contains("is expected to fail with durability/acked-write-lost within 22"),
-        "{message}"
-    );
+    assert!(message.contains("is expected to fail with liveness/no-leader, but"), "{message}");
     assert_eq!(missed.conclusion, SweepVerdict::Failure);
     assert!(
         render_summary(&missed, "", &[], false)
@@ -387,7 +383,7 @@ fn missing_expected_failure_is_reported() {
         "{missed:?}"
     );
     assert!(squall_sweep::render_junit(&missed, &["sut"]).contains("expected/missed"));
-    let early = summarize_expecting("durability/acked-write-lost", 23);
+    let early = summarize_expecting("liveness/no-leader");
     assert!(
         early.scenarios[0].missed.as_ref().is_some_and(|text| text.ends_with("run more seeds"))
     );
@@ -516,8 +512,8 @@ fn modified_or_invalid_plan_is_rejected() {
             version: BuildInfo::default(),
             build: String::new(),
         };
-        let a = planned("a", SweepExpectation::Pass);
-        let canary = planned("c", SweepExpectation::Pass);
+        let a = planned("a", Expectation::default());
+        let canary = planned("c", Expectation::default());
         let made =
             SweepPlan::new(&program, vec![a], &[], seeds, Some(chunk), VerifyPolicy::All, canary);
         assert!(made.as_ref().is_err_and(|found| found.0.contains(problem)), "{made:?}");

@@ -19,7 +19,7 @@ use std::time::Instant;
 
 use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 use serde_json::json;
-use squall_scenario::{Case, ExpectedCaseVerdict};
+use squall_scenario::{Case, Expectation};
 use squall_simulator::{RunReport, shrink};
 use squall_trace::{CheckId, SignaturePattern, Verdict};
 use toml::de::DeTable;
@@ -165,12 +165,10 @@ pub(crate) fn add(
 
     let result = try_out(&mut case, context)?;
     let CaseResult { outcome, report, .. } = &result;
-    let awaits_fix =
-        *outcome == CaseOutcome::Failed && matches!(case.expect, ExpectedCaseVerdict::Pass { .. });
+    let awaits_fix = *outcome == CaseOutcome::Failed && !case.scenario.expect.must_fail;
     if *outcome != CaseOutcome::AsExpected && !awaits_fix {
         let reason = describe(&case, &result) + &result.other_seeds_note();
-        let is_gone =
-            result.origin.is_some() && matches!(case.expect, ExpectedCaseVerdict::Fail { .. });
+        let is_gone = result.origin.is_some() && case.scenario.expect.must_fail;
         let hint = if is_gone { "; if the bug is fixed, use --expect pass" } else { "" };
         let message = format!("cannot add {name} to the corpus: {reason}{hint}");
         return Err(CommandError::new(outcome.exit_code(), message));
@@ -186,7 +184,7 @@ pub(crate) fn add(
         "{}  {}  {}\n",
         output::label("added", Style::Success, context.color.on_stdout()),
         path.display(),
-        case::format_expectation(&case.expect)
+        case.scenario.expect
     );
     if replaces_source(&source, directory, &case) {
         fs::remove_file(&source)
@@ -206,8 +204,7 @@ fn try_out(case: &mut Case, context: &Context) -> Result<CaseResult, CommandErro
     let (run, outcome, report) = round_trip(case, context)?;
 
     // A rate from before the fix must survive, so only a sample with the bug replaces it.
-    let has_bug =
-        case.expect.signature().is_some_and(|sig| verification::has_failure(&report, sig));
+    let has_bug = verification::has_bug(case, &report);
     if (has_bug || case.failure_rate.is_none())
         && let Some(rate) = verification::measure(case, &run, &|| true)
     {
@@ -261,7 +258,7 @@ fn write_new_case(case: &Case, path: &Path, directory: &Path) -> Result<(), Comm
 fn record_run(case: &mut Case, sut: &Sut, outcome: CaseOutcome, report: &RunReport) {
     let recording = case::recording(sut, report.hash, report.events);
     case.recorded = (outcome == CaseOutcome::AsExpected).then_some(recording);
-    if matches!(case.expect, ExpectedCaseVerdict::Pass { .. }) && case.scenario.sut.is_none() {
+    if !case.scenario.expect.must_fail && case.scenario.sut.is_none() {
         case.scenario.sut = Some(sut.name().to_owned());
     }
     if outcome == CaseOutcome::AsExpected && report.verdict == Verdict::Pass {
@@ -286,7 +283,7 @@ fn case_from_trace(
 ) -> Result<(Case, Sut), CommandError> {
     let RecordedRun { run, footer, .. } = traces::read(path, context)?.focus_on_first_violation();
     let plan = &run.plan;
-    let expect = expectation(args, footer.signature.map(SignaturePattern::from))?;
+    let expect = expectation(args, Vec::from_iter(footer.signature.map(SignaturePattern::from)))?;
 
     let reason = case::title(&footer.reason);
     let title = match &args.title {
@@ -300,16 +297,16 @@ fn case_from_trace(
     let mut case =
         Case::from_run(title, expect, &plan.scenario, (plan.seed, &plan.faults), recorded);
     case.origin = Some(case::origin(&run));
+    let report = case::list_other_failures(&mut case, &run.sut, report);
     case::drop_unused_known_failures(&mut case, &report);
-    case::list_other_violations(&mut case, &report);
     Ok((case, run.sut))
 }
 
 /// Gives the case of a stall the default deadline, which a correct system meets, unless the stall
 /// then goes unnoticed.
-fn relax_deadline(case: &mut Case, run: &mut PlannedRun) {
-    let signature = case.expect.signature();
-    if case.expect.check() != Some(CheckId::Liveness) {
+fn relax_deadline(case: &mut Case, run: &PlannedRun) {
+    let signature = case.scenario.expect.signatures.first();
+    if case.scenario.expect.check() != Some(CheckId::Liveness) {
         return;
     }
 
@@ -321,7 +318,6 @@ fn relax_deadline(case: &mut Case, run: &mut PlannedRun) {
         && (stalls(&patient) || !stalls(run))
     {
         case.scenario.limits.settle = patient.plan.scenario.limits.settle;
-        *run = patient;
     }
 }
 
@@ -331,40 +327,44 @@ fn case_from_case(
     path: &Path,
     context: &Context,
 ) -> Result<(Case, Sut), CommandError> {
-    let (mut case, mut run) = find::load_case(path, context)?;
-    relax_deadline(&mut case, &mut run);
+    let (mut case, run) = find::load_case(path, context)?;
+    relax_deadline(&mut case, &run);
 
     if args.expect.is_some() {
-        case.expect = expectation(args, case.expect.signature().cloned())?;
+        case.scenario.expect = expectation(args, case.scenario.expect.signatures.clone())?;
     }
-    if matches!(case.expect, ExpectedCaseVerdict::Fail { .. }) {
+    if case.scenario.expect.must_fail {
         // The signature is all that a failing case has to reach.
         case.required_checks.clear();
         case.scenario.required_coverage.clear();
+    } else {
+        // The failures that came with the bug must be gone too.
+        case.scenario.known_failures.retain(|entry| entry.name != case::OTHER_FAILURES);
     }
     if let Some(title) = &args.title {
         case.title.clone_from(title);
     }
 
-    let report = run.report();
-    case::list_other_violations(&mut case, &report);
-    case.recorded = Some(case::recording(&run.sut, report.hash, report.events));
+    let report = PlannedRun::new(&run.sut, &case.scenario, case.seed, &[]).report();
+    case::list_other_failures(&mut case, &run.sut, report);
     Ok((case, run.sut))
 }
 
 fn expectation(
     args: &CorpusAddArgs,
-    signature: Option<SignaturePattern>,
-) -> Result<ExpectedCaseVerdict, CommandError> {
-    match (args.expect, signature) {
-        (Some(ExpectedVerdict::Pass), was) | (None, was @ None) => {
-            Ok(ExpectedCaseVerdict::Pass { former_signature: was })
-        }
-        (_, Some(signature)) => Ok(ExpectedCaseVerdict::Fail { signature, also: Vec::new() }),
-        (Some(ExpectedVerdict::Fail), None) => Err(CommandError::bad_input(
+    signatures: Vec<SignaturePattern>,
+) -> Result<Expectation, CommandError> {
+    let must_fail = match args.expect {
+        None => !signatures.is_empty(),
+        Some(ExpectedVerdict::Pass) => false,
+        Some(ExpectedVerdict::Fail) => true,
+    };
+    if must_fail && signatures.is_empty() {
+        return Err(CommandError::bad_input(
             "cannot use --expect fail: the run did not fail, so it has no signature",
-        )),
+        ));
     }
+    Ok(Expectation { must_fail, signatures })
 }
 
 /// Checks that a case survives serialization, by writing it as TOML, parsing the TOML and running
@@ -390,13 +390,10 @@ fn round_trip(
 /// Returns the case's path within the corpus, such as
 /// `known-bugs/raftexample-stale-read-d90420.case.toml`.
 fn case_path(case: &Case, report: &RunReport) -> PathBuf {
-    let folder = match case.expect {
-        ExpectedCaseVerdict::Pass { .. } => REGRESSIONS,
-        ExpectedCaseVerdict::Fail { .. } => KNOWN_BUGS,
-    };
+    let folder = if case.scenario.expect.must_fail { KNOWN_BUGS } else { REGRESSIONS };
 
-    let kind = match case.expect.signature().map(SignaturePattern::kind) {
-        Some("*") => case.expect.check().map_or("fail", CheckId::name),
+    let kind = match case.scenario.expect.signatures.first().map(SignaturePattern::kind) {
+        Some("*") => case.scenario.expect.check().map_or("fail", CheckId::name),
         Some(kind) => kind,
         None => "pass",
     };
@@ -409,10 +406,7 @@ fn case_path(case: &Case, report: &RunReport) -> PathBuf {
 /// Returns whether the new case supersedes the file at `source`. This happens when the expected
 /// verdict changes, so that the case moves between `known-bugs` and `regressions`.
 fn replaces_source(source: &Path, directory: &Path, case: &Case) -> bool {
-    let old = match case.expect {
-        ExpectedCaseVerdict::Pass { .. } => KNOWN_BUGS,
-        ExpectedCaseVerdict::Fail { .. } => REGRESSIONS,
-    };
+    let old = if case.scenario.expect.must_fail { REGRESSIONS } else { KNOWN_BUGS };
 
     let real = |path: &Path| path.canonicalize().ok();
     let parent = source.parent().and_then(real);
@@ -523,7 +517,7 @@ fn verify_case(
 
     Ok(VerifiedFile {
         path: path.display().to_string(),
-        expect: case::format_expectation(&case.expect),
+        expect: case.scenario.expect.to_string(),
         outcome: *outcome,
         actual: case::verdict_label(report),
         message,
@@ -535,7 +529,7 @@ fn verify_case(
 }
 
 fn is_unguarded_regression(case: &Case) -> bool {
-    matches!(case.expect, ExpectedCaseVerdict::Pass { .. }) && !case::has_guard(case)
+    !case.scenario.expect.must_fail && !case::has_guard(case)
 }
 
 /// Suggests the commands to run after verifying the case at `path`, if it needs attention.
@@ -553,14 +547,14 @@ fn next_commands(path: &Path, directory: &Path, result: &CaseResult) -> Vec<Stri
 
 /// Describes the outcome of verifying a case.
 fn describe(case: &Case, result: &CaseResult) -> String {
-    let expect = case::format_expectation(&case.expect);
+    let expect = case.scenario.expect.to_string();
     let report = result.decisive_report();
     match (result.outcome, &report.verdict) {
         (CaseOutcome::AsExpected, _) => expect,
         (CaseOutcome::Nondeterministic, _) => {
             format!("expected {expect}, but the events differ between runs")
         }
-        (CaseOutcome::Failed, _) => case::describe_unlisted(case, report),
+        (CaseOutcome::Failed, _) => result.describe_failure(),
         (CaseOutcome::NotReached, _) => {
             let unreached = verification::unreached_guards(case, report).join(", ");
             format!("the case passes, but no longer reaches {unreached}")
@@ -603,7 +597,7 @@ fn update_case(
             return Ok(false);
         }
     }
-    if matches!(case.expect, ExpectedCaseVerdict::Fail { .. }) && case.failure_rate.is_none() {
+    if case.scenario.expect.must_fail && case.failure_rate.is_none() {
         case.failure_rate = verification::measure(case, &run, &|| true);
     }
 

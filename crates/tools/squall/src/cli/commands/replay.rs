@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use clap::Args as ClapArgs;
 use serde_json::json;
 use squall_scenario::parse::quantity::parse_duration;
-use squall_scenario::{Case, ExpectedCaseVerdict, KnownFailure};
+use squall_scenario::{Case, KnownFailure};
 use squall_simulator::RunReport;
 use squall_simulator::operator::{Moment, OPERATOR};
 use squall_sweep::workers::protocol::Job;
@@ -228,8 +228,8 @@ fn verify_failure(
 
 /// Returns the exit code for a case's outcome. A failure has code 100 even if the case expects it.
 fn exit_code(case: &Case, outcome: CaseOutcome) -> u8 {
-    match (outcome, &case.expect) {
-        (CaseOutcome::AsExpected, ExpectedCaseVerdict::Fail { .. }) => exit::FAIL,
+    match (outcome, case.scenario.expect.must_fail) {
+        (CaseOutcome::AsExpected, true) => exit::FAIL,
         _ => outcome.exit_code(),
     }
 }
@@ -242,9 +242,7 @@ fn describe_verification(was: &str, result: &CaseResult, color: bool) -> String 
         CaseOutcome::AsExpected => {
             ("FAIL", Style::Failure, format!("{now}  the system has changed, and still fails"))
         }
-        CaseOutcome::Failed => {
-            ("FAIL", Style::Failure, format!("{now}  the recorded failure was {was}"))
-        }
+        CaseOutcome::Failed => ("FAIL", Style::Failure, result.describe_failure()),
         CaseOutcome::Unknown => ("UNKNOWN", Style::Warning, gone),
         _ => ("NO-REPRO", Style::Warning, gone),
     };
@@ -430,7 +428,7 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
 
     let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
     if outcome == CaseOutcome::NotReproduced
-        && traces::has_panic_moved(case.expect.signature(), events, &report)
+        && traces::has_panic_moved(case.scenario.expect.signatures.first(), events, &report)
     {
         outcome = CaseOutcome::AsExpected;
     }
@@ -451,7 +449,7 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
 
 fn render_text(case: &Case, sut: &Sut, result: &CaseResult, color: bool) -> String {
     let report = &result.report;
-    let expect = case::format_expectation(&case.expect);
+    let expect = case.scenario.expect.to_string();
     let now = case::verdict_label(result.decisive_report());
     let moved = case::hash_change_note(case, sut, report);
     let hash = squall_trace::format_hash(report.hash);
@@ -460,11 +458,11 @@ fn render_text(case: &Case, sut: &Sut, result: &CaseResult, color: bool) -> Stri
         _ => format!("hash {hash}{moved}"),
     };
 
-    let (word, style, text) = match (result.outcome, &case.expect) {
-        (CaseOutcome::AsExpected, ExpectedCaseVerdict::Pass { .. }) => {
+    let (word, style, text) = match (result.outcome, case.scenario.expect.must_fail) {
+        (CaseOutcome::AsExpected, false) => {
             ("PASS", Style::Success, format!("as expected, {same}"))
         }
-        (CaseOutcome::AsExpected, ExpectedCaseVerdict::Fail { .. }) => {
+        (CaseOutcome::AsExpected, true) => {
             ("FAIL", Style::Failure, format!("{now}  as expected, {same}"))
         }
         (CaseOutcome::NotReproduced, _) => {
@@ -472,10 +470,7 @@ fn render_text(case: &Case, sut: &Sut, result: &CaseResult, color: bool) -> Stri
                 format!("does not reproduce: expected {expect}, but the verdict is now {now}");
             ("NO-REPRO", Style::Warning, format!("{text}\n          {same}"))
         }
-        (CaseOutcome::Failed, _) => {
-            let unlisted = case::describe_unlisted(case, result.decisive_report());
-            ("FAIL", Style::Failure, format!("{unlisted}; {same}"))
-        }
+        (CaseOutcome::Failed, _) => ("FAIL", Style::Failure, result.describe_failure()),
         (CaseOutcome::NotReached, _) => {
             let unreached = verification::unreached_guards(case, report).join(", ");
             let text = format!("the case passes, but no longer reaches {unreached}");
@@ -507,7 +502,7 @@ fn json_line(case: &Case, code: u8, result: &CaseResult, path: &Path) -> String 
         "exit": code,
         "outcome": outcome.name(),
         "unreached": verification::unreached_guards(case, report),
-        "expect": { "verdict": case.expect.name(), "sig": case.expect.signature() },
+        "expect": { "verdict": case.scenario.expect.verdict(), "signatures": case.scenario.expect.signatures },
         "recorded": recorded.map(|r| json!({ "hash": r.hash, "events": r.events })),
         "now": report_json(report),
         "other_seeds": result.other_seeds_json(result.next_command(path)),

@@ -279,8 +279,8 @@ fn execute(
 fn unreproduced_signature(case: &Case, report: &RunReport) -> Option<String> {
     let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
     let is_gone = verification::outcome(case, report) == CaseOutcome::NotReproduced
-        && !traces::has_panic_moved(case.expect.signature(), events, report);
-    if is_gone { case.expect.signature().map(ToString::to_string) } else { None }
+        && !traces::has_panic_moved(case.scenario.expect.signatures.first(), events, report);
+    if is_gone { case.scenario.expect.signatures.first().map(ToString::to_string) } else { None }
 }
 
 /// Returns a message if a passing run missed, or couldn't evaluate, an expectation that applies to a

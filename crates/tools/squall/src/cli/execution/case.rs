@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use squall_scenario::{Case, CaseOrigin, CaseRecording, ExpectedCaseVerdict};
+use squall_scenario::{Case, CaseOrigin, CaseRecording, KnownFailure};
 use squall_simulator::RunReport;
-use squall_trace::CheckId;
+use squall_trace::{CheckId, Violation};
 
 use crate::cli::context::Context;
 use crate::cli::execution::rerun;
@@ -101,6 +101,14 @@ impl CaseResult {
         Some(invocation::reproduce_command(scenario, failed.run.plan.seed, &failed.run.overrides))
     }
 
+    /// Returns the first line about a case that has [failed](CaseOutcome::Failed).
+    pub(crate) fn describe_failure(&self) -> String {
+        match &self.answer {
+            Some(answer) => answer.clone(),
+            None => format!("expected pass, got {}", verdict_label(self.decisive_report())),
+        }
+    }
+
     /// Returns further lines of output about the other seeds, or an empty string.
     pub(crate) fn other_seeds_note(&self) -> String {
         self.notes.iter().map(|note| format!("\n          {note}")).collect()
@@ -112,7 +120,7 @@ impl CaseResult {
         json!({
             "seed": failed.map(|failed| failed.run.plan.seed),
             "sig": failed.and_then(|failed| failed.report.verdict.signature()),
-            "notes": self.notes,
+            "notes": self.answer.iter().chain(&self.notes).collect::<Vec<_>>(),
             "next": next,
         })
     }
@@ -143,7 +151,7 @@ pub(crate) fn add_guard(case: &mut Case, report: &RunReport) {
     }
 
     case.scenario.required_coverage = report.coverage.iter().map(|hit| hit.point).collect();
-    let check = case.expect.check().map(CheckId::name);
+    let check = case.scenario.expect.check().map(CheckId::name);
     case.required_checks
         .extend(check.filter(|check| report.exercised.contains(&(check, true))).map(str::to_owned));
 }
@@ -154,23 +162,52 @@ pub(crate) fn has_drifted(case: &Case, report: &RunReport) -> bool {
     case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash)
 }
 
-/// Adds the other violations of a run to a case that is expected to fail, if the run has the
-/// expected failure.
-pub(crate) fn list_other_violations(case: &mut Case, report: &RunReport) {
-    let ExpectedCaseVerdict::Fail { signature, also } = &mut case.expect else { return };
-    if !verification::has_failure(report, signature) {
-        return;
-    }
+/// The name of the known failure in which a new case lists the other failures of its run.
+pub(crate) const OTHER_FAILURES: &str = "seen-with-this-bug";
 
-    for found in report.verdict.violations() {
-        let is_listed = also
-            .iter()
-            .chain([&*signature])
-            .any(|pattern| pattern.same_failure().matches(&found.signature));
-        if !is_listed && found.status.known_as().is_none() {
-            also.push(found.signature.clone().into());
+/// Makes the `violations` that a case is not about known failures of that case. Returns `true` if
+/// there were any that it didn't list yet.
+pub(crate) fn tolerate<'a>(
+    case: &mut Case,
+    violations: impl IntoIterator<Item = &'a Violation>,
+) -> bool {
+    let scenario = &mut case.scenario;
+    let entry = scenario.known_failures.iter().filter(|entry| entry.name == OTHER_FAILURES);
+    let mut signatures: BTreeSet<_> = entry.flat_map(|entry| entry.signatures.clone()).collect();
+
+    let mut has_grown = false;
+    for violation in violations {
+        if violation.status.known_as().is_none() && !scenario.expect.is_about(&violation.signature)
+        {
+            has_grown |= signatures.insert(violation.signature.same_failure());
         }
     }
+
+    if has_grown {
+        let reason = "The saved run also has these failures. They may be effects of the same bug.";
+        let entry = KnownFailure::new(OTHER_FAILURES, reason, signatures.into_iter().collect());
+        scenario.add_known_failures(vec![entry]);
+    }
+    has_grown
+}
+
+/// Gives a new case the known failures that its run needs, and records that run. Returns its report,
+/// which is `report` unless the run has changed.
+pub(crate) fn list_other_failures(case: &mut Case, sut: &Sut, mut report: RunReport) -> RunReport {
+    /// The most reruns, in case that a system fails with a different message every time.
+    const MAX_RERUNS: usize = 8;
+
+    for _ in 0..MAX_RERUNS {
+        let has_bug = case.scenario.expect.must_fail && verification::has_bug(case, &report);
+        if !has_bug || !tolerate(case, report.verdict.violations()) {
+            break;
+        }
+        // A run that stops at a violation goes on after a known one, and may then find more.
+        report = PlannedRun::new(sut, &case.scenario, case.seed, &[]).report();
+    }
+
+    case.recorded = Some(recording(sut, report.hash, report.events));
+    report
 }
 
 /// Removes the known failures that the run of a new case doesn't have.
@@ -178,24 +215,6 @@ pub(crate) fn drop_unused_known_failures(case: &mut Case, report: &RunReport) {
     let violations = report.verdict.violations().iter();
     let used: BTreeSet<&str> = violations.filter_map(|found| found.status.known_as()).collect();
     case.scenario.known_failures.retain(|entry| used.contains(&*entry.name));
-}
-
-/// Describes the violations that make a case fail although it doesn't list them.
-pub(crate) fn describe_unlisted(case: &Case, report: &RunReport) -> String {
-    let mut unlisted: Vec<&str> = Vec::new();
-    for violation in report.verdict.new_violations() {
-        if !unlisted.contains(&&*violation.signature) {
-            unlisted.push(&violation.signature);
-        }
-    }
-
-    let unlisted = unlisted.join(", ");
-    match case.expect {
-        ExpectedCaseVerdict::Pass { .. } => format!("expected pass, got {unlisted}"),
-        ExpectedCaseVerdict::Fail { .. } => {
-            format!("new violations, not in `expect.also`: {unlisted}")
-        }
-    }
 }
 
 /// Returns the provenance to store in a case file: the Squall and system versions, and the run's
@@ -214,14 +233,6 @@ pub(crate) fn recording(sut: &Sut, hash: u64, events: u64) -> CaseRecording {
 pub(crate) fn title(message: &str) -> String {
     const MAX_CHARS: usize = 160;
     format::truncate(&format::one_line(message), MAX_CHARS)
-}
-
-/// Formats an expected verdict, such as `pass` or `fail linearizable/stale-read`.
-pub(crate) fn format_expectation(expect: &ExpectedCaseVerdict) -> String {
-    match expect {
-        ExpectedCaseVerdict::Pass { .. } => "pass".to_owned(),
-        ExpectedCaseVerdict::Fail { signature, .. } => format!("fail {signature}"),
-    }
 }
 
 /// Returns the signature of a failed run, and `pass` or `unknown` otherwise.
@@ -248,7 +259,7 @@ pub(crate) fn hash_change_note(case: &Case, sut: &Sut, report: &RunReport) -> St
 #[cfg(test)]
 mod tests {
     use squall_scenario::{Judge, parse_case};
-    use squall_trace::{Signature, UnknownCause, Verdict, Violation};
+    use squall_trace::{Signature, UnknownCause, Verdict};
 
     use super::*;
 
@@ -262,15 +273,17 @@ mod tests {
         let simulation = crate::Simulation::new(crate::demo::sut(), "steady");
         let run = simulation.set("limits.duration", "200ms").run(0).unwrap();
         let compare = |expect: &String, mut verdict| {
-            let text =
-                format!("squall-case = '1.2'\ntitle = 'x'\nseed = 0\nexpect = {{ {expect} }}");
+            let text = format!(
+                "squall-case = '1.2'\ntitle = 'x'\nseed = 0\nexpect = {{ {expect} }}\n\
+                 failure = [{{ name = 'x', reason = 'x', signatures = ['sut/halted'] }}]"
+            );
             let case = parse_case("x.case.toml", &text, &[]).unwrap();
             if let Verdict::Fail(violations) = verdict {
                 verdict = Verdict::Fail(Judge::new(&case.scenario).judge(violations));
             }
             outcome(&case, &RunReport { verdict, ..run.report.clone() })
         };
-        let fail = |sig| format!("verdict = 'fail', sig = '{sig}', also = ['sut/halted']");
+        let fail = |sig| format!("verdict = 'fail', signatures = ['{sig}']");
         let pass = "verdict = 'pass'".to_owned();
         let stale_read = "linearizable/stale-read";
         let stale = fail(stale_read);

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, Plan, Scenario, fault_to_json};
+use squall_scenario::{Case, CaseOrigin, Expectation, Plan, Scenario, fault_to_json};
 use squall_simulator::shrink::{
     DEFAULT_BUDGET, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult, TRIGGER_PASS,
 };
 use squall_system::OptionValues;
-use squall_trace::{CheckId, Signature, Status, UnknownCause, Verdict};
+use squall_trace::{CheckId, Signature, UnknownCause, Verdict};
 
 use crate::cli::args::parse_duration;
 use crate::cli::context::Context;
@@ -306,8 +306,9 @@ fn load_failure(source: &Path, context: &Context) -> Result<FailingRun, CommandE
 }
 
 fn failure_of_case(source: &Path, context: &Context) -> Result<FailingRun, CommandError> {
-    let (Case { title, expect, origin, .. }, run) = find::load_case(source, context)?;
-    let ExpectedCaseVerdict::Fail { signature: expected, .. } = expect else {
+    let (case, run) = find::load_case(source, context)?;
+    let expect = &case.scenario.expect;
+    let Some(expected) = expect.signatures.first().filter(|_| expect.must_fail) else {
         return Err(CommandError::bad_input(format!(
             "cannot use {}: this command needs a failing run, but the case is expected to pass",
             source.display()
@@ -316,18 +317,14 @@ fn failure_of_case(source: &Path, context: &Context) -> Result<FailingRun, Comma
 
     // Shrink a new violation if the case has gained one, and otherwise the one that it expects.
     let report = run.report();
-    let violation = report.verdict.violations().iter().find(|found| match found.status {
-        Status::New => true,
-        Status::Expected => expected.same_failure().matches(&found.signature),
-        Status::Known(_) => false,
-    });
-    let violation = violation.filter(|_| verification::has_failure(&report, &expected));
+    let violation =
+        report.verdict.violations().first().filter(|_| verification::has_bug(&case, &report));
     let Some(signature) = violation.map(|found| found.signature.clone()) else {
-        return Err(not_reproduced_error(&expected, &case::verdict_label(&report)));
+        return Err(not_reproduced_error(expected, &case::verdict_label(&report)));
     };
 
     let plan = run.sut.with_minimum_voters(&run.plan).into_owned();
-    Ok(FailingRun { title, signature, sut: run.sut, plan, origin })
+    Ok(FailingRun { title: case.title, signature, sut: run.sut, plan, origin: case.origin })
 }
 
 fn failure_of_trace(source: &Path, context: &Context) -> Result<FailingRun, CommandError> {
@@ -353,8 +350,7 @@ fn candidate_case(
     signature: &Signature,
     candidate: &ShrinkCandidate,
 ) -> Case {
-    let expect =
-        ExpectedCaseVerdict::Fail { signature: signature.clone().into(), also: Vec::new() };
+    let expect = Expectation::failure(signature.clone());
     let plan = squall_simulator::build_plan(&candidate.scenario, candidate.seed);
     let run = (candidate.seed, plan.faults.as_slice());
     let recorded = case::recording(&failure.sut, 0, 0);
@@ -388,7 +384,7 @@ fn verified_case(
         find::parse_case("the shrunk case", case.to_toml().as_bytes(), &[], context)?;
 
     let (outcome, report) = case::run(&case, &run, context)?;
-    case::list_other_violations(&mut case, &report);
+    let report = case::list_other_failures(&mut case, &run.sut, report);
     case::drop_unused_known_failures(&mut case, &report);
     if !matches!(outcome, CaseOutcome::AsExpected | CaseOutcome::Failed) {
         let code = outcome.exit_code();
@@ -407,7 +403,6 @@ fn verified_case(
         case.scenario.description.clone_from(&case.title);
     }
 
-    case.recorded = Some(case::recording(&run.sut, report.hash, report.events));
     Ok((case, run))
 }
 
@@ -448,8 +443,7 @@ fn save_other_failures(
         let title = format!("{signature}, found while shrinking {}", failure.signature);
         let mut case = candidate_case(failure, &title, signature, candidate);
         let run = PlannedRun::new(&failure.sut, &case.scenario, case.seed, &[]);
-        let report = run.report();
-        case::list_other_violations(&mut case, &report);
+        let report = case::list_other_failures(&mut case, &run.sut, run.report());
         case::drop_unused_known_failures(&mut case, &report);
 
         write(&to, &case, &[])?;

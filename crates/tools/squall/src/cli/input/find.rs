@@ -286,15 +286,11 @@ fn check_settings(
     .map_err(|errors| CommandError::diagnostics(&errors, context.color))
 }
 
-/// Checks that every signature in `[expect]` and every check named in `[exempt]` exists. A
+/// Checks that every signature in `[expect]` and in the known failures exists. A
 /// misspelled name would otherwise be ignored silently.
 fn validate_check_names(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), CommandError> {
     let known = scenario.known_failures.iter().flat_map(|entry| &entry.signatures);
-    signatures::validate(scenario.expect.patterns().chain(known), file, bytes)?;
-
-    let is_check = |name: &str| squall_simulator::all_checks().any(|(check, _)| check == name);
-    let wrong = scenario.exempt.keys().find(|name| !is_check(name));
-    wrong.map_or(Ok(()), |wrong| Err(signatures::unknown_error(wrong, file, bytes)))
+    signatures::validate(scenario.expect.signatures.iter().chain(known), file, bytes)
 }
 
 /// Returns whether the file at `path` is a case, judging by its name and its first 4 KiB.

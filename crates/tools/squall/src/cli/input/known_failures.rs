@@ -50,7 +50,7 @@ impl KnownFailureArgs {
 /// Leaves out the entries that could be about a case's own bug, because the case says whether that
 /// may occur.
 pub(crate) fn other_bugs(mut entries: Vec<KnownFailure>, case: &Case) -> Vec<KnownFailure> {
-    if let Some(bug) = case.expect.signature() {
+    for bug in &case.scenario.expect.signatures {
         entries.retain(|entry| {
             let mut patterns = entry.signatures.iter();
             !patterns.any(|pattern| pattern.same_failure().covers(bug) || bug.covers(pattern))

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::path::Path;
 
-use squall_scenario::{Case, ExpectedCaseVerdict};
+use squall_scenario::{Case, Expectation};
 use squall_server::ChangedInput;
 use squall_simulator::RunReport;
 use squall_trace::text::escape_controls;
@@ -50,13 +50,7 @@ impl RecordedRun {
     pub(crate) fn failure_case(&self) -> Option<Case> {
         // Expect the first violation, and allow the others that no known failure covers.
         let first = self.first_violation()?;
-        let mut also = Vec::new();
-        for violation in self.events.iter().filter_map(|event| event.kind.violation()) {
-            if violation.status.known_as().is_none() {
-                also.push(violation.signature.clone().into());
-            }
-        }
-        let expect = ExpectedCaseVerdict::Fail { signature: first.signature.clone().into(), also };
+        let expect = Expectation::failure(first.signature.clone());
 
         let plan = &self.run.plan;
         let title = case::title(&first.message);
@@ -67,6 +61,7 @@ impl RecordedRun {
 
         // If the failure is a known one, its entry would make it count as another bug.
         case.scenario.known_failures.retain(|entry| first.status.known_as() != Some(&entry.name));
+        case::tolerate(&mut case, self.events.iter().filter_map(|event| event.kind.violation()));
         Some(case)
     }
 

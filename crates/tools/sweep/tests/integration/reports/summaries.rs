@@ -34,7 +34,6 @@ fn scenario(name: &str, run: u64, fail: u64, unknown: u64) -> serde_json::Value 
             "snapshot-lost": { "seeds": 1, "hits": 1, "first": 8 },
         },
         "checks": { "linearizable": run, "election-safety": 0, "lease": 0, "sut": run },
-        "exempt": { "lease": "reads go | through the log" },
         "matrix": {
             "two-leaders-at-once": { "partition": run / 2, "crash": 12 },
             "snapshot-lost": { "none": 1 },

@@ -363,19 +363,10 @@ impl RunResult<'_> {
     /// Lists the checks that had nothing to verify, because the run produced none of the events
     /// that they examine.
     fn unexercised_checks(&self) -> Vec<Caveat> {
-        let exempt = &self.run.plan.scenario.exempt;
         let idle = self.report.exercised.iter().filter(|(_, exercised)| !exercised);
-        let (exempted, unexpected): (Vec<&str>, Vec<&str>) =
-            idle.map(|(check, _)| *check).partition(|check| exempt.contains_key(*check));
-
-        let shown = unexpected.into_iter().filter(|check| self.is_verbose || self.is_due(check));
-        let mut caveats = Vec::from_iter(Caveat::list("not exercised", shown));
-        if self.is_verbose {
-            let reasons =
-                exempted.iter().map(|check| format!("exempt: {check}: {}", exempt[*check]));
-            caveats.extend(reasons.map(Caveat::sentence));
-        }
-        caveats
+        let shown =
+            idle.map(|(check, _)| *check).filter(|check| self.is_verbose || self.is_due(check));
+        Vec::from_iter(Caveat::list("not exercised", shown))
     }
 
     /// Returns whether this run should have exercised `check`. A check of a feature that the
@@ -559,17 +550,11 @@ impl RunResult<'_> {
         })
     }
 
-    /// Returns whether each check was exercised, exempt or neither.
+    /// Returns whether each check was exercised.
     fn check_states(&self) -> BTreeMap<&'static str, String> {
-        let exempt = &self.run.plan.scenario.exempt;
-        let state = |check: &str, is_exercised: bool| match exempt.get(check) {
-            _ if is_exercised => "exercised".to_owned(),
-            Some(reason) => format!("exempt: {reason}"),
-            None => "not exercised".to_owned(),
-        };
-
+        let state = |is_exercised| if is_exercised { "exercised" } else { "not exercised" };
         let checks = self.report.exercised.iter();
-        checks.map(|&(check, is_exercised)| (check, state(check, is_exercised))).collect()
+        checks.map(|&(check, is_exercised)| (check, state(is_exercised).to_owned())).collect()
     }
 }
 

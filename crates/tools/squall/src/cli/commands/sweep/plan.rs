@@ -35,7 +35,7 @@ about = "The demo system loses acknowledged writes."
 sut = "squall-demo"
 inject-bug = "lost-writes"
 limits.duration = "200ms"
-expect = { verdict = "fail", signatures = ["linearizable/*"], within = 5 }
+expect = { verdict = "fail", signatures = ["linearizable/*"] }
 "#;
 
 /// The read buffer size for hashing a file.
