@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use squall_system::{DiskError, DiskFault, HaltReason, Nanos, NodeId, NodeSet, ReadPath};
+use squall_system::{DiskError, DiskFault, HaltReason, Nanos, NodeId, NodeSet, ReadPath, Role};
 use squall_trace::{CheckId, Circumstance, Event, EventKind, Subject, Violation};
 
 /// The readiness of the nodes of a run that has an operator.
@@ -18,6 +18,8 @@ use squall_trace::{CheckId, Circumstance, Event, EventKind, Subject, Violation};
 pub struct Formation {
     is_formed: bool,
     has_served: bool,
+    /// Whether a leader has been elected since a client last sent a request.
+    has_untried_leader: bool,
     ready: NodeSet,
     ever_ready: NodeSet,
     /// The nodes that have started on their current disk, and those that have done so again.
@@ -80,6 +82,8 @@ impl Formation {
                 self.interrupt(*node, event.at);
             }
             EventKind::Halt { node, .. } => self.ready.remove(*node),
+            EventKind::Role { role: Role::Leader, .. } => self.has_untried_leader = true,
+            EventKind::Request { .. } => self.has_untried_leader = false,
             EventKind::Return { outcome, node, .. } => {
                 if let squall_history::Outcome::Ok { path, .. } = **outcome
                     && path != ReadPath::Stale
@@ -127,7 +131,12 @@ impl Formation {
 
     fn interrupt(&mut self, node: NodeId, at: Nanos) {
         self.ready.remove(node);
-        let is_established = self.is_formed && self.ever_ready.contains(node);
+
+        // A cluster proves that it has formed by serving a client, which it can't do while the
+        // clients are idle. It is then enough that every node is up, and that one of them leads.
+        let is_idle =
+            self.has_untried_leader && self.started.difference(self.ever_ready).is_empty();
+        let is_established = (self.is_formed || is_idle) && self.ever_ready.contains(node);
         if !is_established && !self.restarted.contains(node) {
             self.begin(Circumstance::FirstStart, node, at);
         }
@@ -170,6 +179,31 @@ mod tests {
     use squall_trace::Signature;
 
     use super::*;
+
+    #[test]
+    fn first_start_ends_without_a_client_unless_a_request_goes_unserved() {
+        let ready = EventKind::Ready { node: 1 };
+        let elected = EventKind::Role { node: 1, role: Role::Leader, term: None };
+        let asked =
+            EventKind::Request { node: 1, id: squall_history::OpId { client: 1, number: 1 } };
+        for (kinds, is_first_start) in [
+            (vec![&ready], true),
+            (vec![&ready, &asked, &elected], false),
+            (vec![&ready, &elected, &asked], true),
+        ] {
+            let mut formation = Formation::default();
+            for &kind in &kinds {
+                formation.observe(&Event {
+                    seq: 0,
+                    at: 0,
+                    cause: Event::NO_CAUSE,
+                    kind: kind.clone(),
+                });
+            }
+            formation.interrupt(1, 10);
+            assert_eq!(!formation.episodes.is_empty(), is_first_start, "{kinds:?}");
+        }
+    }
 
     #[test]
     fn circumstance_qualifies_only_the_violations_that_it_can_explain() {
