@@ -21,7 +21,6 @@ jobs:
           - { task: licenses, crates: cargo-deny@0.19.0 }
           - task: platforms
             targets: aarch64-apple-darwin x86_64-pc-windows-msvc x86_64-unknown-linux-musl
-          - { task: crash-test }
           - { task: debugger, apt: gdb }
           - { task: slurm, apt: slurmctld slurmd slurm-client munge }
           - { task: engines, apt: libsqlite3-dev liblmdb-dev }

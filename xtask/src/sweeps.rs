@@ -20,15 +20,6 @@ pub(crate) fn soak(sh: &Shell, seeds: u64) -> Result<()> {
     Ok(sweep.args(["--max-fail=0", "--no-require-coverage"]).run()?)
 }
 
-pub(crate) fn crash_test(sh: &Shell, seeds: u64) -> Result<()> {
-    let squall = repo::squall(sh)?;
-    for seed in (0..seeds).map(|seed| seed.to_string()) {
-        let test = cmd!(sh, "{squall} crash-test crash-points --quiet --seed {seed}");
-        test.args(["--operations=24", "--disk-states=8", "--pairs=500"]).run()?;
-    }
-    Ok(())
-}
-
 /// Checks that a sweep detects each injected bug, with other seeds than `cargo test` uses. Detection
 /// is a matter of chance, so a sweep may run three times the bug's seed limit. Then does the same
 /// for the defects of a server.

@@ -8,7 +8,6 @@ mod availability;
 mod calls;
 mod conditions;
 mod contract;
-mod crash_test;
 mod custom_system;
 mod disks;
 mod exercised;

@@ -82,7 +82,6 @@ fn every_header_labels_the_built_in_node() {
         "run s.toml --seed 1 --dry-run",
         "replay t.jsonl",
         "sweep s.toml --seeds 0..1",
-        "crash-test s.toml --seed 1 --operations 1",
     ] {
         let result = crate::sweep::run(&tmp, command);
         assert!(format!("{result:?}").contains("(built-in"), "{command}: {result:?}");

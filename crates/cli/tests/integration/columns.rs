@@ -31,7 +31,6 @@ const LINES: &[&str] = &[
     "squall sweep plan chaos --seeds 20 --seed 0 --out plan.json",
     "squall sweep merge nosuch",
     "squall sweep status nosuch",
-    "squall crash-test steady --seed 1 --operations 1 --disk-states 1",
     "squall conformance --color never",
     "squall init --system Raft",
     "squall init --system raft",

@@ -10,7 +10,6 @@ mod check;
 #[cfg(target_os = "linux")]
 mod columns;
 mod corpus;
-mod crash_test;
 mod debugging;
 mod detection;
 mod help;

@@ -18,12 +18,11 @@ const PASSING: &str =
 
 /// The commands that take an output path. Each entry also has the command's input file and the
 /// expected start of its output.
-const COMMANDS: [(&str, &str, &str); 7] = [
+const COMMANDS: [(&str, &str, &str); 6] = [
     ("report t.jsonl -o", "t.jsonl", "<!"),
     ("shrink t.jsonl -o", "t.jsonl", "squall-case"),
     ("export t.jsonl --to jepsen-edn -o", "t.jsonl", ";"),
     ("run passing.toml --seed 1 --trace", "passing.toml", "{"),
-    ("crash-test passing.toml --seed 1 --operations 1 --shard 1/50 -o", "passing.toml", "{"),
     ("sweep plan passing.toml --seeds 0..1 --out", "passing.toml", "{"),
     ("sweep passing.toml --seeds 0..1 --junit", "passing.toml", "<?xml"),
 ];
@@ -102,15 +101,6 @@ fn assertion_survives_replay_shrinking_and_the_corpus() {
     }
     assert_eq!(run(&tmp, "corpus add small.case.toml").code, 0);
     assert_eq!(run(&tmp, "corpus verify").code, 0);
-}
-
-#[test]
-fn crash_test_without_crash_points_does_not_pass() {
-    let tmp = TestDir::empty("no-points");
-    tmp.write("passing.toml", PASSING);
-    let result = run(&tmp, "crash-test passing.toml --seed 1 --operations 1 --shard 9999/10000");
-    assert!(result.code == 4 && result.stdout.contains("NOTHING"), "{result:?}");
-    assert!(!result.stdout.contains("PASS"), "{result:?}");
 }
 
 #[test]

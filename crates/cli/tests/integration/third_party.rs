@@ -287,7 +287,7 @@ fn custom_state_machine_survives_chunked_snapshots() {
 fn system_that_cannot_be_simulated_is_a_setup_error() {
     let tmp = TestDir::empty("setup-error");
     tmp.write("s.toml", SCENARIO);
-    for command in ["run", "sweep", "crash-test"] {
+    for command in ["run", "sweep"] {
         let result = run(&tmp, "socket", &[command, "s.toml", "--seed", "1", "--sut", "unruly"]);
         assert_eq!((result.code, result.stdout.as_str()), (2, ""), "{command}: {result:?}");
         assert!(

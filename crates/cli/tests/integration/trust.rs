@@ -46,7 +46,7 @@ fn no_command_starts_a_system_that_only_a_file_names() {
     for sut in [ADAPTER, "server:server.toml"] {
         let tmp = naming(sut);
         let commands = "inspect,report,check,replay,shrink,run,run --dry-run,sweep,sweep plan,\
-                        sweep steady --canary,crash-test,corpus add,run --trust exec:touch";
+                        sweep steady --canary,corpus add,run --trust exec:touch";
         for command in commands.split(',') {
             assert_refused(&tmp, &format!("squall {command} a.case.toml"));
         }

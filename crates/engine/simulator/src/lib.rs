@@ -13,11 +13,8 @@
 //! that the node requests. Everything that happens is recorded as an event, and events are the only
 //! input to the checkers.
 //!
-//! The same plan and the same build always produce the same events. Two tools build on this by
-//! rerunning variations of a plan:
-//!
-//! * [`shrink`] minimizes a failing run.
-//! * [`crash_test`] crashes each node at every effect of a short run.
+//! The same plan and the same build always produce the same events. [`shrink`] builds on this: it
+//! minimizes a failing run by rerunning variations of its plan.
 //!
 //! The crate prints nothing, opens no files and starts no threads. To save a trace, write out the
 //! events that the observer receives.
@@ -29,7 +26,6 @@ mod cluster;
 mod conditions;
 mod contract;
 mod counters;
-pub mod crash_test;
 mod erased;
 mod ideal;
 mod instrumentation;

@@ -40,7 +40,7 @@ mod ddmin;
 mod deadlines;
 mod functions;
 mod mutate;
-pub(crate) mod operations;
+mod operations;
 mod pin;
 mod random;
 mod sensitivity;
@@ -312,7 +312,7 @@ pub struct ShrinkCandidate {
 impl ShrinkCandidate {
     /// Creates a candidate from a plan. The faults that the plan generated randomly become scripted
     /// faults of the candidate's scenario.
-    pub(crate) fn from_plan(plan: &Plan) -> Self {
+    fn from_plan(plan: &Plan) -> Self {
         let scenario = Scenario {
             draws: Vec::new(),
             sample_options: false,

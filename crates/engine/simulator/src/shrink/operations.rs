@@ -7,7 +7,7 @@ use bytes::Bytes;
 use squall_history::OpId;
 use squall_scenario::ScriptedOp;
 use squall_system::{NodeId, Op};
-use squall_trace::{Event, EventKind};
+use squall_trace::EventKind;
 
 use super::Search;
 
@@ -15,7 +15,7 @@ use super::Search;
 pub(super) fn script_workload(search: &mut Search<'_>) {
     search.pass = "workload";
     if search.best.candidate.scenario.workload.script.is_empty() {
-        let script = fault_phase_operations(|observer| search.observe(observer));
+        let script = fault_phase_operations(search);
         search.attempt_change(|scenario| scenario.workload.script = script);
     }
 }
@@ -33,13 +33,13 @@ pub(super) fn sort(search: &mut Search<'_>) {
     search.attempt_change(|scenario| scenario.workload.script.sort_by_key(|op| op.at));
 }
 
-/// Performs a run and returns the operations of its fault phase as a script, each directed at the
+/// Repeats the best run and returns the operations of its fault phase as a script, each directed at the
 /// node that received its first attempt.
-pub(crate) fn fault_phase_operations(run: impl FnOnce(&mut dyn FnMut(&Event))) -> Vec<ScriptedOp> {
+fn fault_phase_operations(search: &mut Search<'_>) -> Vec<ScriptedOp> {
     let mut script: Vec<(OpId, ScriptedOp)> = Vec::new();
     let mut asked: BTreeMap<OpId, NodeId> = BTreeMap::new();
     let mut in_fault_phase = true;
-    run(&mut |event| match &event.kind {
+    search.observe(&mut |event| match &event.kind {
         EventKind::Phase { name } => in_fault_phase = *name == squall_trace::Phase::Faults,
         EventKind::Invoke { id, op } if in_fault_phase => {
             // Removing faults or earlier operations may keep this one from starting.

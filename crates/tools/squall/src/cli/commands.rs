@@ -7,7 +7,6 @@ mod check;
 mod completions;
 mod conformance;
 mod corpus;
-mod crash_test;
 mod explain;
 mod export;
 mod hash;
@@ -40,7 +39,6 @@ use crate::cli::variables;
 use check::CheckArgs;
 use conformance::ConformanceArgs;
 use corpus::CorpusArgs;
-use crash_test::CrashTestArgs;
 use export::ExportArgs;
 use hash::HashArgs;
 use init::InitArgs;
@@ -203,9 +201,6 @@ enum Command {
         #[command(flatten)]
         args: Box<SweepArgs>,
     },
-    /// Rerun a short workload with a crash at every possible point
-    #[command(args = [color(), hang_limit(), trust()])]
-    CrashTest(CrashTestArgs),
     /// Set up a project with a scenario, a CI workflow or an adapter
     #[command(arg = color())]
     Init(InitArgs),
@@ -257,8 +252,8 @@ impl Command {
     /// Returns whether the command may run node code in the current process. Sweeps don't, because
     /// they use worker processes.
     fn simulates(&self) -> bool {
-        use Command::{Corpus, CrashTest, Replay, Report, Run, Shrink};
-        matches!(self, Run(_) | Replay(_) | Shrink(_) | Report(_) | Corpus(_) | CrashTest(_))
+        use Command::{Corpus, Replay, Report, Run, Shrink};
+        matches!(self, Run(_) | Replay(_) | Shrink(_) | Report(_) | Corpus(_))
     }
 }
 
@@ -276,7 +271,7 @@ enum SweepCommand {
 
 /// The visible commands, grouped by task for `--help`.
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Find bugs", &["run", "sweep", "crash-test"]),
+    ("Find bugs", &["run", "sweep"]),
     ("Debug a failure", &["replay", "inspect", "report", "shrink"]),
     ("Check and keep results", &["check", "export", "corpus"]),
     ("Look things up", &["list", "explain", "schema"]),
@@ -309,7 +304,7 @@ fn prepare(command: &Command) -> Result<(), CommandError> {
         Command::Worker | Command::Hash(_) => return Ok(()),
         // These commands handle signals themselves in order to shut down cleanly, and draw their
         // own progress.
-        Command::Sweep { command: None, .. } | Command::Shrink(_) | Command::CrashTest(_) => {
+        Command::Sweep { command: None, .. } | Command::Shrink(_) => {
             progress::end();
         }
         _ => interrupt::install_handler().map_err(CommandError::environment)?,
@@ -349,7 +344,6 @@ fn perform(command: Command, context: &Context) -> Result<u8, CommandError> {
         Command::Run(args) => run::run(&args, context),
         Command::Replay(args) => replay::replay(&args, context),
         Command::Shrink(args) => shrink::shrink(&args, context),
-        Command::CrashTest(args) => crash_test::crash_test(&args, context),
         Command::Inspect(args) => inspect::inspect(&args, context),
         Command::Report(args) => report::report(&args, context),
         Command::Corpus(args) => corpus::corpus(&args, context),

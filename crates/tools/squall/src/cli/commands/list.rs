@@ -159,7 +159,7 @@ const SCENARIO_TOPICS: [(&str, &str); 8] = [
     ("Network", "network-storm partial-partitions"),
     (
         "Processes and disks",
-        "recovery-times crash-points catch-up-crashes disk-storm degraded-node lost-nodes upgrades",
+        "recovery-times catch-up-crashes disk-storm degraded-node lost-nodes upgrades",
     ),
     ("Snapshots", "snapshot-storm conflicting-snapshots snapshot-races damaged-snapshots"),
     (

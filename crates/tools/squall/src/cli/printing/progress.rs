@@ -2,7 +2,7 @@
 //!
 //! A command that runs for more than two seconds shows its progress in a status line on the
 //! terminal until it prints a result. The same text is included in the message for an interrupt.
-//! `shrink` and `crash-test` provide their own text, and sweeps draw a progress bar instead.
+//! `shrink` provides its own text, and sweeps draw a progress bar instead.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
