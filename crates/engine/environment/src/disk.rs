@@ -50,7 +50,7 @@
 //!
 //! Whether a change will survive is determined by random words that are sampled when the change is
 //! made. Every operation consumes the same number of words, so the outcome of one never shifts the
-//! randomness of the next. [`Disk::simulate_power_loss_with`] enumerates outcomes instead of sampling them.
+//! randomness of the next.
 
 mod calls;
 mod durability;
@@ -78,7 +78,7 @@ use calls::Calls;
 use fault::OperationKind;
 use inode::{Inode, RECORD_BYTES, Space};
 use namespace::{InodeId, Namespace, ROOT, Target};
-use outcome::{OpOutcome, OpRandomness, Stamp, Survivors};
+use outcome::{OpOutcome, OpRandomness, Stamp};
 
 pub use fault::{DiskFault, DiskFaultRates, DiskFaultSpec, InjectedDiskFault, PathPrefix};
 pub use options::{DiskOptions, PowerLossReport};
@@ -311,21 +311,6 @@ impl Disk {
     /// Simulates a power failure, in which each unsynced change randomly survives, is torn or is
     /// lost.
     pub fn simulate_power_loss(&mut self) -> PowerLossReport {
-        let options = self.options;
-        self.lose_power(Survivors::Random(&options))
-    }
-
-    /// Simulates a power failure with a chosen outcome, so that callers can enumerate the outcomes.
-    ///
-    /// Each unsynced change either survives or is lost. A write that spans several sectors may also
-    /// keep only its first or second half. In outcome 0 nothing survives, and
-    /// [`PowerLossReport::outcomes`] gives the number of outcomes.
-    pub fn simulate_power_loss_with(&mut self, outcome: u64) -> PowerLossReport {
-        self.lose_power(Survivors::outcome(outcome))
-    }
-
-    /// Reverts the disk to its durable state, plus the unsynced changes that `survivors` selects.
-    fn lose_power(&mut self, mut survivors: Survivors<'_>) -> PowerLossReport {
         // Calls that were never performed are lost. Changes that are due for write-back are safe.
         self.discard_pending_calls();
         self.discard_lookahead();
@@ -336,19 +321,13 @@ impl Disk {
         // Names come first, because in a journal, the first lost record freezes the files' lengths.
         let mut loss = PowerLossReport::default();
         let is_journaled = self.model == CrashModel::Ext4;
-        let first_lost = self.names.power_loss(&mut survivors, is_journaled, &mut loss);
+        let first_lost = self.names.power_loss(&self.options, is_journaled, &mut loss);
         let order = self.content_order(first_lost);
 
-        // Process the most recently used file last, so that its newest change is the most
-        // significant digit of the outcome number.
         let sector = self.sector_bytes();
-        let recent = self.recent.as_ref().map_or(usize::MAX, |(_, id)| *id as usize);
-        let (last, others): (Vec<_>, Vec<_>) =
-            self.inodes.iter_mut().enumerate().partition(|(id, _)| *id == recent);
-        for inode in others.into_iter().chain(last).filter_map(|(_, inode)| inode.as_mut()) {
-            inode.power_loss(&mut survivors, sector, order, &mut loss);
+        for inode in self.inodes.iter_mut().flatten() {
+            inode.power_loss(&self.options, sector, order, &mut loss);
         }
-        loss.outcomes = survivors.outcomes();
 
         // Everything that remains is durable, so reset the bookkeeping.
         self.unsynced_byte_count = 0;

@@ -352,7 +352,7 @@ impl Cluster {
             let node = &mut self[id];
             node.clear();
             node.lifecycle = NodeLifecycle::Down;
-            node.storage.lose_power(world, None);
+            node.storage.lose_power(world);
 
             let found = Box::new(self.read_disk(world, id));
             world.record(Event::NO_CAUSE, EventKind::DiskContents { node: id, found });

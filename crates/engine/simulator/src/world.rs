@@ -21,8 +21,8 @@ use squall_scenario::{DiskOptions, Judge, Plan, Scenario, TriggerCondition};
 use squall_system::diagnostics::{DiagnosticsContext, Turn, format_truncated};
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
-    ClientId, Contract, Effect, EffectKind, Input, MessageKind, MessageSummary, Nanos, NodeId,
-    NodeSet, Output, RaftEvent, RaftEventKind, ReadPath, Reply, Request, RequestId,
+    ClientId, Contract, Effect, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, Output,
+    RaftEvent, RaftEventKind, ReadPath, Reply, Request, RequestId,
 };
 use squall_trace::text::format_time;
 use squall_trace::{
@@ -117,7 +117,6 @@ pub(crate) struct World<'a> {
     has_client_link_faults: bool,
     pub(crate) instrumentation: Arc<Instrumentation>,
     steps: Steps,
-    chosen_loss: ChosenLoss,
     /// The first liveness violation.
     liveness: Option<Violation>,
     /// The first recovery that exceeded `expect.recovery.max`.
@@ -198,7 +197,6 @@ impl<'a> World<'a> {
                 .any(|shape| !shape.clients().is_empty()),
             instrumentation: Arc::new(Instrumentation::new(rng.clone(), cluster.buggify)),
             steps: Steps::default(),
-            chosen_loss: ChosenLoss::default(),
             liveness: None,
             slow_recovery: None,
             cut_off: None,
@@ -988,14 +986,7 @@ impl<'a> World<'a> {
 
     /// Updates the statistics after a crash.
     pub(crate) fn count_loss(&mut self, loss: &squall_environment::PowerLossReport) {
-        self.chosen_loss.outcomes = self.chosen_loss.outcomes.max(loss.outcomes);
         self.recorder.counters.lost_names += u64::from(loss.lost_names);
-    }
-
-    /// Records which effect the node would have performed next had it not lost power. The
-    /// exhaustive crash test uses this to skip equivalent crash points.
-    pub(crate) fn set_next_effect(&mut self, next: Option<EffectKind>) {
-        self.chosen_loss.next_effect = next;
     }
 }
 
@@ -1118,12 +1109,4 @@ impl Steps {
         self.within_instant = if now == self.instant { self.within_instant + 1 } else { 0 };
         self.instant = now;
     }
-}
-
-/// Details of a power failure for which the plan specified the resulting disk state. Used by the
-/// exhaustive crash test.
-#[derive(Default)]
-struct ChosenLoss {
-    outcomes: u64,
-    next_effect: Option<EffectKind>,
 }

@@ -151,7 +151,8 @@ fn real_ext4_loses_what_the_model_loses() {
         let paths = ["a", "b", "c", "new"].map(|name| (name, recovered.path(name)));
         let existing = paths.iter().filter(|(_, path)| path.exists());
         let found = tree::describe(existing.map(|(name, path)| (*name, Mounted::read(path))));
-        assert_eq!(found, tree::outcome(CrashModel::Ext4, commands, 0).0, "{commands}");
+        let only_synced = tree::outcome(super::disk(0, 0, 0), CrashModel::Ext4, commands);
+        assert_eq!(found, only_synced, "{commands}");
     }
 }
 

@@ -280,28 +280,6 @@ fn new_file_reaches_every_crash_state() {
     assert!(found.into_iter().eq([None].into_iter().chain(expected)));
 }
 
-/// For writes of up to two sectors, enumerating and randomly sampling power failure outcomes must
-/// produce the same set of disk states.
-#[test]
-fn enumerated_outcomes_match_sampled_outcomes() {
-    let after = |cut: &dyn Fn(&mut Disk) -> u64, seed| {
-        let mut disk = disk(seed, 300_000, 500_000);
-        let ops =
-            [Op::Append("a".to_owned(), b"1234567".to_vec()), Op::Append("b".to_owned(), vec![1])];
-        ops.iter().for_each(|op| {
-            disk.perform(&effect(op)).expect("no fault is active");
-        });
-        (cut(&mut disk), view(&mut disk))
-    };
-    let (outcomes, nothing) = after(&|disk| disk.simulate_power_loss_with(0).outcomes, 0);
-    assert_eq!((outcomes, nothing), (2 * 2 * 4 * 2, View::new()));
-    let chosen = (0..outcomes)
-        .map(|number| after(&|disk| disk.simulate_power_loss_with(number).outcomes, 0).1);
-    let drawn = (0..2_000).map(|seed| after(&|disk| disk.simulate_power_loss().outcomes, seed).1);
-    let [chosen, drawn] = [chosen.collect(), drawn.collect::<std::collections::BTreeSet<_>>()];
-    assert_eq!(chosen, drawn);
-}
-
 /// The observed frequencies of intact and torn writes must match the options.
 #[test]
 fn survival_and_tear_rates_match_options() {

@@ -359,18 +359,18 @@ pub(super) fn describe<'a>(files: impl Iterator<Item = (&'a str, Vec<u8>)>) -> S
     files.collect::<Vec<_>>().join(" ")
 }
 
-/// Returns one state that a power failure can leave after [`SETUP`] and `commands`, and the number
-/// of such states.
-pub(super) fn outcome(model: CrashModel, commands: &str, number: u64) -> (String, u64) {
-    let mut disk = super::disk(0, 0, 0).with_crash_model(model);
+/// Returns the files on `disk` after [`SETUP`], `commands` and a power failure.
+pub(super) fn outcome(disk: Disk, model: CrashModel, commands: &str) -> String {
+    let mut disk = disk.with_crash_model(model);
     perform(&mut disk, &format!("{SETUP}, {commands}")).unwrap();
-    let count = disk.simulate_power_loss_with(number).outcomes;
+    disk.simulate_power_loss();
     let files = disk.capture_image().files;
-    (describe(files.iter().map(|file| (&*file.path, file.contents.read(0..u64::MAX)))), count)
+    describe(files.iter().map(|file| (&*file.path, file.contents.read(0..u64::MAX))))
 }
 
+/// Returns the different [outcomes](outcome) of many seeds.
 fn outcomes(model: CrashModel, commands: &str) -> Vec<String> {
-    let all = (0..outcome(model, commands, 0).1).map(|number| outcome(model, commands, number).0);
+    let all = (0..200).map(|seed| outcome(super::disk(seed, 600_000, 500_000), model, commands));
     all.collect::<BTreeSet<_>>().into_iter().collect()
 }
 

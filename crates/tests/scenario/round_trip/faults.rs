@@ -375,9 +375,11 @@ pub(crate) fn fault() -> impl Strategy<Value = ScriptedFault> {
         prop_oneof![Just(EffectStage::Before), Just(EffectStage::Inside), Just(EffectStage::After)];
     let point = prop_oneof![
         Just(CrashPoint::Now),
-        (1..=u32::MAX, effect_class(), stage, option::of(0..1_u64 << 52)).prop_map(
-            |(n, of, stage, outcome)| CrashPoint::Effect { n, class: of, stage, outcome }
-        ),
+        (1..=u32::MAX, effect_class(), stage).prop_map(|(n, of, stage)| CrashPoint::Effect {
+            n,
+            class: of,
+            stage
+        }),
     ];
     let fault = prop_oneof![
         shape().prop_map(|shape| Fault::Partition(Partition { shape })),

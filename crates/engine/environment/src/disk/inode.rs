@@ -6,7 +6,7 @@ use std::ops::Range;
 use squall_system::contents::PAGE_BYTES;
 use squall_system::{FileContents, FileKind};
 
-use super::outcome::{Stamp, Survival, Survivors, Tear};
+use super::outcome::{Stamp, Survival};
 use super::{DiskOptions, PowerLossReport};
 use crate::rng::mix;
 
@@ -341,7 +341,7 @@ impl Inode {
             }
         }
         let sector = options.sector_bytes.into();
-        self.power_loss(&mut Survivors::Random(options), sector, order, loss);
+        self.power_loss(options, sector, order, loss);
     }
 
     /// Overwrites stored bytes, bypassing the undo log. Never changes the file's length or space.
@@ -417,7 +417,7 @@ impl Inode {
     /// the ones that survive.
     pub(super) fn power_loss(
         &mut self,
-        survivors: &mut Survivors<'_>,
+        options: &DiskOptions,
         sector: u64,
         order: Order,
         loss: &mut PowerLossReport,
@@ -436,7 +436,7 @@ impl Inode {
                 frozen.get_or_insert(self.len());
             }
 
-            let survival = change.survival(survivors, sector, order, frozen.is_some());
+            let survival = change.survival(options, order, frozen.is_some());
             let is_whole = match change.kind {
                 ContentChangeKind::Write { start, ref bytes, .. } => {
                     let limit = if change.state == Durability::Durable { None } else { frozen };
@@ -483,12 +483,12 @@ impl Inode {
         }
     }
 
-    fn redo_torn_write(&mut self, start: u64, bytes: &[u8], sector: u64, tear: Tear) -> usize {
+    fn redo_torn_write(&mut self, start: u64, bytes: &[u8], sector: u64, tear: u64) -> usize {
         let end = start + bytes.len() as u64;
         let sectors = start / sector..end.div_ceil(sector);
 
         let mut kept = 0;
-        for number in sectors.clone().filter(|number| tear.keeps(*number, &sectors)) {
+        for number in sectors.filter(|number| mix(tear ^ number) & 1 == 1) {
             let from = start.max(number * sector);
             let to = end.min((number + 1) * sector);
             self.data.write(from, &bytes[(from - start) as usize..(to - start) as usize]);
@@ -522,13 +522,7 @@ impl ContentChange {
 
     /// Decides whether the change survives a power failure. `is_frozen` says whether the file's
     /// length can no longer change.
-    fn survival(
-        &self,
-        survivors: &mut Survivors<'_>,
-        sector: u64,
-        order: Order,
-        is_frozen: bool,
-    ) -> Survival {
+    fn survival(&self, options: &DiskOptions, order: Order, is_frozen: bool) -> Survival {
         let randomness = self.stamp.randomness;
         match (&self.kind, self.state) {
             (_, Durability::Durable) => Survival::Whole,
@@ -536,11 +530,9 @@ impl ContentChange {
             (_, Durability::Issued) => Survival::Whole,
             (ContentChangeKind::Resize { .. }, _) => match order {
                 Order::Journal { .. } => Survival::Whole,
-                Order::None | Order::PerFile => survivors.decide(randomness, 1),
+                Order::None | Order::PerFile => randomness.survival(options),
             },
-            (ContentChangeKind::Write { start, end, .. }, _) => {
-                survivors.decide(randomness, end.div_ceil(sector) - start / sector)
-            }
+            (ContentChangeKind::Write { .. }, _) => randomness.survival(options),
         }
     }
 }

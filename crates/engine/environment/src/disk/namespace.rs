@@ -16,8 +16,8 @@ use std::sync::Arc;
 use squall_system::FilePath;
 use squall_system::files::parent_dir;
 
-use super::PowerLossReport;
-use super::outcome::{Stamp, Survival, Survivors};
+use super::outcome::{Stamp, Survival, surviving_prefix};
+use super::{DiskOptions, PowerLossReport};
 use crate::rng::mix;
 
 /// Identifies a file other than a directory, independently of its names.
@@ -351,7 +351,7 @@ impl Namespace {
     /// survive. Returns the sequence number of the first lost change, if there is one.
     pub(super) fn power_loss(
         &mut self,
-        survivors: &mut Survivors<'_>,
+        options: &DiskOptions,
         is_journaled: bool,
         loss: &mut PowerLossReport,
     ) -> Option<u64> {
@@ -361,7 +361,7 @@ impl Namespace {
         }
 
         let randomness: Vec<_> = changes.iter().map(|change| change.stamp.randomness).collect();
-        let prefix = is_journaled.then(|| survivors.decide_prefix(&randomness));
+        let prefix = is_journaled.then(|| surviving_prefix(&randomness, options));
         let mut first_lost = None;
         let mut has_lost_barrier = false;
         for (index, change) in changes.iter().enumerate() {
@@ -370,7 +370,7 @@ impl Namespace {
                 None => {
                     // Directory entries are atomic, so a torn change counts as lost.
                     let is_stored =
-                        change.durable || survivors.decide(randomness[index], 1) == Survival::Whole;
+                        change.durable || randomness[index].survival(options) == Survival::Whole;
                     let is_blocked =
                         has_lost_barrier || change.is_barrier() && first_lost.is_some();
                     is_stored && !is_blocked

@@ -77,7 +77,4 @@ pub struct PowerLossReport {
     /// The number of changes that were partly or fully lost even though a faulty sync had reported
     /// them as durable.
     pub lost_after_sync: u32,
-    /// The number of outcomes that [`Disk::simulate_power_loss_with`](super::Disk::simulate_power_loss_with) can
-    /// choose from, or 0 if the outcome was random.
-    pub outcomes: u64,
 }

@@ -1,8 +1,6 @@
 //! Random decisions about a disk operation: how far it executes, and how much of its data survives
 //! a power failure.
 
-use std::ops::Range;
-
 use squall_system::Nanos;
 
 use super::DiskOptions;
@@ -58,103 +56,19 @@ pub(super) enum OpOutcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Survival {
     Whole,
-    Torn(Tear),
+    /// Each sector survives with probability one half, decided by these random bits.
+    Torn(u64),
     Lost,
 }
 
-/// Selects the sectors of a torn write that survive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tear {
-    /// Each sector survives with probability one half, decided by these random bits.
-    Random(u64),
-    /// The first half of the sectors survives.
-    Start,
-    /// The second half of the sectors survives.
-    End,
-}
+/// Decides how many records of a journal survive a power failure.
+pub(super) fn surviving_prefix(records: &[OpRandomness], options: &DiskOptions) -> usize {
+    let survives = |record: &&OpRandomness| record.survival(options) == Survival::Whole;
+    let Some(first) = records.first().filter(survives) else { return 0 };
 
-impl Tear {
-    /// Returns whether `sector` survives, in a write that covers `sectors`.
-    pub(super) fn keeps(self, sector: u64, sectors: &Range<u64>) -> bool {
-        match self {
-            Tear::Random(bits) => mix(bits ^ sector) & 1 == 1,
-            Tear::Start => sector < sectors.start.midpoint(sectors.end),
-            Tear::End => sector >= sectors.start.midpoint(sectors.end),
-        }
-    }
-}
-
-/// The strategy that decides which changes survive a power failure.
-pub(super) enum Survivors<'a> {
-    /// Decides randomly, using each change's random numbers and the probabilities in these options.
-    Random(&'a DiskOptions),
-    /// Decides deterministically from an outcome number. The number is decoded as a mixed-radix
-    /// integer with one digit per unsynced change.
-    Chosen {
-        /// The remaining digits of the outcome number, for the changes that have yet to be decided.
-        number: u64,
-        /// The number of possible outcomes for the changes decided so far.
-        outcomes: u64,
-    },
-}
-
-impl Survivors<'_> {
-    /// Creates a strategy that produces the power failure outcome with the given number. In outcome
-    /// 0, no unsynced change survives.
-    pub(super) fn outcome(number: u64) -> Self {
-        Survivors::Chosen { number, outcomes: 1 }
-    }
-
-    /// Returns the number of possible power failure outcomes for the changes decided so far, or 0
-    /// if the strategy is random.
-    pub(super) fn outcomes(&self) -> u64 {
-        match self {
-            Survivors::Random(_) => 0,
-            Survivors::Chosen { outcomes, .. } => *outcomes,
-        }
-    }
-
-    /// Decides how many records of a journal survive.
-    pub(super) fn decide_prefix(&mut self, records: &[OpRandomness]) -> usize {
-        match self {
-            Survivors::Random(options) => {
-                let survives = |record: &&OpRandomness| record.survival(options) == Survival::Whole;
-                let Some(first) = records.first().filter(survives) else { return 0 };
-
-                // Starting at a random record makes long prefixes as likely as short ones.
-                let start = 1 + scale_to_bound(first.sectors, records.len() as u64) as usize;
-                start + records[start..].iter().take_while(survives).count()
-            }
-            Survivors::Chosen { number, outcomes } => {
-                let ways = records.len() as u64 + 1;
-                let prefix = *number % ways;
-                *number /= ways;
-                *outcomes = outcomes.saturating_mul(ways);
-                prefix as usize
-            }
-        }
-    }
-
-    /// Decides whether the next change, which spans `sectors` sectors, survives.
-    pub(super) fn decide(&mut self, randomness: OpRandomness, sectors: u64) -> Survival {
-        const WAYS: [Survival; 4] = [
-            Survival::Lost,
-            Survival::Whole,
-            Survival::Torn(Tear::Start),
-            Survival::Torn(Tear::End),
-        ];
-
-        match self {
-            Survivors::Random(options) => randomness.survival(options),
-            Survivors::Chosen { number, outcomes } => {
-                let ways = if sectors > 1 { 4 } else { 2 };
-                let survival = WAYS[(*number % ways) as usize];
-                *number /= ways;
-                *outcomes = outcomes.saturating_mul(ways);
-                survival
-            }
-        }
-    }
+    // Starting at a random record makes long prefixes as likely as short ones.
+    let start = 1 + scale_to_bound(first.sectors, records.len() as u64) as usize;
+    start + records[start..].iter().take_while(survives).count()
 }
 
 impl OpRandomness {
@@ -179,7 +93,7 @@ impl OpRandomness {
         if hits((self.survive >> 32) as u32, options.survive) {
             Survival::Whole
         } else if hits(self.survive as u32, options.tear) {
-            Survival::Torn(Tear::Random(self.sectors))
+            Survival::Torn(self.sectors)
         } else {
             Survival::Lost
         }

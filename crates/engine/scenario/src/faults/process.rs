@@ -21,10 +21,6 @@ pub const CRASH_POINT_CANDIDATES: u64 = 40;
 /// syncs.
 const CRASH_POINT_CANDIDATES_PER_CLASS: u64 = 10;
 
-/// The maximum value of a crash's `outcome` key. That key selects which unsynced data survives a
-/// power failure.
-const MAX_OUTCOME: u64 = 1 << 52;
-
 squall_system::named! {
     /// The way in which a fault terminates a node.
     pub enum CrashMode {
@@ -81,9 +77,6 @@ pub enum CrashPoint {
         class: EffectClass,
         /// Whether the crash happens before, during or after the effect.
         stage: EffectStage,
-        /// Selects which unsynced data survives a power failure, as an index into the possible disk
-        /// states. `None` picks a state at random.
-        outcome: Option<u64>,
     },
 }
 
@@ -168,9 +161,6 @@ impl FaultField for CrashPoint {
                 /// When the node crashes, relative to the I/O operation that `effect` selects:
                 /// `before`, `inside` (partway through it) or `after`. Default: inside.
                 "place": PLACE.schema(),
-                /// For power failures: a number that selects which unsynced data survives; 0 means
-                /// that none does. Default: random. See `squall crash-test`.
-                "outcome": int(0, MAX_OUTCOME),
             },
         }
     }
@@ -188,12 +178,11 @@ impl FaultField for CrashPoint {
         let stage = reader.optional(table, "place", |r, n| PLACE.read(r, n));
         let effect = reader.optional(table, "effect", |r, n| r.int32(n, 1..=u32::MAX));
         let class = reader.optional(table, "of", |r, n| EFFECT.read(r, n)).unwrap_or_default();
-        let outcome = reader.optional(table, "outcome", |r, n| r.int(n, 0..=MAX_OUTCOME));
         check_effect_keys(reader, table);
 
         let Some(n) = effect else { return Some(CrashPoint::Now) };
         let stage = stage.unwrap_or(EffectStage::Inside);
-        Some(CrashPoint::Effect { n, class, stage, outcome })
+        Some(CrashPoint::Effect { n, class, stage })
     }
 
     fn write_range(range: &CrashPointDistribution, table: &mut Json) {
@@ -204,15 +193,12 @@ impl FaultField for CrashPoint {
     }
 
     fn write(point: &CrashPoint, table: &mut Json) {
-        if let CrashPoint::Effect { n, class, stage, outcome } = point {
+        if let CrashPoint::Effect { n, class, stage } = point {
             table["effect"] = (*n).into();
             if *class != EffectClass::Any {
                 table["of"] = class.name().into();
             }
             table["place"] = stage.name().into();
-            if let Some(outcome) = outcome {
-                table["outcome"] = (*outcome).into();
-            }
         }
     }
 
@@ -230,7 +216,7 @@ impl FaultField for CrashPoint {
         let n = 1 + stream.uniform_below(among) as u32;
         let stage = *stream.choose(&EffectStage::ALL);
         let class = if classes.is_empty() { EffectClass::Any } else { *stream.choose(classes) };
-        CrashPoint::Effect { n, class, stage, outcome: None }
+        CrashPoint::Effect { n, class, stage }
     }
 }
 
@@ -238,7 +224,7 @@ impl FaultField for CrashPoint {
 /// is a graceful stop.
 fn check_effect_keys(reader: &mut Reader, table: Table<'_>) {
     let Some(effect) = table.key_span("effect") else {
-        for key in ["place", "of", "outcome"] {
+        for key in ["place", "of"] {
             if let Some(span) = table.key_span(key) {
                 let label =
                     "add the `effect` key to choose the I/O operation at which the node crashes";

@@ -15,9 +15,6 @@ pub(crate) struct ArmedCrash {
     /// The class of effects, such as syncs, that count toward the crash.
     pub(crate) class: EffectClass,
     pub(crate) stage: EffectStage,
-    /// Selects which unsynced data survives a power failure, as an index into the possible disk
-    /// states. `None` selects a random state.
-    pub(crate) outcome: Option<u64>,
     pub(crate) how: CrashMode,
     pub(crate) fault: u32,
     /// The time until the restart.
@@ -26,9 +23,8 @@ pub(crate) struct ArmedCrash {
 
 impl ArmedCrash {
     /// Returns `true` if the crash comes at a random moment during `effect`, a submitted operation.
-    /// The exhaustive crash test chooses the outcome, and needs no random timing.
     pub(super) fn is_timed_within<M>(&self, effect: &Effect<M>) -> bool {
-        self.stage == EffectStage::Inside && effect.is_sync() && self.outcome.is_none()
+        self.stage == EffectStage::Inside && effect.is_sync()
     }
 }
 
@@ -167,7 +163,7 @@ impl PendingCrashes {
         let stage = *stream.choose(&[EffectStage::Before, EffectStage::Inside, EffectStage::After]);
 
         let class = EffectClass::Any;
-        self.arm(ArmedCrash { remaining, class, stage, outcome: None, how, fault, downtime });
+        self.arm(ArmedCrash { remaining, class, stage, how, fault, downtime });
         Some(uptime)
     }
 
@@ -179,7 +175,7 @@ impl PendingCrashes {
 }
 
 /// Returns `true` if `effect` belongs to `class`.
-pub(super) fn is_in_class<M>(class: EffectClass, effect: &Effect<M>) -> bool {
+fn is_in_class<M>(class: EffectClass, effect: &Effect<M>) -> bool {
     match (class, effect) {
         (_, Effect::Resolved(called)) => is_in_class(class, &called.effect),
         (EffectClass::Any, effect) => !matches!(

@@ -160,18 +160,10 @@ impl Storage {
         }
     }
 
-    /// Cuts the disk's power. `outcome` selects which unsynced changes survive, and `None` makes
-    /// the choice random.
-    pub(super) fn lose_power(
-        &mut self,
-        world: &mut World<'_>,
-        outcome: Option<u64>,
-    ) -> PowerLossReport {
+    /// Cuts the disk's power.
+    pub(super) fn lose_power(&mut self, world: &mut World<'_>) -> PowerLossReport {
         self.disk_mut().advance(world.now());
-        let loss = match outcome {
-            Some(outcome) => self.disk_mut().simulate_power_loss_with(outcome),
-            None => self.disk_mut().simulate_power_loss(),
-        };
+        let loss = self.disk_mut().simulate_power_loss();
 
         self.record_write_back(world, Event::NO_CAUSE);
         loss

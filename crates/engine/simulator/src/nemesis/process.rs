@@ -31,12 +31,9 @@ impl Inject for Crash {
         let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
 
         let mut detail = FaultDetail::for_nodes(crash_label(how), victims);
-        if let CrashPoint::Effect { n, class, stage, outcome } = self.point {
+        if let CrashPoint::Effect { n, class, stage } = self.point {
             let effect = if class == EffectClass::Any { "effect" } else { class.name() };
             detail = detail.with_number(effect, n).with_text("crash", stage.name());
-            if let Some(outcome) = outcome {
-                detail = detail.with_number("outcome", outcome);
-            }
         }
         let cause = injector.fault_started(fault, detail);
 
@@ -46,10 +43,9 @@ impl Inject for Crash {
                 CrashPoint::Now => {
                     injector.cluster[id].take_down(injector.world, how, fault, downtime, cause)
                 }
-                CrashPoint::Effect { n, class, stage, outcome } => {
+                CrashPoint::Effect { n, class, stage } => {
                     let remaining = n.max(1);
-                    let armed =
-                        ArmedCrash { remaining, class, stage, outcome, how, fault, downtime };
+                    let armed = ArmedCrash { remaining, class, stage, how, fault, downtime };
                     injector.cluster[id].crashes.arm(armed);
                 }
             }

@@ -103,8 +103,8 @@ fn alternatives(search: &mut Search<'_>, fault: &ScriptedFault) -> Vec<ScriptedF
         && fault.when.is_none()
     {
         let mut points = vec![CrashPoint::Now];
-        if let CrashPoint::Effect { class, stage, outcome, .. } = crash.point {
-            points.push(CrashPoint::Effect { n: 1, class, stage, outcome });
+        if let CrashPoint::Effect { class, stage, .. } = crash.point {
+            points.push(CrashPoint::Effect { n: 1, class, stage });
         }
 
         let of_victim = before.iter().enumerate().rev();
@@ -145,7 +145,7 @@ fn inside_call(fault: &ScriptedFault, strike: &Event, before: &[Event]) -> Vec<S
                 let at = event.at - event.at % MILLISECOND;
                 return Vec::from(EffectStage::ALL.map(|stage| {
                     let class = EffectClass::Sync;
-                    let point = CrashPoint::Effect { n: syncs + 1, class, stage, outcome: None };
+                    let point = CrashPoint::Effect { n: syncs + 1, class, stage };
                     let aimed =
                         Fault::Crash(Crash { target: FaultTarget::Subject, point, ..*crash });
                     ScriptedFault { at, when: Some(when.clone()), fault: aimed, ..fault.clone() }

@@ -10,7 +10,7 @@ use squall_environment::StreamKey;
 use squall_history::History;
 use squall_history::linearizability::SearchLimits;
 use squall_scenario::{Evidence, judge};
-use squall_system::{EffectKind, Nanos, NodeSet, RaftEventKinds};
+use squall_system::{Nanos, NodeSet, RaftEventKinds};
 use squall_trace::{Assessment, CheckId, Excuse, Exemption, Inconclusive, UnknownCause, Verdict};
 
 use super::World;
@@ -98,11 +98,9 @@ impl World<'_> {
             missed: misses.faults,
             missed_operations: misses.operations,
             fault_kinds: misses.fault_kinds,
-            crash_outcomes: self.chosen_loss.outcomes,
             spins: BTreeSet::new(),
             reached_functions: BTreeSet::new(),
             host: BTreeMap::new(),
-            next_effect: self.chosen_loss.next_effect,
             unsupported: self.effective_plan.unsupported.clone(),
             knobs: self.plan.knobs.clone(),
         };
@@ -246,16 +244,6 @@ pub struct RunReport {
     /// For each kind of fault in the plan, such as `clog` or `disk/bit-rot`, whether at least one
     /// fault of that kind had an effect. Faults that the system doesn't support are omitted.
     pub fault_kinds: BTreeMap<String, bool>,
-    /// The number of disk states that the power failure under test could have left. Used by the
-    /// exhaustive crash test.
-    ///
-    /// This is 0 unless the plan specifies the disk state that results from a power failure.
-    pub crash_outcomes: u64,
-    /// The effect that the node would have performed immediately after the power failure under
-    /// test, if any. The exhaustive crash test uses this to skip equivalent crash points.
-    ///
-    /// This is set only if the plan specifies the disk state that results from the power failure.
-    pub next_effect: Option<EffectKind>,
     /// The settings and faults that were skipped because the system doesn't support them, with
     /// their counts.
     pub unsupported: BTreeMap<UnsupportedFeature, u64>,

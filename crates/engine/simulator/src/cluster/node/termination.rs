@@ -8,14 +8,14 @@
 
 use squall_checker::exit::{ExitContext, ExitFacts, Judgment, judge};
 use squall_environment::PowerLossReport;
-use squall_scenario::{CrashMode, EffectClass, EffectStage};
+use squall_scenario::{CrashMode, EffectStage};
 use squall_system::diagnostics::format_truncated;
 use squall_system::panics::Panic;
 use squall_system::{DiskError, DiskFault, Effect, EffectKind, Halt, HaltReason, Input, Nanos};
 use squall_trace::{CrashKind, Event, EventKind, Excuse, Exemption, FaultId, NO_FAULT};
 
 use super::{NodeLifecycle, SimNode, iteration_stream};
-use crate::cluster::crashes::{ArmedCrash, Stopping, is_in_class};
+use crate::cluster::crashes::{ArmedCrash, Stopping};
 use crate::erased::Message;
 use crate::protocol::{self, ProtocolError};
 use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
@@ -62,7 +62,7 @@ impl SimNode {
         assert!(self.is_up(), "n{} is not up", self.id);
 
         let during = self.interrupt_disk_operation(world.now());
-        self.terminate(world, how, fault, during, None);
+        self.terminate(world, how, fault, during);
         self.restart_after(world, downtime);
     }
 
@@ -92,8 +92,6 @@ impl SimNode {
     ) -> bool {
         let Some(armed) = self.crashes.count_down(effect) else { return false };
 
-        // With pending latency, the send would have happened at a later instant.
-        let is_late = self.foreground.pending_latency() > 0;
         match (armed.stage, effect) {
             (EffectStage::After, Effect::Send { to, message, .. }) => {
                 self.send(world, *to, message.duplicate(), None);
@@ -105,7 +103,7 @@ impl SimNode {
         }
 
         if self.is_up() {
-            self.fire_crash(world, armed, effect, !is_late);
+            self.fire_crash(world, armed, effect);
         }
         true
     }
@@ -117,7 +115,6 @@ impl SimNode {
         armed: ArmedCrash,
         effect: &Effect<M>,
     ) {
-        let mut next_is_immediate = false;
         if effect.is_disk_effect() {
             let mut disk = self.disk_mut();
             disk.advance(world.now());
@@ -126,63 +123,44 @@ impl SimNode {
                 EffectStage::Inside => {
                     disk.perform_interrupted(effect);
                 }
-                // A sync takes time, so the next effect would not have started at the same instant.
                 EffectStage::After => {
-                    next_is_immediate = disk.perform(effect).is_ok() && !effect.is_sync()
+                    // The node crashes before it can see an error.
+                    let _ = disk.perform(effect);
                 }
             }
         }
 
-        self.fire_crash(world, armed, effect, next_is_immediate);
+        self.fire_crash(world, armed, effect);
     }
 
     /// Crashes the node at `effect` and schedules its restart.
-    ///
-    /// `next_is_immediate` indicates that the next effect would have started at the same instant.
-    /// The exhaustive crash test uses this to skip equivalent crash points.
-    fn fire_crash<M>(
-        &mut self,
-        world: &mut World<'_>,
-        armed: ArmedCrash,
-        effect: &Effect<M>,
-        next_is_immediate: bool,
-    ) {
-        if next_is_immediate && armed.outcome.is_some() {
-            let is_submitting = self.submissions.is_busy();
-            let next = self.effects.pop().filter(|next| {
-                is_in_class(EffectClass::Any, next) && !(is_submitting && next.is_disk_effect())
-            });
-            world.set_next_effect(next.map(|next| next.kind()));
-        }
-
-        self.terminate(world, armed.how, Some(armed.fault), Some(effect.kind()), armed.outcome);
+    fn fire_crash<M>(&mut self, world: &mut World<'_>, armed: ArmedCrash, effect: &Effect<M>) {
+        self.terminate(world, armed.how, Some(armed.fault), Some(effect.kind()));
         self.restart_after(world, armed.downtime);
     }
 
     /// Kills the node if it is running, and prevents it from ever starting again.
     pub(crate) fn destroy(&mut self, world: &mut World<'_>, fault: FaultId) {
         if self.is_up() {
-            self.terminate(world, CrashMode::Kill, Some(fault), None, None);
+            self.terminate(world, CrashMode::Kill, Some(fault), None);
         }
         self.lifecycle = NodeLifecycle::Halted;
         self.is_destroyed = true;
     }
 
-    /// Terminates the process and records the crash. A power failure also loses unsynced data:
-    /// `outcome` selects which data survives, and `None` makes the choice random.
+    /// Terminates the process and records the crash. A power failure also loses unsynced data.
     fn terminate(
         &mut self,
         world: &mut World<'_>,
         how: CrashMode,
         fault: Option<FaultId>,
         during: Option<EffectKind>,
-        outcome: Option<u64>,
     ) {
         self.clear();
         self.lifecycle = NodeLifecycle::Down;
 
         let (kind, loss) = match how {
-            CrashMode::Power => (CrashKind::Power, self.storage.lose_power(world, outcome)),
+            CrashMode::Power => (CrashKind::Power, self.storage.lose_power(world)),
             // A stop that interrupts an effect cannot be graceful, so it counts as a kill.
             CrashMode::Kill | CrashMode::Stop => (CrashKind::Kill, PowerLossReport::default()),
         };
