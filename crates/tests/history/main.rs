@@ -17,7 +17,6 @@ mod injected;
 mod minimal;
 mod objects;
 mod reference;
-mod specialized;
 mod synthetic;
 mod values;
 

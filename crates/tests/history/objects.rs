@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use squall_history::formats::{self, FormatHints};
 use squall_history::linearizability::{
-    BriefVerdict, DetailedVerdict, SearchLimits, SearchMethod, check_linearizable, explain,
+    BriefVerdict, DetailedVerdict, SearchLimits, check_linearizable, linearizable, linearizations,
 };
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{ModelCall, Op, Output, Random, ReadPath, model};
@@ -25,7 +25,7 @@ impl Random for SplitMix64 {
 
 /// The reference implementation of each built-in model.
 #[derive(Clone, Debug)]
-pub(crate) enum State {
+enum State {
     Queue(VecDeque<String>),
     Set(BTreeSet<String>),
     Counter(i64),
@@ -34,7 +34,7 @@ pub(crate) enum State {
 }
 
 impl State {
-    pub(crate) fn of(model: &str) -> State {
+    fn of(model: &str) -> State {
         match model {
             "queue" => State::Queue(VecDeque::new()),
             "set" => State::Set(BTreeSet::new()),
@@ -46,7 +46,7 @@ impl State {
     }
 
     /// Executes a call and returns its result, which is empty if there is none.
-    pub(crate) fn call(&mut self, call: &str, argument: &str) -> String {
+    fn call(&mut self, call: &str, argument: &str) -> String {
         match self {
             State::Queue(items) => match call {
                 "enqueue" => {
@@ -109,7 +109,7 @@ impl State {
 }
 
 /// Returns whether some order of the operations in `left` produces every recorded response.
-pub(crate) fn has_order(state: &State, left: &[&Operation]) -> bool {
+fn has_order(state: &State, left: &[&Operation]) -> bool {
     let Some(first_return) = left.iter().map(|o| o.returned_seq).min() else { return true };
     if first_return == u64::MAX {
         return true;
@@ -192,6 +192,9 @@ fn every_model_agrees_with_the_definition() {
             let is_yes = found == BriefVerdict::Yes;
             assert!(is_yes || matches!(found, BriefVerdict::No(_)), "{found:?}");
             assert_eq!(is_yes, right, "{model:?}: {history:#?}");
+            if right {
+                assert_order_is_valid(&history);
+            }
             count[usize::from(right)] += 1;
         }
         assert!(
@@ -251,8 +254,7 @@ fn counterexample_shows_object_state() {
         },
     });
     let history = History { initial: None, operations: operations.collect() };
-    let limits = SearchLimits { method: SearchMethod::Searches, ..SearchLimits::new(1_000) };
-    let DetailedVerdict::No(proof) = explain(&history, limits, &mut |_, _| true) else {
+    let DetailedVerdict::No(proof) = linearizable(&history, 1_000) else {
         panic!("dequeuing out of order should be a violation");
     };
     assert_eq!(
@@ -263,4 +265,42 @@ fn counterexample_shows_object_state() {
         (proof.explained_response_count, proof.response_count, proof.failing_op.number),
         (2, 4, 3)
     );
+}
+
+/// Asserts that the reported linearization explains every response.
+fn assert_order_is_valid(history: &History) {
+    let found = linearizations(history, SearchLimits::new(10_000_000), &mut |_, _| true);
+    let mut left = history.operations.clone();
+    left.retain(|o| !matches!(o.outcome, Outcome::Failed(_)));
+
+    let mut state = None;
+    for id in &found[0].order {
+        let next = left.remove(left.iter().position(|o| o.id == *id).expect("it occurs once"));
+        let is_in_time = left.iter().all(|o| o.returned_seq > next.invoked_seq);
+        assert!(is_in_time, "{id} is too early: {history:?}");
+        let (after, result) = next.op.apply(state.as_ref());
+        if let Outcome::Ok { output, .. } = &next.outcome {
+            assert!(next.op.results_match(&result, output), "{id} is wrong: {history:?}");
+        }
+        state = after;
+    }
+    assert!(left.iter().all(|o| o.returned_seq == u64::MAX), "incomplete order: {history:?}");
+}
+
+#[test]
+fn register_linearizations_are_valid() {
+    use crate::synthetic::{Mix, Shape, generate};
+    for seed in 0..100 * scale() {
+        let mix = if seed % 2 == 0 { Mix::STORE } else { Mix::REGISTER };
+        let shape = Shape {
+            operations: 30,
+            clients: 4,
+            keys: 1,
+            values: seed % 4,
+            unknown: 150_000,
+            mix,
+            seed,
+        };
+        assert_order_is_valid(&generate(&shape));
+    }
 }

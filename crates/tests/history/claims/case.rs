@@ -443,12 +443,7 @@ impl Case<'_> {
             ViolationExplanation::LockNotHeld(other) => self.not_held(other.as_ref()),
             // The caller verifies separately that the counterexample has no linearization.
             ViolationExplanation::NoOrder(_) => {}
-            ViolationExplanation::NoObjectOrder { .. }
-            | ViolationExplanation::NeverInserted(_)
-            | ViolationExplanation::DequeuedTwice(_)
-            | ViolationExplanation::ElementsAhead { .. }
-            | ViolationExplanation::WrongMembership { .. }
-            | ViolationExplanation::OutOfRange(_) => {
+            ViolationExplanation::NoObjectOrder { .. } => {
                 panic!("key-value histories have no object calls")
             }
         }

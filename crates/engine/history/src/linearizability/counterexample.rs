@@ -7,14 +7,11 @@ use squall_system::Value;
 use super::describe::OperationTerminology;
 use super::effects::failed;
 use super::explanation::ViolationExplanation;
-use super::limits::{Budget, DEFAULT_MEMORY_LIMIT, Meter, SearchResult};
-use super::objects::{self, Decision};
+use super::objects::Decision;
 use super::subhistory::Subhistory;
 use super::{anomaly, evidence};
 use crate::{OpId, Operation, Outcome};
 
-/// The maximum number of search states to visit when checking the displayed calls on an object.
-const MAX_TRIED: usize = 1 << 16;
 /// The number of operations to report from the end of an object's longest partial linearization.
 const MAX_OBJECT_ORDER: usize = 8;
 
@@ -87,34 +84,6 @@ pub(super) fn from_subhistory(part: &Subhistory<'_>, all: &[&Operation]) -> Coun
     }
 }
 
-/// Extends `part`, which ends with the failing call, by at least `count` of the most recent updates
-/// of the object, and sorts it by invocation. Doubles their number until `part` is not linearizable
-/// by itself.
-fn add_updates<'a>(
-    initial: Option<&[u8]>,
-    operations: &[&'a Operation],
-    part: &mut Vec<&'a Operation>,
-    mut count: usize,
-) {
-    let end = part.last().map_or(0, |failing| failing.returned_seq);
-    let mut rest = operations.to_vec();
-    rest.retain(|o| o.invoked_seq < end && !failed(o) && part.iter().all(|shown| shown.id != o.id));
-    // Reads are the last resort, because they can only matter by ruling out some orders.
-    rest.sort_by_key(|o| !o.op.is_read());
-    count = count.min(rest.iter().filter(|o| !o.op.is_read()).count());
-
-    let mut budget = Budget { search_states: MAX_TRIED as u64, bytes: DEFAULT_MEMORY_LIMIT };
-    loop {
-        part.extend(rest.drain(rest.len().saturating_sub(count)..));
-        part.sort_by_key(|operation| operation.invoked_seq);
-        let found = objects::search(initial, part, &mut Meter::new(&mut budget, &mut |_, _| true));
-        if found.result != SearchResult::Yes || rest.is_empty() {
-            return;
-        }
-        count = part.len();
-    }
-}
-
 /// Builds the counterexample for an object from the end of its longest partial linearization.
 pub(super) fn from_object_order(
     initial: Option<&[u8]>,
@@ -124,30 +93,14 @@ pub(super) fn from_object_order(
     let next = operations.iter().find(|o| o.returned_seq == longest.blocked_at);
     let next = *next.expect("the search was blocked by a completed operation");
 
-    let (claim, mut part) = match &longest.claim {
-        Some(claim) => {
-            let mut part = claim.supporting_operations();
-            part.push(next);
-            let is_total = matches!(
-                claim,
-                ViolationExplanation::OutOfRange(_) | ViolationExplanation::NoOrder(_)
-            );
-            let count = if is_total { MAX_OBJECT_ORDER } else { 0 };
-            add_updates(initial, operations, &mut part, count);
-            (claim.clone(), part)
-        }
-        None => {
-            let mut order: Vec<&Operation> =
-                longest.order.iter().map(|pos| operations[*pos]).collect();
-            let mut part = order.split_off(order.len().saturating_sub(MAX_OBJECT_ORDER));
-            let apply = |held: Option<Value>, call: &&Operation| call.op.apply(held.as_ref()).0;
-            let before = order.iter().fold(initial.map(Value::copy_from_slice), apply);
-            let after = part.iter().fold(before.clone(), apply);
-            part.push(next);
-            (ViolationExplanation::NoObjectOrder { before, after }, part)
-        }
-    };
+    let mut order: Vec<&Operation> = longest.order.iter().map(|pos| operations[*pos]).collect();
+    let mut part = order.split_off(order.len().saturating_sub(MAX_OBJECT_ORDER));
+    let apply = |held: Option<Value>, call: &&Operation| call.op.apply(held.as_ref()).0;
+    let before = order.iter().fold(initial.map(Value::copy_from_slice), apply);
+    let after = part.iter().fold(before.clone(), apply);
+    let claim = ViolationExplanation::NoObjectOrder { before, after };
 
+    part.push(next);
     part.sort_by_key(|operation| operation.invoked_seq);
     let cited = part.into_iter().cloned().collect();
     assemble(claim, next, cited, OperationTerminology::Store, operations)

@@ -120,7 +120,7 @@ pub(super) fn quoted(bytes: &[u8]) -> String {
 
 /// Formats an element of an object, such as a queue or set. No quotes are added, because string
 /// elements already include them.
-pub(super) fn element(bytes: &[u8]) -> String {
+fn element(bytes: &[u8]) -> String {
     crate::display::display_bytes(bytes).replace("\\\"", "\"").replace("\\\\", "\\")
 }
 

@@ -3,11 +3,9 @@
 //! A message is generated from a [`ViolationExplanation`] alone, so tests can verify the
 //! explanation against the history instead of parsing text.
 
-use std::ops::RangeInclusive;
-
 use squall_system::{Output, Value};
 
-use super::describe::{OperationTerminology, element, quoted, text, time};
+use super::describe::{OperationTerminology, quoted, text, time};
 use super::effects::{can_produce, observed, swapped_from};
 use crate::{Operation, Outcome};
 
@@ -117,40 +115,6 @@ pub enum ViolationExplanation {
     /// A lock was released while it was free. The field, if set, is an earlier release after which
     /// no client could have acquired the lock.
     LockNotHeld(Option<Operation>),
-    /// A queue or set returned this element, which no operation inserted.
-    NeverInserted(Value),
-    /// An element was dequeued twice. The field is the earlier dequeue that returned it.
-    DequeuedTwice(Operation),
-    /// A dequeue skipped elements: more elements were ahead in the queue than could have been
-    /// removed.
-    ElementsAhead {
-        /// The most recent enqueue of a skipped element, which was ahead in the queue and had not
-        /// been returned by any dequeue.
-        latest: Operation,
-        /// The enqueue of the returned element, or `None` if the dequeue found the queue empty.
-        behind: Option<Box<Operation>>,
-        /// The number of elements that were ahead in the queue and had not been returned by any
-        /// dequeue.
-        count: usize,
-        /// The number of dequeues whose results were unknown at the time.
-        unknown: usize,
-    },
-    /// An operation found a set element present or absent, contradicting an earlier operation. No
-    /// update could have taken effect between the two.
-    WrongMembership {
-        /// The set element that the two operations disagree about.
-        element: Value,
-        /// Whether the failing operation found the element present.
-        is_present: bool,
-        /// The earlier update or observation.
-        by: Operation,
-        /// [`AnomalyKind::LostUpdate`] if no operation ever saw the element, and otherwise
-        /// [`AnomalyKind::StaleRead`].
-        kind: AnomalyKind,
-    },
-    /// A counter's value is outside this range of possible values. The bounds result from applying
-    /// none or all of the concurrent additions.
-    OutOfRange(RangeInclusive<i64>),
     /// No order of these operations explains the response, and no more specific explanation
     /// applies.
     NoOrder(Vec<Operation>),
@@ -171,23 +135,19 @@ impl ViolationExplanation {
         match self {
             ViolationExplanation::NeverWritten
             | ViolationExplanation::NotYetWritten(_)
-            | ViolationExplanation::NeverInserted(_)
             | ViolationExplanation::SpuriousMismatch(None) => AnomalyKind::ValueNeverWritten,
             ViolationExplanation::FailedWrite(_) => AnomalyKind::DirtyRead,
             ViolationExplanation::RepeatedAppend { .. } => AnomalyKind::DuplicateApplication,
             ViolationExplanation::BothSwapped { .. } => AnomalyKind::LostUpdate,
-            ViolationExplanation::Overwritten { kind, .. }
-            | ViolationExplanation::WrongMembership { kind, .. } => *kind,
+            ViolationExplanation::Overwritten { kind, .. } => *kind,
             ViolationExplanation::ConflictingReads { .. }
             | ViolationExplanation::MissedAppend { .. }
             | ViolationExplanation::SpuriousMismatch(Some(_)) => AnomalyKind::StaleRead,
             ViolationExplanation::LockHeld(_) => AnomalyKind::TwoHolders,
             ViolationExplanation::LockNotHeld(_) => AnomalyKind::NotHeld,
-            ViolationExplanation::DequeuedTwice(_)
-            | ViolationExplanation::ElementsAhead { .. }
-            | ViolationExplanation::OutOfRange(_)
-            | ViolationExplanation::NoOrder(_)
-            | ViolationExplanation::NoObjectOrder { .. } => AnomalyKind::NotLinearizable,
+            ViolationExplanation::NoOrder(_) | ViolationExplanation::NoObjectOrder { .. } => {
+                AnomalyKind::NotLinearizable
+            }
         }
     }
 
@@ -199,18 +159,11 @@ impl ViolationExplanation {
             ViolationExplanation::NeverWritten
             | ViolationExplanation::SpuriousMismatch(None)
             | ViolationExplanation::LockNotHeld(None)
-            | ViolationExplanation::NeverInserted(_)
-            | ViolationExplanation::OutOfRange(_)
             | ViolationExplanation::NoObjectOrder { .. } => Vec::new(),
-            ViolationExplanation::ElementsAhead { latest, behind, .. } => {
-                [latest].into_iter().chain(behind.as_deref()).collect()
-            }
             ViolationExplanation::NotYetWritten(one)
             | ViolationExplanation::FailedWrite(one)
             | ViolationExplanation::SpuriousMismatch(Some(one))
             | ViolationExplanation::LockHeld(one)
-            | ViolationExplanation::DequeuedTwice(one)
-            | ViolationExplanation::WrongMembership { by: one, .. }
             | ViolationExplanation::LockNotHeld(Some(one)) => vec![one],
             ViolationExplanation::RepeatedAppend { appends, .. } if appends.len() > MAX_NAMED => {
                 Vec::new()
@@ -298,16 +251,6 @@ impl ViolationExplanation {
     fn contradiction(&self, last: &Operation, vocabulary: OperationTerminology) -> String {
         let describe = |one: &Operation| vocabulary.identify(one);
         match self {
-            ViolationExplanation::NeverInserted(value) => {
-                format!(", but no client inserted {}", element(value))
-            }
-            ViolationExplanation::ElementsAhead { latest, behind, count, unknown } => {
-                elements_ahead(latest, behind.as_deref(), *count, *unknown)
-            }
-            ViolationExplanation::WrongMembership { element: value, is_present, by, .. } => {
-                wrong_membership(value, *is_present, by)
-            }
-            ViolationExplanation::OutOfRange(range) => out_of_range(range),
             ViolationExplanation::NeverWritten => never_written(last),
             ViolationExplanation::NotYetWritten(write) => {
                 format!(", before {} was invoked at {}", describe(write), time(write.invoked_at))
@@ -321,8 +264,7 @@ impl ViolationExplanation {
             ViolationExplanation::RepeatedAppend { appends, times } => {
                 repeated(last, appends, *times, vocabulary)
             }
-            ViolationExplanation::BothSwapped { other, .. }
-            | ViolationExplanation::DequeuedTwice(other) => {
+            ViolationExplanation::BothSwapped { other, .. } => {
                 format!(", but so did {}", describe(other))
             }
             ViolationExplanation::Overwritten { by, kind, .. } => {
@@ -386,48 +328,6 @@ fn no_order(others: &[Operation], vocabulary: OperationTerminology) -> String {
             format!(", which is impossible in any order with {}", others.join(", "))
         }
         count => format!(", which is impossible in any order with the {count} other operations"),
-    }
-}
-
-fn elements_ahead(
-    latest: &Operation,
-    behind: Option<&Operation>,
-    count: usize,
-    unknown: usize,
-) -> String {
-    let identify = |operation| OperationTerminology::Store.identify(operation);
-    let latest = identify(latest);
-    let next = behind.map_or("the dequeue".to_owned(), identify);
-    match unknown {
-        0 => format!(
-            ", but {latest} had completed before {next} was invoked, and its element was still in \
-             the queue"
-        ),
-        _ => format!(
-            ", but {count} elements that were enqueued before {next} was invoked had not been \
-             returned, most recently by {latest}, and dequeues with unknown results can have \
-             removed only {unknown} of them"
-        ),
-    }
-}
-
-fn wrong_membership(value: &[u8], is_present: bool, by: &Operation) -> String {
-    let value = element(value);
-    let at = time(by.returned_at);
-    let (now, earlier) = if is_present { ("present", "absent") } else { ("absent", "present") };
-    let who = OperationTerminology::Store.identify(by);
-    match by.outcome {
-        Outcome::Ok { output: Output::Done, .. } => {
-            format!(", so {value} was {now}, but {who} had completed at {at}")
-        }
-        _ => format!(", so {value} was {now}, but {who} had found it {earlier} at {at}"),
-    }
-}
-
-fn out_of_range(range: &RangeInclusive<i64>) -> String {
-    match (range.start(), range.end()) {
-        (low, high) if low == high => format!(", but the counter had to be {low}"),
-        (low, high) => format!(", but the counter had to be between {low} and {high}"),
     }
 }
 

@@ -1,13 +1,12 @@
 //! Resource limits for a linearizability check, and the types that its search algorithms use to
 //! report progress and results.
 
-/// Selects the algorithms that a check may use. Variants other than `All` exist for tests and
-/// benchmarks.
+/// Selects the algorithms that may check a plain value. Variants other than `All` exist for tests
+/// and benchmarks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SearchMethod {
-    /// Uses the fastest applicable algorithm: the O(n log n) zone test, or a specialized algorithm
-    /// for queues, sets and counters. Falls back to the frontier and depth-first searches if none
-    /// applies. With any other variant, objects such as queues are checked by the generic search.
+    /// Uses the O(n log n) zone test if it applies, and otherwise the frontier and depth-first
+    /// searches.
     All,
     /// Uses only the zone test, which requires each observed value to have a single writer. Keys
     /// that it can't decide are reported as unknown.
@@ -108,42 +107,6 @@ pub(super) struct Budget {
 impl Budget {
     pub(super) fn spend(&mut self, search_states: u64) {
         self.search_states = self.search_states.saturating_sub(search_states);
-    }
-}
-
-/// Enforces a [`Budget`] on a search that counts its steps, and reports its progress.
-pub(super) struct Meter<'a, 'p> {
-    budget: &'a mut Budget,
-    progress: &'a mut Progress<'p>,
-    /// The memory that the search's input occupies, in bytes.
-    pub(super) reserved: u64,
-    /// The memory that the search currently uses, in bytes.
-    pub(super) bytes: u64,
-    /// The number of operations processed so far, and the total number of operations.
-    pub(super) position: (u64, u64),
-}
-
-impl<'a, 'p> Meter<'a, 'p> {
-    /// The number of steps between calls to the progress callback.
-    const REPORT_EVERY: u64 = 1 << 12;
-
-    pub(super) fn new(budget: &'a mut Budget, progress: &'a mut Progress<'p>) -> Self {
-        Meter { budget, progress, reserved: 0, bytes: 0, position: (0, 0) }
-    }
-
-    /// Charges one step to the budget. Returns an error if the search has to stop.
-    pub(super) fn tick(&mut self) -> Result<(), SearchResult> {
-        let left = self.budget.search_states.checked_sub(1).ok_or(SearchResult::OutOfBudget)?;
-        self.budget.search_states = left;
-
-        let (done, all) = self.position;
-        if left.is_multiple_of(Self::REPORT_EVERY) && !(self.progress)(done, all) {
-            return Err(SearchResult::Cancelled);
-        }
-        if self.reserved + self.bytes > self.budget.bytes {
-            return Err(SearchResult::OutOfMemory);
-        }
-        Ok(())
     }
 }
 

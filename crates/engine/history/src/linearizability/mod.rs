@@ -29,7 +29,7 @@
 //! | | `frontier` | Tracks all viable partial linearizations in one pass |
 //! | | `depth_first` | Backtracking search with memoization |
 //! | | `log_order` | Tries the order of the Raft log as a linearization |
-//! | | `objects` | Algorithms for queues, sets and counters, and a search for other objects |
+//! | | `objects` | The search for queues, locks and other objects |
 //! | | `solver` | Decides one key with the zone test and both searches |
 //! | Explanation | `describe` | Formats operations for messages |
 //! | | `explanation` | The kinds of contradiction, and their messages |
@@ -63,7 +63,7 @@ mod zones;
 use std::collections::BTreeMap;
 
 use crate::{History, Operation};
-use limits::{Budget, Meter, Progress, SearchResult};
+use limits::{Budget, Progress, SearchResult};
 use model::KeyModel;
 use zones::KeyDecision;
 
@@ -162,8 +162,7 @@ pub fn check_linearizable(history: &History, limits: SearchLimits) -> BriefVerdi
 pub fn has_violation(operations: &[&Operation], search_states_max: u64) -> bool {
     let mut budget = Budget { search_states: search_states_max, bytes: DEFAULT_MEMORY_LIMIT };
     if objects::is_object(operations) {
-        let decision =
-            objects::search(None, operations, &mut Meter::new(&mut budget, &mut |_, _| true));
+        let decision = objects::decide(None, operations, &mut budget, &mut |_, _| true);
         return decision.result == SearchResult::No;
     }
     solver::has_violation(None, operations, u64::MAX, budget)
@@ -211,7 +210,7 @@ fn check_keys<'a>(
     let mut failed_keys = Vec::new();
     let mut unknown = None;
     for (number, operations) in by_key(history, decisions.as_deref()) {
-        // Objects have their own algorithms. A plain value only needs a search if neither the zone
+        // Objects have their own search. A plain value only needs a search if neither the zone
         // test nor the order of the log decides it.
         let decision = match &decisions {
             Some(decisions) => decisions[number],
@@ -220,8 +219,7 @@ fn check_keys<'a>(
         let mut longest = None;
         let result = match decision {
             _ if objects::is_object(&operations) => {
-                let decision =
-                    objects::decide(initial, &operations, limits.method, &mut budget, progress);
+                let decision = objects::decide(initial, &operations, &mut budget, progress);
                 longest.insert(decision).result
             }
             KeyDecision::Yes => continue,

@@ -1,12 +1,10 @@
 //! Checks the linearizability of objects with a sequential specification, such as queues, locks and
 //! counters.
 //!
-//! The built-in [`queue`], [`set`] and [`counter`] have specialized algorithms. Other objects, and
-//! histories that these algorithms don't cover, use a generic search that treats the
-//! [`squall_system::Model`] as a black box that maps a state and a call to a new state and a
-//! response.
+//! The search treats the [`squall_system::Model`] as a black box that maps a state and a call to a
+//! new state and a response.
 //!
-//! The generic search is the classic backtracking algorithm: pick an operation that was invoked
+//! It is the classic backtracking algorithm: pick an operation that was invoked
 //! before the earliest remaining return, apply it, and backtrack if its response differs from the
 //! recorded one (Wing and Gong, "Testing and Verifying Concurrent Objects", 1993). Each combination
 //! of linearized operations and state is explored only once (Lowe, "Testing for Linearizability",
@@ -14,20 +12,17 @@
 //! tried in log order when their log indexes are known, so a correct simulated history usually
 //! needs little backtracking.
 
-mod counter;
-mod lazy;
-mod queue;
-mod set;
-
 use std::collections::BTreeSet;
 
-use squall_system::{OpKind, Output, Value};
+use squall_system::{OpKind, Value};
 
 use super::depth_first::mix;
 use super::depth_first::visited::Visited;
-use super::explanation::ViolationExplanation;
-use super::limits::{Budget, Meter, Progress, SearchMethod, SearchResult, allocated};
+use super::limits::{Budget, Progress, SearchResult, allocated};
 use crate::{Operation, Outcome};
+
+/// The number of steps between calls to the progress callback.
+const REPORT_EVERY: u64 = 1 << 12;
 
 /// Returns whether the operations are calls on an object, as opposed to key-value operations.
 pub(super) fn is_object(operations: &[&Operation]) -> bool {
@@ -42,36 +37,6 @@ pub(super) struct Decision {
     pub(super) order: Vec<usize>,
     /// The sequence number of the earliest return among the operations that are not in `order`.
     pub(super) blocked_at: u64,
-    /// The reason why the response at `blocked_at` is impossible, if a specialized algorithm found
-    /// the violation.
-    pub(super) claim: Option<ViolationExplanation>,
-}
-
-impl Decision {
-    fn new(result: SearchResult, order: Vec<usize>, blocked_at: u64) -> Decision {
-        Decision { result, order, blocked_at, claim: None }
-    }
-
-    /// Returns the position of the first impossible call, if the object is not linearizable.
-    fn failing(&self, calls: &[Call<'_>]) -> Option<usize> {
-        let blocked = calls.iter().position(|call| call.returned == self.blocked_at);
-        blocked.filter(|_| self.result == SearchResult::No)
-    }
-}
-
-/// A call on an object that may have taken effect, in the form used by the queue, set and counter
-/// algorithms.
-#[derive(Debug)]
-struct Call<'a> {
-    /// The index of the operation.
-    index: usize,
-    name: &'static str,
-    argument: &'a str,
-    /// The result, which is empty if there is none.
-    result: &'a [u8],
-    invoked: u64,
-    /// The sequence number of the return, or `u64::MAX` if the outcome is unknown.
-    returned: u64,
 }
 
 /// Checks whether the calls on one object, such as a queue, are linearizable. The operations must
@@ -79,82 +44,8 @@ struct Call<'a> {
 pub(super) fn decide(
     initial: Option<&[u8]>,
     operations: &[&Operation],
-    method: SearchMethod,
     budget: &mut Budget,
     progress: &mut Progress<'_>,
-) -> Decision {
-    let state = initial.unwrap_or_default();
-
-    // With log indexes, the generic search rarely backtracks, so it goes first.
-    let has_log_order =
-        operations.iter().any(|o| matches!(o.outcome, Outcome::Ok { index: 1.., .. }));
-    if method == SearchMethod::All
-        && !has_log_order
-        && let Some(decision) = specialized(state, operations, &mut Meter::new(budget, progress))
-    {
-        return decision;
-    }
-
-    let mut fallback = *budget;
-    let decision = search(initial, operations, &mut Meter::new(budget, progress));
-    match decision.result {
-        SearchResult::OutOfBudget | SearchResult::OutOfMemory if has_log_order => {
-            specialized(state, operations, &mut Meter::new(&mut fallback, progress))
-                .unwrap_or(decision)
-        }
-        // The specialized algorithms also name the calls that contradict the response.
-        SearchResult::No if has_log_order => {
-            let is_specific = |other: &Decision| {
-                !matches!(other.claim, None | Some(ViolationExplanation::NoOrder(_)))
-            };
-            specialized(state, operations, &mut Meter::new(&mut fallback, progress))
-                .filter(is_specific)
-                .unwrap_or(decision)
-        }
-        _ => decision,
-    }
-}
-
-/// Checks an object for linearizability using the specialized algorithm for its model. Returns
-/// `None` if no such algorithm applies.
-fn specialized(
-    initial: &[u8],
-    operations: &[&Operation],
-    meter: &mut Meter<'_, '_>,
-) -> Option<Decision> {
-    let model = operations.first()?.op.as_model_call()?.model;
-    let mut calls = Vec::with_capacity(operations.len());
-    for (index, operation) in operations.iter().enumerate().filter(|(_, o)| !is_irrelevant(o)) {
-        let call = operation.op.as_model_call().filter(|call| call.model == model)?;
-        let result = match (&operation.outcome, call.kind.returns_value) {
-            (Outcome::Ok { output: Output::Value(result), .. }, true) => result.as_deref(),
-            (Outcome::Ok { output: Output::Done, .. }, false) | (Outcome::Unknown(_), _) => None,
-            _ => return None,
-        };
-
-        calls.push(Call {
-            index,
-            name: call.kind.name,
-            argument: call.argument,
-            result: result.unwrap_or_default(),
-            invoked: operation.invoked_seq,
-            returned: operation.returned_seq,
-        });
-    }
-
-    match model.name() {
-        "queue" if initial.is_empty() => queue::decide(&calls, operations),
-        "set" => set::decide(initial, &calls, operations, meter),
-        "counter" => counter::decide(initial, &calls, operations, meter),
-        _ => None,
-    }
-}
-
-/// Searches for a linearization, treating the model as a black box.
-pub(super) fn search(
-    initial: Option<&[u8]>,
-    operations: &[&Operation],
-    meter: &mut Meter<'_, '_>,
 ) -> Decision {
     let is_relevant = |pos: &usize| !is_irrelevant(operations[*pos]);
     let mut search = ObjectSearch {
@@ -162,10 +53,10 @@ pub(super) fn search(
         remaining: (0..operations.len()).filter(is_relevant).collect(),
         state: initial.map(Value::copy_from_slice),
         order: Vec::new(),
-        longest: Decision::new(SearchResult::No, Vec::new(), 0),
+        longest: Decision { result: SearchResult::No, order: Vec::new(), blocked_at: 0 },
         shared: 0,
     };
-    let result = search.run(meter).unwrap_or_else(|result| result);
+    let result = search.run(budget, progress);
     Decision { result, ..search.longest }
 }
 
@@ -179,7 +70,7 @@ fn is_irrelevant(operation: &Operation) -> bool {
     }
 }
 
-/// The state of the generic search for a linearization of an object's calls.
+/// The state of the search for a linearization of an object's calls.
 struct ObjectSearch<'a> {
     operations: &'a [&'a Operation],
     /// Indexes of the operations that haven't been linearized.
@@ -206,8 +97,8 @@ struct SearchFrame {
 }
 
 impl ObjectSearch<'_> {
-    fn run(&mut self, meter: &mut Meter<'_, '_>) -> Result<SearchResult, SearchResult> {
-        let Some(choices) = self.choices() else { return Ok(SearchResult::Yes) };
+    fn run(&mut self, budget: &mut Budget, progress: &mut Progress<'_>) -> SearchResult {
+        let Some(choices) = self.choices() else { return SearchResult::Yes };
         let mut frames = vec![SearchFrame { choices, ..SearchFrame::default() }];
         let mut visited = Visited::new(0);
         while let Some(frame) = frames.last_mut() {
@@ -223,9 +114,20 @@ impl ObjectSearch<'_> {
 
             let linearized = frame.linearized ^ mix(next as u64);
             let below = frame.bytes;
-            meter.bytes = visited.bytes() + allocated(&frames) + below;
-            meter.position = (self.order.len() as u64, self.operations.len() as u64);
-            meter.tick()?;
+
+            // Charge the step to the budget.
+            if budget.search_states == 0 {
+                return SearchResult::OutOfBudget;
+            }
+            budget.spend(1);
+            if budget.search_states.is_multiple_of(REPORT_EVERY)
+                && !progress(self.order.len() as u64, self.operations.len() as u64)
+            {
+                return SearchResult::Cancelled;
+            }
+            if visited.bytes() + allocated(&frames) + below > budget.bytes {
+                return SearchResult::OutOfMemory;
+            }
 
             let Some(after) = self.operations[next].apply(self.state.as_ref(), true) else {
                 continue;
@@ -237,13 +139,13 @@ impl ObjectSearch<'_> {
             self.remaining.remove(&next);
             self.order.push(next);
             let state = std::mem::replace(&mut self.state, after);
-            let Some(choices) = self.choices() else { return Ok(SearchResult::Yes) };
+            let Some(choices) = self.choices() else { return SearchResult::Yes };
             let bytes =
                 below + allocated(&choices) + 2 * state.as_ref().map_or(0, Value::len) as u64;
             frames.push(SearchFrame { choices, state, linearized, bytes });
         }
 
-        Ok(SearchResult::No)
+        SearchResult::No
     }
 
     /// Returns the operations that can be linearized next, with the most promising one last. These

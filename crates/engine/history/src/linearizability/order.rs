@@ -42,8 +42,7 @@ pub fn linearizations(
     let mut found = Vec::new();
     for (_, operations) in by_key(history, None) {
         let order = if objects::is_object(&operations) {
-            let decision =
-                objects::decide(initial, &operations, limits.method, &mut budget, progress);
+            let decision = objects::decide(initial, &operations, &mut budget, progress);
             matches!(decision.result, SearchResult::Yes | SearchResult::No)
                 .then_some(decision.order)
         } else {
