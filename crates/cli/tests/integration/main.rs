@@ -26,7 +26,6 @@ mod run;
 mod schedulers;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod server;
-mod settings;
 mod shrink;
 mod subprocess;
 mod supervisor;

@@ -383,3 +383,11 @@ fn pass_counts_only_the_faults_that_had_an_effect() {
     let result = tmp.run(&["run", "brief.toml", "--seed=1"]);
     assert!(result.stdout.contains(" 0 faults "), "{result:?}");
 }
+
+#[test]
+fn variables_do_not_set_flags() {
+    let tmp = TestDir::empty("variables");
+    let mut command = tmp.squall(&["run", "steady", "--dry-run"]);
+    let output = command.env("SQUALL_SEED", "soon").output().expect("cannot start squall");
+    assert!(output.status.success(), "{output:?}");
+}

@@ -98,7 +98,6 @@ func (p *Program) Run(t testing.TB, scenario string, seed uint64, flags ...strin
 	t.Helper()
 	args := []string{"run", scenario, "--seed", fmt.Sprint(seed), "--sut", "exec:" + p.Path}
 	run := exec.Command(p.squall, append(args, flags...)...)
-	run.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "SQUALL_SEED") })
 	output, err := run.CombinedOutput()
 	exit, exited := errors.AsType[*exec.ExitError](err)
 	if err != nil && !(exited && slices.Contains([]int{exitInconclusive, exitNondeterministic, exitFailed}, exit.ExitCode())) {

@@ -20,7 +20,6 @@ mod exit;
 mod input;
 mod printing;
 mod storage;
-mod variables;
 
 use std::process::ExitCode;
 

@@ -35,7 +35,6 @@ use crate::cli::input::trust;
 use crate::cli::printing::output::{self, Color, CommandError, Format};
 use crate::cli::printing::progress;
 use crate::cli::storage::destination;
-use crate::cli::variables;
 use check::CheckArgs;
 use conformance::ConformanceArgs;
 use corpus::CorpusArgs;
@@ -127,11 +126,10 @@ fn record_choices(matches: &ArgMatches) {
 }
 
 impl Args {
-    /// Parses the process's arguments and `SQUALL_*` variables. Exits after printing a usage error,
-    /// the help text or the version.
+    /// Parses the process's arguments. Exits after printing a usage error, the help text or the
+    /// version.
     pub(crate) fn from_process() -> Args {
-        let (command, variables) = variables::apply(Args::command());
-        let parsed = command.try_get_matches().and_then(|matches| {
+        let parsed = Args::command().try_get_matches().and_then(|matches| {
             if flag(&matches, "quiet") == Some(true) {
                 progress::silence();
             }
@@ -154,11 +152,6 @@ impl Args {
                 false => message.to_string(),
             };
             output::eprint_line(message.trim_end());
-
-            if !variables.is_empty() {
-                let names = variables.join(", ");
-                output::eprint_line(&format!("note: flags were also set by {names}"));
-            }
 
             std::process::exit(exit::BAD_INPUT.into())
         })

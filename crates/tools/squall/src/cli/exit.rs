@@ -92,6 +92,6 @@ pub(crate) fn exit_codes_help() -> String {
         text.push_str(&format!("  {code:>3}  {about}\n"));
     }
 
-    text + "\nAny flag can also be set in the environment, as in SQUALL_SEED=7.\nFlags, exit \
+    text + "\nFlags, exit \
          codes, JSON and file formats are stable; text output may change."
 }
