@@ -264,11 +264,6 @@ section! {
         /// The maximum number of states that the linearizability search may visit. If the search
         /// exceeds it, the run is inconclusive.
         pub check_max: u64 = 5_000_000, OptionKind::Int(1, MAX_INT_OPTION);
-        /// The probability that a run first checks linearizability by replaying the operations in
-        /// Raft log order. This is faster than a search, but can only show that a history is
-        /// linearizable, not that it isn't. The remaining runs always use the full search, so that
-        /// the search is tested too.
-        pub witness: Ppm = 900_000, OptionKind::Probability;
         /// Whether to end the run at the first invariant violation or non-linearizable response.
         pub stop_on_violation: bool = false, OptionKind::Flag;
     }

@@ -201,10 +201,10 @@ fn world() -> impl Strategy<Value = (NetworkOptions, DiskOptions)> {
 
 fn end() -> impl Strategy<Value = (Limits, Expectation)> {
     let heal = prop_oneof![Just(HealScope::All), Just(HealScope::Quorum)];
-    let numbers = (1..=INT_MAX, 1..=INT_MAX, 1..=INT_MAX, ppm(), any::<bool>());
+    let numbers = (1..=INT_MAX, 1..=INT_MAX, 1..=INT_MAX, any::<bool>());
     let limits = (positive(), positive(), heal, nanos(), numbers).prop_map(
         |(fault_phase, settle, heal, available_within, numbers)| {
-            let (events_max, steps_max, check_max, witness, stop_on_violation) = numbers;
+            let (events_max, steps_max, check_max, stop_on_violation) = numbers;
             Limits {
                 duration: fault_phase,
                 settle,
@@ -215,7 +215,6 @@ fn end() -> impl Strategy<Value = (Limits, Expectation)> {
                 events_max,
                 steps_max,
                 check_max,
-                witness,
                 stop_on_violation,
             }
         },

@@ -10,6 +10,7 @@ use squall_environment::StreamKey;
 use squall_history::History;
 use squall_history::linearizability::SearchLimits;
 use squall_scenario::{Evidence, judge};
+use squall_system::options::Ppm;
 use squall_system::{Nanos, NodeSet, RaftEventKinds};
 use squall_trace::{Assessment, CheckId, Excuse, Exemption, Inconclusive, UnknownCause, Verdict};
 
@@ -23,6 +24,11 @@ use crate::recorder::Prefix;
 /// The message for a run that is inconclusive because it produced nothing for the checks to verify.
 const NOTHING_TESTED_MESSAGE: &str = "the run tested nothing: no write succeeded or no read did, \
     and no node reported a vote or a log entry; check that `workload.mix` includes writes";
+
+/// The probability that a run first checks linearizability by replaying its operations in the order
+/// of the Raft log. The other runs always search, so that a bug in this shortcut can't hide
+/// violations.
+const LOG_ORDER_CHANCE: Ppm = 900_000;
 
 impl World<'_> {
     /// Runs the final checks and builds the report. If the run must be repeated, also returns the
@@ -176,8 +182,8 @@ impl World<'_> {
     /// the Raft log order as a candidate linearization, which is chosen at random for each seed.
     fn check_limits(&self) -> SearchLimits {
         let limits = &self.plan.scenario.limits;
-        let witness = self.rng.stream(StreamKey::LogOrder).with_probability(limits.witness);
-        SearchLimits { use_log_order: witness, ..SearchLimits::new(limits.check_max) }
+        let use_log_order = self.rng.stream(StreamKey::LogOrder).with_probability(LOG_ORDER_CHANCE);
+        SearchLimits { use_log_order, ..SearchLimits::new(limits.check_max) }
     }
 }
 
