@@ -3,6 +3,7 @@
 
 use squall_keeper::{Keeper, Options};
 use squall_scenario::{Pacing, Scenario};
+use squall_simulator::{first_divergence, run_system};
 use squall_trace::EventKind;
 
 fn scenario() -> Scenario {
@@ -17,8 +18,7 @@ fn scenario() -> Scenario {
 #[test]
 fn system_without_raft_is_checked() {
     let plan = squall_simulator::build_plan(&scenario(), 7);
-    let report = squall_simulator::check_determinism::<Keeper>(&plan, &Options::default())
-        .expect("the system is deterministic");
+    let report = run_system::<Keeper>(&plan, &Options::default(), &mut |_| {});
     assert_eq!(report.verdict, squall_trace::Verdict::Pass, "{:?}", report.counters);
     assert!(report.counters.ok > 50, "{:?}", report.counters);
 }
@@ -26,11 +26,14 @@ fn system_without_raft_is_checked() {
 #[test]
 fn double_run_finds_first_nondeterministic_event() {
     let plan = squall_simulator::build_plan(&scenario(), 7);
-    let divergence = squall_simulator::check_determinism::<Keeper>(
-        &plan,
-        &Options { leak: true, ..Options::default() },
-    )
-    .unwrap_err();
+    let options = Options { leak: true, ..Options::default() };
+    let mut events = Vec::new();
+    run_system::<Keeper>(&plan, &options, &mut |event| events.push(event.clone()));
+
+    let (_, divergence) = first_divergence(&mut events.into_iter(), |observer| {
+        run_system::<Keeper>(&plan, &options, observer)
+    });
+    let divergence = divergence.expect("the runs differ");
     let (first, second) = (divergence.first.unwrap(), divergence.second.unwrap());
     assert_eq!(first.seq, second.seq);
     assert!(

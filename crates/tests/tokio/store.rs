@@ -98,9 +98,10 @@ impl Store {
 fn correct_store_passes_deterministically() {
     for seed in 0..5 {
         let plan = plan(SCENARIO, seed);
-        let report =
-            squall_simulator::check_determinism::<TokioNode<Store>>(&plan, &Store::Correct);
-        let report = report.unwrap();
+        let [report, again] = [(); 2].map(|()| {
+            squall_simulator::run_system::<TokioNode<Store>>(&plan, &Store::Correct, &mut |_| {})
+        });
+        assert_eq!(report.hash, again.hash, "seed {seed}");
         assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
         assert!(report.counters.ok > 20, "{:?}", report.counters);
     }

@@ -432,32 +432,6 @@ pub struct RunDivergence {
     pub second: Option<Event>,
 }
 
-/// Checks that a system is deterministic by running a plan twice in this process and comparing the
-/// events. Returns the report of the first run.
-///
-/// # Errors
-///
-/// Returns the first difference. Typical causes are the wall clock, unseeded randomness and hash
-/// map iteration order.
-pub fn check_determinism<S: System + 'static>(
-    plan: &Plan,
-    config: &S::Config,
-) -> Result<RunReport, Box<RunDivergence>> {
-    compare_runs(plan, &erase::<S>(config))
-}
-
-fn compare_runs(plan: &Plan, program: &Rc<dyn Program>) -> Result<RunReport, Box<RunDivergence>> {
-    let mut events = Vec::new();
-    let report = run_program(plan, program, &mut |event| events.push(event.clone()));
-
-    let (_, divergence) =
-        first_divergence(&mut events.into_iter(), |observer| run_program(plan, program, observer));
-    match divergence {
-        None => Ok(report),
-        Some(divergence) => Err(Box::new(divergence)),
-    }
-}
-
 /// Performs `run`, and compares each event that it passes to its argument with the next one of an
 /// earlier run. Returns the report of `run` and the first difference, if any.
 ///

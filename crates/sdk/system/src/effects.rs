@@ -343,34 +343,6 @@ impl<M> Effects<M> {
             self.shared.files.discard_resolved();
         }
     }
-
-    /// Creates an empty effect queue that shares this queue's files, for running an inner system
-    /// with a different message type. The outer queue (`self`) must be empty whenever the inner
-    /// system runs.
-    #[must_use]
-    pub fn create_child_queue<N>(&self) -> Effects<N> {
-        let inner = Effects::new(Rc::clone(&self.shared.files));
-        inner.set_limit(self.shared.limit.get());
-        self.prepare_child_queue(&inner);
-        inner
-    }
-
-    /// Tells the `inner` queue whether a background batch of file effects is in flight. Call this
-    /// before each turn of the inner system.
-    pub fn prepare_child_queue<N>(&self, inner: &Effects<N>) {
-        inner.set_batch_in_flight(self.shared.is_submitting.get());
-    }
-
-    /// Moves all effects from the `inner` queue to this one, using `message` to convert each
-    /// message. Call this after each turn of the inner system.
-    pub fn drain_child_queue<N>(&self, inner: &Effects<N>, message: impl Fn(N) -> M) {
-        if inner.shared.has_resolved.take() {
-            self.shared.has_resolved.set(true);
-        }
-        for effect in inner.shared.pending.take() {
-            self.push(effect.map_message(&message));
-        }
-    }
 }
 
 /// A synchronous file API for storage code that expects each operation to return its result. Clones

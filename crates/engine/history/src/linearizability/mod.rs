@@ -121,7 +121,7 @@ pub fn explain_each_key(
     limits: SearchLimits,
     progress: &mut dyn FnMut(u64, u64) -> bool,
 ) -> (Vec<Counterexample>, Option<String>) {
-    let (failed_keys, unknown) = check_keys(history, limits, false, progress);
+    let (failed_keys, unknown) = check_keys(history, limits, progress);
 
     // Explain an object by its longest partial linearization, and a plain value by a reduced
     // history that still fails.
@@ -141,12 +141,9 @@ pub fn explain_each_key(
 }
 
 /// Checks whether `history` is linearizable, without building a counterexample.
-///
-/// This is faster than [`explain`] on histories with violations, because it stops at the first key
-/// that has one.
 #[must_use]
 pub fn check_linearizable(history: &History, limits: SearchLimits) -> BriefVerdict {
-    let (failed_keys, unknown) = check_keys(history, limits, true, &mut |_, _| true);
+    let (failed_keys, unknown) = check_keys(history, limits, &mut |_, _| true);
     match (failed_keys.first().and_then(|key| key.operations.first()), unknown) {
         (Some(operation), _) => BriefVerdict::No(operation.op.key().to_vec()),
         (None, Some(reason)) => BriefVerdict::Unknown(reason),
@@ -179,25 +176,14 @@ struct FailedKey<'a> {
 
 /// Checks every key for linearizability. Returns the keys that have violations, along with a reason
 /// if any key remained undecided.
-///
-/// If `first_only` is set, the check stops at the first violation and may return just one operation
-/// for that key.
 fn check_keys<'a>(
     history: &'a History,
     limits: SearchLimits,
-    first_only: bool,
     progress: &mut Progress<'_>,
 ) -> (Vec<FailedKey<'a>>, Option<String>) {
     let decisions = if limits.method.has_zones() { zones::by_key(history) } else { None };
 
     // The zone test often settles the verdict, which saves grouping the operations by key.
-    if first_only
-        && let Some(decisions) = &decisions
-        && let Some(number) = decisions.iter().position(|d| matches!(d, KeyDecision::No(..)))
-        && let Some(operation) = zones::first_of(history, number)
-    {
-        return (vec![FailedKey { operations: vec![operation], longest: None }], None);
-    }
     if let Some(decisions) = &decisions
         && decisions.iter().all(|decision| *decision == KeyDecision::Yes)
     {
@@ -241,9 +227,6 @@ fn check_keys<'a>(
             SearchResult::Yes => {}
             SearchResult::No => {
                 failed_keys.push(FailedKey { operations, longest });
-                if first_only {
-                    break;
-                }
             }
             SearchResult::OutOfBudget => {
                 let spent = limits.search_states_max;

@@ -564,12 +564,6 @@ pub(super) fn by_key(history: &History) -> Option<Vec<KeyDecision>> {
     Some(builder.decide(history.initial.as_deref()))
 }
 
-/// Returns the first operation on a key. `number` is the key's index in the result of [`by_key`].
-pub(super) fn first_of(history: &History, number: usize) -> Option<&Operation> {
-    let mut keys = Interner::default();
-    history.operations.iter().find(|o| keys.add(KEYS, Some(o.op.key())) as usize == number)
-}
-
 /// Runs the zone test on one key. Operations that returned after `horizon` are treated as having
 /// unknown outcomes.
 pub(super) fn of_key(
