@@ -1,5 +1,8 @@
 //! Checks a run for violations of Raft's safety properties, and tracks its coverage.
 //!
+//! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
+//! instead.
+//!
 //! The checks read only [events](squall_trace::Event) and the client history. They know nothing
 //! about the simulator or the system under test, so a recorded trace can be checked in the same way
 //! as a live run.

@@ -1,6 +1,9 @@
 //! The building blocks of a deterministic simulation: virtual time, seeded randomness, a network
 //! and disks.
 //!
+//! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
+//! instead.
+//!
 //! These components deal only in bytes and times, and know nothing about Raft. They are passive.
 //! The caller (`squall-simulator`) owns the event loop, asks the network or a disk for the outcome of
 //! an operation, and schedules the consequences itself.

@@ -1,5 +1,8 @@
 //! Client histories, and a linearizability checker for them.
 //!
+//! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
+//! instead.
+//!
 //! A [`History`] records the operations that clients performed on a system: when each was invoked,
 //! when it returned, and with what [`Outcome`]. This crate decides whether a single, correct copy
 //! of the data could have produced those results. It knows nothing about Raft or the simulator, and

@@ -1,5 +1,8 @@
 //! Squall's scenario language: the data model, the parser and the JSON schema.
 //!
+//! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
+//! instead.
+//!
 //! A [`Scenario`] describes a cluster, its workload, the faults to inject and the expected result.
 //! Scenarios are written in TOML or JSON. This crate only reads and writes text: it opens no files
 //! and runs no simulations.

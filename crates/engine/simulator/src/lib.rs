@@ -1,6 +1,9 @@
 //! The simulation engine: runs a cluster, its clients and a nemesis in virtual time, and checks the
 //! result.
 //!
+//! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
+//! instead.
+//!
 //! ```text
 //! scenario + seed --plan()--> Plan --run_system()--> events --+--> hash, counters, coverage
 //!                                                             +--> checkers --> RunReport

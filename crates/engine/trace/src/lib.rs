@@ -1,5 +1,8 @@
 //! The events of a simulation run, and the trace files that record them.
 //!
+//! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
+//! instead.
+//!
 //! Everything that happens in a run (a message is sent, a node crashes, a client gets a response)
 //! is an [`Event`]. Events are the only input to the checkers, the run hash and the reports, so
 //! anything that these can conclude during a run can also be concluded later from its trace.

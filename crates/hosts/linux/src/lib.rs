@@ -1,5 +1,8 @@
 //! Runs unmodified x86-64 Linux programs deterministically.
 //!
+//! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
+//! instead.
+//!
 //! Each program is a real process under ptrace and seccomp, and a [`Kernel`] answers its system
 //! calls. It runs one thread at a time, and implements clocks, randomness, signals, sockets and files
 //! itself. The same seed and the same inputs therefore give the same run.

@@ -1,5 +1,8 @@
 //! Runs an unmodified server binary in the simulator, on x86-64 Linux.
 //!
+//! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
+//! instead.
+//!
 //! A [`Server`] is loaded from a short TOML description, which gives the command line and the HTTP
 //! requests or the client program that perform operations. [`Server::try_out`] checks the
 //! description, and [`Server::run`] runs a plan. Each node is a real process on the simulated

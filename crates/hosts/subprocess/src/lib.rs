@@ -1,5 +1,8 @@
 //! Runs a system under test as a subprocess, so that it can be written in any language.
 //!
+//! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
+//! instead.
+//!
 //! [`SubprocessNode`] starts one process per node and talks to it in newline-delimited JSON over
 //! stdin and stdout. For each turn, it writes one line with the node's inputs and reads one line
 //! with its effects. The process must not use its own clock, network or disk, which keeps runs

@@ -1,6 +1,9 @@
 //! A catalog of Raft bugs that can be injected into the reference node, to measure whether Squall
 //! detects them.
 //!
+//! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
+//! instead.
+//!
 //! Each [`InjectedBug`] reproduces a bug from a real system, or a well-known pitfall, and records
 //! where it was seen, what triggers it and which checks should catch it. The test suite requires
 //! every bug to be detected within its seed limit, so a change that weakens a check or a scenario

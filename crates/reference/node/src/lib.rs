@@ -1,5 +1,8 @@
 //! The reference node: a replicated key-value store built on the `raft` crate.
 //!
+//! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
+//! instead.
+//!
 //! The design follows etcd's `raftexample` and adds what a production system needs: a write-ahead
 //! log and snapshots that survive a crash at any point, linearizable reads, client sessions, joint
 //! consensus and leadership transfer. [`RaftNode`] implements [`squall_system::System`] and

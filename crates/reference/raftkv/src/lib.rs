@@ -1,6 +1,9 @@
 //! A replicated key-value server that runs Squall's reference node on real files, sockets and
 //! clocks.
 //!
+//! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
+//! instead.
+//!
 //! The Raft logic, the write-ahead log and the store all live in [`squall_node`], and are the same
 //! code that the simulator tests. This crate supplies the environment that the simulator otherwise
 //! provides. The HTTP API is a superset of the one in etcd's `raftexample`.

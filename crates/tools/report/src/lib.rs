@@ -1,5 +1,8 @@
 //! Presents a run to people: as an interactive HTML report, as text, or as a Perfetto timeline.
 //!
+//! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
+//! instead.
+//!
 //! * [`write_report`] turns a [`ReportInput`], built from a trace or an imported history, into a
 //!   single self-contained HTML file. The file embeds the events and a script that draws them, and
 //!   makes no network requests.

@@ -9,8 +9,8 @@
 //! }
 //! ```
 //!
-//! Results go to stdout, and everything else goes to stderr. Flags, exit codes, JSON output and file
-//! formats are stable; text meant for people may change in any release.
+//! Results go to stdout, and everything else goes to stderr. The book's page on stability says
+//! which commands and formats a script can rely on.
 
 mod args;
 mod commands;

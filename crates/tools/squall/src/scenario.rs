@@ -1,8 +1,8 @@
 //! Scenario loading, and the types for building a scenario in Rust.
 //!
 //! A [`Scenario`] is plain data with public fields. Durations are in nanoseconds (see
-//! [`MILLISECOND`] and [`SECOND`]), and probabilities are in parts per million. The types that
-//! describe faults are in [`faults`].
+//! [`MILLISECOND`] and [`SECOND`]), and probabilities are in parts per million. Faults are written in
+//! TOML, which [`ScenarioSource::toml`] accepts inline. Their Rust types are internal.
 //!
 //! You can also load a scenario with [`ScenarioSource::load`] and adjust it. The fields are
 //! independent: [`Scenario::draws`] still overrides an assigned value, and
@@ -18,44 +18,6 @@ pub use squall_scenario::{
     RoleName, SampledOptions, ScriptedOp, Workload,
 };
 pub use squall_system::options::{MICROSECOND, MILLISECOND, SECOND};
-
-/// Scripted faults, and generators of random faults.
-///
-/// # Examples
-///
-/// ```
-/// use squall::scenario::MILLISECOND;
-/// use squall::scenario::faults::{Fault, FaultTarget, Pause, ScriptedFault};
-/// use squall::{Scenario, Simulation};
-///
-/// let mut scenario = Scenario::default();
-/// scenario.limits.duration = 500 * MILLISECOND;
-/// scenario.faults.push(ScriptedFault {
-///     id: "pause-leader".to_owned(),
-///     at: 100 * MILLISECOND,
-///     duration: 50 * MILLISECOND,
-///     when: None,
-///     until: None,
-///     optional: false,
-///     fault: Fault::Pause(Pause { target: FaultTarget::Leader, gradual: false }),
-/// });
-/// let report = Simulation::new(squall::demo::sut(), scenario).run(0)?;
-/// assert_eq!(report.fault_kinds().collect::<Vec<_>>(), [("pause", true)]);
-/// # Ok::<(), squall::Error>(())
-/// ```
-pub mod faults {
-    pub use squall_scenario::LinkFault;
-    pub use squall_scenario::faults::{
-        ClockSkewDirection, Clog, Crash, CrashLoop, CrashMode, CrashPoint, CrashPointDistribution,
-        DataLoss, Destroy, Disk, DiskFaultKind, DiskFaultOptions, Drift, EffectClass, EffectStage,
-        Endpoint, Fault, FaultDistribution, FaultKind, FaultTarget, Flap, Hold, Jump,
-        LinkConditionsDistribution, LinkGroup, LinkSelector, Links, Load, LoadChange, MemberChange,
-        MemberChangeDistribution, MemberChangeKind, Membership, MessageSelector, PacingOverride,
-        Partition, Pause, RandomFaultGenerator, Reconfigure, Restart, RestartSettingChoices,
-        ScriptedFault, Task, ThreadStall, TickStall, Transfer, Trigger, TriggerCondition,
-        VoterBounds,
-    };
-}
 
 use squall_scenario::Case;
 

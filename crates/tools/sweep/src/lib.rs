@@ -1,5 +1,8 @@
 //! Plans, runs and summarizes *sweeps*: large batches of seeds over one or more scenarios.
 //!
+//! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
+//! instead.
+//!
 //! ```text
 //! SweepPlan -> chunks -> worker processes -> ChunkRecords -> merge -> SweepSummary -> reports
 //! ```

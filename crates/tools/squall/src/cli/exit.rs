@@ -92,6 +92,6 @@ pub(crate) fn exit_codes_help() -> String {
         text.push_str(&format!("  {code:>3}  {about}\n"));
     }
 
-    text + "\nFlags, exit \
-         codes, JSON and file formats are stable; text output may change."
+    text + "\nEveryday commands, exit codes, result records, scenarios, cases and trace lines\n\
+            are stable. Text output may change. For the rest, see \"Stability\" in the book."
 }
