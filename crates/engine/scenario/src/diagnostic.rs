@@ -156,6 +156,12 @@ pub const DIAGNOSTIC_CODES: &[(&str, &str)] = &[
         "A trace hash is invalid.\nA hash consists of 12 lowercase hexadecimal digits, as \
              printed by `squall run`.",
     ),
+    (
+        "S043",
+        "A name or path could lead outside the project.\nA scenario's `name` becomes part of \
+             file names, so it can't contain slashes or control characters. A case's \
+             `origin.scenario` must be in or below the current directory.",
+    ),
 ];
 
 /// The maximum number of diagnostics that are rendered. The rest are only counted.

@@ -32,6 +32,16 @@ impl ScenarioFile {
         })
     }
 
+    /// Returns whether `name` finds a valid scenario or case.
+    ///
+    /// Check this before showing the errors in a file that only another file has named. They quote
+    /// its lines, which may hold secrets.
+    pub(crate) fn is_valid(name: &str) -> bool {
+        let Ok(ScenarioFile { file, bytes, .. }) = Self::find(name) else { return false };
+        squall_scenario::parse_scenario_bytes(&file, &bytes, &[]).is_ok()
+            || squall_scenario::parse_case_bytes(&file, &bytes, &[]).is_ok()
+    }
+
     /// Finds and reads the scenario called `name`. Tries it as a path, then as a file stem in
     /// [`DIRECTORIES`], then as the name of a built-in scenario.
     pub(crate) fn find(name: &str) -> Result<Self, Error> {

@@ -152,6 +152,10 @@ impl CaseResult {
             if must_pass {
                 match load(&origin) {
                     Ok(scenario) => self.run_origin(saved, &origin, &scenario),
+                    Err(_) if !ScenarioFile::is_valid(&origin.scenario) => {
+                        let name = &origin.scenario;
+                        self.notes.push(format!("cannot run its origin: `{name}` is invalid"));
+                    }
                     Err(error) => self.notes.push(format!("cannot run its origin: {error}")),
                 }
             }

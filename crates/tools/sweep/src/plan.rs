@@ -285,6 +285,14 @@ impl SweepPlan {
             ));
         }
 
+        // Files are named after the scenarios, whose parser only accepts harmless names.
+        for planned in self.scenarios.iter().chain([&self.canary]) {
+            let name = planned.parse()?.name;
+            if name != planned.name {
+                return problem(format!("scenario `{name}` is listed as `{}`", planned.name));
+            }
+        }
+
         let names: Vec<&str> = self.scenarios.iter().map(|planned| &*planned.name).collect();
         if let Some(name) = smallest_duplicate(names) {
             return problem(format!("scenario `{name}` is listed twice"));

@@ -174,9 +174,18 @@ fn required_checks(reader: &mut Reader, expect: &Node) -> Option<Vec<String>> {
 
 fn origin(reader: &mut Reader, node: &Node) -> Option<CaseOrigin> {
     let table = reader.table(node, "`origin`", &["scenario", "set"]);
-    let scenario = reader.required(table, "scenario", Reader::nonempty);
+    let scenario = reader.required(table, "scenario", origin_scenario);
     let overrides = reader.optional(table, "set", |r, n| r.list(n, origin_override));
     Some(CaseOrigin { scenario: scenario?, overrides: overrides.unwrap_or_default() })
+}
+
+fn origin_scenario(reader: &mut Reader, node: &Node) -> Option<String> {
+    let path = reader.nonempty(node)?;
+    if path.starts_with('/') || path.split('/').any(|part| part == "..") {
+        let label = "expected a scenario's name, or a relative path without `..`";
+        return reader.reject("S043", format!("invalid origin {path:?}"), node.span, label);
+    }
+    Some(path)
 }
 
 fn origin_override(reader: &mut Reader, node: &Node) -> Option<(String, String)> {

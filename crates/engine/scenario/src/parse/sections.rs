@@ -120,15 +120,21 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
 
 /// Parses the scenario's name, which defaults to `stem`.
 fn name(reader: &mut Reader, top: Table<'_>, stem: &str) -> Option<String> {
-    if let Some(node) = top.get("name") {
-        return reader.nonempty(node);
-    }
+    let (name, span) = match top.get("name") {
+        Some(node) => (reader.nonempty(node)?, node.span),
+        None => (stem.to_owned(), top.span()),
+    };
 
-    if stem.is_empty() {
+    if name.is_empty() && top.get("name").is_none() {
         let label = "add a `name` key, or load the scenario from a named file";
-        reader.error("S020", "this scenario has no name", top.span(), label);
+        reader.error("S020", "this scenario has no name", span, label);
     }
-    Some(stem.to_owned())
+    // Traces and reports are saved under this name.
+    if name.contains(['/', '\\']) || name.contains(char::is_control) {
+        let label = "expected a name without slashes or control characters";
+        reader.error("S043", format!("invalid scenario name {name:?}"), span, label);
+    }
+    Some(name)
 }
 
 /// Checks that every `restart` fault leaves its node with valid settings.

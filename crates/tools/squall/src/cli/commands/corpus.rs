@@ -399,6 +399,7 @@ fn case_path(case: &Case, report: &RunReport) -> PathBuf {
     };
 
     let name = format::slugify(&case.scenario.name);
+    let kind = format::slugify(kind);
     let id = recording::run_id(report.hash);
     Path::new(folder).join(format!("{name}-{kind}-{id}{CASE_SUFFIX}"))
 }
