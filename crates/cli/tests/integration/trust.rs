@@ -138,10 +138,55 @@ fn refusal_has_no_control_characters() {
 fn unpacked_links_do_not_redirect_output() {
     let tmp = TestDir::empty("trust-links");
     tmp.write("profile", "mine");
-    let line = "mkdir -p .squall/runs && ln -s ../../profile .squall/runs/unsaved &&
-                ln -s profile report.html &&
+    let line = "ln -s profile report.html &&
                 squall run steady --seed 1 --set limits.duration=10ms --trace t.jsonl;
                 squall report t.jsonl";
     assert_eq!(shell(&tmp, line).code, 0);
     assert_eq!(shell(&tmp, "cat profile").stdout, "mine");
+}
+
+#[test]
+fn linked_directories_are_refused() {
+    for link in [".squall", ".squall/runs", ".squall/sweeps/abcdef", "out/traces"] {
+        let tmp = TestDir::empty("trust-directories");
+        shell(&tmp, &format!("mkdir -p outside $(dirname {link}); ln -s \"$PWD/outside\" {link}"));
+        let result = shell(&tmp, "squall sweep steady --seeds 1 --out out");
+        let message = format!("{link} is a link");
+        assert!(result.code == 2 && result.stderr.contains(&message), "{result:?}");
+    }
+}
+
+#[test]
+fn endless_files_are_not_read() {
+    let tmp = naming("server:pipe");
+    shell(&tmp, "mkfifo pipe chunk-0.jsonl; squall sweep plan steady --seeds 1 -o plan.json");
+    for line in ["squall sweep merge .", "squall replay a.case.toml"] {
+        let result = shell(&tmp, line);
+        assert!(result.stderr.contains("not a regular file"), "{line}: {result:?}");
+    }
+}
+
+/// Replays a short case that misses its coverage, next to a file with a secret.
+fn replay_case_with(keys: &str) -> CompletedProcess {
+    let tmp = TestDir::empty("trust-keys");
+    let case = "squall-case = '1.2'\nexpect.verdict = 'pass'\nseed = 1
+                require.coverage = ['snapshot-installed']
+                cluster.nodes = 1\nlimits.duration = '400ms'";
+    tmp.write("a.case.toml", format!("{case}\n{keys}"));
+    tmp.write("private", "token: SECRET");
+    shell(&tmp, "squall replay a.case.toml")
+}
+
+#[test]
+fn names_and_origins_stay_in_the_project() {
+    for key in ["name = '../x'", "origin.scenario = 'a/../../x'", "origin.scenario = '/x'"] {
+        let result = replay_case_with(&format!("title = 'x'\n{key}"));
+        assert!(result.code == 2 && result.stderr.contains("S043"), "{key}: {result:?}");
+    }
+}
+
+#[test]
+fn origin_that_is_no_scenario_is_not_quoted() {
+    let result = format!("{:?}", replay_case_with("title = 'x'\norigin.scenario = 'private'"));
+    assert!(result.contains("`private`") && !result.contains("SECRET"), "{result}");
 }

@@ -194,6 +194,7 @@ impl Simulation {
         let directory =
             std::path::absolute(&self.artifact_dir)?.join(recording::run_id(report.hash()));
         let path = directory.join(TRACE_FILE);
+        recording::check_own_directory()?;
         fs::create_dir_all(&directory)?;
 
         let Some(recording) = report.record_failure(|| recording::create_file(&path))? else {

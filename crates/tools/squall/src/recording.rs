@@ -224,6 +224,30 @@ pub(crate) fn differing_parts(lines: [&str; 2]) -> [String; 2] {
     })
 }
 
+/// Checks that nothing in `.squall` can redirect Squall's output. The directory may have come in an
+/// archive.
+pub(crate) fn check_own_directory() -> io::Result<()> {
+    // This reaches the directory of each run and sweep. Links to files in there are replaced.
+    refuse_links(std::path::Path::new(".squall"), 2)
+}
+
+/// Fails if `path`, or anything up to `depth` levels below it, is a link, a pipe or a device.
+pub(crate) fn refuse_links(path: &std::path::Path, depth: u32) -> io::Result<()> {
+    if path.symlink_metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
+        let path = path.display();
+        return Err(io::Error::other(format!(
+            "{path} is a link or a special file, which could lead outside the project; remove it"
+        )));
+    }
+
+    if depth > 0 {
+        for entry in std::fs::read_dir(path).into_iter().flatten().flatten() {
+            refuse_links(&entry.path(), depth - 1)?;
+        }
+    }
+    Ok(())
+}
+
 /// Creates an empty file. A link at `path` is replaced, because it may have come in an archive.
 pub(crate) fn create_file(path: &std::path::Path) -> io::Result<std::fs::File> {
     if path.is_symlink() || path.is_file() {

@@ -290,7 +290,7 @@ fn help_template() -> String {
     text + &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}")
 }
 
-/// Sets up signal handling and the progress line.
+/// Sets up signal handling and the progress line, and checks the directory for results.
 fn prepare(command: &Command) -> Result<(), CommandError> {
     match command {
         // The parent process controls the lifetime of the internal commands.
@@ -303,6 +303,7 @@ fn prepare(command: &Command) -> Result<(), CommandError> {
         _ => interrupt::install_handler().map_err(CommandError::environment)?,
     }
 
+    crate::recording::check_own_directory().map_err(CommandError::bad_input)?;
     progress::start();
     Ok(())
 }

@@ -34,7 +34,10 @@ impl CrashRecord {
     /// Opens a shard's crash record in `directory`, loading any counts left by an earlier attempt.
     pub fn open(directory: &Path, shard: Shard) -> Self {
         let path = directory.join(format!("inflight-{}-{}", shard.index(), shard.count()));
-        let text = fs::read_to_string(&path).unwrap_or_default();
+        let text = match path.symlink_metadata() {
+            Ok(found) if found.is_file() => fs::read_to_string(&path).unwrap_or_default(),
+            _ => String::new(),
+        };
         // Treat a corrupt file as empty rather than failing the sweep.
         let counts = serde_json::from_str(&text).unwrap_or_default();
         CrashRecord { path: Some(path), start_counts: Mutex::new(counts) }

@@ -60,6 +60,8 @@ impl Program {
     }
 
     pub(crate) fn server(description: &Path) -> Result<Self, CommandError> {
+        open_regular(description)
+            .map_err(|error| crate::Error::Read { path: description.into(), error })?;
         let contents = lookup::read(description)?;
         let path = description.canonicalize().map_err(CommandError::bad_input)?;
         Ok(Program::Server { path, contents })
@@ -240,4 +242,14 @@ fn read_git_index() -> Option<Vec<u8>> {
     let metadata = index.metadata().ok()?;
     let is_foreign = metadata.uid() != directory.metadata().ok()?.uid();
     if is_foreign || !metadata.is_file() { None } else { fs::read(index).ok() }
+}
+
+/// Opens a file whose path the user hasn't chosen, so that reading it is sure to end. Refuses pipes
+/// and devices, and stops at the file's stated length, because some files in `/proc` are endless.
+pub(crate) fn open_regular(path: &Path) -> io::Result<io::Take<File>> {
+    let metadata = fs::metadata(path)?;
+    if !metadata.is_file() {
+        return Err(io::Error::other("not a regular file"));
+    }
+    Ok(io::Read::take(File::open(path)?, metadata.len()))
 }

@@ -15,6 +15,7 @@ use crate::cli::execution::chunks::WorkerFault;
 use crate::cli::execution::supervisor;
 use crate::cli::exit;
 use crate::cli::input::find::{self, LoadedScenario};
+use crate::cli::input::trust::open_regular;
 use crate::cli::printing::output::{self, CommandError};
 use crate::cli::printing::{format, invocation};
 use crate::cli::storage::{destination, saved_runs};
@@ -228,9 +229,6 @@ pub(crate) fn build_id() -> Result<String, CommandError> {
 fn program_hashes(scenario: &Scenario) -> Option<BTreeMap<String, String>> {
     let (_, command) = scenario.sut.as_ref()?.split_once(':')?;
     let hashed = |path: PathBuf| {
-        if !path.is_file() {
-            return None;
-        }
         let hash = hash_file(&path).ok()?;
         Some((path.display().to_string(), hash))
     };
@@ -264,7 +262,7 @@ pub(super) fn check_same_programs(plan: &SweepPlan) -> Result<(), CommandError> 
 }
 
 fn hash_file(path: &Path) -> io::Result<String> {
-    let mut file = std::fs::File::open(path)?;
+    let mut file = open_regular(path)?;
     let mut digest = Digest::new();
     let mut block = Vec::with_capacity(BUILD_BLOCK);
     while file.by_ref().take(BUILD_BLOCK as u64).read_to_end(&mut block)? > 0 {

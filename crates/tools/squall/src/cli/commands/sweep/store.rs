@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use squall_sweep::{ChunkRecord, RecordSet, SweepPlan};
 
+use super::traces::TRACES;
 use crate::cli::exit;
+use crate::cli::input::trust::open_regular;
 use crate::cli::printing::output::CommandError;
 use crate::cli::storage::saved_runs;
 
@@ -50,8 +52,10 @@ impl ResultsDir {
         let store = ResultsDir { directory: directory.to_owned() };
         let path = directory.join(PLAN_FILE);
         fs::create_dir_all(directory).map_err(|error| write_error(&path, &error))?;
+        crate::recording::refuse_links(&directory.join(TRACES), 0)
+            .map_err(CommandError::bad_input)?;
 
-        match fs::read_to_string(&path) {
+        match open_regular(&path).and_then(io::read_to_string) {
             Ok(text) if text == plan.to_json() => {}
             Ok(text) => {
                 let other = SweepPlan::from_json(&text).map_or("(unreadable)".into(), |p| p.plan);
@@ -182,7 +186,7 @@ pub(crate) fn load(directory: &Path, set: &mut RecordSet<'_>) -> Result<(), Comm
 
 /// Reads the records in one file into `set`.
 pub(crate) fn load_file(path: &Path, set: &mut RecordSet<'_>) -> Result<(), CommandError> {
-    let read = File::open(path).and_then(|file| {
+    let read = open_regular(path).and_then(|file| {
         let origin = path.display().to_string();
         set.read_records(&origin, BufReader::new(file))
     });

@@ -23,7 +23,7 @@ use crate::cli::storage::{failures, saved_runs};
 use crate::planned_run::PlannedRun;
 
 /// The subdirectory of the results directory that holds the traces.
-const TRACES: &str = "traces";
+pub(super) const TRACES: &str = "traces";
 
 /// Maximum number of signatures for which a trace is saved.
 const MAX_TRACES: usize = 10;
