@@ -190,3 +190,15 @@ fn origin_that_is_no_scenario_is_not_quoted() {
     let result = format!("{:?}", replay_case_with("title = 'x'\norigin.scenario = 'private'"));
     assert!(result.contains("`private`") && !result.contains("SECRET"), "{result}");
 }
+
+#[test]
+fn text_cannot_control_the_terminal() {
+    let title = r"\u001b]0;x\u0007\u001b[31m\u009b2J";
+    let result = replay_case_with(&format!("title = \"{title}\""));
+    assert!(format!("{}{}", result.stdout, result.stderr).contains(title), "{result:?}");
+
+    // With color, Squall's own styles pass, but concealed text doesn't.
+    let tmp = TestDir::empty("trust-color");
+    let errors = shell(&tmp, "CLICOLOR_FORCE=1 squall list '\x1b[8m'").stderr;
+    assert!(errors.contains("\x1b[1m") && !errors.contains("\x1b[8m"), "{errors:?}");
+}

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use squall_scenario::{Case, Evidence, Requirement};
 use squall_simulator::RunDivergence;
-use squall_trace::text::{format_log_line, shell_quote};
+use squall_trace::text::{escape_controls, format_log_line, shell_quote};
 
 use crate::recording::{self, Recording, TRACE_FILE};
 use crate::scenario::ScenarioSource;
@@ -69,7 +69,7 @@ impl Simulation {
     pub fn check(&self, seeds: Range<u64>) {
         let selection = Selection::new(seeds, |name| std::env::var(name).ok());
         if let Err(message) = selection.and_then(|selection| self.check_selection(&selection)) {
-            panic!("{message}");
+            panic!("{}", printable(&message));
         }
     }
 
@@ -141,7 +141,7 @@ impl Simulation {
         let notes = result.answer.iter().chain(&result.notes);
         text.extend(notes.map(|note| format!("case `{name}`: {note}\n")));
         if result.outcome == CaseOutcome::AsExpected {
-            eprint!("{text}");
+            eprint!("{}", printable(&text));
             return Ok(());
         }
 
@@ -214,6 +214,11 @@ impl Simulation {
 
         Ok(text)
     }
+}
+
+/// Escapes the control characters in a message, which may quote a case or the system under test.
+fn printable(message: &str) -> String {
+    message.split('\n').map(escape_controls).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns the indented explanation of a recorded failure.

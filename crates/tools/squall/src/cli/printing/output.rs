@@ -17,6 +17,9 @@ use crate::cli::printing::{format, progress};
 /// Whether an output file is being written to stdout, in which case results must go to stderr.
 static IS_STDOUT_RESERVED: AtomicBool = AtomicBool::new(false);
 
+/// Whether any output has been formatted in color.
+static USES_COLOR: AtomicBool = AtomicBool::new(false);
+
 /// Reserves stdout for [`write_stdout`]. From now on, results are printed to stderr.
 pub(crate) fn reserve_stdout() {
     IS_STDOUT_RESERVED.store(true, Ordering::Relaxed);
@@ -106,7 +109,7 @@ impl Color {
 
     fn on(self, terminal: bool) -> bool {
         let set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-        match self {
+        let is_on = match self {
             Color::Always => true,
             Color::Never => false,
             Color::Auto if set("NO_COLOR") => false,
@@ -114,7 +117,10 @@ impl Color {
                 true
             }
             Color::Auto => terminal && std::env::var_os("TERM").is_none_or(|term| term != "dumb"),
-        }
+        };
+
+        USES_COLOR.fetch_or(is_on, Ordering::Relaxed);
+        is_on
     }
 }
 
@@ -188,7 +194,7 @@ pub(crate) fn print_listing(text: &str) -> Result<(), CommandError> {
 
     if let Some(mut input) = pager.stdin.take() {
         // Writing fails if the user quits the pager early.
-        let _ = input.write_all(wrap_result(text).as_bytes());
+        let _ = input.write_all(printable(&wrap_result(text)).as_bytes());
     }
     let _ = pager.wait();
     Ok(())
@@ -210,6 +216,7 @@ fn start_pager() -> Option<Child> {
 /// full disk, are returned.
 pub(crate) fn print_raw(text: &str) -> Result<(), CommandError> {
     progress::end();
+    let text = printable(text);
     if is_stdout_reserved() {
         let _ = io::stderr().write_all(text.as_bytes());
         return Ok(());
@@ -252,15 +259,41 @@ impl<W: Write> Write for IgnoreClosedPipe<W> {
 
 /// Writes a line to stderr, wrapped if stderr is a terminal. Write errors are ignored.
 pub(crate) fn eprint_line(line: &str) {
-    let _hidden = progress::suspend();
-    let _ = match io::stderr().is_terminal() {
-        true => writeln!(io::stderr(), "{}", format::wrap_lines(line)),
-        false => writeln!(io::stderr(), "{line}"),
-    };
+    match io::stderr().is_terminal() {
+        true => eprint_unwrapped(&format::wrap_lines(line)),
+        false => eprint_unwrapped(line),
+    }
 }
 
 /// Prints a line to stderr without wrapping it.
 pub(crate) fn eprint_unwrapped(line: &str) {
     let _hidden = progress::suspend();
-    let _ = writeln!(io::stderr(), "{line}");
+    let _ = writeln!(io::stderr(), "{}", printable(line));
+}
+
+/// Escapes the control characters in `text`, except for line breaks, tabs and Squall's own colors.
+///
+/// Messages quote files and systems under test, which must not be able to control the terminal. The
+/// escapes are those of JSON, so a result in that format keeps its meaning.
+fn printable(text: &str) -> String {
+    let uses_color = USES_COLOR.load(Ordering::Relaxed);
+    let mut escaped = String::with_capacity(text.len());
+    for (at, character) in text.char_indices() {
+        let is_text = !character.is_control() || matches!(character, '\n' | '\t');
+        if is_text || (uses_color && starts_with_style(&text[at..])) {
+            escaped.push(character);
+        } else {
+            escaped += &format!("\\u{:04x}", u32::from(character));
+        }
+    }
+    escaped
+}
+
+/// Returns whether `text` starts with an escape sequence that only selects an emphasis or a color
+/// other than black and white.
+fn starts_with_style(text: &str) -> bool {
+    let Some(rest) = text.strip_prefix("\x1b[") else { return false };
+    let end = rest.find(|c: char| !c.is_ascii_digit() && c != ';').unwrap_or(rest.len());
+    let mut codes = rest[..end].split(';').map(str::parse::<u8>);
+    rest[end..].starts_with('m') && codes.all(|code| matches!(code, Ok(0..=4 | 31..=36 | 91..=96)))
 }
