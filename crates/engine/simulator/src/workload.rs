@@ -4,8 +4,9 @@
 //! a client is therefore the same regardless of timing and faults, except for the expected value of
 //! a compare-and-swap, which is the value that the client saw last.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
+use std::ops::Range;
 
 use bytes::Bytes;
 use squall_environment::{KeyedRng, RngStream, StreamKey};
@@ -42,16 +43,10 @@ pub struct WorkloadGenerator {
     client: ClientId,
     stream: RngStream,
     alphabet: ValueAlphabet,
-    /// The cumulative selection weights of the keys, used to sample a key for each operation.
-    weights: Vec<u64>,
-    /// The precomputed key names.
-    keys: Vec<Key>,
-    /// The value that the client last saw for each key, used as the expected value of a
-    /// compare-and-swap.
-    seen: Vec<Option<Value>>,
-    /// The indexes of the keys of all generated operations, if there are more than
-    /// [`MAX_UNCONDITIONAL_READS`] keys.
-    used: BTreeSet<usize>,
+    /// The selection weights of the keys, used to sample a key for each operation.
+    weights: Vec<WeightRange>,
+    /// The keys of all generated operations, by index.
+    used: BTreeMap<usize, UsedKey>,
     /// The minimum value length for the operation being generated.
     value_bytes: usize,
     /// Whether the operation being generated writes an empty or one-byte value.
@@ -59,6 +54,25 @@ pub struct WorkloadGenerator {
     /// The next operation and its number, cached because `pause` has to generate the operation in
     /// advance. The cache is cleared when the RNG or the client's last seen values change.
     next: Option<(u64, GeneratedOp)>,
+}
+
+/// A key on which a client has operated.
+#[derive(Debug)]
+struct UsedKey {
+    name: Key,
+    /// The value that the client saw last, used as the expected value of a compare-and-swap.
+    seen: Option<Value>,
+}
+
+/// Consecutive keys that have the same selection weight. Even a million keys with a Zipf
+/// distribution form only about 2,000 such ranges.
+#[derive(Debug)]
+struct WeightRange {
+    first_key: u64,
+    /// The weight of each key.
+    weight: u64,
+    /// The sum of all weights before the first key, and up to the last key.
+    sums: Range<u64>,
 }
 
 /// A randomly generated client operation.
@@ -89,10 +103,8 @@ impl WorkloadGenerator {
             client,
             stream: rng.stream(StreamKey::Client(client)),
             alphabet,
-            weights: cumulative_key_weights(workload),
-            keys: (0..workload.keys).map(|key| key_name(key, workload.key_bytes)).collect(),
-            seen: vec![None; workload.keys as usize],
-            used: BTreeSet::new(),
+            weights: key_weights(workload),
+            used: BTreeMap::new(),
             value_bytes: 0,
             is_small: false,
             next: None,
@@ -131,10 +143,6 @@ impl WorkloadGenerator {
             workload.small_values > 0 && self.stream.with_probability(workload.small_values);
 
         let key_index = self.draw_key();
-        if self.keys.len() > MAX_UNCONDITIONAL_READS {
-            self.used.insert(key_index);
-        }
-
         let op = self.draw_op(workload, key_index, number);
         let pause = self.draw_pause(workload.pace);
         GeneratedOp { op, key_index, random_node_pick, pause }
@@ -155,14 +163,20 @@ impl WorkloadGenerator {
     }
 
     fn draw_key(&mut self) -> usize {
-        let total = *self.weights.last().expect("a workload has at least one key");
+        let total = self.weights.last().expect("a workload has at least one key").sums.end;
         let at = self.stream.uniform_below(total);
-        self.weights.partition_point(|&sum| sum <= at)
+        let range = &self.weights[self.weights.partition_point(|range| range.sums.end <= at)];
+        (range.first_key + (at - range.sums.start) / range.weight) as usize
     }
 
     fn draw_op(&mut self, workload: &Workload, key: usize, number: u64) -> Op {
         let kind = self.draw_kind(workload);
-        let name = self.keys[key].clone();
+        let used = self.used.entry(key).or_insert_with(|| UsedKey {
+            name: key_name(key as u64, workload.key_bytes),
+            seen: None,
+        });
+        let name = used.name.clone();
+        let seen = used.seen.clone();
 
         if self.client <= workload.readers {
             return read_op(model_of(workload), name);
@@ -170,7 +184,7 @@ impl WorkloadGenerator {
         if let Some(model) = model_of(workload) {
             return self.call(model, name, kind == OpKind::Get, number);
         }
-        self.op(kind, name, self.seen[key].clone(), number)
+        self.op(kind, name, seen, number)
     }
 
     fn draw_pause(&mut self, pace: Pacing) -> Nanos {
@@ -270,17 +284,15 @@ impl WorkloadGenerator {
     }
 
     /// Records the value that a completed operation read or wrote, for use by later
-    /// compare-and-swap operations. Keys outside the workload's range are ignored.
+    /// compare-and-swap operations. Keys that this generator hasn't drawn are ignored.
     pub fn observe_result(&mut self, key: usize, op: &Op, output: &Output) {
-        if key >= self.seen.len() {
-            return;
-        }
+        let Some(used) = self.used.get_mut(&key) else { return };
 
         self.next = None;
         match (op.value_change(), output) {
-            (_, Output::Value(value)) => self.seen[key] = value.clone(),
+            (_, Output::Value(value)) => used.seen = value.clone(),
             (ValueChange::Set(value), Output::Done | Output::Swapped(true)) => {
-                self.seen[key] = value.cloned();
+                used.seen = value.cloned();
             }
             _ => {}
         }
@@ -300,7 +312,7 @@ pub fn final_reads<'a>(
     if workload.script.is_empty() {
         let keys: BTreeSet<usize> = match workload.keys as usize {
             count @ ..=MAX_UNCONDITIONAL_READS => (0..count).collect(),
-            _ => generators.flat_map(|generator| &generator.used).copied().collect(),
+            _ => generators.flat_map(|generator| generator.used.keys()).copied().collect(),
         };
         let names = keys.into_iter().map(|number| key_name(number as u64, workload.key_bytes));
         return names.map(|key| read_op(model_of(workload), key)).collect();
@@ -378,22 +390,27 @@ fn final_write_key(workload: &Workload, client: ClientId) -> Key {
     Bytes::from(name)
 }
 
-fn cumulative_key_weights(workload: &Workload) -> Vec<u64> {
+fn key_weights(workload: &Workload) -> Vec<WeightRange> {
     const SCALE: u64 = 1_000_000;
+
+    let mut ranges: Vec<WeightRange> = Vec::new();
     let mut sum = 0;
-    (0..workload.keys)
-        .map(|key| {
-            sum += match workload.distribution {
-                KeyDistribution::Uniform => 1,
-                KeyDistribution::Zipf => SCALE / (key + 1),
-                KeyDistribution::Hot(share) if key == 0 => {
-                    (u64::from(share) * (workload.keys - 1)).max(1)
-                }
-                KeyDistribution::Hot(share) => SCALE - u64::from(share),
-            };
-            sum
-        })
-        .collect()
+    for key in 0..workload.keys {
+        let weight = match workload.distribution {
+            KeyDistribution::Uniform => 1,
+            KeyDistribution::Zipf => SCALE / (key + 1),
+            KeyDistribution::Hot(share) if key == 0 => {
+                (u64::from(share) * (workload.keys - 1)).max(1)
+            }
+            KeyDistribution::Hot(share) => SCALE - u64::from(share),
+        };
+        match ranges.last_mut() {
+            Some(range) if range.weight == weight => range.sums.end += weight,
+            _ => ranges.push(WeightRange { first_key: key, weight, sums: sum..sum + weight }),
+        }
+        sum += weight;
+    }
+    ranges
 }
 
 #[cfg(test)]
@@ -407,6 +424,17 @@ mod tests {
             WorkloadGenerator::new(&Workload::default(), alphabet, 1, &KeyedRng::new(0));
         generator.value_bytes = 64;
         (1..300).map(|number| generator.value(number)).collect()
+    }
+
+    #[test]
+    fn unused_keys_take_no_memory() {
+        let workload = Workload { keys: 1_000_000, ..Workload::default() };
+        let mut generator =
+            WorkloadGenerator::new(&workload, ValueAlphabet::Plain, 1, &KeyedRng::new(0));
+        let highest = (1..=50).map(|number| generator.generate(&workload, number).key_index).max();
+
+        assert!(matches!(highest, Some(900_000..1_000_000)), "{highest:?}");
+        assert_eq!((generator.weights.len(), generator.used.len()), (1, 50));
     }
 
     #[test]
