@@ -391,3 +391,11 @@ fn variables_do_not_set_flags() {
     let output = command.env("SQUALL_SEED", "soon").output().expect("cannot start squall");
     assert!(output.status.success(), "{output:?}");
 }
+
+#[test]
+fn search_limit_names_its_settings() {
+    let tmp = TestDir::empty("search-limit");
+    tmp.write("s.toml", "about = 'x'\nworkload.model = 'set'\nlimits.duration = '400ms'");
+    let result = tmp.run(&["run", "s.toml", "--seed=1", "--set=limits.check-max=1"]);
+    assert!(result.code == 5 && result.stdout.contains("`workload.keys`"), "{result:?}");
+}

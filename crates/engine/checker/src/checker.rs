@@ -438,6 +438,10 @@ impl Checker {
         }
 
         if let Some(reason) = undecided {
+            let reason = format!(
+                "{reason}; spread the clients over more `workload.keys`, or allow more states with \
+                 `limits.check-max`"
+            );
             return (found, Some(Inconclusive::new(UnknownCause::SearchLimit, reason)));
         }
         if !has_success(history) && !self.allows_no_success {
