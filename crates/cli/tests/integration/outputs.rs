@@ -237,3 +237,21 @@ fn latest_follows_shrinking_and_warns_after_a_pass() {
     assert_eq!(run(&tmp, "run passing.toml --seed 1").code, 0);
     assert!(run(&tmp, "report latest").stderr.contains("earlier run"));
 }
+
+#[test]
+fn inspect_aligns_times_and_stops_reading_at_its_limit() {
+    let tmp = TestDir::empty("inspect-limit");
+    let scenario = "about = 'x'\ncluster = { nodes = 1, clients = 1 }\nlimits.duration = '11s'
+                    workload.pace.closed.think = '1s'";
+    tmp.write("s.toml", scenario);
+    run(&tmp, "run s.toml --seed 1 --trace t.jsonl");
+
+    let all = run(&tmp, "inspect t.jsonl").stdout;
+    assert!(all.contains(" 0.000000000s") && all.contains(" 11."), "{all}");
+    assert!(all.lines().all(|line| line.find('s') == all.find('s')), "{all}");
+
+    let trace = std::fs::read_to_string(tmp.path("t.jsonl")).unwrap();
+    tmp.write("t.jsonl", trace + "garbage\n");
+    assert_eq!(run(&tmp, "inspect t.jsonl").code, 2);
+    assert_eq!(run(&tmp, "inspect t.jsonl k:op --limit 5").stdout.lines().count(), 5);
+}

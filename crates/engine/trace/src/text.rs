@@ -64,7 +64,7 @@ fn shorten_padding(text: &str) -> String {
 pub fn format_event_line(event: &Event) -> String {
     format!(
         "{} {:<3} {}",
-        format_exact_time(event.at),
+        format_column_time(event.at),
         actor_name(&event.kind),
         describe_event(&event.kind)
     )
@@ -75,7 +75,7 @@ pub fn format_event_line(event: &Event) -> String {
 #[must_use]
 pub fn format_log_line(record: &LogRecord) -> String {
     let LogRecord { turn, level, target, message } = record;
-    let time = format_exact_time(turn.at);
+    let time = format_column_time(turn.at);
     let level = level.name().to_ascii_uppercase();
     let line = format!("{time} n{:<2} {level:<5} {target}: {message}", turn.node);
     line.trim_end().lines().map(escape_controls).collect::<Vec<_>>().join("\n    ")
@@ -584,6 +584,11 @@ pub fn format_exact_time(nanos: Nanos) -> String {
     }
     let digits = format!("{rest:09}");
     format!("{whole}.{}s", digits.trim_end_matches('0'))
+}
+
+/// Formats a time in seconds with all nine decimals, so that consecutive lines align.
+fn format_column_time(nanos: Nanos) -> String {
+    format!("{}.{:09}s", nanos / SECOND, nanos % SECOND)
 }
 
 /// Formats a time in seconds, truncated to milliseconds: `1.303s`.

@@ -5,6 +5,7 @@ use squall_report::StateTable;
 use squall_report::lanes::DEFAULT_MAX_ROWS;
 use squall_report::why::{self, ExplainTarget};
 use squall_system::diagnostics::LogFilter;
+use squall_system::options::SECOND;
 use squall_system::{MessageKind, Nanos};
 use squall_trace::logs::{EventOrLog, interleave};
 use squall_trace::text::{escape_controls, format_event_line, format_log_line};
@@ -13,7 +14,7 @@ use squall_trace::{Checkpoint, Event, EventKind, Query};
 use crate::cli::context::Context;
 use crate::cli::execution::logs;
 use crate::cli::exit;
-use crate::cli::input::traces;
+use crate::cli::input::{find, traces};
 use crate::cli::printing::invocation;
 use crate::cli::printing::output::{self, CommandError, Format};
 use crate::cli::storage::saved_runs;
@@ -95,8 +96,13 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
     let target = why.map(ExplainTarget::parse).transpose().map_err(CommandError::bad_input)?;
 
     let path = saved_runs::resolve(run)?;
-    let (events, records) = traces::read_with_logs(&path, args.log.as_ref(), context)?;
     let limit = args.limit.unwrap_or(usize::MAX);
+    let needs_whole_run = at.is_some() || target.is_some() || args.lanes || args.log.is_some();
+    let (events, records) = if needs_whole_run || find::is_case(&path)? {
+        traces::read_with_logs(&path, args.log.as_ref(), context)?
+    } else {
+        traces::read_matches(&path, &query, limit)?
+    };
 
     match (at, target) {
         (Some(at), _) => output::print_result(&format_state(&events, at, args.format))?,
@@ -119,15 +125,15 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
                 EventOrLog::Event(event) => query.matches(event),
                 EventOrLog::Log(record) => query.matches_log(record),
             });
-            let mut wanted = wanted.take(limit).peekable();
-            if wanted.peek().is_none() {
+            let wanted: Vec<_> = wanted.take(limit).collect();
+            if wanted.is_empty() {
                 let program = invocation::command_name();
                 output::eprint_line(&format!(
                     "no events match; see `{program} list events` for the kinds to use in \
                          filters such as k:raft.role"
                 ));
             }
-            list(wanted, args)?;
+            list(&wanted, args)?;
         }
     }
 
@@ -136,22 +142,28 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
 
 /// Prints one line per event or log record. An event's line starts with its sequence number, which
 /// `--why` and `replay --break-at` accept.
-fn list<'a>(
-    lines: impl Iterator<Item = EventOrLog<'a>>,
-    args: &InspectArgs,
-) -> Result<(), CommandError> {
+fn list(lines: &[EventOrLog<'_>], args: &InspectArgs) -> Result<(), CommandError> {
     let mut text = String::new();
     let is_paged = output::can_page();
 
+    // The sequence number is aligned to the left and the time to the right, so they share a gap.
+    let last_seq = lines.iter().rev().find_map(|line| match line {
+        EventOrLog::Event(event) => Some(event.seq),
+        EventOrLog::Log(_) => None,
+    });
+    let seq_width = digits(last_seq.unwrap_or(0)).max(SEQ_WIDTH);
+    let seconds_width = lines.iter().map(digits_of_seconds).max().unwrap_or(0);
+
     for line in lines {
-        match (line, args.format) {
+        let width = seq_width + seconds_width - digits_of_seconds(line);
+        match (*line, args.format) {
             (EventOrLog::Event(event), Format::Human) => {
-                text += &format!("{:<SEQ_WIDTH$} {}", event.seq, format_event_line(event));
+                text += &format!("{:<width$} {}", event.seq, format_event_line(event));
                 text.extend(contents(event, args.contents));
             }
             (EventOrLog::Event(event), Format::Json) => squall_trace::write_line(event, &mut text),
             (EventOrLog::Log(record), Format::Human) => {
-                text += &format!("{:SEQ_WIDTH$} {}", "", format_log_line(record));
+                text += &format!("{:width$} {}", "", format_log_line(record));
             }
             (EventOrLog::Log(record), Format::Json) => {
                 Checkpoint::from(record.clone()).write_line(&mut text);
@@ -167,6 +179,18 @@ fn list<'a>(
     }
 
     output::print_listing(&text)
+}
+
+/// Returns the number of digits before the decimal point of a line's time.
+fn digits_of_seconds(line: &EventOrLog<'_>) -> usize {
+    match line {
+        EventOrLog::Event(event) => digits(event.at / SECOND),
+        EventOrLog::Log(record) => digits(record.turn.at / SECOND),
+    }
+}
+
+fn digits(number: u64) -> usize {
+    number.max(1).ilog10() as usize + 1
 }
 
 /// Returns the contents of a sent message, formatted as a suffix for its line.

@@ -19,7 +19,7 @@ use crate::logging;
 use crate::planned_run::PlannedRun;
 
 use squall_system::diagnostics::{DiagnosticsContext, LogFilter, LogRecord};
-use squall_trace::Event;
+use squall_trace::{Event, Query};
 
 /// A complete trace that has been read and validated.
 pub(crate) struct RecordedRun {
@@ -258,6 +258,41 @@ pub(crate) fn read_with_logs(
         select_logs(&mut trace, filter, path, context);
     }
     Ok((trace.events, trace.logs))
+}
+
+/// Reads the events and log records of a trace that match `query`. Stops soon after it has `limit`
+/// of them, and leaves the rest of the file unverified.
+pub(crate) fn read_matches(
+    path: &Path,
+    query: &Query,
+    limit: usize,
+) -> Result<(Vec<Event>, Vec<LogRecord>), CommandError> {
+    let name = path.display();
+    let invalid = |error| CommandError::bad_input(format!("{name}: {error}"));
+    let mut reader = squall_trace::open_trace(open(path)?).map_err(invalid)?;
+
+    let mut events = Vec::new();
+    let mut logs = Vec::new();
+    let mut lines = 1;
+    for line in &mut reader {
+        let line = line.map_err(invalid)?;
+        lines = line.number;
+        logs.extend(line.log.filter(|record| query.matches_log(record)));
+
+        // Only stop at an event, because a timer is stored after the log records that it causes.
+        let Some(event) = line.event else { continue };
+        if query.matches(&event) {
+            events.push(event);
+        }
+        if events.len() + logs.len() >= limit {
+            break;
+        }
+    }
+
+    if reader.is_truncated() {
+        output::eprint_line(&format!("warning: {name} is truncated after line {lines}"));
+    }
+    Ok((events, logs))
 }
 
 /// Runs a case and returns its serialized trace.
