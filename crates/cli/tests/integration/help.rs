@@ -225,3 +225,9 @@ fn every_listed_name_can_be_explained_without_a_prefix() {
         assert!(tmp.run(&["explain", name]).stdout.contains(name), "{name}");
     }
 }
+
+#[test]
+fn list_without_a_topic_shows_the_topics() {
+    let result = TestDir::empty("list-topics").run(&["list"]);
+    assert!(result.code == 0 && result.stdout.contains("  faults       The faults"), "{result:?}");
+}

@@ -208,8 +208,8 @@ enum Command {
     Export(ExportArgs),
     /// List scenarios, keys, checks, faults, bugs, events and more
     List {
-        /// The topic to list.
-        what: ListTopic,
+        /// The topic to list. Without one, lists the topics.
+        what: Option<ListTopic>,
     },
     /// Print the JSON Schema of a file format
     Schema {

@@ -11,7 +11,7 @@ use crate::cli::exit;
 use crate::cli::input::find;
 use crate::cli::input::registry::Systems;
 use crate::cli::printing::output::{self, CommandError};
-use crate::cli::printing::{format, keys};
+use crate::cli::printing::{format, invocation, keys};
 use crate::{built_in, lookup};
 
 /// The topics of `squall list`.
@@ -57,7 +57,12 @@ pub(crate) enum SchemaFormat {
 }
 
 /// Runs `squall list`.
-pub(crate) fn list(what: ListTopic, context: &Context) -> Result<u8, CommandError> {
+pub(crate) fn list(what: Option<ListTopic>, context: &Context) -> Result<u8, CommandError> {
+    let Some(what) = what else {
+        output::print_result(&topics())?;
+        return Ok(exit::PASS);
+    };
+
     let text = match what {
         ListTopic::Scenarios => scenarios(context),
         ListTopic::Keys => keys::list_keys(context.systems.declared_options()),
@@ -78,6 +83,15 @@ pub(crate) fn list(what: ListTopic, context: &Context) -> Result<u8, CommandErro
     };
     output::print_listing(&text)?;
     Ok(exit::PASS)
+}
+
+fn topics() -> String {
+    let mut text = format!("Choose a topic, as in `{} list faults`:\n", invocation::command_name());
+    for topic in ListTopic::value_variants().iter().filter_map(ValueEnum::to_possible_value) {
+        let about = topic.get_help().expect("every topic is documented");
+        text += &format!("  {:<12} {about}\n", topic.get_name());
+    }
+    text
 }
 
 /// Formats names and their descriptions in two columns.
