@@ -123,7 +123,7 @@ fn fault_selects_messages_by_their_own_name() {
     };
     assert_eq!(run("Gossip").code, 0);
     let received = keeper(&tmp, &[], "inspect t.jsonl name:Gossip --limit 2").stdout;
-    assert!(received.contains("0.083s n2  receives Gossip"), "{received}");
+    assert!(received.contains("0.083000000s n2  receives Gossip"), "{received}");
     let unmatched = run("Rumor");
     assert!(unmatched.stdout.contains("UNKNOWN"), "{unmatched:?}");
 }
