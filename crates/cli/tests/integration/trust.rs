@@ -202,3 +202,15 @@ fn text_cannot_control_the_terminal() {
     let errors = shell(&tmp, "CLICOLOR_FORCE=1 squall list '\x1b[8m'").stderr;
     assert!(errors.contains("\x1b[1m") && !errors.contains("\x1b[8m"), "{errors:?}");
 }
+
+#[test]
+fn plan_cannot_rename_its_scenario() {
+    let tmp = TestDir::empty("trust-plan");
+    let text = shell(&tmp, "squall sweep plan steady --seeds 1").stdout;
+    let mut plan = squall_sweep::SweepPlan::from_json(&text).unwrap();
+    plan.scenarios[0].name = "../x".to_owned();
+    tmp.write("plan.json", plan.with_build("forged").to_json());
+
+    let result = shell(&tmp, "squall sweep merge .");
+    assert!(result.code == 2 && result.stderr.contains("listed as `../x`"), "{result:?}");
+}

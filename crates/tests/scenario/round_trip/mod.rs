@@ -248,7 +248,7 @@ fn draw() -> impl Strategy<Value = SampledOptions> {
 
 fn scenario() -> impl Strategy<Value = Scenario> {
     let words = (
-        "[a-z]\\PC{0,12}",
+        r"[a-z][^\pC/\\]{0,12}",
         "[A-Z]\\PC{0,40}",
         any::<bool>(),
         vec(select(CoveragePoint::ALL), 0..3),
