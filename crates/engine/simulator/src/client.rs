@@ -729,7 +729,7 @@ impl Client {
     /// Removes the requirement that `op` has met, which counts as progress of the phase.
     fn complete_required(&mut self, world: &mut World<'_>, op: &Op) {
         self.last_failure = None;
-        world.phases.progress_at = world.phases.progress_at.max(world.now());
+        world.deadline.record_progress(world.now());
 
         if op.is_read() {
             self.pending_reads.pop_front();
@@ -834,9 +834,10 @@ impl Client {
         }
     }
 
-    /// Adds an operation like `op` to the required ones. A write follows a read of its key, so that
-    /// it overwrites no evidence of a lost write.
-    pub(crate) fn require_like(&mut self, world: &mut World<'_>, op: Op) {
+    /// Adds the workload's least successful operation to the required ones. A write follows a read
+    /// of its key, so that it overwrites no evidence of a lost write.
+    pub(crate) fn repeat_failures(&mut self, world: &mut World<'_>) {
+        let Some(op) = world.outcomes.worst() else { return };
         self.pending_reads.push_back(read_of(&op));
         self.last_write = if op.is_read() { None } else { Some(op) };
         if self.is_idle() {
@@ -964,7 +965,7 @@ impl Timeouts {
 
         // Each attempt gets a share of the time that has passed without progress.
         let turns = world.nodes().max(MIN_TURNS);
-        let waited = world.now().saturating_sub(world.phases.progress_at);
+        let waited = world.deadline.waited(world.now());
         let attempt = least.max(waited / turns);
 
         // The backoff grows too, and faster if requests are expensive to simulate.

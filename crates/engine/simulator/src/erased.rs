@@ -140,6 +140,10 @@ impl<S: System + 'static> Operator<Message> for TypedOperator<S> {
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle> {
         self.0.obstacle(members)
     }
+
+    fn show_step(&self, step: &str, progress: &crate::operator::Progress) {
+        self.0.show_step(step, progress);
+    }
 }
 
 struct TypedProgram<S: System>(S::Config);

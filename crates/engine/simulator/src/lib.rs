@@ -29,6 +29,7 @@ mod cluster;
 mod conditions;
 mod contract;
 mod counters;
+mod deadline;
 mod erased;
 mod ideal;
 mod instrumentation;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use squall_checker::exit::ExitFacts;
 use squall_scenario::RoleName;
 use squall_system::{FileTree, Nanos, NodeId, NodeSet, OpKind, Random};
-use squall_trace::{EventKind, FaultId};
+use squall_trace::{EventKind, FaultId, Violation};
 
 use crate::instrumentation::{ForbiddenLine, Instrumentation};
 
@@ -58,6 +58,22 @@ pub trait Operator<M> {
 
     /// Returns the reason why the operator has not finished with the `members`, if there is one.
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle>;
+
+    /// Accepts the state of the current step of the run's ending, for a user who is watching.
+    fn show_step(&self, step: &str, progress: &Progress);
+}
+
+/// The state of one of the steps with which a run ends.
+#[derive(Clone, Debug)]
+pub enum Progress {
+    /// The step has just been given work, or is letting time pass. The cluster isn't late.
+    UnderWay,
+    /// The step is waiting for the cluster. If that takes too long, the run has this violation.
+    Waiting(Box<Violation>),
+    /// The step has reached its goal.
+    Done,
+    /// The step doesn't apply, for this reason.
+    Skipped(&'static str),
 }
 
 /// A point in a run.

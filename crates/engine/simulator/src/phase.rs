@@ -13,8 +13,6 @@ pub(crate) struct PhaseState {
     pub(crate) healed_at: Nanos,
     /// The nodes that were reconnected and allowed to restart after the fault phase.
     pub(crate) healed: NodeSet,
-    /// The time of the latest progress toward the phase's goal.
-    pub(crate) progress_at: Nanos,
     /// The longest election timeout, once the conditions have become ideal.
     pub(crate) ideal_timeout: Option<Nanos>,
     /// How long the cluster took to converge after the faults ended, once it has converged.
@@ -32,7 +30,6 @@ impl PhaseState {
         start_event: 0,
         healed_at: 0,
         healed: NodeSet::EMPTY,
-        progress_at: 0,
         ideal_timeout: None,
         recovery: None,
         idle_until: None,

@@ -10,25 +10,14 @@
 //! # Phases
 //!
 //! A cluster under attack is allowed to be slow, and lost data may go unnoticed until someone reads
-//! it. A run therefore ends with a series of phases that turn such latent problems into violations.
+//! it. A run therefore has two parts:
 //!
-//! 1. **Fault phase.** Clients run the workload while the nemesis injects faults. It may end with a
-//!    [`probe`], in which a quorum must make progress while the other nodes stay faulty.
-//! 2. **Settle.** All faults end. The cluster must elect a leader, commit its log and converge.
-//! 3. **Final reads.** Clients read every key, which exposes lost writes to the linearizability
-//!    checker. Membership changes with an unknown outcome are then repeated. If the nodes don't
-//!    report what they have applied, [each of them](replicas) must serve the reads. With
-//!    `limits.idle`, a pause for the [resource check](squall_checker::resources) follows.
-//! 4. **Final writes.** Such nodes must also serve each kind of write. Each client then writes to a
-//!    fresh key, which proves that the cluster can still commit without overwriting evidence. Every
-//!    accepted request must have been answered, the workload's least successful operation must
-//!    succeed, and the digests of servers must agree. This completes the [`health`] check.
-//! 5. **Final durability check.** All nodes lose power. If the system exposes its log, each disk is
-//!    recovered and compared with the committed entries. If that can't verify every acknowledged
-//!    write, the nodes restart and clients read every key again, and then write.
-//!    Systems without persistent state skip this phase.
+//! 1. In the **fault phase**, clients run the workload while the nemesis injects faults. It may end
+//!    with a [`probe`], in which a quorum must make progress while the other nodes stay faulty.
+//! 2. The [**ending**](ending) heals the faults, and goes through a list of steps that turn latent
+//!    problems into violations.
 //!
-//! With `heal = "quorum"`, only a random quorum is healed in step 2, and the other nodes stay down
+//! With `heal = "quorum"`, only a random quorum is healed for that, and the other nodes stay down
 //! or isolated. A membership change left over from the fault phase may later require additional
 //! nodes. These are then healed too, and the deadline restarts.
 //!
@@ -39,14 +28,16 @@
 //! the last simulation.
 
 mod ending;
+mod goals;
 mod health;
 mod operating;
 mod probe;
 mod replicas;
+mod waiting;
 
 use std::rc::Rc;
 
-use squall_checker::liveness::Liveness;
+use squall_checker::liveness::{Liveness, Outage};
 use squall_environment::StreamKey;
 use squall_scenario::Plan;
 use squall_system::{ClientId, Contract, MemoryLimit, MemoryUsage, Nanos, NodeSet, System};
@@ -65,6 +56,9 @@ use crate::world::{RunReport, ScheduledEvent, World, split_request_id};
 
 /// The interval between liveness checks during the fault phase.
 const LIVENESS_CHECK_INTERVAL: Nanos = 50_000_000;
+
+/// The interval between checks of whether the current phase is complete.
+const PHASE_CHECK_INTERVAL: Nanos = 20_000_000;
 
 /// Runs a plan on the system `S`, and passes every event to `observer`.
 ///
@@ -223,11 +217,11 @@ struct Simulator<'a> {
     nemesis: Nemesis,
     hindsight: Hindsight,
     probe: probe::Probe,
-    wait: ending::Wait,
+    ending: ending::Ending,
     operating: operating::Operating,
     tours: replicas::Tours,
-    /// Whether the clients have been told to perform their final writes.
-    has_begun_final_writes: bool,
+    /// The outage that made the conditions ideal, until the cluster meets its goal.
+    eased_outage: Option<Outage>,
 }
 
 impl<'a> Simulator<'a> {
@@ -242,10 +236,10 @@ impl<'a> Simulator<'a> {
             nemesis: Nemesis::default(),
             hindsight,
             probe: probe::Probe::default(),
-            wait: ending::Wait::default(),
+            ending: ending::Ending::default(),
             operating: operating::Operating::default(),
             tours: replicas::Tours::default(),
-            has_begun_final_writes: false,
+            eased_outage: None,
             world,
         }
     }
@@ -360,6 +354,42 @@ impl<'a> Simulator<'a> {
 
     fn injector(&mut self) -> Injector<'_, 'a> {
         self.nemesis.on(&mut self.world, &mut self.cluster, &mut self.clients)
+    }
+
+    /// Ends the fault phase, or moves the probe or the ending along. Schedules the next check.
+    fn check_phase(&mut self) {
+        self.world.check_recovery_time();
+        self.cluster.report_query_failures(&mut self.world);
+        let phase = self.world.phases.phase();
+        if phase >= Phase::Settle {
+            self.excuse_damaged_nodes();
+            self.update_comparison();
+        }
+
+        if let Some(outage) = self.probe.loaded {
+            self.check_loaded_probe(outage);
+        } else if phase == Phase::Faults {
+            self.end_fault_phase();
+        } else if let Some(nodes) = self.nodes_missing_from_quorum() {
+            self.heal_nodes(nodes);
+        } else if phase == Phase::Probe {
+            self.check_probe();
+        } else {
+            self.poll_step();
+        }
+
+        self.world.schedule(self.world.now() + PHASE_CHECK_INTERVAL, ScheduledEvent::PhaseCheck);
+    }
+
+    /// Returns the nodes to heal if a membership change has left the healed ones without a quorum.
+    fn nodes_missing_from_quorum(&self) -> Option<NodeSet> {
+        let healed = self.world.phases.healed;
+        if healed == NodeSet::first_n(self.cluster.len()) {
+            return None;
+        }
+
+        let missing = self.completed_to_quorum(healed).difference(healed);
+        if missing.is_empty() { None } else { Some(missing) }
     }
 
     /// Runs the periodic checks of the fault phase.

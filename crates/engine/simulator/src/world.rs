@@ -35,6 +35,7 @@ use crate::assertions::AssertionMonitor;
 use crate::conditions::{Action, TriggeringEvent};
 use crate::contract::EffectivePlan;
 use crate::counters::Counters;
+use crate::deadline::Deadline;
 use crate::erased::Message;
 use crate::instrumentation::Instrumentation;
 use crate::links::client_endpoint;
@@ -105,8 +106,7 @@ pub(crate) struct World<'a> {
     pub(crate) active_faults: Vec<ActiveFault>,
     /// The nodes to which the clients send their operations.
     pub(crate) serving: NodeSet,
-    /// The total size of the snapshot messages sent to healed nodes, in bytes.
-    pub(crate) snapshot_bytes: u64,
+    pub(crate) deadline: Deadline,
     /// The write that was acknowledged last. It is only up to date in a cluster of servers.
     pub(crate) last_write: Option<AcknowledgedWrite>,
     pub(crate) outcomes: Outcomes,
@@ -184,7 +184,7 @@ impl<'a> World<'a> {
             queue: EventQueue::default(),
             recorder,
             held_client_messages: Vec::new(),
-            snapshot_bytes: 0,
+            deadline: Deadline::default(),
             outcomes: Outcomes::default(),
             phases: PhaseState::START,
             active_faults: Vec::new(),
@@ -640,7 +640,7 @@ impl<'a> World<'a> {
     ) -> Option<u64> {
         // Count the snapshot traffic to healed nodes, which shows that they are catching up.
         if summary.kind == MessageKind::Snapshot && self.phases.healed.contains(to) {
-            self.snapshot_bytes += u64::from(summary.bytes);
+            self.deadline.record_snapshot(summary.bytes.into());
         }
 
         // Let the network decide the message's outcome.

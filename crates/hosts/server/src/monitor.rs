@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use squall_history::{OpId, Outcome};
 use squall_posix::net::address_of;
 use squall_scenario::Plan;
-use squall_simulator::operator::OPERATOR;
+use squall_simulator::operator::{OPERATOR, Progress};
 use squall_system::diagnostics::format_truncated;
 use squall_system::{Nanos, NodeId};
 use squall_trace::text::format_time;
@@ -30,6 +30,9 @@ const SHOWN_ITEMS: usize = 12;
 
 /// The number of different lines that are kept for each machine.
 const SHOWN_LINES: usize = 3;
+
+/// The number of steps of a run's ending that its status shows.
+const SHOWN_STEPS: usize = 4;
 
 const MAX_SHOWN_BYTES: usize = 400;
 
@@ -77,6 +80,8 @@ pub struct RunStatus {
     pub started: Instant,
     /// The virtual time.
     pub now: Nanos,
+    /// The latest steps of the run's ending, each with its state, as in "settle: done".
+    pub steps: Vec<String>,
     /// The things that the run is waiting for, as in "n1 to listen on port 80".
     pub awaited: Vec<String>,
     /// The thread that has taken the most real time.
@@ -275,6 +280,8 @@ pub(crate) struct Activity {
     pub(crate) clues: Clues,
     events: Vec<Event>,
     phase: Phase,
+    /// The name and the state of each step of the ending that has started.
+    steps: Vec<(String, Progress)>,
     is_formed: bool,
     /// The requests since the last successful operation, and the latest membership changes.
     exchanges: BTreeMap<Channel, Exchange>,
@@ -294,6 +301,7 @@ impl Activity {
             clues: Clues::default(),
             events: Vec::new(),
             phase: Phase::Faults,
+            steps: Vec::new(),
             is_formed: false,
             exchanges: BTreeMap::new(),
             lines: BTreeMap::new(),
@@ -324,6 +332,12 @@ impl Activity {
             }
             _ => {}
         }
+    }
+
+    /// Records the state of the current step, which replaces its earlier state.
+    pub(crate) fn record_step(&mut self, step: &str, progress: &Progress) {
+        self.steps.pop_if(|(_, last)| matches!(last, Progress::UnderWay | Progress::Waiting(_)));
+        self.steps.push((step.to_owned(), progress.clone()));
     }
 
     /// Records a line of output at once. Its event only occurs at the end of the machine's turn.
@@ -406,9 +420,21 @@ impl Activity {
         }
     }
 
+    fn describe_steps(&self) -> Vec<String> {
+        let latest = &self.steps[self.steps.len().saturating_sub(SHOWN_STEPS)..];
+        let lines = latest.iter().map(|(step, progress)| match progress {
+            Progress::UnderWay => format!("{step}: under way"),
+            Progress::Waiting(failure) => format!("{step}: waiting, as {}", failure.message),
+            Progress::Done => format!("{step}: done"),
+            Progress::Skipped(reason) => format!("{step}: skipped, as {reason}"),
+        });
+        lines.collect()
+    }
+
     fn status(&self) -> RunStatus {
+        let steps = self.describe_steps();
         let mut awaited = Vec::from_iter(self.clues.awaited.iter().map(|step| step.text.clone()));
-        if awaited.is_empty() {
+        if awaited.is_empty() && (steps.is_empty() || !self.is_formed) {
             awaited.push(self.describe_phase());
         }
 
@@ -435,6 +461,6 @@ impl Activity {
             notes.extend(self.clues.describe_refusals());
         }
 
-        RunStatus { started: self.started, now: self.now, awaited, busiest, lines, notes }
+        RunStatus { started: self.started, now: self.now, steps, awaited, busiest, lines, notes }
     }
 }

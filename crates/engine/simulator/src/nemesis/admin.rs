@@ -94,7 +94,6 @@ struct AdminOp {
 pub(super) struct AdminRequests {
     operations: Vec<AdminOp>,
     probe_mode: ProbeMode,
-    has_repeated_changes: bool,
     /// The voters of every configuration requested so far. Requests that timed out are included,
     /// because they can still take effect.
     pub(super) requested_voters: Vec<NodeSet>,
@@ -354,37 +353,37 @@ impl Injector<'_, '_> {
             && staying.difference(able).is_empty()
     }
 
-    /// Repeats the unconfirmed membership changes, once per run. If there is nothing more to repeat,
-    /// notes the outcome of that obligation and returns `false`.
-    pub(crate) fn repeat_changes(&mut self) -> bool {
+    /// Returns whether the healed cluster has yet to confirm a membership change, and must do so.
+    pub(crate) fn has_changes_to_repeat(&self) -> bool {
+        !self.unconfirmed_changes().is_empty() && self.must_accept_changes()
+    }
+
+    /// Repeats the unconfirmed membership changes. Any of them may be blocking the others, so none
+    /// waits for its turn.
+    pub(crate) fn repeat_changes(&mut self) {
+        let changes = self.unconfirmed_changes();
+        self.cancel_requests();
+        for change in changes {
+            let steps = members::one_at_a_time(&[change], false).into();
+            self.begin_step(steps, Origin::Repetition(change.node()), Nanos::MAX, Event::NO_CAUSE);
+        }
+    }
+
+    /// Notes the outcome of the membership changes, now that none is left to repeat.
+    pub(crate) fn assess_changes(&mut self) {
         let changes = self.unconfirmed_changes();
         let outcome = if !self.has_requested_change() {
             HealthOutcome::NoChange
         } else if changes.is_empty() {
             HealthOutcome::Met
-        } else if !self.must_accept_changes() {
-            HealthOutcome::LostMember
-        } else if self.nemesis.admin.has_repeated_changes {
+        } else if self.must_accept_changes() {
             HealthOutcome::Unconfirmed
         } else {
-            // Any of the changes may be blocking the others, so none waits for its turn.
-            self.nemesis.admin.has_repeated_changes = true;
-            self.cancel_requests();
-            for change in changes {
-                let steps = members::one_at_a_time(&[change], false).into();
-                self.begin_step(
-                    steps,
-                    Origin::Repetition(change.node()),
-                    Nanos::MAX,
-                    Event::NO_CAUSE,
-                );
-            }
-            return true;
+            HealthOutcome::LostMember
         };
 
         let nodes = changes.iter().map(|change| change.node()).collect();
         self.world.assess(Obligation::Membership, outcome, nodes);
-        false
     }
 
     /// Returns a violation if the healed cluster has yet to complete a repeated change or a

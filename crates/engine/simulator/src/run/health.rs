@@ -1,4 +1,4 @@
-//! The outcome of the health check, which consists of the [phases](super::ending) between the
+//! The outcome of the health check, which consists of the [steps](super::ending) between the
 //! healing of the faults and the final power failure.
 //!
 //! Each step waits for its goal, so an [`Obligation`] is met if the run gets past its steps, unless

@@ -10,7 +10,7 @@ use squall_trace::{Event, EventKind, FaultId, FaultKind, Violation};
 use super::Simulator;
 use crate::cluster::NodeLifecycle;
 use crate::erased::Message;
-use crate::operator::{Job, Moment, OPERATOR, Obstacle};
+use crate::operator::{Job, Moment, OPERATOR, Obstacle, Progress};
 use crate::phase::Phase;
 use crate::plan;
 use crate::world::{ScheduledEvent, initial_voters};
@@ -22,8 +22,6 @@ pub(super) struct Operating {
     wake_at: Option<Nanos>,
     have_clients_begun: bool,
     has_command_begun: bool,
-    /// The latest phase that has assigned jobs, and the number of them.
-    assigned: Option<(Phase, usize)>,
     /// The nodes of the latest comparison of digests.
     compared: NodeSet,
 }
@@ -295,34 +293,13 @@ impl Simulator<'_> {
         violations.swap_remove(new.unwrap_or(0))
     }
 
-    /// Assigns the next job of the current phase. Returns `false` if none is left.
-    pub(super) fn assign_next_job(&mut self) -> bool {
-        let phase = self.world.phases.phase();
-        while self.cluster.operator.is_some() {
-            let count = match self.operating.assigned {
-                Some((latest, count)) if latest == phase => count,
-                _ => 0,
-            };
-            self.operating.assigned = Some((phase, count + 1));
-
-            let job = match (phase, count) {
-                (Phase::FinalWrites, 0) => Job::AwaitWorkload,
-                (Phase::FinalWrites, 1) | (Phase::DurabilityCheck, 0) => {
-                    self.operating.compared = self.required_voters();
-                    Job::Compare(self.operating.compared)
-                }
-                (Phase::DurabilityCheck, 1) => {
-                    let started =
-                        self.cluster.iter().filter(|node| node.lifecycle != NodeLifecycle::New);
-                    Job::Check(started.map(|node| (node.id, node.disk().capture_image())).collect())
-                }
-                _ => break,
-            };
-
-            if self.cluster.operator.as_mut().is_some_and(|operator| operator.assign(job)) {
-                return true;
-            }
+    /// Gives the operator a job, which is skipped for `reason` if there is nothing to do for it.
+    pub(super) fn begin_job(&mut self, job: Job, reason: &'static str) -> Progress {
+        if let Job::Compare(nodes) = job {
+            self.operating.compared = nodes;
         }
-        false
+
+        let operator = self.cluster.operator.as_mut().expect("only servers have jobs");
+        if operator.assign(job) { Progress::UnderWay } else { Progress::Skipped(reason) }
     }
 }

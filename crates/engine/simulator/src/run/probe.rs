@@ -41,11 +41,13 @@ use squall_trace::{
     Event, EventKind, Excuse, Exemption, FaultDetail, FaultId, FaultKind, Violation,
 };
 
-use super::{LIVENESS_CHECK_INTERVAL, Simulator};
+use super::{LIVENESS_CHECK_INTERVAL, Simulator, goals};
+use crate::client::Client;
 use crate::cluster::{NodeLifecycle, SimNode};
 use crate::ideal::{self, SUSPICIOUS_TIMEOUTS};
 use crate::links::shuffled;
 use crate::phase::Phase;
+use crate::workload::final_write_read;
 use crate::world::ScheduledEvent;
 
 /// The fault ID of the partitions that isolate nodes after the fault phase. It cannot collide with
@@ -54,9 +56,9 @@ const UNHEALED: FaultId = 0;
 
 /// A trial in progress, with the number of violations and excuses that preceded it.
 #[derive(Clone, Copy)]
-pub(super) struct Trial {
-    pub(super) violations: usize,
-    pub(super) excuses: usize,
+struct Trial {
+    violations: usize,
+    excuses: usize,
 }
 
 /// The state of the probes of one simulation.
@@ -70,10 +72,10 @@ pub(super) struct Probe {
     /// The time at which the latest postponed outage became suspicious.
     postponed_at: Nanos,
     /// The part of the wait for the probe's first operation that the postponement has used up.
-    pub(super) spent_patience: Nanos,
-    pub(super) trial: Option<Trial>,
+    spent_patience: Nanos,
+    trial: Option<Trial>,
     /// Whether the probe's client has started.
-    pub(super) is_requesting: bool,
+    is_requesting: bool,
     /// The links that were blocked when the probe began, each with the responsible fault.
     cuts: Vec<(FaultId, DirectedLink)>,
     /// The nodes that are cut off from all others.
@@ -83,7 +85,7 @@ pub(super) struct Probe {
     /// The removed nodes that the scenario has switched off, and that the probe leaves down.
     retired: NodeSet,
     /// The violation to report if the cluster recovers now that its cause has been isolated.
-    pub(super) diagnosis: Option<Violation>,
+    diagnosis: Option<Violation>,
     /// The time at which the last of the faults that have started ends.
     pub(super) faults_until: Nanos,
     /// If a loaded probe is in progress, the outage that it tests.
@@ -379,7 +381,7 @@ impl Simulator<'_> {
     pub(super) fn check_loaded_probe(&mut self, tested: Outage) {
         let now = self.world.now();
         let patience = self.loaded_patience();
-        let waited = now.saturating_sub(self.world.phases.progress_at);
+        let waited = self.world.deadline.waited(now);
 
         let meter = self.world.availability_mut();
         meter.current_outage(now);
@@ -432,7 +434,7 @@ impl Simulator<'_> {
 
         match self.final_probe() {
             Some(probed) if !has_assertions || self.begin_trial() => self.begin_probe(probed),
-            _ => self.heal(),
+            _ => self.begin_ending(),
         }
     }
 
@@ -532,9 +534,86 @@ impl Simulator<'_> {
         self.heal_nodes(probed);
     }
 
+    /// Waits for the probe's current goal, or moves on if it has been met.
+    pub(super) fn check_probe(&mut self) {
+        if let Some(failure) = self.unmet_probe_goal() {
+            return self.wait_for_goal(failure);
+        }
+        self.end_wait();
+
+        if !self.probe.is_requesting {
+            self.begin_probe_requests();
+        } else if let Some(diagnosis) = self.probe.diagnosis.take() {
+            self.world.fail_liveness(diagnosis);
+        } else {
+            let is_faulty = !self.members().difference(self.world.phases.healed).is_empty();
+            self.world.counters_mut().probed = u64::from(is_faulty);
+            self.end_probe();
+        }
+    }
+
+    /// Returns the violation for a probe that is still waiting for a stable leader or a response.
+    fn unmet_probe_goal(&mut self) -> Option<Violation> {
+        let operation = self.clients.iter().find_map(Client::unfinished_operation);
+        if self.world.is_supervised() {
+            let stalled = operation.or_else(|| self.injector().unfinished_request())?;
+            return Some(self.blame_leader(stalled));
+        }
+
+        let healed = self.world.phases.healed;
+        let mut leader = self.cluster.leader_of(healed);
+        if leader.is_none() {
+            leader = self.cluster.leader_of(self.interfering_nodes());
+        }
+        let unstable = goals::unstable_leader(&self.cluster, healed, leader);
+        if !self.probe.is_requesting {
+            return unstable.or(operation);
+        }
+
+        // The leader may be deposed by the last operation or request that the probe needs, so it
+        // only matters while that work is unfinished.
+        let unfinished = operation.or_else(|| self.injector().unfinished_request())?;
+        Some(unstable.unwrap_or(unfinished))
+    }
+
+    /// Makes the quorum serve the first client and the suspended admin requests.
+    fn begin_probe_requests(&mut self) {
+        self.probe.is_requesting = true;
+        self.injector().resume_requests();
+        if let Some(client) = self.clients.first_mut() {
+            let read = final_write_read(&self.world.scenario().workload, 1);
+            client.require(&mut self.world, true, vec![read]);
+            client.repeat_failures(&mut self.world);
+        }
+
+        self.restart_wait();
+        self.world.deadline.bring_forward(self.probe.spent_patience);
+    }
+
+    /// Ends a probe for which too few nodes are left.
+    pub(super) fn cancel_probe(&mut self) {
+        for client in &mut self.clients {
+            client.dismiss(&mut self.world);
+        }
+        self.end_probe();
+    }
+
+    /// Ends a probe that found no stall.
+    fn end_probe(&mut self) {
+        if let Some(trial) = self.probe.trial
+            && trial.violations == self.world.checker().violations().len()
+        {
+            // The trial has needlessly changed the run, so the simulation starts over without it.
+            let excuses = self.world.excuses()[trial.excuses..].to_vec();
+            self.hindsight.dismissed.push(excuses);
+            self.world.phases.enter(Phase::Finished);
+        } else {
+            self.begin_ending();
+        }
+    }
+
     /// Ends all faults. With `heal = "quorum"`, all nodes but a random quorum are isolated instead.
     pub(super) fn heal(&mut self) {
-        self.world.enter(Phase::Settle);
         self.probe.retired = NodeSet::EMPTY;
         self.world.phases.healed_at = self.world.now();
 

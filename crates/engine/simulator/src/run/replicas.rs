@@ -28,8 +28,8 @@ use squall_trace::{HealthOutcome, Obligation, Violation};
 
 use super::Simulator;
 use crate::client::{Client, ReplicaOp, ReplicaResult};
-use crate::phase::Phase;
-use crate::workload::{final_write_read, has_kind};
+use crate::operator::Progress;
+use crate::workload::final_write_read;
 
 /// The number of rounds in which followers get the chance to serve an operation.
 const MAX_LONE_ROUNDS: u32 = 3;
@@ -38,25 +38,30 @@ const MAX_LONE_ROUNDS: u32 = 3;
 /// without progress.
 const PAUSES_PER_WAIT: u64 = 8;
 
-/// The kinds of write that get a tour, in an order in which each changes a key that starts absent.
-/// The second put overwrites a value.
-const WRITES: [OpKind; 5] = [OpKind::Cas, OpKind::Put, OpKind::Put, OpKind::Append, OpKind::Delete];
-
 /// The tours of a run.
 #[derive(Default)]
 pub(super) struct Tours {
-    latest: Option<Tour>,
-    /// The number of [`WRITES`] that have had their turn.
-    writes: usize,
+    current: Option<Tour>,
     /// The reads that have yet to show whether the latest tour's writes took effect.
     read_back: Vec<Op>,
     /// Whether the final reads were only served by the leader.
     is_leader_only: bool,
 }
 
+impl Tours {
+    /// Abandons the tour in progress, if there is one.
+    pub(super) fn cancel(&mut self) {
+        self.current = None;
+    }
+
+    /// Takes the reads that show whether the latest tour's writes took effect.
+    pub(super) fn take_read_back(&mut self) -> Vec<Op> {
+        std::mem::take(&mut self.read_back)
+    }
+}
+
 /// The state of one kind of operation at every replica.
 struct Tour {
-    phase: Phase,
     /// The kind of the operations, which is [`OpKind::Get`] for any reads.
     kind: OpKind,
     /// Whether every node is known to serve this kind without faults.
@@ -72,7 +77,8 @@ struct Tour {
     round: Round,
     /// The latest round in which a member stood out.
     outliers: Option<Outliers>,
-    step: Step,
+    /// The start of the next round, or `None` during a round.
+    next_round_at: Option<Nanos>,
 }
 
 /// The members that have responded in a round.
@@ -113,14 +119,6 @@ impl Round {
         };
         (!outliers.nodes.is_empty()).then_some(outliers)
     }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Step {
-    /// The next round starts at this time.
-    Waiting(Nanos),
-    Visiting,
-    Ended,
 }
 
 impl Tour {
@@ -203,59 +201,42 @@ impl Simulator<'_> {
             && replicas.iter().any(|node| self.cluster.status(node).applied.is_none())
     }
 
-    /// Makes every replica serve `reads`. Returns `false` if the current phase has already done so,
-    /// or if that would show nothing new.
-    pub(super) fn begin_read_tour(&mut self, reads: fn(&Self) -> Vec<Op>) -> bool {
-        let phase = self.world.phases.phase();
-        if self.tours.latest.as_ref().is_some_and(|tour| tour.phase == phase)
-            || self.tours.is_leader_only
-            || !self.has_opaque_replicas()
-            || self.clients.is_empty()
-        {
-            return false;
+    /// Makes every replica serve `reads`, unless that would show nothing new.
+    pub(super) fn begin_read_tour(&mut self, reads: &[Op]) -> Progress {
+        if self.tours.is_leader_only {
+            return Progress::Skipped("only the leader serves reads");
+        }
+        if !self.has_opaque_replicas() {
+            return Progress::Skipped("no replica needs a check of its own");
         }
 
-        let reads = reads(self);
-        self.begin_tour(OpKind::Get, |_| reads.clone());
-        true
+        self.begin_tour(OpKind::Get, |_| reads.to_vec());
+        Progress::UnderWay
     }
 
-    /// Makes every replica serve the next kind of write, once the clients have read back the previous
-    /// one. Returns `false` if nothing is left to do.
-    pub(super) fn begin_write_tour(&mut self) -> bool {
-        let reads = std::mem::take(&mut self.tours.read_back);
-        if !reads.is_empty() {
-            self.read_keys(&reads);
-            return true;
+    /// Makes every replica serve one kind of write, unless that would show nothing new.
+    pub(super) fn begin_write_tour(&mut self, kind: OpKind) -> Progress {
+        match self.common_operations() {
+            Some(kinds) if !kinds.contains(&kind) => {
+                return Progress::Skipped("not every node serves it");
+            }
+            None if !self.has_opaque_replicas() => {
+                return Progress::Skipped("no replica needs a check of its own");
+            }
+            _ => {}
         }
 
+        // Each node gets an unused key, so that no evidence of a lost write is overwritten.
         let workload = &self.world.scenario().workload;
         let clients = self.clients.len() as u64;
-        let writes_values = final_write_read(workload, 1).kind() == OpKind::Get
-            && WRITES.iter().any(|kind| has_kind(workload, *kind));
-
-        while let Some(&kind) = WRITES.get(self.tours.writes) {
-            self.tours.writes += 1;
-            let is_due = match self.common_operations() {
-                Some(kinds) => kinds.contains(&kind),
-                None => {
-                    self.world.contract().capabilities.supports(kind) && self.has_opaque_replicas()
-                }
-            };
-
-            if is_due && writes_values && clients > 0 {
-                // Each node gets an unused key, so that no evidence of a lost write is overwritten.
-                self.begin_tour(kind, |node| {
-                    let key = final_write_read(workload, clients + 1 + node).key().clone();
-                    vec![kind.to_op(key, None, Value::new())]
-                });
-                for node in self.replicas().iter() {
-                    self.tours.read_back.push(final_write_read(workload, clients + 1 + node));
-                }
-                return true;
-            }
+        self.begin_tour(kind, |node| {
+            let key = final_write_read(workload, clients + 1 + node).key().clone();
+            vec![kind.to_op(key, None, Value::new())]
+        });
+        for node in self.replicas().iter() {
+            self.tours.read_back.push(final_write_read(workload, clients + 1 + node));
         }
-        false
+        Progress::UnderWay
     }
 
     fn begin_tour(&mut self, kind: OpKind, operations: impl Fn(NodeId) -> Vec<Op>) {
@@ -263,8 +244,7 @@ impl Simulator<'_> {
         // An operation that a follower refuses is not an outage.
         self.world.availability_mut().set_probing(now, true);
 
-        self.tours.latest = Some(Tour {
-            phase: self.world.phases.phase(),
+        self.tours.current = Some(Tour {
             kind,
             all_must_serve: self.common_operations().is_some_and(|kinds| kinds.contains(&kind)),
             operations: self.cluster.iter().map(|node| (node.id, operations(node.id))).collect(),
@@ -273,23 +253,19 @@ impl Simulator<'_> {
             lone_rounds: 0,
             round: Round::default(),
             outliers: None,
-            step: Step::Waiting(now),
+            next_round_at: None,
         });
         self.start_round();
     }
 
     /// Ends or starts a round if that is due. Returns a violation until the tour has ended.
     pub(super) fn continue_tour(&mut self) -> Option<Violation> {
-        let phase = self.world.phases.phase();
-        match self.tours.latest.as_ref().filter(|state| state.phase == phase)?.step {
-            Step::Waiting(until) if until <= self.world.now() => self.start_round(),
-            Step::Visiting => self.collect_results(),
-            Step::Waiting(_) | Step::Ended => {}
+        match self.tours.current.as_ref()?.next_round_at {
+            Some(at) if at <= self.world.now() => self.start_round(),
+            Some(_) => {}
+            None => self.collect_results(),
         }
-
-        let state = self.tours.latest.as_ref()?;
-        let is_active = matches!(state.step, Step::Waiting(_) | Step::Visiting);
-        is_active.then(|| state.violation(self.replicas()))
+        Some(self.tours.current.as_ref()?.violation(self.replicas()))
     }
 
     fn start_round(&mut self) {
@@ -299,8 +275,8 @@ impl Simulator<'_> {
         let damaged = damaged.intersection(self.members()).intersection(self.world.serving);
         let replicas = self.replicas();
 
-        let Some(state) = &mut self.tours.latest else { return };
-        state.step = Step::Visiting;
+        let Some(state) = &mut self.tours.current else { return };
+        state.next_round_at = None;
         state.round = Round::default();
         let replicas = if state.kind == OpKind::Get { replicas.union(damaged) } else { replicas };
 
@@ -330,7 +306,7 @@ impl Simulator<'_> {
         let now = self.world.now();
         let replicas = self.replicas();
         let pause = self.pause_between_rounds();
-        let Some(state) = &mut self.tours.latest else { return };
+        let Some(state) = &mut self.tours.current else { return };
 
         for result in self.clients.iter_mut().flat_map(Client::take_replica_results) {
             // A damaged server is only read for the sake of the linearizability check.
@@ -338,7 +314,7 @@ impl Simulator<'_> {
                 continue;
             }
             if state.add_result(&result) {
-                self.world.phases.progress_at = self.world.phases.progress_at.max(now);
+                self.world.deadline.record_progress(now);
             }
         }
         if self.clients.iter().any(Client::is_visiting_replicas) {
@@ -355,20 +331,20 @@ impl Simulator<'_> {
         }
 
         if !lagging.is_empty() && state.lone_rounds < MAX_LONE_ROUNDS {
-            state.step = Step::Waiting(now + pause);
+            state.next_round_at = Some(now + pause);
             return;
         }
 
-        state.step = Step::Ended;
         self.world.availability_mut().set_probing(now, false);
         if !lagging.is_empty() && state.kind == OpKind::Get {
             self.tours.is_leader_only = true;
             self.world.assess(Obligation::Service, HealthOutcome::LeaderOnly, lagging);
         }
+        self.tours.current = None;
     }
 
     fn pause_between_rounds(&self) -> Nanos {
-        let waited = self.world.now().saturating_sub(self.world.phases.progress_at);
+        let waited = self.world.deadline.waited(self.world.now());
         let growing = if self.world.contract().is_expensive { waited / PAUSES_PER_WAIT } else { 0 };
         self.longest_election_timeout().max(growing)
     }

@@ -12,7 +12,7 @@ use squall_posix::fs::FileSystem;
 use squall_posix::net::{Network, Packet};
 use squall_scenario::RoleName;
 use squall_simulator::operator::{
-    Job, Moment, OPERATOR, Obstacle, Operator, OperatorContext, OperatorTurn, Replacement,
+    Job, Moment, OPERATOR, Obstacle, Operator, OperatorContext, OperatorTurn, Progress, Replacement,
 };
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
@@ -935,6 +935,10 @@ impl Operator<Packet> for OperatorMachine {
         self.describe_unfinished(&Purpose::Check)
             .or_else(|| Some(self.comparison.as_ref()?.obstacle.clone()))
             .or_else(|| self.awaited_spin(members))
+    }
+
+    fn show_step(&self, step: &str, progress: &Progress) {
+        self.deployment.show(|activity| activity.record_step(step, progress));
     }
 }
 

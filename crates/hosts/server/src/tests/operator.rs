@@ -35,6 +35,26 @@ impl Run {
 }
 
 #[test]
+fn status_shows_the_state_of_the_latest_steps() {
+    let monitor = crate::Monitor::default();
+    let server = store(&shell("digest", "echo {id}")).monitored_by(monitor.clone());
+    let text = "about = 'A test.'\ncluster = { nodes = 2, clients = 1 }\n\
+                limits = { duration = '100ms', settle = '1s' }\nworkload.keys = 1";
+    let scenario = squall_scenario::parse_scenario("test.toml", text, &[]).unwrap();
+
+    let mut steps = Vec::new();
+    server.run(&squall_simulator::build_plan(&scenario, 1), None, &mut |event| {
+        if matches!(event.kind, EventKind::Violation { .. }) {
+            steps = monitor.status().unwrap().steps;
+        }
+    });
+
+    assert_eq!(steps[1], "write new keys: done");
+    assert_eq!(steps[2], "await the workload: skipped, as none is running");
+    assert!(steps[3].starts_with("compare the replicas: waiting, as the digests"), "{steps:?}");
+}
+
+#[test]
 fn impatient_clients_do_not_fail_the_final_checks() {
     let run = run(
         &store(""),

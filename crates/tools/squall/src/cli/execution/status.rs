@@ -134,6 +134,7 @@ fn cpu_time() -> Duration {
 fn print(status: &RunStatus) {
     let wall = status.started.elapsed().as_secs();
     let mut lines = vec![format!("  status  sim {}   wall {wall}s", format_time(status.now))];
+    lines.extend(status.steps.iter().map(|step| format!("    step  {step}")));
     lines.extend(status.awaited.iter().map(|step| format!(" waiting  for {step}")));
     lines.extend(status.busiest.iter().map(|thread| format!(" busiest  {thread}")));
     lines.extend(status.lines.iter().map(|line| format!("     log  {line}")));

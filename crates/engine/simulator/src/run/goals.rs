@@ -1,0 +1,110 @@
+//! The goals that a healed cluster must reach, according to the status that its nodes report.
+//!
+//! Each function returns the violation to report if the cluster stays as it is, or `None` if the
+//! goal is met. The caller decides how long to [wait](super::waiting) for that.
+
+use squall_checker::liveness::Liveness;
+use squall_history::OpId;
+use squall_system::{NodeId, NodeSet, NodeStatus};
+use squall_trace::Violation;
+use squall_trace::text::format_time;
+
+use crate::cluster::Cluster;
+
+fn stall(kind: Liveness, message: String, nodes: impl IntoIterator<Item = NodeId>) -> Violation {
+    Violation { nodes: nodes.into_iter().collect(), ..Violation::new(kind, message) }
+}
+
+/// Returns a violation unless there is a `leader` that has left any joint configuration. A
+/// system that doesn't report roles shows its progress only by responding.
+pub(super) fn unstable_leader(
+    cluster: &Cluster,
+    healed: NodeSet,
+    leader: Option<NodeId>,
+) -> Option<Violation> {
+    match leader {
+        None if cluster.reports_roles() => {
+            let message = "the cluster has no leader".to_owned();
+            Some(stall(Liveness::NoLeader, message, healed.iter()))
+        }
+        Some(leader) if !cluster.status(leader).outgoing.is_empty() => {
+            let message = format!("leader n{leader} is still in a joint configuration");
+            Some(stall(Liveness::NoMemberChange, message, [leader]))
+        }
+        _ => None,
+    }
+}
+
+/// Returns a violation unless a leader has committed its whole log, and the healed members have
+/// applied it.
+pub(super) fn unsettled(cluster: &Cluster, healed: NodeSet) -> Option<Violation> {
+    let leader = cluster.leader_of(healed);
+    if let Some(unstable) = unstable_leader(cluster, healed, leader) {
+        return Some(unstable);
+    }
+
+    // The leader must have committed its whole log.
+    let leader = leader?;
+    let status = cluster.status(leader);
+    if let Some((commit, last)) = status.commit.zip(status.last_index)
+        && commit < last
+    {
+        let message = format!("leader n{leader} has committed {commit} of {last} entries");
+        return Some(stall(Liveness::NoCommit, message, [leader]));
+    }
+
+    // Every healed member must have caught up with it.
+    let members = status.voters.union(status.learners).intersection(healed);
+    members.iter().find_map(|id| {
+        let message = describe_lag(cluster, id, leader, &status)?;
+        Some(stall(Liveness::NotConverged, message, [id]))
+    })
+}
+
+/// Describes how the member `id` lags behind `leader`, whose status is `status`. Returns `None`
+/// if the member has caught up, or is not required to.
+fn describe_lag(
+    cluster: &Cluster,
+    id: NodeId,
+    leader: NodeId,
+    status: &NodeStatus,
+) -> Option<String> {
+    let node = &cluster[id];
+    let member = cluster.status(id);
+
+    if !node.is_up() {
+        // A node that lost durable data is right to stay down.
+        if node.may_have_lost_data() || node.is_destroyed {
+            return None;
+        }
+        return Some(format!("n{id} is down"));
+    }
+
+    // A running member must agree with the leader, as far as both report their state.
+    if let (Some(applied), Some(total)) = (member.applied, status.applied)
+        && applied != total
+    {
+        return Some(format!("n{id} has applied {applied} of {total} entries"));
+    }
+
+    let reports_leader = status.leader.is_some_and(|known| known != 0);
+    if reports_leader && member.leader.is_some_and(|known| known != leader) {
+        return Some(format!("n{id} does not recognize n{leader} as its leader"));
+    }
+    None
+}
+
+/// Returns a violation for the oldest request that a healed node has not answered.
+pub(super) fn unanswered_request(cluster: &Cluster, healed: NodeSet) -> Option<Violation> {
+    let healed = cluster.iter().filter(|node| healed.contains(node.id));
+    let pending = healed.flat_map(|node| node.unanswered.iter().map(|request| (node.id, *request)));
+    let (node, request) = pending.min_by_key(|(_, request)| request.accepted_at)?;
+
+    let id = OpId::from_request_id(request.id);
+    let at = format_time(request.accepted_at);
+    let message = format!(
+        "n{node} accepted an attempt of op {id} at {at} and is still running, but has not \
+         responded to that attempt"
+    );
+    Some(Violation { ops: vec![id], ..stall(Liveness::NoAnswer, message, [node]) })
+}

@@ -1,0 +1,210 @@
+//! The wait for a goal, which is the same for a [probe](super::probe) and for each step of the
+//! [ending](super::ending).
+//!
+//! A correct cluster can be slow for many reasons, so the wait removes them one at a time:
+//!
+//! 1. After a suspiciously long time without progress, the conditions become [ideal](crate::ideal).
+//! 2. If the cluster then misses its [deadline](crate::deadline), it gets the help that an operator
+//!    would give it, such as a corrected clock, and a new deadline.
+//! 3. Once nothing is left to try, the run fails with the unmet goal.
+
+use squall_checker::liveness::{Liveness, Outage};
+use squall_system::{Nanos, NodeSet};
+use squall_trace::text::format_time;
+use squall_trace::{HealthOutcome, Inconclusive, UnknownCause, Violation};
+
+use super::{Simulator, goals};
+use crate::cluster::SimNode;
+use crate::deadline::{CatchUpLimits, Deadline};
+use crate::links::client_endpoint;
+use crate::phase::Phase;
+
+/// The assumed size of a message in addition to the value that it carries, in bytes.
+const OVERHEAD_BYTES: u64 = 64;
+
+/// How long a snapshot transfer may take, as a multiple of `limits.settle`. A trace doesn't show
+/// whether a transfer is advancing or starting over.
+const SNAPSHOT_PATIENCE: u64 = 4;
+
+/// The number of snapshots per healed node whose transfer counts as progress.
+const SNAPSHOTS_PER_NODE: u64 = 2;
+
+impl Simulator<'_> {
+    /// Gives the cluster a new deadline. Under ideal conditions, the wait begins once the disk
+    /// operations and messages that earlier faults delayed are out of the way.
+    pub(super) fn restart_wait(&mut self) {
+        self.world.deadline = match self.world.phases.ideal_timeout {
+            Some(_) => Deadline::new(self.backlog_ends_at(), self.catch_up_limits()),
+            None => Deadline::new(self.world.now(), CatchUpLimits::default()),
+        };
+    }
+
+    /// Returns the catching up that would bring every healed node up to date.
+    fn catch_up_limits(&self) -> CatchUpLimits {
+        let statuses = self.cluster.iter().filter_map(SimNode::status);
+        let indexes = statuses.filter_map(|status| status.last_index.max(status.applied));
+
+        let state_bytes = self.cluster.iter().map(|node| node.disk().used_bytes()).max();
+        let healed = self.world.phases.healed.len() as u64;
+        let transfer_time = self.patience().saturating_mul(SNAPSHOT_PATIENCE);
+
+        CatchUpLimits {
+            index: indexes.max().unwrap_or(0),
+            snapshot_bytes: SNAPSHOTS_PER_NODE * healed * state_bytes.unwrap_or(0),
+            snapshots_until: self.world.now().saturating_add(transfer_time),
+        }
+    }
+
+    /// Returns the time, now or later, at which the healed nodes' disks and their links to each other
+    /// and to the clients have finished their current work.
+    fn backlog_ends_at(&self) -> Nanos {
+        let healed = self.world.phases.healed;
+        let network = self.world.network();
+        let clients = (0..=self.clients.len() as u64).map(client_endpoint);
+
+        let mut end = self.world.now();
+        for id in healed.iter() {
+            end = end.max(self.cluster[id].busy_until);
+            for peer in healed.iter().chain(clients.clone()) {
+                end = end.max(network.busy_until(id, peer)).max(network.busy_until(peer, id));
+            }
+        }
+        end
+    }
+
+    /// Ends the wait for a goal that has been met, with a note if that took ideal conditions.
+    pub(super) fn end_wait(&mut self) {
+        if let Some(outage) = self.eased_outage.take() {
+            self.note_slow_recovery(outage);
+        }
+    }
+
+    /// Keeps waiting for a goal, improves the conditions, or fails the run with `failure`.
+    pub(super) fn wait_for_goal(&mut self, failure: Violation) {
+        let now = self.world.now();
+        let is_ideal = self.world.phases.ideal_timeout.is_some();
+        if is_ideal {
+            let healed = self.world.phases.healed.iter();
+            let statuses: Vec<_> = healed.filter_map(|id| self.cluster[id].status()).collect();
+            self.world.deadline.observe_nodes(now, &statuses);
+        }
+
+        // If a system allows stale reads, an old value may only mean that the replica is behind, so
+        // the client asks again. But a lost write never arrives. Halfway to the deadline, we
+        // therefore take the old value as the final answer.
+        let waited = self.world.deadline.waited(now);
+        if is_ideal && waited >= self.patience() / 2 {
+            self.world.phases.accepts_stale_reads = true;
+        }
+
+        if waited < self.suspicious_outage().min(self.patience()) {
+            return;
+        }
+
+        // Without a quorum, the goal is out of reach. With one, make the conditions ideal first,
+        // and only give up if the stall persists.
+        if !self.has_intact_quorum() {
+            match self.world.phases.phase() {
+                Phase::Probe => self.cancel_probe(),
+                _ => self.skip_steps_that_need_a_quorum(),
+            }
+        } else if !is_ideal {
+            self.eased_outage = self.outage_behind(&failure, waited);
+            self.make_ideal();
+            self.record_probe();
+            self.restart_wait();
+        } else if waited >= self.patience() {
+            self.give_up(failure, waited);
+        }
+    }
+
+    /// Returns the outage that the clients have suffered during a stall of `waited` nanoseconds.
+    fn outage_behind(&mut self, stall: &Violation, waited: Nanos) -> Option<Outage> {
+        let now = self.world.now();
+        let measured = self.world.availability_mut().current_outage(now);
+
+        // No client is waiting while a healed cluster delays a membership change.
+        if stall.is(Liveness::NoMemberChange) && self.injector().unfinished_change().is_some() {
+            return None;
+        }
+
+        // The meter sees no outage if the baseline conditions leave no quorum connected.
+        if measured.is_none() && self.world.phases.phase() == Phase::Settle {
+            let first_event = self.world.phases.start_event;
+            return Some(Outage { start: now - waited, duration: waited, first_event });
+        }
+        measured
+    }
+
+    /// Handles a goal that is still unmet after `waited` nanoseconds of ideal conditions. The run
+    /// fails only once no other explanation or remedy is left.
+    fn give_up(&mut self, mut failure: Violation, waited: Nanos) {
+        let scenario = self.world.scenario();
+        let healed = self.world.phases.healed;
+
+        // A stall that the scenario or the user's programs account for is not the system's fault.
+        let entry_bytes = u64::from(scenario.workload.value_bytes) + OVERHEAD_BYTES;
+        if scenario.net.message_bytes_max.is_some_and(|max| max < entry_bytes) {
+            let reason = "the cluster stalled, but a value of `workload.value-bytes` does not fit in \
+                          `net.message-bytes-max`";
+            self.world.cut_off(Some(Inconclusive::new(UnknownCause::UnsuitableScenario, reason)));
+            return;
+        }
+        if let Some(problem) = self.unfinished_program() {
+            self.world.cut_off(Some(Inconclusive::new(UnknownCause::UnfinishedProgram, problem)));
+            return;
+        }
+
+        // Try the remedies that the system may need, and keep waiting if one applies.
+        if self.restart_after_disk_errors() || self.synchronize_clocks() {
+            return;
+        }
+
+        // A stall while a voter is missing proves nothing if the cluster may not be redundant at all.
+        let healthy: NodeSet = self.cluster.ids(SimNode::is_up).intersection(healed);
+        let missing = self.world.checker().membership().voters.difference(healthy);
+        if !missing.is_empty()
+            && let Some(operator) = &self.cluster.operator
+            && let Some(doubt) = operator.failover_doubt()
+        {
+            let reason = format!("the cluster stalled while a voter was missing, but {doubt}");
+            self.world.cut_off(Some(Inconclusive::new(UnknownCause::UnsuitableScenario, reason)));
+            return;
+        }
+
+        // Describe the conditions under which the cluster has stalled.
+        let problem = &failure.message;
+        let waited = format_time(waited);
+        failure.message = format!("{problem}, after {waited} of ideal conditions for {healthy}");
+        let troubled = self.nodes_with_disk_errors();
+        if !troubled.is_empty() {
+            failure.message += &format!(
+                "; {troubled} has had a disk error, and the system does not declare that it then \
+                 needs a restart"
+            );
+        }
+        failure.core = vec![self.world.phases.start_event];
+
+        // Fail the run, unless there is another experiment to try first.
+        if !self.isolate_suspects(&failure) && !self.recall_retired_nodes(&failure) {
+            self.assess_stall(&failure);
+            self.record_health(HealthOutcome::EndedEarly);
+            self.world.fail_liveness(failure);
+        }
+    }
+
+    /// Renames a stall of servers after the lack of a stable leader, if there is none.
+    ///
+    /// A server's role comes from patterns for its log lines, which may be wrong. A missing leader
+    /// is therefore no failure in itself, and only explains a stall that the clients observe.
+    pub(super) fn blame_leader(&self, stalled: Violation) -> Violation {
+        let healed = self.world.phases.healed;
+        let leader = self.cluster.leader_of(healed.union(self.interfering_nodes()));
+        let Some(leaderless) = goals::unstable_leader(&self.cluster, healed, leader) else {
+            return stalled;
+        };
+
+        let message = format!("{}, and {}", leaderless.message, stalled.message);
+        Violation { message, ops: stalled.ops, ..leaderless }
+    }
+}
