@@ -713,3 +713,15 @@ fn slow_recovery_names_the_removed_node_that_ends_it() {
     let note = notes(&removed_leader_is_switched_off("5s"));
     assert!(note.contains("ends if {n1}, which had been removed, is restarted"), "{note}");
 }
+
+#[test]
+fn leader_with_an_entry_of_its_own_term_gets_no_write_while_it_settles() {
+    let scenario =
+        scenario("cluster.nodes = 3\nlimits = { duration = '1s', settle = '2s', probe = 0 }");
+    let mut is_settling = false;
+    let report = run(NO_ACKNOWLEDGEMENTS, &scenario, 1, &mut |event| {
+        is_settling |= event.kind == EventKind::Phase { name: Phase::Settle };
+        assert!(!(is_settling && matches!(event.kind, EventKind::Invoke { .. })), "{event:?}");
+    });
+    assert_eq!(found(report.verdict).0, "liveness/no-commit");
+}

@@ -29,6 +29,7 @@ mod resources;
 mod runs;
 mod scripted;
 mod settings;
+mod settling;
 mod shrink;
 mod swarm;
 

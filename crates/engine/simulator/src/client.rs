@@ -851,6 +851,12 @@ impl Client {
         self.last_write = self.generator.final_write(workload, cluster.clients + 1, 0);
     }
 
+    /// Makes an idle client write a key that nobody reads, so that no evidence is overwritten.
+    pub(crate) fn require_unread_key(&mut self, world: &mut World<'_>) {
+        self.last_write = self.generator.final_write(&world.scenario().workload, 0, 0);
+        self.schedule_next_op(world);
+    }
+
     /// Cancels the required operations.
     pub(crate) fn dismiss(&mut self, world: &mut World<'_>) {
         self.require(world, false, Vec::new());

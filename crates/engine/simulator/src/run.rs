@@ -222,6 +222,8 @@ struct Simulator<'a> {
     tours: replicas::Tours,
     /// The outage that made the conditions ideal, until the cluster meets its goal.
     eased_outage: Option<Outage>,
+    /// The number of writes that the current wait has sent to let a leader commit its log.
+    extra_writes: u32,
 }
 
 impl<'a> Simulator<'a> {
@@ -240,6 +242,7 @@ impl<'a> Simulator<'a> {
             operating: operating::Operating::default(),
             tours: replicas::Tours::default(),
             eased_outage: None,
+            extra_writes: 0,
             world,
         }
     }

@@ -1,8 +1,9 @@
 //! The goals that a healed cluster must reach, according to the status that its nodes report.
 //!
-//! Each function returns the violation to report if the cluster stays as it is, or `None` if the
-//! goal is met. The caller decides how long to [wait](super::waiting) for that.
+//! The function for each goal returns the violation to report if the cluster stays as it is, or
+//! `None` if the goal is met. The caller decides how long to [wait](super::waiting) for that.
 
+use squall_checker::Checker;
 use squall_checker::liveness::Liveness;
 use squall_history::OpId;
 use squall_system::{NodeId, NodeSet, NodeStatus};
@@ -59,6 +60,31 @@ pub(super) fn unsettled(cluster: &Cluster, healed: NodeSet) -> Option<Violation>
         let message = describe_lag(cluster, id, leader, &status)?;
         Some(stall(Liveness::NotConverged, message, [id]))
     })
+}
+
+/// Returns whether the cluster may be unable to settle until a client writes.
+///
+/// A leader only commits the entries of earlier terms together with one of its own (Raft §5.4.2).
+/// Many leaders append an empty entry for that purpose, but a correct one may wait for a request.
+///
+/// A write also makes a leader resend whatever it has forgotten to, which would hide such a bug. So
+/// no write is due if the leader already has an entry of its own term, or if only a follower lags.
+pub(super) fn may_need_write(cluster: &Cluster, healed: NodeSet, checker: &Checker) -> bool {
+    let Some(leader) = cluster.leader_of(healed) else { return false };
+    let status = cluster.status(leader);
+
+    // The status may be ahead of the events, so take the last entry that those show.
+    let last_entry = checker.log_entry(leader, checker.node_status(leader).last_index);
+    if last_entry.is_some_and(|entry| Some(entry.term) == status.term) {
+        return false;
+    }
+
+    match (status.commit, status.last_index, status.applied) {
+        (Some(commit), Some(last), _) => commit < last,
+        // A follower may have learned of more commits from the previous leader.
+        (_, _, Some(applied)) => healed.iter().any(|id| cluster.status(id).applied > Some(applied)),
+        _ => false,
+    }
 }
 
 /// Describes how the member `id` lags behind `leader`, whose status is `status`. Returns `None`

@@ -49,6 +49,10 @@ pub(super) struct Tours {
 }
 
 impl Tours {
+    pub(super) fn is_in_progress(&self) -> bool {
+        self.current.is_some()
+    }
+
     /// Abandons the tour in progress, if there is one.
     pub(super) fn cancel(&mut self) {
         self.current = None;

@@ -29,10 +29,18 @@ const SNAPSHOT_PATIENCE: u64 = 4;
 /// The number of snapshots per healed node whose transfer counts as progress.
 const SNAPSHOTS_PER_NODE: u64 = 2;
 
+/// The number of election timeouts for which a leader is left to commit its log without a write.
+const TIMEOUTS_BEFORE_WRITE: u64 = 4;
+
+/// The number of writes that one wait may send. Each new leader may need one, but a write counts as
+/// progress, so they must not go on forever.
+const MAX_EXTRA_WRITES: u32 = 3;
+
 impl Simulator<'_> {
     /// Gives the cluster a new deadline. Under ideal conditions, the wait begins once the disk
     /// operations and messages that earlier faults delayed are out of the way.
     pub(super) fn restart_wait(&mut self) {
+        self.extra_writes = 0;
         self.world.deadline = match self.world.phases.ideal_timeout {
             Some(_) => Deadline::new(self.backlog_ends_at(), self.catch_up_limits()),
             None => Deadline::new(self.world.now(), CatchUpLimits::default()),
@@ -97,6 +105,9 @@ impl Simulator<'_> {
             self.world.phases.accepts_stale_reads = true;
         }
 
+        if waited >= self.longest_election_timeout().saturating_mul(TIMEOUTS_BEFORE_WRITE) {
+            self.write_if_needed();
+        }
         if waited < self.suspicious_outage().min(self.patience()) {
             return;
         }
@@ -115,6 +126,21 @@ impl Simulator<'_> {
             self.restart_wait();
         } else if waited >= self.patience() {
             self.give_up(failure, waited);
+        }
+    }
+
+    /// Makes an idle client write, if the cluster must settle and may [need](goals::may_need_write) that.
+    fn write_if_needed(&mut self) {
+        let phases = self.world.phases;
+        if matches!(phases.phase(), Phase::Settle | Phase::FinalWrites)
+            && self.extra_writes < MAX_EXTRA_WRITES
+            && !self.tours.is_in_progress()
+            && goals::may_need_write(&self.cluster, phases.healed, self.world.checker())
+            && let Some(client) = self.clients.first_mut()
+            && client.unfinished_operation().is_none()
+        {
+            self.extra_writes += 1;
+            client.require_unread_key(&mut self.world);
         }
     }
 

@@ -1,0 +1,95 @@
+//! Tests that a cluster gets a write while it settles only if a correct one may need it.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use squall_system::{
+    BootContext, Contract, Effects, Halt, Input, Key, NodeId, NodeSet, NodeStatus, ReadPath, Reply,
+    Request, Response, Role, System, Timer,
+};
+use squall_trace::{EventKind, Phase};
+
+#[derive(Clone)]
+struct Config {
+    /// Returns a node's commit index, given the number of writes. Each log has two entries.
+    commit: fn(NodeId, u64) -> u64,
+    writes: Rc<Cell<u64>>,
+}
+
+/// One of two nodes, of which n1 is the leader. It only counts the writes.
+struct Node {
+    config: Config,
+    id: NodeId,
+}
+
+impl System for Node {
+    type Config = Config;
+    type Message = ();
+
+    fn contract(_: &Config) -> Contract {
+        Contract::MINIMAL
+    }
+
+    fn boot(config: &Config, boot: BootContext, effects: &Effects<()>) -> Result<Self, Halt> {
+        // The simulator learns the role at the end of a turn.
+        effects.set_timer(Timer("start"), 1_000_000, false);
+        Ok(Node { config: config.clone(), id: boot.id })
+    }
+
+    fn handle(&mut self, _: u64, input: Input<()>, effects: &Effects<()>) {
+        let Input::Request { id, request: Request::Op { op, .. } } = input else { return };
+        self.config.writes.update(|writes| writes + u64::from(!op.is_read()));
+        let response = Response::Output(op.apply(None).1);
+        effects.reply(id, Reply::Ok { response, index: 0, path: ReadPath::Log });
+    }
+
+    fn status(&self) -> NodeStatus {
+        let mut status = NodeStatus::default();
+        status.role = Some(if self.id == 1 { Role::Leader } else { Role::Follower });
+        status.term = Some(2);
+        status.voters = NodeSet::first_n(2);
+        status.last_index = Some(2);
+        status.commit = Some((self.config.commit)(self.id, self.config.writes.get()));
+        status.applied = status.commit;
+        status
+    }
+}
+
+/// Runs a cluster whose client stays idle in the fault phase. Returns the signature of its failure,
+/// if any, and the keys that were used while it settled.
+fn settle(commit: fn(NodeId, u64) -> u64) -> (Option<String>, Vec<Key>) {
+    let text = "about = 'A test.'\ncluster = { nodes = 2, clients = 1 }\n\
+                limits = { duration = '10ms', settle = '2s' }\nworkload.pace.closed.think = '1s'";
+    let scenario = squall_scenario::parse_scenario("test.toml", text, &[]).unwrap();
+    let plan = squall_simulator::build_plan(&scenario, 1);
+    let config = Config { commit, writes: Rc::default() };
+
+    let mut phase = Phase::Faults;
+    let mut keys = Vec::new();
+    let report =
+        squall_simulator::run_system::<Node>(&plan, &config, &mut |event| match &event.kind {
+            EventKind::Phase { name } => phase = *name,
+            EventKind::Invoke { op, .. } if phase == Phase::Settle => keys.push(op.key().clone()),
+            _ => {}
+        });
+    (report.verdict.signature().map(|signature| signature.to_string()), keys)
+}
+
+#[test]
+fn leader_may_wait_for_a_write_to_commit_inherited_entries() {
+    let (failure, keys) = settle(|_, writes| if writes == 0 { 1 } else { 2 });
+    assert_eq!(failure, None);
+    assert_eq!(keys, ["end0"]);
+}
+
+#[test]
+fn leader_that_stays_behind_despite_writes_fails() {
+    let (failure, _) = settle(|_, _| 1);
+    assert_eq!(failure.unwrap(), "liveness/no-commit");
+}
+
+#[test]
+fn follower_that_needs_a_write_to_catch_up_fails() {
+    let (failure, _) = settle(|node, writes| if node == 2 && writes == 0 { 1 } else { 2 });
+    assert_eq!(failure.unwrap(), "liveness/not-converged");
+}
