@@ -306,6 +306,19 @@ fn follower_that_redirects_reads_but_ignores_writes_fails() {
 }
 
 #[test]
+fn large_write_that_has_failed_must_succeed_at_its_own_size() {
+    const LARGE: &str = "retry-refused = false\nlarge-values = { chance = 0.2, bytes = 600 }";
+    fn refuse_large_until(call: &Call<'_>, end: u64) -> Behavior {
+        let is_large = call.op.value().is_some_and(|value| value.len() > 500);
+        if is_large && call.now < end { Refuse(Refusal::Overloaded) } else { Serve }
+    }
+
+    let report = run(LARGE, |call| refuse_large_until(call, u64::MAX));
+    assert_fails(&report, "liveness/no-write", "with 600 bytes; n1: overloaded");
+    assert_eq!(run(LARGE, |call| refuse_large_until(call, 2_000_000_000)).verdict, Verdict::Pass);
+}
+
+#[test]
 fn consistent_size_limit_passes() {
     // A compare-and-swap with an expected value is twice as large as any other write.
     let report = run("", |call| match call.op.expected_value() {

@@ -30,7 +30,7 @@ use crate::conditions::Action;
 use crate::contract::OPERATION;
 use crate::missed::MissReason;
 use crate::phase::Phase;
-use crate::workload::{WorkloadGenerator, read_of};
+use crate::workload::{WorkloadGenerator, large_size, read_of};
 use crate::world::{BACKOFF, ScheduledEvent, World, initial_voters, request_id, split_request_id};
 
 /// The pause after an operation that took no time, if the workload has none. Without it, a client
@@ -70,8 +70,8 @@ pub(crate) struct Client {
     needs_write: bool,
     /// The reads that the current phase still requires from the client.
     pending_reads: VecDeque<Op>,
-    /// A write like the one that the current phase requires after all other operations.
-    last_write: Option<Op>,
+    /// Writes like those that the current phase requires after all other operations.
+    last_writes: VecDeque<Op>,
     /// The latest required operation, if it failed.
     last_failure: Option<Failure>,
     /// The operations to try at particular replicas. The first may be in flight.
@@ -83,6 +83,8 @@ pub(crate) struct Client {
 struct Failure {
     id: OpId,
     op: Op,
+    /// The length of the value, if it is larger than usual.
+    large_size: Option<usize>,
     /// Each node's latest reply to this operation, or to the failed ones like it just before.
     replies: Replies,
     /// The reason why the refusal was false, if it was a permanent one.
@@ -95,6 +97,9 @@ type Replies = BTreeMap<NodeId, &'static str>;
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.op.name(), format_bytes(self.op.key()))?;
+        if let Some(size) = self.large_size {
+            write!(f, " with {size} bytes")?;
+        }
         for (position, (node, reply)) in self.replies.iter().enumerate() {
             write!(f, "{} n{node}: {reply}", if position == 0 { ";" } else { "," })?;
         }
@@ -194,7 +199,7 @@ impl Client {
             invoked_at: None,
             needs_write: false,
             pending_reads: VecDeque::new(),
-            last_write: None,
+            last_writes: VecDeque::new(),
             last_failure: None,
             replica_ops: VecDeque::new(),
             replica_results: Vec::new(),
@@ -291,7 +296,7 @@ impl Client {
     }
 
     fn has_required_ops(&self) -> bool {
-        self.needs_write || !self.pending_reads.is_empty() || self.last_write.is_some()
+        self.needs_write || !self.pending_reads.is_empty() || !self.last_writes.is_empty()
     }
 
     /// Chooses the start time of the next operation of a random workload.
@@ -406,7 +411,7 @@ impl Client {
             return Some(read.clone());
         }
 
-        let write = self.last_write.as_ref()?;
+        let write = self.last_writes.front()?;
         Some(self.generator.repeat(workload, write, self.number + 1))
     }
 
@@ -701,7 +706,8 @@ impl Client {
                         // Another node may accept the operation.
                         self.choose_next_node(world, 0);
                     }
-                    self.fail_required(Failure { id, op, replies, contradiction });
+                    let large_size = large_size(&world.scenario().workload, &op);
+                    self.fail_required(Failure { id, op, large_size, replies, contradiction });
                 }
             }
         } else if !(is_scripted && is_unsupported) {
@@ -736,7 +742,7 @@ impl Client {
         } else if self.needs_write {
             self.needs_write = false;
         } else {
-            self.last_write = None;
+            self.last_writes.pop_front();
         }
     }
 
@@ -771,7 +777,7 @@ impl Client {
     pub(crate) fn unfinished_operation(&self) -> Option<Violation> {
         // Name the stall after the kind of operation that is outstanding.
         let (kind, problem) = match (self.needs_write, !self.pending_reads.is_empty()) {
-            (false, false) if self.last_write.is_some() => (Liveness::NoWrite, "a write"),
+            (false, false) if !self.last_writes.is_empty() => (Liveness::NoWrite, "a write"),
             (false, false) if self.is_idle() => return None,
             (true, false) => (Liveness::NoWrite, "a write"),
             (false, true) => (Liveness::NoRead, "a read"),
@@ -816,7 +822,7 @@ impl Client {
         self.needs_write =
             writes && self.generator.final_write(workload, self.id, self.number + 1).is_some();
         self.pending_reads = reads.into();
-        self.last_write = None;
+        self.last_writes.clear();
         self.last_failure = None;
         self.replica_ops.clear();
         self.replica_results.clear();
@@ -834,12 +840,15 @@ impl Client {
         }
     }
 
-    /// Adds the workload's least successful operation to the required ones. A write follows a read
+    /// Adds the workload's least successful operations to the required ones. A write follows a read
     /// of its key, so that it overwrites no evidence of a lost write.
     pub(crate) fn repeat_failures(&mut self, world: &mut World<'_>) {
-        let Some(op) = world.outcomes.worst() else { return };
-        self.pending_reads.push_back(read_of(&op));
-        self.last_write = if op.is_read() { None } else { Some(op) };
+        for op in world.outcomes.worst() {
+            self.pending_reads.push_back(read_of(&op));
+            if !op.is_read() {
+                self.last_writes.push_back(op);
+            }
+        }
         if self.is_idle() {
             self.schedule_next_op(world);
         }
@@ -848,12 +857,12 @@ impl Client {
     /// Adds a write of a key that no client has used to the required operations.
     pub(crate) fn require_new_key(&mut self, world: &mut World<'_>) {
         let Scenario { workload, cluster, .. } = world.scenario();
-        self.last_write = self.generator.final_write(workload, cluster.clients + 1, 0);
+        self.last_writes.extend(self.generator.final_write(workload, cluster.clients + 1, 0));
     }
 
     /// Makes an idle client write a key that nobody reads, so that no evidence is overwritten.
     pub(crate) fn require_unread_key(&mut self, world: &mut World<'_>) {
-        self.last_write = self.generator.final_write(&world.scenario().workload, 0, 0);
+        self.last_writes.extend(self.generator.final_write(&world.scenario().workload, 0, 0));
         self.schedule_next_op(world);
     }
 

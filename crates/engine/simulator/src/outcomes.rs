@@ -2,6 +2,8 @@
 //!
 //! A cluster can be stuck for one key or one kind of operation while everything else succeeds, so
 //! the end of a run repeats the [least successful](Outcomes::worst) operation until it succeeds.
+//! It may also be stuck only for large values. A small write says nothing about those, so each large
+//! size is tracked and repeated separately.
 //!
 //! An operation that is refused as `too-large` or `unsupported` will never succeed. That is only
 //! acceptable if the refusal is true. Clients send no operation that the contract doesn't declare,
@@ -12,22 +14,33 @@ use std::collections::BTreeMap;
 
 use squall_checker::liveness::{LivenessNote, is_permanent_refusal};
 use squall_history::Outcome;
+use squall_scenario::Workload;
 use squall_system::{Key, Op, OpKind, Refusal};
+
+use crate::workload::large_size;
 
 /// The number of reads or writes below which their success rate means little.
 const MIN_SAMPLE: u64 = 10;
 
-/// The operations of one kind on one key. A model's reads and its other calls are separate classes.
+/// The operations of one kind and size on one key. A model's reads and its other calls are separate
+/// classes.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Class {
     key: Key,
     kind: &'static str,
     is_read: bool,
+    /// The length of the value, if it is larger than usual.
+    large_size: Option<usize>,
 }
 
 impl Class {
-    fn of(op: &Op) -> Self {
-        Class { key: op.key().clone(), kind: op.kind().name(), is_read: op.is_read() }
+    fn of(op: &Op, workload: &Workload) -> Self {
+        Class {
+            key: op.key().clone(),
+            kind: op.kind().name(),
+            is_read: op.is_read(),
+            large_size: large_size(workload, op),
+        }
     }
 }
 
@@ -52,8 +65,8 @@ struct Tally {
 }
 
 /// A summary of the operations that have ended.
-#[derive(Default)]
-pub(crate) struct Outcomes {
+pub(crate) struct Outcomes<'a> {
+    workload: &'a Workload,
     failures: BTreeMap<Class, Failures>,
     /// The smallest operation of each class that was refused since the class last succeeded.
     refusals: BTreeMap<Class, Refused>,
@@ -69,7 +82,18 @@ fn value_bytes(op: &Op) -> usize {
     values.map(|value| value.len()).sum()
 }
 
-impl Outcomes {
+impl<'a> Outcomes<'a> {
+    pub(crate) fn new(workload: &'a Workload) -> Self {
+        Outcomes {
+            workload,
+            failures: BTreeMap::new(),
+            refusals: BTreeMap::new(),
+            accepted: BTreeMap::new(),
+            reads: Tally::default(),
+            writes: Tally::default(),
+        }
+    }
+
     /// Records the outcome of an operation that a phase after the fault phase requires.
     pub(crate) fn observe_required(&mut self, op: &Op, outcome: &Outcome) {
         if matches!(outcome, Outcome::Ok { .. }) {
@@ -84,7 +108,7 @@ impl Outcomes {
         tally.succeeded += u64::from(matches!(outcome, Outcome::Ok { .. }));
         tally.unknown += u64::from(matches!(outcome, Outcome::Unknown(_)));
 
-        let class = || Class::of(&op);
+        let class = || Class::of(&op, self.workload);
         match outcome {
             Outcome::Ok { .. } => self.observe_success(&op),
             Outcome::Failed(reason) if is_permanent_refusal(reason) => {
@@ -104,7 +128,7 @@ impl Outcomes {
         *most = value_bytes(op).max(*most);
 
         if !self.failures.is_empty() || !self.refusals.is_empty() {
-            let class = Class::of(op);
+            let class = Class::of(op, self.workload);
             self.failures.remove(&class);
             self.refusals.remove(&class);
         }
@@ -119,17 +143,26 @@ impl Outcomes {
             && (may_overflow || longer_keys.all(|(_, most)| *most < value_bytes(op)))
     }
 
-    /// Returns an operation that was refused without justification, or else the one that has failed
-    /// most often. If the cluster is stuck only for some keys or kinds of operation, it is the most
-    /// likely to be one of those.
-    pub(crate) fn worst(&self) -> Option<Op> {
-        let is_unjustified = |refused: &&Refused| !self.is_justified(&refused.op, &refused.reason);
-        if let Some(refused) = self.refusals.values().find(is_unjustified) {
-            return Some(refused.op.clone());
-        }
+    /// Returns the least successful operation of each size, starting with the smallest.
+    ///
+    /// That is one which was refused without justification, or else the one that has failed most
+    /// often. If the cluster is stuck only for some keys or kinds of operation, it is the most likely
+    /// to be one of those.
+    pub(crate) fn worst(&self) -> Vec<Op> {
+        let mut failures = Vec::from_iter(&self.failures);
+        failures.sort_by_key(|(_, failures)| failures.count);
 
-        let failures = self.failures.values().max_by_key(|failures| failures.count)?;
-        Some(failures.first.clone())
+        // Each candidate replaces the less suspicious ones before it.
+        let mut worst = BTreeMap::new();
+        for (class, failures) in failures {
+            worst.insert(class.large_size, &failures.first);
+        }
+        for (class, refused) in self.refusals.iter().rev() {
+            if !self.is_justified(&refused.op, &refused.reason) {
+                worst.insert(class.large_size, &refused.op);
+            }
+        }
+        worst.into_values().cloned().collect()
     }
 
     /// Returns a note for the reads, and one for the writes, if most of them didn't succeed.

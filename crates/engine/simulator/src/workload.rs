@@ -37,6 +37,9 @@ const BINARY_ENDINGS: [&[u8]; 4] = [b"\xfe\xff", b"\xc3", b"\xc0\x80", b"\xed\xa
 /// The mean number of values from one use of an ending to the next.
 const ENDING_PERIOD: u64 = 32;
 
+/// The length to which the ID of its writer and an ending may extend a short value.
+const MAX_UNPADDED_BYTES: usize = 32;
+
 /// Generates the random operations of one client.
 #[derive(Debug)]
 pub struct WorkloadGenerator {
@@ -217,15 +220,17 @@ impl WorkloadGenerator {
         ops.filter(|op| !op.is_read()).min_by_key(rank)
     }
 
-    /// Generates a write with the same kind and key as `write`, and a new value.
+    /// Generates a write with the same kind, key and size as `write`, and a new value.
     pub(crate) fn repeat(&mut self, workload: &Workload, write: &Op, number: u64) -> Op {
-        self.value_bytes = workload.value_bytes as usize;
+        let large_size = large_size(workload, write);
+        self.value_bytes = large_size.unwrap_or(workload.value_bytes as usize);
         self.is_small = false;
 
         let key = write.key().clone();
         let expect = write.expected_value().flatten().cloned();
         match called_model(write) {
             Some(model) => self.call(model, key, false, number),
+            None if large_size.is_some() => write.kind().to_op(key, expect, self.value(number)),
             None => self.op(write.kind(), key, expect, number),
         }
     }
@@ -321,6 +326,13 @@ pub fn final_reads<'a>(
     let mut seen = BTreeSet::new();
     let ops = workload.script.iter().map(|scripted| &scripted.op);
     ops.filter(|op| seen.insert(op.key())).map(read_of).collect()
+}
+
+/// Returns the length of the value that `op` writes, if it exceeds that of the workload's usual values.
+pub(crate) fn large_size(workload: &Workload, op: &Op) -> Option<usize> {
+    let size = op.value()?.len();
+    let usual = MAX_UNPADDED_BYTES.max(workload.value_bytes as usize);
+    if size > usual && op.kind() != OpKind::Call { Some(size) } else { None }
 }
 
 /// Returns whether the workload has operations of this kind.

@@ -109,7 +109,7 @@ pub(crate) struct World<'a> {
     pub(crate) deadline: Deadline,
     /// The write that was acknowledged last. It is only up to date in a cluster of servers.
     pub(crate) last_write: Option<AcknowledgedWrite>,
-    pub(crate) outcomes: Outcomes,
+    pub(crate) outcomes: Outcomes<'a>,
     pub(crate) transport: Transport,
     /// The requests and replies that a clog is holding back, in order of arrival.
     held_client_messages: Vec<ScheduledEvent>,
@@ -185,7 +185,7 @@ impl<'a> World<'a> {
             recorder,
             held_client_messages: Vec::new(),
             deadline: Deadline::default(),
-            outcomes: Outcomes::default(),
+            outcomes: Outcomes::new(&plan.scenario.workload),
             phases: PhaseState::START,
             active_faults: Vec::new(),
             serving: NodeSet::first_n(cluster.raft_nodes()),
