@@ -169,3 +169,14 @@ fn restarted_snapshot_is_found_unless_its_messages_are_lost() {
     assert_eq!(signatures(InjectionPoint::Effects(|_, _| {}), &slow), [""; 0]);
     assert_eq!(signatures(bug, &settings("loss = 1.0")), [""; 0]);
 }
+
+#[test]
+fn snapshot_may_start_over_after_a_reply_of_an_unknown_kind() {
+    // The follower asks for the first chunk again whenever a later one overtakes it.
+    let settings =
+        "node.snapshot-every = 10\nnode.catch-up-entries = 1\nnode.snapshot-chunk-bytes = 256
+                    workload = { keys = 6, value-bytes = 1000 }
+                    net = { duplicate = 0.05, reorder = 0.2, reorder-hold = '50ms' }
+                    fault = [{ crash = { at = '400ms', for = '300ms', target = 'follower' } }]";
+    assert_eq!(signatures(InjectionPoint::Effects(|_, _| {}), settings), [""; 0]);
+}

@@ -4,6 +4,9 @@
 //! responded, or if a timeout has expired. Without any of these, each new transfer only competes
 //! with those that are still in flight, and a snapshot that takes longer than the interval between
 //! the restarts never arrives.
+//!
+//! Systems that send a snapshot in chunks have replies of their own, such as "resend from offset 0".
+//! The check can't interpret those, so any message of an unknown kind from the follower is a reason.
 
 use std::collections::BTreeMap;
 
@@ -57,6 +60,9 @@ impl SnapshotTransfers {
             | EventKind::Corrupt { message, .. }
             | EventKind::Receive { message, kind: MessageKind::AppendResponse, .. } => {
                 self.starts.remove(&(message.from, message.to));
+                self.starts.remove(&(message.to, message.from));
+            }
+            EventKind::Receive { message, kind: MessageKind::Other, .. } => {
                 self.starts.remove(&(message.to, message.from));
             }
             EventKind::Start { node, .. }
