@@ -57,6 +57,8 @@ pub(super) struct Log {
     /// The name of the program, or `None` for the server.
     program: Option<String>,
     unfinished: Vec<u8>,
+    /// Whether `unfinished` is the rest of a line that has been split.
+    is_continuation: bool,
     unfinished_assertion: Vec<u8>,
     /// The latest lines of the current program.
     recent: VecDeque<(Nanos, String)>,
@@ -85,6 +87,7 @@ impl Log {
             node,
             program: program.map(str::to_owned),
             unfinished: Vec::new(),
+            is_continuation: false,
             unfinished_assertion: Vec::new(),
             recent: VecDeque::new(),
             working_at: 0,
@@ -136,7 +139,10 @@ impl Log {
             return false;
         }
 
-        if self.repeats.is_excessive(wording, now, self.deployment.requests.get()) {
+        // The pieces of a very long line may all look alike, but it was only logged once.
+        if !self.is_continuation
+            && self.repeats.is_excessive(wording, now, self.deployment.requests.get())
+        {
             let line = format_truncated(line, MAX_EXPLANATION_BYTES);
             let problem =
                 format!("it has logged this over {MAX_REPEATS} times without a pause: {line}");
@@ -307,6 +313,7 @@ impl Observer for Log {
             }
             if byte == b'\n' || self.unfinished.len() == MAX_LINE_BYTES {
                 self.end_line(now);
+                self.is_continuation = byte != b'\n';
             }
         }
     }

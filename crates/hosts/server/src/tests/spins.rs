@@ -82,3 +82,13 @@ fn retry_loop_is_named_by_its_line() {
         matches!(event, EventKind::Halt { detail, .. } if detail.ends_with("a pause: no leader"))
     }));
 }
+
+#[test]
+fn long_line_counts_once_toward_a_retry_loop() {
+    // The short lines come close to the limit, and each piece of the long one has their wording.
+    let script = "printf '%s\\n' $(yes x | head -n 1990); printf '%-16384s' $(yes x | head -n 40); \
+                  echo; exec FIXTURE rename";
+    let mut server = scripted(script, "volatile = true");
+    Arc::make_mut(&mut server.calibration).usual_lines = Some([].into());
+    assert_eq!(run(&server, 1, "", &[]).signature(), "Pass");
+}
