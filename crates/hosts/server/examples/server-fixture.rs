@@ -59,6 +59,7 @@ mod linux {
             "loop" => spin(),
             "handshake" => shake_hands(other),
             "livelock" => drop(thread::spawn(yield_until_set)),
+            "poll" => drop(thread::spawn(poll_between_sleeps)),
             "race" => (0..2).for_each(|_| drop(thread::spawn(count))),
             "reread" => reread(other),
             "handled-fault" => exit_from_fault_handler(other == "unblocked"),
@@ -117,6 +118,16 @@ mod linux {
     fn yield_until_set() {
         while !IS_TERMINATED.load(SeqCst) {
             thread::yield_now();
+        }
+    }
+
+    fn poll_between_sleeps() {
+        loop {
+            let start = std::time::Instant::now();
+            while start.elapsed() < Duration::from_millis(90) {
+                thread::yield_now();
+            }
+            thread::sleep(Duration::from_millis(20));
         }
     }
 

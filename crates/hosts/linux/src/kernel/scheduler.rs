@@ -18,7 +18,7 @@ use squall_system::{Nanos, Random};
 
 use super::calls::{call_name, metered_name};
 use super::objects::process::{Thread, ThreadId};
-use super::spin::{Sign, Streak};
+use super::spin::Sign;
 use super::{Attempt, Blocked, Break, Call, CallResult, Kernel, Wait, errno};
 use crate::abi::signal::SignalSet;
 use crate::program::Exit;
@@ -557,9 +557,7 @@ impl Kernel {
 
         // A thread that works or waits is not spinning.
         if self.scheduler.has_worked || matches!(result, Err(Break::Wait(..))) {
-            if let Some(thread) = self.threads.get_mut(&call.thread) {
-                thread.streak = Streak::default();
-            }
+            self.end_streak(call.thread, result);
             return Ok(());
         }
 

@@ -8,14 +8,17 @@
 //! Naps would also make a livelock cheap and silent. The longest ones are therefore booked to the
 //! function that spins, because a goroutine can move between threads. The owner learns of a long
 //! [`Spin`], and one that exceeds [`MAX_SPIN_CALLS`] stops the machine.
+//!
+//! A thread that goes to sleep has left its loop, so its spin is over. For example, a thread may poll
+//! for 30 ms, sleep for 70 ms, and repeat that forever. The owner still learns of the wasted time.
 
 use std::collections::BTreeMap;
 
 use squall_system::Nanos;
 use squall_system::options::{MICROSECOND, MILLISECOND, SECOND};
 
-use super::Kernel;
 use super::objects::process::ThreadId;
+use super::{Break, CallResult, Kernel, Wait};
 use crate::program::Exit;
 use crate::ptrace::code::Code;
 
@@ -64,6 +67,8 @@ pub(crate) struct Streak {
     nap: Nanos,
     /// The function that spins, once the naps have reached their full length.
     function: Option<String>,
+    /// The function of the latest earlier streak, unless the thread has slept since.
+    earlier_function: Option<String>,
 }
 
 /// A spin of one or more threads in one function.
@@ -82,7 +87,10 @@ pub(super) struct Naps {
     since: Nanos,
     latest: Nanos,
     napped: Nanos,
+    /// The number of calls since a thread last went to sleep from this spin.
     calls: u64,
+    /// Whether the thread has gone to sleep since the latest nap.
+    has_slept: bool,
 }
 
 impl Naps {
@@ -94,7 +102,8 @@ impl Naps {
 impl Kernel {
     /// Returns the spins that are in progress.
     pub fn spins(&self) -> Vec<Spin> {
-        let current = self.spins.iter().filter(|(_, naps)| self.now() < naps.ends_at());
+        let current =
+            self.spins.iter().filter(|(_, naps)| !naps.has_slept && self.now() < naps.ends_at());
         let spins = current.map(|(function, naps)| Spin {
             function: function.clone(),
             ends_at: naps.ends_at(),
@@ -123,6 +132,25 @@ impl Kernel {
         if streak.nap == MAX_NAP { self.book_nap(id, calls) } else { Ok(()) }
     }
 
+    /// Ends the streak of a thread whose call has blocked or moved data, and its spin if it sleeps.
+    pub(super) fn end_streak(&mut self, id: ThreadId, result: &CallResult) {
+        let Some(thread) = self.threads.get_mut(&id) else { return };
+        let ended = std::mem::take(&mut thread.streak);
+        thread.streak.earlier_function = ended.function.or(ended.earlier_function);
+
+        // A thread may wait for a lock or the disk in the middle of a loop, or while its goroutine
+        // keeps spinning on another thread. Those waits have no timeout.
+        let is_sleep =
+            matches!(result, Err(Break::Wait(Wait::Io { .. }, _) | Break::Wait(_, Some(_))));
+        if is_sleep
+            && let Some(function) = thread.streak.earlier_function.take()
+            && let Some(spin) = self.spins.get_mut(&function)
+        {
+            spin.has_slept = true;
+            spin.calls = 0;
+        }
+    }
+
     /// Adds a nap of the full length, and the `calls` before it, to the spin of a thread's function.
     fn book_nap(&mut self, id: ThreadId, calls: u64) -> Result<(), Exit> {
         let known = self.threads[&id].streak.function.clone();
@@ -135,9 +163,10 @@ impl Kernel {
 
         let now = self.now();
         self.spins.retain(|_, spin| now < spin.ends_at());
-        let new = Naps { since: now, latest: now, napped: 0, calls: 0 };
+        let new = Naps { since: now, latest: now, napped: 0, calls: 0, has_slept: false };
         let spin = self.spins.entry(function.clone()).or_insert(new);
         spin.latest = now;
+        spin.has_slept = false;
         spin.napped += MAX_NAP;
         if !is_held_up {
             spin.calls += calls;

@@ -54,6 +54,14 @@ fn spin_that_outlasts_the_final_checks_fails_unless_it_is_usual() {
 }
 
 #[test]
+fn thread_that_sleeps_between_spins_is_only_noted() {
+    let settings = [("cluster.clients", "0"), ("limits.duration", "2s"), ("limits.settle", "1s")];
+    let run = run(&fixture(&["poll"]), 1, "", &settings);
+    assert_eq!(run.signature(), "Pass");
+    assert!(!run.report.spins.is_empty());
+}
+
+#[test]
 fn spins_in_a_stripped_program_are_told_apart() {
     let directory = Directory::new();
     let program = directory.path().join("bare");
