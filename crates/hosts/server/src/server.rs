@@ -327,7 +327,7 @@ impl Server {
     /// Returns the default of `limits.settle`. Even an idle server costs CPU time, but some wait for a
     /// minute before they reconnect, however short their election timeout is.
     fn patience(&self) -> Nanos {
-        (60 * SECOND).max(30 * self.calibration.timescale)
+        self.description.settle.unwrap_or((60 * SECOND).max(30 * self.calibration.timescale))
     }
 
     /// Returns `plan` with the settings that depend on the server.

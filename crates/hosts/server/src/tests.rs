@@ -11,6 +11,7 @@ mod portable;
 mod procedures;
 mod roles;
 mod spins;
+mod stalls;
 mod storage;
 mod themes;
 mod threads;

@@ -216,7 +216,8 @@ impl Trial<'_> {
         let roles = self.description.role_counts();
         let timeout = self.description.election_timeout;
         let attempt = format_duration((10 * timeout).max(5 * SECOND));
-        let patience = format_duration((20 * timeout).max(30 * SECOND));
+        let patience = self.description.settle.unwrap_or((20 * timeout).max(30 * SECOND));
+        let patience = format_duration(patience);
         let duration = format_duration(duration);
         let think = format_duration(timeout);
         let release = self.release;

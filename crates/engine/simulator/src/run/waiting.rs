@@ -198,17 +198,7 @@ impl Simulator<'_> {
             return;
         }
 
-        // Describe the conditions under which the cluster has stalled.
-        let problem = &failure.message;
-        let waited = format_time(waited);
-        failure.message = format!("{problem}, after {waited} of ideal conditions for {healthy}");
-        let troubled = self.nodes_with_disk_errors();
-        if !troubled.is_empty() {
-            failure.message += &format!(
-                "; {troubled} has had a disk error, and the system does not declare that it then \
-                 needs a restart"
-            );
-        }
+        failure.message += &self.describe_wait(waited, healthy);
         failure.core = vec![self.world.phases.start_event];
 
         // Fail the run, unless there is another experiment to try first.
@@ -217,6 +207,24 @@ impl Simulator<'_> {
             self.record_health(HealthOutcome::EndedEarly);
             self.world.fail_liveness(failure);
         }
+    }
+
+    /// Describes the conditions of a stall, and the settings that might account for it.
+    fn describe_wait(&self, waited: Nanos, healthy: NodeSet) -> String {
+        let (deadline, restart) = match self.world.is_supervised() {
+            true => ("`settle`", "the description lacks `restart-after-disk-error = true`"),
+            false => ("`limits.settle`", "the contract lacks `needs_restart_after_disk_error`"),
+        };
+
+        let waited = format_time(waited);
+        let mut text =
+            format!(", after {waited} (the {deadline} deadline) of ideal conditions for {healthy}");
+        let troubled = self.nodes_with_disk_errors();
+        if !troubled.is_empty() {
+            text +=
+                &format!("; {troubled} has had a disk error, but was not restarted, as {restart}");
+        }
+        text
     }
 
     /// Renames a stall of servers after the lack of a stable leader, if there is none.

@@ -157,6 +157,9 @@ pub(super) struct DescriptionFile {
     /// The server's minimum election timeout, such as "1s". Liveness deadlines and the built-in
     /// scenarios scale with it. It doesn't configure the server.
     pub(super) election_timeout: Text,
+    /// The recovery deadline, such as "400s": how long a healed cluster may go without progress. It is
+    /// the default of a scenario's `limits.settle`. Default: 60 s, or more for a slow server.
+    pub(super) settle: Option<Text>,
     /// The size of the smallest cluster that works, from 1 to 3. Default: 1.
     pub(super) min_nodes: Option<NodeCount>,
     /// Whether the server doesn't replicate, and runs on one node only, apart from any `roles`.

@@ -165,6 +165,7 @@ impl Reader {
             member,
             separator: file.separator.clone().unwrap_or_else(|| ",".to_owned()),
             election_timeout: self.election_timeout(&file.election_timeout),
+            settle: file.settle.as_ref().map(|text| self.settle(text)),
             min_nodes: file.min_nodes.as_ref().map_or(1, |count| self.min_nodes(count, file)),
             is_single_node: file.single_node,
             is_volatile: file.volatile.as_ref().is_some_and(|flag| *flag.get_ref()),
@@ -710,6 +711,18 @@ impl Reader {
 
         let message = format!("invalid election timeout `{}`", text.get_ref());
         self.error("S015", text.span(), message, "expected a duration from \"10ms\" to \"60s\"");
+        0
+    }
+
+    fn settle(&mut self, Text(text): &Text) -> Nanos {
+        if let Some(deadline) = parse_duration(text.get_ref())
+            && (SECOND..=3600 * SECOND).contains(&deadline)
+        {
+            return deadline;
+        }
+
+        let message = format!("invalid recovery deadline `{}`", text.get_ref());
+        self.error("S015", text.span(), message, "expected a duration from \"1s\" to \"3600s\"");
         0
     }
 

@@ -26,7 +26,7 @@ impl Run {
         self.other_logs.iter().map(|(_, line)| line.as_str()).collect()
     }
 
-    fn message(&self) -> &str {
+    pub(super) fn message(&self) -> &str {
         let Verdict::Fail(violations) = &self.report.verdict else {
             panic!("{}", self.signature())
         };
