@@ -296,14 +296,8 @@ impl Simulator<'_> {
         troubled.intersection(self.world.phases.healed)
     }
 
-    /// Restarts the healed nodes that have had a disk error since they started, and waits again.
-    /// Returns `false` if there are none, or if the system doesn't declare that it needs this.
-    pub(super) fn restart_after_disk_errors(&mut self) -> bool {
-        let nodes = self.nodes_with_disk_errors();
-        if nodes.is_empty() || !self.world.effective_plan.contract.needs_restart_after_disk_error {
-            return false;
-        }
-
+    /// Restarts `nodes`, which have had a disk error since they started, and waits again.
+    pub(super) fn restart_after_disk_errors(&mut self, nodes: NodeSet) {
         let detail = format!("the cluster was stuck, so {nodes} was restarted after a disk error");
         self.world.excuse(Excuse::new(Exemption::DiskErrorRestart, nodes.iter(), detail));
         for id in nodes.iter() {
@@ -311,7 +305,6 @@ impl Simulator<'_> {
         }
 
         self.restart_wait();
-        true
     }
 
     /// Steps the clocks of the healed servers forward to the latest one, and waits again. Returns

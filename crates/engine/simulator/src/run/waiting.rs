@@ -4,6 +4,7 @@
 //! A correct cluster can be slow for many reasons, so the wait removes them one at a time:
 //!
 //! 1. After a suspiciously long time without progress, the conditions become [ideal](crate::ideal).
+//!    If the system declares that it needs a restart after a disk error, it gets that too.
 //! 2. If the cluster then misses its [deadline](crate::deadline), it gets the help that an operator
 //!    would give it, such as a corrected clock, and a new deadline.
 //! 3. Once nothing is left to try, the run fails with the unmet goal.
@@ -112,19 +113,26 @@ impl Simulator<'_> {
             return;
         }
 
-        // Without a quorum, the goal is out of reach. With one, make the conditions ideal first,
-        // and only give up if the stall persists.
+        // Without a quorum, the goal is out of reach.
         if !self.has_intact_quorum() {
-            match self.world.phases.phase() {
+            return match self.world.phases.phase() {
                 Phase::Probe => self.cancel_probe(),
                 _ => self.skip_steps_that_need_a_quorum(),
-            }
-        } else if !is_ideal {
+            };
+        }
+
+        if !is_ideal {
             self.eased_outage = self.outage_behind(&failure, waited);
             self.make_ideal();
             self.record_probe();
             self.restart_wait();
-        } else if waited >= self.patience() {
+        }
+
+        // A node that is declared to need a restart won't recover, however long the run waits.
+        let troubled = self.nodes_with_disk_errors();
+        if self.world.contract().needs_restart_after_disk_error && !troubled.is_empty() {
+            self.restart_after_disk_errors(troubled);
+        } else if is_ideal && waited >= self.patience() {
             self.give_up(failure, waited);
         }
     }
@@ -181,8 +189,8 @@ impl Simulator<'_> {
             return;
         }
 
-        // Try the remedies that the system may need, and keep waiting if one applies.
-        if self.restart_after_disk_errors() || self.synchronize_clocks() {
+        // A server may need correct clocks, so keep waiting if any was wrong.
+        if self.synchronize_clocks() {
             return;
         }
 

@@ -208,6 +208,17 @@ fn server_may_wait_for_a_restart_only_after_a_disk_error_and_only_if_declared() 
 }
 
 #[test]
+fn declared_restart_does_not_wait_for_the_deadline() {
+    let stuck = "kill -KILL $!; exec sleep 999";
+    let script = first_start(&format!("sleep 0.11; {{ echo x > file; }} 2> /dev/null; {stuck}"));
+    let run = run(&scripted(&script, "restart-after-disk-error = true"), 1, FULL_DISK, &[]);
+    run.assert_excused(Exemption::DiskErrorRestart);
+    assert!(run.report.end_time < 10_000_000_000, "{}", run.report.end_time);
+
+    assert!(after_disk_error(stuck, "").message().contains("`restart-after-disk-error = true`"));
+}
+
+#[test]
 fn restart_in_a_dismissed_probe_is_reported() {
     let steps = "sleep 0.11; { echo x > file; } 2> /dev/null; kill -KILL $!; exec sleep 999";
     let server = scripted(&first_start(steps), "restart-after-disk-error = true");
