@@ -63,6 +63,7 @@ mod linux {
             "race" => (0..2).for_each(|_| drop(thread::spawn(count))),
             "reread" => reread(other),
             "handled-fault" => exit_from_fault_handler(other == "unblocked"),
+            "survived-fault" => exit_after_fault_handler(),
             "map" => return map(other),
             "rename" => *ODD_RESPONSE.lock().unwrap() = other.to_owned(),
             "direct" => transfer_directly(),
@@ -202,6 +203,26 @@ mod linux {
             action.sa_flags = if is_unblocked { libc::SA_NODEFER } else { 0 };
             libc::sigaction(libc::SIGILL, &raw const action, std::ptr::null_mut());
             std::arch::asm!("ud2");
+        }
+    }
+
+    /// Survives a fault, and then exits with its signal blocked, as it would be in the handler.
+    fn exit_after_fault_handler() {
+        extern "C" fn skip(_: i32, _: &libc::siginfo_t, context: &mut libc::ucontext_t) {
+            context.uc_mcontext.gregs[libc::REG_RIP as usize] += 2;
+        }
+
+        // SAFETY: The handler resumes the thread after the two bytes of `ud2`.
+        unsafe {
+            let mut action: libc::sigaction = std::mem::zeroed();
+            action.sa_sigaction = skip as *const () as usize;
+            action.sa_flags = libc::SA_SIGINFO;
+            libc::sigaction(libc::SIGILL, &raw const action, std::ptr::null_mut());
+            std::arch::asm!("ud2");
+
+            libc::sigaddset(&raw mut action.sa_mask, libc::SIGILL);
+            libc::sigprocmask(libc::SIG_BLOCK, &raw const action.sa_mask, std::ptr::null_mut());
+            libc::_exit(75);
         }
     }
 

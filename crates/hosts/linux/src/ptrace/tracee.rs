@@ -72,6 +72,8 @@ pub(crate) struct Tracee {
     fault: Option<i32>,
     /// The signal that is pending on the host. Its handler runs when the thread resumes.
     signal: Option<SignalInfo>,
+    /// The number of signal handlers that have yet to return, from that of a fault onward.
+    open_handlers: u64,
 }
 
 impl Tracee {
@@ -83,7 +85,13 @@ impl Tracee {
             is_entering: false,
             fault: None,
             signal: None,
+            open_handlers: 0,
         })
+    }
+
+    /// Returns whether the thread has entered the handler of a fault, and has not returned from it.
+    pub(crate) fn has_open_fault_handler(&self) -> bool {
+        self.open_handlers > 0
     }
 
     /// Skips the current call, and makes it return `result`.
@@ -215,7 +223,8 @@ impl HostProcess {
     /// Runs a thread until it next needs the tracer.
     ///
     /// Changes to the signal mask don't normally stop a thread. While signals are `pending`, it
-    /// therefore stops after every call, to find out whether it has unblocked one.
+    /// therefore stops after every call, to find out whether it has unblocked one. It does the same
+    /// in the handler of a fault, to find out whether that returns.
     pub(crate) fn run(
         &mut self,
         thread: &mut Tracee,
@@ -229,8 +238,10 @@ impl HostProcess {
 
         let mut watch = watchdog.watch(self.id, thread.id);
         let mut delivered = thread.fault.take().unwrap_or(0);
+        thread.open_handlers += u64::from(delivered != 0);
         loop {
-            let resume = if pending.is_empty() { sys::resume } else { sys::resume_until_call };
+            let is_watched = !pending.is_empty() || thread.has_open_fault_handler();
+            let resume = if is_watched { sys::resume_until_call } else { sys::resume };
             resume(thread.id, std::mem::take(&mut delivered))?;
             let status = match wait(thread.id) {
                 Err(Exit::Signal(signal)) => return Ok(Stop::Killed(signal)),
@@ -258,11 +269,16 @@ impl HostProcess {
             if let Some(info) = thread.signal.take_if(|info| info.signal == signal) {
                 sys::set_signal_info(thread.id, &info.encode())?;
                 delivered = signal;
+                thread.open_handlers += u64::from(thread.has_open_fault_handler());
             } else if signal == CALL_BOUNDARY {
                 // On x86-64, Linux sets `rax` to `-ENOSYS` before it runs a call. The return from a
                 // call that fails with `ENOSYS` looks the same, so a signal then waits for a later
                 // stop.
                 let is_entry = thread.registers.rax as i64 == -i64::from(libc::ENOSYS);
+                if is_entry && thread.registers.orig_rax as i64 == libc::SYS_rt_sigreturn {
+                    thread.open_handlers = thread.open_handlers.saturating_sub(1);
+                }
+
                 let may_deliver = !is_entry && thread.signal.is_none();
                 if may_deliver && !pending.without(thread.signal_mask()).is_empty() {
                     return Ok(Stop::Unblocked);

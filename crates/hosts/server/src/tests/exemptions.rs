@@ -76,6 +76,13 @@ fn disk_error_excuses_no_memory_fault_or_runtime_error() {
 }
 
 #[test]
+fn fault_that_the_process_has_survived_is_no_crash() {
+    let script = first_start("sleep 0.11; exec FIXTURE survived-fault");
+    let server = scripted(&script, "expected-exits = [75]");
+    run(&server, 1, "", &[]).assert_excused(Exemption::DeclaredExit);
+}
+
+#[test]
 fn exception_after_a_disk_error_must_name_an_outside_cause() {
     let with = |trace: &str| after_disk_error(&format!("printf '{trace}\\n'; exit 1"), "");
     for trace in [

@@ -243,12 +243,16 @@ impl Thread {
 
     /// Returns the signal of the fault whose handler the thread is running, if any.
     ///
-    /// Returning from a handler doesn't stop the thread, so this looks for the handler's traces. It
+    /// A fault whose handler has returned is over. The JVM, for example, implements null checks in that
+    /// way. A thread can also jump out of a handler, so this looks for the handler's traces too. It
     /// usually runs with its signal blocked, and always has the signal frame above it on its stack.
     pub(crate) fn fault_in_progress(&self, memory: Memory) -> Option<i32> {
         const MAX_HANDLER_STACK_BYTES: u64 = 64 << 10;
 
         let Fault { signal, place } = self.last_fault?;
+        if !self.tracee.has_open_fault_handler() {
+            return None;
+        }
         if self.tracee.signal_mask().contains(signal) {
             return Some(signal);
         }
