@@ -18,7 +18,7 @@ use super::deployment::Deployment;
 use super::exit::{LastWords, is_abort};
 use super::lifecycle::Lifecycle;
 use super::log_lines::{
-    Level, guess_fatal_line, is_failure, is_panic, matches_any, signature, top_frame,
+    CPP_BANNER, Level, guess_fatal_line, is_failure, is_panic, matches_any, signature, top_frame,
 };
 use super::readiness::Milestone;
 use super::repeats::{MAX_REPEATS, Repeats};
@@ -440,6 +440,12 @@ impl Observer for Log {
     fn explanation(&mut self, now: Nanos) -> Option<String> {
         self.end_line(now);
         let position = self.fatal_line(now).or(self.recent.len().checked_sub(1))?;
-        Some(format_truncated(&self.recent[position].1, MAX_EXPLANATION_BYTES))
+
+        // The message of a C++ exception is on the line after its class.
+        let mut text = self.recent[position].1.clone();
+        if text.starts_with(CPP_BANNER) {
+            text.extend(self.lines_from(position + 1).next());
+        }
+        Some(format_truncated(&text, MAX_EXPLANATION_BYTES))
     }
 }

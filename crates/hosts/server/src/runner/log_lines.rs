@@ -85,6 +85,9 @@ const OUTSIDE_CAUSES: &[&str] = &[
     "shutting down",
 ];
 
+/// The start of the line with which libstdc++ names the class of an uncaught exception.
+pub(super) const CPP_BANNER: &str = "terminate called after throwing an instance of ";
+
 /// The words that mark the line that explains an exit, starting with the most telling.
 const FAILURE_WORDS: [&str; 6] = ["panic", "fatal", "assertion", "error", "exception", "fail"];
 
@@ -151,10 +154,11 @@ pub(super) fn is_goroutine_heading(line: &str) -> bool {
     line.starts_with("goroutine ") && line.ends_with("]:")
 }
 
-/// Returns whether a line belongs to a panic or an uncaught exception of Go, Rust, Java or Python,
-/// or to a failed `assert` of C.
+/// Returns whether a line belongs to a panic or an uncaught exception of Go, Rust, Java, Python or
+/// C++, or to a failed `assert` of C.
 pub(super) fn is_panic(line: &str) -> bool {
-    let starts = ["panic: ", "Exception in thread ", "Traceback (most recent call last)"];
+    let starts =
+        ["panic: ", "Exception in thread ", "Traceback (most recent call last)", CPP_BANNER];
     is_goroutine_heading(line)
         || line.contains(" panicked at ")
         || line.contains(": Assertion `")
@@ -195,6 +199,7 @@ pub(super) fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Opti
     // Go prints a panic that occurs during another one below it.
     let mut found =
         serious.iter().find(|(_, line)| line.starts_with("\tpanic: ") && is_runtime_error(line));
+    found = found.or_else(|| serious.iter().find(|(_, line)| line.starts_with(CPP_BANNER)));
     for word in &FAILURE_WORDS[..FATAL_WORDS] {
         found = found.or_else(|| serious.iter().find(|(_, line)| is_marked_as(line, word)));
     }
@@ -270,6 +275,13 @@ pub(super) fn signature<'a>(line: &str, mut following: impl Iterator<Item = &'a 
         let file = place.split(".rs").next().and_then(|path| path.rsplit('/').next());
         let message = summarize(following.next().unwrap_or_default());
         return format!("{message}-in-{}", words_of(file.unwrap_or_default()));
+    }
+
+    // C++ prints the class first. A message follows if it is derived from `std::exception`.
+    if let Some(class) = line.strip_prefix(CPP_BANNER) {
+        let what = following.next().and_then(|next| next.trim_start().strip_prefix("what():"));
+        let message = summarize(&what.unwrap_or_default().replace("::", " "));
+        return words_of(&format!("{} {message}", class.replace("std::", "")));
     }
 
     let class = exception_without_message(line);
@@ -385,6 +397,20 @@ mod tests {
         let error = "java.lang.StackOverflowError\n\tat kv.Tree.walk(Tree.java:9)";
         assert_eq!(of(error), "stackoverflowerror-in-kv-tree-walk");
         assert!(of("panic: cannot encode *net.OpError").starts_with("cannot-encode"));
+    }
+
+    #[test]
+    fn exceptions_of_cpp_are_told_apart_by_their_class_and_message() {
+        for (class, what, expected) in [
+            ("std::runtime_error", "  what():  term 7 went back", "runtime-error-term-went-back"),
+            ("std::runtime_error", "  what():  no snapshot", "runtime-error-no-snapshot"),
+            ("std::out_of_range", "  what():  map::at", "out-of-range-map-at"),
+            ("kv::Gap", "Aborted", "kv-gap"),
+        ] {
+            let banner = format!("{CPP_BANNER}'{class}'");
+            assert_eq!(guess_fatal_line(["ERROR no peer", &banner, what].into_iter()), Some(1));
+            assert_eq!(signature(&banner, [what].into_iter()), expected);
+        }
     }
 
     #[test]
