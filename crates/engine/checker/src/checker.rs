@@ -257,6 +257,9 @@ impl Checker {
                 self.replicas[*node].stop();
                 sut::report_panic(seq, *node, panic, &mut self.violation_log);
             }
+            EventKind::ThreadPanic { node, summary, detail, excused: false } => {
+                sut::report_thread_panic(seq, *node, summary, detail, &mut self.violation_log);
+            }
             EventKind::AssertionFailed { node, name, message } => {
                 sut::report_assertion(seq, *node, name, message, &mut self.violation_log);
             }

@@ -49,7 +49,7 @@ pub enum Stage {
     EarlyChild,
     /// The process is the server itself, as the child of a script or a supervisor that outlives it.
     Supervised,
-    /// The process is any other child.
+    /// The process is any other child. A thread that its process survives is judged like one.
     Child,
     /// The server has yet to join the cluster.
     Joining,

@@ -16,6 +16,16 @@ use squall_environment::{KeyedRng, RngStream, StreamKey};
 use squall_system::{Digest, NodeId};
 use squall_trace::EventKind;
 
+/// A panic or an uncaught exception that has ended a thread of a server, but not its process.
+pub struct ThreadPanic {
+    /// The evidence with which it is judged, as if it were an exit.
+    pub facts: ExitFacts,
+    /// The words that tell it from other panics.
+    pub summary: String,
+    /// The runtime's message.
+    pub detail: String,
+}
+
 /// The probability that an enabled `buggify!` fault point fires, in parts per million. FoundationDB
 /// uses the same value.
 const FIRE_PROBABILITY: u32 = 250_000;
@@ -42,6 +52,8 @@ struct State {
     exits: BTreeMap<NodeId, (ExitFacts, EventKind)>,
     /// The forbidden lines that have yet to be judged.
     forbidden_lines: BTreeMap<NodeId, Vec<ForbiddenLine>>,
+    /// The panics of threads that have yet to be judged.
+    thread_panics: BTreeMap<NodeId, Vec<ThreadPanic>>,
     /// The coverage points that have been recorded at least once.
     evaluated: BTreeSet<&'static str>,
     /// The random stream of each fault point on each node, or `None` if the point is disabled.
@@ -118,6 +130,14 @@ impl Instrumentation {
 
     pub(crate) fn take_forbidden_lines(&self, node: NodeId) -> Vec<ForbiddenLine> {
         self.state().forbidden_lines.remove(&node).unwrap_or_default()
+    }
+
+    pub(crate) fn add_thread_panic(&self, node: NodeId, panic: ThreadPanic) {
+        self.state().thread_panics.entry(node).or_default().push(panic);
+    }
+
+    pub(crate) fn take_thread_panics(&self, node: NodeId) -> Vec<ThreadPanic> {
+        self.state().thread_panics.remove(&node).unwrap_or_default()
     }
 
     pub(crate) fn push(&self, event: EventKind) {

@@ -12,6 +12,7 @@ use squall_scenario::RoleName;
 use squall_system::{FileTree, Nanos, NodeId, NodeSet, OpKind, Random};
 use squall_trace::{EventKind, FaultId, Violation};
 
+pub use crate::instrumentation::ThreadPanic;
 use crate::instrumentation::{ForbiddenLine, Instrumentation};
 
 /// The node ID with which messages are sent to the operator, and arrive from it.
@@ -188,6 +189,11 @@ impl Reporter {
     /// read damaged data.
     pub fn report_forbidden_line(&self, node: NodeId, name: String, text: String) {
         self.0.add_forbidden_line(node, ForbiddenLine { name, text });
+    }
+
+    /// Reports the death of a thread of `node`, which fails the run unless it has an excuse.
+    pub fn report_thread_panic(&self, node: NodeId, panic: ThreadPanic) {
+        self.0.add_thread_panic(node, panic);
     }
 
     /// Supplies the evidence for the halt that `node` is about to perform, and the

@@ -452,6 +452,17 @@ events! {
             /// The name of the function or, if that is unknown, of its file or thread.
             function: CowStr = Text,
         },
+        /// A thread of a server has died, but its process lives on.
+        ThreadPanic "thread.panic" {
+            /// The node that runs the server.
+            node: NodeId = Node,
+            /// The words that tell this panic or uncaught exception from others.
+            summary: CowStr = Text,
+            /// The runtime's message.
+            detail: Box<str> = ErrorText,
+            /// Whether the preceding `check.exempt` event excuses it.
+            excused: bool = DeclaredFlag,
+        },
         /// The nemesis injects a planned fault.
         FaultStart "fault.start" {
             /// The fault ID. `f1` is the first fault in the run's fault schedule.

@@ -183,6 +183,9 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::Exempt { excuse } => {
             format!("excused by {}: {}", excuse.exemption.name(), escape_controls(&excuse.detail))
         }
+        EventKind::ThreadPanic { detail, .. } => {
+            format!("a thread dies: {}", escape_controls(detail))
+        }
         EventKind::ThreadSpin { function, .. } => {
             format!("has been spinning in {} for a second", escape_controls(function))
         }

@@ -22,6 +22,7 @@ mod repeats;
 mod requests;
 mod stall;
 mod stopwatch;
+mod thread_panics;
 mod tls;
 
 use std::cell::RefCell;

@@ -95,6 +95,7 @@ fn is_significant(kind: &EventKind) -> bool {
         | EventKind::Crash { .. }
         | EventKind::Halt { .. }
         | EventKind::Panic { .. }
+        | EventKind::ThreadPanic { .. }
         | EventKind::AssertionFailed { .. }
         | EventKind::DiskFault { .. }
         | EventKind::FaultStart { .. }

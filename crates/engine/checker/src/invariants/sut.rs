@@ -13,7 +13,7 @@ use crate::violation_log::ViolationLog;
 invariant! {
     /// no node panics, fails an assertion, halts unexpectedly or refuses to start
     Sut needs Start {
-        /// a node panicked; the signature ends in `#` and the source location
+        /// a node or a server's thread panicked; the signature ends in `#` and the source location, or a server's message
         Panic = "panic" from [],
         /// a node halted or refused to start; the signature ends in `#` and the reason, or a server's fatal message
         Halt = "halt" from [],
@@ -41,6 +41,18 @@ pub(crate) fn report_panic(seq: u64, node: NodeId, panic: &PanicInfo, findings: 
     let message = format!("n{node} panicked{}: {}", panic.location_suffix(), panic.message);
     let found = Violation::new(Kind::Panic, message).with_location(&panic.place);
     findings.add(found.with_events(&[(node, seq)]));
+}
+
+/// Reports the death of a server's thread, for which there is no excuse.
+pub(crate) fn report_thread_panic(
+    seq: u64,
+    node: NodeId,
+    summary: &str,
+    detail: &str,
+    findings: &mut ViolationLog,
+) {
+    let found = Violation::new(Kind::Panic, format!("a thread of n{node} died: {detail}"));
+    findings.add(found.with_location(summary).with_events(&[(node, seq)]));
 }
 
 /// Reports a failed `always!` in application code.
@@ -96,6 +108,8 @@ impl HaltCheck {
             EventKind::FaultStart { kind, detail, .. } => self.on_fault_start(*kind, detail),
             EventKind::AdminInvoke { admin, .. } => self.on_admin_request(admin),
             EventKind::Exempt { excuse } => self.on_excuse(excuse),
+            // A thread's excuse doesn't cover a later exit of its process.
+            EventKind::ThreadPanic { node, .. } => self.excused.remove(*node),
             EventKind::Launch { node, role, .. } if !role.is_empty() => {
                 self.role_nodes.insert(*node)
             }

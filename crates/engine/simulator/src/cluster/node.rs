@@ -249,6 +249,7 @@ impl SimNode {
         if world.contract().has_page_cache {
             self.storage.record_reads(world, self.incarnation);
             self.storage.judge_forbidden_lines(world, self.cause);
+            self.judge_thread_panics(world);
         }
 
         self.system.set_bounds(world.bounds());

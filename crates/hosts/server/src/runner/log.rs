@@ -9,7 +9,6 @@ use squall_linux::volumes::DATA;
 use squall_linux::{Exit, Observer, PathUse, StallPlace, Stream};
 use squall_simulator::exit::MAX_SHUTDOWN_TIME;
 use squall_system::diagnostics::format_truncated;
-use squall_system::options::MILLISECOND;
 use squall_system::{DiskError, Nanos, NodeId, NodeStatus};
 use squall_trace::{Event, EventKind};
 
@@ -18,10 +17,12 @@ use super::deployment::Deployment;
 use super::exit::{LastWords, is_abort};
 use super::lifecycle::Lifecycle;
 use super::log_lines::{
-    CPP_BANNER, Level, guess_fatal_line, is_failure, is_panic, matches_any, signature, top_frame,
+    CPP_BANNER, EXPLANATION_WINDOW, Level, guess_fatal_line, is_failure, is_panic, matches_any,
+    signature, top_frame,
 };
 use super::readiness::Milestone;
 use super::repeats::{MAX_REPEATS, Repeats};
+use super::thread_panics::ThreadPanics;
 use crate::NOTE_PROGRAM;
 use crate::calibration::wording;
 use crate::layout::{LINKS, below};
@@ -44,10 +45,7 @@ const MAX_REPORTED_BYTES: usize = 64 << 20;
 /// The approximate size of an event without its text.
 const EVENT_BYTES: usize = 128;
 
-/// How long before an exit a line may have been logged to count as its explanation.
-const EXPLANATION_WINDOW: Nanos = 100 * MILLISECOND;
-
-const MAX_EXPLANATION_BYTES: usize = 600;
+pub(super) const MAX_EXPLANATION_BYTES: usize = 600;
 
 /// The observer of a machine's kernel, which reports the output as events. For a server, it also
 /// applies the description's patterns.
@@ -71,6 +69,7 @@ pub(super) struct Log {
     pub(super) has_disk_error: bool,
     /// Whether the latest output may trigger a thread stall.
     has_stall_trigger: bool,
+    pub(super) thread_panics: ThreadPanics,
     repeats: Repeats,
     /// The description of a retry loop that must stop the server.
     pub(super) retry_loop: Option<String>,
@@ -95,6 +94,7 @@ impl Log {
             status: NodeStatus::default(),
             has_disk_error: false,
             has_stall_trigger: false,
+            thread_panics: ThreadPanics::default(),
             repeats: Repeats::default(),
             retry_loop: None,
         }))
@@ -123,6 +123,7 @@ impl Log {
             && self.deployment.node(self.node).lifecycle != Lifecycle::RecoverySetup
         {
             self.interpret(&line);
+            self.thread_panics.observe(&line, now);
         }
 
         if self.recent.len() == MAX_RECENT_LINES {

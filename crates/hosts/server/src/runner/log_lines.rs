@@ -4,9 +4,13 @@
 //! The phrases here are those of the languages' runtimes and of common log formats. Whatever is
 //! specific to a server comes from its description.
 
-use squall_system::DiskError;
+use squall_system::options::MILLISECOND;
+use squall_system::{DiskError, Nanos};
 
 use crate::template::Pattern;
+
+/// How long before an exit a line may have been logged to count as its explanation.
+pub(super) const EXPLANATION_WINDOW: Nanos = 100 * MILLISECOND;
 
 /// The phrases that mark an error of a language's runtime, such as a nil dereference.
 const RUNTIME_ERRORS: &[&str] = &[

@@ -159,9 +159,10 @@ impl System for ServerNode {
         self.service.test_readiness(machine);
         self.service.run(machine);
 
-        // Stop the machine for the failures that don't end its main process.
+        // Deal with the failures that don't end the main process.
         halt::stop_if_child_has_crashed(machine);
         halt::stop_if_retrying_endlessly(machine);
+        halt::report_thread_panics(machine);
 
         // Start the server if it has been waiting, and let the operator see the node's progress.
         if let Err(exit) = self.start_server_if_due() {
@@ -291,8 +292,10 @@ impl ServerNode {
         let retry_at = self.machine.lifecycle().retry_at();
         let read_at = self.machine.record().readiness.read_at();
         let spin_end = kernel.spins().iter().map(|spin| spin.ends_at).min();
+        let panic_at = self.machine.log.borrow().thread_panics.deadline();
 
-        let deadlines = [kernel.deadline(), self.service.deadline(), retry_at, read_at, spin_end];
+        let deadlines =
+            [kernel.deadline(), self.service.deadline(), retry_at, read_at, spin_end, panic_at];
         deadlines.into_iter().flatten().min()
     }
 }

@@ -482,3 +482,41 @@ fn node_must_join_even_if_its_addition_was_not_confirmed() {
     with("200").assert_fails("liveness/no-member-change");
     with("204").assert_fails("liveness/not-ready");
 }
+
+/// Returns a command that prints what Rust does when a thread panics.
+pub(super) fn thread_panic(message: &str) -> String {
+    format!("echo \"thread 'raft' panicked at src/node.rs:42:9:\"; echo {message}")
+}
+
+#[test]
+fn thread_that_dies_is_a_finding_unless_its_process_fails_too() {
+    let panic = thread_panic("bad term");
+    let with = |steps: String, faults| run(&scripted(&first_start(&steps), ""), 1, faults, &[]);
+
+    let survived = with(format!("sleep 0.11; {panic}; wait"), "");
+    survived.assert_fails("sut/panic#bad-term-in-node");
+    assert!(survived.message().ends_with("src/node.rs:42:9: bad term"), "{}", survived.message());
+    with(format!("stop() {{ {panic}; exit 0; }}; trap stop TERM; wait"), STOP)
+        .assert_fails("sut/panic#bad-term-in-node");
+
+    let exited = with(format!("sleep 0.11; {panic}; sleep 0.01; exit 101"), "");
+    exited.assert_fails("sut/halt#bad-term-in-node");
+    assert_eq!(exited.report.verdict.violations().len(), 1);
+
+    let workload = store(&shell("workload", &format!("{panic}; sleep 0.2")));
+    assert_eq!(run(&workload, 1, "", &[]).signature(), "Pass");
+}
+
+#[test]
+fn thread_that_dies_has_the_excuses_of_an_exit() {
+    let named = thread_panic("No space left on device");
+    after_disk_error(&format!("{named}; wait"), "").assert_excused(Exemption::DiskErrorExit);
+
+    let unrelated = format!("{}; wait", thread_panic("bad term"));
+    assert!(after_disk_error(&unrelated, "").signature().starts_with("sut/panic#bad-term"));
+    after_disk_error(&unrelated, "expected-exits = ['bad term']")
+        .assert_excused(Exemption::DeclaredExit);
+
+    let later_exit = format!("{named}; sleep 0.15; echo fatal: bad index; exit 1");
+    assert!(after_disk_error(&later_exit, "").signature().starts_with("sut/halt#bad-index"));
+}

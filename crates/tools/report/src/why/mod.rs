@@ -754,6 +754,7 @@ fn recent_faults(trace: Trace<'_>, nodes: NodeSet, end: u64) -> impl Iterator<It
                         | EventKind::DamageRead { .. }
                         | EventKind::ThreadStall { .. }
                         | EventKind::ThreadSpin { .. }
+                        | EventKind::ThreadPanic { .. }
                 );
             is_fault && !node_set(node_of(event)).intersection(nodes).is_empty()
         }

@@ -17,6 +17,7 @@ use squall_trace::{CrashKind, Event, EventKind, Excuse, Exemption, FaultId, NO_F
 use super::{NodeLifecycle, SimNode, iteration_stream};
 use crate::cluster::crashes::{ArmedCrash, Stopping};
 use crate::erased::Message;
+use crate::operator::ThreadPanic;
 use crate::protocol::{self, ProtocolError};
 use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
 
@@ -304,6 +305,28 @@ impl SimNode {
                 self.schedule_recall(world);
             }
             _ => {}
+        }
+    }
+
+    /// Records the threads that a server has lost in its latest turn. They have the same excuses as
+    /// an exit.
+    pub(super) fn judge_thread_panics(&mut self, world: &mut World<'_>) {
+        let node = self.id;
+        for ThreadPanic { facts, summary, detail } in world.instrumentation.take_thread_panics(node)
+        {
+            let judgment = judge(facts, self.exit_context(world));
+            if let Judgment::Excused(exemption) = judgment {
+                let detail = format!("a thread of n{node} died: {detail}");
+                world.excuse(Excuse::new(exemption, [node], detail));
+            }
+
+            let event = EventKind::ThreadPanic {
+                node,
+                summary: summary.into(),
+                detail: detail.into(),
+                excused: matches!(judgment, Judgment::Excused(_)),
+            };
+            world.record(self.cause, event);
         }
     }
 

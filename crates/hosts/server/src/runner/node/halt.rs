@@ -2,11 +2,14 @@
 
 use squall_linux::{Exit, FailedChild};
 use squall_simulator::exit::{ExitContext, ExitFacts, Judgment, ProcessFacts, Stage, judge};
+use squall_simulator::operator::ThreadPanic;
+use squall_system::diagnostics::format_truncated;
 use squall_system::{Halt, HaltReason, Nanos};
 use squall_trace::{EventKind, Excuse, Exemption};
 
 use super::machine::{NodeMachine, Phase};
-use crate::runner::exit::{is_success, shell_status};
+use crate::runner::exit::{LastWords, is_success, shell_status};
+use crate::runner::log::MAX_EXPLANATION_BYTES;
 use crate::runner::readiness::Milestone;
 
 /// Returns the halt for a server's end, and gives the simulator the evidence to judge it.
@@ -97,9 +100,47 @@ fn judge_child(machine: &mut NodeMachine, child: FailedChild) {
         _ => return machine.kernel.abort(exit),
     }
 
+    machine.log.borrow_mut().thread_panics.attribute_to_exit(started_at);
+
     // An excused fault must not reflect on a later exit, but a later child's has yet to be judged.
     if fault == machine.kernel.fatal_fault() {
         machine.kernel.forget_fatal_fault();
+    }
+}
+
+/// Reports the panics that the server has survived, for the simulator to judge.
+pub(super) fn report_thread_panics(machine: &NodeMachine) {
+    let mut log = machine.log.borrow_mut();
+
+    // An unexpected exit is judged by its last words, but a successful stop must not hide a panic.
+    let due = match machine.kernel.exit() {
+        None => machine.kernel.now(),
+        Some(exit) if is_success(shell_status(exit)) && machine.phase == Phase::Stopping => {
+            Nanos::MAX
+        }
+        Some(_) => return log.thread_panics.attribute_to_exit(0),
+    };
+
+    while let Some(output) = log.thread_panics.take_due(due) {
+        let summary = output.summary();
+        let detail = format_truncated(&output.detail(), MAX_EXPLANATION_BYTES);
+
+        // Treat the thread as a worker process that has failed with these words.
+        let exit = Exit::Status(1);
+        let words = LastWords { lines: output.lines.clone(), fatal_message: output.lines };
+        let expected = &machine.deployment.config.description.expected_exits;
+        let facts = ExitFacts {
+            reason: words.reason(&exit, false),
+            names_disk_error: log.has_disk_error && words.names_disk_error(),
+            process: Some(ProcessFacts {
+                stage: Stage::Child,
+                is_declared: words.is_among(expected, &exit, None),
+                ..ProcessFacts::default()
+            }),
+        };
+
+        let panic = ThreadPanic { facts, summary, detail };
+        machine.deployment.reporter.report_thread_panic(machine.id, panic);
     }
 }
 
