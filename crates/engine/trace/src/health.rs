@@ -54,6 +54,8 @@ squall_system::named! {
         OneReplica = "one-replica",
         /// All members run the same release.
         OneRelease = "one-release",
+        /// The cluster has stalled after a thread of a server died, which is already a finding.
+        ThreadDied = "thread-died",
     }
 }
 
@@ -63,9 +65,8 @@ impl HealthOutcome {
     pub fn is_gap(self) -> bool {
         use HealthOutcome::*;
         match self {
-            NoQuorum | NoClients | LeaderOnly | TooLarge | LostMember | Unconfirmed | NoDigest => {
-                true
-            }
+            NoQuorum | NoClients | LeaderOnly | TooLarge | LostMember | Unconfirmed | NoDigest
+            | ThreadDied => true,
             Met | Violated | EndedEarly | NoChange | OneReplica | OneRelease => false,
         }
     }

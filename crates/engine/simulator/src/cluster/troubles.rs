@@ -41,6 +41,8 @@ pub(crate) struct Troubles {
     /// Whether the current process has mapped damaged bytes, which it can then read at any time.
     has_mapped_damage: bool,
     replication: Replication,
+    /// Whether a thread of the current process has died without an excuse.
+    has_lost_thread: bool,
 }
 
 impl Troubles {
@@ -49,10 +51,20 @@ impl Troubles {
         self.has_disk_error = false;
         self.unhandled_error_at = None;
         self.has_mapped_damage = false;
+        self.has_lost_thread = false;
 
         if self.has_untracked_damage {
             self.expose_to_damage(now);
         }
+    }
+
+    pub(super) fn record_lost_thread(&mut self) {
+        self.has_lost_thread = true;
+    }
+
+    /// Returns whether a thread of the current process has died without an excuse.
+    pub(crate) fn has_lost_thread(&self) -> bool {
+        self.has_lost_thread
     }
 
     pub(super) fn record_disk_error(&mut self, now: Nanos) {

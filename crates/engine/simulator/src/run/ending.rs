@@ -32,8 +32,6 @@ const BLACKOUT: Nanos = 100_000_000;
 /// starts absent. The second put overwrites a value.
 const WRITES: [OpKind; 5] = [OpKind::Cas, OpKind::Put, OpKind::Put, OpKind::Append, OpKind::Delete];
 
-const NO_QUORUM: &str = "no quorum is left";
-
 /// One step of the end of a run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
@@ -174,19 +172,19 @@ impl Simulator<'_> {
         }
     }
 
-    /// Abandons the rest of the health check or of the durability check, because too many nodes are
-    /// lost. The disks may still show whether the data has survived.
-    pub(super) fn skip_steps_that_need_a_quorum(&mut self) {
+    /// Abandons the rest of the health check or of the durability check, for `reason`. The steps
+    /// after it may still show whether the data has survived.
+    pub(super) fn abandon_check(&mut self, reason: HealthOutcome) {
         if self.world.phases.phase() == Phase::DurabilityCheck {
             self.world.mark_durability_unverified();
             self.ending.skip_to(Step::ReadDisks);
         } else {
-            self.skip_health_check();
+            self.record_health(reason);
             self.ending.skip_to(Step::CutPower);
         }
 
         self.tours.cancel();
-        self.handle_progress(Progress::Skipped(NO_QUORUM));
+        self.handle_progress(Progress::Skipped("the cluster cannot recover"));
     }
 }
 
@@ -371,7 +369,7 @@ fn cut_power(run: &mut Simulator<'_>) -> Progress {
     if !run.world.checker().membership().is_quorum(can_serve) {
         run.world.mark_durability_unverified();
         run.ending.skip_to(Step::ReadDisks);
-        return Progress::Skipped(NO_QUORUM);
+        return Progress::Skipped("no quorum is left");
     }
 
     for id in healed.difference(run.world.protected_nodes()).iter() {

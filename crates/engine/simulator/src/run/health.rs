@@ -82,13 +82,10 @@ impl Simulator<'_> {
         self.world.assess(obligation, HealthOutcome::Violated, nodes);
     }
 
-    /// Ends a health check for which too few nodes are left.
-    pub(super) fn skip_health_check(&mut self) {
+    /// Returns the outcome of the obligations for which too few nodes are left.
+    pub(super) fn outcome_without_quorum(&self) -> HealthOutcome {
         let is_due_to_faults = self.crashed_members().is_empty();
-        self.record_health(match is_due_to_faults {
-            true => HealthOutcome::NoQuorum,
-            false => HealthOutcome::EndedEarly,
-        });
+        if is_due_to_faults { HealthOutcome::NoQuorum } else { HealthOutcome::EndedEarly }
     }
 
     /// Records every obligation, once per run. Those that have no outcome yet get `reason`.

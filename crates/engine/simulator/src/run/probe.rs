@@ -585,10 +585,15 @@ impl Simulator<'_> {
 
     /// Ends a probe for which too few nodes are left.
     pub(super) fn cancel_probe(&mut self) {
+        self.dismiss_clients();
+        self.end_probe();
+    }
+
+    /// Cancels the operations that the clients are required to complete.
+    pub(super) fn dismiss_clients(&mut self) {
         for client in &mut self.clients {
             client.dismiss(&mut self.world);
         }
-        self.end_probe();
     }
 
     /// Ends a probe that found no stall.

@@ -117,7 +117,20 @@ impl Simulator<'_> {
         if !self.has_intact_quorum() {
             return match self.world.phases.phase() {
                 Phase::Probe => self.cancel_probe(),
-                _ => self.skip_steps_that_need_a_quorum(),
+                _ => self.abandon_check(self.outcome_without_quorum()),
+            };
+        }
+
+        // A thread that has died is already a finding, and the likeliest cause of the stall. Waiting
+        // for the deadline would be expensive, and only report the same bug under another name.
+        let impaired =
+            self.cluster.ids(|node| node.is_up() && node.storage.troubles.has_lost_thread());
+        if is_ideal && !impaired.intersection(self.world.phases.healed).is_empty() {
+            self.eased_outage = None;
+            self.dismiss_clients();
+            return match self.world.phases.phase() {
+                Phase::Probe => self.begin_ending(),
+                _ => self.abandon_check(HealthOutcome::ThreadDied),
             };
         }
 

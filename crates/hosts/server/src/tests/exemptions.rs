@@ -484,7 +484,7 @@ fn node_must_join_even_if_its_addition_was_not_confirmed() {
 }
 
 /// Returns a command that prints what Rust does when a thread panics.
-pub(super) fn thread_panic(message: &str) -> String {
+fn thread_panic(message: &str) -> String {
     format!("echo \"thread 'raft' panicked at src/node.rs:42:9:\"; echo {message}")
 }
 
@@ -519,4 +519,28 @@ fn thread_that_dies_has_the_excuses_of_an_exit() {
 
     let later_exit = format!("{named}; sleep 0.15; echo fatal: bad index; exit 1");
     assert!(after_disk_error(&later_exit, "").signature().starts_with("sut/halt#bad-index"));
+}
+
+#[test]
+fn stall_after_a_thread_has_died_is_cut_short_but_durability_is_checked() {
+    let with = |damage: &str, duration| {
+        let script = format!(
+            "[ -e once ] && exec FIXTURE rename; : > once; sync; FIXTURE rename & sleep 0.2; {}; \
+             kill -KILL $!; {damage}; exec sleep 999",
+            thread_panic("bad term")
+        );
+        let settings = [("limits.duration", duration), ("limits.available-within", "1s")];
+        run(&scripted(&script, ""), 1, "", &settings).report
+    };
+
+    // The longer run meets the stall in a probe.
+    for duration in ["300ms", "2s"] {
+        let report = with(":", duration);
+        assert_eq!(report.verdict.violations().len(), 1, "{:?}", report.verdict);
+        assert_eq!(report.health[0].outcome, HealthOutcome::ThreadDied);
+        assert!(report.end_time < 10_000_000_000, "{}", report.end_time);
+    }
+
+    let lost = with("rm store; sync", "300ms").verdict;
+    assert!(lost.violations().iter().any(|found| found.key.is_some()), "{lost:?}");
 }

@@ -318,6 +318,8 @@ impl SimNode {
             if let Judgment::Excused(exemption) = judgment {
                 let detail = format!("a thread of n{node} died: {detail}");
                 world.excuse(Excuse::new(exemption, [node], detail));
+            } else {
+                self.storage.troubles.record_lost_thread();
             }
 
             let event = EventKind::ThreadPanic {
