@@ -31,6 +31,7 @@ mod ending;
 mod goals;
 mod health;
 mod operating;
+mod overtime;
 mod probe;
 mod replicas;
 mod waiting;
@@ -53,6 +54,8 @@ use crate::phase::Phase;
 use crate::plan;
 use crate::recorder::Prefix;
 use crate::world::{RunReport, ScheduledEvent, World, split_request_id};
+pub use overtime::LongerWait;
+use overtime::Overtime;
 
 /// The interval between liveness checks during the fault phase.
 const LIVENESS_CHECK_INTERVAL: Nanos = 50_000_000;
@@ -81,13 +84,51 @@ pub fn run_with_operator<S: System + 'static>(
     deploy: impl Fn(OperatorContext) -> (S::Config, Box<dyn Operator<S::Message>>),
     observer: &mut dyn FnMut(&Event),
 ) -> RunReport {
-    let create_cluster = |world: &World<'_>| {
-        let random = Box::new(world.rng.stream(StreamKey::Node { id: OPERATOR, incarnation: 0 }));
-        let reporter = Reporter(world.instrumentation.clone());
-        let (config, operator) = deploy(OperatorContext { random, reporter });
-        Cluster::new(world, erase::<S>(&config), Some(erase_operator::<S>(operator)))
-    };
-    run_cluster(plan, contract, &create_cluster, observer)
+    run_cluster(plan, contract, &|world| deploy_cluster::<S>(world, &deploy), observer)
+}
+
+/// Repeats a [run with an operator](run_with_operator) that has stalled, and keeps waiting beyond its
+/// deadline. Returns `None` if the run doesn't end at that deadline.
+pub fn wait_longer<S: System + 'static>(
+    plan: &Plan,
+    contract: Contract,
+    deploy: impl Fn(OperatorContext) -> (S::Config, Box<dyn Operator<S::Message>>),
+) -> Option<LongerWait> {
+    run_overtime(plan, contract, &|world| deploy_cluster::<S>(world, &deploy))
+}
+
+fn deploy_cluster<S: System + 'static>(
+    world: &World<'_>,
+    deploy: impl Fn(OperatorContext) -> (S::Config, Box<dyn Operator<S::Message>>),
+) -> Cluster {
+    let random = Box::new(world.rng.stream(StreamKey::Node { id: OPERATOR, incarnation: 0 }));
+    let reporter = Reporter(world.instrumentation.clone());
+    let (config, operator) = deploy(OperatorContext { random, reporter });
+    Cluster::new(world, erase::<S>(&config), Some(erase_operator::<S>(operator)))
+}
+
+/// Simulates a plan with [`overtime`], and starts over whenever an earlier probe finds no stall.
+fn run_overtime(
+    plan: &Plan,
+    contract: Contract,
+    create_cluster: &dyn Fn(&World<'_>) -> Cluster,
+) -> Option<LongerWait> {
+    let effective_plan = EffectivePlan::new(plan, contract);
+    let mut hindsight = Hindsight::default();
+    loop {
+        let mut ignore = |_: &Event| {};
+        let world = World::new(&effective_plan, &mut ignore);
+        let cluster = create_cluster(&world);
+        let mut run = Simulator::new(world, cluster, hindsight.clone());
+        run.overtime = Overtime::Allowed;
+        simulate(&mut run);
+
+        let result = run.overtime.result();
+        if result.is_some() || run.hindsight.dismissed.len() == hindsight.dismissed.len() {
+            return result;
+        }
+        hindsight = run.hindsight;
+    }
 }
 
 fn run_program(
@@ -224,6 +265,7 @@ struct Simulator<'a> {
     eased_outage: Option<Outage>,
     /// The number of writes that the current wait has sent to let a leader commit its log.
     extra_writes: u32,
+    overtime: Overtime,
 }
 
 impl<'a> Simulator<'a> {
@@ -243,6 +285,7 @@ impl<'a> Simulator<'a> {
             tours: replicas::Tours::default(),
             eased_outage: None,
             extra_writes: 0,
+            overtime: Overtime::default(),
             world,
         }
     }
@@ -381,6 +424,9 @@ impl<'a> Simulator<'a> {
             self.poll_step();
         }
 
+        if matches!(self.overtime, Overtime::Over(_)) {
+            self.world.phases.enter(Phase::Finished);
+        }
         self.world.schedule(self.world.now() + PHASE_CHECK_INTERVAL, ScheduledEvent::PhaseCheck);
     }
 

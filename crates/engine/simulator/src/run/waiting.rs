@@ -14,6 +14,7 @@ use squall_system::{Nanos, NodeSet};
 use squall_trace::text::format_time;
 use squall_trace::{HealthOutcome, Inconclusive, UnknownCause, Violation};
 
+use super::overtime::Overtime;
 use super::{Simulator, goals};
 use crate::cluster::SimNode;
 use crate::deadline::{CatchUpLimits, Deadline};
@@ -83,6 +84,7 @@ impl Simulator<'_> {
 
     /// Ends the wait for a goal that has been met, with a note if that took ideal conditions.
     pub(super) fn end_wait(&mut self) {
+        self.overtime.record_recovery();
         if let Some(outage) = self.eased_outage.take() {
             self.note_slow_recovery(outage);
         }
@@ -106,12 +108,20 @@ impl Simulator<'_> {
             self.world.phases.accepts_stale_reads = true;
         }
 
+        if matches!(self.overtime, Overtime::Running { .. }) {
+            return self.overtime.record_stall(self.world.steps(), waited);
+        }
         if waited >= self.longest_election_timeout().saturating_mul(TIMEOUTS_BEFORE_WRITE) {
             self.write_if_needed();
         }
-        if waited < self.suspicious_outage().min(self.patience()) {
-            return;
+        if waited >= self.suspicious_outage().min(self.patience()) {
+            self.handle_stall(failure, waited);
         }
+    }
+
+    /// Helps a cluster that has `waited` for suspiciously long, or stops waiting for it.
+    fn handle_stall(&mut self, failure: Violation, waited: Nanos) {
+        let is_ideal = self.world.phases.ideal_timeout.is_some();
 
         // Without a quorum, the goal is out of reach.
         if !self.has_intact_quorum() {
@@ -223,7 +233,12 @@ impl Simulator<'_> {
         failure.core = vec![self.world.phases.start_event];
 
         // Fail the run, unless there is another experiment to try first.
-        if !self.isolate_suspects(&failure) && !self.recall_retired_nodes(&failure) {
+        if self.isolate_suspects(&failure) || self.recall_retired_nodes(&failure) {
+            return;
+        }
+        if self.overtime == Overtime::Allowed {
+            self.overtime = Overtime::begin(self.world.steps(), waited);
+        } else {
             self.assess_stall(&failure);
             self.record_health(HealthOutcome::EndedEarly);
             self.world.fail_liveness(failure);

@@ -19,7 +19,7 @@ use squall_trace::Verdict;
 use crate::cli::args::{DetailArgs, OutputArgs, OverrideArgs, SeedArgs};
 use crate::cli::context::Context;
 use crate::cli::execution::logs::{self, LogArgs};
-use crate::cli::execution::{record, rerun, shrinking};
+use crate::cli::execution::{record, rerun, shrinking, stalls};
 use crate::cli::exit;
 use crate::cli::input::known_failures::KnownFailureArgs;
 use crate::cli::input::{find, traces, trust};
@@ -147,6 +147,11 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
         Format::Human => result.to_text(context.color.on_stdout()),
         Format::Json => format!("{}\n", result.to_json()),
     })?;
+
+    let mut findings = result.report.verdict.violations().iter();
+    if findings.any(|found| stalls::is_new_stall(&found.signature, &found.status)) {
+        stalls::examine(&run);
+    }
 
     // Shrink a failure on request, starting from its saved trace.
     let code = result.exit_code();
