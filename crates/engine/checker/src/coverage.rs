@@ -1,7 +1,6 @@
 //! Detects and counts the [coverage points](squall_trace::CoveragePoint) that a run reaches.
 //!
-//! Each hit also records which kinds of fault were active at the time. Coverage doesn't affect the
-//! verdict of a run.
+//! Coverage doesn't affect the verdict of a run.
 //!
 //! The tracker sees every event of every seed, so it reads the state of each node from the
 //! [`Checker`], and adds only a few integers. It tells log files from snapshot files by the name
@@ -9,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use squall_history::{CowStr, OpId, Outcome};
+use squall_history::{OpId, Outcome};
 use squall_system::EffectKind::{Append, Remove, Rename, Sync, SyncDir, Write};
 use squall_system::{
     DiskError, EffectKind, EntryKind, FilePrefixes, HaltReason, MessageKind, NodeId, NodeSet,
@@ -25,10 +24,6 @@ use crate::{Checker, Replica};
 /// entries before the configuration entry that promotes it.
 const MIN_LEARNER_LAG: u64 = 10;
 
-/// The bit in a mask of fault kinds that stands for "no fault was active". The lower bits stand for
-/// the kinds, in declaration order.
-const NO_FAULT_BIT: u32 = 1 << FaultKind::ALL.len();
-
 /// The hit count of one coverage point in one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReachedPoint {
@@ -36,15 +31,7 @@ pub struct ReachedPoint {
     pub point: CoveragePoint,
     /// The number of times that the run reached the point. Always at least 1.
     pub hits: u32,
-    /// The kinds of fault that were active during at least one hit, sorted by name. Includes
-    /// [`NO_FAULT_LABEL`] if some hit occurred while no fault was active. A crash counts as active until
-    /// the node has recovered.
-    pub faults: Vec<CowStr>,
 }
-
-/// The placeholder that [`ReachedPoint::faults`] contains if the point was reached while no fault
-/// was active.
-pub const NO_FAULT_LABEL: &str = "none";
 
 /// Counts the coverage points that one run reaches.
 ///
@@ -134,13 +121,11 @@ struct LastOperation {
     term: u64,
 }
 
-/// For each coverage point, the number of times that it was reached, and a bit mask of the fault
-/// kinds that were active at those times.
+/// The number of times that each coverage point was reached.
 #[derive(Debug)]
 struct HitCounts {
     total: u64,
     hits: [u32; CoveragePoint::COUNT],
-    fault_masks: [u32; CoveragePoint::COUNT],
     faults: ActiveFaults,
     /// The kinds of Raft event that the system has declared or emitted so far.
     reported: RaftEventKinds,
@@ -154,7 +139,6 @@ impl HitCounts {
 
         self.hits[point as usize] += 1;
         self.total += 1;
-        self.fault_masks[point as usize] |= self.faults.mask();
     }
 
     fn hit_if(&mut self, condition: bool, point: CoveragePoint) {
@@ -171,7 +155,6 @@ impl CoverageTracker {
         let counts = HitCounts {
             total: 0,
             hits: [0; CoveragePoint::COUNT],
-            fault_masks: [0; CoveragePoint::COUNT],
             faults: ActiveFaults::default(),
             reported: RaftEventKinds::NONE,
         };
@@ -240,13 +223,7 @@ impl CoverageTracker {
     pub fn reached_points(&self) -> Vec<ReachedPoint> {
         let counts = &self.counts;
         let reached = CoveragePoint::ALL.iter().filter(|which| counts.hits[**which as usize] > 0);
-        reached
-            .map(|&point| ReachedPoint {
-                point,
-                hits: counts.hits[point as usize],
-                faults: ActiveFaults::names(counts.fault_masks[point as usize]),
-            })
-            .collect()
+        reached.map(|&point| ReachedPoint { point, hits: counts.hits[point as usize] }).collect()
     }
 
     /// Returns the number of times that the run has reached each `sometimes!` (named `app/NAME`) and
@@ -290,7 +267,6 @@ impl CoverageTracker {
                     node.recovered = replica.log.last_index();
                     let is_leaderless = node.is_rejoining && term > cluster.leader_term;
                     counts.hit_if(is_leaderless, CoveragePoint::RestartInElection);
-                    counts.faults.crashed.remove(id);
                 }
                 node.is_rejoining &= leader == 0;
                 on_role(id, node, (role, term), replicas, cluster, counts);
@@ -352,7 +328,6 @@ impl CoverageTracker {
                     NodeCoverage { is_recovering: true, is_rejoining, ..NodeCoverage::default() };
             }
             EventKind::Crash { node, during, lost_bytes, torn_writes, .. } => {
-                counts.faults.crashed.insert(*node);
                 counts.hit_if(*torn_writes > 0, CoveragePoint::WriteTorn);
                 counts.hit_if(*lost_bytes > 0, CoveragePoint::UnsyncedLost);
                 on_crash(*node, *during, &nodes[*node], replicas, cluster, counts);
@@ -703,28 +678,13 @@ fn on_new_configuration(
 struct ActiveFaults {
     /// The number of active faults of each kind.
     counts: [u32; FaultKind::ALL.len()],
-    /// The mask of the kinds whose count is positive.
-    kinds: u32,
-    /// The nodes that have crashed and not yet recovered. A crash counts as active until then.
-    crashed: NodeSet,
     /// The event that started the most recent fault.
     latest: Option<u64>,
 }
 
 impl ActiveFaults {
-    fn bit(kind: FaultKind) -> u32 {
-        1 << kind as u32
-    }
-
-    /// Returns a bit mask of the active fault kinds, or [`NO_FAULT_BIT`] if no fault is active.
-    fn mask(&self) -> u32 {
-        let crash = if self.crashed.is_empty() { 0 } else { Self::bit(FaultKind::Crash) };
-        let mask = self.kinds | crash;
-        if mask == 0 { NO_FAULT_BIT } else { mask }
-    }
-
     fn is_any_active(&self, kinds: &[FaultKind]) -> bool {
-        kinds.iter().any(|kind| self.kinds & Self::bit(*kind) != 0)
+        kinds.iter().any(|kind| self.counts[*kind as usize] > 0)
     }
 
     /// Returns `true` if a partition, steady or flapping, is active.
@@ -732,24 +692,9 @@ impl ActiveFaults {
         self.is_any_active(&FaultKind::CUTS)
     }
 
-    /// Returns the sorted names of the fault kinds in `mask`.
-    fn names(mask: u32) -> Vec<CowStr> {
-        let kinds = FaultKind::ALL.into_iter().filter(|kind| mask & Self::bit(*kind) != 0);
-        let mut names: Vec<CowStr> = kinds.map(|kind| kind.name().into()).collect();
-        if mask & NO_FAULT_BIT != 0 {
-            names.push(NO_FAULT_LABEL.into());
-        }
-        names.sort_unstable();
-        names
-    }
-
     /// Marks a fault as active until its end event, or until all faults are healed.
     fn begin(&mut self, kind: FaultKind) {
-        // Crashes and restarts are tracked per node instead, through `crashed`.
-        if !matches!(kind, FaultKind::Crash | FaultKind::Restart) {
-            self.counts[kind as usize] += 1;
-            self.kinds |= Self::bit(kind);
-        }
+        self.counts[kind as usize] += 1;
     }
 
     /// Marks all faults as ended.
@@ -761,8 +706,5 @@ impl ActiveFaults {
     fn end(&mut self, kind: FaultKind) {
         let count = &mut self.counts[kind as usize];
         *count = count.saturating_sub(1);
-        if *count == 0 {
-            self.kinds &= !Self::bit(kind);
-        }
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of crashes, restarts, the limit on unavailable nodes, and randomized fault settings, using
 //! the reference node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use squall_scenario::{Fault, Links, Scenario};
 use squall_system::{EffectKind, RaftEvent};
@@ -189,42 +189,6 @@ fn each_seed_samples_its_own_knobs() {
         );
     }
     assert!((10..=30).contains(&on) && losses.len() as u64 == on, "{on} seeds, {losses:?}");
-}
-
-/// The randomized settings (knobs) in a plan must match the names and ranges that its scenario
-/// declares, because sweep summaries rely on them.
-#[test]
-fn knobs_stay_within_declared_ranges() {
-    let chaos = scenario(
-        "[[swarm]]\nlinks = { every = ['100ms', '4s'], for = '100ms', loss = [0.1, 0.3], \
-         duplicate = [0, 0.1], reorder = [0, 0.2], corrupt = [0, 0.3], \
-         bandwidth = [8000, 200000] }\n\
-         [[swarm]]\nflap = { every = '1s', for = '1s', shape = ['halves'], \
-         period = ['10ms', '90ms'] }\n\
-         [[swarm]]\ncrash-loop = { every = '1s', for = '1s', target = ['any'], how = ['power'], up = ['50ms', '90ms'] }\n\
-         [[swarm]]\njump = { every = '1s', for = '1s', by = ['1ms', '90ms'] }\n\
-         [[swarm]]\ndrift = { every = '1s', for = '1s', rate = [0.1, 0.3] }\n\
-         [[swarm]]\ndrift = { every = ['1s', '2s'], for = '1s', rate = 0.1 }\n",
-    );
-    for seed in 0..10 {
-        let mut drawn = squall_simulator::build_plan(&chaos, seed).knobs;
-        drawn.retain(|(name, _)| name.contains('.'));
-        let mut drawn_ranges = BTreeMap::new();
-        for (entry, swarm) in chaos.swarm.iter().enumerate() {
-            let ranges = swarm.knob_ranges().into_iter();
-            drawn_ranges.extend(
-                ranges.map(|(n, range)| (format!("{}.{n}", chaos.swarm_entry_name(entry)), range)),
-            );
-        }
-        assert!(
-            drawn.iter().map(|(name, _)| name).eq(drawn_ranges.keys()),
-            "{drawn:?} {drawn_ranges:?}"
-        );
-        for (name, value) in drawn {
-            let (min, max) = drawn_ranges[&name];
-            assert!((min..=max).contains(&value), "{name}: {value}");
-        }
-    }
 }
 
 #[test]

@@ -3,15 +3,13 @@
 //! The page leads with the new and the known failures, followed by charts. It has no scripts, so
 //! the charts consist of plain elements.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use squall_trace::text::format_duration;
+use std::collections::BTreeMap;
 
 use crate::caveats;
 use crate::format::{format_count, format_thousands};
 use crate::problems::problems;
 use crate::record::CounterDistribution;
-use crate::summary::{FAILURE_TIME_BUCKET_MILLIS, FailureGroup, SweepSummary, SweepVerdict};
+use crate::summary::{FailureGroup, SweepSummary, SweepVerdict};
 use crate::tables::{self, CoverageRow, format_percent, ratio_as_ppm};
 use crate::text::ENTRY_HINT;
 
@@ -20,16 +18,6 @@ const PAGE_HEADER: &str = include_str!("html/before.html");
 
 /// The number of new failures whose details are expanded initially.
 const MAX_EXPANDED: usize = 3;
-
-/// The minimum number of columns in the histogram of failure times.
-const MIN_COLUMNS: u64 = 10;
-
-/// The maximum number of columns in the histogram of failure times.
-const MAX_COLUMNS: u64 = 40;
-
-/// The maximum number of correlated random choices, such as enabled faults, to show for one
-/// failure.
-const MAX_CORRELATIONS: usize = 4;
 
 /// Renders the summary as an HTML page. `pages` maps signatures to the URLs of their failure
 /// reports, which become links.
@@ -53,8 +41,6 @@ pub fn render_html(summary: &SweepSummary, pages: &BTreeMap<String, String>) -> 
     page += &notes(summary);
     page += &format!("<div class=\"columns\">{}{}</div>\n", outcomes(summary), recoveries(summary));
     page += &coverage(summary);
-    page += &coverage_growth(summary);
-    page += &coverage_by_fault(summary);
     page += &statistics(summary);
     page + "</main>\n"
 }
@@ -152,9 +138,9 @@ fn failures(summary: &SweepSummary, known: bool, pages: &BTreeMap<String, String
 
         format!(
             "<details class=\"failure {}\"{open}><summary><code>{}</code><span class=\"where\">{}\
-             </span><span>{} ({})</span></summary>\n<div class=\"card\"><div><p class=\"message\">{}\
+             </span><span>{} ({})</span></summary>\n<div class=\"card\"><p class=\"message\">{}\
              </p>{explanation}<p class=\"note\">The earliest failure is seed {} of {}.{link}</p>\
-             <pre><code class=\"language-sh\">{}</code></pre>{}</div><div>{}{}</div></div></details>\n",
+             <pre><code class=\"language-sh\">{}</code></pre>{}</div></details>\n",
             if known { "known" } else { "new" },
             escape(group.known.as_deref().unwrap_or(&group.sig)),
             escape(&scenarios.join(", ")),
@@ -165,8 +151,6 @@ fn failures(summary: &SweepSummary, known: bool, pages: &BTreeMap<String, String
             escape(&group.earliest.scenario),
             escape(&group.reproduce),
             triage(summary, group),
-            failure_times(group),
-            correlations(summary, group),
         )
     });
     section(if known { "Known failures" } else { "New failures" }, "", &cards.collect::<String>())
@@ -192,70 +176,6 @@ fn triage(summary: &SweepSummary, group: &FailureGroup) -> String {
             &format!("{}<pre>{}</pre>", note(ENTRY_HINT), escape(&group.entry(summary).join("\n")));
     }
     html
-}
-
-/// Renders a histogram of the simulated time to failure.
-fn failure_times(group: &FailureGroup) -> String {
-    let Some(last) = group.times.keys().last() else { return String::new() };
-
-    // The number of columns is even, so that the middle tick falls between two of them.
-    let buckets = (last / FAILURE_TIME_BUCKET_MILLIS + 1).max(MIN_COLUMNS);
-    let width = buckets.div_ceil(MAX_COLUMNS) * FAILURE_TIME_BUCKET_MILLIS;
-    let columns = (buckets * FAILURE_TIME_BUCKET_MILLIS).div_ceil(width).next_multiple_of(2);
-
-    let runs =
-        |column| group.times.range(column * width..(column + 1) * width).map(|(_, n)| n).sum();
-    let peak: u64 = (0..columns).map(runs).max().unwrap_or(0);
-    let start = |column: u64| format_duration(column * width * 1_000_000);
-    let bars = (0..columns).map(|column| {
-        let from = start(column);
-        let to = start(column + 1);
-        let runs = runs(column);
-        let title = format_count(runs, "run", "runs");
-        let height = percent(runs, peak);
-        format!("<i title=\"{from} to {to}: {title}\" style=\"height:{height}\"></i>")
-    });
-
-    format!(
-        "<h4>Simulated time to failure</h4><div class=\"histogram\" role=\"img\" \
-         aria-label=\"Histogram of the time to failure\"><span>{}</span>{}</div>\
-         <div class=\"ticks\"><span>0s</span><span>{}</span><span>{}</span></div>",
-        format_count(peak, "run", "runs"),
-        bars.collect::<String>(),
-        start(columns / 2),
-        start(columns),
-    )
-}
-
-/// Renders a chart of the random choices, such as enabled faults, that most affect how often this
-/// failure occurs.
-fn correlations(summary: &SweepSummary, group: &FailureGroup) -> String {
-    let mut found = tables::knob_correlations(summary);
-    found.retain(|one| one.sig == group.sig);
-
-    let rows = found.iter().take(MAX_CORRELATIONS).map(|one| {
-        let bars = [("fail", one.with), ("none", one.without)].map(|(class, (part, whole))| {
-            format!("<i class=\"{class}\" style=\"width:{}\"></i>", percent(part, whole))
-        });
-        let [with, without] = [one.with, one.without].map(|(failed, total)| {
-            let share = format_percent((failed, total));
-            format!("{share} ({} of {})", format_thousands(failed), format_thousands(total))
-        });
-        let rates = format!("{with} vs. {without}");
-        let title = format!(
-            "{}: {} of {} runs failed with {}, compared to {} of {} without it",
-            one.scenario, one.with.0, one.with.1, one.knob, one.without.0, one.without.1
-        );
-        row(&one.knob, &title, &format!("<span class=\"pair\">{}</span>", bars.concat()), &rates)
-    });
-
-    match rows.collect::<String>() {
-        rows if rows.is_empty() => rows,
-        rows => format!(
-            "<h4>Failure rate with and without each random choice</h4><div \
-                 class=\"chart\">{rows}</div>"
-        ),
-    }
 }
 
 /// Renders a stacked bar with the verdicts of each scenario.
@@ -341,29 +261,6 @@ fn coverage(summary: &SweepSummary) -> String {
     section("Coverage", key, &(missed_coverage(summary) + &body))
 }
 
-/// Renders how the coverage of each scenario grew with the number of seeds.
-fn coverage_growth(summary: &SweepSummary) -> String {
-    let scenarios = summary.scenarios.iter().filter(|scenario| scenario.coverage_growth.len() > 1);
-    let charts = scenarios.map(|scenario| {
-        let steps = &scenario.coverage_growth;
-        let total = steps.last().map_or(0, |step| step.combinations);
-        let mut before = 0;
-        let rows = steps.iter().map(|step| {
-            let old = std::mem::replace(&mut before, step.combinations);
-            let seeds = format_count(step.seeds, "seed", "seeds");
-            let new = step.combinations - old;
-            let title = format!("{}: {} after {seeds}", scenario.name, step.combinations);
-            let bar = bar([("p99", step.combinations)], total);
-            row(&format!("{}, {seeds}", scenario.name), &title, &bar, &format!("+{new}"))
-        });
-        chart(" wide", rows)
-    });
-
-    let note = "The number of distinct combinations of coverage points and active faults. Once it \
-        stops growing, more seeds mostly repeat combinations that were already tested.";
-    section("Coverage growth", note, &charts.collect::<String>())
-}
-
 /// Lists the required coverage points that no run reached, by scenario.
 fn missed_coverage(summary: &SweepSummary) -> String {
     let missed = summary.missed_coverage();
@@ -374,37 +271,6 @@ fn missed_coverage(summary: &SweepSummary) -> String {
         format!("<p><strong>Required coverage not reached in {scenario}:</strong> {names}</p>\n")
     });
     scenarios.collect()
-}
-
-/// Renders a heat map of the runs that reached each coverage point while each fault was active.
-fn coverage_by_fault(summary: &SweepSummary) -> String {
-    let matrix = tables::coverage_by_fault(summary);
-    let faults: BTreeSet<&str> = matrix.values().flat_map(|row| row.keys().copied()).collect();
-    if faults.is_empty() {
-        return String::new();
-    }
-
-    // The heat ranges from 5% to 55%. The square root keeps rare combinations visible.
-    let peak = matrix.values().flat_map(BTreeMap::values).copied().max().unwrap_or(0);
-    let heat = |runs| 5 + ratio_as_ppm((runs, peak)).isqrt() / 20;
-
-    let mut table = String::from("<tr><td>");
-    table.extend(
-        faults.iter().map(|fault| format!("<th scope=\"col\"><span>{}</span>", escape(fault))),
-    );
-    for (point, runs) in &matrix {
-        table += &format!("\n<tr><th scope=\"row\">{}", escape(point));
-        table.extend(faults.iter().map(|fault| match runs.get(fault) {
-            Some(&runs) => format!("<td style=\"--heat:{}%\">{runs}", heat(runs)),
-            None => "<td>".to_owned(),
-        }));
-    }
-
-    format!(
-        "<details><summary>Coverage by fault</summary><p class=\"note\">The number of runs that \
-         reached each point while a fault of each kind was active.</p>\
-         <table class=\"heat\">{table}</table></details>\n"
-    )
 }
 
 /// Wraps `body` in a section with a heading and a note. Returns an empty string if `body` is empty.

@@ -39,7 +39,6 @@ pub mod github;
 mod health;
 pub mod html;
 pub mod junit;
-pub mod knobs;
 pub mod markdown;
 pub mod merge;
 pub mod plan;
@@ -58,14 +57,13 @@ pub mod workers;
 pub use functions::{UNREACHED_FUNCTIONS_FILE, render_unreached_functions};
 pub use html::render_html;
 pub use junit::render_junit;
-pub use knobs::enabled_knobs;
 pub use markdown::render_markdown;
 pub use merge::{merge_available_records, merge_records};
 pub use plan::{BinaryInfo, ChunkSpec, PlannedScenario, SweepPlan, SweepPlanError};
 pub use plan::{Seeds, VerifyPolicy};
 pub use record::{
-    ChunkFooter, ChunkRecord, CounterDistribution, CoverageHits, CoverageTotals, Divergence,
-    FindingVerdict, RunRecord, SeedFinding,
+    ChunkFooter, ChunkRecord, CounterDistribution, CoverageTotals, Divergence, FindingVerdict,
+    RunRecord, SeedFinding,
 };
 pub use record_set::{RecordSet, RejectedRecord};
 pub use recovery::RecoveryStats;

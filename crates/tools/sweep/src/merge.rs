@@ -5,27 +5,23 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 use squall_scenario::{Evidence, RecoveryBounds, Requirement, Scenario};
 use squall_trace::{CoveragePoint, Histogram, Signature, Status};
 
 use crate::caveats;
 use crate::format::format_thousands;
-use crate::plan::{ChunkSpec, PlannedScenario, SWEEP_FORMAT_VERSION, Seeds, SweepPlan};
+use crate::plan::{ChunkSpec, PlannedScenario, SWEEP_FORMAT_VERSION, SweepPlan};
 use crate::record::{ChunkFooter, ChunkRecord, FindingVerdict, SeedFinding, add_digests};
 use crate::record_set::RecordSet;
 use crate::recovery;
 use crate::recovery::RecoveryStats;
 use crate::summary::{
-    CanaryResult, ChunkStatus, CoverageStep, FAILURE_TIME_BUCKET_MILLIS, FailureGroup,
-    InconclusiveGroup, KnobStats, KnownFailureCount, MAX_EXAMPLE_RUNS, NondeterministicRun, RunId,
-    ScenarioSummary, SweepSummary, SweepVerdict,
+    CanaryResult, ChunkStatus, FailureGroup, InconclusiveGroup, KnownFailureCount,
+    MAX_EXAMPLE_RUNS, NondeterministicRun, RunId, ScenarioSummary, SweepSummary, SweepVerdict,
 };
 use crate::text::format_reproduce_command;
 use crate::triage::FailureId;
-
-const NANOS_PER_BUCKET: u64 = FAILURE_TIME_BUCKET_MILLIS * 1_000_000;
 
 /// Merges the records of the requested chunks into a summary. `resume` is the command line to
 /// suggest if any of them are missing. A chunk with a partial record counts as missing, but its
@@ -69,12 +65,10 @@ fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus
 
     let mut canary = None;
     let mut sums = vec![ChunkRecord::default(); plan.scenarios.len()];
-    let mut completed = vec![Vec::new(); plan.scenarios.len()];
     for record in requested.iter().filter_map(|chunk| set.get(*chunk)) {
         match plan.chunk_spec(record.footer.chunk).expect("the chunk is in the plan") {
             ChunkSpec::Canary => canary = Some(summarize_canary(&record)),
-            ChunkSpec::Seeds { scenario, from, .. } => {
-                completed[scenario].push(from..from + record.footer.run);
+            ChunkSpec::Seeds { scenario, .. } => {
                 sums[scenario].append(record);
             }
         }
@@ -84,8 +78,8 @@ fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus
     let scenarios: Vec<ScenarioSummary> = plan
         .scenarios
         .iter()
-        .zip(sums.iter().zip(&completed))
-        .map(|(planned, (sum, completed))| summarize_scenario(plan, planned, sum, completed))
+        .zip(&sums)
+        .map(|(planned, sum)| summarize_scenario(plan, planned, sum))
         .collect();
 
     let reached = sums.iter().flat_map(|sum| &sum.footer.functions).copied().collect();
@@ -159,13 +153,11 @@ impl SweepSummary {
     }
 }
 
-/// Builds a scenario's summary from the combined results of all its chunks. `completed` holds each
-/// chunk's range of indexes in the plan's list of seeds.
+/// Builds a scenario's summary from the combined results of all its chunks.
 fn summarize_scenario(
     plan: &SweepPlan,
     planned: &PlannedScenario,
     sum: &ChunkRecord,
-    completed: &[Range<u64>],
 ) -> ScenarioSummary {
     let scenario = planned.parse().expect("the plan's scenarios were validated");
     let footer = &sum.footer;
@@ -212,9 +204,6 @@ fn summarize_scenario(
         checks: footer.checks.clone(),
         skipped: footer.skipped.clone(),
         faults: footer.faults.clone(),
-        matrix: footer.matrix.clone(),
-        coverage_growth: coverage_growth(&plan.seeds, completed, footer),
-        knobs: knobs(sum),
         recovery: RecoveryStats::from_histogram(&recoveries),
         slowest: footer.slowest,
         bounded: scenario.recovery != RecoveryBounds::default(),
@@ -223,40 +212,6 @@ fn summarize_scenario(
         slow,
         unchecked,
     }
-}
-
-/// Counts the combinations that were reached by all seeds, by the lower half of them, and so on.
-///
-/// Only the seeds at the `completed` indexes count, because a shard or an interrupted sweep leaves
-/// gaps in the plan.
-fn coverage_growth(
-    seeds: &Seeds,
-    completed: &[Range<u64>],
-    footer: &ChunkFooter,
-) -> Vec<CoverageStep> {
-    // A seed's position is the number of completed seeds up to and including it.
-    let count_up_to = |seed: u64, indexes: &Range<u64>| match seeds {
-        Seeds::Range { first, .. } => {
-            (seed.saturating_sub(*first) + 1).clamp(indexes.start, indexes.end) - indexes.start
-        }
-        Seeds::List(_) => {
-            indexes.clone().filter(|index| seeds.seed_at(*index) <= seed).count() as u64
-        }
-    };
-    let position = |seed| completed.iter().map(|indexes| count_up_to(seed, indexes)).sum();
-
-    let points = footer.coverage.values().filter(|totals| totals.seeds > 0);
-    let with_faults = footer.first_seeds.values().flat_map(BTreeMap::values).copied();
-    let positions: Vec<u64> =
-        points.map(|totals| totals.first).chain(with_faults).map(position).collect();
-    let Some(&last) = positions.iter().max() else { return Vec::new() };
-
-    let end = footer.run.max(last);
-    let step = |seeds| {
-        let combinations = positions.iter().filter(|position| **position <= seeds).count() as u64;
-        CoverageStep { seeds, combinations }
-    };
-    (0..=end.max(1).ilog2()).rev().map(|halvings| step(end >> halvings)).collect()
 }
 
 /// Returns the results of a scenario's runs that its expectations refer to.
@@ -318,24 +273,6 @@ fn unreachable_coverage(scenario: &Scenario, footer: &ChunkFooter) -> BTreeMap<S
         needs.insert(point.name().to_owned(), need);
     }
     needs
-}
-
-/// For each random choice (knob), counts the seeds that made the choice and how many of them failed
-/// with each signature.
-fn knobs(sum: &ChunkRecord) -> BTreeMap<String, KnobStats> {
-    let sampled = sum.footer.knobs.iter();
-    let knob = |seeds: &u64| KnobStats { seeds: *seeds, failing: BTreeMap::new() };
-    let mut knobs: BTreeMap<String, KnobStats> =
-        sampled.map(|(name, seeds)| (name.clone(), knob(seeds))).collect();
-
-    for finding in &sum.findings {
-        let Some(signature) = &finding.sig else { continue };
-        for name in &finding.knobs {
-            let knob = knobs.entry(name.clone()).or_default();
-            *knob.failing.entry(signature.clone()).or_default() += 1;
-        }
-    }
-    knobs
 }
 
 fn summarize_canary(record: &ChunkRecord) -> CanaryResult {
@@ -443,15 +380,11 @@ fn failure_group(plan: &SweepPlan, mut group: Vec<&SeedFinding>) -> FailureGroup
     let mut scenarios: BTreeMap<String, u64> = BTreeMap::new();
     let mut signatures: BTreeMap<Signature, u64> = BTreeMap::new();
     let mut also = BTreeSet::new();
-    let mut times: BTreeMap<u64, u64> = BTreeMap::new();
     for finding in &group {
         *scenarios.entry(finding.scenario.clone()).or_default() += 1;
         *signatures.entry(finding.sig.clone().expect("the run failed")).or_default() += 1;
         let new = finding.also.iter().filter(|(_, status)| *status == Status::New);
         also.extend(new.map(|(signature, _)| signature.clone()));
-        if let Some(t) = finding.t {
-            *times.entry(t / NANOS_PER_BUCKET * FAILURE_TIME_BUCKET_MILLIS).or_default() += 1;
-        }
     }
     also.retain(|signature| !signatures.contains_key(signature));
 
@@ -473,7 +406,6 @@ fn failure_group(plan: &SweepPlan, mut group: Vec<&SeedFinding>) -> FailureGroup
         examples: group.iter().take(MAX_EXAMPLE_RUNS).map(|finding| run_id(finding)).collect(),
         message: earliest.message.clone(),
         explanation: earliest.explanation.clone(),
-        times,
         reproduce: format_reproduce_command(plan, &earliest.scenario, earliest.seed),
     }
 }

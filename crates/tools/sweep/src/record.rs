@@ -85,12 +85,6 @@ pub struct ChunkFooter {
     pub functions: BTreeSet<u64>,
     /// The number of runs that exercised each check.
     pub checks: BTreeMap<String, u64>,
-    /// For each coverage point and fault kind, the number of seeds that reached the point while
-    /// such a fault was active.
-    pub matrix: BTreeMap<String, BTreeMap<String, u64>>,
-    /// For each entry of `matrix`, the lowest seed that reached it.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub first_seeds: BTreeMap<String, BTreeMap<String, u64>>,
     /// The number of runs that skipped an unsupported fault or operation, keyed by the reason and
     /// then by the name of the fault or operation.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -103,9 +97,6 @@ pub struct ChunkFooter {
     /// and hadn't declared support for it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unreported: BTreeMap<String, u64>,
-    /// For each random choice, such as enabling a kind of fault, the number of seeds that made it;
-    /// see [`crate::enabled_knobs`].
-    pub knobs: BTreeMap<String, u64>,
     /// A histogram of recovery times, in the form of [`squall_trace::Histogram::buckets`].
     pub recoveries: BTreeMap<u32, u64>,
     /// The run with the longest recovery, or `None` if there were no recoveries.
@@ -194,7 +185,6 @@ impl ChunkRecord {
             differed: u64::from(run.finding.as_ref().is_some_and(SeedFinding::is_nondeterministic)),
             repeated: u64::from(run.repeated),
             digest: format_digest(digest.add_u64(run.hash.unwrap_or_default()).finish()),
-            knobs: run.knobs.into_iter().map(|knob| (knob, 1)).collect(),
             faults: run.faults.into_iter().map(|(kind, effect)| (kind, effect.into())).collect(),
             unreported: run.unreported.into_iter().map(|kind| (kind.to_owned(), 1)).collect(),
             recoveries: run.recoveries.buckets().collect(),
@@ -220,15 +210,9 @@ impl ChunkRecord {
             footer.skipped.entry(reason.to_owned()).or_default().insert(what.to_string(), 1);
         }
 
-        for reached in run.coverage {
-            if !reached.faults.is_empty() {
-                let row = |value| reached.faults.iter().map(|f| (f.clone(), value)).collect();
-                footer.matrix.insert(reached.name.clone(), row(1));
-                footer.first_seeds.insert(reached.name.clone(), row(run.seed));
-            }
-            let seeds = u64::from(reached.hits > 0);
-            let sum = CoverageTotals { seeds, hits: reached.hits, first: seeds * run.seed };
-            footer.coverage.insert(reached.name, sum);
+        for (name, hits) in run.coverage {
+            let seeds = u64::from(hits > 0);
+            footer.coverage.insert(name, CoverageTotals { seeds, hits, first: seeds * run.seed });
         }
 
         self.append(ChunkRecord { findings: run.finding.into_iter().collect(), footer });
@@ -253,13 +237,8 @@ impl ChunkRecord {
         add_counts(&mut sum.checks, &footer.checks);
         add_counts(&mut sum.faults, &footer.faults);
         add_counts(&mut sum.unreported, &footer.unreported);
-        add_counts(&mut sum.knobs, &footer.knobs);
 
-        merge_maps(&mut sum.matrix, &footer.matrix, add_counts);
         merge_maps(&mut sum.skipped, &footer.skipped, add_counts);
-        merge_maps(&mut sum.first_seeds, &footer.first_seeds, |row, more| {
-            merge_maps(row, more, |first, seed| *first = (*first).min(*seed));
-        });
 
         sum.slowest = SlowestRun::slower(sum.slowest, footer.slowest);
         add_counts(&mut sum.recoveries, &footer.recoveries);
@@ -365,9 +344,6 @@ pub struct SeedFinding {
     /// The first event that differed in the fresh process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub diverged: Option<Divergence>,
-    /// Labels for the random choices that the run made, such as which faults were enabled; see
-    /// [`crate::enabled_knobs`].
-    pub knobs: BTreeSet<String>,
     /// The operations and faults related to the failure, one per line.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub explanation: Vec<String>,
@@ -440,8 +416,8 @@ pub struct RunRecord {
     pub health: Vec<Assessment>,
     /// The run's counters, such as elections or crashes, by name.
     pub counters: Vec<(&'static str, u64)>,
-    /// The coverage points that the run reached.
-    pub coverage: Vec<CoverageHits>,
+    /// The number of times that the run reached each coverage point.
+    pub coverage: Vec<(String, u64)>,
     /// The IDs of the functions of a server that the run reached.
     pub functions: BTreeSet<u64>,
     /// The name of each check, and whether the run exercised it.
@@ -453,8 +429,6 @@ pub struct RunRecord {
     pub faults: BTreeMap<String, bool>,
     /// The kinds of Raft event that the system didn't emit and hadn't declared support for.
     pub unreported: Vec<&'static str>,
-    /// Labels for the random choices that the run made, such as which faults were enabled.
-    pub knobs: BTreeSet<String>,
     /// How long the cluster took to recover after each disruption in this run.
     pub recoveries: Histogram,
     /// The run's longest interval without a successful read, in simulated nanoseconds.
@@ -463,25 +437,6 @@ pub struct RunRecord {
     pub longest_write_outage: Option<u64>,
     /// The details of the run, if it didn't pass.
     pub finding: Option<SeedFinding>,
-}
-
-/// A coverage point that was reached in one run.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CoverageHits {
-    /// The name of the coverage point.
-    pub name: String,
-    /// The number of times that the run reached it.
-    pub hits: u64,
-    /// The kinds of fault that were active at any of the times the coverage point was reached.
-    pub faults: BTreeSet<String>,
-}
-
-impl RunRecord {
-    /// Creates an otherwise empty run record from a seed and the labels for its random choices.
-    #[must_use]
-    pub fn new(seed: u64, knobs: BTreeSet<String>) -> Self {
-        RunRecord { seed, knobs, ..RunRecord::default() }
-    }
 }
 
 fn json(line: &impl serde::Serialize) -> String {

@@ -14,9 +14,6 @@ use crate::plan::Seeds;
 use crate::record::{CounterDistribution, CoverageTotals, Divergence};
 use crate::recovery::{AvailabilityStats, RecoveryStats, SlowestRun};
 
-/// The bucket width of the time-to-failure histogram, in simulated milliseconds.
-pub const FAILURE_TIME_BUCKET_MILLIS: u64 = 500;
-
 /// The maximum number of example runs to list for each failure signature, and for each reason that
 /// runs were inconclusive.
 pub const MAX_EXAMPLE_RUNS: usize = 4;
@@ -250,9 +247,6 @@ pub struct FailureGroup {
     pub message: String,
     /// The operations and faults related to the earliest failure, one per line.
     pub explanation: Vec<String>,
-    /// A histogram of the simulated time to failure. Each key is the start of a 500 ms bucket, in
-    /// milliseconds.
-    pub times: BTreeMap<u64, u64>,
     /// The command line that reproduces the earliest failure.
     pub reproduce: String,
 }
@@ -347,15 +341,6 @@ pub struct ScenarioSummary {
     /// planned and that the system supports.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub faults: BTreeMap<String, u64>,
-    /// For each coverage point and fault kind, the number of seeds that reached the point while
-    /// such a fault was active.
-    pub matrix: BTreeMap<String, BTreeMap<String, u64>>,
-    /// The coverage after all seeds, after half of them, a quarter and so on, in ascending order.
-    /// Once it stops growing, more seeds mostly repeat combinations that were already tested.
-    pub coverage_growth: Vec<CoverageStep>,
-    /// For each random choice, such as enabling a kind of fault, the number of seeds that made it
-    /// and how many of them failed.
-    pub knobs: BTreeMap<String, KnobStats>,
     /// Recovery time statistics, or `None` if there were no recoveries.
     pub recovery: Option<RecoveryStats>,
     /// The run with the longest recovery.
@@ -443,26 +428,6 @@ impl ScenarioSummary {
             self.run
         ))
     }
-}
-
-/// The coverage that the lowest seeds of a sweep reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct CoverageStep {
-    /// The number of seeds.
-    pub seeds: u64,
-    /// The number of distinct combinations. Each coverage point counts once by itself, and once for
-    /// each kind of fault that was active when it was reached.
-    pub combinations: u64,
-}
-
-/// Seed and failure counts for one random choice, such as enabling a kind of fault.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct KnobStats {
-    /// The number of seeds that made this choice.
-    pub seeds: u64,
-    /// The number of seeds that made this choice and failed, by failure signature.
-    #[schemars(with = "BTreeMap<String, u64>")]
-    pub failing: BTreeMap<Signature, u64>,
 }
 
 impl SweepSummary {

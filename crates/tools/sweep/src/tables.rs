@@ -1,23 +1,16 @@
-//! Derives the cross-scenario tables that the report formats share: coverage totals and failure
-//! correlations.
+//! Derives the cross-scenario tables that the report formats share: coverage totals and
+//! statistics.
 //!
 //! Fractions are `(part, whole)` pairs or parts per million.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use squall_trace::CoveragePoint;
 use squall_trace::text::format_time;
-use squall_trace::{CoveragePoint, Signature};
 
 use crate::format::{format_count, format_thousands};
 use crate::recovery::{AvailabilityStats, SlowestRun};
 use crate::summary::{CanaryResult, RunId, ScenarioSummary, SweepSummary};
-
-/// The greatest acceptable chance that a signature in a scenario gets any spurious correlation.
-const SIGNIFICANCE: f64 = 0.01;
-
-/// The minimum number of runs for reporting coverage growth. With fewer, coverage is always still
-/// growing.
-const MIN_RUNS_FOR_GROWTH: u64 = 100;
 
 /// The totals for one coverage point across all scenarios of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,97 +106,6 @@ pub fn format_required_by(summary: &SweepSummary, row: &CoverageRow) -> String {
     }
 }
 
-/// Returns, for each coverage point and fault kind, the number of seeds across all scenarios that
-/// reached the point while such a fault was active.
-#[must_use]
-pub fn coverage_by_fault(summary: &SweepSummary) -> BTreeMap<&str, BTreeMap<&str, u64>> {
-    let mut matrix: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
-    for scenario in &summary.scenarios {
-        for (point, row) in &scenario.matrix {
-            let sums = matrix.entry(point).or_default();
-            for (fault, seeds) in row {
-                *sums.entry(fault).or_default() += seeds;
-            }
-        }
-    }
-    matrix
-}
-
-/// A comparison of failure rates with and without one random choice, such as enabling a kind of
-/// fault. It covers one failure signature in one scenario.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KnobCorrelation {
-    /// The name of the scenario.
-    pub scenario: String,
-    /// The failure signature.
-    pub sig: Signature,
-    /// The label of the random choice; see [`crate::enabled_knobs`].
-    pub knob: String,
-    /// The `(failed, total)` counts for seeds that made this random choice.
-    pub with: (u64, u64),
-    /// The `(failed, total)` counts for seeds that didn't make this random choice.
-    pub without: (u64, u64),
-}
-
-impl KnobCorrelation {
-    /// Returns `true` if chance can't explain the difference, even as the most extreme of `tested`
-    /// choices (the Bonferroni correction).
-    ///
-    /// If the choice is irrelevant, the seeds that made it are a random sample of all seeds. The
-    /// chance that the failure rate of `n` such seeds is as far from the overall rate `p` as `q` is,
-    /// is at most `exp(-n * D(q, p))`, where `D` is the relative entropy (Hoeffding 1963, theorems 1
-    /// and 4). Likewise, the failed seeds are a random sample, which may give a better bound.
-    #[allow(clippy::float_arithmetic, reason = "this only selects what a report shows")]
-    fn is_significant(&self, tested: usize) -> bool {
-        let (both, chosen) = self.with;
-        let failed = both.saturating_add(self.without.0);
-        let total = chosen.saturating_add(self.without.1) as f64;
-
-        let term = |q: f64, p: f64| if q > 0.0 { q * (q / p).ln() } else { 0.0 };
-        let exponent = |sample: u64, marked: u64| {
-            let q = both as f64 / sample.max(1) as f64;
-            let p = marked as f64 / total;
-            sample as f64 * (term(q, p) + term(1.0 - q, 1.0 - p))
-        };
-        let chance = (-exponent(chosen, failed).max(exponent(failed, chosen))).exp();
-
-        // The difference can be in either direction, which doubles the chance.
-        2.0 * tested as f64 * chance <= SIGNIFICANCE
-    }
-}
-
-/// Returns the random choices (knobs) that correlate with failures, positively or negatively, with
-/// the largest difference in failure rate first. Only statistically significant ones are returned.
-#[must_use]
-pub fn knob_correlations(summary: &SweepSummary) -> Vec<KnobCorrelation> {
-    let mut found = Vec::new();
-    for signature in &summary.signatures {
-        for scenario in &summary.scenarios {
-            let fails = signature.scenarios.get(&scenario.name).copied().unwrap_or(0);
-            for (name, knob) in &scenario.knobs {
-                let counts =
-                    signature.signatures.keys().filter_map(|signature| knob.failing.get(signature));
-                let failing = counts.sum::<u64>().min(fails);
-                let others = scenario.run.saturating_sub(knob.seeds);
-                let correlation = KnobCorrelation {
-                    scenario: scenario.name.clone(),
-                    sig: signature.sig.clone(),
-                    knob: name.clone(),
-                    with: (failing, knob.seeds),
-                    without: (fails.saturating_sub(failing), others),
-                };
-                if others > 0 && correlation.is_significant(scenario.knobs.len()) {
-                    found.push(correlation);
-                }
-            }
-        }
-    }
-
-    let gain = |a: &KnobCorrelation| ratio_as_ppm(a.with).abs_diff(ratio_as_ppm(a.without));
-    found.sort_by_key(|one| std::cmp::Reverse(gain(one)));
-    found
-}
-
 /// Converts a fraction to parts per million. Returns 0 if the denominator is 0.
 #[must_use]
 pub fn ratio_as_ppm((part, whole): (u64, u64)) -> u64 {
@@ -288,24 +190,6 @@ pub(crate) fn count_runs(summary: &SweepSummary, counter: &str, what: &str) -> O
 pub(crate) fn counter_total(summary: &SweepSummary, counter: &str) -> u64 {
     let each = summary.scenarios.iter().filter_map(|one| one.counters.get(counter));
     each.map(|counter| counter.sum).sum()
-}
-
-/// Describes, for each scenario with enough runs, how much coverage its most recent seeds added.
-pub(crate) fn coverage_growth_messages(summary: &SweepSummary) -> impl Iterator<Item = String> {
-    let scenarios = summary.scenarios.iter().filter(|one| one.run >= MIN_RUNS_FOR_GROWTH);
-    scenarios.filter_map(|scenario| {
-        let [.., half, all] = scenario.coverage_growth[..] else { return None };
-        let added = match all.combinations - half.combinations {
-            0 => "none, so more seeds are unlikely to improve coverage".to_owned(),
-            added => format!("{} of them", format_thousands(added)),
-        };
-        Some(format!(
-            "{} reached {} combinations of coverage points and faults; the last {} seeds added {added}",
-            scenario.name,
-            format_thousands(all.combinations),
-            format_thousands(all.seeds - half.seeds),
-        ))
-    })
 }
 
 #[cfg(test)]

@@ -159,9 +159,6 @@ fn format_coverage(summary: &SweepSummary) -> String {
         text += &format_labeled_line("    never reached: ", &never.join(", "));
     }
 
-    for growth in tables::coverage_growth_messages(summary) {
-        text += &format_labeled_line("    growth: ", &growth);
-    }
     text
 }
 

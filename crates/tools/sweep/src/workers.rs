@@ -23,12 +23,9 @@ pub mod pool;
 pub mod protocol;
 pub mod worker;
 
-use std::collections::BTreeSet;
 use std::io;
 use std::process::Command;
 use std::time::Duration;
-
-use squall_scenario::Scenario;
 
 pub use crash_record::CrashRecord;
 pub use death::Death;
@@ -42,7 +39,4 @@ pub struct WorkerLauncher {
     pub command: fn() -> io::Result<Command>,
     /// The wall-clock time after which a worker gives up on a call into a node.
     pub hang_limit: Duration,
-    /// Computes the labels for a seed's random choices. Used for runs whose process died before
-    /// reporting them.
-    pub knobs: fn(&Scenario, u64) -> BTreeSet<String>,
 }

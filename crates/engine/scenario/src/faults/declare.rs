@@ -183,16 +183,6 @@ macro_rules! faults {
                 table
             }
 
-            /// Returns the name and inclusive range of each parameter that is sampled once per
-            /// seed.
-            fn knob_ranges(&self) -> Vec<(&'static str, (u64, u64))> {
-                match self {
-                    $(FaultDistribution::$name { $($field),+ } => {
-                        [$(<part!($one $(, $part)?)>::knob_ranges($field)),+].concat()
-                    })+
-                }
-            }
-
             /// Samples the parameters that are chosen once per seed (the knobs), such as a loss
             /// rate. Narrows this fault's ranges to match, and appends the sampled values to
             /// `values`.

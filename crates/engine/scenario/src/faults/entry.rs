@@ -110,17 +110,6 @@ impl RandomFaultGenerator {
         }
         copies
     }
-
-    /// Returns the name and inclusive range of each knob, that is, each parameter that is sampled
-    /// once per seed.
-    ///
-    /// Probabilities and rates are in parts per million, durations in nanoseconds, and bandwidth in
-    /// bytes per second.
-    #[must_use]
-    pub fn knob_ranges(&self) -> Vec<(&'static str, (u64, u64))> {
-        let every = self.every.map(|every| ("every", every));
-        every.into_iter().chain(self.fault.knob_ranges()).collect()
-    }
 }
 
 /// Parses one `[[swarm]]` entry.

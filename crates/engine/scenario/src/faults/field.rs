@@ -52,10 +52,6 @@ pub(crate) trait FaultField {
     /// Serializes the field's concrete value into `table`, in `[[fault]]` syntax.
     fn write(one: &Self::One, table: &mut Json);
 
-    /// Returns the name and inclusive range of each parameter that is sampled once per seed.
-    fn knob_ranges(_range: &Self::Range) -> Vec<(&'static str, (u64, u64))> {
-        Vec::new()
-    }
     /// Samples the parameters that are chosen once per seed, narrows the range to match, and
     /// records the sampled values.
     fn sample_knobs(_range: &mut Self::Range, _knobs: &mut RngStream, _values: &mut KnobValues) {}
@@ -283,10 +279,6 @@ impl<P: Parameter> FaultField for P {
         if !value.is_boolean() || default.as_ref() != Some(&value) {
             table[P::KEY] = value;
         }
-    }
-
-    fn knob_ranges(range: &P::Range) -> Vec<(&'static str, (u64, u64))> {
-        Vec::from_iter(range.bounds().map(|bounds| (P::KEY, bounds)))
     }
 
     fn sample_knobs(range: &mut P::Range, knobs: &mut RngStream, values: &mut KnobValues) {

@@ -175,14 +175,6 @@ impl FaultField for LinkConditions {
         LinkConditions::write_range(&LinkConditionsDistribution::from(*conditions), table);
     }
 
-    fn knob_ranges(links: &LinkConditionsDistribution) -> Vec<(&'static str, (u64, u64))> {
-        let chances = links.chances().into_iter().filter_map(|(name, range)| {
-            let (min, max) = range?;
-            Some((name, (min.into(), max.into())))
-        });
-        chances.chain(links.bandwidth.map(|range| ("bandwidth", range))).collect()
-    }
-
     /// Samples each link condition for one seed. A random number is consumed even for absent
     /// conditions, so that adding or removing one doesn't change the values of the others.
     fn sample_knobs(

@@ -19,13 +19,7 @@ pub(crate) struct Context {
 impl Context {
     /// Returns the way to start this binary as a worker.
     pub(crate) fn workers(&self) -> WorkerLauncher {
-        WorkerLauncher {
-            command: supervisor::new_process,
-            hang_limit: self.hang_limit,
-            knobs: |scenario, seed| {
-                squall_sweep::enabled_knobs(&squall_simulator::build_plan(scenario, seed))
-            },
-        }
+        WorkerLauncher { command: supervisor::new_process, hang_limit: self.hang_limit }
     }
 }
 

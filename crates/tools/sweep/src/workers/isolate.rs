@@ -68,7 +68,7 @@ pub fn run_seeds_in_isolation(
         match result {
             SeedResult::Record(part) => record.append(*part),
             SeedResult::Died(sig, cause) => {
-                record.push_run(record_for_dead_process(program, plan, chunk, seed, sig, &cause));
+                record.push_run(record_for_dead_process(plan, chunk, seed, sig, &cause));
             }
             SeedResult::Canceled => return Ok(None),
         }
@@ -127,7 +127,6 @@ fn run_seed(
 /// Builds the result for a run whose process died. The run is a failure if `sig` holds a signature,
 /// and inconclusive otherwise.
 fn record_for_dead_process(
-    program: WorkerLauncher,
     plan: &SweepPlan,
     chunk: u64,
     seed: u64,
@@ -137,7 +136,6 @@ fn record_for_dead_process(
     let work = plan.chunk_spec(chunk).expect("the chunk is in the plan");
     let (planned, _) = plan.scenario_of_chunk(work);
     let scenario = planned.parse().expect("the plan was validated");
-    let knobs = (program.knobs)(&scenario, seed);
 
     let verdict = if sig.is_some() { FindingVerdict::Fail } else { FindingVerdict::Unknown };
     let mut finding = SeedFinding::new(chunk, &planned.name, seed, verdict, cause);
@@ -145,6 +143,5 @@ fn record_for_dead_process(
         finding.status = Judge::new(&scenario).status(&Violation::new(signature, cause));
     }
     finding.sig = sig;
-    finding.knobs.clone_from(&knobs);
-    RunRecord { finding: Some(finding), ..RunRecord::new(seed, knobs) }
+    RunRecord { seed, finding: Some(finding), ..RunRecord::default() }
 }

@@ -5,7 +5,6 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -38,8 +37,7 @@ thread_local! {
     static DIRECTORY: RefCell<PathBuf> = RefCell::default();
 }
 
-const PROGRAM: WorkerLauncher =
-    WorkerLauncher { command: worker, hang_limit: Duration::MAX, knobs: |_, _| BTreeSet::new() };
+const PROGRAM: WorkerLauncher = WorkerLauncher { command: worker, hang_limit: Duration::MAX };
 
 fn worker() -> io::Result<Command> {
     let mut command = Command::new("sh");
@@ -79,7 +77,7 @@ fn run_isolated(deaths: usize, watch: &mut dyn FnMut(u64, String)) -> ChunkRecor
     let plan = plan();
     for seed in 0..3 {
         let mut record = ChunkRecord::new(&plan.plan, 0, "calm", seed);
-        record.push_run(RunRecord::new(seed, BTreeSet::new()));
+        record.push_run(RunRecord { seed, ..RunRecord::default() });
         let run = RunName { scenario: "steady".to_owned(), seed };
         write(&format!("started-{seed}"), &Reply::Started(run).to_line());
         write(&format!("record-{seed}"), &Reply::Record(record.to_json_lines()).to_line());

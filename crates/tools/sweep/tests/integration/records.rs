@@ -2,8 +2,6 @@
 //! rejected.
 #![allow(clippy::disallowed_methods, reason = "the number of cases comes from the environment")]
 
-use std::collections::BTreeSet;
-
 use proptest::prelude::*;
 use squall_scenario::{Expectation, Judge, KnownFailure, Scenario};
 use squall_sweep::record::RunRecord;
@@ -11,8 +9,8 @@ use squall_sweep::record_set::RecordError;
 use squall_sweep::summary::SweepVerdict;
 use squall_sweep::text::render_summary;
 use squall_sweep::{
-    BinaryInfo, ChunkRecord, ChunkSpec, CoverageHits, FindingVerdict, PlannedScenario, RecordSet,
-    SeedFinding, Seeds, Shard, SweepPlan, SweepSummary, VerifyPolicy,
+    BinaryInfo, ChunkRecord, ChunkSpec, FindingVerdict, PlannedScenario, RecordSet, SeedFinding,
+    Seeds, Shard, SweepPlan, SweepSummary, VerifyPolicy,
 };
 use squall_trace::{BuildInfo, Histogram, Status, Violation};
 
@@ -45,7 +43,6 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
     let found = |verdict, sig: &str| SeedFinding {
         sig: sig.parse().ok(),
         t: Some(seed % 7 * 400_000_000),
-        knobs: BTreeSet::from(["crash".to_owned()]),
         ..SeedFinding::new(chunk, scenario, seed, verdict, &format!("seed {seed} failed"))
     };
     let finding = match seed % 11 {
@@ -59,11 +56,6 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
     };
     let mut recoveries = Histogram::default();
     (0..seed % 3).for_each(|outage| recoveries.add((seed + outage) * 1_000_000));
-    let sighting = |name: &str, hits| CoverageHits {
-        name: name.to_owned(),
-        hits,
-        faults: BTreeSet::from(["crash".to_owned()]),
-    };
     RunRecord {
         functions: [seed % 5].into(),
         health: Vec::new(),
@@ -73,7 +65,7 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
         repeated: plan.verify.should_verify(seed),
         counters: vec![("elections", seed % 5), ("events", seed)],
         coverage: if seed.is_multiple_of(3) {
-            vec![sighting("two-leaders", seed + 1)]
+            vec![("two-leaders".to_owned(), seed + 1)]
         } else {
             Vec::new()
         },
@@ -84,7 +76,6 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
         } else {
             Vec::new()
         },
-        knobs: BTreeSet::from(["crash".to_owned()]),
         recoveries,
         longest_read_outage: Some(seed % 50),
         longest_write_outage: None,
@@ -132,49 +123,11 @@ fn summarize(plan: &SweepPlan, texts: &[String]) -> SweepSummary {
 }
 
 #[test]
-fn coverage_growth_counts_situations_by_first_seed() {
-    // Seed 3 is the first to reach a coverage point, and it does so during a crash.
-    for chunk_size in [1, 3] {
-        let plan = plan(&["a"], Seeds::Range { first: 1, end: 9 }, chunk_size);
-        let texts = (0..plan.chunk_count()).map(|chunk| record(&plan, chunk).to_json_lines());
-        let summary = summarize(&plan, &texts.collect::<Vec<_>>());
-        let steps = summary.scenarios[0].coverage_growth.iter();
-        let steps: Vec<_> = steps.map(|step| (step.seeds, step.combinations)).collect();
-        assert_eq!(steps, [(1, 0), (2, 0), (4, 2), (8, 2)]);
-    }
-}
-
-#[test]
-fn coverage_growth_ignores_seeds_that_did_not_run() {
-    // Only seeds 3 and 4 run.
-    for seeds in [Seeds::Range { first: 1, end: 9 }, Seeds::List((1..9).collect())] {
-        let plan = plan(&["a"], seeds, 2);
-        let chunk = plan.chunk_containing("a", 3).unwrap();
-        let summary = summarize(&plan, &[record(&plan, chunk).to_json_lines()]);
-        let steps = summary.scenarios[0].coverage_growth.iter();
-        let steps: Vec<_> = steps.map(|step| (step.seeds, step.combinations)).collect();
-        assert_eq!(steps, [(1, 2), (2, 2)]);
-    }
-}
-
-#[test]
-fn reports_show_coverage_growth_from_100_seeds() {
-    for seeds in [99, 100] {
-        let plan = plan(&["a"], Seeds::Range { first: 0, end: seeds }, seeds);
-        let texts = (0..plan.chunk_count()).map(|chunk| record(&plan, chunk).to_json_lines());
-        let summary = summarize(&plan, &texts.collect::<Vec<_>>());
-        let report = render_summary(&summary, "", &[], true);
-        assert_eq!(report.contains("combinations of coverage"), seeds == 100, "{report}");
-    }
-}
-
-#[test]
 fn runs_that_miss_an_application_coverage_point_do_not_count_toward_it() {
     let mut record = ChunkRecord::new("plan", 1, "a", 0);
     for (seed, hits) in [(0, 0), (1, 2), (2, 0), (3, 1)] {
-        let point = |name: &str, hits| CoverageHits { name: name.into(), hits, faults: [].into() };
-        let coverage = vec![point("app/common", hits), point("app/rare", 0)];
-        record.push_run(RunRecord { coverage, ..RunRecord::new(seed, [].into()) });
+        let coverage = vec![("app/common".to_owned(), hits), ("app/rare".to_owned(), 0)];
+        record.push_run(RunRecord { coverage, seed, ..RunRecord::default() });
     }
     let totals = record.footer.coverage.values().map(|sum| (sum.seeds, sum.hits, sum.first));
     assert_eq!(totals.collect::<Vec<_>>(), [(2, 3, 1), (0, 0, 0)]);
@@ -302,11 +255,8 @@ fn failures_are_grouped_by_signature() {
     assert_eq!(stale.reproduce, "squall run a --seed 14");
     let examples: Vec<u64> = stale.examples.iter().map(|index| index.seed).collect();
     assert_eq!(examples, [3, 3, 14, 14]);
-    assert_eq!(stale.times.values().sum::<u64>(), 20);
     assert_eq!((halted.seeds, halted.scenarios.len()), (10, 1));
     assert_eq!((summary.unknowns.len(), summary.unknowns[0].seeds), (1, 20));
-    let crash = &summary.scenarios[1].knobs["crash"];
-    assert_eq!((crash.seeds, crash.failing[&"sut/halted".parse().unwrap()]), (110, 10));
     // Each seed has `seed % 3` recoveries, which adds up to 109, with durations of up to 109 ms.
     let recovery = summary.scenarios[0].recovery.as_ref().expect("the runs had recoveries");
     assert_eq!(recovery.count, 109);
@@ -557,7 +507,7 @@ fn failures_are_ordered_by_severity_and_anomalies_count_as_one() {
     for (seed, signature) in (0..).zip(signatures) {
         let finding = SeedFinding::new(0, "a", seed, FindingVerdict::Fail, "failed");
         let finding = Some(SeedFinding { sig: signature.parse().ok(), ..finding });
-        record.push_run(RunRecord { finding, ..RunRecord::new(seed, BTreeSet::new()) });
+        record.push_run(RunRecord { finding, seed, ..RunRecord::default() });
     }
 
     let summary = summarize(&plan, &[record.to_json_lines()]);
@@ -590,7 +540,7 @@ fn suggested_entry_leaves_out_another_bug_and_the_names_that_are_taken() {
         let also = also.iter().map(|other| (other.parse().unwrap(), Status::New)).collect();
         let finding = SeedFinding::new(0, "a", seed, FindingVerdict::Fail, "failed");
         let finding = Some(SeedFinding { sig: signature.parse().ok(), also, ..finding });
-        record.push_run(RunRecord { finding, ..RunRecord::new(seed, BTreeSet::new()) });
+        record.push_run(RunRecord { finding, seed, ..RunRecord::default() });
     }
 
     let text = render_summary(&summarize(&plan, &[record.to_json_lines()]), "FAIL", &[], true);

@@ -12,8 +12,7 @@ use squall_sweep::caveats::WORKAROUNDS;
 use squall_sweep::record::RunRecord;
 use squall_sweep::workers::protocol::{Job, RunName, SeedsRequest};
 use squall_sweep::{
-    ChunkRecord, ChunkSpec, CoverageHits, Divergence, FindingVerdict, PlannedScenario, SeedFinding,
-    SweepPlan,
+    ChunkRecord, ChunkSpec, Divergence, FindingVerdict, PlannedScenario, SeedFinding, SweepPlan,
 };
 use squall_trace::{Signature, Status};
 
@@ -138,7 +137,7 @@ impl<'a> ChunkRunner<'a> {
     ) -> Result<RunRecord, CommandError> {
         let scenario = &loaded.scenario;
         let planned = loaded.plan(seed, &self.plan.set);
-        let mut run = RunRecord::new(seed, squall_sweep::enabled_knobs(&planned.plan));
+        let mut run = RunRecord { seed, ..RunRecord::default() };
 
         let is_expensive = self.plan.tests_external_program();
         let done = catch_unwind(AssertUnwindSafe(|| {
@@ -152,7 +151,6 @@ impl<'a> ChunkRunner<'a> {
             let mut panicked =
                 SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Fail, &PANIC.take());
             panicked.sig = Some(Signature::new("simulator", "panicked"));
-            panicked.knobs.clone_from(&run.knobs);
             run.finding = Some(panicked);
             return Ok(run);
         };
@@ -174,7 +172,6 @@ impl<'a> ChunkRunner<'a> {
 
         if let Some(found) = &mut run.finding {
             found.hash = format!("{hash:016x}");
-            found.knobs.clone_from(&run.knobs);
         }
         copy_report(&mut run, hash, &report);
         let workarounds = planned.sut.active_workarounds(&planned.plan.scenario);
@@ -224,7 +221,7 @@ impl<'a> ChunkRunner<'a> {
     /// Runs one seed of the canary, a scenario that must fail if the checks work.
     fn run_canary(&self, chunk: u64, seed: u64) -> RunRecord {
         let report = self.canary.plan(seed, &[]).report();
-        let mut run = RunRecord::new(seed, BTreeSet::new());
+        let mut run = RunRecord { seed, ..RunRecord::default() };
         run.finding = finding(chunk, &self.canary.scenario, seed, &report);
         copy_report(&mut run, report.hash, &report);
         run
@@ -270,17 +267,9 @@ fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
     run.faults.clone_from(&report.fault_kinds);
     run.skipped = report.unsupported.keys().map(|left| (left.item.clone(), left.reason)).collect();
 
-    let built_in = report.coverage.iter().map(|reached| CoverageHits {
-        name: reached.point.name().to_owned(),
-        hits: u64::from(reached.hits),
-        faults: reached.faults.iter().map(|fault| fault.to_string()).collect(),
-    });
-    let application = report.application_coverage.iter().map(|(name, hits)| CoverageHits {
-        name: name.clone(),
-        hits: u64::from(*hits),
-        faults: Default::default(),
-    });
-    run.coverage = built_in.chain(application).collect();
+    let built_in = report.coverage.iter().map(|hit| (hit.point.name().to_owned(), hit.hits));
+    let points = built_in.chain(report.application_coverage.clone());
+    run.coverage = points.map(|(name, hits)| (name, u64::from(hits))).collect();
 
     let unreported = squall_system::RaftEventKinds::ALL.difference(report.raft_events);
     run.unreported = unreported.iter().map(|kind| kind.name()).collect();

@@ -108,7 +108,6 @@ fn html_report_leads_with_new_failures_and_then_known_ones() {
         "1 new kind of failure and 1 known kind in",
         "<h3>New failures",
         "linearizable/stale-read",
-        "class=\"histogram\"",
         "<h3>Known failures",
         "old/bug",
         "<h3>Results by scenario",
@@ -222,33 +221,6 @@ fn required_coverage_determines_the_verdict() {
     requested.scenarios[0].unreached.push("all-down".to_owned());
     assert_eq!(requested.conclude(), SweepVerdict::Vacuous);
     assert!(requested.missed_coverage().iter().all(|(_, name)| *name == "all-down"));
-}
-
-#[test]
-fn failures_are_correlated_with_knobs() {
-    let found = tables::knob_correlations(&failing());
-    let strongest = &found[0];
-    assert_eq!(strongest.knob, "partition shape=isolate-leader");
-    assert_eq!((strongest.with, strongest.without), ((30, 400), (1, 9_600)));
-    // Half of the seeds and half of the failures have a crash, and all have a partition.
-    assert!(found.iter().all(|one| one.knob == strongest.knob), "{found:?}");
-}
-
-#[test]
-fn correlation_that_chance_explains_is_left_out() {
-    let is_shown = |failed: u64, seeds: u64| {
-        let mut summary = failing();
-        let scenario = summary.scenarios.iter_mut().find(|one| !one.knobs.is_empty()).unwrap();
-        scenario.run = 100;
-        let knob = scenario.knobs.get_mut("crash").unwrap();
-        knob.seeds = seeds;
-        knob.failing.insert("linearizable/stale-read".parse().unwrap(), failed);
-        scenario.knobs.retain(|name, _| name == "crash");
-        tables::knob_correlations(&summary).iter().any(|one| one.sig == "linearizable/stale-read")
-    };
-    // 31 of the 100 seeds failed.
-    assert!(!is_shown(1, 1) && !is_shown(20, 50) && !is_shown(0, 0));
-    assert!(is_shown(10, 10) && is_shown(0, 40));
 }
 
 #[test]

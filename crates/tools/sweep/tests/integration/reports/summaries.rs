@@ -1,8 +1,6 @@
 //! Sample summaries for the report tests: one failing, one that misses required coverage, and one
 //! passing.
 
-use std::collections::BTreeMap;
-
 use serde_json::json;
 use squall_sweep::recovery::AvailabilityStats;
 use squall_sweep::{RecoveryStats, SweepSummary};
@@ -34,12 +32,7 @@ fn scenario(name: &str, run: u64, fail: u64, unknown: u64) -> serde_json::Value 
             "snapshot-lost": { "seeds": 1, "hits": 1, "first": 8 },
         },
         "checks": { "linearizable": run, "election-safety": 0, "lease": 0, "sut": run },
-        "matrix": {
-            "two-leaders-at-once": { "partition": run / 2, "crash": 12 },
-            "snapshot-lost": { "none": 1 },
-        },
-        "knobs": {},
-        "recovery": null, "expected": 0, "coverage_growth": [], "bounded": false,
+        "recovery": null, "expected": 0, "bounded": false,
         "availability": AvailabilityStats::default(),
     })
 }
@@ -64,7 +57,7 @@ fn sweep(scenarios: &[serde_json::Value]) -> serde_json::Value {
     })
 }
 
-fn signature(sig: &str, seeds: u64, message: &str, times: BTreeMap<u64, u64>) -> serde_json::Value {
+fn signature(sig: &str, seeds: u64, message: &str) -> serde_json::Value {
     let place = json!({ "seed": 2_417_721_923_u64, "scenario": "lease-read" });
     json!({
         "sig": sig, "seeds": seeds, "scenarios": { "lease-read": seeds }, "expected": false,
@@ -72,7 +65,7 @@ fn signature(sig: &str, seeds: u64, message: &str, times: BTreeMap<u64, u64>) ->
         "first": place, "earliest": { "seed": 2_417_739_004_u64, "scenario": "lease-read" },
         "t": 911_000_000, "examples": [place], "message": message,
         "explanation": ["c3.1  put x 7   invoked 0.900s  ok 0.905s", "c2.1  get x     -> 3"],
-        "times": times, "reproduce": "squall run lease-read --seed 2417739004",
+        "reproduce": "squall run lease-read --seed 2417739004",
     })
 }
 
@@ -83,22 +76,14 @@ pub(crate) fn failing() -> SweepSummary {
     chaos["coverage"].as_object_mut().unwrap().remove("joint-survives-leader");
     chaos["unreached"] = json!(["joint-survives-leader"]);
     let mut lease = scenario("lease-read", 10_000, 34, 0);
-    lease["knobs"] = json!({
-        "crash": { "seeds": 5_000, "failing": { "linearizable/stale-read": 16 } },
-        "partition": { "seeds": 10_000, "failing": { "linearizable/stale-read": 31 } },
-        "partition shape=isolate-leader": {
-            "seeds": 400,
-            "failing": { "linearizable/stale-read": 30, "simulator/panicked": 3 },
-        },
-    });
     let mut outages = squall_trace::Histogram::default();
     (1..=1_234).for_each(|outage| outages.add(outage * 400_000));
     lease["recovery"] = json!(RecoveryStats::from_histogram(&outages));
     let mut value = sweep(&[chaos, lease]);
     let hostile = "c2 read x and got `<img src=x>` | 3 at 1.500s ```";
     value["signatures"] = json!([
-        signature("linearizable/stale-read", 31, hostile, [(500, 3), (1_000, 28)].into()),
-        signature("simulator/panicked", 3, "index out of bounds", BTreeMap::new()),
+        signature("linearizable/stale-read", 31, hostile),
+        signature("simulator/panicked", 3, "index out of bounds"),
     ]);
     value["unknowns"] = json!([{
         "reason": "the budget <img src=x> | was spent", "seeds": 1,

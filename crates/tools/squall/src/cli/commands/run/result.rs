@@ -569,11 +569,10 @@ fn counters_json(report: &RunReport) -> Value {
 fn coverage_json(report: &RunReport) -> Value {
     let mut points = BTreeMap::<&str, Value>::new();
     for reached in &report.coverage {
-        let seen = json!({ "hits": reached.hits, "faults": reached.faults });
-        points.insert(reached.point.name(), seen);
+        points.insert(reached.point.name(), reached.hits.into());
     }
     for (name, hits) in &report.application_coverage {
-        points.insert(name, json!({ "hits": hits, "faults": [] }));
+        points.insert(name, json!(hits));
     }
     json!(points)
 }
