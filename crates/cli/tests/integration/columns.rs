@@ -30,7 +30,6 @@ const LINES: &[&str] = &[
     "squall sweep chaos --seeds 2 --seed 0 -v --set limits.duration=2s",
     "squall sweep plan chaos --seeds 20 --seed 0 --out plan.json",
     "squall sweep merge nosuch",
-    "squall sweep status nosuch",
     "squall conformance --color never",
     "squall init --system Raft",
     "squall init --system raft",

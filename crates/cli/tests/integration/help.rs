@@ -29,7 +29,7 @@ fn commands_reject_flags_that_would_do_nothing() {
         assert!(result.code == 2 && result.stderr.contains("unexpected argument"), "{result:?}");
     };
 
-    for command in ["list bugs", "explain 100", "schema case", "completions bash", "sweep status"] {
+    for command in ["list bugs", "explain 100", "schema case", "completions bash"] {
         assert_rejected(command, "--hang-limit=1s");
         assert_rejected(command, "--color=never");
     }

@@ -113,9 +113,6 @@ fn passing_sweep_catches_canary_and_reuses_results() {
     let again = run(&tmp, "sweep short.toml --seeds 0..20 --chunk 5 --format json");
     assert_eq!(summary(&again), first);
     assert!(again.stderr.contains("20 of 20 runs were already complete"), "{again:?}");
-    let status = run(&tmp, "sweep status");
-    assert_eq!(status.code, 0, "{status:?}");
-    assert!(status.stdout.contains("5 of 5 chunks, 20 of 20 runs"), "{status:?}");
 }
 
 /// Removes the lines of a sweep's output that depend on its results directory.
@@ -496,7 +493,7 @@ fn invalid_arguments_are_rejected_before_writing() {
         ("sweep shrot.toml", "does not exist"),
         ("sweep --plan nowhere.json", "cannot read plan"),
         ("sweep merge nowhere", "specify the plan with --plan"),
-        ("sweep status nowhere", "specify the plan with --plan"),
+        ("sweep merge nowhere", "specify the plan with --plan"),
     ] {
         let result = run(&tmp, line);
         assert_eq!(result.code, 2, "{line}: {result:?}");

@@ -138,7 +138,6 @@ fn signal_stops_sweep_gracefully() {
         assert_eq!(merged.code, 0, "{merged:?}");
         assert_eq!(summary(&merged)["conclusion"], "pass");
         assert_eq!(run(&tmp, "sweep merge out").code, 75);
-        assert_eq!(run(&tmp, "sweep status out").code, 75);
     }
 }
 

@@ -6,7 +6,7 @@
 #   sbatch --dependency=afterany:$job --wrap 'squall sweep merge --plan plan.json chunks'
 #
 # The plan and the results must be on a shared file system. The number of tasks doesn't affect the
-# results. Use `squall sweep status --plan plan.json chunks` to follow the progress. If some tasks fail,
+# results. Use `squall sweep merge --plan plan.json chunks` to follow the progress. If some tasks fail,
 # submit the job again; completed chunks are skipped.
 #
 #SBATCH --job-name=squall

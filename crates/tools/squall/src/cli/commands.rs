@@ -47,7 +47,7 @@ use replay::ReplayArgs;
 use report::ReportArgs;
 use run::RunArgs;
 use shrink::ShrinkArgs;
-use sweep::{MergeArgs, PlanArgs, SweepArgs, SweepStatusArgs};
+use sweep::{MergeArgs, PlanArgs, SweepArgs};
 
 /// Deterministic simulation testing for Raft. The same scenario and seed always produce the same
 /// run.
@@ -258,8 +258,6 @@ enum SweepCommand {
     /// Combine the results of a sharded sweep into one verdict
     #[command(arg = color())]
     Merge(MergeArgs),
-    /// Show the progress of a sweep
-    Status(SweepStatusArgs),
 }
 
 /// The visible commands, grouped by task for `--help`.
@@ -353,7 +351,6 @@ fn perform(command: Command, context: &Context) -> Result<u8, CommandError> {
             None => sweep::sweep(&args, context),
             Some(SweepCommand::Plan(args)) => sweep::plan(&args, context),
             Some(SweepCommand::Merge(args)) => sweep::merge(&args, context.color),
-            Some(SweepCommand::Status(args)) => sweep::status(&args),
         },
         Command::Worker => worker::worker(context),
         Command::Hash(args) => hash::print_hashes(&args, context),

@@ -23,8 +23,8 @@ use std::time::{Duration, Instant};
 use squall_sweep::stop_condition::{StopCondition, StopReason};
 use squall_sweep::{ChunkRecord, ChunkSpec, RecordSet, Shard, SweepPlan};
 
-pub(crate) use args::{MergeArgs, PlanArgs, SweepArgs, SweepStatusArgs};
-pub(crate) use merge::{merge, status};
+pub(crate) use args::{MergeArgs, PlanArgs, SweepArgs};
+pub(crate) use merge::merge;
 pub(crate) use plan::write as plan;
 
 use crate::cli::context::Context;

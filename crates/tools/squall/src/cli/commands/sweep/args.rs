@@ -1,4 +1,4 @@
-//! Arguments of `squall sweep` and its `plan`, `merge` and `status` subcommands.
+//! Arguments of `squall sweep` and its `plan` and `merge` subcommands.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -178,17 +178,6 @@ pub(crate) struct MergeArgs {
     pub(crate) result: FormatArgs,
     #[command(flatten)]
     pub(crate) detail: DetailArgs,
-}
-
-/// Arguments of `squall sweep status`.
-#[derive(Debug, ClapArgs)]
-pub(crate) struct SweepStatusArgs {
-    /// The result directories of one sweep. Defaults to showing every sweep in .squall/sweeps.
-    #[arg(value_name = "DIR")]
-    pub(crate) from: Vec<PathBuf>,
-    /// The plan file. Defaults to plan.json in the first directory.
-    #[arg(long, value_name = "FILE", requires = "from")]
-    pub(crate) plan: Option<PathBuf>,
 }
 
 /// The value of `--shard`.

@@ -1,5 +1,4 @@
-//! The `squall sweep merge` and `squall sweep status` commands, which combine the saved results of
-//! a sweep's shards.
+//! The `squall sweep merge` command, which combines the saved results of a sweep's shards.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,10 +6,8 @@ use std::path::{Path, PathBuf};
 
 use squall_sweep::{RecordSet, Shard, SweepPlan};
 
-use super::args::{MergeArgs, SweepStatusArgs};
+use super::args::MergeArgs;
 use super::{result, store};
-use crate::cli::exit;
-use crate::cli::printing::format;
 use crate::cli::printing::output::{self, Color, CommandError};
 
 /// Runs `squall sweep merge` and returns its exit code.
@@ -48,52 +45,6 @@ pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> 
     let color = color.on_stdout();
     output::print_result(&result::format_sweep_summary(&summary, &[], format, args.detail, color))?;
     Ok(result::exit_code(&summary, false))
-}
-
-/// Runs `squall sweep status`. The exit code is 75 if any sweep is incomplete.
-pub(crate) fn status(args: &SweepStatusArgs) -> Result<u8, CommandError> {
-    let sweeps: Vec<Vec<PathBuf>> =
-        if args.from.is_empty() { saved_sweeps() } else { vec![args.from.clone()] };
-    if sweeps.is_empty() {
-        return Err(CommandError::bad_input(format!("no sweeps found in {}", store::DIRECTORY)));
-    }
-
-    let mut code = exit::PASS;
-    for from in &sweeps {
-        let (plan, path) = plan(args.plan.as_deref(), from)?;
-        let set = read(&plan, from)?;
-        let resume = result::resume_command(&plan, &path, &from[0]);
-        let summary = squall_sweep::merge_records(&set, &Shard::UNSHARDED.chunks(&plan), &resume);
-
-        let chunks = &summary.chunks;
-        let mut text = format!(
-            "  status  plan {}  {} of {} chunks, {} of {} runs, {} in {}\n",
-            plan.plan,
-            format::format_thousands(chunks.found),
-            format::format_thousands(chunks.planned),
-            format::format_thousands(summary.run),
-            format::format_thousands(summary.planned),
-            format::format_count(summary.failures().count() as u64, "signature", "signatures"),
-            format::format_count(summary.fail, "seed", "seeds"),
-        );
-        if let Some(resume) = &chunks.resume {
-            text.push_str(&format!("  resume  {resume}\n"));
-            code = exit::INCOMPLETE;
-        }
-        output::print_result(&text)?;
-    }
-    Ok(code)
-}
-
-/// Returns the directory of each sweep in `.squall/sweeps`.
-fn saved_sweeps() -> Vec<Vec<PathBuf>> {
-    let entries = std::fs::read_dir(store::DIRECTORY).into_iter().flatten().flatten();
-    let mut found: Vec<PathBuf> = entries
-        .map(|entry| entry.path())
-        .filter(|path| path.join(store::PLAN_FILE).is_file())
-        .collect();
-    found.sort();
-    found.into_iter().map(|path| vec![path]).collect()
 }
 
 /// Loads the sweep plan from the `--plan` file or, by default, from the first results directory.

@@ -20,7 +20,7 @@ use crate::cli::printing::output::CommandError;
 use crate::cli::storage::saved_runs;
 
 /// The default parent of results directories, relative to the working directory.
-pub(crate) const DIRECTORY: &str = ".squall/sweeps";
+const DIRECTORY: &str = ".squall/sweeps";
 
 /// The file name of the plan in a results directory.
 pub(crate) const PLAN_FILE: &str = "plan.json";
