@@ -20,7 +20,7 @@ use crate::elide::{MAX_REPORT_EVENTS, elide_events};
 use crate::input::ReportInput;
 use crate::state::{NodeState, StateTable};
 use crate::steps::{describe_steps, logged_version};
-use crate::why::{ExplainTarget, explain_failure};
+use crate::why::explain_failure;
 
 /// The work limit for the linearizability search that finds a counterexample to draw. The verdict
 /// is already known, so if the search reaches this limit, the report only loses the drawing.
@@ -156,10 +156,10 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
     })
 }
 
-/// Returns the explanation of the first violation, or null if there is none.
+/// Returns the explanation of the selected violation, or null if there is none.
 fn explanation(input: &ReportInput) -> Value {
-    let target = ExplainTarget::Violation(None);
-    explain_failure(&input.events, &target).map_or(Value::Null, |explanation| explanation.to_json())
+    explain_failure(&input.events, &input.focus)
+        .map_or(Value::Null, |explanation| explanation.to_json())
 }
 
 /// Returns the time at which the first violation became certain, or the end of the run if there is

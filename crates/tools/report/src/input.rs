@@ -6,6 +6,7 @@ use squall_system::diagnostics::LogRecord;
 use squall_trace::{Event, LoadedTrace, TraceHeader, Violation};
 
 use crate::imported::{self, HistoryDetails};
+use crate::why::{ExplainError, ExplainTarget, find_violation};
 
 /// Shell commands that a report shows for the reader to copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +28,8 @@ pub struct ReportInput {
     pub reason: String,
     /// The violations. The report focuses on the first one.
     pub violations: Vec<Violation>,
+    /// The target that selects the first of the `violations` among the `events`.
+    pub focus: ExplainTarget,
     /// The trace header, or `None` if the report is for an imported history.
     pub header: Option<TraceHeader>,
     /// The run hash, or `None` for a history or a truncated trace.
@@ -64,6 +67,7 @@ impl ReportInput {
             reason: reason.to_owned(),
             violations,
             hash: footer.map(|footer| footer.hash),
+            focus: ExplainTarget::Violation(None),
             header: Some(header),
             events,
             logs,
@@ -71,6 +75,18 @@ impl ReportInput {
             history: None,
             commands,
         }
+    }
+
+    /// Makes the report explain the violation that `target` [selects](find_violation).
+    ///
+    /// # Errors
+    ///
+    /// Fails if the run has no such violation.
+    pub fn focus_on(&mut self, target: &ExplainTarget) -> Result<(), ExplainError> {
+        let (_, selected) = find_violation(&self.events, target)?;
+        self.violations.sort_by_key(|violation| violation != selected);
+        self.focus = target.clone();
+        Ok(())
     }
 
     /// Creates the input for a report on an imported history, which has client operations but no
@@ -97,6 +113,7 @@ impl ReportInput {
             logs: Vec::new(),
             events: imported::history_to_events(found, &faults, violation.as_mut()),
             violations: violation.into_iter().collect(),
+            focus: ExplainTarget::Violation(None),
             header: None,
             hash: None,
             is_timed: found.timed,

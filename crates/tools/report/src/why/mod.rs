@@ -33,8 +33,7 @@ use squall_history::OpId;
 use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent};
 use squall_trace::violation::ViolationKind;
 use squall_trace::{
-    CheckCategory, CheckId, Event, EventKind, FaultKind, Phase, ReplyKind, SignaturePattern,
-    Violation, text,
+    CheckCategory, CheckId, Event, EventKind, FaultKind, Phase, ReplyKind, Violation, text,
 };
 
 pub use explanation::{Explanation, ExplanationSection};
@@ -105,8 +104,8 @@ pub fn explain_failure(
 ) -> Result<Explanation, ExplainError> {
     let mut builder = Builder { trace: Trace(events), explanation: Explanation::default() };
     match target {
-        ExplainTarget::Violation(signature) => {
-            let (event, violation) = find_violation(events, signature.as_ref())?;
+        ExplainTarget::Violation(_) => {
+            let (event, violation) = find_violation(events, target)?;
             builder.explain_violation(event, violation);
         }
         _ => {
@@ -121,28 +120,43 @@ fn violations(events: &[Event]) -> impl Iterator<Item = (&Event, &Violation)> {
     events.iter().filter_map(|event| Some((event, event.kind.violation()?)))
 }
 
-/// Returns the verdict's first violation that matches `pattern`, if there is one, and the event that
-/// reported it. The pattern may omit the location.
-fn find_violation<'a>(
+/// Returns the violation that `target` selects, and the event that reported it.
+///
+/// A target is the number of that event, or a pattern of signatures. A pattern selects the first
+/// match in the order of the verdict. It may omit the location, but an exact match is preferred, so
+/// that `sut/halt` can be selected in a run that also has `sut/halt#bad-page`.
+///
+/// # Errors
+///
+/// Fails if `target` selects no violation.
+pub fn find_violation<'a>(
     events: &'a [Event],
-    pattern: Option<&SignaturePattern>,
+    target: &ExplainTarget,
 ) -> Result<(&'a Event, &'a Violation), ExplainError> {
     let mut all = Vec::from_iter(violations(events));
     all.sort_by_key(|(_, found)| found.precedence());
-    let Some(pattern) = pattern else {
-        return all.first().copied().ok_or(ExplainError::NoViolation);
-    };
-
-    let mut others = BTreeSet::new();
-    for (event, found) in all {
-        if pattern.matches(&found.signature) || pattern.matches(&found.signature.without_details())
-        {
-            return Ok((event, found));
-        }
-        others.insert(found.signature.to_string());
+    if all.is_empty() {
+        return Err(ExplainError::NoViolation);
     }
-    let found = others.into_iter().collect();
-    Err(ExplainError::UnknownSignature { signature: pattern.to_string(), found })
+
+    let selected = match target {
+        ExplainTarget::Violation(None) => all.first(),
+        ExplainTarget::Violation(Some(pattern)) => {
+            let exact = all.iter().find(|(_, found)| pattern.matches(&found.signature));
+            exact.or(all
+                .iter()
+                .find(|(_, found)| pattern.matches(&found.signature.without_details())))
+        }
+        ExplainTarget::Event(seq) => all.iter().find(|(event, _)| event.seq == *seq),
+        _ => None,
+    };
+    selected.copied().ok_or_else(|| {
+        let found = BTreeSet::from_iter(all.iter().map(|(_, found)| found.signature.to_string()));
+        ExplainError::UnknownSignature {
+            signature: target.to_string(),
+            found: Vec::from_iter(found),
+        }
+    })
 }
 
 /// Returns `true` if `violation` is a liveness failure.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use squall_report::why::ExplainTarget;
 
 use crate::cli::input::find;
 use crate::cli::printing::output::Format;
@@ -25,6 +26,15 @@ pub(crate) struct OutputArgs {
     /// Print only the result.
     #[arg(short, long)]
     pub(crate) quiet: bool,
+}
+
+/// The flag that selects one of a run's findings.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct FindingArgs {
+    /// The finding to work on: its signature, or the number of its `check.violation` event.
+    /// Defaults to the first new one.
+    #[arg(long, value_name = "WHICH", value_parser = ExplainTarget::parse)]
+    pub(crate) finding: Option<ExplainTarget>,
 }
 
 /// The `--verbose` flag.

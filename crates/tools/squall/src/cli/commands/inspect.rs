@@ -1,5 +1,7 @@
 //! The `squall inspect` command, which queries a trace for events, cluster state and causes.
 
+use std::collections::BTreeSet;
+
 use clap::Args as ClapArgs;
 use squall_report::StateTable;
 use squall_report::lanes::DEFAULT_MAX_ROWS;
@@ -111,7 +113,7 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
             let explanation =
                 why::explain_failure(&events, &target).map_err(CommandError::bad_input)?;
             output::print_listing(&match args.format {
-                Format::Human => explanation.render(rows),
+                Format::Human => explanation.render(rows) + &list_other_findings(&events, &target),
                 Format::Json => format!("{}\n", explanation.to_json()),
             })?;
         }
@@ -138,6 +140,22 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
     }
 
     Ok(exit::PASS)
+}
+
+/// Lists the signatures of a run other than the one that `target` selects, if it selects one.
+fn list_other_findings(events: &[Event], target: &ExplainTarget) -> String {
+    let Ok((_, shown)) = why::find_violation(events, target) else { return String::new() };
+
+    let violations = events.iter().filter_map(|event| event.kind.violation());
+    let mut others: BTreeSet<_> = violations.map(|violation| &violation.signature).collect();
+    others.remove(&shown.signature);
+    if others.is_empty() {
+        return String::new();
+    }
+
+    let mut text = "\nThis run has other findings. Pass one to --why to explain it:\n".to_owned();
+    text.extend(others.iter().map(|signature| format!("  {}\n", escape_controls(signature))));
+    text
 }
 
 /// Prints one line per event or log record. An event's line starts with its sequence number, which

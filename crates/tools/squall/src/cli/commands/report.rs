@@ -9,6 +9,7 @@ use squall_history::linearizability::linearizations;
 use squall_report::ReportInput;
 use squall_system::diagnostics::LogFilter;
 
+use crate::cli::args::FindingArgs;
 use crate::cli::context::Context;
 use crate::cli::execution::{logs, record};
 use crate::cli::exit;
@@ -33,6 +34,8 @@ pub(crate) struct ReportArgs {
     #[arg(value_parser = logs::parse_filter)]
     log: Option<LogFilter>,
     #[command(flatten)]
+    selection: FindingArgs,
+    #[command(flatten)]
     history: HistoryArgs,
 }
 
@@ -47,7 +50,7 @@ pub(crate) fn report(args: &ReportArgs, context: &Context) -> Result<u8, Command
     let is_plain = matches!(hints, FormatHints { model: None, initial: None, keyed: None, .. });
     let format = hints.format.or_else(|| detect_format(&bytes).ok());
 
-    let subject = if is_case && hints == FormatHints::default() {
+    let mut subject = if is_case && hints == FormatHints::default() {
         record::set_log_filter(args.log.as_ref());
         html::from_case(&path, &bytes, context)?
     } else if is_plain && format == Some(HistoryFormat::Trace) {
@@ -55,6 +58,9 @@ pub(crate) fn report(args: &ReportArgs, context: &Context) -> Result<u8, Command
     } else {
         from_history(&path, &bytes, &args.history, &context.systems)?
     };
+    if let Some(target) = &args.selection.finding {
+        subject.focus_on(target).map_err(CommandError::bad_input)?;
+    }
 
     let sibling = match path.starts_with(saved_runs::DIRECTORY) {
         true if is_case => html::page_of_case(&path),

@@ -254,7 +254,7 @@ impl RunResult<'_> {
         if let [first, rest @ ..] = self.report.verdict.violations() {
             let known = rest.iter().filter_map(|other| other.status.known_as());
             let known = known.filter(|name| first.status.known_as() != Some(name));
-            caveats.extend(Caveat::list("also violated", other_violations(first, rest)));
+            caveats.extend(Caveat::list("also affected", other_keys(first, rest)));
             caveats.extend(Caveat::list("known", BTreeSet::from_iter(known)));
         } else {
             let bug = self.run.plan.scenario.injected_bug.iter();
@@ -433,7 +433,8 @@ impl RunResult<'_> {
         if let Verification::Diverged(difference) = &self.verified {
             tail += &format!("\n{}\n", difference.to_text(color).trim_end());
         }
-        tail += &format!("\n{}{}", self.format_caveats(), self.format_failure_details(first));
+        tail += &format!("\n{}{}", self.format_other_findings(first), self.format_caveats());
+        tail += &self.format_failure_details(first);
         tail += &self.format_next_steps();
 
         // A part of a timeline would be misleading, so paragraphs are left out whole.
@@ -446,6 +447,16 @@ impl RunResult<'_> {
             head.extend(lines.iter().map(|line| format!("  {line}\n")));
         }
         head + &tail
+    }
+
+    /// Lists the signatures other than that of the `first` violation, except known failures. Unlike
+    /// a note, this list is never shortened.
+    fn format_other_findings(&self, first: &Violation) -> String {
+        let violations = self.report.verdict.violations().iter();
+        let listed = violations.filter(|other| other.status.known_as().is_none());
+        let mut signatures: BTreeSet<_> = listed.map(|other| &other.signature).collect();
+        signatures.remove(&first.signature);
+        signatures.iter().map(|signature| format!("    also  {signature}\n")).collect()
     }
 
     /// Formats the result of the rerun and the evidence. Unless the output is
@@ -619,19 +630,12 @@ fn evidence(violation: &Violation) -> String {
     if parts.is_empty() { String::new() } else { detail("evidence", &parts.join("   ")) }
 }
 
-/// Names the violations that follow the `first`, except known ones. Its own signature is only
-/// repeated for other keys.
-fn other_violations(first: &Violation, rest: &[Violation]) -> Vec<String> {
-    let mut signatures = BTreeSet::new();
-    let mut subjects = Vec::new();
-    for other in rest.iter().filter(|other| other.status.known_as().is_none()) {
-        if other.signature != first.signature {
-            signatures.insert(other.signature.to_string());
-        } else if other.key.is_some() {
-            subjects.push(format!("{} ({})", other.signature, other.subject()));
-        }
-    }
-    signatures.into_iter().chain(subjects).collect()
+/// Names the other keys that have the same violation as the `first`.
+fn other_keys(first: &Violation, rest: &[Violation]) -> Vec<String> {
+    let alike = rest
+        .iter()
+        .filter(|other| other.signature == first.signature && other.status == first.status);
+    alike.filter(|other| other.key.is_some()).map(|other| other.subject().to_string()).collect()
 }
 
 fn assessment_json(Assessment { obligation, outcome, nodes }: &Assessment) -> Value {
