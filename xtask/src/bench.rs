@@ -105,7 +105,7 @@ fn overhead(sh: &Shell) -> Result<()> {
         let mut operations = 0.0;
         for seed in (0..SEEDS).map(|seed| seed.to_string()) {
             let result = repo::summary(cmd!(sh, "{squall} run saturated.toml --seed {seed}"))?;
-            let completed = result["counters"]["ops-ok"].as_f64();
+            let completed = result["details"]["counters"]["ops-ok"].as_f64();
             operations += completed.context("the run's summary has no operation count")?;
         }
 

@@ -227,7 +227,9 @@ impl Mutants {
 
             let Search { finding, seeds, cpu_seconds, .. } = &search;
             let outcome = match (finding, &mutant.survives, &mutant.source) {
-                (Some(found), ..) => format!("{} in {}", found["sig"], found["scenario"]),
+                (Some(found), ..) => {
+                    format!("{} in {}", found["findings"][0]["sig"], found["scenario"])
+                }
                 (None, Some(reason), _) => format!("known survivor: {reason}"),
                 (None, None, Some(source)) => format!("MISSED: {} ({source})", mutant.breaks),
                 (None, None, None) => format!("MISSED: {}", mutant.breaks),
@@ -348,7 +350,7 @@ fn sweep(
         if is_spent {
             let pid = child.id().to_string();
             cmd!(sh, "sh -c 'kill $0' {pid}").quiet().run()?;
-        } else if record["type"] == "finding" && record["verdict"] == "fail" {
+        } else if record["type"] == "run" && record["outcome"] == "fail" {
             search.finding = Some(record);
         }
     }

@@ -91,7 +91,7 @@ pub(crate) fn summary(command: Cmd<'_>) -> Result<Value> {
 
 /// Returns the names of the known failures that have occurred in a sweep.
 pub(crate) fn matched_failures(summary: &Value) -> Vec<&str> {
-    let entries = summary["known"].as_array().into_iter().flatten();
+    let entries = summary["known_failures"].as_array().into_iter().flatten();
     entries.filter(|entry| entry["runs"] != 0).filter_map(|entry| entry["name"].as_str()).collect()
 }
 

@@ -112,11 +112,11 @@ fn run_sweep(sh: &Shell, squall: &Path, (name, scenario, seeds, required): &Swee
 
 fn check_summary(summary: &Value, required: &[&str]) -> Result<()> {
     let groups = summary["signatures"].as_array().into_iter().flatten();
-    let new = groups.filter(|group| group["expected"] == false);
+    let new = groups.filter(|group| group["status"] == "new");
     let new: Vec<String> =
         new.map(|group| format!("{}: {}", group["sig"], group["reproduce"])).collect();
     ensure!(new.is_empty(), "new failures: {}", new.join(", "));
-    ensure!(summary["conclusion"] == "pass", "the verdict is {}", summary["conclusion"]);
+    ensure!(summary["outcome"] == "pass", "the verdict is {}", summary["outcome"]);
 
     let found = repo::matched_failures(summary);
     let missing: Vec<&&str> = required.iter().filter(|name| !found.contains(name)).collect();
@@ -263,10 +263,11 @@ mod tests {
     #[test]
     fn sweep_must_have_its_known_failures_and_no_others() {
         let summary = |is_expected: bool, runs: u64| {
+            let status = if is_expected { "expected" } else { "new" };
             serde_json::json!({
-                "conclusion": if is_expected { "pass" } else { "failure" },
-                "signatures": [{ "sig": "sut/halt", "expected": is_expected }],
-                "known": [{ "name": "torn-log", "runs": runs }],
+                "outcome": if is_expected { "pass" } else { "fail" },
+                "signatures": [{ "sig": "sut/halt", "status": status }],
+                "known_failures": [{ "name": "torn-log", "runs": runs }],
             })
         };
         let error = |summary| check_summary(&summary, &["torn-log"]).unwrap_err().to_string();

@@ -39,8 +39,8 @@ pub(crate) fn detection(sh: &Shell) -> Result<()> {
         let sweep = cmd!(sh, "{squall} sweep {scenarios...} --inject-bug {bug} --seeds {seeds}");
         let sweep = sweep.args(["--seed=1000000", "--max-fail=1", "--out"]).arg(out);
         let summary = repo::summary(sweep)?;
-        println!("{bug}: {} after {} runs", summary["conclusion"], summary["run"]);
-        if summary["conclusion"] != "failure" {
+        println!("{bug}: {} after {} runs", summary["outcome"], summary["run"]);
+        if summary["outcome"] != "fail" {
             missed.push(bug);
         }
     }
@@ -132,6 +132,10 @@ pub(crate) fn adapters(sh: &Shell, systems: &[String], seeds: u64) -> Result<()>
 
         let mut failures = BTreeMap::<String, u64>::new();
         for group in repo::summary(sweep)?["signatures"].as_array().into_iter().flatten() {
+            // A library's page lists the signatures with which runs fail, not their consequences.
+            if group["position"] != 0 {
+                continue;
+            }
             let signature = group["sig"].as_str().unwrap_or_default().to_owned();
             *failures.entry(signature).or_default() += group["seeds"].as_u64().unwrap_or(0);
         }
@@ -166,7 +170,7 @@ pub(crate) fn record_golden(sh: &Shell) -> Result<()> {
             cmd!(sh, "{squall} run {scenario} --seed {seed} --set limits.duration={duration}");
         let result = repo::summary(run.arg(format!("--trace=traces/golden/{file}.jsonl.zst")))?;
         ensure!(
-            result["sig"].as_str() == expected,
+            result["findings"][0]["sig"].as_str() == expected,
             "{file}: the golden trace no longer has the expected verdict: {result}"
         );
         println!("{file}: {}", result["hash"]);

@@ -207,9 +207,8 @@ pub(crate) fn rerun(sh: &Shell, filter: &str) -> Result<()> {
         }
 
         let summary = repo::summary(run)?;
-        let mut groups = summary["signatures"].as_array().into_iter().flatten();
-        let is_found = summary["sig"] == **signature
-            || groups.any(|group| group["signatures"].get(&**signature).is_some());
+        let found = summary["signatures"].as_array().or(summary["findings"].as_array());
+        let is_found = found.into_iter().flatten().any(|found| found["sig"] == **signature);
         println!("{:<7} {report}", if is_found { "found" } else { "MISSING" });
         if !is_found {
             stale.push(format!("`{command}` no longer reports {signature}"));

@@ -75,8 +75,8 @@ fn stale_read_is_reported_with_its_operations() {
     let result = tmp.run(&["check", "stale.jsonl", "--format", "json"]);
     assert_eq!(result.code, 100, "{result:?}");
     let output = result.json();
-    assert_eq!(output["verdict"], "fail");
-    let violation = &output["violations"][0];
+    assert_eq!(output["outcome"], "fail");
+    let violation = &output["findings"][0];
     assert_eq!(violation["sig"], "linearizable/stale-read");
     let names: Vec<&str> = violation["ops"]
         .as_array()
@@ -128,10 +128,10 @@ fn long_counterexample_lists_key_operations_first() {
     }
     assert!(!result.stdout.contains("cas"), "{result:?}");
     let output = tmp.run(&["check", "lock.edn", "--format", "json"]).json();
-    let proof = &output["proof"];
+    let proof = &output["details"]["proof"];
     assert_eq!((&proof["next"], &proof["witnesses"][0]), (&"c121.1".into(), &"c20.1".into()));
     assert_eq!(proof["part"].as_array().map(Vec::len), Some(42));
-    let ops = output["violations"][0]["ops"].as_array().expect("expected an array");
+    let ops = output["findings"][0]["ops"].as_array().expect("expected an array");
     assert!(ops.contains(&proof["next"]) && ops.contains(&proof["witnesses"][0]), "{output}");
 }
 
@@ -155,7 +155,7 @@ fn keyed_history_is_detected_and_can_be_overridden() {
     let result = tmp.run(&["check", "h.edn"]);
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stderr.contains("jepsen-edn, kv, keyed, 3 operations on 2 keys"), "{result:?}");
-    assert_eq!(tmp.run(&["check", "h.edn", "--format", "json"]).json()["keyed"], true);
+    assert_eq!(tmp.run(&["check", "h.edn", "--format", "json"]).json()["details"]["keyed"], true);
     let result = tmp.run(&["check", "h.edn", "--plain"]);
     assert_eq!(result.code, 100, "{result:?}");
     assert!(
@@ -303,18 +303,12 @@ fn export_preserves_verdict_and_round_trips() {
             let checked = tmp.run(&["check", &once, "--format", "json"]);
             assert_eq!(checked.code, code, "{checked:?}");
             let output = checked.json();
-            assert_eq!(output["format"], format);
+            assert_eq!(output["details"]["format"], format);
             for field in ["operations", "unknown", "keys", "verdict"] {
                 assert_eq!(output[field], baseline[field], "{format}: {field}");
             }
-            assert_eq!(
-                output["violations"][0]["sig"], baseline["violations"][0]["sig"],
-                "{format}"
-            );
-            assert_eq!(
-                output["violations"][0]["ops"], baseline["violations"][0]["ops"],
-                "{format}"
-            );
+            assert_eq!(output["findings"][0]["sig"], baseline["findings"][0]["sig"], "{format}");
+            assert_eq!(output["findings"][0]["ops"], baseline["findings"][0]["ops"], "{format}");
             let result = tmp.run(&["export", &once, "--to", format, "--out", &twice]);
             assert_eq!(result.code, 0, "{result:?}");
             let read = |name: &str| fs::read(tmp.path(name)).expect("cannot read the export");

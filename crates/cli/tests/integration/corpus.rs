@@ -74,7 +74,8 @@ fn added_case_is_self_contained() {
     let text = fs::read_to_string(tmp.path(&path)).unwrap();
     let run = run.json();
     assert!(
-        run["expected"] == true && text.contains(&format!("seed = {}\n", run["seed"])),
+        run["findings"][0]["status"] == "expected"
+            && text.contains(&format!("seed = {}\n", run["seed"])),
         "{run}"
     );
     assert!(text.contains(&run["hash"].as_str().expect("expected a hash")[..12]), "{text}");

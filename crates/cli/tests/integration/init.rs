@@ -21,7 +21,7 @@ fn generated_scenario_passes() {
     for seed in ["0", "1", "2", "3"] {
         let result = tmp.run(&["run", "basic", "--seed", seed, "--format", "json"]);
         assert_eq!(result.code, 0, "{result:?}");
-        assert!(result.json()["counters"]["faults"].as_u64() > Some(0), "{result:?}");
+        assert!(result.json()["details"]["counters"]["faults"].as_u64() > Some(0), "{result:?}");
     }
 }
 

@@ -43,7 +43,7 @@ fn entry_applies_only_to_runs_with_its_evidence() {
         tmp.write("known.toml", format!("{ENTRY}{filters}"));
         let summary =
             summary(&run(&tmp, &format!("{SWEEP} --known-failures known.toml --format json")));
-        [&summary["fail"], &summary["expected"]].map(|count| count.as_u64().unwrap())
+        [&summary["fail"], &summary["known"]].map(|count| count.as_u64().unwrap())
     };
 
     let [new, failures] = sweep("");
@@ -133,12 +133,18 @@ fn summary_counts_known_failures_and_lists_those_that_never_matched() {
     // A sweep in several jobs gets the list from its plan.
     run(&tmp, "sweep plan wrong.toml --seeds 0..12 --known-failures known.toml -o plan.json");
     run(&tmp, "sweep --plan plan.json --worker --out results");
-    let runs = summary(&run(&tmp, "sweep merge results --format json"))["expected"].clone();
+    let runs = summary(&run(&tmp, "sweep merge results --format json"))["known"].clone();
 
     let result = run(&tmp, "sweep merge results");
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stdout.contains(&format!("known  early-reply ({runs} runs)")), "{result:?}");
     assert!(result.stdout.contains("never matched: unused\n"), "{result:?}");
+    assert!(result.stdout.contains(&format!("{runs} with known failures")), "{result:?}");
+
+    // The job has kept one trace, with which a user can check the label.
+    let inspect = result.stdout.lines().find_map(|line| line.trim().strip_prefix("squall "));
+    assert_eq!(run(&tmp, inspect.expect("the summary has a command")).code, 0);
+    assert_eq!(fs::read_dir(tmp.path("results/traces")).unwrap().count(), 2, "a trace and a page");
 }
 
 #[test]

@@ -12,6 +12,8 @@ mod columns;
 mod corpus;
 mod debugging;
 mod detection;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod findings;
 mod help;
 mod html_report;
 mod init;

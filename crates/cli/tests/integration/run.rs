@@ -79,7 +79,7 @@ fn ineffective_scripted_fault_makes_run_inconclusive() {
     assert!(result.stdout.starts_with(&format!(" UNKNOWN  {message}")), "{result:?}");
     assert!(result.stdout.contains("  hint       set `optional = true` on a step"), "{result:?}");
     let result = tmp.run(&["run", "missed.toml", "--seed", "1", "--format", "json"]);
-    let missed = &result.json()["missed"][0];
+    let missed = &result.json()["details"]["missed"][0];
     assert_eq!((&missed["id"], &missed["kind"]), (&"leap".into(), &"jump".into()), "{missed}");
     assert_eq!((&missed["optional"], &missed["t"]), (&false.into(), &1_000_000_000_u64.into()));
     // A sweep reports the same problem.
@@ -93,7 +93,7 @@ fn ineffective_scripted_fault_makes_run_inconclusive() {
     fs::write(tmp.path("missed.toml"), text).expect("cannot write the scenario");
     let result = tmp.run(&["run", "missed.toml", "--seed", "1", "--format", "json"]);
     assert_eq!(
-        (result.code, &result.json()["counters"]["optional-faults-missed"]),
+        (result.code, &result.json()["details"]["counters"]["optional-faults-missed"]),
         (0, &1.into()),
         "{result:?}"
     );
@@ -158,8 +158,8 @@ fn failure_output_ends_with_a_reproduction_command() {
     let hash = again["hash"].as_str().expect("expected a hash");
     assert!(result.stdout.contains(&hash[..6]), "{hash}: {}", result.stdout);
     assert_eq!(again["verified"], true);
-    assert_eq!(again["expected"], true);
-    let trace = again["trace"].as_str().expect("expected a path");
+    assert_eq!(again["findings"][0]["status"], "expected");
+    let trace = again["file"].as_str().expect("expected a path");
     assert!(tmp.path(trace).is_file(), "{trace}");
     assert_eq!(tmp.entries(), [".squall", "scenarios"]);
 }
@@ -309,7 +309,7 @@ fn stop_on_violation_gives_short_replayable_trace() {
     assert_eq!((whole.code, stopped.code), (100, 100), "{stopped:?}");
     let whole = whole.json();
     let stopped = stopped.json();
-    assert_eq!(stopped["violations"][0]["sig"], whole["violations"][0]["sig"]);
+    assert_eq!(stopped["findings"][0]["sig"], whole["findings"][0]["sig"]);
     let number =
         |output: &serde_json::Value, field: &str| output[field].as_u64().expect("a number");
     // The fault phase lasts 8 s, so the run must have stopped well before its end.

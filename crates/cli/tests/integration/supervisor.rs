@@ -21,8 +21,14 @@ fn fatal_bugs_fail_the_run() {
         let result =
             run(&tmp, bug, &format!("run steady --seed 7 --format json --hang-limit {limit}"));
         let json = result.json();
-        assert_eq!((result.code, &json["sig"], &json["seed"]), (100, &signature.into(), &7.into()));
-        assert!(json["reason"].as_str().is_some_and(|text| text.contains(cause)), "{result:?}");
+        assert_eq!(
+            (result.code, &json["findings"][0]["sig"], &json["seed"]),
+            (100, &signature.into(), &7.into())
+        );
+        assert!(
+            json["findings"][0]["message"].as_str().is_some_and(|text| text.contains(cause)),
+            "{result:?}"
+        );
     }
 }
 

@@ -83,7 +83,7 @@ fn expected_failures_pass_the_sweep() {
     let result = run(&tmp, line);
     assert_eq!(result.code, 0, "{result:?}");
     assert!(
-        result.stdout.contains("0 failed, ") && result.stdout.contains(" failed as expected"),
+        result.stdout.contains("0 failed, ") && result.stdout.contains(" with expected failures"),
         "{result:?}"
     );
     assert!(!result.stdout.contains("squall run"), "{result:?}");
@@ -104,7 +104,7 @@ fn passing_sweep_catches_canary_and_reuses_results() {
     assert_eq!(result.code, 0, "{result:?}");
     let first = summary(&result);
     assert_eq!(first["run"], 20);
-    assert_eq!(first["conclusion"], "pass");
+    assert_eq!(first["outcome"], "pass");
     assert_eq!(first["canary"]["caught"], true);
     assert_eq!(first["repeated"], 1, "the first seed of every hundred is rerun");
     let kept =
@@ -236,7 +236,11 @@ fn worker_crash_is_a_failure_and_sweep_continues() {
         let counts = (&summary["run"], &summary["pass"], &summary["fail"]);
         assert_eq!(counts, (&12.into(), &11.into(), &1.into()), "{fault}");
         let found = &summary["signatures"][0];
-        assert_eq!((&found["sig"], &found["first"]["seed"]), (&sig.into(), &7.into()), "{fault}");
+        assert_eq!(
+            (&found["sig"], &found["earliest"]["seed"]),
+            (&sig.into(), &7.into()),
+            "{fault}"
+        );
         let message = found["message"].as_str().expect("expected a message");
         assert!(message.contains(words), "{message}");
         assert!(!tmp.path(&format!("{fault}/inflight-0-1")).exists());
@@ -312,7 +316,7 @@ fn hash_mismatch_in_fresh_process_is_nondeterminism() {
     // By default, seed 0 is sampled for verification and seed 3 is not.
     let result = run(&tmp, "sweep short.toml --seeds 0..5 --worker-fault differ:0");
     assert_eq!(result.code, 8, "{result:?}");
-    assert!(result.stdout.contains("nondeterminism in short seed 0"), "{result:?}");
+    assert!(result.stdout.contains("nondeterministic run in short seed 0"), "{result:?}");
     assert_eq!(run(&tmp, "sweep short.toml --seeds 0..5 --worker-fault differ:3").code, 0);
     let all = run(&tmp, "sweep short.toml --seeds 0..5 --worker-fault differ:3 --verify all");
     assert_eq!(all.code, 8, "{all:?}");

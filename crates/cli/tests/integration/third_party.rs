@@ -116,7 +116,7 @@ fn unexercised_checks_are_reported() {
     }
     assert!(!idle.contains("linearizable"), "{idle}");
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]);
-    let checks = &result.json()["checks"];
+    let checks = &result.json()["details"]["checks"];
     assert_eq!(checks["linearizable"], "exercised", "{checks}");
     assert_eq!(checks["vote-persistence"], "not exercised", "{checks}");
     let sweep = ["sweep", "s.toml", "--seeds", "3", "--seed", "1", "--junit", "j.xml"];
@@ -187,7 +187,7 @@ fn sweep_summary_counts_a_failure_that_changes_when_it_is_recorded() {
     let summary: serde_json::Value =
         serde_json::from_str(result.stdout.lines().last().unwrap()).unwrap();
     assert_eq!((&summary["repeated"], &summary["differed"]), (&2.into(), &1.into()), "{summary}");
-    assert_eq!(summary["conclusion"], "nondeterminism");
+    assert_eq!(summary["outcome"], "nondeterministic");
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn unsupported_setting_is_reported_and_is_an_error_on_the_command_line() {
     let result = run(&tmp, "forget", &["run", "s.toml", "--seed", "1"]);
     assert!(result.code == 100 && result.stdout.contains("node.snapshot-every"), "{result:?}");
     let json = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]).json();
-    assert!(json["skipped"].to_string().contains("node.snapshot-every"), "{json}");
+    assert!(json["details"]["skipped"].to_string().contains("node.snapshot-every"), "{json}");
     let result = run(&tmp, "", &["run", "s.toml", "--set", "node.snapshot-every=4"]);
     assert!(result.code == 2 && result.stderr.contains("node.snapshot-every"), "{result:?}");
 }
@@ -280,7 +280,10 @@ fn custom_state_machine_survives_chunked_snapshots() {
                    --set node.snapshot-chunk-bytes=64 --set workload.keys=40";
     let result = run(&tmp, "", &command.split(' ').collect::<Vec<_>>());
     assert_eq!(result.code, 0, "{result:?}");
-    assert!(result.json()["counters"]["snapshots-installed"].as_u64() > Some(0), "{result:?}");
+    assert!(
+        result.json()["details"]["counters"]["snapshots-installed"].as_u64() > Some(0),
+        "{result:?}"
+    );
 }
 
 #[test]

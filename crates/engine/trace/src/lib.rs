@@ -88,6 +88,6 @@ pub use signature::{Circumstance, InvalidSignature, Signature, SignaturePattern}
 pub use subject::{EventSubject, FaultId, MessageId, NO_FAULT};
 pub use suggest::closest_match;
 pub use trace_schema::trace_schema;
-pub use verdict::{Inconclusive, UnknownCause, Verdict};
+pub use verdict::{Inconclusive, TestOutcome, UnknownCause, Verdict};
 pub use violation::{Status, Subject, Violation};
 pub use write::{CHECKPOINT_INTERVAL, TraceWriter, zstd_encoder};

@@ -85,6 +85,7 @@ impl ReportInput {
     pub fn focus_on(&mut self, target: &ExplainTarget) -> Result<(), ExplainError> {
         let (_, selected) = find_violation(&self.events, target)?;
         self.violations.sort_by_key(|violation| violation != selected);
+        self.reason.clone_from(&selected.message);
         self.focus = target.clone();
         Ok(())
     }

@@ -61,8 +61,7 @@ impl Caveat {
     }
 
     /// Formats the caveat with as many items as fit on a line after a status label.
-    #[must_use]
-    pub fn brief(&self) -> String {
+    fn brief(&self) -> String {
         let with = |shown: usize| match self.items.len() - shown {
             0 => self.full(),
             more if shown == 0 => format!("{}{more} (listed by -v)", self.label),
@@ -123,33 +122,28 @@ pub(crate) fn excuses_of_sweep(summary: &SweepSummary) -> Vec<String> {
     Exemption::ALL.into_iter().filter_map(describe).collect()
 }
 
-/// Returns the name of each known failure that has occurred in a sweep, with its number of runs.
-pub(crate) fn known_failures_of_sweep(summary: &SweepSummary) -> Vec<String> {
-    let matched = summary.known.iter().filter(|entry| entry.runs > 0);
-    let describe = |name, runs| format!("{name} ({})", format_count(runs, "run", "runs"));
-    matched.map(|entry| describe(&entry.name, entry.runs)).collect()
+/// Returns the name and the number of runs of each known failure that has occurred in a sweep, and
+/// the command that explains one of them if its trace was saved.
+pub(crate) fn known_failures_of_sweep(summary: &SweepSummary) -> Vec<(String, Option<String>)> {
+    let mut found = Vec::new();
+    for entry in summary.known_failures.iter().filter(|entry| entry.runs > 0) {
+        let mut saved = summary.signatures.iter().filter(|group| group.trace.is_some());
+        let example = saved.find(|group| group.status.known_as() == Some(&entry.name));
+        let label = format!("{} ({})", entry.name, format_count(entry.runs, "run", "runs"));
+        found.push((label, example.map(|group| group.commands(&summary.program).remove(0))));
+    }
+    found
 }
 
-/// Returns the obligations, known failures, exemptions and untested situations of a sweep as
-/// caveats, followed by its other caveats.
+/// Returns the known failures, exemptions and unchecked obligations of a sweep as caveats, followed
+/// by its other caveats.
 pub(crate) fn with_excuses(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> {
-    let lists = [
-        ("known", known_failures_of_sweep(summary)),
-        ("excused", excuses_of_sweep(summary)),
-        ("never happened", summary.never_happened.clone()),
-    ];
-    let lists = lists.into_iter().filter(|(_, items)| !items.is_empty());
-    let lists =
-        lists.map(|(label, items)| Caveat::sentence(format!("{label}: {}", items.join(", "))));
-    let health = crate::health::describe(summary, is_verbose).into_iter();
-    let health = health.map(|line| Caveat::sentence(format!("health {line}")));
-    health.chain(lists).chain(of_server(summary)).chain(of_sweep(summary, is_verbose)).collect()
-}
-
-/// Returns the notes of a server's trial, and its function coverage.
-pub(crate) fn of_server(summary: &SweepSummary) -> Vec<Caveat> {
-    let notes = summary.trial_notes.iter().map(|note| format!("trial: {note}"));
-    notes.chain(crate::functions::describe(summary)).map(Caveat::sentence).collect()
+    let known = known_failures_of_sweep(summary).into_iter().map(|(label, _)| label);
+    let mut caveats = Vec::from_iter(Caveat::list("known", known));
+    caveats.extend(Caveat::list("excused", excuses_of_sweep(summary)));
+    caveats.extend(crate::health::describe(summary, is_verbose).into_iter().map(Caveat::sentence));
+    caveats.extend(of_sweep(summary, is_verbose));
+    caveats
 }
 
 /// Returns the situations of production that no run of a server's sweep was in.
@@ -196,19 +190,23 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     let stopped = summary.stopped.iter().map(|reason| format!("stopped: {reason}"));
     let mut caveats: Vec<Caveat> = undetected.chain(stopped).map(Caveat::sentence).collect();
 
-    let broad = summary.known.iter().filter(|entry| entry.hides_wrong_data);
+    let broad = summary.known_failures.iter().filter(|entry| entry.hides_wrong_data);
     let label = "without `events`, these entries hide any wrong data";
     caveats.extend(Caveat::list(label, broad.map(|entry| &entry.name)));
 
     let rows = tables::coverage_rows(summary).into_iter().filter(|row| row.seeds == 0);
     let unreached = rows.filter_map(|row| Some(row.name.strip_prefix("app/")?.to_owned()));
-    caveats.extend(Caveat::list("never reached", unreached));
+    caveats.extend(Caveat::list("these points were never reached", unreached));
 
-    let unmatched = summary.known.iter().filter(|entry| entry.runs == 0);
-    caveats.extend(Caveat::list("known, but never matched", unmatched.map(|entry| &entry.name)));
-    let expected =
-        summary.signatures.iter().filter(|group| group.expected && group.known.is_none());
-    caveats.extend(Caveat::list("expected failures", expected.map(|group| &*group.sig)));
+    let unmatched = summary.known_failures.iter().filter(|entry| entry.runs == 0);
+    caveats.extend(Caveat::list(
+        "these known failures never matched",
+        unmatched.map(|entry| &entry.name),
+    ));
+
+    let notes = summary.trial_notes.iter().map(|note| format!("trial: {note}"));
+    caveats.extend(notes.chain(crate::functions::describe(summary)).map(Caveat::sentence));
+    caveats.extend(Caveat::list("these situations never happened", &summary.never_happened));
 
     caveats.extend(tables::long_outages(summary).map(Caveat::sentence));
     let weak_runs = [
@@ -224,7 +222,7 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     caveats.extend(Caveat::skipped(pairs, is_verbose));
 
     caveats.extend(scenarios().filter_map(|scenario| {
-        let label = format!("faults without effect in {}", scenario.name);
+        let label = format!("these faults were without effect in {}", scenario.name);
         Caveat::list(&label, scenario.ineffective_faults())
     }));
 
@@ -236,7 +234,10 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
             .push(Caveat::sentence(format!("optional or random faults without effect: {count}")));
     }
 
-    caveats.extend(Caveat::list("not exercised", tables::unexercised_checks(summary)));
+    caveats.extend(Caveat::list(
+        "these checks were not exercised",
+        tables::unexercised_checks(summary),
+    ));
     caveats
 }
 

@@ -2,13 +2,13 @@
 //! problem.
 //!
 //! GitHub shows at most ten errors per step and silently drops the rest, so the tenth annotation
-//! reports how many were omitted.
+//! lists all the remaining problems.
 
 use crate::problems::{Problem, problems};
 use crate::summary::SweepSummary;
 
 /// The maximum number of problems to annotate. GitHub shows only ten annotations, and the tenth is
-/// reserved for the count of omitted problems.
+/// reserved for the list of the others.
 const MAX_ANNOTATIONS: usize = 9;
 
 /// Returns one GitHub Actions `::error` command for each problem that the sweep found. `file_of`
@@ -22,10 +22,13 @@ pub fn render_annotations(
     let mut lines: Vec<String> =
         found.iter().take(MAX_ANNOTATIONS).map(|one| annotation(summary, one, file_of)).collect();
 
-    let more = found.len().saturating_sub(MAX_ANNOTATIONS);
-    if more > 0 {
-        let noun = if more == 1 { "finding" } else { "findings" };
-        lines.push(format!("::error::... and {more} more {noun}; see the job summary"));
+    let mut rest = Vec::new();
+    for problem in found.iter().skip(MAX_ANNOTATIONS) {
+        rest.push(problem.title.as_str());
+        rest.extend(problem.lines.first().map(String::as_str));
+    }
+    if !rest.is_empty() {
+        lines.push(format!("::error title=more problems::{}", escape_data(&rest.join("\n"))));
     }
     lines
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use squall_trace::{HealthOutcome, Obligation};
 
-use crate::format::format_thousands;
+use crate::format::format_count;
 use crate::record::health_counter;
 use crate::summary::SweepSummary;
 use crate::tables::counter_total;
@@ -16,41 +16,28 @@ fn outcomes(summary: &SweepSummary, obligation: Obligation) -> BTreeMap<HealthOu
     counts.into_iter().filter(|(_, runs)| *runs > 0).collect()
 }
 
-/// Returns a line with the number of runs that met each obligation, and lines for those that violated
-/// it or didn't check it. Runs that had nothing to check are only listed if `is_verbose` is set.
+/// Returns a sentence for each reason why runs could not check an obligation, which weakens their
+/// pass. If `is_verbose` is set, there is one for every other outcome too.
 pub(crate) fn describe(summary: &SweepSummary, is_verbose: bool) -> Vec<String> {
-    let mut met = Vec::new();
-    let mut violated = Vec::new();
-    let mut unchecked = Vec::new();
+    let mut sentences = Vec::new();
     for obligation in Obligation::ALL {
-        let mut outcomes = outcomes(summary, obligation);
-        if !outcomes.is_empty() {
-            outcomes.entry(HealthOutcome::Met).or_insert(0);
-        }
-
-        for (outcome, runs) in outcomes {
-            let count = format!("{} {}", obligation.name(), format_thousands(runs));
-            match outcome {
-                HealthOutcome::Met => met.push(count),
-                HealthOutcome::Violated => violated.push(count),
-                _ if is_verbose || outcome.is_gap() => {
-                    unchecked.push(format!("{count} ({})", outcome.name()))
-                }
-                _ => {}
-            }
+        let outcomes = outcomes(summary, obligation).into_iter();
+        for (outcome, runs) in outcomes.filter(|(outcome, _)| is_verbose || outcome.is_gap()) {
+            let runs = format_count(runs, "run", "runs");
+            let result = match outcome {
+                HealthOutcome::Met => format!("passed in {runs}"),
+                HealthOutcome::Violated => format!("failed in {runs}"),
+                reason => format!("was skipped in {runs} ({})", reason.name()),
+            };
+            sentences.push(format!("the {} check {result}", obligation.name()));
         }
     }
-
-    let lists = [("met", met), ("violated", violated), ("not checked", unchecked)].into_iter();
-    let lists = lists.filter(|(_, items)| !items.is_empty());
-    lists.map(|(label, items)| format!("{label}: {}", items.join(", "))).collect()
+    sentences
 }
 
 /// Returns a message if every run has ended at a known failure, before its final checks.
 pub(crate) fn all_known_message(summary: &SweepSummary) -> Option<String> {
-    let are_all_known = summary.run > 0
-        && summary.expected == summary.run
-        && summary.signatures.iter().all(|group| group.known.is_some());
+    let are_all_known = summary.run > 0 && summary.known == summary.run;
 
     // The contents are compared last.
     let mut outcomes = outcomes(summary, Obligation::Contents).into_keys();

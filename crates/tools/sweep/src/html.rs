@@ -5,11 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use squall_trace::{Status, TestOutcome};
+
 use crate::caveats;
 use crate::format::{format_count, format_thousands};
 use crate::problems::problems;
 use crate::record::CounterDistribution;
-use crate::summary::{FailureGroup, SweepSummary, SweepVerdict};
+use crate::summary::{FailureGroup, SweepSummary};
 use crate::tables::{self, CoverageRow, format_percent, ratio_as_ppm};
 use crate::text::ENTRY_HINT;
 
@@ -19,16 +21,15 @@ const PAGE_HEADER: &str = include_str!("html/before.html");
 /// The number of new failures whose details are expanded initially.
 const MAX_EXPANDED: usize = 3;
 
-/// Renders the summary as an HTML page. `pages` maps signatures to the URLs of their failure
-/// reports, which become links.
+/// Renders the summary as an HTML page.
 #[must_use]
-pub fn render_html(summary: &SweepSummary, pages: &BTreeMap<String, String>) -> String {
-    let class = match summary.conclusion {
-        SweepVerdict::Pass => "pass",
-        SweepVerdict::Failure | SweepVerdict::Nondeterminism => "fail",
+pub fn render_html(summary: &SweepSummary) -> String {
+    let class = match summary.outcome {
+        TestOutcome::Pass => "pass",
+        TestOutcome::Fail | TestOutcome::Nondeterministic => "fail",
         _ => "open",
     };
-    let word = summary.conclusion.word();
+    let word = summary.outcome.word();
     let names: Vec<&str> = summary.scenarios.iter().map(|one| &*one.name).collect();
     let title = escape(&format!("{word} squall sweep {}", names.join(" ")));
     let mut page = PAGE_HEADER.replace("{class}", class).replace("{title}", &title);
@@ -36,8 +37,9 @@ pub fn render_html(summary: &SweepSummary, pages: &BTreeMap<String, String>) -> 
 
     page += "<main>\n";
     page += &other_problems(summary);
-    page += &failures(summary, false, pages);
-    page += &failures(summary, true, pages);
+    page += &failures(summary, "New failures", |status| *status == Status::New);
+    page += &failures(summary, "Known failures", |status| status.known_as().is_some());
+    page += &failures(summary, "Expected failures", |status| *status == Status::Expected);
     page += &notes(summary);
     page += &format!("<div class=\"columns\">{}{}</div>\n", outcomes(summary), recoveries(summary));
     page += &coverage(summary);
@@ -88,21 +90,17 @@ fn statistics(summary: &SweepSummary) -> String {
 }
 
 fn header(summary: &SweepSummary, word: &str) -> String {
-    let new = summary.failures().count() as u64;
-    let known = summary.signatures.len() as u64 - new;
-    let mut headline = match new {
-        0 => "No new kind of failure".to_owned(),
-        _ => format_count(new, "new kind of failure", "new kinds of failure"),
+    let headline = match summary.failures().count() as u64 {
+        0 => "No new signature".to_owned(),
+        new => format_count(new, "new signature", "new signatures"),
     };
-    if known > 0 {
-        headline += &format!(" and {}", format_count(known, "known kind", "known kinds"));
-    }
 
     let totals = [
         ("pass", "passed", summary.pass),
         ("fail", "failed", summary.fail),
-        ("known", "failed as expected", summary.expected),
-        ("open", "inconclusive", summary.unknown),
+        ("known", "with known failures", summary.known),
+        ("known", "with expected failures", summary.expected),
+        ("open", "unknown", summary.unknown),
         ("none", "not run", summary.planned.saturating_sub(summary.run)),
     ];
     let totals = totals.iter().filter(|(class, _, runs)| *runs > 0 || *class == "pass");
@@ -122,56 +120,62 @@ fn header(summary: &SweepSummary, word: &str) -> String {
     )
 }
 
-/// Renders the known (expected) failures if `known` is true, and the new failures otherwise.
-fn failures(summary: &SweepSummary, known: bool, pages: &BTreeMap<String, String>) -> String {
-    let groups = summary.signatures.iter().filter(|group| group.expected == known);
+/// Renders a section with the signatures whose status `is_listed`.
+fn failures(summary: &SweepSummary, heading: &str, is_listed: fn(&Status) -> bool) -> String {
+    let groups = summary.signatures.iter().filter(|group| is_listed(&group.status));
     let cards = groups.enumerate().map(|(position, group)| {
-        let open = if !known && position < MAX_EXPANDED { " open" } else { "" };
-        let link = pages.get(&*group.sig).filter(|_| !known).map_or(String::new(), |page| {
+        let class = match (&group.status, &group.after) {
+            (Status::New, None) => "new",
+            (Status::New, Some(_)) => "new nested",
+            _ => "known",
+        };
+        let open = if class == "new" && position < MAX_EXPANDED { " open" } else { "" };
+        let link = group.report.as_ref().map_or(String::new(), |page| {
             format!(" <a href=\"{}\">Open the report</a>", escape(page))
         });
         let scenarios: Vec<&str> = group.scenarios.keys().map(String::as_str).collect();
+        let commands = group.commands(&summary.program).into_iter().map(|command| {
+            format!("<pre><code class=\"language-sh\">{}</code></pre>", escape(&command))
+        });
         let explanation = match group.explanation.is_empty() {
             true => String::new(),
             false => format!("<pre class=\"why\">{}</pre>", escape(&group.explanation.join("\n"))),
         };
 
         format!(
-            "<details class=\"failure {}\"{open}><summary><code>{}</code><span class=\"where\">{}\
+            "<details class=\"failure {class}\"{open}><summary><code>{}</code><span class=\"where\">{}\
              </span><span>{} ({})</span></summary>\n<div class=\"card\"><p class=\"message\">{}\
-             </p>{explanation}<p class=\"note\">The earliest failure is seed {} of {}.{link}</p>\
-             <pre><code class=\"language-sh\">{}</code></pre>{}</div></details>\n",
-            if known { "known" } else { "new" },
-            escape(group.known.as_deref().unwrap_or(&group.sig)),
-            escape(&scenarios.join(", ")),
+             </p>{explanation}<p class=\"note\">This example is seed {} of {}.{link}</p>\
+             {}{}</div></details>\n",
+            escape(&group.label()),
+            escape(group.status.known_as().unwrap_or(&scenarios.join(", "))),
             format_count(group.seeds, "run", "runs"),
             format_percent((group.seeds, summary.run)),
             escape(&group.message),
             group.earliest.seed,
             escape(&group.earliest.scenario),
-            escape(&group.reproduce),
+            commands.collect::<String>(),
             triage(summary, group),
         )
     });
-    section(if known { "Known failures" } else { "New failures" }, "", &cards.collect::<String>())
+    section(heading, "", &cards.collect::<String>())
 }
 
-/// Renders the signatures of a failure if its heading doesn't give them, and then the reason why it
+/// Renders the signature that a failure has always followed, if any, and then the reason why it
 /// is known, or else the entry that would make it so.
 fn triage(summary: &SweepSummary, group: &FailureGroup) -> String {
     let note = |text: &str| format!("<p class=\"note\">{}</p>", escape(text));
 
     let mut html = String::new();
-    if group.known.is_some() || group.signatures.len() > 1 {
-        let signatures: Vec<&str> = group.signatures.keys().map(|signature| &**signature).collect();
-        html += &note(&format!("Signatures: {}", signatures.join(", ")));
+    if let Some(head) = &group.after {
+        html += &note(&format!("This has only occurred after {head}, which may be unrelated."));
     }
 
     if let Some(entry) =
-        summary.known.iter().find(|entry| Some(&entry.name) == group.known.as_ref())
+        summary.known_failures.iter().find(|entry| group.status.known_as() == Some(&entry.name))
     {
         html += &note(&format!("Reason: {}", entry.reason));
-    } else if !group.expected {
+    } else if group.status == Status::New {
         html +=
             &format!("{}<pre>{}</pre>", note(ENTRY_HINT), escape(&group.entry(summary).join("\n")));
     }
@@ -183,8 +187,9 @@ fn outcomes(summary: &SweepSummary) -> String {
     let rows = summary.scenarios.iter().map(|one| {
         let parts = [
             ("fail", "failed", one.fail),
-            ("known", "failed as expected", one.expected),
-            ("open", "inconclusive", one.unknown),
+            ("known", "with known failures", one.known),
+            ("known", "with expected failures", one.expected),
+            ("open", "unknown", one.unknown),
             ("pass", "passed", one.pass),
         ];
         let parts = parts.iter().filter(|(_, _, runs)| *runs > 0);

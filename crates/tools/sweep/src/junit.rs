@@ -5,7 +5,7 @@
 
 use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
 use squall_scenario::RecoveryBounds;
-use squall_trace::{CheckId, Signature};
+use squall_trace::CheckId;
 
 use crate::format::format_count;
 use crate::summary::{
@@ -45,7 +45,7 @@ fn scenario_suite(
         .collect();
 
     for name in check_names(scenario, checks, &failures) {
-        suite.add_test_case(check_case(name, scenario, &failures));
+        suite.add_test_case(check_case(summary, name, scenario, &failures));
     }
 
     if let Some(message) = scenario.ineffective_faults_message() {
@@ -60,7 +60,7 @@ fn scenario_suite(
         suite.add_test_case(test_case("expected failure", class, summary::MISSED, missed));
     }
     if scenario.bounded {
-        let slow = slow_recoveries(scenario, &failures);
+        let slow = slow_recoveries(summary, scenario, &failures);
         suite.add_test_case(test_case(RECOVERY, class, RecoveryBounds::FAILURE_SIGNATURE, &slow));
     }
     for point in &scenario.require {
@@ -86,9 +86,13 @@ fn scenario_suite(
 }
 
 /// Builds the test case for the check `name`. It is skipped if no run exercised the check.
-fn check_case(name: &str, scenario: &ScenarioSummary, failures: &[&FailureGroup]) -> TestCase {
-    let groups: Vec<_> =
-        failures.iter().filter(|group| failed_checks(group).any(|check| check == name)).collect();
+fn check_case(
+    summary: &SweepSummary,
+    name: &str,
+    scenario: &ScenarioSummary,
+    failures: &[&FailureGroup],
+) -> TestCase {
+    let groups: Vec<_> = failures.iter().filter(|group| group.sig.check_name() == name).collect();
     if groups.is_empty()
         && let Some(reason) = scenario.unexercised_check_message(name)
     {
@@ -97,7 +101,7 @@ fn check_case(name: &str, scenario: &ScenarioSummary, failures: &[&FailureGroup]
 
     let kind = groups.first().map_or("", |group| &group.sig);
     let found: Vec<String> =
-        groups.iter().map(|group| failure_description(group, scenario)).collect();
+        groups.iter().map(|group| failure_description(summary, group, scenario)).collect();
     test_case(name, &scenario.name, kind, &found)
 }
 
@@ -143,7 +147,7 @@ fn check_names<'a>(
     let mut names: Vec<&str> =
         checks.iter().copied().filter(|name| *name != DETERMINISM).filter(applies).collect();
 
-    for check in failures.iter().flat_map(|group| failed_checks(group)) {
+    for check in failures.iter().map(|group| group.sig.check_name()) {
         if !names.contains(&check) {
             names.push(check);
         }
@@ -155,12 +159,15 @@ fn check_names<'a>(
 }
 
 /// Returns a message for each recovery time limit that was exceeded.
-fn slow_recoveries(scenario: &ScenarioSummary, failures: &[&FailureGroup]) -> Vec<String> {
+fn slow_recoveries(
+    summary: &SweepSummary,
+    scenario: &ScenarioSummary,
+    failures: &[&FailureGroup],
+) -> Vec<String> {
     let rerun = scenario.rerun.clone().unwrap_or_default();
     let found = scenario.slow.iter().map(|message| format!("{message}\n{rerun}"));
-    let runs =
-        failures.iter().filter(|failure| failed_checks(failure).any(|check| check == RECOVERY));
-    let runs = runs.map(|failure| failure_description(failure, scenario));
+    let runs = failures.iter().filter(|failure| failure.sig.check_name() == RECOVERY);
+    let runs = runs.map(|failure| failure_description(summary, failure, scenario));
     found.chain(runs).collect()
 }
 
@@ -191,7 +198,7 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     }
     suite.add_test_case(test_case("complete", "sweep", "incomplete", &missing));
 
-    for entry in &summary.known {
+    for entry in &summary.known_failures {
         suite.add_property(Property::new(format!("known/{}", entry.name), entry.runs.to_string()));
     }
     for note in &summary.trial_notes {
@@ -208,16 +215,15 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
 
 /// Builds a test case that passes if `found` is empty, and otherwise fails with those messages.
 fn test_case(name: &str, class: &str, kind: &str, found: &[String]) -> TestCase {
-    let status = match found.first() {
-        None => TestCaseStatus::success(),
-        Some(first) => {
-            let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
-            status.set_type(kind);
-            status.set_message(first.lines().next().unwrap_or_default());
-            status.set_description(found.join("\n\n"));
-            status
-        }
-    };
+    let mut status = TestCaseStatus::success();
+    if !found.is_empty() {
+        // Many dashboards show only the message, so it has the first line of every problem.
+        let headlines: Vec<&str> = found.iter().filter_map(|text| text.lines().next()).collect();
+        status = TestCaseStatus::non_success(NonSuccessKind::Failure);
+        status.set_type(kind);
+        status.set_message(headlines.join("; "));
+        status.set_description(found.join("\n\n"));
+    }
     let mut case = TestCase::new(name, status);
     case.set_classname(class);
     case
@@ -231,17 +237,16 @@ fn skipped_case(name: &str, class: &str, reason: &str) -> TestCase {
     case
 }
 
-/// Returns the name of the check that each of a group's signatures belongs to.
-fn failed_checks(group: &FailureGroup) -> impl Iterator<Item = &str> {
-    group.signatures.keys().map(Signature::check_name)
-}
-
-/// Formats a failure's description, ending with the command that reproduces it.
-fn failure_description(signature: &FailureGroup, scenario: &ScenarioSummary) -> String {
-    let seeds = signature.scenarios.get(&scenario.name).copied().unwrap_or(0);
-    let count = format!("{}: {}", signature.sig, format_count(seeds, "seed", "seeds"));
-    let mut lines = vec![signature.message.clone(), count];
-    lines.extend(signature.explanation.iter().cloned());
-    lines.push(signature.reproduce.clone());
+/// Describes a signature with its number of runs in `scenario`, and the commands that show it.
+fn failure_description(
+    summary: &SweepSummary,
+    group: &FailureGroup,
+    scenario: &ScenarioSummary,
+) -> String {
+    let runs = format_count(group.scenarios[&scenario.name], "run", "runs");
+    let mut lines = vec![format!("{} in {runs}", group.label()), group.message.clone()];
+    lines.extend(group.after.iter().map(|head| format!("only after {head}")));
+    lines.extend(group.explanation.iter().cloned());
+    lines.extend(group.commands(&summary.program));
     lines.join("\n")
 }

@@ -11,7 +11,7 @@
 //!    Its ID is a hash of its contents, including the build of the binary.
 //! 2. A [`Shard`] selects the chunks that one machine runs. The [`workers`] module runs them in
 //!    child processes, so that a seed that crashes or hangs can't take down the sweep.
-//! 3. Each chunk produces a [`ChunkRecord`]: one [`SeedFinding`] for every seed that didn't pass, and a
+//! 3. Each chunk produces a [`ChunkRecord`]: one [`RunRecord`] for every seed that didn't pass, and a
 //!    checksummed [`ChunkFooter`] with totals.
 //! 4. A [`RecordSet`] collects and deduplicates records from any number of shards and attempts, and
 //!    [`merge_records`] reduces it to a [`SweepSummary`].
@@ -46,12 +46,13 @@ mod problems;
 pub mod record;
 pub mod record_set;
 pub mod recovery;
+mod run_record;
 pub mod shard;
 pub mod stop_condition;
 pub mod summary;
 pub mod tables;
 pub mod text;
-pub mod triage;
+mod triage;
 pub mod workers;
 
 pub use functions::{UNREACHED_FUNCTIONS_FILE, render_unreached_functions};
@@ -61,15 +62,12 @@ pub use markdown::render_markdown;
 pub use merge::{merge_available_records, merge_records};
 pub use plan::{BinaryInfo, ChunkSpec, PlannedScenario, SweepPlan, SweepPlanError};
 pub use plan::{Seeds, VerifyPolicy};
-pub use record::{
-    ChunkFooter, ChunkRecord, CounterDistribution, CoverageTotals, Divergence, FindingVerdict,
-    RunRecord, SeedFinding,
-};
+pub use record::{ChunkFooter, ChunkRecord, CounterDistribution, CoverageTotals, RunTotals};
 pub use record_set::{RecordSet, RejectedRecord};
 pub use recovery::RecoveryStats;
+pub use run_record::{Divergence, Finding, RESULT_FORMAT_VERSION, RunRecord, run_record_schema};
 pub use shard::{Shard, ShardError};
 pub use stop_condition::StopCondition;
 pub use summary::SweepSummary;
 pub use summary::WORKER_FAILURE_SIGNATURES;
 pub use summary::summary_schema;
-pub use triage::FailureId;

@@ -7,8 +7,8 @@ use crate::problems::{Problem, problems};
 use crate::summary::SweepSummary;
 use crate::text::format_totals;
 
-/// The maximum number of problems to describe.
-const MAX_PROBLEMS: usize = 10;
+/// The number of problems that have all their details. GitHub limits a job summary to 1 MiB.
+const MAX_DETAILED: usize = 10;
 
 /// The number of problems whose details are expanded initially.
 const MAX_EXPANDED: usize = 3;
@@ -18,20 +18,21 @@ const MAX_EXPANDED: usize = 3;
 pub fn render_markdown(summary: &SweepSummary) -> String {
     let mut text = format!(
         "## squall sweep: {}\n\n{} · {}\n",
-        summary.conclusion.word(),
+        summary.outcome.word(),
         format_totals(summary),
         escape(&summary.describe_subject()),
     );
-    for caveat in caveats::with_excuses(summary, false) {
-        text += &format!("* {}\n", escape(&caveat.brief()));
-    }
 
-    let problems = problems(summary);
-    for (position, problem) in problems.iter().take(MAX_PROBLEMS).enumerate() {
+    for (position, problem) in problems(summary).iter_mut().enumerate() {
+        if position >= MAX_DETAILED {
+            problem.shorten();
+        }
         text += &details(problem, position < MAX_EXPANDED);
     }
-    if let more @ 1.. = problems.len().saturating_sub(MAX_PROBLEMS) {
-        text += &format!("\nThe HTML and JSON reports list {more} more.\n");
+
+    text.push('\n');
+    for caveat in caveats::with_excuses(summary, false) {
+        text += &format!("* {}\n", escape(&caveat.full()));
     }
     text
 }
@@ -44,5 +45,8 @@ fn details(problem: &Problem, is_expanded: bool) -> String {
     // Untrusted text must not be able to close the code block.
     let title = escape(&problem.title);
     let content = content.replace("```", "'''");
-    format!("\n<details{open}><summary>{title}</summary>\n\n```text\n{content}\n```\n</details>\n")
+    let indent = if problem.is_nested { "&emsp;&emsp;" } else { "" };
+    format!(
+        "\n<details{open}><summary>{indent}{title}</summary>\n\n```text\n{content}\n```\n</details>\n"
+    )
 }

@@ -3,25 +3,25 @@
 //! The summary is a pure function of the plan, the set of records and the requested chunks. It
 //! doesn't depend on the order of the records or on which shard produced them.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::{Evidence, RecoveryBounds, Requirement, Scenario};
-use squall_trace::{CoveragePoint, Histogram, Signature, Status};
+use squall_trace::{CoveragePoint, Histogram, Status, TestOutcome};
 
 use crate::caveats;
 use crate::format::format_thousands;
-use crate::plan::{ChunkSpec, PlannedScenario, SWEEP_FORMAT_VERSION, SweepPlan};
-use crate::record::{ChunkFooter, ChunkRecord, FindingVerdict, SeedFinding, add_digests};
+use crate::plan::{ChunkSpec, PlannedScenario, SweepPlan};
+use crate::record::{ChunkFooter, ChunkRecord, add_digests};
 use crate::record_set::RecordSet;
 use crate::recovery;
 use crate::recovery::RecoveryStats;
+use crate::run_record::{RESULT_FORMAT_VERSION, RunRecord};
 use crate::summary::{
-    CanaryResult, ChunkStatus, FailureGroup, InconclusiveGroup, KnownFailureCount,
-    MAX_EXAMPLE_RUNS, NondeterministicRun, RunId, ScenarioSummary, SweepSummary, SweepVerdict,
+    CanaryResult, ChunkStatus, InconclusiveGroup, KnownFailureCount, MAX_EXAMPLE_RUNS,
+    NondeterministicRun, RunId, ScenarioSummary, SweepSummary,
 };
 use crate::text::format_reproduce_command;
-use crate::triage::FailureId;
+use crate::triage::group_findings;
 
 /// Merges the records of the requested chunks into a summary. `resume` is the command line to
 /// suggest if any of them are missing. A chunk with a partial record counts as missing, but its
@@ -74,7 +74,7 @@ fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus
         }
     }
 
-    let findings: Vec<&SeedFinding> = sums.iter().flat_map(|sum| &sum.findings).collect();
+    let records: Vec<&RunRecord> = sums.iter().flat_map(|sum| &sum.runs).collect();
     let scenarios: Vec<ScenarioSummary> = plan
         .scenarios
         .iter()
@@ -86,30 +86,32 @@ fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus
     let total = |count: fn(&ScenarioSummary) -> u64| scenarios.iter().map(count).sum();
     let mut summary = SweepSummary {
         kind: "summary".to_owned(),
-        v: SWEEP_FORMAT_VERSION.to_owned(),
+        v: RESULT_FORMAT_VERSION.to_owned(),
         plan: plan.plan.clone(),
         squall: plan.squall.clone(),
+        program: plan.program.clone(),
         build: plan.build.clone(),
         system: plan.system.clone(),
         system_version: plan.system_version.clone(),
         set: plan.set.clone(),
         seeds: plan.seeds.clone(),
-        conclusion: SweepVerdict::Nothing,
+        outcome: TestOutcome::Nothing,
         stopped: None,
         planned: plan.run_count(),
         run: total(|scenario| scenario.run),
         pass: total(|scenario| scenario.pass),
         fail: total(|scenario| scenario.fail),
         expected: total(|scenario| scenario.expected),
-        known: count_known_failures(plan, &findings),
+        known: total(|scenario| scenario.known),
+        known_failures: count_known_failures(plan, &records),
         unknown: total(|scenario| scenario.unknown),
         repeated: sums.iter().map(|sum| sum.footer.repeated).sum(),
         differed: sums.iter().map(|sum| sum.footer.differed).sum(),
         digest: scenarios.iter().fold("0".repeat(16), |sum, one| add_digests(&sum, &one.digest)),
         canary,
-        signatures: group_failures(plan, &findings),
-        unknowns: group_inconclusive(plan, &findings),
-        nondeterminism: nondeterminism(set, requested, &findings),
+        signatures: group_findings(plan, &records),
+        unknowns: group_inconclusive(plan, &records),
+        nondeterminism: nondeterminism(set, requested, &records),
         never_happened: Vec::new(),
         functions: crate::functions::summarize(plan, &reached),
         trial_notes: plan.scenarios.iter().flat_map(|one| one.trial_notes.clone()).collect(),
@@ -119,36 +121,36 @@ fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus
     if plan.tests_server() {
         summary.never_happened = caveats::never_happened(&summary);
     }
-    summary.conclusion = summary.conclude();
+    summary.outcome = summary.conclude();
     summary
 }
 
 impl SweepSummary {
     /// Returns the sweep's overall verdict, which is the most severe one that applies.
     #[must_use]
-    pub fn conclude(&self) -> SweepVerdict {
+    pub fn conclude(&self) -> TestOutcome {
         let is_blind = self.canary.as_ref().is_some_and(|canary| !canary.caught);
 
         if !self.nondeterminism.is_empty() {
-            SweepVerdict::Nondeterminism
+            TestOutcome::Nondeterministic
         } else if self.fail > 0 || self.scenarios.iter().any(|scenario| !scenario.slow.is_empty()) {
-            SweepVerdict::Failure
+            TestOutcome::Fail
         } else if !self.chunks.missing.is_empty() {
-            SweepVerdict::Incomplete
+            TestOutcome::Incomplete
         } else if self.unknown > 0 {
-            SweepVerdict::Unknown
+            TestOutcome::Unknown
         } else if is_blind {
-            SweepVerdict::Vacuous
+            TestOutcome::Untested
         } else if self.run == 0 {
-            SweepVerdict::Nothing
+            TestOutcome::Nothing
         } else if !self.missed_coverage().is_empty()
             || crate::health::all_known_message(self).is_some()
             || self.scenarios.iter().any(ScenarioSummary::has_unmet_expectation)
             || self.scenarios.iter().any(ScenarioSummary::skipped_every_fault)
         {
-            SweepVerdict::Vacuous
+            TestOutcome::Untested
         } else {
-            SweepVerdict::Pass
+            TestOutcome::Pass
         }
     }
 }
@@ -161,7 +163,6 @@ fn summarize_scenario(
 ) -> ScenarioSummary {
     let scenario = planned.parse().expect("the plan's scenarios were validated");
     let footer = &sum.footer;
-    let expected = sum.findings.iter().filter(|found| found.is_tolerated()).count() as u64;
     let unmet = scenario.unmet_requirements(&evidence(sum));
 
     let recoveries =
@@ -191,8 +192,9 @@ fn summarize_scenario(
         fails: scenario.expect.must_fail,
         run: footer.run,
         pass: footer.pass,
-        fail: footer.fail - expected,
-        expected,
+        fail: count_runs(sum, |status| *status == Status::New),
+        expected: count_runs(sum, |status| *status == Status::Expected),
+        known: count_runs(sum, |status| status.known_as().is_some()),
         missed: missed_failure(&planned.name, sum, &unmet),
         unknown: footer.unknown,
         digest: add_digests(&footer.digest, ""),
@@ -214,11 +216,17 @@ fn summarize_scenario(
     }
 }
 
+/// Counts runs by the status of their first finding, which is new if any of them is.
+fn count_runs(sum: &ChunkRecord, is_counted: fn(&Status) -> bool) -> u64 {
+    let first_findings = sum.runs.iter().filter_map(|run| run.findings.first());
+    first_findings.filter(|finding| is_counted(&finding.status)).count() as u64
+}
+
 /// Returns the results of a scenario's runs that its expectations refer to.
 fn evidence(sum: &ChunkRecord) -> Evidence {
     let mut evidence = Evidence::default();
-    for (signature, _) in sum.findings.iter().flat_map(SeedFinding::violations) {
-        evidence.add_violation(signature);
+    for finding in sum.runs.iter().flat_map(|run| &run.findings) {
+        evidence.add_violation(&finding.sig);
     }
     for point in sum.footer.coverage.keys().filter_map(|name| CoveragePoint::from_name(name)) {
         evidence.add_coverage(point);
@@ -281,8 +289,8 @@ fn summarize_canary(record: &ChunkRecord) -> CanaryResult {
         scenario: record.footer.scenario.clone(),
         seeds: record.footer.run,
         caught: caught.is_some(),
-        sig: caught.and_then(|finding| finding.sig.as_deref()).unwrap_or_default().to_owned(),
-        seed: caught.map(|finding| finding.seed),
+        sig: caught.map(|run| run.findings[0].sig.to_string()).unwrap_or_default(),
+        seed: caught.and_then(|run| run.seed),
     }
 }
 
@@ -291,7 +299,7 @@ fn summarize_canary(record: &ChunkRecord) -> CanaryResult {
 fn nondeterminism(
     set: &RecordSet<'_>,
     requested: &BTreeSet<u64>,
-    findings: &[&SeedFinding],
+    records: &[&RunRecord],
 ) -> Vec<NondeterministicRun> {
     let found = |chunk, seed, scenario: &str, message, diverged| NondeterministicRun {
         chunk,
@@ -301,10 +309,11 @@ fn nondeterminism(
         reproduce: format_reproduce_command(set.plan(), scenario, seed),
     };
 
-    let diverged_runs = findings.iter().filter(|f| f.is_nondeterministic());
-    let diverged_runs = diverged_runs.map(|f| {
+    let diverged_runs = records.iter().filter(|run| run.outcome == TestOutcome::Nondeterministic);
+    let diverged_runs = diverged_runs.map(|run| {
         let message = "a fresh process produced different events".to_owned();
-        found(f.chunk, f.seed, &f.scenario, message, f.diverged.clone())
+        let RunId { seed, scenario } = run.run_id();
+        found(run.chunk.unwrap_or_default(), seed, &scenario, message, run.diverged.clone())
     });
 
     let conflicting = set.conflicting_chunks().filter(|(chunk, _)| requested.contains(chunk));
@@ -338,7 +347,7 @@ fn to_ranges(numbers: &[u64]) -> Vec<(u64, u64)> {
 }
 
 /// Counts the runs that match each entry in the plan's list of known failures.
-fn count_known_failures(plan: &SweepPlan, findings: &[&SeedFinding]) -> Vec<KnownFailureCount> {
+fn count_known_failures(plan: &SweepPlan, records: &[&RunRecord]) -> Vec<KnownFailureCount> {
     let mut counts: Vec<KnownFailureCount> = Vec::new();
     let scenarios = plan.scenarios.iter().flat_map(PlannedScenario::parse);
     for entry in scenarios.flat_map(|scenario| scenario.known_failures) {
@@ -346,8 +355,8 @@ fn count_known_failures(plan: &SweepPlan, findings: &[&SeedFinding]) -> Vec<Know
             continue;
         }
 
-        let runs = findings.iter().filter(|finding| {
-            finding.violations().any(|(_, status)| status.known_as() == Some(&entry.name))
+        let runs = records.iter().filter(|run| {
+            run.findings.iter().any(|finding| finding.status.known_as() == Some(&entry.name))
         });
         counts.push(KnownFailureCount {
             runs: runs.count() as u64,
@@ -359,79 +368,24 @@ fn count_known_failures(plan: &SweepPlan, findings: &[&SeedFinding]) -> Vec<Know
     counts
 }
 
-/// Groups the failed runs. New failures come first, ordered by severity and then by frequency.
-fn group_failures(plan: &SweepPlan, findings: &[&SeedFinding]) -> Vec<FailureGroup> {
-    let mut groups: BTreeMap<FailureId, Vec<&SeedFinding>> = BTreeMap::new();
-    for finding in findings {
-        if let Some(failure) = finding.failure() {
-            groups.entry(failure).or_default().push(finding);
-        }
-    }
-
-    let groups = groups.into_values().map(|runs| failure_group(plan, runs));
-    let mut groups: Vec<FailureGroup> = groups.collect();
-    groups.sort_by_key(|group| (group.expected, group.severity(), Reverse(group.seeds)));
-    groups
-}
-
-fn failure_group(plan: &SweepPlan, mut group: Vec<&SeedFinding>) -> FailureGroup {
-    group.sort_by_key(|finding| run_id(finding));
-
-    let mut scenarios: BTreeMap<String, u64> = BTreeMap::new();
-    let mut signatures: BTreeMap<Signature, u64> = BTreeMap::new();
-    let mut also = BTreeSet::new();
-    for finding in &group {
-        *scenarios.entry(finding.scenario.clone()).or_default() += 1;
-        *signatures.entry(finding.sig.clone().expect("the run failed")).or_default() += 1;
-        let new = finding.also.iter().filter(|(_, status)| *status == Status::New);
-        also.extend(new.map(|(signature, _)| signature.clone()));
-    }
-    also.retain(|signature| !signatures.contains_key(signature));
-
-    // Ties go to the lowest seed, because the group is sorted.
-    let timed = group.iter().filter(|finding| finding.t.is_some());
-    let earliest = timed.min_by_key(|finding| finding.t).unwrap_or(&group[0]);
-
-    FailureGroup {
-        sig: earliest.sig.clone().expect("the run failed"),
-        seeds: group.len() as u64,
-        expected: earliest.is_tolerated(),
-        known: earliest.status.known_as().map(str::to_owned),
-        scenarios,
-        signatures,
-        also,
-        first: run_id(group[0]),
-        earliest: run_id(earliest),
-        t: earliest.t,
-        examples: group.iter().take(MAX_EXAMPLE_RUNS).map(|finding| run_id(finding)).collect(),
-        message: earliest.message.clone(),
-        explanation: earliest.explanation.clone(),
-        reproduce: format_reproduce_command(plan, &earliest.scenario, earliest.seed),
-    }
-}
-
 /// Groups inconclusive runs by reason, most frequent first.
-fn group_inconclusive(plan: &SweepPlan, findings: &[&SeedFinding]) -> Vec<InconclusiveGroup> {
-    let mut groups: BTreeMap<&str, Vec<&SeedFinding>> = BTreeMap::new();
-    for finding in findings.iter().filter(|finding| finding.verdict == FindingVerdict::Unknown) {
-        groups.entry(&finding.message).or_default().push(finding);
+fn group_inconclusive(plan: &SweepPlan, records: &[&RunRecord]) -> Vec<InconclusiveGroup> {
+    let mut groups: BTreeMap<String, Vec<RunId>> = BTreeMap::new();
+    for run in records.iter().filter(|run| run.outcome == TestOutcome::Unknown) {
+        groups.entry(run.reason.clone().unwrap_or_default()).or_default().push(run.run_id());
     }
 
     let mut unknowns = Vec::new();
     for (reason, mut group) in groups {
-        group.sort_by_key(|finding| run_id(finding));
+        group.sort();
         unknowns.push(InconclusiveGroup {
-            reason: reason.to_owned(),
+            reason,
             seeds: group.len() as u64,
-            examples: group.iter().take(MAX_EXAMPLE_RUNS).map(|finding| run_id(finding)).collect(),
+            examples: group.iter().take(MAX_EXAMPLE_RUNS).cloned().collect(),
             reproduce: format_reproduce_command(plan, &group[0].scenario, group[0].seed),
         });
     }
 
     unknowns.sort_by(|a, b| b.seeds.cmp(&a.seeds).then_with(|| a.reason.cmp(&b.reason)));
     unknowns
-}
-
-fn run_id(finding: &SeedFinding) -> RunId {
-    RunId { seed: finding.seed, scenario: finding.scenario.clone() }
 }

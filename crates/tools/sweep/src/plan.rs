@@ -21,7 +21,7 @@ use squall_trace::BuildInfo;
 
 use crate::record::ChunkRecord;
 
-pub use crate::record::SWEEP_FORMAT_VERSION;
+use crate::run_record::RESULT_FORMAT_VERSION;
 
 /// The maximum number of chunks (batches of seeds) in a plan. The number is limited because each
 /// chunk's results are saved in a separate file.
@@ -170,7 +170,7 @@ impl SweepPlan {
 
         let mut plan = SweepPlan {
             kind: "plan".to_owned(),
-            v: SWEEP_FORMAT_VERSION.to_owned(),
+            v: RESULT_FORMAT_VERSION.to_owned(),
             plan: String::new(),
             program: program.command.clone(),
             squall: program.version.squall.clone(),
@@ -227,7 +227,7 @@ impl SweepPlan {
             .map_err(|error| SweepPlanError(format!("invalid sweep plan: {error}")))?;
 
         let SweepPlan { kind, v, .. } = &plan;
-        let is_same_major = v.split('.').next() == SWEEP_FORMAT_VERSION.split('.').next();
+        let is_same_major = v.split('.').next() == RESULT_FORMAT_VERSION.split('.').next();
         if kind != "plan" || !is_same_major {
             return Err(SweepPlanError(format!(
                 "unsupported plan format: found type `{kind}`, version {v}; create a new plan \

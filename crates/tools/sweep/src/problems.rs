@@ -1,12 +1,16 @@
 //! The reasons why a sweep didn't pass, in the form that all reports share.
 
+use squall_trace::TestOutcome;
 use squall_trace::text::format_time;
 
 use crate::format::format_count;
-use crate::summary::{FailureGroup, NondeterministicRun, SweepSummary, SweepVerdict};
+use crate::summary::{FailureGroup, NondeterministicRun, SweepSummary};
 
 /// The maximum number of characters shown of a failure's message. The HTML report has all of it.
 const MAX_MESSAGE_CHARS: usize = 300;
+
+/// The number of characters of a shortened message, which fits on one indented line.
+const SHORT_MESSAGE_CHARS: usize = 70;
 
 /// One reason why a sweep didn't pass.
 #[derive(Default)]
@@ -18,8 +22,10 @@ pub(crate) struct Problem {
     pub(crate) message: String,
     /// Lines that must not be wrapped: evidence, followed by the command to run next.
     pub(crate) lines: Vec<String>,
-    /// Whether the problem is a group of failed runs.
+    /// Whether the problem is a new signature.
     pub(crate) is_failure: bool,
+    /// Whether the signature has only occurred after another one, under which it is listed.
+    pub(crate) is_nested: bool,
     /// The lines of an entry that would make the problem a known failure. Empty for other problems.
     pub(crate) entry: Vec<String>,
 }
@@ -31,6 +37,14 @@ impl Problem {
         Problem { title, scenario, message: message.to_owned(), ..Problem::default() }
     }
 
+    /// Drops all of a signature's details except the start of its message and its first command.
+    pub(crate) fn shorten(&mut self) {
+        if self.is_failure {
+            self.message = crate::format::truncate(&self.message, SHORT_MESSAGE_CHARS);
+            self.lines.truncate(1);
+        }
+    }
+
     fn with_lines(self, lines: impl IntoIterator<Item = String>) -> Self {
         Problem { lines: lines.into_iter().collect(), ..self }
     }
@@ -38,7 +52,10 @@ impl Problem {
 
 /// Returns the problems of a sweep, most severe first.
 pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
-    let mut found: Vec<Problem> = summary.nondeterminism.iter().map(nondeterminism).collect();
+    // A nondeterministic system differs in most seeds, so one example for each scenario is enough.
+    let differing =
+        summary.nondeterminism.chunk_by(|one, next| one.run.scenario == next.run.scenario);
+    let mut found: Vec<Problem> = differing.map(nondeterminism).collect();
     found.extend(summary.failures().map(|group| failure(summary, group)));
 
     for scenario in &summary.scenarios {
@@ -51,7 +68,7 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
 
     found.extend(missing_chunks(summary));
     found.extend(summary.unknowns.iter().map(|group| Problem {
-        title: format_count(group.seeds, "inconclusive run", "inconclusive runs"),
+        title: format!("unknown outcome in {}", format_count(group.seeds, "run", "runs")),
         message: group.reason.clone(),
         lines: vec![group.reproduce.clone()],
         ..Problem::default()
@@ -74,13 +91,14 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
     }
 
     // Failed or missing runs explain missing coverage, so it would only distract from them.
-    if summary.conclusion == SweepVerdict::Vacuous {
+    if summary.outcome == TestOutcome::Untested {
         found.extend(missed_coverage(summary));
     }
     found
 }
 
-fn nondeterminism(found: &NondeterministicRun) -> Problem {
+fn nondeterminism(runs: &[NondeterministicRun]) -> Problem {
+    let found = &runs[0];
     let evidence = found.diverged.iter().flat_map(|diverged| {
         let line = |line: &Option<String>| line.clone().unwrap_or("(end of trace)".into());
         [
@@ -89,8 +107,11 @@ fn nondeterminism(found: &NondeterministicRun) -> Problem {
             format!("second  {}", line(&diverged.second)),
         ]
     });
-    let mut problem = Problem::new("nondeterminism", &found.run.scenario, &found.message);
+    let mut problem = Problem::new("nondeterministic run", &found.run.scenario, &found.message);
     problem.title += &format!(" seed {}", found.run.seed);
+    if runs.len() > 1 {
+        problem.title += &format!(" and {} more", runs.len() - 1);
+    }
     problem.with_lines(evidence.chain([found.reproduce.clone()]))
 }
 
@@ -100,20 +121,16 @@ fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
         count => format!("{count} scenarios"),
     };
     let runs = format_count(group.seeds, "run", "runs");
-    let anomalies = match group.signatures.len() as u64 {
-        0 | 1 => String::new(),
-        count => {
-            format!(" and {}", format_count(count - 1, "similar anomaly", "similar anomalies"))
-        }
-    };
+    let order = group.after.as_ref().map_or(String::new(), |head| format!(", only after {head}"));
 
     Problem {
-        title: format!("{}{anomalies} in {runs} of {scenarios}", group.sig),
+        title: format!("{} in {runs} of {scenarios}{order}", group.label()),
         entry: group.entry(summary),
         scenario: group.earliest.scenario.clone(),
         message: crate::format::truncate(&group.message, MAX_MESSAGE_CHARS),
-        lines: vec![group.reproduce.clone()],
+        lines: group.commands(&summary.program),
         is_failure: true,
+        is_nested: group.after.is_some(),
     }
 }
 

@@ -12,13 +12,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_system::Digest;
-use squall_trace::{Assessment, HealthOutcome, Histogram, Obligation, Signature, Status};
+use squall_trace::{Assessment, HealthOutcome, Histogram, Obligation, TestOutcome};
 
 use crate::recovery::{AvailabilityStats, SlowestRun};
-
-/// The format version of plans, records and summaries. A plan with a different major version is
-/// rejected.
-pub const SWEEP_FORMAT_VERSION: &str = "4.0";
+use crate::run_record::{RESULT_FORMAT_VERSION, RunRecord};
 
 /// Totals for one coverage point across many runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -65,8 +62,6 @@ pub struct ChunkFooter {
     pub run: u64,
     /// The number of seeds that passed.
     pub pass: u64,
-    /// The number of seeds that failed.
-    pub fail: u64,
     /// The number of inconclusive seeds.
     pub unknown: u64,
     /// The number of seeds that were rerun in a fresh process.
@@ -114,7 +109,7 @@ pub struct ChunkFooter {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChunkRecord {
     /// The seeds that didn't pass, in execution order.
-    pub findings: Vec<SeedFinding>,
+    pub runs: Vec<RunRecord>,
     /// The totals over all seeds.
     pub footer: ChunkFooter,
 }
@@ -152,7 +147,7 @@ impl ChunkRecord {
     pub fn new(plan: &str, chunk: u64, scenario: &str, first: u64) -> Self {
         let footer = ChunkFooter {
             kind: "chunk".to_owned(),
-            v: SWEEP_FORMAT_VERSION.to_owned(),
+            v: RESULT_FORMAT_VERSION.to_owned(),
             plan: plan.to_owned(),
             chunk,
             scenario: scenario.to_owned(),
@@ -160,29 +155,28 @@ impl ChunkRecord {
             digest: format_digest(0),
             ..ChunkFooter::default()
         };
-        ChunkRecord { findings: Vec::new(), footer }
+        ChunkRecord { runs: Vec::new(), footer }
     }
 
     /// Returns the details of the first seed that failed, if any.
     #[must_use]
-    pub fn first_failure(&self) -> Option<&SeedFinding> {
-        self.findings.iter().find(|finding| finding.verdict == FindingVerdict::Fail)
+    pub fn first_failure(&self) -> Option<&RunRecord> {
+        self.runs.iter().find(|run| !run.findings.is_empty())
     }
 
     /// Adds the result of one run.
-    pub fn push_run(&mut self, run: RunRecord) {
-        let verdict = run.finding.as_ref().map(|finding| finding.verdict);
-        let count = |ending| u64::from(verdict == ending);
+    pub fn push_run(&mut self, run: RunTotals) {
+        let outcome = run.record.as_ref().map_or(TestOutcome::Pass, |record| record.outcome);
+        let count = |counted| u64::from(outcome == counted);
         let digest = Digest::new().add_bytes(self.footer.scenario.as_bytes()).add_u64(run.seed);
         let this_run = |t| SlowestRun { t, seed: run.seed };
 
         let mut footer = ChunkFooter {
             run: 1,
             functions: run.functions,
-            pass: count(None),
-            fail: count(Some(FindingVerdict::Fail)),
-            unknown: count(Some(FindingVerdict::Unknown)),
-            differed: u64::from(run.finding.as_ref().is_some_and(SeedFinding::is_nondeterministic)),
+            pass: count(TestOutcome::Pass),
+            unknown: count(TestOutcome::Unknown),
+            differed: count(TestOutcome::Nondeterministic),
             repeated: u64::from(run.repeated),
             digest: format_digest(digest.add_u64(run.hash.unwrap_or_default()).finish()),
             faults: run.faults.into_iter().map(|(kind, effect)| (kind, effect.into())).collect(),
@@ -215,17 +209,22 @@ impl ChunkRecord {
             footer.coverage.insert(name, CoverageTotals { seeds, hits, first: seeds * run.seed });
         }
 
-        self.append(ChunkRecord { findings: run.finding.into_iter().collect(), footer });
+        self.append(ChunkRecord { runs: Vec::new(), footer });
+        if let Some(mut record) = run.record.filter(|_| outcome != TestOutcome::Pass) {
+            record.chunk = Some(self.footer.chunk);
+            record.scenario = Some(self.footer.scenario.clone());
+            record.seed = Some(run.seed);
+            self.runs.push(record);
+        }
     }
 
-    /// Adds the findings and totals of another record for the same scenario.
+    /// Adds the runs and totals of another record for the same scenario.
     pub fn append(&mut self, part: ChunkRecord) {
         let sum = &mut self.footer;
         let footer = part.footer;
 
         sum.run += footer.run;
         sum.pass += footer.pass;
-        sum.fail += footer.fail;
         sum.unknown += footer.unknown;
         sum.repeated += footer.repeated;
         sum.differed += footer.differed;
@@ -244,17 +243,14 @@ impl ChunkRecord {
         add_counts(&mut sum.recoveries, &footer.recoveries);
         sum.availability.add(&footer.availability);
 
-        self.findings.extend(part.findings);
+        self.runs.extend(part.runs);
     }
 
-    /// Serializes the record as JSON Lines: one line per finding, followed by the checksummed
+    /// Serializes the record as JSON Lines: one line per listed run, followed by the checksummed
     /// footer.
     #[must_use]
     pub fn to_json_lines(&self) -> String {
-        let mut text = String::new();
-        for finding in &self.findings {
-            text.push_str(&json(finding));
-        }
+        let mut text: String = self.runs.iter().map(RunRecord::to_line).collect();
         let check = checksum(&text, &self.footer);
         text.push_str(&json(&ChunkFooter { check, ..self.footer.clone() }));
         text
@@ -296,116 +292,9 @@ pub(crate) fn add_digests(a: &str, b: &str) -> String {
     format_digest(number(a).wrapping_add(number(b)))
 }
 
-/// The verdict of a run that didn't pass.
-#[derive(Default, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum FindingVerdict {
-    /// A check found a violation.
-    Fail,
-    /// The run was inconclusive.
-    #[default]
-    Unknown,
-    /// Rerunning the seed in a fresh process produced different events. Neither run had a
-    /// violation.
-    Nondeterministic,
-}
-
-/// The details of a seed that didn't pass.
-#[derive(Default, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SeedFinding {
-    /// The line's type tag, which is always `finding`.
-    #[serde(rename = "type")]
-    pub kind: String,
-    /// The number of the chunk that contains the seed.
-    pub chunk: u64,
-    /// The name of the scenario.
-    pub scenario: String,
-    /// The seed of the run.
-    pub seed: u64,
-    /// Whether the run failed, was inconclusive or was nondeterministic.
-    pub verdict: FindingVerdict,
-    /// The signature of the first violation, which is new if any is. `None` unless the run failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sig: Option<Signature>,
-    /// The status of the first violation.
-    pub status: Status,
-    /// The distinct signatures and statuses of the run's other violations.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub also: BTreeSet<(Signature, Status)>,
-    /// The violation message, or the reason for the verdict.
-    pub message: String,
-    /// The simulated time of the failure in nanoseconds, or `None` if the run didn't complete.
-    pub t: Option<u64>,
-    /// The trace hash as 16 hex digits, or empty if the run didn't complete.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub hash: String,
-    /// Whether a fresh process produced the same trace hash, or `None` if the run wasn't repeated.
-    pub verified: Option<bool>,
-    /// The first event that differed in the fresh process.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub diverged: Option<Divergence>,
-    /// The operations and faults related to the failure, one per line.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub explanation: Vec<String>,
-}
-
-impl SeedFinding {
-    /// Creates the result for a seed that didn't pass, with no signature, time, hash or other
-    /// details.
-    #[must_use]
-    pub fn new(
-        chunk: u64,
-        scenario: &str,
-        seed: u64,
-        verdict: FindingVerdict,
-        message: &str,
-    ) -> Self {
-        SeedFinding {
-            kind: "finding".to_owned(),
-            chunk,
-            scenario: scenario.to_owned(),
-            seed,
-            verdict,
-            message: message.to_owned(),
-            ..SeedFinding::default()
-        }
-    }
-
-    /// Returns `true` if the run failed, but has no new violation.
-    #[must_use]
-    pub fn is_tolerated(&self) -> bool {
-        self.sig.is_some() && self.status != Status::New
-    }
-
-    /// Returns `true` if a rerun of the seed produced different events, whether or not it failed.
-    #[must_use]
-    pub fn is_nondeterministic(&self) -> bool {
-        self.verdict == FindingVerdict::Nondeterministic || self.verified == Some(false)
-    }
-
-    /// Returns the signature and the status of each of the run's violations.
-    pub fn violations(&self) -> impl Iterator<Item = (&Signature, &Status)> {
-        let others = self.also.iter().map(|(signature, status)| (signature, status));
-        self.sig.iter().map(|signature| (signature, &self.status)).chain(others)
-    }
-}
-
-/// The first event at which two runs of the same plan differ.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Divergence {
-    /// The event's sequence number.
-    pub seq: u64,
-    /// The event's simulated time, in nanoseconds.
-    pub t: u64,
-    /// The first run's trace line, or `None` if that run had ended.
-    pub first: Option<String>,
-    /// The second run's trace line, or `None` if that run had ended.
-    pub second: Option<String>,
-}
-
-/// The result of a single run, as input to a chunk record.
+/// The contribution of a single run to a chunk record.
 #[derive(Clone, Debug, Default)]
-pub struct RunRecord {
+pub struct RunTotals {
     /// The seed of the run.
     pub seed: u64,
     /// The trace hash, or `None` if the run didn't complete.
@@ -435,11 +324,11 @@ pub struct RunRecord {
     pub longest_read_outage: Option<u64>,
     /// The run's longest interval without a successful write, in simulated nanoseconds.
     pub longest_write_outage: Option<u64>,
-    /// The details of the run, if it didn't pass.
-    pub finding: Option<SeedFinding>,
+    /// The run's record, which may be left out if it passed.
+    pub record: Option<RunRecord>,
 }
 
-fn json(line: &impl serde::Serialize) -> String {
+pub(crate) fn json(line: &impl serde::Serialize) -> String {
     let mut text = serde_json::to_string(line).expect("a record is serializable");
     text.push('\n');
     text
@@ -470,7 +359,7 @@ pub enum RecordLine {
 pub struct RecordAssembler {
     /// The non-passing seeds read so far for each incomplete chunk. Their original lines are kept
     /// to verify the checksum in the chunk's footer.
-    pending: BTreeMap<u64, Vec<(SeedFinding, String)>>,
+    pending: BTreeMap<u64, Vec<(RunRecord, String)>>,
 }
 
 impl RecordAssembler {
@@ -482,13 +371,13 @@ impl RecordAssembler {
         let Ok(value) = serde_json::from_str::<Value>(line) else { return RecordLine::Unrelated };
 
         match value.get("type").and_then(Value::as_str) {
-            Some("finding") => match serde_json::from_value::<SeedFinding>(value) {
-                Ok(finding) => {
+            Some("run") => match serde_json::from_value::<RunRecord>(value) {
+                Ok(run @ RunRecord { chunk: Some(chunk), .. }) => {
                     let text = format!("{line}\n");
-                    self.pending.entry(finding.chunk).or_default().push((finding, text));
+                    self.pending.entry(chunk).or_default().push((run, text));
                     RecordLine::Partial
                 }
-                Err(_) => RecordLine::Unrelated,
+                _ => RecordLine::Unrelated,
             },
             Some("chunk") => match serde_json::from_value::<ChunkFooter>(value) {
                 Ok(footer) => self.finish(footer, line),
@@ -515,8 +404,8 @@ impl RecordAssembler {
             return RecordLine::Corrupt(chunk, "checksum mismatch".to_owned());
         }
 
-        let findings = lines.into_iter().map(|(finding, _)| finding).collect();
+        let runs = lines.into_iter().map(|(run, _)| run).collect();
         let footer = ChunkFooter { check: String::new(), ..footer };
-        RecordLine::Complete(Box::new(ChunkRecord { findings, footer }))
+        RecordLine::Complete(Box::new(ChunkRecord { runs, footer }))
     }
 }

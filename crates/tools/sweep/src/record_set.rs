@@ -183,7 +183,7 @@ impl<'a> RecordSet<'a> {
         records.sort_by_key(|record| record.footer.run);
         let [shorter, longer] = records;
         if shorter.footer.run < longer.footer.run && self.plan.is_partial(&shorter) {
-            return longer.findings.starts_with(&shorter.findings);
+            return longer.runs.starts_with(&shorter.runs);
         }
         shorter == longer
     }
@@ -233,9 +233,12 @@ impl<'a> RecordSet<'a> {
 /// Removes the messages from a record. They can quote the system's error text, which may contain
 /// memory addresses and other values that differ between identical runs.
 fn without_text(mut record: ChunkRecord) -> ChunkRecord {
-    for finding in &mut record.findings {
-        finding.message.clear();
-        finding.explanation.clear();
+    for run in &mut record.runs {
+        run.reason = None;
+        for finding in &mut run.findings {
+            finding.message.clear();
+            finding.explanation.clear();
+        }
     }
     record
 }

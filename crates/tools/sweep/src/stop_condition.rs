@@ -6,7 +6,9 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::{ChunkRecord, ChunkSpec, FailureId, RecordSet, SeedFinding, SweepPlan};
+use squall_trace::SignaturePattern;
+
+use crate::{ChunkRecord, ChunkSpec, RecordSet, SweepPlan};
 
 /// The reason a sweep stopped before running all of its seeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +29,7 @@ pub struct StopCondition {
     /// failures.
     prefix: usize,
     /// The new failures in the chunks examined so far.
-    signatures: BTreeSet<FailureId>,
+    signatures: BTreeSet<SignaturePattern>,
     /// The number of distinct failure signatures after which to stop, or 0 for no limit.
     signatures_max: u64,
     /// The number of chunks that had been examined when the `--max-fail` limit was reached, or
@@ -67,7 +69,10 @@ impl StopCondition {
                 continue;
             }
 
-            self.signatures.extend(record.findings.iter().filter_map(SeedFinding::new_failure));
+            // One bug often has many signatures, which must not use up the limit. So a run counts
+            // only with its first finding, and all anomalies of data count as one.
+            let findings = record.runs.iter().filter_map(|run| run.new_findings().next());
+            self.signatures.extend(findings.map(|finding| finding.sig.same_failure()));
             let found = self.signatures.len() as u64;
             if self.signatures_max > 0 && found >= self.signatures_max {
                 self.cutoff = Some(self.prefix);

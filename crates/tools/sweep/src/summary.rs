@@ -7,12 +7,13 @@ use schemars::generate::SchemaSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_scenario::RecoveryBounds;
-use squall_trace::{Histogram, Signature};
+use squall_trace::{Circumstance, Histogram, Signature, Status, TestOutcome};
 
 use crate::format::format_count;
 use crate::plan::Seeds;
-use crate::record::{CounterDistribution, CoverageTotals, Divergence};
+use crate::record::{CounterDistribution, CoverageTotals};
 use crate::recovery::{AvailabilityStats, RecoveryStats, SlowestRun};
+use crate::run_record::Divergence;
 
 /// The maximum number of example runs to list for each failure signature, and for each reason that
 /// runs were inconclusive.
@@ -60,6 +61,8 @@ pub struct SweepSummary {
     pub plan: String,
     /// The version of Squall.
     pub squall: String,
+    /// The command that starts Squall.
+    pub program: String,
     /// The build ID: a hash of the executable.
     pub build: String,
     /// The name of the system under test.
@@ -70,8 +73,8 @@ pub struct SweepSummary {
     pub set: Vec<(String, String)>,
     /// The seeds that were planned for each scenario.
     pub seeds: Seeds,
-    /// The overall verdict.
-    pub conclusion: SweepVerdict,
+    /// The result of the whole sweep.
+    pub outcome: TestOutcome,
     /// The reason the sweep stopped early, if it covers only part of the plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
@@ -83,13 +86,14 @@ pub struct SweepSummary {
     pub run: u64,
     /// The number of runs that passed.
     pub pass: u64,
-    /// The number of runs that failed unexpectedly.
+    /// The number of runs with a new finding.
     pub fail: u64,
-    /// The number of runs with a known failure, meaning one that the scenario expects or the
-    /// `--known-failures` file lists.
+    /// The number of runs with a finding that the scenario expects, and no new one.
     pub expected: u64,
-    /// The entries of the `--known-failures` file, in its order.
-    pub known: Vec<KnownFailureCount>,
+    /// The number of runs whose findings are all known failures.
+    pub known: u64,
+    /// The entries of the list of known failures, in its order.
+    pub known_failures: Vec<KnownFailureCount>,
     /// The number of inconclusive runs.
     pub unknown: u64,
     /// The number of runs that were repeated in a fresh process.
@@ -102,7 +106,7 @@ pub struct SweepSummary {
     /// The result of the canary, a scenario with a known bug that the sweep must detect. `None` if
     /// that result is missing or belongs to another shard.
     pub canary: Option<CanaryResult>,
-    /// The failed runs, grouped by failure. Unexpected failures come first, starting with the most
+    /// The findings, grouped by signature and status. New ones come first, starting with the most
     /// serious.
     pub signatures: Vec<FailureGroup>,
     /// The inconclusive runs, grouped by reason, most frequent first.
@@ -130,47 +134,6 @@ pub struct PackageCoverage {
     pub reached: u64,
     /// The names of the other functions.
     pub unreached: Vec<String>,
-}
-
-/// The overall verdict of a sweep. The variants are ordered from most to least severe.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "kebab-case")]
-pub enum SweepVerdict {
-    /// The same seed produced two different runs.
-    Nondeterminism,
-    /// A run failed unexpectedly, or recovery was too slow.
-    Failure,
-    /// Some planned seeds have no results, and there were no unexpected failures among the rest.
-    Incomplete,
-    /// Some runs were inconclusive.
-    Unknown,
-    /// No run failed unexpectedly, but the result can't be trusted. The sweep missed the known bug
-    /// in its self-test (canary) scenario, an expected failure or a required coverage point, couldn't
-    /// check a recovery bound, skipped all of a scenario's faults, or ended every run at a known
-    /// failure.
-    Vacuous,
-    /// There were no seeds to run.
-    Nothing,
-    /// Every run passed or failed as expected.
-    Pass,
-}
-
-impl SweepVerdict {
-    /// Returns the word with which reports announce the verdict, such as `PASS`.
-    #[must_use]
-    pub fn word(self) -> &'static str {
-        match self {
-            SweepVerdict::Nondeterminism => "NONDETERMINISTIC",
-            SweepVerdict::Failure => "FAIL",
-            SweepVerdict::Incomplete => "INCOMPLETE",
-            SweepVerdict::Unknown => "UNKNOWN",
-            SweepVerdict::Vacuous => "UNTESTED",
-            SweepVerdict::Nothing => "NOTHING RUN",
-            SweepVerdict::Pass => "PASS",
-        }
-    }
 }
 
 /// How many of a sweep's chunks (batches of seeds) have results, and which are missing.
@@ -209,46 +172,43 @@ pub struct KnownFailureCount {
     pub hides_wrong_data: bool,
 }
 
-/// A group of runs with the same failure: one known failure, one signature, or the anomalies of
-/// linearizability and durability in the same circumstances.
+/// The findings of a sweep that have the same signature and status. A run with several signatures
+/// counts in the group of each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FailureGroup {
-    /// The signature of the earliest failure, as `check/kind`.
+    /// The signature, such as `linearizable/stale-read`.
     #[schemars(with = "String")]
     pub sig: Signature,
-    /// The number of runs in the group.
+    /// The circumstances that all the findings share.
+    pub circumstances: Vec<Circumstance>,
+    /// Whether the findings are new, expected or known. Only new ones fail the sweep.
+    pub status: Status,
+    /// The number of runs with such a finding.
     pub seeds: u64,
-    /// The number of runs in the group, by scenario.
+    /// The number of runs with such a finding, by scenario.
     pub scenarios: BTreeMap<String, u64>,
-    /// The number of runs in the group, by the signature of their first unexpected violation, or of
-    /// their first violation if all are expected.
-    #[schemars(with = "BTreeMap<String, u64>")]
-    pub signatures: BTreeMap<Signature, u64>,
-    /// The signatures of the further unexpected violations in these runs.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    #[schemars(with = "BTreeSet<String>")]
-    pub also: BTreeSet<Signature>,
-    /// Whether the scenarios expect this failure, or the `--known-failures` file lists it. Such
-    /// failures don't fail the sweep.
-    pub expected: bool,
-    /// The name of the failure's entry in the `--known-failures` file, if it has one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub known: Option<String>,
-    /// The failing run with the lowest seed.
-    pub first: RunId,
-    /// The run that fails earliest in simulated time, which is usually the easiest to debug. Falls
-    /// back to the lowest seed if no failure times are known.
-    pub earliest: RunId,
-    /// The simulated time of the earliest failure, in nanoseconds.
-    pub t: Option<u64>,
-    /// Up to four example failing runs, with the lowest seeds.
+    /// Another new signature that came earlier in every one of these runs. It may or may not be
+    /// the cause.
+    #[schemars(with = "Option<String>")]
+    pub after: Option<Signature>,
+    /// Up to four of the runs, with the lowest seeds.
     pub examples: Vec<RunId>,
-    /// The violation message of the earliest failure.
+    /// The run that is likely the easiest to debug, because the fewest other findings and the least
+    /// simulated time precede this one. The remaining fields describe that run.
+    pub earliest: RunId,
+    /// The position of the finding among those of the run, counting from 0.
+    pub position: usize,
+    /// The finding's message.
     pub message: String,
-    /// The operations and faults related to the earliest failure, one per line.
+    /// The events that led to the finding, one per line, if it is the run's first.
     pub explanation: Vec<String>,
-    /// The command line that reproduces the earliest failure.
+    /// The command line that repeats the run.
     pub reproduce: String,
+    /// The saved trace. There is one for each new signature and each known failure, unless the run
+    /// kills its process or the results aren't kept in a directory.
+    pub trace: Option<String>,
+    /// The HTML report on the finding, relative to the sweep's own report.
+    pub report: Option<String>,
 }
 
 /// A group of runs that were inconclusive for the same reason.
@@ -309,10 +269,12 @@ pub struct ScenarioSummary {
     pub run: u64,
     /// The number of runs that passed.
     pub pass: u64,
-    /// The number of runs that failed unexpectedly.
+    /// The number of runs with a new finding.
     pub fail: u64,
-    /// The number of runs that failed with an expected signature.
+    /// The number of runs with a finding that the scenario expects, and no new one.
     pub expected: u64,
+    /// The number of runs whose findings are all known failures.
+    pub known: u64,
     /// An error message, set if one of the scenario's expected failures didn't occur.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missed: Option<String>,
@@ -376,7 +338,7 @@ impl ScenarioSummary {
     #[must_use]
     pub fn undetected_bug_message(&self) -> Option<String> {
         let bug = self.injected_bug.as_ref()?;
-        let is_detected = self.fail + self.expected > 0 || !self.slow.is_empty();
+        let is_detected = self.fail + self.expected + self.known > 0 || !self.slow.is_empty();
         if self.run == 0 || is_detected {
             return None;
         }
@@ -431,9 +393,9 @@ impl ScenarioSummary {
 }
 
 impl SweepSummary {
-    /// Returns the groups of unexpected failures.
+    /// Returns the groups of new findings.
     pub fn failures(&self) -> impl Iterator<Item = &FailureGroup> {
-        self.signatures.iter().filter(|signature| !signature.expected)
+        self.signatures.iter().filter(|group| group.status == Status::New)
     }
 
     /// Computes the recovery times across all scenarios, or returns `None` if there were no
@@ -457,13 +419,13 @@ impl SweepSummary {
         format!("{scenarios} · {system} {system_version} · squall {squall} ({build})")
     }
 
-    /// Removes all coverage requirements and updates the conclusion.
+    /// Removes all coverage requirements and updates the outcome.
     pub fn clear_required_coverage(&mut self) {
         for scenario in &mut self.scenarios {
             scenario.require.clear();
             scenario.unreached.clear();
         }
-        self.conclusion = self.conclude();
+        self.outcome = self.conclude();
     }
 
     /// Returns each required coverage point that wasn't reached, with the scenario that requires
@@ -479,9 +441,14 @@ impl SweepSummary {
 /// `squall sweep --format json`.
 #[must_use]
 pub fn summary_schema() -> Value {
+    schema_for::<SweepSummary>("Squall sweep summary")
+}
+
+/// Returns a JSON Schema of `T` without references.
+pub(crate) fn schema_for<T: JsonSchema>(title: &str) -> Value {
     let settings =
         SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
-    let mut schema = settings.into_generator().into_root_schema_for::<SweepSummary>().to_value();
-    schema["title"] = "Squall sweep summary".into();
+    let mut schema = settings.into_generator().into_root_schema_for::<T>().to_value();
+    schema["title"] = title.into();
     schema
 }

@@ -1,16 +1,17 @@
 //! Renders a sweep summary as terminal text, ending with its verdict.
 
 use crate::caveats::{self, render_caveats, render_excuses};
+use squall_trace::TestOutcome;
 use squall_trace::text::shell_quote;
 
 use crate::format::{TEXT_COLUMN, format_count, format_thousands, wrap_text};
 use crate::plan::SweepPlan;
-use crate::problems::{Problem, problems};
+use crate::problems::problems;
 use crate::summary::SweepSummary;
 use crate::tables::{self, CoverageRow};
 
-/// The number of lines that problems may take without `--verbose`. The first one is always shown.
-const MAX_PROBLEM_LINES: usize = 12;
+/// The number of problems that have all their details without `--verbose`.
+const MAX_DETAILED: usize = 3;
 
 /// The sentence that introduces the entries for the list of known failures.
 pub(crate) const ENTRY_HINT: &str =
@@ -48,55 +49,40 @@ pub fn format_known_failures_flag(path: Option<&str>) -> String {
 
 /// Renders the summary as plain text, wrapped to 80 columns. The last line has the verdict, for
 /// which the caller provides the `label`. Statistics are only included if `is_verbose` is set.
-///
-/// `commands` are the suggested commands for examining the first problem, if its trace has been saved.
 #[must_use]
-pub fn render_summary(
-    summary: &SweepSummary,
-    label: &str,
-    commands: &[String],
-    is_verbose: bool,
-) -> String {
-    let mut text = String::new();
+pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> String {
+    let mut text = format_problems(summary, is_verbose);
     if is_verbose {
         for (name, value) in tables::statistics(summary) {
             text += &format!("{name:>8}  {}\n", wrap_text(&value, TEXT_COLUMN, TEXT_COLUMN));
         }
         text += &format_coverage(summary);
-    }
-
-    let mut problems = problems(summary);
-    if let Some(first) = problems.first_mut().filter(|first| first.is_failure) {
-        first.lines.extend_from_slice(commands);
-    }
-    text += &format_problems(&problems, is_verbose);
-    if !text.is_empty() {
         text.push('\n');
     }
 
-    text += &caveats::render_health(&crate::health::describe(summary, is_verbose));
-    let known = caveats::known_failures_of_sweep(summary);
-    if !known.is_empty() {
-        text += &format!("   known  {}\n", wrap_text(&known.join(", "), TEXT_COLUMN, TEXT_COLUMN));
+    for (label, command) in caveats::known_failures_of_sweep(summary) {
+        text += &format!("   known  {label}\n");
+        text.extend(command.map(|command| format!("          {command}\n")));
     }
     text += &render_excuses(&caveats::excuses_of_sweep(summary));
+    text += &caveats::render_health(&crate::health::describe(summary, is_verbose));
 
-    // These notes say what a pass is worth, so they are never shortened.
-    text += &render_caveats(&caveats::of_server(summary), true);
-    let untested = caveats::Caveat::list("never happened", &summary.never_happened);
-    text += &render_caveats(untested.as_slice(), true);
-    text += &render_caveats(&caveats::of_sweep(summary, is_verbose), is_verbose);
+    // The notes say what a pass is worth. After a failure, they would only bury the problems.
+    let is_complete = is_verbose || summary.outcome < TestOutcome::Fail;
+    text += &render_caveats(&caveats::of_sweep(summary, is_verbose), is_complete);
     text + &format!("{label}  {}\n", wrap_text(&format_totals(summary), TEXT_COLUMN, TEXT_COLUMN))
 }
 
 /// Formats the number of runs with each verdict.
 pub(crate) fn format_totals(summary: &SweepSummary) -> String {
-    let expected = match summary.expected {
-        0 => String::new(),
-        runs => format!(", {} failed as expected", format_thousands(runs)),
-    };
+    let mut tolerated = String::new();
+    for (status, runs) in [("expected", summary.expected), ("known", summary.known)] {
+        if runs > 0 {
+            tolerated += &format!(", {} with {status} failures", format_thousands(runs));
+        }
+    }
     format!(
-        "{} of {}: {} passed, {} failed{expected}, {} unknown",
+        "{} of {}: {} passed, {} failed{tolerated}, {} unknown",
         format_thousands(summary.run),
         format_count(summary.planned, "run", "runs"),
         format_thousands(summary.pass),
@@ -105,29 +91,28 @@ pub(crate) fn format_totals(summary: &SweepSummary) -> String {
     )
 }
 
-/// Formats as many problems as fit. Verbose output adds their entries for the list of known failures.
-fn format_problems(problems: &[Problem], is_verbose: bool) -> String {
+/// Formats every problem. Verbose output has all their details, and their entries for the list of
+/// known failures.
+fn format_problems(summary: &SweepSummary, is_verbose: bool) -> String {
+    let mut problems = problems(summary);
+    if problems.is_empty() {
+        return String::new();
+    }
+
     let mut text = String::new();
-    let mut shown = 0;
-    for problem in problems {
-        let title = wrap_text(&problem.title, 2, 4);
-        let mut block = format!("\n  {title}\n    {}\n", wrap_text(&problem.message, 4, 4));
-        block.extend(problem.lines.iter().map(|line| format!("    {line}\n")));
-
-        let lines = text.lines().count() + block.lines().count();
-        if shown > 0 && !is_verbose && lines > MAX_PROBLEM_LINES {
-            break;
+    for (position, problem) in problems.iter_mut().enumerate() {
+        if !is_verbose && (problem.is_nested || position >= MAX_DETAILED) {
+            problem.shorten();
         }
-        text += &block;
-        shown += 1;
+
+        let margin = if problem.is_nested { "      " } else { "  " };
+        let column = margin.len() + 2;
+        text += &format!("\n{margin}{}\n", wrap_text(&problem.title, margin.len(), margin.len()));
+        text += &format!("{margin}  {}\n", wrap_text(&problem.message, column, column));
+        text.extend(problem.lines.iter().map(|line| format!("{margin}  {line}\n")));
     }
 
-    if shown < problems.len() {
-        let more = format_count((problems.len() - shown) as u64, "more problem", "more problems");
-        text += &format!("\n  -v and the HTML report list {more}\n");
-    }
-
-    let entries = problems[..shown].iter().flat_map(|problem| &problem.entry);
+    let entries = problems.iter().flat_map(|problem| &problem.entry);
     let entries: String = entries.map(|line| format!("    {line}\n")).collect();
     if !entries.is_empty() && is_verbose {
         text += &format!("\n  {ENTRY_HINT}\n{entries}");
@@ -135,7 +120,7 @@ fn format_problems(problems: &[Problem], is_verbose: bool) -> String {
         text +=
             "\n  To tolerate a failure, copy its --known-failures entry from -v or the report.\n";
     }
-    text
+    text + "\n"
 }
 
 /// Formats the coverage table. It lists required and application-defined coverage points, with

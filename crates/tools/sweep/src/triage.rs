@@ -1,46 +1,130 @@
-//! Triage of failed runs: which runs share a failure, and how serious it is.
+//! Triage of a sweep's findings: their groups, their order, and the entries that would tolerate them.
+//!
+//! Every signature gets a group, because each may be a bug of its own. But one bug often has several
+//! signatures: a lost write can show as a stale read, and later as diverged replicas. A signature
+//! that has only ever occurred after another is therefore listed under that one. For example, the
+//! runs `[A, B]`, `[A, C]` and `[C]` put B under A, but leave C by itself.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-use squall_trace::{CheckCategory, Signature, SignaturePattern, Status};
+use squall_trace::text::shell_quote;
+use squall_trace::{CheckCategory, Circumstance, Signature, Status};
 
-use crate::format::COLUMNS;
-use crate::record::SeedFinding;
-use crate::summary::{FailureGroup, SweepSummary};
-
-/// The widest line of an entry to paste, which leaves room for its indentation in a terminal.
-const ENTRY_COLUMNS: usize = COLUMNS - 4;
+use crate::plan::SweepPlan;
+use crate::run_record::{Finding, RunRecord};
+use crate::summary::{FailureGroup, MAX_EXAMPLE_RUNS, SweepSummary};
+use crate::text::format_reproduce_command;
 
 /// The most characters in the suggested name of an entry.
 const MAX_NAME_CHARS: usize = 44;
 
-/// The property that the runs of one failure share.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FailureId {
-    /// The signatures of a new failure.
-    New(SignaturePattern),
-    /// The name of a known failure.
-    Known(String),
-    /// A signature that the scenario expects.
-    Expected(Signature),
+/// The first finding of one run that has a certain signature and status.
+struct Occurrence<'a> {
+    run: &'a RunRecord,
+    finding: &'a Finding,
+    position: usize,
+    /// The new signatures that the run had before.
+    earlier: BTreeSet<&'a Signature>,
 }
 
-impl SeedFinding {
-    /// Returns the failure of the run's first violation, or `None` if the run didn't fail.
-    #[must_use]
-    pub fn failure(&self) -> Option<FailureId> {
-        let signature = self.sig.as_ref()?;
-        Some(match &self.status {
-            Status::New => FailureId::New(signature.same_failure()),
-            Status::Known(name) => FailureId::Known(name.clone()),
-            Status::Expected => FailureId::Expected(signature.clone()),
-        })
+/// Groups the findings of `runs` by signature and status, in the order in which reports list them.
+pub(crate) fn group_findings(plan: &SweepPlan, runs: &[&RunRecord]) -> Vec<FailureGroup> {
+    let mut by_signature: BTreeMap<_, Vec<Occurrence<'_>>> = BTreeMap::new();
+    for occurrence in runs.iter().flat_map(|run| occurrences(run)) {
+        let Finding { status, sig, .. } = occurrence.finding;
+        by_signature.entry((status, sig)).or_default().push(occurrence);
     }
 
-    /// Returns the run's failure, if that is new.
-    #[must_use]
-    pub fn new_failure(&self) -> Option<FailureId> {
-        self.failure().filter(|_| self.status == Status::New)
+    // Order the new groups by severity and frequency. The others stay in alphabetical order, so that
+    // all shards agree on the first signature of a known failure, which is the one that gets a trace.
+    let mut groups: Vec<_> =
+        by_signature.values().map(|all| (group(plan, all), always_earlier(all))).collect();
+    groups.sort_by_key(|(group, _)| {
+        let rank = (severity(group), Reverse(group.seeds));
+        (group.status.clone(), (group.status == Status::New).then_some(rank))
+    });
+
+    // There is only one level, so a group goes under a signature that has also occurred by itself.
+    let heads =
+        groups.iter().filter(|(group, earlier)| group.status == Status::New && earlier.is_empty());
+    let heads: Vec<Signature> = heads.map(|(group, _)| group.sig.clone()).collect();
+    for (group, earlier) in groups.iter_mut().filter(|(group, _)| group.status == Status::New) {
+        group.after = heads.iter().find(|head| earlier.contains(head)).cloned();
+    }
+
+    // A signature and those under it take the place of the most serious one among them.
+    let mut places = BTreeMap::new();
+    let mut placed = Vec::new();
+    for (place, (group, _)) in groups.into_iter().enumerate() {
+        let head = group.after.as_ref().unwrap_or(&group.sig);
+        placed.push((*places.entry((group.status.clone(), head.clone())).or_insert(place), group));
+    }
+    placed.sort_by_key(|(place, group)| (*place, group.after.is_some()));
+    placed.into_iter().map(|(_, group)| group).collect()
+}
+
+/// Returns one occurrence for each signature and status in a run.
+fn occurrences(run: &RunRecord) -> Vec<Occurrence<'_>> {
+    let mut by_time: Vec<&Finding> = run.new_findings().collect();
+    by_time.sort_by_key(|finding| finding.t.unwrap_or(u64::MAX));
+
+    let mut seen = BTreeSet::new();
+    let mut occurrences = Vec::new();
+    for (position, finding) in run.findings.iter().enumerate() {
+        if seen.insert((&finding.status, &finding.sig)) {
+            let signatures = by_time.iter().map(|other| &other.sig);
+            let earlier = signatures.take_while(|other| **other != finding.sig).collect();
+            occurrences.push(Occurrence { run, finding, position, earlier });
+        }
+    }
+    occurrences
+}
+
+/// Returns the signatures that came before every one of the `occurrences`.
+fn always_earlier<'a>(occurrences: &[Occurrence<'a>]) -> BTreeSet<&'a Signature> {
+    let mut earlier = occurrences[0].earlier.clone();
+    earlier.retain(|signature| occurrences.iter().all(|one| one.earlier.contains(signature)));
+    earlier
+}
+
+/// Summarizes the `occurrences` of one signature and status.
+fn group(plan: &SweepPlan, occurrences: &[Occurrence<'_>]) -> FailureGroup {
+    let runs = BTreeSet::from_iter(occurrences.iter().map(|one| one.run.run_id()));
+    let mut scenarios: BTreeMap<String, u64> = BTreeMap::new();
+    for run in &runs {
+        *scenarios.entry(run.scenario.clone()).or_default() += 1;
+    }
+
+    let Occurrence { run, finding, position, .. } = occurrences
+        .iter()
+        .min_by_key(|one| (one.position, one.finding.t.unwrap_or(u64::MAX), one.run.run_id()))
+        .expect("a group has at least one run");
+    let earliest = run.run_id();
+
+    // The suggested entry must match all the findings, including a run's later ones on other nodes.
+    let mut circumstances = finding.circumstances.clone();
+    for other in occurrences.iter().flat_map(|one| &one.run.findings) {
+        if other.sig == finding.sig && other.status == finding.status {
+            circumstances.retain(|circumstance| other.circumstances.contains(circumstance));
+        }
+    }
+
+    FailureGroup {
+        sig: finding.sig.clone(),
+        circumstances,
+        status: finding.status.clone(),
+        seeds: runs.len() as u64,
+        scenarios,
+        after: None,
+        examples: runs.into_iter().take(MAX_EXAMPLE_RUNS).collect(),
+        position: *position,
+        message: finding.message.replace(char::is_control, " "),
+        explanation: finding.explanation.clone(),
+        reproduce: format_reproduce_command(plan, &earliest.scenario, earliest.seed),
+        earliest,
+        trace: None,
+        report: None,
     }
 }
 
@@ -49,42 +133,46 @@ fn is_wrong_data(signature: &Signature) -> bool {
 }
 
 /// Returns a key that sorts the most serious failures first: wrong or lost data, then crashes and
-/// stalls.
-fn severity(signature: &Signature) -> impl Ord + use<> {
-    (!is_wrong_data(signature), signature.category())
+/// stalls. Within both classes, those after an interrupted first start or file damage come last.
+fn severity(group: &FailureGroup) -> impl Ord + use<> {
+    let is_provoked = group.circumstances.contains(&Circumstance::FirstStart)
+        || group.circumstances.contains(&Circumstance::Damage);
+    (!is_wrong_data(&group.sig), is_provoked, group.sig.category())
 }
 
 impl FailureGroup {
-    /// Returns the [`severity`] of the group's most serious signature.
-    pub(crate) fn severity(&self) -> impl Ord + use<> {
-        self.signatures.keys().chain(&self.also).map(severity).min()
+    /// Returns the signature and the circumstances, such as `sut/halt#bad-page (damage)`.
+    pub(crate) fn label(&self) -> String {
+        self.sig.label(&self.circumstances)
     }
 
-    /// Returns the lines of an entry for the list of known failures that matches this group's runs.
-    pub(crate) fn entry(&self, summary: &SweepSummary) -> Vec<String> {
-        // A further violation that other runs have by itself is probably another bug.
-        let further = self.also.iter().filter(|signature| {
-            summary.failures().all(|group| !group.signatures.contains_key(signature))
-        });
-        let patterns: BTreeSet<&Signature> = self.signatures.keys().chain(further).collect();
-        let covers_wrong_data = patterns.iter().copied().any(is_wrong_data);
-
-        let quoted: Vec<String> = patterns.iter().map(|pattern| quote(pattern)).collect();
-        let mut signatures = vec![format!("signatures = [{}]", quoted.join(", "))];
-        if signatures[0].len() > ENTRY_COLUMNS {
-            signatures = vec!["signatures = [".to_owned()];
-            signatures.extend(quoted.iter().map(|pattern| format!("  {pattern},")));
-            signatures.push("]".to_owned());
+    /// Returns the commands that show this signature, most useful first.
+    pub(crate) fn commands(&self, program: &str) -> Vec<String> {
+        let Some(trace) = &self.trace else { return vec![self.reproduce.clone()] };
+        let inspect = format!("{program} inspect {} --why", shell_quote(trace));
+        let shrink = format!("{program} shrink {}", shell_quote(trace));
+        if self.position == 0 {
+            return vec![inspect, shrink, self.reproduce.clone()];
         }
 
+        // By default, each command would lead with another finding of the run.
+        let signature = shell_quote(&self.sig);
+        vec![format!("{inspect} {signature}"), format!("{shrink} --finding {signature}")]
+    }
+
+    /// Returns the lines of an entry for the list of known failures that matches only this signature.
+    pub(crate) fn entry(&self, summary: &SweepSummary) -> Vec<String> {
         let reason = format!("Found by seed {} of {}.", self.earliest.seed, self.earliest.scenario);
         let mut lines = vec![
             "[[failure]]".to_owned(),
             format!("name = {}", quote(&self.unused_name(summary))),
             format!("reason = {}", quote(&reason)),
+            format!("signatures = [{}]", quote(&self.sig)),
         ];
-        lines.extend(signatures);
-        if covers_wrong_data {
+        if let Some(circumstance) = self.circumstances.first() {
+            lines.push(format!("circumstance = {}", quote(circumstance.name())));
+        }
+        if is_wrong_data(&self.sig) {
             lines
                 .push("# Add `events`, or this entry also hides other bugs that lose data.".into());
         }
@@ -95,9 +183,9 @@ impl FailureGroup {
     fn unused_name(&self, summary: &SweepSummary) -> String {
         let name = self.suggested_name();
         let mut earlier = summary.failures().take_while(|group| *group != self);
-        let is_taken = summary.known.iter().any(|entry| entry.name == name)
+        let is_taken = summary.known_failures.iter().any(|entry| entry.name == name)
             || earlier.any(|group| group.suggested_name() == name);
-        if is_taken { format!("{name}-{}", self.earliest.seed) } else { name }
+        if is_taken { format!("{name}-{}-{}", self.earliest.seed, self.position) } else { name }
     }
 
     /// Returns the words of the signature after its check, joined by hyphens.

@@ -8,15 +8,15 @@
 //! final attempt, the run is inconclusive.
 
 use squall_scenario::Judge;
-use squall_trace::{Signature, Violation};
+use squall_trace::{Signature, UnknownCause, Verdict, Violation};
 use std::io;
 
-use crate::record::RunRecord;
+use crate::record::RunTotals;
 use crate::workers::crash_record::CrashRecord;
 use crate::workers::protocol::SeedsRequest;
 use crate::workers::worker::{SeedsOutcome, SharedChild, WorkerHandle};
 use crate::workers::{Death, WorkerLauncher};
-use crate::{ChunkRecord, ChunkSpec, FindingVerdict, SeedFinding, SweepPlan};
+use crate::{ChunkRecord, ChunkSpec, RunRecord, SweepPlan};
 
 /// The number of times a seed's process may die before the seed is no longer retried.
 const MAX_ATTEMPTS: usize = 2;
@@ -132,16 +132,16 @@ fn record_for_dead_process(
     seed: u64,
     sig: Option<Signature>,
     cause: &str,
-) -> RunRecord {
+) -> RunTotals {
     let work = plan.chunk_spec(chunk).expect("the chunk is in the plan");
     let (planned, _) = plan.scenario_of_chunk(work);
     let scenario = planned.parse().expect("the plan was validated");
 
-    let verdict = if sig.is_some() { FindingVerdict::Fail } else { FindingVerdict::Unknown };
-    let mut finding = SeedFinding::new(chunk, &planned.name, seed, verdict, cause);
-    if let Some(signature) = sig.clone() {
-        finding.status = Judge::new(&scenario).status(&Violation::new(signature, cause));
-    }
-    finding.sig = sig;
-    RunRecord { seed, finding: Some(finding), ..RunRecord::default() }
+    let verdict = match sig {
+        Some(signature) => {
+            Verdict::Fail(Judge::new(&scenario).judge(vec![Violation::new(signature, cause)]))
+        }
+        None => Verdict::unknown(UnknownCause::RunLimit, cause),
+    };
+    RunTotals { seed, record: Some(RunRecord::new(&verdict)), ..RunTotals::default() }
 }

@@ -54,7 +54,7 @@ pub struct SeedsRequest {
 pub enum Job {
     /// Returns the run hash.
     Hash,
-    /// Returns the run hash, the violations and their explanation.
+    /// Returns the [`RunRecord`](crate::RunRecord), with an explanation of its first finding.
     Explain,
     /// Sends every event as a [`Reply::Event`], and returns the run hash.
     Events,

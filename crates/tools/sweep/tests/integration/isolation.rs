@@ -10,7 +10,7 @@ use std::process::Command;
 use std::time::Duration;
 use std::{fs, io};
 
-use squall_sweep::record::RunRecord;
+use squall_sweep::record::RunTotals;
 use squall_sweep::workers::isolate::{self, IsolationContext};
 use squall_sweep::workers::protocol::{Reply, RunName};
 use squall_sweep::workers::{CrashRecord, WorkerLauncher};
@@ -77,7 +77,7 @@ fn run_isolated(deaths: usize, watch: &mut dyn FnMut(u64, String)) -> ChunkRecor
     let plan = plan();
     for seed in 0..3 {
         let mut record = ChunkRecord::new(&plan.plan, 0, "calm", seed);
-        record.push_run(RunRecord { seed, ..RunRecord::default() });
+        record.push_run(RunTotals { seed, ..RunTotals::default() });
         let run = RunName { scenario: "steady".to_owned(), seed };
         write(&format!("started-{seed}"), &Reply::Started(run).to_line());
         write(&format!("record-{seed}"), &Reply::Record(record.to_json_lines()).to_line());
@@ -104,13 +104,10 @@ fn read(path: &Path) -> String {
 fn seed_fails_only_after_two_crashes() {
     for (deaths, failed) in [(1, 0), (2, 1)] {
         let record = run_isolated(deaths, &mut |_, _| {});
-        let counts = (record.footer.run, record.footer.pass, record.footer.fail);
-        assert_eq!(counts, (3, 3 - failed, failed), "{deaths} deaths");
-        let found = record
-            .findings
-            .iter()
-            .map(|finding| (finding.seed, finding.sig.as_deref().unwrap_or_default()));
-        assert!(found.eq((0..failed).map(|_| (1, "sut/aborted"))), "{:?}", record.findings);
+        let counts = (record.footer.run, record.footer.pass);
+        assert_eq!(counts, (3, 3 - failed), "{deaths} deaths");
+        let found = record.runs.iter().map(|run| (run.run_id().seed, &*run.findings[0].sig));
+        assert!(found.eq((0..failed).map(|_| (1, "sut/aborted"))), "{:?}", record.runs);
     }
 }
 

@@ -4,15 +4,14 @@
 
 use proptest::prelude::*;
 use squall_scenario::{Expectation, Judge, KnownFailure, Scenario};
-use squall_sweep::record::RunRecord;
+use squall_sweep::record::RunTotals;
 use squall_sweep::record_set::RecordError;
-use squall_sweep::summary::SweepVerdict;
 use squall_sweep::text::render_summary;
 use squall_sweep::{
-    BinaryInfo, ChunkRecord, ChunkSpec, FindingVerdict, PlannedScenario, RecordSet, SeedFinding,
-    Seeds, Shard, SweepPlan, SweepSummary, VerifyPolicy,
+    BinaryInfo, ChunkRecord, ChunkSpec, PlannedScenario, RecordSet, RunRecord, Seeds, Shard,
+    SweepPlan, SweepSummary, VerifyPolicy,
 };
-use squall_trace::{BuildInfo, Histogram, Status, Violation};
+use squall_trace::{BuildInfo, Histogram, TestOutcome, UnknownCause, Verdict, Violation};
 
 fn planned(name: &str, expect: Expectation) -> PlannedScenario {
     let name = name.to_owned();
@@ -38,25 +37,29 @@ fn plan(scenarios: &[&str], seeds: Seeds, chunk: u64) -> SweepPlan {
         .expect("the plan is valid")
 }
 
+/// Returns the record of a run that has new findings with these signatures and times.
+fn failure(findings: &[(&str, u64)]) -> RunRecord {
+    let violations = findings.iter().map(|&(signature, at)| Violation {
+        at,
+        ..Violation::new(signature.parse::<squall_trace::Signature>().unwrap(), "failed")
+    });
+    RunRecord::new(&Verdict::Fail(violations.collect()))
+}
+
 /// Returns a fake run result. Like a real result, it depends only on the scenario and seed.
-fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
-    let found = |verdict, sig: &str| SeedFinding {
-        sig: sig.parse().ok(),
-        t: Some(seed % 7 * 400_000_000),
-        ..SeedFinding::new(chunk, scenario, seed, verdict, &format!("seed {seed} failed"))
-    };
-    let finding = match seed % 11 {
-        3 => Some(found(FindingVerdict::Fail, "linearizable/stale-read")),
-        7 if scenario == "b" => Some(found(FindingVerdict::Fail, "sut/halted")),
-        9 => Some(SeedFinding {
-            message: "nothing to check".into(),
-            ..found(FindingVerdict::Unknown, "")
-        }),
+fn run(plan: &SweepPlan, scenario: &str, seed: u64) -> RunTotals {
+    let found = |signature| failure(&[(signature, 1 + seed % 7)]);
+    let record = match seed % 11 {
+        3 => Some(found("linearizable/stale-read")),
+        7 if scenario == "b" => Some(found("sut/halted")),
+        9 => {
+            Some(RunRecord::new(&Verdict::unknown(UnknownCause::NothingTested, "nothing to check")))
+        }
         _ => None,
     };
     let mut recoveries = Histogram::default();
     (0..seed % 3).for_each(|outage| recoveries.add((seed + outage) * 1_000_000));
-    RunRecord {
+    RunTotals {
         functions: [seed % 5].into(),
         health: Vec::new(),
         unreported: Vec::new(),
@@ -79,7 +82,7 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
         recoveries,
         longest_read_outage: Some(seed % 50),
         longest_write_outage: None,
-        finding,
+        record,
     }
 }
 
@@ -92,7 +95,7 @@ fn record_split(plan: &SweepPlan, chunk: u64, cut: u64) -> ChunkRecord {
     let part = |from: u64, to: u64| {
         let mut record = ChunkRecord::new(&plan.plan, chunk, &name, plan.seed_at(work, from));
         for index in from..to {
-            record.push_run(run(plan, chunk, &name, plan.seed_at(work, index)));
+            record.push_run(run(plan, &name, plan.seed_at(work, index)));
             if work == ChunkSpec::Canary && index == 3 {
                 break;
             }
@@ -127,7 +130,7 @@ fn runs_that_miss_an_application_coverage_point_do_not_count_toward_it() {
     let mut record = ChunkRecord::new("plan", 1, "a", 0);
     for (seed, hits) in [(0, 0), (1, 2), (2, 0), (3, 1)] {
         let coverage = vec![("app/common".to_owned(), hits), ("app/rare".to_owned(), 0)];
-        record.push_run(RunRecord { coverage, seed, ..RunRecord::default() });
+        record.push_run(RunTotals { coverage, seed, ..RunTotals::default() });
     }
     let totals = record.footer.coverage.values().map(|sum| (sum.seeds, sum.hits, sum.first));
     assert_eq!(totals.collect::<Vec<_>>(), [(2, 3, 1), (0, 0, 0)]);
@@ -244,14 +247,13 @@ fn failures_are_grouped_by_signature() {
     let texts: Vec<String> =
         plan.execution_order().iter().map(|c| record(&plan, *c).to_json_lines()).collect();
     let summary = summarize(&plan, &texts);
-    assert_eq!(summary.conclusion, SweepVerdict::Failure);
+    assert_eq!(summary.outcome, TestOutcome::Fail);
     let counts = (summary.run, summary.pass, summary.fail, summary.unknown);
     assert_eq!(counts, (220, 220 - 30 - 20, 30, 20));
     let [stale, halted] = &summary.signatures[..] else { panic!("{:?}", summary.signatures) };
     assert_eq!((&*stale.sig, stale.seeds), ("linearizable/stale-read", 20));
-    assert_eq!((stale.first.seed, stale.first.scenario.as_str()), (3, "a"));
-    // Seed 14 is the lowest that both fails (14 % 11 == 3) and does so at time 0 (14 % 7 == 0).
-    assert_eq!((stale.earliest.seed, stale.t), (14, Some(0)));
+    // Seed 14 is the lowest that both fails (14 % 11 == 3) and does so earliest (14 % 7 == 0).
+    assert_eq!(stale.earliest.seed, 14);
     assert_eq!(stale.reproduce, "squall run a --seed 14");
     let examples: Vec<u64> = stale.examples.iter().map(|index| index.seed).collect();
     assert_eq!(examples, [3, 3, 14, 14]);
@@ -272,7 +274,7 @@ fn failures_are_grouped_by_signature() {
     assert_eq!((seen.seeds, seen.first), (37, 0));
     let canary = summary.canary.as_ref().expect("the canary was run");
     assert_eq!((canary.caught, canary.seed, canary.seeds), (true, Some(3), 4));
-    let text = render_summary(&summary, "", &[], false);
+    let text = render_summary(&summary, "", false);
     assert!(text.contains("\n    squall run b --seed 7\n"), "{text}");
 }
 
@@ -301,8 +303,8 @@ fn summarize_expecting(expected: &str) -> SweepSummary {
     let mut texts = Vec::new();
     for chunk in 0..plan.chunk_count() {
         let mut record = record(&plan, chunk);
-        for finding in &mut record.findings {
-            let Some(signature) = finding.sig.clone() else { continue };
+        for finding in record.runs.iter_mut().flat_map(|run| &mut run.findings) {
+            let signature = finding.sig.clone();
             finding.status = Judge::new(&scenario).status(&Violation::new(signature, ""));
         }
         texts.push(record.to_json_lines());
@@ -314,7 +316,7 @@ fn summarize_expecting(expected: &str) -> SweepSummary {
 fn expected_failures_are_counted_separately() {
     // Seeds 3 and 14 fail with a stale read, and seeds 7 and 18 with a halt.
     let one = summarize_expecting("linearizable/*");
-    assert_eq!((one.fail, one.expected, one.conclusion), (2, 2, SweepVerdict::Failure));
+    assert_eq!((one.fail, one.expected, one.outcome), (2, 2, TestOutcome::Fail));
     assert_eq!(one.failures().map(|s| &*s.sig).collect::<Vec<_>>(), ["sut/halted"]);
     let halts = summarize_expecting("sut/halted");
     assert_eq!((halts.fail, halts.expected), (2, 2));
@@ -326,10 +328,9 @@ fn missing_expected_failure_is_reported() {
     let missed = summarize_expecting("liveness/no-leader");
     let message = missed.scenarios[0].missed.as_ref().expect("the failure is reported as missed");
     assert!(message.contains("is expected to fail with liveness/no-leader, but"), "{message}");
-    assert_eq!(missed.conclusion, SweepVerdict::Failure);
+    assert_eq!(missed.outcome, TestOutcome::Fail);
     assert!(
-        render_summary(&missed, "", &[], false)
-            .contains("not found in b\n    b is expected to fail"),
+        render_summary(&missed, "", false).contains("not found in b\n    b is expected to fail"),
         "{missed:?}"
     );
     assert!(squall_sweep::render_junit(&missed, &["sut"]).contains("expected/missed"));
@@ -344,10 +345,10 @@ fn missing_chunks_are_listed_with_resume_command() {
     let plan = plan(&["a"], Seeds::Range { first: 0, end: 3 }, 1);
     let texts = [record(&plan, 1).to_json_lines(), record(&plan, 3).to_json_lines()];
     let summary = summarize(&plan, &texts);
-    assert_eq!(summary.conclusion, SweepVerdict::Incomplete);
+    assert_eq!(summary.outcome, TestOutcome::Incomplete);
     assert_eq!(summary.chunks.missing, [(0, 0), (2, 2)]);
     assert_eq!(summary.chunks.resume.as_deref(), Some("RESUME"));
-    let text = render_summary(&summary, "", &[], false);
+    let text = render_summary(&summary, "", false);
     let expected =
         "2 of 4 chunks missing\n    no results for 0 2; resume the sweep with:\n    RESUME";
     assert!(text.contains(expected), "{text}");
@@ -359,7 +360,7 @@ fn conflicting_records_are_nondeterminism_in_any_order() {
     let mut other = ChunkRecord::new(&plan.plan, 0, "a", 0);
     for seed in 0..2 {
         let hash = Some(seed + 1);
-        other.push_run(RunRecord { hash, ..run(&plan, 0, "a", seed) });
+        other.push_run(RunTotals { hash, ..run(&plan, "a", seed) });
     }
     let one = record(&plan, 0).to_json_lines();
     let other = other.to_json_lines();
@@ -367,7 +368,7 @@ fn conflicting_records_are_nondeterminism_in_any_order() {
     let there = summarize(&plan, &[one.clone(), other.clone(), canary.clone()]);
     let back = summarize(&plan, &[canary, other, one.clone(), one]);
     assert_eq!(there, back);
-    assert_eq!(there.conclusion, SweepVerdict::Nondeterminism);
+    assert_eq!(there.outcome, TestOutcome::Nondeterministic);
     assert_eq!(there.nondeterminism.len(), 1);
     assert!(there.nondeterminism[0].message.contains("2 conflicting records for chunk 0"));
 }
@@ -377,10 +378,10 @@ fn passing_canary_makes_the_sweep_vacuous() {
     let plan = plan(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
     let mut alive = ChunkRecord::new(&plan.plan, 1, "canary", 0);
     for seed in 0..9 {
-        alive.push_run(RunRecord { finding: None, ..run(&plan, 1, "canary", seed) });
+        alive.push_run(RunTotals { record: None, ..run(&plan, "canary", seed) });
     }
     let summary = summarize(&plan, &[record(&plan, 0).to_json_lines(), alive.to_json_lines()]);
-    assert_eq!(summary.conclusion, SweepVerdict::Vacuous);
+    assert_eq!(summary.outcome, TestOutcome::Untested);
     assert!(summary.canary.is_some_and(|canary| !canary.caught && canary.seeds == 9));
 }
 
@@ -395,7 +396,7 @@ fn mismatched_records_are_rejected() {
     assert_eq!(set.rejected_records()[0].reason, RecordError::OtherPlan(theirs.plan.clone()));
     // This record has the right plan ID, but more seeds than its chunk.
     let mut long = record(&ours, 0);
-    long.push_run(run(&ours, 0, "a", 2));
+    long.push_run(run(&ours, "a", 2));
     set.read_records("long", long.to_json_lines().as_bytes())
         .expect("reading from memory cannot fail");
     assert!(
@@ -409,7 +410,7 @@ fn complete_record_replaces_a_partial_one_in_either_order() {
     let plan = plan(&["a"], Seeds::Range { first: 0, end: 4 }, 2);
     let complete = record(&plan, 0);
     let mut partial = ChunkRecord::new(&plan.plan, 0, "a", 0);
-    partial.push_run(run(&plan, 0, "a", 0));
+    partial.push_run(run(&plan, "a", 0));
     for records in [[&partial, &complete], [&complete, &partial]] {
         let mut set = RecordSet::new(&plan);
         set.insert(records[0].clone());
@@ -489,63 +490,74 @@ fn seeds_of_a_separate_program_are_saved_one_by_one() {
     assert_eq!(chunk_size(Some([].into()), 100_000), 10);
 }
 
-#[test]
-fn failures_are_ordered_by_severity_and_anomalies_count_as_one() {
-    let signatures = [
-        "sut/halt#torn+first-start",
-        "sut/halt#torn+first-start",
-        "durability/acked-write-lost#damage",
-        "liveness/no-leader",
-        "liveness/no-leader",
-        "sut/halt#disk-error",
-        "linearizable/stale-read",
-        "durability/acked-write-lost",
-    ];
-    let count = signatures.len() as u64;
-    let plan = plan(&["a"], Seeds::Range { first: 0, end: count }, count);
+/// Summarizes a sweep with the given `known` failures and `runs`.
+fn summarize_runs(known: &str, runs: Vec<RunRecord>) -> SweepSummary {
+    let count = runs.len() as u64;
+    let mut plan = plan(&["a"], Seeds::Range { first: 0, end: count }, count);
+    let mut scenario = plan.scenarios[0].parse().unwrap();
+    scenario.add_known_failures(KnownFailure::parse_list("list", known.as_bytes()).unwrap());
+    plan.scenarios[0] = PlannedScenario::new("a", &scenario);
+
     let mut record = plan.empty_record(0, 0);
-    for (seed, signature) in (0..).zip(signatures) {
-        let finding = SeedFinding::new(0, "a", seed, FindingVerdict::Fail, "failed");
-        let finding = Some(SeedFinding { sig: signature.parse().ok(), ..finding });
-        record.push_run(RunRecord { finding, seed, ..RunRecord::default() });
+    for (seed, run) in (0..).zip(runs) {
+        record.push_run(RunTotals { seed, record: Some(run), ..RunTotals::default() });
     }
-
-    let summary = summarize(&plan, &[record.to_json_lines()]);
-    let groups: Vec<_> = summary.failures().map(|group| (&*group.sig, group.seeds)).collect();
-    let expected = [
-        ("linearizable/stale-read", 2),
-        ("durability/acked-write-lost#damage", 1),
-        ("sut/halt#disk-error", 1),
-        ("liveness/no-leader", 2),
-        ("sut/halt#torn+first-start", 2),
-    ];
-    assert_eq!(groups, expected);
-
-    let text = render_summary(&summary, "FAIL", &[], true);
-    assert!(text.contains("stale-read and 1 similar anomaly in 2 runs"), "{text}");
-    assert!(text.contains(r#"["durability/acked-write-lost#damage"]"#), "{text}");
+    summarize(&plan, &[record.to_json_lines()])
 }
 
 #[test]
-fn suggested_entry_leaves_out_another_bug_and_the_names_that_are_taken() {
-    let list = "[[failure]]\nname = 'stale-read'\nreason = 'Old.'\nsignatures = ['sut/hung']";
-    let mut plan = plan(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
-    let mut scenario = plan.scenarios[0].parse().unwrap();
-    scenario.add_known_failures(KnownFailure::parse_list("list", list.as_bytes()).unwrap());
-    plan.scenarios[0] = PlannedScenario::new("a", &scenario);
-
-    let runs = [("linearizable/stale-read", &["sut/halt", "lease/deposed"][..]), ("sut/halt", &[])];
-    let mut record = plan.empty_record(0, 0);
-    for (seed, (signature, also)) in (0..).zip(runs) {
-        let also = also.iter().map(|other| (other.parse().unwrap(), Status::New)).collect();
-        let finding = SeedFinding::new(0, "a", seed, FindingVerdict::Fail, "failed");
-        let finding = Some(SeedFinding { sig: signature.parse().ok(), also, ..finding });
-        record.push_run(RunRecord { finding, seed, ..RunRecord::default() });
+fn signatures_are_ordered_by_severity() {
+    let signatures = [
+        "sut/halt#torn",
+        "liveness/no-leader",
+        "liveness/no-leader",
+        "sut/halt#bad-page",
+        "linearizable/stale-read",
+    ];
+    let mut runs = signatures.map(|sig| failure(&[(sig, 1)]));
+    for run in &mut runs[..2] {
+        run.findings[0].circumstances = vec![squall_trace::Circumstance::FirstStart];
     }
+    let summary = summarize_runs("", runs.into());
 
-    let text = render_summary(&summarize(&plan, &[record.to_json_lines()]), "FAIL", &[], true);
-    assert!(text.contains(r#"["lease/deposed", "linearizable/stale-read"]"#), "{text}");
-    assert!(text.contains(r#"name = "stale-read-0""#), "{text}");
+    let order: Vec<_> = summary.failures().map(|group| &*group.sig).collect();
+    assert_eq!(order, [4, 3, 1, 0].map(|seed| signatures[seed]));
+
+    // A circumstance only counts if every run has it, which is not true of the stall.
+    let text = render_summary(&summary, "FAIL", true);
+    assert!(text.contains("sut/halt#torn (first-start) in 1 run"), "{text}");
+    assert_eq!(text.matches("circumstance = \"first-start\"").count(), 1, "{text}");
+}
+
+#[test]
+fn signature_is_nested_only_if_another_came_earlier_in_all_its_runs() {
+    let [stale, diverged] = ["linearizable/stale-read", "convergence/diverged"];
+    let [halt, stall] = ["sut/halt", "liveness/no-leader"];
+    let runs = vec![
+        failure(&[(diverged, 5), (stale, 2), (stale, 9), (halt, 6), (stall, 7)]),
+        failure(&[(stale, 2), (diverged, 3)]),
+        failure(&[(halt, 8)]),
+    ];
+    let summary = summarize_runs("", runs);
+
+    let groups = summary.failures().map(|group| (&*group.sig, group.seeds, group.after.as_deref()));
+    let expected =
+        [(stale, 2, None), (diverged, 2, Some(stale)), (stall, 1, Some(stale)), (halt, 2, None)];
+    assert_eq!(groups.collect::<Vec<_>>(), expected);
+    assert_eq!(summary.signatures[3].earliest.seed, 2, "the halt is alone in that run");
+
+    let text = render_summary(&summary, "FAIL", false);
+    assert!(text.contains("\n      convergence/diverged in 2 runs of a, only after"), "{text}");
+    assert!(text.contains("\n  sut/halt in 2 runs of a\n"), "{text}");
+}
+
+#[test]
+fn suggested_entries_avoid_the_names_that_are_taken() {
+    let list = "[[failure]]\nname = 'lost'\nreason = 'Old.'\nsignatures = ['sut/hung']";
+    let summary = summarize_runs(list, vec![failure(&[("lease/lost", 1), ("spec/lost", 2)])]);
+
+    let text = render_summary(&summary, "FAIL", true);
+    assert!(text.contains(r#""lost-0-0""#) && text.contains(r#""lost-0-1""#), "{text}");
 }
 
 #[test]

@@ -66,10 +66,10 @@ pub(crate) fn check(args: &CheckArgs, context: &Context) -> Result<u8, CommandEr
         CheckResult { path: &path, input: &found, explained, violations, wall: started.elapsed() };
     let text = match args.output.result.format {
         Format::Human => result.to_text(context.color.on_stdout()),
-        Format::Json => result.to_json(),
+        Format::Json => result.to_record().to_line(),
     };
     output::print_result(&text)?;
-    Ok(result.exit_code())
+    Ok(result.verdict().outcome().exit_code())
 }
 
 /// Applies all checks to the events of a valid trace. Returns the violations and the footer.

@@ -48,6 +48,8 @@ pub(crate) enum SchemaFormat {
     Case,
     /// One line of a trace.
     Trace,
+    /// The record of a run, as printed by `--format json`.
+    Result,
     /// The JSON summary of a sweep.
     Summary,
     /// One line of the subprocess protocol.
@@ -241,6 +243,7 @@ pub(crate) fn schema(what: SchemaFormat, context: &Context) -> Result<u8, Comman
         SchemaFormat::Scenario => squall_scenario::scenario_schema(options),
         SchemaFormat::Case => squall_scenario::case_schema(options),
         SchemaFormat::Trace => squall_trace::trace_schema(),
+        SchemaFormat::Result => squall_sweep::run_record_schema(),
         SchemaFormat::Summary => squall_sweep::summary_schema(),
         SchemaFormat::Protocol => squall_subprocess::protocol_schema(),
         SchemaFormat::Server => squall_server::description_schema(),

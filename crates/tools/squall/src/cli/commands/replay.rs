@@ -269,7 +269,7 @@ impl ReplayResult<'_> {
                 Verdict::Fail(_) => format!("{was}  same signature, "),
                 Verdict::Unknown(_) => format!("{was}  "),
             };
-            let label = output::verdict(&report.verdict, color);
+            let label = output::outcome(report.verdict.outcome(), color);
             let hash = squall_trace::format_hash(report.hash);
             let inputs = recorded.describe_changed_inputs(report);
             return format!("{label}  {name}same events, same hash {hash}\n{inputs}");
@@ -284,7 +284,7 @@ impl ReplayResult<'_> {
         let again = detail("reproduce", &invocation::reproduce_command(name, *seed, overrides));
 
         if *code == exit::FAIL && recorded.has_panic_moved(report) {
-            let label = output::verdict(&report.verdict, color);
+            let label = output::outcome(report.verdict.outcome(), color);
             return format!(
                 "{label}  {now}  the panic is now at a different source location; it was \
                  recorded as {was}\n"
@@ -308,7 +308,7 @@ impl ReplayResult<'_> {
 
         let evidence = evidence + &again;
         if *code == exit::FAIL {
-            let label = output::verdict(&report.verdict, color);
+            let label = output::outcome(report.verdict.outcome(), color);
             return format::wrap_lines(&format!(
                 "{label}  {now}  the system has changed, and the run still fails\n          \
                  {changed}\n"
@@ -342,7 +342,7 @@ impl ReplayResult<'_> {
             "seed": header.seed,
             "exit": code,
             "same": self.difference.is_none(),
-            "diverged": self.difference,
+            "diverged": self.difference.as_ref().map(record::TraceDifference::to_divergence),
             "changed_inputs": self.recorded.changed_inputs(&self.report),
             "recorded": {
                 "verdict": footer.verdict,

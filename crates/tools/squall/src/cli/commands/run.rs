@@ -14,13 +14,12 @@ use clap::Args as ClapArgs;
 use squall_scenario::{Case, Plan, Requirement};
 use squall_server::Cost;
 use squall_simulator::RunReport;
-use squall_trace::Verdict;
+use squall_trace::{TestOutcome, Verdict};
 
 use crate::cli::args::{DetailArgs, OutputArgs, OverrideArgs, SeedArgs};
 use crate::cli::context::Context;
 use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::{record, rerun, shrinking, stalls};
-use crate::cli::exit;
 use crate::cli::input::known_failures::KnownFailureArgs;
 use crate::cli::input::{find, traces, trust};
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
@@ -145,7 +144,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     let result = run_and_verify(args, &run, case.as_ref(), loaded.is_custom, &cost, context)?;
     output::print_result(&match args.output.result.format {
         Format::Human => result.to_text(context.color.on_stdout()),
-        Format::Json => format!("{}\n", result.to_json()),
+        Format::Json => result.to_record().to_line(),
     })?;
 
     let mut findings = result.report.verdict.violations().iter();
@@ -154,15 +153,14 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     }
 
     // Shrink a failure on request, starting from its saved trace.
-    let code = result.exit_code();
     if args.shrink
-        && code == exit::FAIL
+        && result.outcome() == TestOutcome::Fail
         && let Some(trace) = &result.trace
     {
         shrink(trace, args.output, context)?;
     }
 
-    Ok(code)
+    Ok(result.outcome().exit_code())
 }
 
 /// Simulates `run`, and reruns a failure to record and verify it. `case` is the case that the run

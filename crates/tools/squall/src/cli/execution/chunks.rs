@@ -1,24 +1,19 @@
 //! Runs the seeds of a sweep's chunks in a worker process, and summarizes their results.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::{Command, abort};
 use std::time::Instant;
 
-use squall_scenario::Scenario;
 use squall_simulator::RunReport;
 use squall_sweep::caveats::WORKAROUNDS;
-use squall_sweep::record::RunRecord;
+use squall_sweep::record::RunTotals;
 use squall_sweep::workers::protocol::{Job, RunName, SeedsRequest};
-use squall_sweep::{
-    ChunkRecord, ChunkSpec, Divergence, FindingVerdict, PlannedScenario, SeedFinding, SweepPlan,
-};
-use squall_trace::{Signature, Status};
+use squall_sweep::{ChunkRecord, ChunkSpec, PlannedScenario, RunRecord, SweepPlan};
+use squall_trace::{Signature, TestOutcome, Verdict, Violation};
 
 use crate::cli::context::Context;
-use crate::cli::execution::record::TraceDifference;
-use crate::cli::execution::rerun;
+use crate::cli::execution::{record, rerun};
 use crate::cli::input::find::{self, LoadedScenario};
 use crate::cli::printing::format;
 use crate::cli::printing::output::CommandError;
@@ -109,10 +104,21 @@ impl<'a> ChunkRunner<'a> {
             };
 
             on_start(RunName { scenario: loaded.scenario.name.clone(), seed });
-            record.push_run(match work {
-                ChunkSpec::Seeds { .. } => self.run(chunk, loaded, index, seed)?,
-                ChunkSpec::Canary => self.run_canary(chunk, seed),
-            });
+            let run = match work {
+                ChunkSpec::Seeds { .. } => {
+                    let planned = loaded.plan(seed, &self.plan.set);
+                    let mut run = self.run(&planned)?;
+                    if self.needs_rerun(&run, index) {
+                        self.verify(&planned, &mut run)?;
+                    }
+                    run
+                }
+                ChunkSpec::Canary => {
+                    let planned = loaded.plan(seed, &[]);
+                    totals(&planned, &planned.report(), Vec::new())
+                }
+            };
+            record.push_run(run);
 
             let is_caught = work == ChunkSpec::Canary && record.first_failure().is_some();
             if is_caught || time_left.is_some_and(|limit| received.elapsed() >= limit) {
@@ -123,149 +129,80 @@ impl<'a> ChunkRunner<'a> {
         Ok(record)
     }
 
-    /// Runs one seed, and reruns it in a fresh process to check determinism if `--verify` selects it.
-    ///
-    /// A new failure is rerun too, which also yields its explanation. For a separate program, that
-    /// would take too long. Its only run is explained instead, and the parent process verifies the
-    /// few runs whose traces it saves.
-    fn run(
-        &self,
-        chunk: u64,
-        loaded: &LoadedScenario,
-        index: u64,
-        seed: u64,
-    ) -> Result<RunRecord, CommandError> {
-        let scenario = &loaded.scenario;
-        let planned = loaded.plan(seed, &self.plan.set);
-        let mut run = RunRecord { seed, ..RunRecord::default() };
-
-        let is_expensive = self.plan.tests_external_program();
+    /// Runs one seed. A separate program's failure is explained at once, because it may not be rerun.
+    fn run(&self, planned: &PlannedRun) -> Result<RunTotals, CommandError> {
+        let seed = planned.plan.seed;
         let done = catch_unwind(AssertUnwindSafe(|| {
             self.fault.trigger(seed);
-            match is_expensive {
+            match self.plan.tests_external_program() {
                 true => planned.explain(),
                 false => (planned.report(), Vec::new()),
             }
         }));
-        let Ok((report, explanation)) = done else {
-            let mut panicked =
-                SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Fail, &PANIC.take());
-            panicked.sig = Some(Signature::new("simulator", "panicked"));
-            run.finding = Some(panicked);
-            return Ok(run);
+        let Ok((mut report, explanation)) = done else {
+            let panic = Violation::new(Signature::new("simulator", "panicked"), PANIC.take());
+            let record = Some(RunRecord::new(&Verdict::Fail(vec![panic])));
+            return Ok(RunTotals { seed, record, ..RunTotals::default() });
         };
         crate::error::check_setup(&report)?;
 
-        let hash = self.fault.hash(seed, report.hash);
-        let found = finding(chunk, scenario, seed, &report);
-        run.finding = found.map(|found| SeedFinding { explanation, ..found });
-
-        run.repeated = match &run.finding {
-            // An inconclusive run may have reached a limit on CPU time, which isn't repeatable.
-            Some(found) if found.verdict == FindingVerdict::Unknown => false,
-            Some(found) if !is_expensive && !found.is_tolerated() => true,
-            _ => self.plan.verify.should_verify(index),
-        };
-        if run.repeated {
-            run.finding = self.verify(chunk, scenario, &planned, hash, run.finding.take())?;
-        }
-
-        if let Some(found) = &mut run.finding {
-            found.hash = format!("{hash:016x}");
-        }
-        copy_report(&mut run, hash, &report);
-        let workarounds = planned.sut.active_workarounds(&planned.plan.scenario);
-        run.skipped.extend(workarounds.into_iter().map(|key| (key.into(), WORKAROUNDS)));
-
-        Ok(run)
+        report.hash = self.fault.hash(seed, report.hash);
+        Ok(totals(planned, &report, explanation))
     }
 
-    /// Repeats a run in a fresh process, and returns the finding for both executions. The first
-    /// had the given `hash` and the finding `first`.
-    fn verify(
-        &self,
-        chunk: u64,
-        scenario: &Scenario,
-        planned: &PlannedRun,
-        hash: u64,
-        first: Option<SeedFinding>,
-    ) -> Result<Option<SeedFinding>, CommandError> {
-        let seed = planned.plan.seed;
-        let again: rerun::Rerun = rerun::ask_child(planned, Job::Explain, self.context)?;
-        let is_same = again.hash == hash;
+    /// Returns whether to check the determinism of the seed at `index` in the plan.
+    ///
+    /// Besides the seeds that `--verify` selects, a new failure is rerun, which also yields its
+    /// explanation. For a separate program, that would take too long, so the parent process only
+    /// verifies the few runs whose traces it saves.
+    fn needs_rerun(&self, run: &RunTotals, index: u64) -> bool {
+        let (Some(record), Some(_)) = (&run.record, run.hash) else { return false };
 
-        // A violation counts even if only one of the two runs has it.
-        let second = failure(chunk, scenario, seed, &again.violations);
-        let mut found = match first.or(second) {
-            Some(found) => found,
-            None if is_same => return Ok(None),
-            None => {
-                let message = "a fresh process produced different events";
-                let verdict = FindingVerdict::Nondeterministic;
-                SeedFinding::new(chunk, &scenario.name, seed, verdict, message)
-            }
-        };
+        // An inconclusive run may have reached a limit on CPU time, which isn't repeatable.
+        if record.outcome == TestOutcome::Unknown {
+            return false;
+        }
 
-        found.verified = Some(is_same);
-        if is_same {
-            found.t = Some(again.at);
-            found.explanation = again.explanation;
-        } else {
+        let is_new = record.new_findings().next().is_some();
+        self.plan.verify.should_verify(index) || (is_new && !self.plan.tests_external_program())
+    }
+
+    /// Repeats a run in a fresh process, and adds the result to its record.
+    fn verify(&self, planned: &PlannedRun, run: &mut RunTotals) -> Result<(), CommandError> {
+        let record = run.record.as_mut().expect("a completed run has a record");
+        let again: RunRecord = rerun::ask_child(planned, Job::Explain, self.context)?;
+        let is_same = again.hash == record.hash;
+        run.repeated = true;
+        record.verified = Some(is_same);
+
+        // The rerun's findings come with an explanation. They also count if the first run had none.
+        if is_same || record.findings.is_empty() {
+            record.findings = again.findings;
+        }
+        if !is_same {
             let difference = rerun::first_difference_from_child(planned, self.context)?;
-            found.diverged = difference.map(divergence);
+            record.diverged = difference.map(|difference| difference.to_divergence());
+            record.outcome = TestOutcome::Nondeterministic;
         }
-
-        Ok(Some(found))
-    }
-
-    /// Runs one seed of the canary, a scenario that must fail if the checks work.
-    fn run_canary(&self, chunk: u64, seed: u64) -> RunRecord {
-        let report = self.canary.plan(seed, &[]).report();
-        let mut run = RunRecord { seed, ..RunRecord::default() };
-        run.finding = finding(chunk, &self.canary.scenario, seed, &report);
-        copy_report(&mut run, report.hash, &report);
-        run
+        Ok(())
     }
 }
 
-/// Summarizes a failed or inconclusive run for the sweep's results. Returns `None` if the run
-/// passed.
-fn finding(chunk: u64, scenario: &Scenario, seed: u64, report: &RunReport) -> Option<SeedFinding> {
-    let found = match &report.verdict {
-        squall_trace::Verdict::Unknown(why) => {
-            SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Unknown, &why.reason)
-        }
-        _ => failure(chunk, scenario, seed, &rerun::violations(report))?,
+/// Returns the record, the coverage and the counters of a completed run.
+fn totals(planned: &PlannedRun, report: &RunReport, explanation: Vec<String>) -> RunTotals {
+    let mut run = RunTotals {
+        seed: planned.plan.seed,
+        hash: Some(report.hash),
+        record: Some(record::of_run(planned, report).with_explanation(explanation)),
+        ..RunTotals::default()
     };
-    let t = Some(rerun::failure_time(report));
-    Some(SeedFinding { t, hash: format!("{:016x}", report.hash), ..found })
-}
-
-/// Summarizes a run with the given signatures, statuses and messages. Returns `None` if there are none.
-fn failure(
-    chunk: u64,
-    scenario: &Scenario,
-    seed: u64,
-    violations: &[(Signature, Status, String)],
-) -> Option<SeedFinding> {
-    let (sig, status, message) = violations.first()?;
-    let all = violations.iter().map(|(sig, status, _)| (sig.clone(), status.clone()));
-    let mut also = BTreeSet::from_iter(all);
-    also.remove(&(sig.clone(), status.clone()));
-
-    let message = format::one_line(message);
-    let found = SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Fail, &message);
-    Some(SeedFinding { sig: Some(sig.clone()), status: status.clone(), also, ..found })
-}
-
-/// Copies a report's hash, coverage and counters into a run record.
-fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
-    run.hash = Some(hash);
     run.exercised.clone_from(&report.exercised);
     run.health.clone_from(&report.health);
     run.functions.clone_from(&report.reached_functions);
     run.faults.clone_from(&report.fault_kinds);
     run.skipped = report.unsupported.keys().map(|left| (left.item.clone(), left.reason)).collect();
+    let workarounds = planned.sut.active_workarounds(&planned.plan.scenario);
+    run.skipped.extend(workarounds.into_iter().map(|key| (key.into(), WORKAROUNDS)));
 
     let built_in = report.coverage.iter().map(|hit| (hit.point.name().to_owned(), hit.hits));
     let points = built_in.chain(report.application_coverage.clone());
@@ -284,16 +221,7 @@ fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
     run.recoveries = availability.recoveries.clone();
     run.longest_read_outage = availability.longest_read_outage.map(|outage| outage.duration);
     run.longest_write_outage = availability.longest_write_outage.map(|outage| outage.duration);
-}
-
-fn divergence(difference: TraceDifference) -> Divergence {
-    let [second, first] = difference.excerpts();
-    Divergence {
-        seq: difference.seq,
-        t: difference.at,
-        first: difference.now.map(|_| first),
-        second: difference.recorded.map(|_| second),
-    }
+    run
 }
 
 /// The value of `--worker-fault`, if given: a deliberate worker malfunction and the seed that

@@ -4,13 +4,13 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::OnceLock;
 
-use serde::Serialize;
-use squall_simulator::RunDivergence;
+use squall_simulator::{RunDivergence, RunReport};
+use squall_sweep::{Divergence, RunRecord};
 use squall_system::Nanos;
 use squall_system::diagnostics::LogFilter;
-use squall_trace::Event;
+use squall_trace::{Event, TestOutcome};
 
-use crate::cli::printing::output::{self, CommandError, Style};
+use crate::cli::printing::output::{self, CommandError};
 use crate::cli::storage::saved_runs;
 use crate::planned_run::PlannedRun;
 use crate::recording::{self, Recording};
@@ -49,14 +49,24 @@ pub(crate) fn run_traced_to_file(path: &Path, run: &PlannedRun) -> Result<Record
     })
 }
 
+/// Returns the record of a `run` that has ended with `report`. Its outcome is that of the verdict.
+pub(crate) fn of_run(run: &PlannedRun, report: &RunReport) -> RunRecord {
+    RunRecord {
+        scenario: Some(run.plan.scenario.name.clone()),
+        seed: Some(run.plan.seed),
+        hash: Some(format!("{:016x}", report.hash)),
+        events: Some(report.events),
+        ..RunRecord::new(&report.verdict)
+    }
+}
+
 /// The first event at which a run differs from a recording.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TraceDifference {
     /// The event's sequence number.
     pub(crate) seq: u64,
     /// The event's simulated time in the current run, or the end time if that run has no more
     /// events.
-    #[serde(rename = "t")]
     pub(crate) at: Nanos,
     /// The recorded trace line, or `None` if the recording has ended.
     pub(crate) recorded: Option<String>,
@@ -80,9 +90,20 @@ impl TraceDifference {
         recording::differing_parts(lines)
     }
 
+    /// Returns the difference in the form that a run's record has.
+    pub(crate) fn to_divergence(&self) -> Divergence {
+        let [first, second] = self.excerpts();
+        Divergence {
+            seq: self.seq,
+            t: self.at,
+            first: self.recorded.as_ref().map(|_| first),
+            second: self.now.as_ref().map(|_| second),
+        }
+    }
+
     /// Formats the first differing event of the two runs as human-readable text.
     pub(crate) fn to_text(&self, color: bool) -> String {
-        let label = output::label("NONDET", Style::Failure, color);
+        let label = output::outcome(TestOutcome::Nondeterministic, color);
         if self.recorded.is_none() && self.now.is_none() {
             return format!(
                 "{label}  two runs of the same seed differed, but further reruns did not \

@@ -4,48 +4,15 @@
 //! only another process can reveal a dependency on it. That process is a worker, as in a sweep.
 
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use squall_simulator::RunReport;
 use squall_sweep::workers::protocol::{Job, Reply, Request};
 use squall_sweep::workers::worker::WorkerHandle;
-use squall_system::Nanos;
-use squall_trace::{Signature, Status};
 
 use crate::cli::context::Context;
 use crate::cli::execution::breakpoint::Breakpoint;
-use crate::cli::execution::record::TraceDifference;
+use crate::cli::execution::record::{self, TraceDifference};
 use crate::cli::printing::output::CommandError;
 use crate::planned_run::PlannedRun;
-
-/// The answer to [`Job::Explain`].
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Rerun {
-    pub(crate) hash: u64,
-    /// The virtual time of the first violation, or of the end of the run.
-    pub(crate) at: Nanos,
-    pub(crate) explanation: Vec<String>,
-    /// The signature, status and message of each violation.
-    pub(crate) violations: Vec<(Signature, Status, String)>,
-}
-
-/// Returns the signature, status and message of each violation.
-pub(crate) fn violations(report: &RunReport) -> Vec<(Signature, Status, String)> {
-    report
-        .verdict
-        .violations()
-        .iter()
-        .map(|found| (found.signature.clone(), found.status.clone(), found.message.clone()))
-        .collect()
-}
-
-/// Returns the virtual time of the first violation, or of the end of the run if that is unknown.
-pub(crate) fn failure_time(report: &RunReport) -> Nanos {
-    match report.verdict.violations().first() {
-        Some(first) if first.at > 0 => first.at,
-        _ => report.end_time,
-    }
-}
 
 /// Performs `job` in this process, which is the worker, and returns the answer. Earlier replies are
 /// passed to `send`.
@@ -55,9 +22,7 @@ pub(crate) fn perform(job: Job, run: &PlannedRun, send: &dyn Fn(Reply)) -> Value
         Job::Locate(seq) => json!(Breakpoint::locate(run, seq)),
         Job::Explain => {
             let (report, explanation) = run.explain();
-            let at = failure_time(&report);
-            let violations = violations(&report);
-            json!(Rerun { hash: report.hash, at, explanation, violations })
+            json!(record::of_run(run, &report).with_explanation(explanation))
         }
         Job::Events => json!(run.observe(&mut |event| send(Reply::Event(event.to_json()))).hash),
     }

@@ -24,15 +24,17 @@ use nix::unistd::Pid;
 use signal_hook::iterator::Signals;
 use squall_scenario::Plan;
 use squall_subprocess::{HangMeter, Progress};
+use squall_sweep::RunRecord;
 use squall_sweep::workers::death::{HUNG_EXIT_CODE, TIMED_OUT_EXIT_CODE};
 use squall_sweep::workers::protocol::{REPLIES_VARIABLE, Reply, RunName};
 use squall_sweep::workers::worker::WorkerHandle;
 use squall_sweep::workers::{Death, WorkerLauncher};
+use squall_trace::{Signature, TestOutcome, Verdict, Violation};
 
 use crate::cli::exit::{self, SIGNAL_EXIT_BASE};
 use crate::cli::input::trust;
 use crate::cli::printing::format;
-use crate::cli::printing::output::{self, Color, Format, Style};
+use crate::cli::printing::output::{self, Color, Format};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -106,7 +108,7 @@ pub(crate) fn supervise(
     };
 
     if death == Death::TimedOut {
-        let label = output::label("UNKNOWN", Style::Warning, color.on_stderr());
+        let label = output::outcome(TestOutcome::Unknown, color.on_stderr());
         output::eprint_line(&format!("{label}  {}", death.describe(workers.hang_limit)));
         return Some(exit::UNKNOWN);
     }
@@ -147,24 +149,22 @@ fn forward_signals(mut signals: Signals, worker: Pid) {
 }
 
 fn describe_failure(
-    signature: &str,
+    signature: &Signature,
     cause: &str,
     run: Option<&RunName>,
     format: Option<Format>,
     color: Color,
 ) -> String {
     if format == Some(Format::Json) {
-        let scenario = run.map(|run| &run.scenario);
-        let seed = run.map(|run| run.seed);
-        let result = serde_json::json!({
-            "type": "run", "v": "2.0", "squall": crate::VERSION, "scenario": scenario, "seed": seed,
-            "verdict": "fail", "exit": exit::FAIL, "sig": signature, "reason": cause,
-        });
-        return format!("{result}\n");
+        let mut record =
+            RunRecord::new(&Verdict::Fail(vec![Violation::new(signature.clone(), cause)]));
+        record.scenario = run.map(|run| run.scenario.clone());
+        record.seed = run.map(|run| run.seed);
+        return record.to_line();
     }
 
     let is_colored = if format.is_some() { color.on_stdout() } else { color.on_stderr() };
-    let label = output::label("FAIL", Style::Failure, is_colored);
+    let label = output::outcome(TestOutcome::Fail, is_colored);
     let advice = "No trace was saved. To find the cause, run the same command in a debugger.";
     let cause = format::wrap_text(cause, 2, 2);
     let run = run.map_or(String::new(), |run| format!("  {}  seed {}", run.scenario, run.seed));

@@ -18,12 +18,12 @@ use squall_history::linearizability::{
     AnomalyKind, Counterexample, DetailedVerdict, OperationTerminology, SearchLimits, explain,
 };
 use squall_history::{History, OpId, Operation, Outcome, UNTIMED_FLAG, formats};
-use squall_trace::{CheckId, Inconclusive, UnknownCause, Violation, text};
+use squall_sweep::RunRecord;
+use squall_trace::{CheckId, Inconclusive, TestOutcome, UnknownCause, Verdict, Violation, text};
 
 use crate::cli::args::parse_duration;
-use crate::cli::exit;
 use crate::cli::input::registry::Systems;
-use crate::cli::printing::output::{self, CommandError, Style, detail};
+use crate::cli::printing::output::{self, CommandError, detail};
 use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::saved_runs;
 
@@ -346,11 +346,13 @@ pub(crate) fn describe_history_size(found: &ImportedHistory) -> String {
 }
 
 impl CheckResult<'_> {
-    pub(crate) fn exit_code(&self) -> u8 {
+    pub(crate) fn verdict(&self) -> Verdict {
         match &self.explained {
-            HistoryVerdict::Linearizable if self.violations.is_empty() => exit::PASS,
-            HistoryVerdict::Unknown(_) if self.violations.is_empty() => exit::UNKNOWN,
-            _ => exit::FAIL,
+            HistoryVerdict::Linearizable if self.violations.is_empty() => Verdict::Pass,
+            HistoryVerdict::Unknown(why) if self.violations.is_empty() => {
+                Verdict::Unknown(why.clone())
+            }
+            _ => Verdict::Fail(self.violations.clone()),
         }
     }
 
@@ -364,14 +366,14 @@ impl CheckResult<'_> {
                 String::new()
             }
             HistoryVerdict::Linearizable => {
-                let label = output::label("PASS", Style::Success, color);
+                let label = output::outcome(TestOutcome::Pass, color);
                 format!(
                     "{label}  linearizable: {}   wall {wall}\n",
                     describe_history_size(self.input)
                 )
             }
             HistoryVerdict::Unknown(Inconclusive { cause, reason }) => {
-                let label = output::label("UNKNOWN", Style::Warning, color);
+                let label = output::outcome(TestOutcome::Unknown, color);
                 let hint = match *cause == UnknownCause::SearchLimit {
                     true => detail("hint", "raise --check-limit or --check-memory"),
                     false => String::new(),
@@ -388,7 +390,7 @@ impl CheckResult<'_> {
             .iter()
             .filter(|found| !has_proof || !found.is_from(CheckId::Linearizable))
         {
-            let label = output::label("FAIL", Style::Failure, color);
+            let label = output::outcome(TestOutcome::Fail, color);
             let message = format::wrap_text(&violation.message, 2, 2);
             out += &format!("{label}  {}\n\n  {message}\n\n", violation.signature);
         }
@@ -400,7 +402,7 @@ impl CheckResult<'_> {
         let violation = Violation::from(proof);
         let mut out = format!(
             "{}  {}   wall {}\n\n  {}\n\n",
-            output::label("FAIL", Style::Failure, color),
+            output::outcome(TestOutcome::Fail, color),
             violation.signature,
             format::format_wall_time(self.wall),
             format::wrap_text(&format!("{}.", violation.message), 2, 2)
@@ -431,29 +433,8 @@ impl CheckResult<'_> {
         out + &detail("explain", &meaning)
     }
 
-    /// Formats the result as one line of JSON.
-    pub(crate) fn to_json(&self) -> String {
-        let (verdict, reason) = match &self.explained {
-            HistoryVerdict::NotLinearizable(_) => ("fail", None),
-            _ if !self.violations.is_empty() => ("fail", None),
-            HistoryVerdict::Linearizable => ("pass", None),
-            HistoryVerdict::Unknown(why) => ("unknown", Some(&why.reason)),
-        };
-
-        let violations: Vec<_> = self
-            .violations
-            .iter()
-            .map(|violation| {
-                json!({
-                    "sig": violation.signature,
-                    "check": violation.signature.check_name(),
-                    "message": violation.message,
-                    "ops": violation.ops.iter().map(|id| id.to_string()).collect::<Vec<_>>(),
-                    "core": violation.core,
-                })
-            })
-            .collect();
-
+    /// Returns the record of the run that the history comes from.
+    pub(crate) fn to_record(&self) -> RunRecord {
         let proof = match &self.explained {
             HistoryVerdict::NotLinearizable(proof) => {
                 json!({
@@ -468,24 +449,16 @@ impl CheckResult<'_> {
             _ => serde_json::Value::Null,
         };
 
-        let line = json!({
-            "type": "check",
-            "v": "1.0",
-            "squall": crate::VERSION,
-            "file": self.path.display().to_string(),
+        let details = json!({
             "format": self.input.format.name(),
             "model": self.input.model.name(),
             "operations": self.input.history.operations.len(),
             "keyed": self.input.keyed,
             "keys": distinct_key_count(self.input),
             "unknown": self.input.unknown_outcome_count(),
-            "verdict": verdict,
-            "reason": reason,
-            "exit": self.exit_code(),
-            "violations": violations,
             "proof": proof,
         });
-        format!("{line}\n")
+        RunRecord { file: Some(self.path.to_owned()), details, ..RunRecord::new(&self.verdict()) }
     }
 }
 

@@ -1,11 +1,26 @@
 //! Saves the trace and the HTML report of a failed run.
 
+use std::path::{Path, PathBuf};
+
+use squall_report::why::ExplainTarget;
 use squall_trace::Signature;
-use std::path::PathBuf;
 
 use crate::cli::execution::record;
 use crate::cli::storage::{html, saved_runs};
 use crate::planned_run::PlannedRun;
+
+/// The files in which to save a failed run.
+pub(crate) struct FailureFiles {
+    pub(crate) trace: PathBuf,
+    /// The HTML reports, each with the finding that it explains.
+    pub(crate) pages: Vec<(ExplainTarget, PathBuf)>,
+}
+
+impl FailureFiles {
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &Path> {
+        self.pages.iter().map(|(_, page)| &**page).chain([&*self.trace])
+    }
+}
 
 /// The result of [`save`].
 #[derive(Default)]
@@ -18,11 +33,11 @@ pub(crate) struct SavedFailure {
 }
 
 /// Reruns a failure that has the given hash and signature, and saves its trace and its HTML report
-/// at the two `paths`, or else in a new run directory. A file that can't be written is only a warning.
+/// at the `paths`, or else in a new run directory. A file that can't be written is only a warning.
 pub(crate) fn save(
     run: &PlannedRun,
     (hash, signature): (u64, &Signature),
-    paths: Option<(PathBuf, PathBuf)>,
+    paths: Option<FailureFiles>,
     reproduce: Option<&str>,
 ) -> SavedFailure {
     let create = || squall_trace::zstd_encoder(Vec::new());
@@ -33,9 +48,10 @@ pub(crate) fn save(
 
     let directory = saved_runs::directory(hash);
     let is_run = paths.is_none();
-    let default =
-        || (directory.join(format!("{}.zst", saved_runs::TRACE)), directory.join(html::PAGE));
-    let (trace, page) = paths.unwrap_or_else(default);
+    let FailureFiles { trace, pages } = paths.unwrap_or_else(|| FailureFiles {
+        trace: directory.join(format!("{}.zst", saved_runs::TRACE)),
+        pages: vec![(ExplainTarget::Violation(None), directory.join(html::PAGE))],
+    });
 
     let written = saved_runs::write_atomically(&trace, |out| out.write_all(&encoder.finish()?));
     if let Err(error) = written {
@@ -46,7 +62,14 @@ pub(crate) fn save(
         saved_runs::remove_old();
     }
 
-    let input = recording.into_report(html::commands(&trace, reproduce));
-    let page = input.and_then(|input| html::save(&input, page));
+    let mut page = None;
+    if let Some(mut input) = recording.into_report(html::commands(&trace, reproduce)) {
+        for (target, file) in pages {
+            // The rerun of a nondeterministic system may lack some of the findings.
+            if input.focus_on(&target).is_ok() {
+                page = html::save(&input, file);
+            }
+        }
+    }
     SavedFailure { is_same, explanation, trace: Some(trace), page }
 }

@@ -3,17 +3,16 @@
 
 mod summaries;
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use quick_junit::TestCaseStatus;
 use serde_json::Value;
-use squall_sweep::summary::SweepVerdict;
 use squall_sweep::text::render_summary;
 use squall_sweep::{
     SweepSummary, render_html, render_junit, render_markdown, summary_schema, tables,
 };
+use squall_trace::{Signature, Status, TestOutcome, Verdict, Violation};
 use summaries::{failing, passing, vacuous};
 
 const CHECKS: [&str; 5] = ["linearizable", "election-safety", "lease", "sut", "determinism"];
@@ -35,32 +34,50 @@ fn annotations(summary: &SweepSummary) -> Vec<String> {
 
 #[test]
 fn text_report_matches_golden_file() {
-    golden("failing.txt", &render_summary(&failing(), "    FAIL", &[], false));
-    golden("failing-verbose.txt", &render_summary(&failing(), "    FAIL", &[], true));
-    golden("vacuous.txt", &render_summary(&vacuous(), "UNTESTED", &[], false));
+    golden("failing.txt", &render_summary(&failing(), "    FAIL", false));
+    golden("failing-verbose.txt", &render_summary(&failing(), "    FAIL", true));
+    golden("vacuous.txt", &render_summary(&vacuous(), "UNTESTED", false));
 }
 
 #[test]
-fn text_report_is_short_and_ends_with_the_verdict() {
-    let mut many = failing();
-    many.signatures[0].message = "word ".repeat(1_000);
-    many.signatures = vec![many.signatures[0].clone(); 40];
-    // The banner, the progress lines and the path of the report take up to 1 and 5 more lines.
-    // The entry for the list of known failures takes 6.
-    for (mut summary, lines_max) in [(passing(), 5), (many, 20 + 6)] {
-        for number in 0..9 {
-            let mut scenario = summary.scenarios[0].clone();
-            scenario.name = format!("copy-{number}");
-            scenario.faults = (0..30).map(|kind| (format!("fault-{kind}"), 0)).collect();
-            summary.scenarios.push(scenario);
-        }
-        let text = render_summary(&summary, "VERDICT", &[], false);
-        assert!(text.lines().count() <= lines_max, "{text}");
-        assert!(text.lines().last().is_some_and(|line| line.starts_with("VERDICT")), "{text}");
-        assert!(
-            render_summary(&summary, "", &[], true).contains("without effect in copy-8: fault-0")
-        );
+fn every_report_lists_every_signature_with_its_trace() {
+    let mut summary = failing();
+    summary.signatures = vec![summary.signatures[0].clone(); 40];
+    for (number, group) in summary.signatures.iter_mut().enumerate() {
+        group.sig = format!("sut/halt#{number}th").parse().unwrap();
+        group.trace = Some(format!("seed-{number}.jsonl"));
+        group.message = "word ".repeat(1_000);
     }
+
+    let text = render_summary(&summary, "VERDICT", false);
+    assert!(text.lines().count() < 5 * 40, "the details should be shortened: {text}");
+    assert!(text.lines().last().is_some_and(|line| line.starts_with("VERDICT")), "{text}");
+
+    for report in reports(&summary).into_iter().chain([annotations(&summary).concat()]) {
+        for group in &summary.signatures {
+            assert!(report.contains(&*group.sig), "{report}");
+            assert!(report.contains(group.trace.as_ref().unwrap()), "{report}");
+        }
+    }
+}
+
+#[test]
+fn notes_are_only_shortened_after_a_failure() {
+    for (mut summary, expected) in [(passing(), true), (failing(), false)] {
+        summary.trial_notes = (0..9).map(|number| format!("remark {number}")).collect();
+        let text = render_summary(&summary, "", false);
+        assert_eq!(text.contains("not exercised: election-safety"), expected, "{text}");
+    }
+}
+
+/// Returns the terminal, Markdown, HTML and JUnit reports.
+fn reports(summary: &SweepSummary) -> [String; 4] {
+    [
+        render_summary(summary, "", false),
+        render_markdown(summary),
+        render_html(summary),
+        render_junit(summary, &CHECKS),
+    ]
 }
 
 #[test]
@@ -86,8 +103,8 @@ fn html_report_links_failures_and_escapes_scripts() {
     summary.system = "<script>alert(1)</script>".to_owned();
     summary.signatures[0].message = "got </code></pre><script>alert(2)</script>".to_owned();
     let address = "traces/lease-read-2417739004.html".to_owned();
-    let pages = BTreeMap::from([("linearizable/stale-read".to_owned(), address)]);
-    let page = render_html(&summary, &pages);
+    summary.signatures[0].report = Some(address);
+    let page = render_html(&summary);
     assert!(page.contains("<a href=\"traces/lease-read-2417739004.html\">Open the report</a>"));
     let ours = page.matches("<a href=\"traces/lease-read-2417739004.html\">").count();
     assert_eq!(page.matches("<a ").count(), ours, "{page}");
@@ -101,11 +118,11 @@ fn html_report_leads_with_new_failures_and_then_known_ones() {
     summary.signatures.truncate(1);
     let mut known = summary.signatures[0].clone();
     known.sig = "old/bug".parse().unwrap();
-    known.expected = true;
+    known.status = Status::Known("old".to_owned());
     summary.signatures.insert(0, known);
-    let page = render_html(&summary, &BTreeMap::new());
+    let page = render_html(&summary);
     let order = [
-        "1 new kind of failure and 1 known kind in",
+        "1 new signature in",
         "<h3>New failures",
         "linearizable/stale-read",
         "<h3>Known failures",
@@ -123,7 +140,7 @@ fn markdown_stays_within_github_limit() {
     summary.signatures[0].message = "ü".repeat(100_000);
     summary.signatures = vec![summary.signatures[0].clone(); 100];
     let text = render_markdown(&summary);
-    assert!(text.len() < 1 << 20 && text.ends_with("list 91 more.\n"), "{}", text.len());
+    assert!(text.len() < 1 << 20, "{}", text.len());
 }
 
 #[test]
@@ -177,7 +194,6 @@ fn github_annotations_are_limited_to_ten() {
     many.signatures = vec![one; 12];
     let lines = annotations(&many);
     assert_eq!(lines.len(), 10);
-    assert!(lines[9].contains("and 4 more findings"), "{}", lines[9]);
 }
 
 #[test]
@@ -189,8 +205,8 @@ fn slow_recovery_appears_in_every_report() {
     summary.scenarios[0].slow = vec![message.to_owned()];
     summary.scenarios[0].rerun = Some(rerun.to_owned());
     summary.scenarios[0].recovery = failing().scenarios[1].recovery.clone();
-    summary.conclusion = summary.conclude();
-    assert_eq!(summary.conclusion, SweepVerdict::Failure);
+    summary.outcome = summary.conclude();
+    assert_eq!(summary.outcome, TestOutcome::Fail);
     let [annotation] = &annotations(&summary)[..] else {
         panic!("expected exactly one annotation")
     };
@@ -211,15 +227,15 @@ fn one_scenario_suffices_to_exercise_a_check() {
 
 #[test]
 fn required_coverage_determines_the_verdict() {
-    assert_eq!(passing().conclusion, SweepVerdict::Pass);
-    assert_eq!(vacuous().conclusion, SweepVerdict::Vacuous);
+    assert_eq!(passing().outcome, TestOutcome::Pass);
+    assert_eq!(vacuous().outcome, TestOutcome::Untested);
     let mut forgiven = vacuous();
     forgiven.clear_required_coverage();
-    assert_eq!(forgiven.conclusion, SweepVerdict::Pass);
+    assert_eq!(forgiven.outcome, TestOutcome::Pass);
     let mut requested = passing();
     requested.scenarios[0].require.push("all-down".to_owned());
     requested.scenarios[0].unreached.push("all-down".to_owned());
-    assert_eq!(requested.conclude(), SweepVerdict::Vacuous);
+    assert_eq!(requested.conclude(), TestOutcome::Untested);
     assert!(requested.missed_coverage().iter().all(|(_, name)| *name == "all-down"));
 }
 
@@ -234,6 +250,18 @@ fn schema_declares_every_summary_field() {
     let mut wrong = serde_json::to_value(passing()).unwrap();
     wrong["run"] = "many".into();
     assert!(validate(&schema, &wrong, "").is_err());
+}
+
+#[test]
+fn schema_declares_every_field_of_a_run_record() {
+    let mut violation = Violation::new(Signature::new("sut", "halt"), "n1 exited");
+    violation.status = Status::Known("old".to_owned());
+    let record = squall_sweep::RunRecord::new(&Verdict::Fail(vec![violation]));
+
+    let mut value: Value = serde_json::from_str(&record.to_line()).unwrap();
+    validate(&squall_sweep::run_record_schema(), &value, "").unwrap();
+    value["outcome"] = "ok".into();
+    assert!(validate(&squall_sweep::run_record_schema(), &value, "").is_err());
 }
 
 /// A minimal JSON Schema validator. Unlike a standard one, it rejects fields that the schema
@@ -291,37 +319,24 @@ fn with_contents(outcome: &str) -> SweepSummary {
 }
 
 #[test]
-fn every_report_counts_the_outcomes_of_the_health_check() {
-    for (outcome, expected) in
-        [("met", "met: contents 7"), ("no-digest", "not checked: contents 7 (no-digest)")]
-    {
-        let summary = with_contents(outcome);
-        let reports = [
-            render_summary(&summary, "", &[], false),
-            render_markdown(&summary),
-            render_html(&summary, &BTreeMap::new()),
-            render_junit(&summary, &CHECKS),
-        ];
-        for report in reports {
-            assert!(report.contains(expected), "{report}");
-        }
+fn health_check_is_only_mentioned_if_it_was_skipped() {
+    for report in reports(&with_contents("no-digest")) {
+        assert!(
+            report.contains("the contents check was skipped in 7 runs (no-digest)"),
+            "{report}"
+        );
     }
+    assert!(!render_summary(&with_contents("met"), "", false).contains("contents"));
 }
 
 #[test]
 fn sweep_is_vacuous_if_known_failures_end_every_run_before_its_final_checks() {
-    for (outcome, verdict) in [("met", SweepVerdict::Pass), ("ended-early", SweepVerdict::Vacuous)]
-    {
-        let mut group = failing().signatures.remove(0);
-        group.expected = true;
-        group.known = Some("crash".to_owned());
-
+    for (outcome, verdict) in [("met", TestOutcome::Pass), ("ended-early", TestOutcome::Untested)] {
         let mut summary = with_contents(outcome);
-        summary.signatures = vec![group];
-        summary.expected = summary.run;
+        summary.known = summary.run;
         assert_eq!(summary.conclude(), verdict);
 
         let is_reported = render_junit(&summary, &CHECKS).contains("known/every-run");
-        assert_eq!(is_reported, verdict == SweepVerdict::Vacuous);
+        assert_eq!(is_reported, verdict == TestOutcome::Untested);
     }
 }

@@ -14,7 +14,7 @@ fn summary(value: serde_json::Value) -> SweepSummary {
     for scenario in &mut summary.scenarios {
         scenario.unreachable = disks.iter().map(|name| needs(name)).collect();
     }
-    summary.conclusion = summary.conclude();
+    summary.outcome = summary.conclude();
     summary
 }
 
@@ -32,7 +32,7 @@ fn scenario(name: &str, run: u64, fail: u64, unknown: u64) -> serde_json::Value 
             "snapshot-lost": { "seeds": 1, "hits": 1, "first": 8 },
         },
         "checks": { "linearizable": run, "election-safety": 0, "lease": 0, "sut": run },
-        "recovery": null, "expected": 0, "bounded": false,
+        "recovery": null, "expected": 0, "known": 0, "bounded": false,
         "availability": AvailabilityStats::default(),
     })
 }
@@ -41,10 +41,10 @@ fn sweep(scenarios: &[serde_json::Value]) -> serde_json::Value {
     let sum = |key: &str| scenarios.iter().map(|s| s[key].as_u64().unwrap()).sum::<u64>();
     let run = sum("run");
     json!({
-        "type": "summary", "v": "3.0", "plan": "0123456789abcdef", "squall": "0.1.0",
+        "type": "summary", "v": "1.0", "plan": "0123456789abcdef", "squall": "0.1.0",
         "build": "fedcba9876543210", "system": "raft-rs", "system_version": "0.7.0",
         "set": [["limits.duration", "20s"]], "seeds": { "first": 0, "end": 10_000 },
-        "conclusion": "pass",
+        "outcome": "pass",
         "chunks": { "planned": 201, "found": 201, "missing": [] },
         "planned": run, "run": run, "pass": sum("pass"), "fail": sum("fail"),
         "unknown": sum("unknown"), "repeated": 200, "differed": 0, "digest": "00000000000000bb",
@@ -52,7 +52,8 @@ fn sweep(scenarios: &[serde_json::Value]) -> serde_json::Value {
             "scenario": "raftexample", "seeds": 1, "caught": true,
             "sig": "linearizable/stale-read", "seed": 0,
         },
-        "signatures": [], "unknowns": [], "nondeterminism": [], "expected": 0, "known": [],
+        "signatures": [], "unknowns": [], "nondeterminism": [], "expected": 0, "known": 0,
+        "known_failures": [], "program": "squall",
         "scenarios": scenarios,
     })
 }
@@ -60,10 +61,11 @@ fn sweep(scenarios: &[serde_json::Value]) -> serde_json::Value {
 fn signature(sig: &str, seeds: u64, message: &str) -> serde_json::Value {
     let place = json!({ "seed": 2_417_721_923_u64, "scenario": "lease-read" });
     json!({
-        "sig": sig, "seeds": seeds, "scenarios": { "lease-read": seeds }, "expected": false,
-        "signatures": { sig: seeds },
-        "first": place, "earliest": { "seed": 2_417_739_004_u64, "scenario": "lease-read" },
-        "t": 911_000_000, "examples": [place], "message": message,
+        "sig": sig, "seeds": seeds, "scenarios": { "lease-read": seeds }, "status": "new",
+        "circumstances": [],
+        "position": 0, "trace": "traces/lease-read-2417739004.jsonl.zst",
+        "earliest": { "seed": 2_417_739_004_u64, "scenario": "lease-read" },
+        "examples": [place], "message": message,
         "explanation": ["c3.1  put x 7   invoked 0.900s  ok 0.905s", "c2.1  get x     -> 3"],
         "reproduce": "squall run lease-read --seed 2417739004",
     })

@@ -13,15 +13,16 @@ use squall_server::{CallCount, Cost, ProgramCost};
 use squall_simulator::{
     Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
+use squall_sweep::RunRecord;
 use squall_sweep::caveats::{Caveat, WORKAROUNDS, render_caveats, render_excuses, render_health};
 use squall_system::{RaftEventKind, ReadMode};
-use squall_trace::{Assessment, CheckId, Excuse, Status, UnknownCause, Verdict, Violation};
+use squall_trace::{
+    Assessment, CheckId, Excuse, Status, TestOutcome, UnknownCause, Verdict, Violation,
+};
 
 use crate::InjectedBug;
 use crate::cli::execution::case;
-use crate::cli::execution::record::TraceDifference;
-use crate::cli::execution::rerun::failure_time;
-use crate::cli::exit;
+use crate::cli::execution::record::{self, TraceDifference};
 use crate::cli::printing::format::{
     self, TEXT_COLUMN, format_count, format_thousands, wrap_after_label, wrap_text,
 };
@@ -81,18 +82,13 @@ pub(crate) struct RunResult<'a> {
 }
 
 impl RunResult<'_> {
-    pub(crate) fn exit_code(&self) -> u8 {
+    pub(crate) fn outcome(&self) -> TestOutcome {
         match &self.verified {
-            Verification::Diverged(_) => exit::NONDETERMINISM,
-            _ if self.unreproduced.is_some() => exit::NOT_REPRODUCED,
-            _ if self.unmet.is_some() => exit::UNTESTED,
-            _ => exit::for_verdict(&self.report.verdict),
+            Verification::Diverged(_) => TestOutcome::Nondeterministic,
+            _ if self.unreproduced.is_some() => TestOutcome::NoRepro,
+            _ if self.unmet.is_some() => TestOutcome::Untested,
+            _ => self.report.verdict.outcome(),
         }
-    }
-
-    /// Returns whether the run failed, but has no new violation.
-    pub(crate) fn is_expected(&self) -> bool {
-        self.report.verdict.violations().first().is_some_and(|first| first.status != Status::New)
     }
 
     fn injected_bug(&self) -> Option<&InjectedBug> {
@@ -103,7 +99,7 @@ impl RunResult<'_> {
     pub(crate) fn to_text(&self, color: bool) -> String {
         let Some(reason) = self.describe_unreproduced() else { return self.format_verdict(color) };
 
-        let label = output::label("NO-REPRO", output::Style::Warning, color);
+        let label = output::outcome(TestOutcome::NoRepro, color);
         let rest = match self.report.verdict {
             Verdict::Pass => {
                 let program = invocation::command_name();
@@ -123,12 +119,12 @@ impl RunResult<'_> {
 
     fn format_verdict(&self, color: bool) -> String {
         if let Some(unmet) = &self.unmet {
-            let label = output::label("UNTESTED", output::Style::Warning, color);
+            let label = output::outcome(TestOutcome::Untested, color);
             let text = wrap_after_label(&format!("the run passed, but {unmet}"));
             return format!("{label}  {text}\n{}", self.format_next_steps());
         }
 
-        let label = output::verdict(&self.report.verdict, color);
+        let label = output::outcome(self.report.verdict.outcome(), color);
         let rest = self.format_statistics() + &self.format_caveats() + &self.format_cost();
         match &self.report.verdict {
             Verdict::Pass => format!(
@@ -152,7 +148,10 @@ impl RunResult<'_> {
     /// Formats the simulated time of the failure (or of the end of the run) and the elapsed
     /// wall-clock time.
     fn format_times(&self) -> String {
-        let at = failure_time(&self.report);
+        let at = match self.report.verdict.violations().first() {
+            Some(first) if first.at > 0 => first.at,
+            _ => self.report.end_time,
+        };
         format!(
             "sim {}   wall {}",
             squall_trace::text::format_time(at),
@@ -415,7 +414,7 @@ impl RunResult<'_> {
     /// Formats a failure: the signature, the message, as much of the explanation as fits, and the
     /// next steps.
     fn format_failure(&self, first: &Violation, color: bool) -> String {
-        let label = output::verdict(&self.report.verdict, color);
+        let label = output::outcome(self.report.verdict.outcome(), color);
         let mut head = format!("{label}  {:<40} {}\n", first.signature, self.format_times());
         match &first.status {
             Status::New => {}
@@ -506,37 +505,36 @@ impl RunResult<'_> {
         text + &detail("reproduce", &self.reproduce)
     }
 
-    /// Returns the result as a JSON object.
-    pub(crate) fn to_json(&self) -> Value {
-        let report = &self.report;
-        let scenario = &self.run.plan.scenario;
-        let violations = report.verdict.violations();
-        let set = self.run.overrides.iter().map(|(key, value)| format!("{key}={value}"));
-
-        let reason = match &report.verdict {
-            Verdict::Unknown(why) => Some(why.reason.clone()),
-            _ => self.describe_unreproduced().or(self.unmet.clone()),
-        };
+    /// Returns the record of the run.
+    pub(crate) fn to_record(&self) -> RunRecord {
         let (verified, diverged) = match &self.verified {
             Verification::Skipped => (None, None),
             Verification::FreshProcess => (Some(true), None),
-            Verification::Diverged(difference) => (Some(false), Some(difference)),
+            Verification::Diverged(difference) => (Some(false), Some(difference.to_divergence())),
         };
 
+        let record =
+            record::of_run(self.run, &self.report).with_explanation(self.explanation.clone());
+        RunRecord {
+            outcome: self.outcome(),
+            reason: record.reason.or(self.describe_unreproduced()).or(self.unmet.clone()),
+            verified,
+            diverged,
+            file: self.trace.clone(),
+            report: self.html_report.clone(),
+            reproduce: Some(self.reproduce.clone()),
+            details: self.details(),
+            ..record
+        }
+    }
+
+    /// Returns the run's statistics, and everything that it has skipped or excused.
+    fn details(&self) -> Value {
+        let report = &self.report;
+        let mut coverage = report.application_coverage.clone();
+        coverage.extend(report.coverage.iter().map(|hit| (hit.point.name().to_owned(), hit.hits)));
+
         json!({
-            "type": "run",
-            "v": "2.0",
-            "squall": crate::VERSION,
-            "scenario": scenario.name,
-            "seed": self.run.plan.seed,
-            "set": set.collect::<Vec<_>>(),
-            "injected_bug": self.injected_bug().map(|bug| bug.id),
-            "verdict": report.verdict.name(),
-            "exit": self.exit_code(),
-            "reason": reason,
-            "sig": report.verdict.signature(),
-            "expected": self.is_expected(),
-            "violations": violations.iter().map(violation_json).collect::<Vec<_>>(),
             "missed": report.missed.iter().map(missed_fault_json).collect::<Vec<_>>(),
             "missed_operations": report.missed_operations.iter().map(missed_operation_json).collect::<Vec<_>>(),
             "skipped": report.unsupported.iter().map(skipped_json).collect::<Vec<_>>(),
@@ -548,15 +546,8 @@ impl RunResult<'_> {
             "undetectable": report.undetectable,
             "availability": availability_json(&report.availability),
             "t": report.end_time,
-            "events": report.events,
-            "hash": format!("{:016x}", report.hash),
             "counters": counters_json(report),
-            "coverage": coverage_json(report),
-            "verified": verified,
-            "diverged": diverged,
-            "trace": self.trace.as_ref().map(|path| path.display().to_string()),
-            "report": self.html_report.as_ref().map(|path| path.display().to_string()),
-            "reproduce": self.reproduce,
+            "coverage": coverage,
             "wall_ms": u64::try_from(self.wall.as_millis()).unwrap_or(u64::MAX),
         })
     }
@@ -574,18 +565,6 @@ fn counters_json(report: &RunReport) -> Value {
     let known = report.counters.entries().into_iter().map(|(name, count)| (name, Some(count)));
     let unreported = report.counters.unreported().map(|name| (name, None));
     json!(known.chain(unreported).collect::<BTreeMap<_, _>>())
-}
-
-/// Converts Squall's and the application's coverage points to JSON.
-fn coverage_json(report: &RunReport) -> Value {
-    let mut points = BTreeMap::<&str, Value>::new();
-    for reached in &report.coverage {
-        points.insert(reached.point.name(), reached.hits.into());
-    }
-    for (name, hits) in &report.application_coverage {
-        points.insert(name, json!(hits));
-    }
-    json!(points)
 }
 
 /// Formats the longest read and write outages, or returns `None` if neither was measured.
@@ -670,20 +649,4 @@ fn missed_operation_json(operation: &MissedOperation) -> Value {
 /// Converts a skipped fault or operation, with its count, to JSON.
 fn skipped_json((left, times): (&UnsupportedFeature, &u64)) -> Value {
     json!({ "what": left.item, "why": left.reason, "times": times })
-}
-
-fn violation_json(violation: &Violation) -> Value {
-    json!({
-        "sig": violation.signature,
-        "check": violation.signature.check_name(),
-        "kind": violation.signature.detailed_kind(),
-        "subject": violation.subject().to_string(),
-        "status": violation.status,
-        "msg": violation.message,
-        "ops": violation.ops.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "nodes": violation.nodes.iter().map(|node| format!("n{node}")).collect::<Vec<_>>(),
-        "t": violation.at,
-        "indexes": violation.indexes,
-        "core": violation.core,
-    })
 }

@@ -1,13 +1,12 @@
 //! The `squall sweep merge` command, which combines the saved results of a sweep's shards.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use squall_sweep::{RecordSet, Shard, SweepPlan};
 
 use super::args::MergeArgs;
-use super::{result, store};
+use super::{result, store, traces};
 use crate::cli::printing::output::{self, Color, CommandError};
 
 /// Runs `squall sweep merge` and returns its exit code.
@@ -35,16 +34,17 @@ pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> 
             Some(format!("only {complete} of {all} chunks are complete (--allow-partial)"));
     }
     args.reports.apply_requirements(&mut summary);
+    traces::attach(&args.from, &mut summary);
 
     if args.from[0].is_dir() {
-        result::write_reports(&args.from[0], &summary, &BTreeMap::new(), args.detail);
+        result::write_reports(&args.from[0], &summary, args.detail);
     }
     args.reports.write(&summary, true);
 
     let format = args.result.format;
     let color = color.on_stdout();
-    output::print_result(&result::format_sweep_summary(&summary, &[], format, args.detail, color))?;
-    Ok(result::exit_code(&summary, false))
+    output::print_result(&result::format_sweep_summary(&summary, format, args.detail, color))?;
+    Ok(summary.outcome.exit_code())
 }
 
 /// Loads the sweep plan from the `--plan` file or, by default, from the first results directory.

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 
 use indicatif::{FormattedDuration, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use squall_sweep::workers::WorkerActivity;
-use squall_sweep::{ChunkRecord, FailureId, FindingVerdict, SeedFinding};
+use squall_sweep::{ChunkRecord, RunRecord};
+use squall_trace::Signature;
 
 use super::args::ProgressArg;
 use crate::cli::printing::format;
@@ -49,8 +50,8 @@ pub(crate) struct SweepProgress {
     resumed: u64,
     /// The number of runs whose results have been saved.
     done: u64,
-    /// The new failures so far. `None` stands for nondeterminism.
-    signatures: BTreeSet<Option<FailureId>>,
+    /// The new signatures so far.
+    signatures: BTreeSet<Signature>,
     failing: u64,
     outliers: Outliers,
 }
@@ -141,36 +142,33 @@ impl SweepProgress {
         }
 
         self.done += record.footer.run;
-        for finding in &record.findings {
-            self.report_finding(finding);
+        for run in &record.runs {
+            self.report_findings(run);
         }
     }
 
     /// Counts the failures in results that were saved before the sweep was resumed, without
     /// printing them.
     pub(crate) fn count_resumed_failures(&mut self, record: &ChunkRecord) {
-        for failure in record.findings.iter().filter_map(SeedFinding::new_failure) {
-            self.failing += 1;
-            self.signatures.insert(Some(failure));
+        for run in &record.runs {
+            self.failing += u64::from(run.new_findings().next().is_some());
+            self.signatures.extend(run.new_findings().map(|finding| finding.sig.clone()));
         }
     }
 
-    fn report_finding(&mut self, finding: &SeedFinding) {
-        let (word, style, what) = match finding.verdict {
-            FindingVerdict::Fail if finding.is_tolerated() => return,
-            FindingVerdict::Fail => {
-                ("found", Style::Failure, finding.sig.as_deref().unwrap_or_default())
-            }
-            FindingVerdict::Nondeterministic => {
-                ("NONDET", Style::Failure, finding.message.as_str())
-            }
-            FindingVerdict::Unknown => return,
-        };
+    fn report_findings(&mut self, run: &RunRecord) {
+        self.failing += u64::from(run.new_findings().next().is_some());
 
-        self.failing += 1;
-        if self.signatures.insert(finding.failure()) && self.signatures.len() <= MAX_ANNOUNCED {
-            let label = output::label(word, style, self.color);
-            self.println(&format!("{label}  {what} in {} seed {}", finding.scenario, finding.seed));
+        for finding in run.new_findings() {
+            if self.signatures.insert(finding.sig.clone()) && self.signatures.len() <= MAX_ANNOUNCED
+            {
+                let label = output::label("found", Style::Failure, self.color);
+                let id = run.run_id();
+                self.println(&format!(
+                    "{label}  {} in {} seed {}",
+                    finding.sig, id.scenario, id.seed
+                ));
+            }
         }
     }
 

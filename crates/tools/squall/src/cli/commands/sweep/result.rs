@@ -1,24 +1,22 @@
 //! Prints the result of a sweep and determines its exit code.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use serde_json::json;
-use squall_sweep::summary::SweepVerdict;
 use squall_sweep::workers::WorkerUsage;
 use squall_sweep::{
     ChunkRecord, ChunkSpec, RecordSet, Shard, StopCondition, SweepPlan, SweepSummary,
 };
+use squall_trace::TestOutcome;
 
 use super::args::SweepArgs;
 use super::{RecordSink, reports, store, traces};
 use crate::cli::args::DetailArgs;
 use crate::cli::context::Context;
 use crate::cli::execution::signals::Signals;
-use crate::cli::exit;
 use crate::cli::printing::format;
-use crate::cli::printing::output::{self, CommandError, Format, Style};
+use crate::cli::printing::output::{self, CommandError, Format};
 use crate::cli::storage::html;
 
 /// Returns the first line of JSON output, which describes the sweep.
@@ -26,7 +24,7 @@ pub(crate) fn start_json_line(plan: &SweepPlan, shard: Shard, jobs: usize) -> St
     let scenarios: Vec<&str> = plan.scenarios.iter().map(|planned| &*planned.name).collect();
     let line = json!({
         "type": "sweep_start",
-        "v": squall_sweep::plan::SWEEP_FORMAT_VERSION,
+        "v": squall_sweep::RESULT_FORMAT_VERSION,
         "squall": plan.squall,
         "plan": plan.plan,
         "system": { "name": plan.system, "version": plan.system_version },
@@ -50,11 +48,7 @@ pub(crate) fn print_findings_json(
         return Ok(());
     }
 
-    for finding in &record.findings {
-        let line = serde_json::to_string(finding).expect("a finding is serializable");
-        output::print_result(&format!("{line}\n"))?;
-    }
-    Ok(())
+    record.runs.iter().try_for_each(|run| output::print_result(&run.to_line()))
 }
 
 /// Prints throughput and worker resource usage to stderr.
@@ -116,44 +110,41 @@ pub(crate) fn finish_sweep(
         output::eprint_line(" stopped  by a signal; completed chunks have been saved");
     }
 
-    let store = match sink {
-        RecordSink::Store(store) if !args.worker => Some(store),
-        _ => None,
+    let directory = match sink {
+        RecordSink::Store(store) => Some(store.directory()),
+        RecordSink::Stdout => None,
     };
-    let saved = match store {
-        Some(store) => traces::save(store, set, &summary, args, context, signals),
-        None if stop.was_interrupted() => traces::SavedTraces::default(),
-        None => traces::verify(set, &summary, context),
-    };
-    if saved.hash_mismatches > 0 {
-        summary.conclusion = SweepVerdict::Nondeterminism;
-        summary.repeated += saved.hash_mismatches;
-        summary.differed += saved.hash_mismatches;
+    traces::rerun_examples(directory, set, &mut summary, context, signals);
+    if let Some(directory) = directory {
+        traces::attach(&[directory.to_owned()], &mut summary);
+        if !args.worker {
+            traces::mark_latest(set, &summary);
+            write_reports(directory, &summary, args.detail);
+        }
     }
-    if let Some(store) = store {
-        write_reports(store.directory(), &summary, &saved.html_report_paths, args.detail);
+    if args.shrink {
+        traces::shrink(&summary, context);
     }
 
     // In a distributed sweep, only the merge step reports to GitHub.
     args.reports.write(&summary, !args.worker);
-    let render = |color| {
-        format_sweep_summary(&summary, &saved.commands, args.result.format, args.detail, color)
-    };
+    let render = |color| format_sweep_summary(&summary, args.result.format, args.detail, color);
     match sink {
         RecordSink::Stdout => output::eprint_line(render(context.color.on_stderr()).trim_end()),
         RecordSink::Store(_) => output::print_result(&render(context.color.on_stdout()))?,
     }
-    Ok(exit_code(&summary, args.worker))
+
+    // A scheduler retries a job that fails, which only helps if some of its chunks are missing.
+    let outcome = match summary.outcome {
+        outcome if !args.worker || outcome == TestOutcome::Nondeterministic => outcome,
+        _ if summary.chunks.missing.is_empty() => TestOutcome::Pass,
+        _ => TestOutcome::Incomplete,
+    };
+    Ok(outcome.exit_code())
 }
 
-/// Writes the sweep's HTML report and its unreached functions to `directory`. `pages` maps
-/// signatures to their own reports.
-pub(crate) fn write_reports(
-    directory: &Path,
-    summary: &SweepSummary,
-    pages: &BTreeMap<String, String>,
-    detail: DetailArgs,
-) {
+/// Writes the sweep's HTML report and its unreached functions to `directory`.
+pub(crate) fn write_reports(directory: &Path, summary: &SweepSummary, detail: DetailArgs) {
     if !summary.functions.is_empty() {
         let path = directory.join(squall_sweep::UNREACHED_FUNCTIONS_FILE);
         reports::write_report(&path, &squall_sweep::render_unreached_functions(summary));
@@ -161,8 +152,8 @@ pub(crate) fn write_reports(
     }
 
     let page = directory.join(html::PAGE);
-    reports::write_report(&page, &squall_sweep::render_html(summary, pages));
-    if summary.conclusion != SweepVerdict::Pass || detail.verbose {
+    reports::write_report(&page, &squall_sweep::render_html(summary));
+    if summary.outcome != TestOutcome::Pass || detail.verbose {
         output::eprint_line(&format!("  report  {}", format::quote_path(&page)));
     }
 }
@@ -178,47 +169,17 @@ pub(crate) fn resume_command(plan: &SweepPlan, file: &Path, out: &Path) -> Strin
     )
 }
 
-/// Formats the summary as text or JSON. `commands` examine the first failure.
+/// Formats the summary as text or JSON.
 pub(crate) fn format_sweep_summary(
     summary: &SweepSummary,
-    commands: &[String],
     format: Format,
     detail: DetailArgs,
     color: bool,
 ) -> String {
-    let style = match summary.conclusion {
-        SweepVerdict::Pass => Style::Success,
-        SweepVerdict::Failure | SweepVerdict::Nondeterminism => Style::Failure,
-        _ => Style::Warning,
-    };
-    let label = output::label(summary.conclusion.word(), style, color);
+    let label = output::outcome(summary.outcome, color);
 
     match format {
-        Format::Human => {
-            squall_sweep::text::render_summary(summary, &label, commands, detail.verbose)
-        }
+        Format::Human => squall_sweep::text::render_summary(summary, &label, detail.verbose),
         Format::Json => format!("{}\n", serde_json::to_string(summary).expect("plain data")),
-    }
-}
-
-/// Returns the process exit code for a sweep's summary.
-///
-/// With `--worker`, test failures map to 0 so that the job scheduler doesn't retry the job.
-/// Nondeterminism and missing results still map to a nonzero code.
-pub(crate) fn exit_code(summary: &SweepSummary, worker: bool) -> u8 {
-    let result = |code| if worker { exit::PASS } else { code };
-    match summary.conclusion {
-        SweepVerdict::Nondeterminism => exit::NONDETERMINISM,
-        SweepVerdict::Incomplete => exit::INCOMPLETE,
-        SweepVerdict::Failure if worker && !summary.chunks.missing.is_empty() => exit::INCOMPLETE,
-        SweepVerdict::Failure => result(exit::FAIL),
-        SweepVerdict::Unknown => result(exit::UNKNOWN),
-        SweepVerdict::Vacuous => result(exit::UNTESTED),
-        SweepVerdict::Nothing if worker => exit::PASS,
-        SweepVerdict::Nothing => {
-            output::eprint_line("error: there were no seeds to run");
-            exit::NOTHING_TO_RUN
-        }
-        SweepVerdict::Pass => exit::PASS,
     }
 }

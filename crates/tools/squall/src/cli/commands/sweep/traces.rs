@@ -1,150 +1,178 @@
-//! Saves a trace and an HTML report for the earliest run of each new failure.
+//! Saves a trace and an HTML report for each new signature and each known failure of a sweep.
 //!
 //! Each trace is recorded by rerunning the seed in the parent process. Comparing its hash with the
 //! one the worker reported also checks determinism.
+//!
+//! Every shard saves the traces for its own summary. The best example of a signature in the whole
+//! sweep is also the best in its shard, so `merge` finds its trace without running anything.
 
-use std::collections::BTreeMap;
-use std::fs::File;
+use std::collections::BTreeSet;
+use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use squall_sweep::summary::RunId;
-use squall_sweep::{RecordSet, SeedFinding, SweepPlan, SweepSummary};
-use squall_trace::Signature;
+use squall_report::why::ExplainTarget;
+use squall_sweep::summary::{FailureGroup, NondeterministicRun, RunId};
+use squall_sweep::{RecordSet, RunRecord, SweepPlan, SweepSummary};
+use squall_trace::Status;
 
-use super::args::SweepArgs;
-use super::store::ResultsDir;
 use crate::cli::context::Context;
 use crate::cli::execution::shrinking;
 use crate::cli::execution::signals::Signals;
 use crate::cli::input::find;
-use crate::cli::printing::{format, output};
-use crate::cli::storage::{failures, saved_runs};
+use crate::cli::printing::output;
+use crate::cli::storage::failures::{self, FailureFiles};
+use crate::cli::storage::saved_runs;
 use crate::planned_run::PlannedRun;
 
-/// The subdirectory of the results directory that holds the traces.
-pub(super) const TRACES: &str = "traces";
-
-/// Maximum number of signatures for which a trace is saved.
-const MAX_TRACES: usize = 10;
-
-/// The result of saving the failure traces.
-#[derive(Default)]
-pub(crate) struct SavedTraces {
-    /// The number of seeds whose trace hash changed when they were rerun to record a trace. A
-    /// nonzero count indicates nondeterminism.
-    pub(crate) hash_mismatches: u64,
-    /// Maps each failure signature to the path of its HTML report, relative to the results
-    /// directory.
-    pub(crate) html_report_paths: BTreeMap<String, String>,
-    /// The commands that inspect and shrink the first failure, if its trace was saved.
-    pub(crate) commands: Vec<String>,
-}
-
-impl SavedTraces {
-    fn report_mismatch(&mut self, RunId { seed, scenario }: &RunId) {
-        output::eprint_line(&format!(
-            "  NONDET  {scenario} seed {seed} produced a different hash when it was rerun"
-        ));
-        self.hash_mismatches += 1;
-    }
-}
-
-/// Reruns the earliest run of each new failure that no worker has verified, without saving it.
-pub(crate) fn verify(
+/// Reruns the example of each new signature and known failure, and saves its files in the results
+/// `directory`, if there is one. A rerun that differs makes the summary nondeterministic.
+pub(crate) fn rerun_examples(
+    directory: Option<&Path>,
     set: &RecordSet<'_>,
-    summary: &SweepSummary,
-    context: &Context,
-) -> SavedTraces {
-    let mut verified = SavedTraces::default();
-    for group in summary.failures().take(MAX_TRACES) {
-        let RunId { seed, scenario } = &group.earliest;
-        let is_verified = finding(set, scenario, *seed).is_none_or(|run| run.verified.is_some());
-        if !is_verified
-            && let Some(hash) = hash(set, scenario, *seed)
-            && planned_run(set.plan(), scenario, *seed, context).report().hash != hash
-        {
-            verified.report_mismatch(&group.earliest);
-        }
-    }
-    verified
-}
-
-/// Writes the failure traces and HTML reports that don't exist yet. With `--shrink`, also saves
-/// a minimized test case next to each trace. The most serious failure becomes the `latest` run.
-pub(crate) fn save(
-    store: &ResultsDir,
-    set: &RecordSet<'_>,
-    summary: &SweepSummary,
-    args: &SweepArgs,
+    summary: &mut SweepSummary,
     context: &Context,
     signals: &Signals,
-) -> SavedTraces {
-    // A signal to the process group also kills the nodes of a subprocess system. That changes the
-    // events of the rerun, which says nothing about determinism.
+) {
     let had_signal = signals.received();
 
-    // `latest` must be the run that the summary leads with.
-    saved_runs::mark_unsaved();
-    let first = summary.failures().next().filter(|_| summary.nondeterminism.is_empty());
+    for groups in examples(summary) {
+        let FailureGroup { earliest: id, status, reproduce, .. } = &groups[0];
+        let Some((record, hash)) = completed_run(set, id) else { continue };
+        let run = planned_run(set.plan(), id, context);
 
-    let mut saved = SavedTraces::default();
-    for signature in summary.failures().take(MAX_TRACES) {
-        let name = &signature.earliest.scenario;
-        let seed = signature.earliest.seed;
-        let Some(hash) = hash(set, name, seed) else { continue };
-        let path = path(store, name, seed);
-        let page = format!("{name}-{seed}.html");
+        // After a signal, only the trace of a new failure is worth waiting for.
+        let is_new = *status == Status::New;
+        let is_same = match directory {
+            Some(directory) if is_new || !had_signal => {
+                save(directory, set.plan(), &run, hash, &groups)
+            }
+            None if is_new && !had_signal && record.verified.is_none() => run.report().hash == hash,
+            _ => continue,
+        };
 
-        // A separate program may have changed since an earlier sweep saved the trace.
-        if !path.is_file() || set.plan().tests_external_program() {
-            let paths = (path.clone(), path.with_file_name(&page));
-            let failure =
-                record_failure(set.plan(), name, seed, (hash, &signature.sig), paths, context);
-            if !failure.is_same && signals.received() && !had_signal {
-                output::eprint_line(" stopped  by a signal; the remaining traces were not saved");
-                for file in [failure.trace, failure.page].into_iter().flatten() {
-                    let _ = std::fs::remove_file(file);
-                }
-                return saved;
+        // A signal to the process group also kills the nodes of a subprocess system. That changes
+        // the events of the rerun, which says nothing about determinism.
+        if signals.received() && !had_signal {
+            output::eprint_line(" stopped  by a signal; the remaining traces were not saved");
+            if let Some(directory) = directory.filter(|_| !is_same) {
+                files(directory, &groups).paths().for_each(|path| drop(fs::remove_file(path)));
             }
-
-            let is_reported =
-                summary.nondeterminism.iter().any(|known| known.run == signature.earliest);
-            if !failure.is_same && !is_reported {
-                saved.report_mismatch(&signature.earliest);
-            }
-            if failure.trace.is_none() {
-                continue;
-            }
+            return;
         }
 
-        if first == Some(signature) {
-            copy_to_saved_runs(&path, hash);
-            let program = &set.plan().program;
-            let trace = format::quote_path(&path);
-            saved.commands = vec![
-                format!("{program} inspect {trace} --why"),
-                format!("{program} shrink {trace}"),
-            ];
+        if !is_same && record.verified != Some(false) {
+            summary.repeated += u64::from(record.verified.is_none());
+            summary.differed += 1;
+            summary.nondeterminism.push(NondeterministicRun {
+                chunk: record.chunk.unwrap_or_default(),
+                run: id.clone(),
+                message: "the seed produced a different hash when it was rerun".to_owned(),
+                diverged: None,
+                reproduce: reproduce.clone(),
+            });
+            summary.outcome = summary.conclude();
         }
-        if path.with_file_name(&page).is_file() {
-            saved.html_report_paths.insert(signature.sig.to_string(), format!("{TRACES}/{page}"));
-        }
-        announce_and_shrink(&path, &signature.sig, args, context);
     }
-
-    saved
 }
 
-/// Prints the path of a saved trace and shrinks it, if the flags ask for that.
-fn announce_and_shrink(trace: &Path, signature: &str, args: &SweepArgs, context: &Context) {
-    if args.detail.verbose || args.shrink {
-        output::eprint_line(&format!("   trace  {}  {signature}", format::quote_path(trace)));
+/// Returns the groups that need a trace, most serious first. Those that share a run are together.
+fn examples(summary: &SweepSummary) -> Vec<Vec<FailureGroup>> {
+    let mut known = BTreeSet::new();
+    let wanted = summary.signatures.iter().filter(|group| match &group.status {
+        Status::New => true,
+        Status::Known(name) => known.insert(name.clone()),
+        Status::Expected => false,
+    });
+
+    let mut runs: Vec<Vec<FailureGroup>> = Vec::new();
+    for group in wanted.cloned() {
+        match runs.iter_mut().find(|groups| groups[0].earliest == group.earliest) {
+            Some(groups) => groups.push(group),
+            None => runs.push(vec![group]),
+        }
+    }
+    runs
+}
+
+/// Saves the files for the `groups` of one run. Returns `false` if a rerun had another `hash`.
+fn save(
+    directory: &Path,
+    plan: &SweepPlan,
+    run: &PlannedRun,
+    hash: u64,
+    groups: &[FailureGroup],
+) -> bool {
+    // An earlier sweep may have saved the files, but a separate program may have changed since.
+    let files = files(directory, groups);
+    if files.paths().all(Path::is_file) && !plan.tests_external_program() {
+        return true;
     }
 
-    if args.shrink {
-        // An error while shrinking doesn't change the sweep's verdict.
+    let FailureGroup { sig, reproduce, .. } = &groups[0];
+    failures::save(run, (hash, sig), Some(files), Some(reproduce)).is_same
+}
+
+/// Returns the paths of the trace and the reports for the `groups` of one run.
+fn files(directory: &Path, groups: &[FailureGroup]) -> FailureFiles {
+    let pages = groups.iter().map(|group| (target(group), directory.join(page_name(group))));
+    FailureFiles { trace: directory.join(trace_name(&groups[0])), pages: pages.collect() }
+}
+
+fn target(group: &FailureGroup) -> ExplainTarget {
+    ExplainTarget::Violation(Some(group.sig.clone().into()))
+}
+
+fn trace_name(group: &FailureGroup) -> String {
+    format!("traces/{}-{}.jsonl.zst", group.earliest.scenario, group.earliest.seed)
+}
+
+fn page_name(group: &FailureGroup) -> String {
+    format!("traces/{}.html", finding_name(group))
+}
+
+/// Returns the stem for the files about one finding, such as `swarm-7`, or `swarm-7.1` for the next
+/// finding of that run.
+fn finding_name(group: &FailureGroup) -> String {
+    let RunId { scenario, seed } = &group.earliest;
+    match group.position {
+        0 => format!("{scenario}-{seed}"),
+        position => format!("{scenario}-{seed}.{position}"),
+    }
+}
+
+/// Enters the traces that the results `directories` contain in the summary. The sweep's own report
+/// is in the first directory, and only links to the reports there.
+pub(crate) fn attach(directories: &[PathBuf], summary: &mut SweepSummary) {
+    for group in &mut summary.signatures {
+        let mut traces = directories.iter().map(|directory| directory.join(trace_name(group)));
+        group.trace = traces.find(|path| path.is_file()).map(|path| path.display().to_string());
+        group.report = Some(page_name(group)).filter(|page| directories[0].join(page).is_file());
+    }
+}
+
+/// Makes the run that the summary leads with the `latest` one, without recording it again.
+pub(crate) fn mark_latest(set: &RecordSet<'_>, summary: &SweepSummary) {
+    saved_runs::mark_unsaved();
+
+    if summary.nondeterminism.is_empty()
+        && let Some(FailureGroup { earliest, trace: Some(trace), .. }) = summary.failures().next()
+        && let Some((_, hash)) = completed_run(set, earliest)
+    {
+        let copy = saved_runs::directory(hash).join(format!("{}.zst", saved_runs::TRACE));
+        match saved_runs::write_atomically(&copy, |out| io::copy(&mut File::open(trace)?, out)) {
+            Ok(_) => saved_runs::remove_old(),
+            Err(error) => error.warn(),
+        }
+    }
+}
+
+/// Saves a minimized case next to the trace of each new signature.
+pub(crate) fn shrink(summary: &SweepSummary, context: &Context) {
+    for group in summary.failures().filter(|group| group.position == 0) {
+        let Some(trace) = group.trace.as_ref().map(Path::new) else { continue };
+
+        // An error while shrinking doesn't change the sweep's outcome.
         match shrinking::shrink_saved_trace(trace, true, context) {
             Ok(small) => output::eprint_line(small.trim_end()),
             Err(error) => error.warn(),
@@ -152,51 +180,18 @@ fn announce_and_shrink(trace: &Path, signature: &str, args: &SweepArgs, context:
     }
 }
 
-/// Makes a trace the `latest` run, without recording it again.
-fn copy_to_saved_runs(trace: &Path, hash: u64) {
-    let copy = saved_runs::directory(hash).join(format!("{}.zst", saved_runs::TRACE));
-    match saved_runs::write_atomically(&copy, |out| io::copy(&mut File::open(trace)?, out)) {
-        Ok(_) => saved_runs::remove_old(),
-        Err(error) => error.warn(),
-    }
+/// Returns the record and the hash of a failed run. Returns `None` if the run killed its worker
+/// process, which makes it unsafe to repeat in this process.
+fn completed_run(set: &RecordSet<'_>, id: &RunId) -> Option<(RunRecord, u64)> {
+    let chunk = set.get(set.plan().chunk_containing(&id.scenario, id.seed)?)?;
+    let record = chunk.runs.into_iter().find(|run| run.seed == Some(id.seed))?;
+    let hash = u64::from_str_radix(record.hash.as_ref()?, 16).ok()?;
+    Some((record, hash))
 }
 
-fn path(store: &ResultsDir, scenario: &str, seed: u64) -> PathBuf {
-    store.directory().join(TRACES).join(format!("{scenario}-{seed}.jsonl.zst"))
-}
-
-/// Returns the trace hash of a failed run. Returns `None` if the run killed its worker process,
-/// which makes it unsafe to repeat in this process.
-fn hash(set: &RecordSet<'_>, scenario: &str, seed: u64) -> Option<u64> {
-    u64::from_str_radix(&finding(set, scenario, seed)?.hash, 16).ok()
-}
-
-fn finding(set: &RecordSet<'_>, scenario: &str, seed: u64) -> Option<SeedFinding> {
-    let record = set.get(set.plan().chunk_containing(scenario, seed)?)?;
-    record.findings.into_iter().find(|found| found.seed == seed)
-}
-
-/// Reruns a failing seed of `sweep` and saves it; see [`failures::save`].
-fn record_failure(
-    sweep: &SweepPlan,
-    scenario: &str,
-    seed: u64,
-    expected: (u64, &Signature),
-    paths: (PathBuf, PathBuf),
-    context: &Context,
-) -> failures::SavedFailure {
-    let reproduce = squall_sweep::text::format_reproduce_command(sweep, scenario, seed);
-    failures::save(
-        &planned_run(sweep, scenario, seed, context),
-        expected,
-        Some(paths),
-        Some(&reproduce),
-    )
-}
-
-fn planned_run(sweep: &SweepPlan, scenario: &str, seed: u64, context: &Context) -> PlannedRun {
-    let planned = sweep.scenarios.iter().find(|planned| planned.name == scenario);
+fn planned_run(sweep: &SweepPlan, id: &RunId, context: &Context) -> PlannedRun {
+    let planned = sweep.scenarios.iter().find(|planned| planned.name == id.scenario);
     let planned = planned.expect("the scenario of a finding is in the plan");
     let loaded = find::planned_scenario(planned, sweep, context).expect("the plan was validated");
-    loaded.plan(seed, &sweep.set)
+    loaded.plan(id.seed, &sweep.set)
 }

@@ -1,0 +1,177 @@
+//! The record of one run, which every command prints for `--format json`, and which a sweep saves
+//! for each seed that didn't pass.
+
+use std::path::PathBuf;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use squall_trace::{Circumstance, Signature, Status, TestOutcome, Verdict, Violation};
+
+use crate::summary::RunId;
+
+/// The format version of run records, and of a sweep's plan, chunks and summary. A plan with a
+/// different major version is rejected.
+pub const RESULT_FORMAT_VERSION: &str = "1.0";
+
+/// The result of one run. A field is `null` if it is unknown or doesn't apply, as the seed of an
+/// imported history is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RunRecord {
+    /// The line's type tag, which is always `run`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// The format version.
+    pub v: String,
+    /// The result, which determines the exit code of a command that prints only this record.
+    pub outcome: TestOutcome,
+    /// The reason for the outcome, if the findings alone don't explain it.
+    pub reason: Option<String>,
+    /// The name of the scenario.
+    pub scenario: Option<String>,
+    /// The seed of the run.
+    pub seed: Option<u64>,
+    /// The violations that the checks found. New ones come first, and known ones last.
+    pub findings: Vec<Finding>,
+    /// The hash of the run's events, as 16 hex digits.
+    pub hash: Option<String>,
+    /// The number of events.
+    pub events: Option<u64>,
+    /// Whether a rerun in a fresh process had the same hash.
+    pub verified: Option<bool>,
+    /// The first event at which the run differs from its rerun, or from the trace that it replays.
+    pub diverged: Option<Divergence>,
+    /// The trace, case or history that holds the run.
+    #[serde(serialize_with = "serialize_path")]
+    pub file: Option<PathBuf>,
+    /// The run's HTML report.
+    #[serde(serialize_with = "serialize_path")]
+    pub report: Option<PathBuf>,
+    /// The command line that repeats the run.
+    pub reproduce: Option<String>,
+    /// In a sweep, the number of the chunk that contains the seed.
+    pub chunk: Option<u64>,
+    /// Statistics and diagnostics that depend on the command. They may change in any release.
+    pub details: Value,
+}
+
+/// A violation that a check found in a run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Finding {
+    /// The signature, such as `linearizable/stale-read`.
+    #[schemars(with = "String")]
+    pub sig: Signature,
+    /// The earlier events, such as file damage, that make many servers fail.
+    pub circumstances: Vec<Circumstance>,
+    /// Whether the finding is new, expected or known.
+    pub status: Status,
+    /// The part of the system that is affected, such as `key k2`, `n1` or `cluster`.
+    pub subject: String,
+    /// A description of what happened.
+    pub message: String,
+    /// The simulated time in nanoseconds, unless the finding is about the run as a whole.
+    pub t: Option<u64>,
+    /// The client operations involved, such as `c2.5`.
+    pub ops: Vec<String>,
+    /// The nodes involved, such as `n1`.
+    pub nodes: Vec<String>,
+    /// The sequence numbers of the events that prove the violation.
+    pub core: Vec<u64>,
+    /// The events that led to the finding, one per line. At most the first finding has them.
+    pub explanation: Vec<String>,
+}
+
+/// The first event at which two runs of the same plan differ.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Divergence {
+    /// The event's sequence number.
+    pub seq: u64,
+    /// The event's simulated time, in nanoseconds.
+    pub t: u64,
+    /// An excerpt of the first run's trace line, unless that run had ended.
+    pub first: Option<String>,
+    /// An excerpt of the second run's trace line, unless that run had ended.
+    pub second: Option<String>,
+}
+
+impl RunRecord {
+    /// Creates a record that has only the outcome, the reason and the findings of `verdict`.
+    #[must_use]
+    pub fn new(verdict: &Verdict) -> Self {
+        RunRecord {
+            kind: "run".to_owned(),
+            v: RESULT_FORMAT_VERSION.to_owned(),
+            outcome: verdict.outcome(),
+            reason: if let Verdict::Unknown(why) = verdict { Some(why.to_string()) } else { None },
+            scenario: None,
+            seed: None,
+            findings: verdict.violations().iter().map(Finding::from).collect(),
+            hash: None,
+            events: None,
+            verified: None,
+            diverged: None,
+            file: None,
+            report: None,
+            reproduce: None,
+            chunk: None,
+            details: Value::Null,
+        }
+    }
+
+    /// Attaches the lines that explain the first finding, if there is one.
+    #[must_use]
+    pub fn with_explanation(mut self, explanation: Vec<String>) -> Self {
+        if let Some(first) = self.findings.first_mut() {
+            first.explanation = explanation;
+        }
+        self
+    }
+
+    /// Returns the findings that are neither known nor expected.
+    pub fn new_findings(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().filter(|finding| finding.status == Status::New)
+    }
+
+    /// Returns the scenario and the seed of a run in a sweep, which always has both.
+    #[must_use]
+    pub fn run_id(&self) -> RunId {
+        RunId {
+            seed: self.seed.unwrap_or_default(),
+            scenario: self.scenario.clone().unwrap_or_default(),
+        }
+    }
+
+    /// Formats the record as a line of JSON, including its newline.
+    #[must_use]
+    pub fn to_line(&self) -> String {
+        crate::record::json(self)
+    }
+}
+
+impl From<&Violation> for Finding {
+    fn from(violation: &Violation) -> Self {
+        Finding {
+            sig: violation.signature.clone(),
+            circumstances: violation.circumstances.clone(),
+            status: violation.status.clone(),
+            subject: violation.subject().to_string(),
+            message: violation.message.clone(),
+            t: (violation.at > 0).then_some(violation.at),
+            ops: violation.ops.iter().map(ToString::to_string).collect(),
+            nodes: violation.nodes.iter().map(|node| format!("n{node}")).collect(),
+            core: violation.core.clone(),
+            explanation: Vec::new(),
+        }
+    }
+}
+
+/// Serializes a path even if it isn't valid UTF-8, for which serde would return an error.
+fn serialize_path<S: serde::Serializer>(path: &Option<PathBuf>, out: S) -> Result<S::Ok, S::Error> {
+    path.as_ref().map(|path| path.to_string_lossy()).serialize(out)
+}
+
+/// Returns the JSON Schema of a [`RunRecord`].
+#[must_use]
+pub fn run_record_schema() -> Value {
+    crate::summary::schema_for::<RunRecord>("Squall run record")
+}
