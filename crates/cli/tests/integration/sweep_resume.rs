@@ -141,6 +141,34 @@ fn signal_stops_sweep_gracefully() {
     }
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+fn result_survives_an_interruption_of_its_rerun() {
+    // A rerun happens in a worker's worker, where this adapter doesn't answer while `hold` exists.
+    let tmp = sweep_dir("interrupted-rerun");
+    let script = "grandparent=$(cut -d' ' -f4 /proc/$PPID/stat)
+        [ -e hold ] && grep -q __worker /proc/$grandparent/cmdline && cat >/dev/null";
+    tmp.write("node.sh", format!("{script}\nexec {:?}", crate::test_dir::example("primary")));
+    tmp.write("hold", "");
+    let plan = ["sweep", "plan", "short.toml", "--seeds=0..1", "--set=workload.mix={put=1,get=1}"];
+    tmp.write("plan.json", tmp.run(&[&plan[..], &["--sut=exec:sh node.sh"]].concat()).stdout);
+
+    let line = "sweep --plan plan.json --out out --resume --format json";
+    let child = start(&tmp, line);
+    wait_for_chunks(&tmp, "out", 2);
+    signal(&child, "-INT");
+    let result = CompletedProcess::from_output(child.wait_with_output().unwrap());
+    assert_eq!((result.code, &summary(&result)["pass"]), (75, &1.into()), "{result:?}");
+
+    // The determinism check is not lost either.
+    fs::remove_file(tmp.path("hold")).unwrap();
+    let resumed = summary(&run(&tmp, line));
+    assert!(
+        resumed["outcome"] == "pass" && resumed["run"] == 1 && resumed["repeated"] == 1,
+        "{resumed}"
+    );
+}
+
 /// Returns the PID of any child of the process `parent`.
 #[cfg(target_os = "linux")]
 fn child_of(parent: &str) -> Option<String> {

@@ -429,7 +429,9 @@ impl SweepPlan {
     #[must_use]
     pub fn is_partial(&self, record: &ChunkRecord) -> bool {
         match self.chunk_spec(record.footer.chunk) {
-            Some(ChunkSpec::Seeds { from, to, .. }) => record.footer.run < to - from,
+            Some(ChunkSpec::Seeds { from, to, .. }) => {
+                record.footer.run < to - from || record.footer.provisional
+            }
             Some(ChunkSpec::Canary) | None => false,
         }
     }

@@ -69,6 +69,10 @@ pub struct ChunkFooter {
     /// The number of seeds that produced different events when rerun. These don't count as
     /// passed.
     pub differed: u64,
+    /// Whether the last seed still awaits its rerun. The results of such a record count, but a
+    /// resumed sweep starts its chunk again, so that an interruption never skips that check.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub provisional: bool,
     /// An order-independent hash of every run's scenario, seed and trace hash, as 16 hex digits.
     pub digest: String,
     /// The distribution of each per-run counter, such as elections or crashes.
@@ -228,6 +232,7 @@ impl ChunkRecord {
         sum.unknown += footer.unknown;
         sum.repeated += footer.repeated;
         sum.differed += footer.differed;
+        sum.provisional |= footer.provisional;
         sum.digest = add_digests(&sum.digest, &footer.digest);
 
         merge_maps(&mut sum.counters, &footer.counters, CounterDistribution::add);

@@ -22,7 +22,7 @@ pub struct RecordSet<'a> {
     /// Each chunk's serialized record, compressed with zstd because a large sweep has tens of
     /// thousands of them.
     records: BTreeMap<u64, Box<[u8]>>,
-    /// The number of runs in each partial record.
+    /// The number of runs that need not be repeated in each partial record.
     partial_runs: BTreeMap<u64, u64>,
     /// Every distinct serialized record for each chunk whose records conflict.
     conflicting_chunks: BTreeMap<u64, BTreeSet<String>>,
@@ -149,17 +149,19 @@ impl<'a> RecordSet<'a> {
     pub fn insert(&mut self, record: ChunkRecord) {
         let chunk = record.footer.chunk;
         let runs = record.footer.run;
+        let is_provisional = record.footer.provisional;
         let is_partial = self.plan.is_partial(&record);
         let new = record.to_json_lines();
 
         let mut is_better = true;
         let mut conflicting = None;
         if let Some(known) = self.get(chunk) {
-            // Keep the longer record, or else the lexicographically smaller one, so that the result
-            // doesn't depend on arrival order.
+            // Keep the longer record, or else the final one, or else the lexicographically smaller
+            // one, so that the result doesn't depend on arrival order.
             let old = known.to_json_lines();
-            is_better = (Reverse(runs), &new) < (Reverse(known.footer.run), &old);
-            if !self.agree(known, record) {
+            is_better = (Reverse(runs), is_provisional, &new)
+                < (Reverse(known.footer.run), known.footer.provisional, &old);
+            if !is_provisional && !known.footer.provisional && !self.agree(known, record) {
                 conflicting = Some(old);
             }
         }
@@ -167,7 +169,7 @@ impl<'a> RecordSet<'a> {
         if is_better {
             self.records.insert(chunk, compress(&new));
             if is_partial {
-                self.partial_runs.insert(chunk, runs);
+                self.partial_runs.insert(chunk, if is_provisional { 0 } else { runs });
             } else {
                 self.partial_runs.remove(&chunk);
             }
@@ -212,7 +214,7 @@ impl<'a> RecordSet<'a> {
         self.contains(chunk) && !self.partial_runs.contains_key(&chunk)
     }
 
-    /// Returns the number of runs in each partial record, by chunk.
+    /// Returns the number of runs that need not be repeated in each partial record, by chunk.
     #[must_use]
     pub fn partial_runs(&self) -> &BTreeMap<u64, u64> {
         &self.partial_runs

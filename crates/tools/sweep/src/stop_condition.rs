@@ -100,7 +100,8 @@ impl StopCondition {
         set: &'a RecordSet<'_>,
     ) -> impl Iterator<Item = ChunkRecord> + 'a {
         let of_seeds = |chunk: &&u64| set.plan().chunk_spec(**chunk) != Some(ChunkSpec::Canary);
-        self.order.iter().filter(of_seeds).filter_map(|chunk| set.get(*chunk))
+        let records = self.order.iter().filter(of_seeds).filter_map(|chunk| set.get(*chunk));
+        records.filter(|record| !record.footer.provisional)
     }
 
     /// Returns this shard's run counts as `(total, completed)`, excluding runs of the self-test

@@ -110,7 +110,7 @@ fn run_seed(
         let mut worker = WorkerHandle::for_sweep(program, plan)?;
         let child = worker.child();
         let seeds = SeedsRequest { chunk, from: index, to: index + 1, time_left: None };
-        let reply = worker.run_seeds(seeds, &mut |seed| on_seed(seed, child.clone()))?;
+        let reply = worker.run_seeds(seeds, &mut |seed| on_seed(seed, child.clone()), &drop)?;
         let death = match reply {
             SeedsOutcome::Record(part) => return Ok(SeedResult::Record(part)),
             SeedsOutcome::Died(_) if (context.stopped)() => return Ok(SeedResult::Canceled),

@@ -23,9 +23,9 @@ const PAGE_KIB: u64 = 4;
 /// An event that a worker pool reports to its owner.
 #[derive(Debug)]
 pub enum PoolEvent {
-    /// A worker has finished with a chunk. The record covers the seeds that it ran, which excludes
-    /// those of an earlier attempt and those that the budget left no time for.
-    Done(Box<ChunkRecord>),
+    /// A worker has results for a chunk, and has finished with it unless they are provisional. The
+    /// record excludes the seeds of an earlier attempt and those that the budget left no time for.
+    Results(Box<ChunkRecord>),
     /// A worker died while running a chunk, in this or an earlier attempt at the sweep. Each of the
     /// chunk's seeds will be rerun in its own process.
     Died {
@@ -197,7 +197,7 @@ impl Shared {
             self.activity()[number] =
                 WorkerActivity { chunk: Some(chunk), ..WorkerActivity::default() };
             let done = match self.run(number, chunk, &mut worker, events) {
-                Ok(Some(record)) => events.send(PoolEvent::Done(Box::new(record))),
+                Ok(Some(record)) => events.send(PoolEvent::Results(Box::new(record))),
                 Ok(None) => break,
                 Err(error) => events.send(PoolEvent::Error(error)),
             };
@@ -257,8 +257,11 @@ impl Shared {
             let (from, to) = self.plan.seed_index_range(work);
             let time_left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
             let seeds = SeedsRequest { chunk, from: from + completed_seeds, to, time_left };
-            let answer =
-                worker.run_seeds(seeds, &mut |seed| on_seed_started(seed, child.clone()))?;
+            let answer = worker.run_seeds(
+                seeds,
+                &mut |seed| on_seed_started(seed, child.clone()),
+                &|record| drop(events.send(PoolEvent::Results(record))),
+            )?;
             let death = match answer {
                 SeedsOutcome::Record(record) => return Ok(Some(*record)),
                 SeedsOutcome::Died(death) => death,

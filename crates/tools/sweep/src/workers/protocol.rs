@@ -24,7 +24,7 @@ pub enum Request {
     /// reply.
     Plan(String),
     /// Runs some seeds of a chunk. The replies are a [`Reply::Started`] for each seed, and then a
-    /// [`Reply::Record`].
+    /// [`Reply::Record`]. A provisional record may precede the rerun of a seed.
     Seeds(SeedsRequest),
     /// Repeats one run. The last reply is a [`Reply::Answer`].
     Rerun {

@@ -143,8 +143,8 @@ impl WorkerHandle {
         self.child.clone()
     }
 
-    /// Runs some seeds of a chunk, and blocks until they complete or the worker dies. The callback
-    /// receives each seed as it starts.
+    /// Runs some seeds of a chunk, and blocks until they complete or the worker dies. The callbacks
+    /// receive each seed as it starts, and the results so far before a slow rerun.
     ///
     /// # Errors
     ///
@@ -153,6 +153,7 @@ impl WorkerHandle {
         &mut self,
         seeds: SeedsRequest,
         on_seed_started: &mut dyn FnMut(u64),
+        on_provisional: &dyn Fn(Box<ChunkRecord>),
     ) -> io::Result<SeedsOutcome> {
         self.send(&Request::Seeds(seeds));
         loop {
@@ -162,6 +163,9 @@ impl WorkerHandle {
                 Ok(Reply::Record(text)) => {
                     let mut assembler = RecordAssembler::default();
                     match text.lines().map(|line| assembler.push_line(line)).last() {
+                        Some(RecordLine::Complete(record)) if record.footer.provisional => {
+                            on_provisional(record)
+                        }
                         Some(RecordLine::Complete(record)) => {
                             return Ok(SeedsOutcome::Record(record));
                         }

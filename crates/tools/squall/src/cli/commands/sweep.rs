@@ -305,15 +305,17 @@ fn run(
     }
     stop.completed_chunks(set).for_each(|record| progress.count_resumed_failures(&record));
 
+    let resumed: Vec<_> = stop.completed_chunks(set).filter(|part| plan.is_partial(part)).collect();
     let mut signaled = None;
     let mut broken = None;
     loop {
         match pool.events.recv_timeout(TICK) {
             // After the first error, discard all further records.
-            Ok(PoolEvent::Done(_)) if broken.is_some() => {}
-            Ok(PoolEvent::Done(new_runs)) => {
-                let record = extend_record(set, &new_runs);
+            Ok(PoolEvent::Results(_)) if broken.is_some() => {}
+            Ok(PoolEvent::Results(new_runs)) => {
+                let record = extend_record(&resumed, &new_runs);
                 match sink.put(&record, plan) {
+                    Ok(()) if record.footer.provisional => set.insert(record),
                     Ok(()) => {
                         pool.mark_saved(record.footer.chunk);
                         set.insert(record);
@@ -365,9 +367,10 @@ fn run(
     broken.map_or(Ok(()), Err)
 }
 
-/// Returns a chunk's record so far: its partial record, if it has one, followed by `new_runs`.
-fn extend_record(set: &RecordSet<'_>, new_runs: &ChunkRecord) -> ChunkRecord {
-    let Some(mut record) = set.get(new_runs.footer.chunk) else { return new_runs.clone() };
+/// Returns a chunk's record so far: the part that was `resumed`, if any, followed by `new_runs`.
+fn extend_record(resumed: &[ChunkRecord], new_runs: &ChunkRecord) -> ChunkRecord {
+    let earlier = resumed.iter().find(|part| part.footer.chunk == new_runs.footer.chunk);
+    let Some(mut record) = earlier.cloned() else { return new_runs.clone() };
     record.append(new_runs.clone());
     record
 }

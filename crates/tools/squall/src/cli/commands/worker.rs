@@ -36,9 +36,8 @@ pub(crate) fn worker(context: &Context) -> Result<u8, CommandError> {
         match serde_json::from_str(&line).map_err(CommandError::bad_input)? {
             Request::Plan(text) => sweep = ChunkRunner::new(&text, context),
             Request::Seeds(seeds) => {
-                let on_start = |run| send(Reply::Started(run));
                 let runner = sweep.as_ref().map_err(CommandError::clone);
-                let record = runner.and_then(|runner| runner.run_seeds(seeds, received, &on_start));
+                let record = runner.and_then(|runner| runner.run_seeds(seeds, received, &send));
                 send_result(record.map(|record| Reply::Record(record.to_json_lines())));
             }
             Request::Rerun { header, job } => send_result(rerun(&header, job, context)),

@@ -8,7 +8,7 @@ use std::time::Instant;
 use squall_simulator::RunReport;
 use squall_sweep::caveats::WORKAROUNDS;
 use squall_sweep::record::RunTotals;
-use squall_sweep::workers::protocol::{Job, RunName, SeedsRequest};
+use squall_sweep::workers::protocol::{Job, Reply, RunName, SeedsRequest};
 use squall_sweep::{ChunkRecord, ChunkSpec, PlannedScenario, RunRecord, SweepPlan};
 use squall_trace::{Signature, TestOutcome, Verdict, Violation};
 
@@ -81,14 +81,14 @@ impl<'a> ChunkRunner<'a> {
         })
     }
 
-    /// Runs the requested seeds, and passes each to `on_start` first. If the chunk is the sweep's
+    /// Runs the requested seeds, and announces each through `send`. If the chunk is the sweep's
     /// self-test, which is expected to fail, stops at the first failure. The time limit counts
     /// from when the request was `received`.
     pub(crate) fn run_seeds(
         &self,
         seeds: SeedsRequest,
         received: Instant,
-        on_start: &dyn Fn(RunName),
+        send: &dyn Fn(Reply),
     ) -> Result<ChunkRecord, CommandError> {
         let SeedsRequest { chunk, from, to, time_left } = seeds;
         let work = self.plan.chunk_spec(chunk).ok_or_else(|| {
@@ -103,12 +103,13 @@ impl<'a> ChunkRunner<'a> {
                 ChunkSpec::Canary => &self.canary,
             };
 
-            on_start(RunName { scenario: loaded.scenario.name.clone(), seed });
+            send(Reply::Started(RunName { scenario: loaded.scenario.name.clone(), seed }));
             let run = match work {
                 ChunkSpec::Seeds { .. } => {
                     let planned = loaded.plan(seed, &self.plan.set);
                     let mut run = self.run(&planned)?;
                     if self.needs_rerun(&run, index) {
+                        self.send_provisional(&record, &run, send);
                         self.verify(&planned, &mut run)?;
                     }
                     run
@@ -165,6 +166,17 @@ impl<'a> ChunkRunner<'a> {
 
         let is_new = record.new_findings().next().is_some();
         self.plan.verify.should_verify(index) || (is_new && !self.plan.tests_external_program())
+    }
+
+    /// Reports the results so far before a separate program's `run` is repeated. The rerun can take
+    /// minutes, and an interruption would otherwise lose the first run as well.
+    fn send_provisional(&self, earlier: &ChunkRecord, run: &RunTotals, send: &dyn Fn(Reply)) {
+        if self.plan.tests_external_program() {
+            let mut record = earlier.clone();
+            record.push_run(run.clone());
+            record.footer.provisional = true;
+            send(Reply::Record(record.to_json_lines()));
+        }
     }
 
     /// Repeats a run in a fresh process, and adds the result to its record.
