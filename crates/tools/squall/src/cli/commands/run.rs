@@ -255,7 +255,7 @@ fn divergence(run: &PlannedRun, context: &Context) -> Result<Verification, Comma
 
 /// Shrinks the failure in `trace`, and prints the result.
 fn shrink(trace: &Path, args: OutputArgs, context: &Context) -> Result<(), CommandError> {
-    let text = shrinking::shrink_saved_trace(trace, args.quiet, context)?;
+    let text = shrinking::shrink_saved_trace(trace, None, args.quiet, context)?;
     match args.result.format {
         Format::Human => output::print_result(&text)?,
         // The text would make the JSON on stdout invalid.

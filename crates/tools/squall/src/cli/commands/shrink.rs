@@ -1,12 +1,12 @@
 //! The `squall shrink` command, which minimizes a failing run to a small, readable case.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args as ClapArgs;
 
-use crate::cli::args::OutputArgs;
+use crate::cli::args::{FindingArgs, OutputArgs};
 use crate::cli::context::Context;
-use crate::cli::execution::shrinking::{self, Budget, SHRUNK_CASE_FILE};
+use crate::cli::execution::shrinking::{self, Budget};
 use crate::cli::execution::signals::Signals;
 use crate::cli::exit;
 use crate::cli::printing::output::{self, CommandError, Format};
@@ -18,7 +18,10 @@ pub(crate) struct ShrinkArgs {
     /// A trace or case file, a run directory, a run ID, or `latest`.
     #[arg(value_name = "TARGET")]
     pub(crate) target: String,
-    /// The output case file, or `-` for stdout. Defaults to shrunk.case.toml next to the trace.
+    #[command(flatten)]
+    selection: FindingArgs,
+    /// The output case file, or `-` for stdout. Defaults to a file next to the trace whose name
+    /// ends in shrunk.case.toml.
     #[arg(short, long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
     /// Stop after simulating this many events, such as 500k or 100M, and keep the smallest case
@@ -35,12 +38,14 @@ pub(crate) struct ShrinkArgs {
 pub(crate) fn shrink(args: &ShrinkArgs, context: &Context) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let source = saved_runs::resolve_unshrunk(&args.target)?;
-    let path = args.out.clone().unwrap_or_else(|| default_output_path(&source));
+    let finding = args.selection.finding.as_ref();
+    let path = args.out.clone().unwrap_or_else(|| shrinking::default_output_path(&source, finding));
     destination::prepare_output_path(&[Some(&path)], &[Some(&source)])?;
 
     let quiet = args.output.quiet;
     let result = shrinking::shrink_and_save(
         &source,
+        finding,
         path,
         args.budget.unwrap_or_default(),
         &signals,
@@ -54,13 +59,4 @@ pub(crate) fn shrink(args: &ShrinkArgs, context: &Context) -> Result<u8, Command
     };
     output::print_result(&text)?;
     Ok(signals.exit_code().unwrap_or(exit::PASS))
-}
-
-/// Returns the default output path, which is next to the source trace or case.
-fn default_output_path(source: &Path) -> PathBuf {
-    let name = source.file_name().unwrap_or_default().to_string_lossy();
-    match name.strip_suffix(".case.toml") {
-        Some(stem) => source.with_file_name(format!("{stem}-shrunk.case.toml")),
-        None => source.with_file_name(SHRUNK_CASE_FILE),
-    }
 }

@@ -4,17 +4,19 @@
 //! interrupted search loses little. The final case is verified in a fresh process, and then run
 //! with other seeds to measure its failure rate.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use squall_scenario::{Case, CaseOrigin, Expectation, Plan, Scenario, fault_to_json};
+use squall_report::why::{ExplainTarget, find_violation};
+use squall_scenario::{Case, CaseOrigin, Expectation, KnownFailure, Plan, Scenario, fault_to_json};
 use squall_simulator::shrink::{
     DEFAULT_BUDGET, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult, TRIGGER_PASS,
 };
 use squall_system::OptionValues;
-use squall_trace::{CheckId, Signature, UnknownCause, Verdict};
+use squall_trace::{CheckId, Event, Signature, UnknownCause, Verdict};
 
 use crate::cli::args::parse_duration;
 use crate::cli::context::Context;
@@ -105,6 +107,46 @@ struct FailingRun {
     origin: Option<CaseOrigin>,
 }
 
+impl FailingRun {
+    /// Makes the finding that `target` selects among the run's `events` the one to shrink.
+    ///
+    /// The search preserves a run's first new violation, so the other findings become known
+    /// failures. The shrunk case only keeps that entry if it still has one of them.
+    fn select(&mut self, target: &ExplainTarget, events: &[Event]) -> Result<(), CommandError> {
+        let (_, selected) = find_violation(events, target).map_err(CommandError::bad_input)?;
+        self.signature.clone_from(&selected.signature);
+        self.title = case::title(&selected.message);
+
+        let scenario = &mut self.plan.scenario;
+        scenario.known_failures.retain(|entry| selected.status.known_as() != Some(&entry.name));
+
+        let violations = events.iter().filter_map(|event| event.kind.violation());
+        let mut others: BTreeSet<_> =
+            violations.map(|other| other.signature.same_failure()).collect();
+        others.remove(&selected.signature.same_failure());
+        if !others.is_empty() {
+            let reason = "The original run also had these failures.";
+            scenario.add_known_failures(vec![KnownFailure::new(
+                case::OTHER_FAILURES,
+                reason,
+                Vec::from_iter(others),
+            )]);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the default path of the case for a `finding` of the trace or case `source`. The traces of
+/// a sweep share a directory, so the name identifies both the run and the finding.
+pub(crate) fn default_output_path(source: &Path, finding: Option<&ExplainTarget>) -> PathBuf {
+    // The names of a case and of a compressed trace have two extensions.
+    let name = lookup::stem(Path::new(&lookup::stem(source)));
+    let mut parts = if saved_runs::TRACE.starts_with(&name) { Vec::new() } else { vec![name] };
+    parts.extend(finding.map(|target| format::slugify(&target.to_string())));
+    parts.push(SHRUNK_CASE_FILE.to_owned());
+    source.with_file_name(parts.join("-"))
+}
+
 /// The result of shrinking a failure.
 pub(crate) struct ShrinkOutput {
     failure: FailingRun,
@@ -123,19 +165,13 @@ pub(crate) struct ShrinkOutput {
 /// implements `--shrink` for `run` and `sweep`.
 pub(crate) fn shrink_saved_trace(
     trace: &Path,
+    finding: Option<&ExplainTarget>,
     quiet: bool,
     context: &Context,
 ) -> Result<String, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
-
-    // The name of a compressed trace has two extensions.
-    let name = lookup::stem(Path::new(&lookup::stem(trace)));
-    let path = trace.with_file_name(match saved_runs::TRACE.starts_with(&name) {
-        true => SHRUNK_CASE_FILE.to_owned(),
-        false => format!("{name}-{SHRUNK_CASE_FILE}"),
-    });
-
-    let found = shrink_and_save(trace, path, Budget::default(), &signals, quiet, context)?;
+    let path = default_output_path(trace, finding);
+    let found = shrink_and_save(trace, finding, path, Budget::default(), &signals, quiet, context)?;
     Ok(render_text(&found, context.color.on_stdout()))
 }
 
@@ -143,6 +179,7 @@ pub(crate) fn shrink_saved_trace(
 /// saves the result.
 pub(crate) fn shrink_and_save(
     source: &Path,
+    finding: Option<&ExplainTarget>,
     path: PathBuf,
     budget: Budget,
     signals: &Signals,
@@ -150,6 +187,9 @@ pub(crate) fn shrink_and_save(
     context: &Context,
 ) -> Result<ShrinkOutput, CommandError> {
     let mut failure = load_failure(source, context)?;
+    if let Some(target) = finding {
+        failure.select(target, &traces::read_events(source, context)?)?;
+    }
 
     // Only a file can be replaced by a better case later.
     let is_file =
@@ -263,7 +303,7 @@ fn search(
 fn run_shrink_candidate(
     failure: &FailingRun,
     plan: &Plan,
-    observer: &mut dyn FnMut(&squall_trace::Event),
+    observer: &mut dyn FnMut(&Event),
 ) -> squall_simulator::RunReport {
     let mut report = failure.sut.run(plan, observer);
 

@@ -127,17 +127,12 @@ fn trace_name(group: &FailureGroup) -> String {
     format!("traces/{}-{}.jsonl.zst", group.earliest.scenario, group.earliest.seed)
 }
 
+/// Returns the name of a finding's report. Those of a run's later findings are numbered.
 fn page_name(group: &FailureGroup) -> String {
-    format!("traces/{}.html", finding_name(group))
-}
-
-/// Returns the stem for the files about one finding, such as `swarm-7`, or `swarm-7.1` for the next
-/// finding of that run.
-fn finding_name(group: &FailureGroup) -> String {
     let RunId { scenario, seed } = &group.earliest;
     match group.position {
-        0 => format!("{scenario}-{seed}"),
-        position => format!("{scenario}-{seed}.{position}"),
+        0 => format!("traces/{scenario}-{seed}.html"),
+        position => format!("traces/{scenario}-{seed}.{position}.html"),
     }
 }
 
@@ -169,11 +164,12 @@ pub(crate) fn mark_latest(set: &RecordSet<'_>, summary: &SweepSummary) {
 
 /// Saves a minimized case next to the trace of each new signature.
 pub(crate) fn shrink(summary: &SweepSummary, context: &Context) {
-    for group in summary.failures().filter(|group| group.position == 0) {
+    for group in summary.failures() {
         let Some(trace) = group.trace.as_ref().map(Path::new) else { continue };
+        let finding = (group.position > 0).then(|| target(group));
 
         // An error while shrinking doesn't change the sweep's outcome.
-        match shrinking::shrink_saved_trace(trace, true, context) {
+        match shrinking::shrink_saved_trace(trace, finding.as_ref(), true, context) {
             Ok(small) => output::eprint_line(small.trim_end()),
             Err(error) => error.warn(),
         }
