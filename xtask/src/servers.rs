@@ -137,7 +137,9 @@ fn run_cases(sh: &Shell, squall: &Path, name: &str) -> Result<()> {
 
         // Another build of the server has other schedules, so the failure may move to another seed.
         let replay = repo::summary(cmd!(sh, "{squall} replay {case}"))?;
-        if replay["outcome"] != "ok" {
+        let is_expected =
+            replay["outcome"] == "fail" && replay["findings"][0]["status"] == "expected";
+        if !is_expected && replay["outcome"] != "pass" {
             problems.push(format!("{file} no longer reproduces: {replay}"));
             continue;
         }
@@ -149,8 +151,7 @@ fn run_cases(sh: &Shell, squall: &Path, name: &str) -> Result<()> {
         }
 
         // Only a sweep applies the list.
-        let moved = &replay["other_seeds"]["seed"];
-        let seed = if moved.is_null() { &replay["seed"] } else { moved }.to_string();
+        let seed = replay["seed"].to_string();
         let out = repo::scratch(sh, "case")?;
         let sweep = cmd!(sh, "{squall} sweep {case} --seed {seed} --seeds 1 --out {out}");
         let summary = repo::summary(sweep.args(["--verify=none", "--known-failures", &list]))?;

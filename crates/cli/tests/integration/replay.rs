@@ -25,7 +25,7 @@ fn failure_replays_from_trace_alone() {
     for target in [&runs[0], &runs[0][..6], &format!(".squall/runs/{}", runs[0])] {
         let result = tmp.run(&["replay", target, "--format", "json"]);
         assert_eq!(result.code, 100, "{result:?}");
-        assert_eq!(result.json()["same"], true);
+        assert!(result.json()["diverged"].is_null() && result.json()["hash"].is_string());
     }
 }
 
@@ -188,4 +188,30 @@ fn cleanup_spares_recent_and_protected_runs() {
     assert!(result.stderr.contains("cleanup  6 old runs removed"), "{result:?}");
     let left = std::fs::read_dir(&runs).expect("runs").flatten().filter(|run| run.path().is_dir());
     assert_eq!((left.count(), marked.exists()), (21, true));
+}
+
+#[test]
+fn every_command_prints_the_same_record_of_a_run() {
+    let tmp = crate::sweep::sweep_dir("one-record");
+    let run = |line: &str| crate::sweep::run(&tmp, line);
+    let record = |line: &str| {
+        let result = run(&format!("{line} --format json"));
+        let line = result.stdout.lines().find(|line| line.starts_with(r#"{"type":"run""#));
+        let record: squall_sweep::RunRecord = serde_json::from_str(line.unwrap()).unwrap();
+        assert_eq!(result.code, i32::from(record.outcome.exit_code()), "{result:?}");
+        record
+    };
+
+    let first = record("run wrong.toml --seed 17");
+    let added = run("corpus add latest").stdout;
+    let replay_case = format!("replay {}", added.split_whitespace().nth(1).unwrap());
+    for line in ["sweep wrong.toml --seeds 17..18", "replay latest", &replay_case, "corpus verify"]
+    {
+        let again = record(line);
+        assert_eq!((&again.hash, again.seed), (&first.hash, Some(17)), "{line}");
+        assert_eq!(again.findings[0].message, first.findings[0].message, "{line}");
+    }
+    for line in ["check latest", "shrink latest --budget 1"] {
+        assert_eq!(record(line).findings[0].sig, first.findings[0].sig, "{line}");
+    }
 }

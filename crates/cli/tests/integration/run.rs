@@ -318,7 +318,7 @@ fn stop_on_violation_gives_short_replayable_trace() {
     let replayed = tmp.run(&["replay", "t.jsonl", "--format", "json"]);
     assert_eq!(replayed.code, 100, "{replayed:?}");
     let replayed = replayed.json();
-    assert_eq!((&replayed["same"], &replayed["now"]["hash"]), (&true.into(), &stopped["hash"]));
+    assert_eq!(replayed["hash"], stopped["hash"]);
 }
 
 #[test]

@@ -73,7 +73,7 @@ fn json_output_reports_sizes() {
     let size = |when: &str, of: &str| output[when][of].as_u64().expect("expected a number");
     assert!(size("after", "events") < size("before", "events"), "{output}");
     assert!(size("after", "nodes") < size("before", "nodes"), "{output}");
-    assert!(output["minimal"] == true && output["case"] == "small.toml", "{output}");
+    assert!(output["details"]["minimal"] == true && output["file"] == "small.toml", "{output}");
 }
 
 #[test]

@@ -8,11 +8,12 @@ use std::path::Path;
 
 use squall_scenario::{Case, Evidence, Requirement};
 use squall_simulator::RunDivergence;
+use squall_trace::TestOutcome;
 use squall_trace::text::{escape_controls, format_log_line, shell_quote};
 
 use crate::recording::{self, Recording, TRACE_FILE};
 use crate::scenario::ScenarioSource;
-use crate::verification::{self, CaseOutcome, CaseResult};
+use crate::verification::{self, CaseResult};
 
 use crate::{Scenario, Simulation, SimulationReport, Sut, Verdict, logging, seed};
 
@@ -140,7 +141,7 @@ impl Simulation {
         }
         let notes = result.answer.iter().chain(&result.notes);
         text.extend(notes.map(|note| format!("case `{name}`: {note}\n")));
-        if result.outcome == CaseOutcome::AsExpected {
+        if result.outcome == TestOutcome::Pass {
             eprint!("{}", printable(&text));
             return Ok(());
         }

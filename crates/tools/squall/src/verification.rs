@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use squall_scenario::{Case, CaseOrigin, Expectation, FailureRate, Requirement, Scenario};
 use squall_simulator::{RunReport, shrink};
 use squall_trace::text::{format_overrides, shell_quote};
-use squall_trace::{CheckId, Exemption, Status, UnknownCause, Verdict, Violation};
+use squall_trace::{CheckId, Exemption, Status, TestOutcome, UnknownCause, Verdict, Violation};
 
 use crate::lookup::ScenarioFile;
 use crate::planned_run::PlannedRun;
@@ -40,29 +40,10 @@ const ORIGIN_SEEDS: u64 = 20;
 /// The scenario that stands in for an origin that can't be found.
 const DEFAULT_ORIGIN: &str = "swarm";
 
-/// The result of comparing a case's actual verdict with its expected verdict.
-///
-/// The variants are in increasing order of severity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum CaseOutcome {
-    /// The verdict is the expected one. An expected failure may have moved to another seed.
-    AsExpected,
-    /// The case passed, but missed a required coverage point or check, and has no origin to run.
-    NotReached,
-    /// The runs were inconclusive, or none of them ran as recorded.
-    Unknown,
-    /// The case should have failed, but its bug did not occur.
-    NotReproduced,
-    /// A run has a violation that the case doesn't list.
-    Failed,
-    /// Rerunning the case in a second process produced a different trace hash.
-    #[cfg(feature = "cli")]
-    Nondeterministic,
-}
-
 /// The result of verifying a case.
 pub(crate) struct CaseResult {
-    pub(crate) outcome: CaseOutcome,
+    /// `Pass` if the verdict is the one that the case expects, even if that is a failure.
+    pub(crate) outcome: TestOutcome,
     /// The report of the saved seed.
     pub(crate) report: RunReport,
     /// The run of another seed that has failed.
@@ -83,7 +64,7 @@ pub(crate) struct FailedSeed {
 
 impl CaseResult {
     /// Creates a result from the saved seed alone.
-    pub(crate) fn new(outcome: CaseOutcome, report: RunReport) -> Self {
+    pub(crate) fn new(outcome: TestOutcome, report: RunReport) -> Self {
         CaseResult { outcome, report, failed: None, origin: None, answer: None, notes: Vec::new() }
     }
 
@@ -100,13 +81,13 @@ impl CaseResult {
         let must_pass = !expect.must_fail;
         let has_saved_failed = self.report.verdict.has_new_violation();
         let is_open = match (self.outcome, &self.report.verdict) {
-            (CaseOutcome::Unknown, Verdict::Unknown(why)) => why.cause == UnknownCause::MissedStep,
-            (CaseOutcome::AsExpected | CaseOutcome::NotReached, _) => must_pass,
-            (CaseOutcome::Failed, _) if expect.must_fail => {
+            (TestOutcome::Unknown, Verdict::Unknown(why)) => why.cause == UnknownCause::MissedStep,
+            (TestOutcome::Pass | TestOutcome::Untested, _) => must_pass,
+            (TestOutcome::Fail, _) if expect.must_fail => {
                 return self.fail_differently(saved, "this bug still occurs".to_owned());
             }
-            (CaseOutcome::Failed, _) => !is_regression(case, &self.report),
-            (outcome, _) => outcome == CaseOutcome::NotReproduced,
+            (TestOutcome::Fail, _) => !is_regression(case, &self.report),
+            (outcome, _) => outcome == TestOutcome::NoRepro,
         };
         let is_handwritten = case.origin.is_none() && expect.signatures.is_empty();
         if !is_open || is_handwritten {
@@ -145,7 +126,7 @@ impl CaseResult {
         // Nothing has failed, which only means something if a seed has run as recorded.
         let origin = self.find_origin(case, saved);
         if let (0, Some(deviation)) = (passed, deviation) {
-            self.outcome = CaseOutcome::Unknown;
+            self.outcome = TestOutcome::Unknown;
             self.notes.push(format!(
                 "this case no longer fails, but no seed runs it as recorded: {deviation}"
             ));
@@ -160,11 +141,10 @@ impl CaseResult {
                 }
             }
         } else if others.passed == 0 && !must_pass {
-            self.outcome = CaseOutcome::Unknown;
+            self.outcome = TestOutcome::Unknown;
             self.notes.push("the saved seed passes, but no other runs as recorded".to_owned());
         } else {
-            self.outcome =
-                if must_pass { CaseOutcome::AsExpected } else { CaseOutcome::NotReproduced };
+            self.outcome = if must_pass { TestOutcome::Pass } else { TestOutcome::NoRepro };
             self.notes.push(format!("this bug no longer occurs in {}", count_seeds(passed)));
         }
 
@@ -192,7 +172,7 @@ impl CaseResult {
         self.outcome = outcome(case, &found.report);
         let note = format!("the saved seed doesn't have this bug, but {}", found.describe());
         self.failed = Some(found);
-        if case.scenario.expect.must_fail && self.outcome == CaseOutcome::Failed {
+        if case.scenario.expect.must_fail && self.outcome == TestOutcome::Fail {
             return self.fail_differently(saved, answer);
         }
 
@@ -216,7 +196,7 @@ impl CaseResult {
 
         self.notes.push(format!("seed {seed} has a different failure: {labels}"));
         self.answer = Some(answer);
-        self.outcome = CaseOutcome::Failed;
+        self.outcome = TestOutcome::Fail;
         self
     }
 
@@ -232,7 +212,7 @@ impl CaseResult {
             if report.verdict.has_new_violation() {
                 let failed = FailedSeed { run, report };
                 self.notes.push(format!("{ran}: {}", failed.describe()));
-                self.outcome = CaseOutcome::Failed;
+                self.outcome = TestOutcome::Fail;
                 self.failed = Some(failed);
                 return;
             }
@@ -241,7 +221,7 @@ impl CaseResult {
 
         self.notes.push(format!("{ran}: {} passed", count_seeds(passed)));
         if passed > 0 {
-            self.outcome = CaseOutcome::AsExpected;
+            self.outcome = TestOutcome::Pass;
         }
     }
 
@@ -337,15 +317,15 @@ fn is_regression(case: &Case, report: &RunReport) -> bool {
 
 /// Compares a run with its case. A run can have several violations, so each expected signature must
 /// match one of them, and all of the others must be known failures.
-pub(crate) fn outcome(case: &Case, report: &RunReport) -> CaseOutcome {
+pub(crate) fn outcome(case: &Case, report: &RunReport) -> TestOutcome {
     let unmet = case.unmet_requirements(&report.evidence());
     let is_missed = unmet.iter().any(|unmet| matches!(unmet, Requirement::Failure(_)));
     match report.verdict {
-        Verdict::Unknown(_) => CaseOutcome::Unknown,
-        _ if is_missed => CaseOutcome::NotReproduced,
-        _ if report.verdict.has_new_violation() => CaseOutcome::Failed,
-        Verdict::Pass if !unreached_guards(case, report).is_empty() => CaseOutcome::NotReached,
-        Verdict::Pass | Verdict::Fail(_) => CaseOutcome::AsExpected,
+        Verdict::Unknown(_) => TestOutcome::Unknown,
+        _ if is_missed => TestOutcome::NoRepro,
+        _ if report.verdict.has_new_violation() => TestOutcome::Fail,
+        Verdict::Pass if !unreached_guards(case, report).is_empty() => TestOutcome::Untested,
+        Verdict::Pass | Verdict::Fail(_) => TestOutcome::Pass,
     }
 }
 
@@ -511,8 +491,7 @@ mod tests {
         let saved = PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]);
 
         let crash = Verdict::Fail(vec![Violation::new(Signature::new("sut", "halt"), "")]);
-        for (verdict, expected) in
-            [(Verdict::Pass, CaseOutcome::AsExpected), (crash, CaseOutcome::Failed)]
+        for (verdict, expected) in [(Verdict::Pass, TestOutcome::Pass), (crash, TestOutcome::Fail)]
         {
             let report = RunReport { verdict, ..saved.report() };
             let result = CaseResult::new(outcome(&case, &report), report);
@@ -533,7 +512,7 @@ mod tests {
         let report = RunReport { verdict: Verdict::Pass, missed: Vec::new(), ..saved.report() };
         let result = CaseResult::new(outcome(&case, &report), report);
         let result = result.verify(&case, &saved, &|_| Err(String::new()));
-        assert_eq!(result.outcome, CaseOutcome::Unknown);
+        assert_eq!(result.outcome, TestOutcome::Unknown);
         assert!(result.notes.concat().contains("no other runs as recorded"), "{:?}", result.notes);
     }
 

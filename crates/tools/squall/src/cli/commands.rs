@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
+use squall_trace::TestOutcome;
 
 use crate::cli::args::parse_duration;
 use crate::cli::context::Context;
@@ -323,7 +324,7 @@ pub(crate) fn dispatch(args: Args, systems: Systems) -> ExitCode {
         output::eprint_line(&error.message);
         error.code
     });
-    if code == exit::NONDETERMINISM {
+    if code == TestOutcome::Nondeterministic.exit_code() {
         context.systems.explain_nondeterminism();
     }
 

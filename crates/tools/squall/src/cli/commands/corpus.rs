@@ -21,7 +21,8 @@ use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 use serde_json::json;
 use squall_scenario::{Case, Expectation};
 use squall_simulator::{RunReport, shrink};
-use squall_trace::{CheckId, SignaturePattern, Verdict};
+use squall_sweep::RunRecord;
+use squall_trace::{CheckId, SignaturePattern, TestOutcome, Verdict};
 use toml::de::DeTable;
 
 use crate::cli::args::OutputArgs;
@@ -36,7 +37,7 @@ use crate::cli::printing::output::{self, CommandError, Format, Style};
 use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::saved_runs;
 use crate::planned_run::PlannedRun;
-use crate::verification::{self, CaseOutcome, CaseResult};
+use crate::verification::{self, CaseResult};
 use crate::{Sut, recording};
 
 /// The name of the JSON Schema file for cases. If the corpus directory contains this file, new
@@ -165,8 +166,8 @@ pub(crate) fn add(
 
     let result = try_out(&mut case, context)?;
     let CaseResult { outcome, report, .. } = &result;
-    let awaits_fix = *outcome == CaseOutcome::Failed && !case.scenario.expect.must_fail;
-    if *outcome != CaseOutcome::AsExpected && !awaits_fix {
+    let awaits_fix = *outcome == TestOutcome::Fail && !case.scenario.expect.must_fail;
+    if *outcome != TestOutcome::Pass && !awaits_fix {
         let reason = describe(&case, &result) + &result.other_seeds_note();
         let is_gone = result.origin.is_some() && case.scenario.expect.must_fail;
         let hint = if is_gone { "; if the bug is fixed, use --expect pass" } else { "" };
@@ -228,7 +229,7 @@ fn describe_addition(case: &Case, result: &CaseResult, directory: &Path) -> Stri
         lines.push(format!("also fails with {rate}"));
     }
 
-    if result.outcome == CaseOutcome::Failed {
+    if result.outcome == TestOutcome::Fail {
         let now = case::verdict_label(result.decisive_report());
         lines.push(format!("this case does not pass yet: it fails with {now}"));
         lines.push(format!("once the bug is fixed, run `{}`", corpus_command("update", directory)));
@@ -255,13 +256,13 @@ fn write_new_case(case: &Case, path: &Path, directory: &Path) -> Result<(), Comm
 ///
 /// Nothing is stored for a case that should pass but still fails, because fixing the bug will
 /// change its run. A case that should pass always names its system, so that no other can pass it.
-fn record_run(case: &mut Case, sut: &Sut, outcome: CaseOutcome, report: &RunReport) {
+fn record_run(case: &mut Case, sut: &Sut, outcome: TestOutcome, report: &RunReport) {
     let recording = case::recording(sut, report.hash, report.events);
-    case.recorded = (outcome == CaseOutcome::AsExpected).then_some(recording);
+    case.recorded = (outcome == TestOutcome::Pass).then_some(recording);
     if !case.scenario.expect.must_fail && case.scenario.sut.is_none() {
         case.scenario.sut = Some(sut.name().to_owned());
     }
-    if outcome == CaseOutcome::AsExpected && report.verdict == Verdict::Pass {
+    if outcome == TestOutcome::Pass && report.verdict == Verdict::Pass {
         case::add_guard(case, report);
     }
 }
@@ -372,7 +373,7 @@ fn expectation(
 fn round_trip(
     case: &Case,
     context: &Context,
-) -> Result<(PlannedRun, CaseOutcome, RunReport), CommandError> {
+) -> Result<(PlannedRun, TestOutcome, RunReport), CommandError> {
     let (read, run) = find::parse_case("the new case", case.to_toml().as_bytes(), &[], context)?;
     let (outcome, report) = case::run(&read, &run, context)?;
 
@@ -423,18 +424,9 @@ enum OnDrift {
 
 /// The result of verifying one corpus file.
 struct VerifiedFile {
-    path: String,
-    /// A description of the expected result.
-    expect: String,
-    outcome: CaseOutcome,
-    /// The actual verdict or signature.
-    actual: String,
+    record: RunRecord,
     /// A human-readable description of the outcome.
     message: String,
-    /// The coverage points and checks that the case requires but the run did not reach.
-    unreached: Vec<String>,
-    /// The result of the other seeds, as JSON.
-    other_seeds: serde_json::Value,
     /// Whether the file was rewritten.
     is_updated: bool,
     /// The suggested follow-up commands.
@@ -453,7 +445,7 @@ fn verify(
     let entries = entries(directory)?;
     if entries.is_empty() {
         let message = format!("no cases or traces found in {}", directory.display());
-        return Err(CommandError::new(exit::NOTHING_TO_RUN, message));
+        return Err(CommandError::new(TestOutcome::Nothing.exit_code(), message));
     }
 
     let mut outcomes = Vec::new();
@@ -463,33 +455,27 @@ fn verify(
             true => verify_case(path, &args.known_failures, on_drift, directory, context)?,
             false => verify_trace(path, on_drift, context)?,
         };
-        outcomes.push(verified.outcome);
+        outcomes.push(verified.record.outcome);
 
-        let is_routine = verified.outcome == CaseOutcome::AsExpected && !verified.is_updated;
+        let is_routine = verified.record.outcome == TestOutcome::Pass && !verified.is_updated;
         let text = match args.output.result.format {
             Format::Human if args.output.quiet && is_routine => continue,
-            Format::Human => render_text(&verified, context.color.on_stdout()),
-            Format::Json => json_line(&verified),
+            Format::Human => render_text(path, &verified, context.color.on_stdout()),
+            Format::Json => verified.record.to_line(),
         };
         output::print_result(&text)?;
     }
 
-    let code = worst_exit_code(&outcomes);
-    let passed = outcomes.iter().filter(|outcome| **outcome == CaseOutcome::AsExpected).count();
-    let text = match args.output.result.format {
-        Format::Human => format!(
+    let passed = outcomes.iter().filter(|outcome| **outcome == TestOutcome::Pass).count();
+    if args.output.result.format == Format::Human {
+        output::print_result(&format!(
             "{}  {passed} of {} verified in {}\n",
             output::label("corpus", Style::Plain, context.color.on_stdout()),
             format::format_count(outcomes.len() as u64, "file", "files"),
             format::format_wall_time(started.elapsed()),
-        ),
-        Format::Json => {
-            let line = json!({ "type": "corpus_end", "files": outcomes.len(), "ok": passed, "exit": code });
-            format!("{line}\n")
-        }
-    };
-    output::print_result(&text)?;
-    Ok(code)
+        ))?;
+    }
+    Ok(outcomes.into_iter().fold(TestOutcome::Pass, Ord::max).exit_code())
 }
 
 fn verify_case(
@@ -499,16 +485,16 @@ fn verify_case(
     directory: &Path,
     context: &Context,
 ) -> Result<VerifiedFile, CommandError> {
-    let (mut case, run) = known_failures.load_case(path, context)?;
+    let (mut case, mut run) = known_failures.load_case(path, context)?;
     let (outcome, report) = case::run(&case, &run, context)?;
     let mut result = case::verify(&case, &run, CaseResult::new(outcome, report), context);
 
-    let is_valid = result.outcome == CaseOutcome::AsExpected;
+    let is_valid = result.outcome == TestOutcome::Pass;
     let is_updated = is_valid
         && on_drift == OnDrift::Record
-        && update_case(path, &mut case, run.clone(), &mut result, context)?;
+        && update_case(path, &mut case, &mut run, &mut result, context)?;
 
-    let CaseResult { outcome, report, .. } = &result;
+    let report = &result.report;
     let mut message = describe(&case, &result);
     if is_valid && report.verdict == Verdict::Pass && is_unguarded_regression(&case) {
         message.push_str("  (no required coverage or checks)");
@@ -517,13 +503,8 @@ fn verify_case(
     message += &result.other_seeds_note();
 
     Ok(VerifiedFile {
-        path: path.display().to_string(),
-        expect: case.scenario.expect.to_string(),
-        outcome: *outcome,
-        actual: case::verdict_label(report),
+        record: result.to_record(&case, &run, path),
         message,
-        unreached: verification::unreached_guards(&case, report),
-        other_seeds: result.other_seeds_json(result.next_command(path)),
         is_updated,
         next: next_commands(path, directory, &result),
     })
@@ -537,8 +518,8 @@ fn is_unguarded_regression(case: &Case) -> bool {
 fn next_commands(path: &Path, directory: &Path, result: &CaseResult) -> Vec<String> {
     let quoted = format::quote_path(path);
     match (result.outcome, result.next_command(path)) {
-        (CaseOutcome::AsExpected, _) => Vec::new(),
-        (CaseOutcome::NotReproduced, Some(sweep)) => {
+        (TestOutcome::Pass, _) => Vec::new(),
+        (TestOutcome::NoRepro, Some(sweep)) => {
             vec![sweep, format!("{} {quoted} --expect pass", corpus_command("add", directory))]
         }
         (_, Some(command)) => vec![command],
@@ -551,16 +532,16 @@ fn describe(case: &Case, result: &CaseResult) -> String {
     let expect = case.scenario.expect.to_string();
     let report = result.decisive_report();
     match (result.outcome, &report.verdict) {
-        (CaseOutcome::AsExpected, _) => expect,
-        (CaseOutcome::Nondeterministic, _) => {
+        (TestOutcome::Pass, _) => expect,
+        (TestOutcome::Nondeterministic, _) => {
             format!("expected {expect}, but the events differ between runs")
         }
-        (CaseOutcome::Failed, _) => result.describe_failure(),
-        (CaseOutcome::NotReached, _) => {
+        (TestOutcome::Fail, _) => result.describe_failure(),
+        (TestOutcome::Untested, _) => {
             let unreached = verification::unreached_guards(case, report).join(", ");
             format!("the case passes, but no longer reaches {unreached}")
         }
-        (CaseOutcome::Unknown, Verdict::Pass) => {
+        (TestOutcome::Unknown, Verdict::Pass) => {
             format!("expected {expect}, but the runs were inconclusive")
         }
         (_, Verdict::Unknown(reason)) => {
@@ -580,7 +561,7 @@ fn describe(case: &Case, result: &CaseResult) -> String {
 fn update_case(
     path: &Path,
     case: &mut Case,
-    mut run: PlannedRun,
+    run: &mut PlannedRun,
     result: &mut CaseResult,
     context: &Context,
 ) -> Result<bool, CommandError> {
@@ -588,18 +569,18 @@ fn update_case(
     if let Some(seed) = result.moved_seed() {
         case.seed = seed;
         case.failure_rate = None;
-        let known_failures = run.plan.scenario.known_failures;
-        run = PlannedRun::new(&run.sut, &case.scenario, seed, &[]);
+        let known_failures = run.plan.scenario.known_failures.clone();
+        *run = PlannedRun::new(&run.sut, &case.scenario, seed, &[]);
         run.plan.scenario.add_known_failures(known_failures);
 
-        let (outcome, report) = case::run(case, &run, context)?;
+        let (outcome, report) = case::run(case, run, context)?;
         *result = CaseResult::new(outcome, report);
-        if outcome != CaseOutcome::AsExpected {
+        if outcome != TestOutcome::Pass {
             return Ok(false);
         }
     }
     if case.scenario.expect.must_fail && case.failure_rate.is_none() {
-        case.failure_rate = verification::measure(case, &run, &|| true);
+        case.failure_rate = verification::measure(case, run, &|| true);
     }
 
     let report = &result.report;
@@ -610,7 +591,7 @@ fn update_case(
     let text = String::from_utf8_lossy(&crate::lookup::read(path)?).into_owned();
     let updated = match text.strip_suffix(&old.to_toml()) {
         Some(head) if old.recorded.is_none() => {
-            record_run(case, &run.sut, CaseOutcome::AsExpected, report);
+            record_run(case, &run.sut, TestOutcome::Pass, report);
             format!("{head}{}", case.to_toml())
         }
         _ if *case == old => return Ok(false),
@@ -670,72 +651,43 @@ fn verify_trace(
     on_drift: OnDrift,
     context: &Context,
 ) -> Result<VerifiedFile, CommandError> {
-    let (code, actual) = traces::replay_quietly(path, context)?;
-    let has_changed = matches!(code, exit::NOT_REPRODUCED | exit::NONDETERMINISM);
+    let recorded = traces::read(path, context)?;
+    let result = traces::compare(&recorded, context)?;
+
+    // A reference trace must keep its events, so it isn't enough that it still fails.
+    let has_moved = result.outcome == TestOutcome::Fail && recorded.has_panic_moved(&result.report);
+    let has_changed = result.difference.is_some() && !has_moved;
     let is_updated =
         has_changed && on_drift == OnDrift::Record && traces::record_again(path, context)?;
 
-    let expect = "the recorded events".to_owned();
-    let (outcome, message) = match code {
-        _ if is_updated || !has_changed => (CaseOutcome::AsExpected, expect.clone()),
-        exit::NOT_REPRODUCED => (
-            CaseOutcome::NotReproduced,
-            format!("the events have changed; the verdict is {actual}"),
-        ),
-        _ => (
-            CaseOutcome::Nondeterministic,
-            format!("expected {expect}, but the events differ between runs"),
-        ),
+    let (outcome, message) = if is_updated || !has_changed {
+        (TestOutcome::Pass, "the recorded events".to_owned())
+    } else if result.outcome == TestOutcome::Nondeterministic {
+        (result.outcome, "the events differ between runs".to_owned())
+    } else {
+        let actual = case::verdict_label(&result.report);
+        (TestOutcome::NoRepro, format!("the events have changed; the verdict is {actual}"))
     };
 
     let replay = format!("{} replay {}", invocation::command_name(), format::quote_path(path));
     Ok(VerifiedFile {
-        path: path.display().to_string(),
-        expect,
-        outcome,
-        actual,
+        record: RunRecord { outcome, ..result.to_record(path) },
         message,
-        unreached: Vec::new(),
-        other_seeds: serde_json::Value::Null,
         is_updated,
-        next: if outcome == CaseOutcome::AsExpected { Vec::new() } else { vec![replay] },
+        next: if outcome == TestOutcome::Pass { Vec::new() } else { vec![replay] },
     })
 }
 
-/// Returns the exit code of the most severe outcome.
-fn worst_exit_code(outcomes: &[CaseOutcome]) -> u8 {
-    outcomes.iter().max().map_or(exit::PASS, |worst| worst.exit_code())
-}
-
-fn render_text(verified: &VerifiedFile, color: bool) -> String {
-    let VerifiedFile { path, message, next, .. } = verified;
-    let (label, style) = match verified.outcome {
-        CaseOutcome::AsExpected if verified.is_updated => ("updated", Style::Success),
-        CaseOutcome::AsExpected => ("ok", Style::Success),
-        CaseOutcome::NotReproduced => ("NO-REPRO", Style::Warning),
-        CaseOutcome::NotReached => ("UNTESTED", Style::Warning),
-        CaseOutcome::Unknown => ("UNKNOWN", Style::Warning),
-        CaseOutcome::Failed => ("FAIL", Style::Failure),
-        CaseOutcome::Nondeterministic => ("NONDET", Style::Failure),
+fn render_text(path: &Path, verified: &VerifiedFile, color: bool) -> String {
+    let VerifiedFile { record, message, is_updated, next } = verified;
+    let label = match is_updated {
+        true => output::label("updated", Style::Success, color),
+        false => output::outcome(record.outcome, color),
     };
 
     let next: String = next.iter().map(|command| format!("          {command}\n")).collect();
     let message = format::wrap_lines(&format!("          {message}"));
-    format!("{}  {path}\n{message}\n{next}", output::label(label, style, color))
-}
-
-fn json_line(verified: &VerifiedFile) -> String {
-    let line = json!({
-        "type": "verified",
-        "path": verified.path,
-        "expect": verified.expect,
-        "now": verified.actual,
-        "outcome": verified.outcome.name(),
-        "unreached": verified.unreached,
-        "other_seeds": verified.other_seeds,
-        "updated": verified.is_updated,
-    });
-    format!("{line}\n")
+    format!("{label}  {}\n{message}\n{next}", path.display())
 }
 
 #[cfg(test)]
@@ -763,15 +715,5 @@ mod tests {
 
         let json = replace_measurements(r#"{ "seed": 1, "recorded": {} }"#, &case).unwrap();
         assert!(json.contains("\"seed\": 5") && json.contains("\"events\": 12"), "{json}");
-    }
-
-    #[test]
-    fn most_severe_outcome_sets_exit_code() {
-        use CaseOutcome::{AsExpected, Failed, Nondeterministic, NotReproduced, Unknown};
-        assert_eq!(worst_exit_code(&[AsExpected, NotReproduced, Unknown]), exit::NOT_REPRODUCED);
-        assert_eq!(worst_exit_code(&[NotReproduced, Failed, AsExpected]), exit::FAIL);
-        assert_eq!(worst_exit_code(&[Failed, Nondeterministic]), exit::NONDETERMINISM);
-        assert_eq!(worst_exit_code(&[AsExpected, Unknown]), exit::UNKNOWN);
-        assert_eq!(worst_exit_code(&[AsExpected]), exit::PASS);
     }
 }

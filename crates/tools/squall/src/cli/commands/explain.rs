@@ -118,20 +118,17 @@ fn error_code(word: &str) -> Option<String> {
     Some(format!("{code}: {meaning}\n"))
 }
 
-/// Explains an exit code, given its number or one of its verdict labels.
+/// Explains an exit code, given its number or the word of its outcome.
 fn exit_code(word: &str) -> Option<String> {
     let number = word.strip_prefix("exit/").unwrap_or(word);
     let mut codes = exit::EXIT_CODES.iter();
-    let exit::ExitCodeInfo { code, verdicts, about } = codes.find(|code| {
+    let exit::ExitCodeInfo { code, outcome, about } = codes.find(|code| {
         code.code.to_string() == number
-            || code.verdicts.iter().any(|verdict| verdict.eq_ignore_ascii_case(word))
+            || code.outcome.is_some_and(|outcome| outcome.word().eq_ignore_ascii_case(word))
     })?;
 
-    let verdicts = match verdicts.is_empty() {
-        true => String::new(),
-        false => format!(" ({})", verdicts.join(", ")),
-    };
-    Some(format!("exit code {code}{verdicts}: {about}\n"))
+    let label = outcome.map_or(String::new(), |outcome| format!(" ({})", outcome.word()));
+    Some(format!("exit code {code}{label}: {about}\n"))
 }
 
 /// Returns a line that describes what must happen in a run for `check` to be exercised. Returns an

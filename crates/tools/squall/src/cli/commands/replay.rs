@@ -17,14 +17,13 @@ mod server;
 use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
-use serde_json::json;
 use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Case, KnownFailure};
-use squall_simulator::RunReport;
 use squall_simulator::operator::{Moment, OPERATOR};
+use squall_sweep::RunRecord;
 use squall_sweep::workers::protocol::Job;
 use squall_system::NodeId;
-use squall_trace::{Event, TraceHeader, Verdict};
+use squall_trace::{Event, TestOutcome, TraceHeader, Verdict};
 
 use self::server::Stop;
 use crate::cli::args::OutputArgs;
@@ -33,7 +32,6 @@ use crate::cli::execution::breakpoint::Breakpoint;
 use crate::cli::execution::case;
 use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::{record, rerun};
-use crate::cli::exit;
 use crate::cli::input::find;
 use crate::cli::input::known_failures::{KnownFailureArgs, other_bugs};
 use crate::cli::input::registry::server::keeping_data;
@@ -42,7 +40,7 @@ use crate::cli::printing::output::{self, Color, CommandError, Format, Style, det
 use crate::cli::printing::{format, invocation};
 use crate::cli::storage::saved_runs;
 use crate::planned_run::PlannedRun;
-use crate::verification::{self, CaseOutcome, CaseResult};
+use crate::verification::{self, CaseResult};
 use crate::{Sut, recording};
 
 /// The trace of the latest replay that has diverged, or of the other seed that has failed in its
@@ -182,12 +180,20 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     }
 
     // A failure may be gone only because the schedule has changed, so look for it with other seeds.
+    let mut json = result.to_record(&path);
     let mut verified = None;
-    if result.code == exit::NOT_REPRODUCED
+    if result.outcome == TestOutcome::NoRepro
         && let Some(case) = recorded.failure_case()
     {
         let others = verify_failure(&case, &sut, known_failures, context);
-        result.code = exit_code(&case, others.outcome);
+        result.outcome = replay_outcome(&case, &others);
+        json = RunRecord {
+            outcome: result.outcome,
+            reproduce: others.failed.as_ref().and(next_command(&others)),
+            diverged: json.diverged,
+            details: json.details,
+            ..others.to_record(&case, &recorded.run, &path)
+        };
         verified = Some(others);
     }
 
@@ -206,9 +212,9 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
 
     output::print_result(&match args.output.result.format {
         Format::Human => text,
-        Format::Json => result.to_json(verified.as_ref(), &path),
+        Format::Json => json.to_line(),
     })?;
-    Ok(result.code)
+    Ok(result.outcome.exit_code())
 }
 
 /// Verifies the `case` for a trace's failure, with the user's `known_failures`.
@@ -226,27 +232,23 @@ fn verify_failure(
     case::verify(case, &saved, CaseResult::new(outcome, report), context)
 }
 
-/// Returns the exit code for a case's outcome. A failure has code 100 even if the case expects it.
-fn exit_code(case: &Case, outcome: CaseOutcome) -> u8 {
-    match (outcome, case.scenario.expect.must_fail) {
-        (CaseOutcome::AsExpected, true) => exit::FAIL,
-        _ => outcome.exit_code(),
+/// Returns the outcome of replaying a case. A failure is reported even if the case expects it.
+fn replay_outcome(case: &Case, result: &CaseResult) -> TestOutcome {
+    match result.outcome {
+        TestOutcome::Pass if case.scenario.expect.must_fail => TestOutcome::Fail,
+        outcome => outcome,
     }
 }
 
 /// Describes the search of other seeds for the failure that a trace `was` recorded with.
-fn describe_verification(was: &str, result: &CaseResult, color: bool) -> String {
+fn describe_verification(was: &str, result: &CaseResult) -> String {
     let now = case::verdict_label(result.decisive_report());
-    let gone = format!("does not reproduce: expected {was}, but the verdict is now {now}");
-    let (word, style, text) = match result.outcome {
-        CaseOutcome::AsExpected => {
-            ("FAIL", Style::Failure, format!("{now}  the system has changed, and still fails"))
-        }
-        CaseOutcome::Failed => ("FAIL", Style::Failure, result.describe_failure()),
-        CaseOutcome::Unknown => ("UNKNOWN", Style::Warning, gone),
-        _ => ("NO-REPRO", Style::Warning, gone),
+    let text = match result.outcome {
+        TestOutcome::Pass => format!("{now}  the system has changed, and still fails"),
+        TestOutcome::Fail => result.describe_failure(),
+        _ => format!("does not reproduce: expected {was}, but the verdict is now {now}"),
     };
-    format!("{}  {text}{}", output::label(word, style, color), result.other_seeds_note())
+    text + &result.other_seeds_note()
 }
 
 /// Returns the command that repeats the failure of another seed of a trace, or else sweeps its origin.
@@ -260,7 +262,8 @@ fn next_command(result: &CaseResult) -> Option<String> {
 
 impl ReplayResult<'_> {
     fn to_text(&self, verified: Option<&CaseResult>, color: bool) -> String {
-        let ReplayResult { code, recorded, report, difference } = self;
+        let ReplayResult { outcome, recorded, report, difference } = self;
+        let label = output::outcome(*outcome, color);
         let was = recorded.footer.signature.as_deref().unwrap_or(&recorded.footer.verdict);
 
         let Some(difference) = difference else {
@@ -269,7 +272,6 @@ impl ReplayResult<'_> {
                 Verdict::Fail(_) => format!("{was}  same signature, "),
                 Verdict::Unknown(_) => format!("{was}  "),
             };
-            let label = output::outcome(report.verdict.outcome(), color);
             let hash = squall_trace::format_hash(report.hash);
             let inputs = recorded.describe_changed_inputs(report);
             return format!("{label}  {name}same events, same hash {hash}\n{inputs}");
@@ -283,8 +285,7 @@ impl ReplayResult<'_> {
         let TraceHeader { name, seed, overrides, .. } = &recorded.header;
         let again = detail("reproduce", &invocation::reproduce_command(name, *seed, overrides));
 
-        if *code == exit::FAIL && recorded.has_panic_moved(report) {
-            let label = output::outcome(report.verdict.outcome(), color);
+        if *outcome == TestOutcome::Fail && recorded.has_panic_moved(report) {
             return format!(
                 "{label}  {now}  the panic is now at a different source location; it was \
                  recorded as {was}\n"
@@ -296,9 +297,9 @@ impl ReplayResult<'_> {
         let [old, new] = difference.excerpts();
         let evidence = format!("{}{}{inputs}", detail("recorded", &old), detail("now", &new));
         if let Some(result) = verified {
-            let head = describe_verification(was, result, color);
+            let head = describe_verification(was, result);
             let mut text =
-                format::wrap_lines(&format!("{head}\n          {changed}\n")) + &evidence;
+                format::wrap_lines(&format!("{label}  {head}\n          {changed}\n")) + &evidence;
             if let Some(command) = next_command(result) {
                 text +=
                     &detail(if result.failed.is_some() { "reproduce" } else { "sweep" }, &command);
@@ -307,16 +308,14 @@ impl ReplayResult<'_> {
         }
 
         let evidence = evidence + &again;
-        if *code == exit::FAIL {
-            let label = output::outcome(report.verdict.outcome(), color);
+        if *outcome == TestOutcome::Fail {
             return format::wrap_lines(&format!(
                 "{label}  {now}  the system has changed, and the run still fails\n          \
                  {changed}\n"
             )) + &evidence;
         }
 
-        if *code == exit::NOT_REPRODUCED {
-            let label = output::label("NO-REPRO", Style::Warning, color);
+        if *outcome == TestOutcome::NoRepro {
             let problem = match was == now {
                 true => format!("the system has changed, and the verdict is still {now}"),
                 false => {
@@ -330,39 +329,6 @@ impl ReplayResult<'_> {
         let head = difference.to_text(color);
         format!("{head}          the verdict was {was} and is now {now}\n{inputs}{again}")
     }
-
-    fn to_json(&self, verified: Option<&CaseResult>, path: &Path) -> String {
-        let ReplayResult { code, recorded: RecordedRun { header, footer, .. }, .. } = self;
-        let line = json!({
-            "type": "replay",
-            "v": "1.0",
-            "squall": crate::VERSION,
-            "trace": path.display().to_string(),
-            "scenario": header.name,
-            "seed": header.seed,
-            "exit": code,
-            "same": self.difference.is_none(),
-            "diverged": self.difference.as_ref().map(record::TraceDifference::to_divergence),
-            "changed_inputs": self.recorded.changed_inputs(&self.report),
-            "recorded": {
-                "verdict": footer.verdict,
-                "sig": footer.signature,
-                "hash": format!("{:016x}", footer.hash),
-            },
-            "now": report_json(&self.report),
-            "other_seeds": verified.map(|result| result.other_seeds_json(next_command(result))),
-        });
-        format!("{line}\n")
-    }
-}
-
-/// Returns a run's verdict, signature and hash as JSON.
-fn report_json(report: &RunReport) -> serde_json::Value {
-    json!({
-        "verdict": report.verdict.name(),
-        "sig": report.verdict.signature(),
-        "hash": format!("{:016x}", report.hash),
-    })
 }
 
 /// Describes how the build that recorded the trace differs from the current one, if it does.
@@ -413,7 +379,10 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
         (Some(stop), Some(script)) => {
             let code = stop.exec(script)?;
             return code.ok_or_else(|| {
-                CommandError::new(exit::NONDETERMINISM, "two runs of the case differ")
+                CommandError::new(
+                    TestOutcome::Nondeterministic.exit_code(),
+                    "two runs of the case differ",
+                )
             });
         }
         (Some(stop), None) => stop.write_cores()?,
@@ -427,24 +396,24 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
     logs::print_backtrace(&report);
 
     let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
-    if outcome == CaseOutcome::NotReproduced
+    if outcome == TestOutcome::NoRepro
         && traces::has_panic_moved(case.scenario.expect.signatures.first(), events, &report)
     {
-        outcome = CaseOutcome::AsExpected;
+        outcome = TestOutcome::Pass;
     }
 
     let result = case::verify(&case, &saved, CaseResult::new(outcome, report), context);
-    let code = exit_code(&case, result.outcome);
+    let outcome = replay_outcome(&case, &result);
 
     let mut text = match args.output.result.format {
         Format::Human => render_text(&case, &run.sut, &result, context.color.on_stdout()),
-        Format::Json => json_line(&case, code, &result, path),
+        Format::Json => RunRecord { outcome, ..result.to_record(&case, &saved, path) }.to_line(),
     };
     if let (Format::Human, Some(command)) = (args.output.result.format, result.next_command(path)) {
         text += &detail(if result.failed.is_some() { "reproduce" } else { "sweep" }, &command);
     }
     output::print_result(&text)?;
-    Ok(code)
+    Ok(outcome.exit_code())
 }
 
 fn render_text(case: &Case, sut: &Sut, result: &CaseResult, color: bool) -> String {
@@ -458,54 +427,26 @@ fn render_text(case: &Case, sut: &Sut, result: &CaseResult, color: bool) -> Stri
         _ => format!("hash {hash}{moved}"),
     };
 
-    let (word, style, text) = match (result.outcome, case.scenario.expect.must_fail) {
-        (CaseOutcome::AsExpected, false) => {
-            ("PASS", Style::Success, format!("as expected, {same}"))
+    let text = match result.outcome {
+        TestOutcome::Pass if case.scenario.expect.must_fail => {
+            format!("{now}  as expected, {same}")
         }
-        (CaseOutcome::AsExpected, true) => {
-            ("FAIL", Style::Failure, format!("{now}  as expected, {same}"))
-        }
-        (CaseOutcome::NotReproduced, _) => {
-            let text =
-                format!("does not reproduce: expected {expect}, but the verdict is now {now}");
-            ("NO-REPRO", Style::Warning, format!("{text}\n          {same}"))
-        }
-        (CaseOutcome::Failed, _) => ("FAIL", Style::Failure, result.describe_failure()),
-        (CaseOutcome::NotReached, _) => {
+        TestOutcome::Pass => format!("as expected, {same}"),
+        TestOutcome::NoRepro => format!(
+            "does not reproduce: expected {expect}, but the verdict is now {now}\n          {same}"
+        ),
+        TestOutcome::Fail => result.describe_failure(),
+        TestOutcome::Untested => {
             let unreached = verification::unreached_guards(case, report).join(", ");
-            let text = format!("the case passes, but no longer reaches {unreached}");
-            ("UNTESTED", Style::Warning, format!("{text}\n          {same}"))
+            format!("the case passes, but no longer reaches {unreached}\n          {same}")
         }
-        (CaseOutcome::Unknown, _) => {
-            ("UNKNOWN", Style::Warning, format!("expected {expect}, {same}"))
+        TestOutcome::Nondeterministic => {
+            format!("a fresh process produced different events; expected {expect}")
         }
-        (CaseOutcome::Nondeterministic, _) => {
-            let text = format!("a fresh process produced different events; expected {expect}");
-            ("NONDET", Style::Failure, text)
-        }
+        _ => format!("expected {expect}, {same}"),
     };
 
+    let label = output::outcome(replay_outcome(case, result), color);
     let others = result.other_seeds_note();
-    format::wrap_lines(&format!("{}  {text}{others}\n", output::label(word, style, color)))
-}
-
-fn json_line(case: &Case, code: u8, result: &CaseResult, path: &Path) -> String {
-    let CaseResult { outcome, report, .. } = result;
-    let recorded = case.recorded.as_ref();
-    let line = json!({
-        "type": "replay",
-        "v": "1.0",
-        "squall": crate::VERSION,
-        "case": path.display().to_string(),
-        "scenario": case.scenario.name,
-        "seed": case.seed,
-        "exit": code,
-        "outcome": outcome.name(),
-        "unreached": verification::unreached_guards(case, report),
-        "expect": { "verdict": case.scenario.expect.verdict(), "signatures": case.scenario.expect.signatures },
-        "recorded": recorded.map(|r| json!({ "hash": r.hash, "events": r.events })),
-        "now": report_json(report),
-        "other_seeds": result.other_seeds_json(result.next_command(path)),
-    });
-    format!("{line}\n")
+    format::wrap_lines(&format!("{label}  {text}{others}\n"))
 }

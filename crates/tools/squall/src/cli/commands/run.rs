@@ -29,7 +29,7 @@ use crate::cli::storage::{destination, saved_runs};
 use crate::lookup;
 use crate::planned_run::PlannedRun;
 use crate::seed::Seed;
-use crate::verification::{self, CaseOutcome};
+use crate::verification;
 
 use result::{RunResult, Verification};
 
@@ -281,7 +281,7 @@ fn execute(
 /// Returns the signature that a case expects, if its run no longer has that failure.
 fn unreproduced_signature(case: &Case, report: &RunReport) -> Option<String> {
     let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
-    let is_gone = verification::outcome(case, report) == CaseOutcome::NotReproduced
+    let is_gone = verification::outcome(case, report) == TestOutcome::NoRepro
         && !traces::has_panic_moved(case.scenario.expect.signatures.first(), events, report);
     if is_gone { case.scenario.expect.signatures.first().map(ToString::to_string) } else { None }
 }

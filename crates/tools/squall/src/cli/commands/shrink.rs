@@ -55,7 +55,7 @@ pub(crate) fn shrink(args: &ShrinkArgs, context: &Context) -> Result<u8, Command
 
     let text = match args.output.result.format {
         Format::Human => shrinking::render_text(&result, context.color.on_stdout()),
-        Format::Json => format!("{}\n", shrinking::to_json(&result)),
+        Format::Json => shrinking::to_record(&result).to_line(),
     };
     output::print_result(&text)?;
     Ok(signals.exit_code().unwrap_or(exit::PASS))

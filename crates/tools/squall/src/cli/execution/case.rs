@@ -5,47 +5,21 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use squall_scenario::{Case, CaseOrigin, CaseRecording, KnownFailure};
 use squall_simulator::RunReport;
-use squall_trace::{CheckId, Violation};
+use squall_sweep::RunRecord;
+use squall_trace::{CheckId, TestOutcome, Violation};
 
 use crate::cli::context::Context;
-use crate::cli::execution::rerun;
-use crate::cli::exit;
+use crate::cli::execution::{record, rerun};
 use crate::cli::input::find;
 use crate::cli::printing::output::CommandError;
 use crate::cli::printing::{format, invocation};
 use crate::lookup::ScenarioFile;
 use crate::planned_run::PlannedRun;
-use crate::verification::{self, CaseOutcome, CaseResult, outcome};
+use crate::verification::{self, CaseResult, outcome};
 use crate::{Sut, recording};
-
-impl CaseOutcome {
-    /// Returns the exit code that `corpus verify` uses for this outcome.
-    pub(crate) fn exit_code(self) -> u8 {
-        match self {
-            CaseOutcome::AsExpected => exit::PASS,
-            CaseOutcome::NotReproduced => exit::NOT_REPRODUCED,
-            CaseOutcome::NotReached => exit::UNTESTED,
-            CaseOutcome::Failed => exit::FAIL,
-            CaseOutcome::Unknown => exit::UNKNOWN,
-            CaseOutcome::Nondeterministic => exit::NONDETERMINISM,
-        }
-    }
-
-    /// Returns the name used in JSON output.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            CaseOutcome::AsExpected => "ok",
-            CaseOutcome::NotReproduced => "not-reproduced",
-            CaseOutcome::Failed => "failed",
-            CaseOutcome::NotReached => "not-reached",
-            CaseOutcome::Unknown => "unknown",
-            CaseOutcome::Nondeterministic => "differs",
-        }
-    }
-}
 
 /// Runs a case, repeats it in a fresh process to check determinism, and compares the verdict with
 /// the expected one.
@@ -53,13 +27,13 @@ pub(crate) fn run(
     case: &Case,
     run: &PlannedRun,
     context: &Context,
-) -> Result<(CaseOutcome, RunReport), CommandError> {
+) -> Result<(TestOutcome, RunReport), CommandError> {
     let report = run.report();
     crate::error::check_setup(&report)?;
 
     let outcome = match rerun::hash_in_child(run, context)? == report.hash {
         true => outcome(case, &report),
-        false => CaseOutcome::Nondeterministic,
+        false => TestOutcome::Nondeterministic,
     };
     Ok((outcome, report))
 }
@@ -85,7 +59,7 @@ impl CaseResult {
 
     /// Returns the seed to which a known bug has moved, if it has.
     pub(crate) fn moved_seed(&self) -> Option<u64> {
-        let failed = self.failed.as_ref().filter(|_| self.outcome == CaseOutcome::AsExpected)?;
+        let failed = self.failed.as_ref().filter(|_| self.outcome == TestOutcome::Pass)?;
         Some(failed.run.plan.seed)
     }
 
@@ -101,7 +75,7 @@ impl CaseResult {
         Some(invocation::reproduce_command(scenario, failed.run.plan.seed, &failed.run.overrides))
     }
 
-    /// Returns the first line about a case that has [failed](CaseOutcome::Failed).
+    /// Returns the first line about a case that has [failed](TestOutcome::Fail).
     pub(crate) fn describe_failure(&self) -> String {
         match &self.answer {
             Some(answer) => answer.clone(),
@@ -114,15 +88,24 @@ impl CaseResult {
         self.notes.iter().map(|note| format!("\n          {note}")).collect()
     }
 
-    /// Returns the result of the other seeds as JSON, with the `next` command to run.
-    pub(crate) fn other_seeds_json(&self, next: Option<String>) -> Value {
-        let failed = self.failed.as_ref();
-        json!({
-            "seed": failed.map(|failed| failed.run.plan.seed),
-            "sig": failed.and_then(|failed| failed.report.verdict.signature()),
-            "notes": self.answer.iter().chain(&self.notes).collect::<Vec<_>>(),
-            "next": next,
-        })
+    /// Returns the record of the run that the outcome is based on: that of another seed if one has
+    /// failed, and else the `saved` one. `path` is the case's file.
+    pub(crate) fn to_record(&self, case: &Case, saved: &PlannedRun, path: &Path) -> RunRecord {
+        let mut record = record::of_run(saved, &self.report);
+        if let Some(failed) = &self.failed {
+            record = record::of_run(&failed.run, &failed.report);
+            record.reproduce = self.next_command(path);
+        }
+
+        let reasons =
+            Vec::from_iter(self.answer.iter().chain(&self.notes).chain(&record.reason).cloned());
+        RunRecord {
+            outcome: self.outcome,
+            reason: (!reasons.is_empty()).then(|| reasons.join("; ")),
+            file: Some(path.to_owned()),
+            details: json!({ "unreached": verification::unreached_guards(case, &self.report) }),
+            ..record
+        }
     }
 }
 
@@ -289,17 +272,17 @@ mod tests {
         let stale = fail(stale_read);
         let stall = fail("liveness/no-leader");
         for (expect, verdict, expected) in [
-            (&stale, failure(&["sut/halted", stale_read]), CaseOutcome::AsExpected),
-            (&stale, failure(&["linearizable/lost-update"]), CaseOutcome::AsExpected),
-            (&stale, failure(&["durability/lost", stale_read]), CaseOutcome::AsExpected),
-            (&fail("liveness/*"), failure(&["liveness/no-commit"]), CaseOutcome::AsExpected),
-            (&stall, failure(&["liveness/no-commit"]), CaseOutcome::NotReproduced),
-            (&stale, failure(&["sut/halted"]), CaseOutcome::NotReproduced),
-            (&stale, failure(&[stale_read, "sut/panic"]), CaseOutcome::Failed),
-            (&stale, Verdict::Pass, CaseOutcome::NotReproduced),
-            (&pass, Verdict::Pass, CaseOutcome::AsExpected),
-            (&pass, failure(&[stale_read]), CaseOutcome::Failed),
-            (&pass, Verdict::unknown(UnknownCause::RunLimit, ""), CaseOutcome::Unknown),
+            (&stale, failure(&["sut/halted", stale_read]), TestOutcome::Pass),
+            (&stale, failure(&["linearizable/lost-update"]), TestOutcome::Pass),
+            (&stale, failure(&["durability/lost", stale_read]), TestOutcome::Pass),
+            (&fail("liveness/*"), failure(&["liveness/no-commit"]), TestOutcome::Pass),
+            (&stall, failure(&["liveness/no-commit"]), TestOutcome::NoRepro),
+            (&stale, failure(&["sut/halted"]), TestOutcome::NoRepro),
+            (&stale, failure(&[stale_read, "sut/panic"]), TestOutcome::Fail),
+            (&stale, Verdict::Pass, TestOutcome::NoRepro),
+            (&pass, Verdict::Pass, TestOutcome::Pass),
+            (&pass, failure(&[stale_read]), TestOutcome::Fail),
+            (&pass, Verdict::unknown(UnknownCause::RunLimit, ""), TestOutcome::Unknown),
         ] {
             assert_eq!(compare(expect, verdict.clone()), expected, "{expect:?}, {verdict:?}");
         }

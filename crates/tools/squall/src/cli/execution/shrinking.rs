@@ -9,20 +9,20 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use squall_report::why::{ExplainTarget, find_violation};
 use squall_scenario::{Case, CaseOrigin, Expectation, KnownFailure, Plan, Scenario, fault_to_json};
 use squall_simulator::shrink::{
     DEFAULT_BUDGET, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult, TRIGGER_PASS,
 };
+use squall_sweep::RunRecord;
 use squall_system::OptionValues;
-use squall_trace::{CheckId, Event, Signature, UnknownCause, Verdict};
+use squall_trace::{CheckId, Event, Signature, TestOutcome, UnknownCause, Verdict};
 
 use crate::cli::args::parse_duration;
 use crate::cli::context::Context;
-use crate::cli::execution::case;
 use crate::cli::execution::signals::Signals;
-use crate::cli::exit;
+use crate::cli::execution::{case, record};
 use crate::cli::input::find;
 use crate::cli::input::registry::server::anchor_description;
 use crate::cli::input::traces::{self, RecordedRun};
@@ -31,7 +31,7 @@ use crate::cli::printing::output::{self, CommandError, Style};
 use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::{destination, html, saved_runs};
 use crate::planned_run::PlannedRun;
-use crate::verification::{self, CaseOutcome};
+use crate::verification;
 use crate::{Sut, lookup};
 
 /// The maximum number of faults to list in the output. The same limit applies separately to
@@ -149,7 +149,8 @@ pub(crate) fn default_output_path(source: &Path, finding: Option<&ExplainTarget>
 
 /// The result of shrinking a failure.
 pub(crate) struct ShrinkOutput {
-    failure: FailingRun,
+    /// The record of the shrunk case's run.
+    record: RunRecord,
     shrunk: ShrinkResult,
     case: Case,
     path: PathBuf,
@@ -212,7 +213,7 @@ pub(crate) fn shrink_and_save(
     }
 
     failure.signature.clone_from(&shrunk.signature);
-    let (mut case, run) = verified_case(&failure, &shrunk, context)?;
+    let (mut case, run, record) = verified_case(&failure, &shrunk, context)?;
 
     // The search may have used up its events, so they don't limit the measurement.
     let deadline = budget.wall / 100 * MEASUREMENT_END_PERCENT;
@@ -230,7 +231,7 @@ pub(crate) fn shrink_and_save(
     let other_failures = save_other_failures(&failure, &shrunk, sibling, source)?;
 
     Ok(ShrinkOutput {
-        failure,
+        record,
         shrunk,
         case,
         path,
@@ -333,7 +334,7 @@ fn not_reproduced_error(signature: &str, now: &str) -> CommandError {
         "the failure does not reproduce: expected {signature}, but the verdict is \
              now {now}"
     );
-    CommandError::new(exit::NOT_REPRODUCED, message)
+    CommandError::new(TestOutcome::NoRepro.exit_code(), message)
 }
 
 /// Loads the failing plan and its signature from a trace or case.
@@ -413,12 +414,13 @@ fn without_default_options(sut: &Sut, scenario: &Scenario) -> Scenario {
 }
 
 /// Converts the smallest failing run to a case and verifies it: after a round trip through TOML,
-/// the case must fail as expected in both this process and a child process. Also returns its run.
+/// the case must fail as expected in both this process and a child process. Also returns its run
+/// and the record of that run.
 fn verified_case(
     failure: &FailingRun,
     shrunk: &ShrinkResult,
     context: &Context,
-) -> Result<(Case, PlannedRun), CommandError> {
+) -> Result<(Case, PlannedRun, RunRecord), CommandError> {
     let case = candidate_case(failure, &failure.title, &failure.signature, &shrunk.best);
     let (mut case, run) =
         find::parse_case("the shrunk case", case.to_toml().as_bytes(), &[], context)?;
@@ -426,11 +428,11 @@ fn verified_case(
     let (outcome, report) = case::run(&case, &run, context)?;
     let report = case::list_other_failures(&mut case, &run.sut, report);
     case::drop_unused_known_failures(&mut case, &report);
-    if !matches!(outcome, CaseOutcome::AsExpected | CaseOutcome::Failed) {
+    if !matches!(outcome, TestOutcome::Pass | TestOutcome::Fail) {
         let code = outcome.exit_code();
         let message = format!(
             "the shrunk case could not be verified: the result of rerunning it was `{}`",
-            outcome.name()
+            outcome.word()
         );
         return Err(CommandError::new(code, message));
     }
@@ -443,7 +445,8 @@ fn verified_case(
         case.scenario.description.clone_from(&case.title);
     }
 
-    Ok((case, run))
+    let record = record::of_run(&run, &report);
+    Ok((case, run, record))
 }
 
 fn write(path: &Path, case: &Case, ranges: &[String]) -> Result<String, CommandError> {
@@ -610,8 +613,8 @@ fn format_steps(case: &Case) -> String {
     text
 }
 
-/// Returns the result as one JSON object.
-pub(crate) fn to_json(result: &ShrinkOutput) -> Value {
+/// Returns the record of the shrunk case, with the statistics of the search.
+pub(crate) fn to_record(result: &ShrinkOutput) -> RunRecord {
     let size = |size: &RunSize| {
         json!({
             "faults": size.faults,
@@ -626,13 +629,7 @@ pub(crate) fn to_json(result: &ShrinkOutput) -> Value {
         .map(|(signature, path)| json!({ "sig": signature, "case": path.display().to_string() }));
 
     let rate = result.case.failure_rate.as_ref();
-    json!({
-        "type": "shrink",
-        "v": "2.0",
-        "squall": crate::VERSION,
-        "scenario": result.failure.plan.scenario.name,
-        "sig": result.failure.signature,
-        "message": result.case.title,
+    let details = json!({
         "before": size(&result.shrunk.size[0]),
         "after": size(&result.shrunk.size[1]),
         "minimal": result.shrunk.is_minimal,
@@ -642,9 +639,15 @@ pub(crate) fn to_json(result: &ShrinkOutput) -> Value {
         "simulated_events": result.shrunk.events,
         "wall_ms": u64::try_from(result.wall.as_millis()).unwrap_or(u64::MAX),
         "other_failures": other_failures.collect::<Vec<_>>(),
-        "case": result.path.display().to_string(),
-        "report": result.html_report.as_ref().map(|page| page.display().to_string()),
-    })
+    });
+
+    RunRecord {
+        outcome: TestOutcome::Pass,
+        file: Some(result.path.clone()),
+        report: result.html_report.clone(),
+        details,
+        ..result.record.clone()
+    }
 }
 
 #[cfg(test)]

@@ -110,7 +110,7 @@ pub(crate) fn supervise(
     if death == Death::TimedOut {
         let label = output::outcome(TestOutcome::Unknown, color.on_stderr());
         output::eprint_line(&format!("{label}  {}", death.describe(workers.hang_limit)));
-        return Some(exit::UNKNOWN);
+        return Some(TestOutcome::Unknown.exit_code());
     }
 
     // A hang can also occur outside of a run, for example while a server is being tried out.
@@ -125,7 +125,7 @@ pub(crate) fn supervise(
         Some(_) => drop(output::print_result(&text)),
         None => output::eprint_line(text.trim_end()),
     }
-    Some(exit::FAIL)
+    Some(TestOutcome::Fail.exit_code())
 }
 
 /// Returns the descriptor for replies, if the parent has started this command as a worker.

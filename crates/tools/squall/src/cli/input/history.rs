@@ -62,7 +62,7 @@ pub(crate) fn read_within(
 fn exceeds_memory_limit(path: &Path) -> CommandError {
     let message =
         format!("{} does not fit in the memory limit; raise --check-memory", path.display());
-    CommandError::new(exit::UNKNOWN, message)
+    CommandError::new(TestOutcome::Unknown.exit_code(), message)
 }
 
 fn read_at_most(target: &str, bytes_max: u64) -> Result<(PathBuf, Vec<u8>), CommandError> {

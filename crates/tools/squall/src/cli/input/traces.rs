@@ -3,16 +3,19 @@
 use std::fs::File;
 use std::path::Path;
 
+use serde_json::json;
 use squall_scenario::{Case, Expectation};
 use squall_server::ChangedInput;
 use squall_simulator::RunReport;
+use squall_sweep::RunRecord;
 use squall_trace::text::escape_controls;
-use squall_trace::{LoadedTrace, SignaturePattern, TraceFooter, TraceHeader, Violation};
+use squall_trace::{
+    LoadedTrace, SignaturePattern, TestOutcome, TraceFooter, TraceHeader, Violation,
+};
 
 use crate::cli::context::Context;
 use crate::cli::execution::record::{self, TraceDifference};
 use crate::cli::execution::{case, rerun};
-use crate::cli::exit;
 use crate::cli::input::find;
 use crate::cli::printing::output::{self, CommandError};
 use crate::logging;
@@ -99,23 +102,23 @@ impl RecordedRun {
 
 /// The result of replaying a trace.
 pub(crate) struct ReplayResult<'a> {
-    pub(crate) code: u8,
+    pub(crate) outcome: TestOutcome,
     pub(crate) recorded: &'a RecordedRun,
     pub(crate) report: RunReport,
     pub(crate) difference: Option<TraceDifference>,
 }
 
-/// Replays the trace at `path` without printing, and returns the exit code and the current verdict
-/// or signature. A trace whose events have changed counts as not reproduced, even if it still fails.
-pub(crate) fn replay_quietly(path: &Path, context: &Context) -> Result<(u8, String), CommandError> {
-    let recorded = read(path, context)?;
-    let result = compare(&recorded, context)?;
-
-    let has_drifted = result.code == exit::FAIL
-        && result.difference.is_some()
-        && !recorded.has_panic_moved(&result.report);
-    let code = if has_drifted { exit::NOT_REPRODUCED } else { result.code };
-    Ok((code, case::verdict_label(&result.report)))
+impl ReplayResult<'_> {
+    /// Returns the record of the replay of the trace at `path`.
+    pub(crate) fn to_record(&self, path: &Path) -> RunRecord {
+        RunRecord {
+            outcome: self.outcome,
+            diverged: self.difference.as_ref().map(TraceDifference::to_divergence),
+            file: Some(path.to_owned()),
+            details: json!({ "changed_inputs": self.recorded.changed_inputs(&self.report) }),
+            ..record::of_run(&self.recorded.run, &self.report)
+        }
+    }
 }
 
 /// Reruns the trace at `path` and overwrites it with the new recording. Returns `true` if the file
@@ -199,16 +202,16 @@ pub(crate) fn compare<'a>(
 
     // A difference from the recording may come from any change to the system, even one that no
     // version reveals. Only two fresh runs that differ show nondeterminism.
-    let code = if difference.is_none() {
-        exit::for_verdict(&report.verdict)
+    let outcome = if difference.is_none() {
+        report.verdict.outcome()
     } else if rerun::hash_in_child(&recorded.run, context)? != report.hash {
-        exit::NONDETERMINISM
+        TestOutcome::Nondeterministic
     } else if is_same_failure || recorded.has_panic_moved(&report) {
-        exit::FAIL
+        TestOutcome::Fail
     } else {
-        exit::NOT_REPRODUCED
+        TestOutcome::NoRepro
     };
-    Ok(ReplayResult { code, recorded, report, difference })
+    Ok(ReplayResult { outcome, recorded, report, difference })
 }
 
 /// Returns whether a run matches its recording except that its panic is on a different source line,

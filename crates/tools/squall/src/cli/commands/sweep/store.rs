@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use squall_sweep::{ChunkRecord, RecordSet, SweepPlan};
+use squall_trace::TestOutcome;
 
 use super::traces::TRACES;
-use crate::cli::exit;
 use crate::cli::input::trust::open_regular;
 use crate::cli::printing::output::CommandError;
 use crate::cli::storage::saved_runs;
@@ -164,7 +164,7 @@ fn write_error(path: &Path, error: &io::Error) -> CommandError {
             "not enough space to write {path}: {error}\n       completed chunks are \
                  intact; free some space and rerun with the same --out"
         );
-        return CommandError::new(exit::INCOMPLETE, message);
+        return CommandError::new(TestOutcome::Incomplete.exit_code(), message);
     }
     CommandError::environment(format!("cannot write {path}: {error}"))
 }
