@@ -90,6 +90,10 @@ fn every_command_leads_with_the_new_finding_that_follows_a_known_one() {
         assert!(text.contains("read new") && !text.contains("read old"), "{command}: {text}");
     }
 
+    // The known failure has the same signature, and its command must still show that one.
+    let known = sweep.stdout.lines().rev().find_map(|line| line.trim().strip_prefix("squall "));
+    assert!(run(&tmp, known.unwrap()).stdout.contains("read old"), "{sweep:?}");
+
     // The case needs neither the known failure nor its entry.
     let case = run(&tmp, "shrink latest -o - --budget 20k");
     assert!(case.code == 0 && !case.stdout.contains("old"), "{case:?}");

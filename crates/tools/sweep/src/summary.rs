@@ -172,14 +172,15 @@ pub struct KnownFailureCount {
     pub hides_wrong_data: bool,
 }
 
-/// The findings of a sweep that have the same signature and status. A run with several signatures
+/// The findings of a sweep that have the same signature, circumstances and status.
+/// A run with several signatures
 /// counts in the group of each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FailureGroup {
     /// The signature, such as `linearizable/stale-read`.
     #[schemars(with = "String")]
     pub sig: Signature,
-    /// The circumstances that all the findings share.
+    /// The earlier events, such as file damage, that make many servers fail.
     pub circumstances: Vec<Circumstance>,
     /// Whether the findings are new, expected or known. Only new ones fail the sweep.
     pub status: Status,
@@ -187,10 +188,9 @@ pub struct FailureGroup {
     pub seeds: u64,
     /// The number of runs with such a finding, by scenario.
     pub scenarios: BTreeMap<String, u64>,
-    /// Another new signature that came earlier in every one of these runs. It may or may not be
-    /// the cause.
-    #[schemars(with = "Option<String>")]
-    pub after: Option<Signature>,
+    /// Another new signature, with its circumstances, that came earlier in every one of these runs.
+    /// It may or may not be the cause.
+    pub after: Option<String>,
     /// Up to four of the runs, with the lowest seeds.
     pub examples: Vec<RunId>,
     /// The run that is likely the easiest to debug, because the fewest other findings and the least
@@ -198,6 +198,8 @@ pub struct FailureGroup {
     pub earliest: RunId,
     /// The position of the finding among those of the run, counting from 0.
     pub position: usize,
+    /// The argument that selects the finding in `inspect --why` and `--finding`.
+    pub selector: String,
     /// The finding's message.
     pub message: String,
     /// The events that led to the finding, one per line, if it is the run's first.

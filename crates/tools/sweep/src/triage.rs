@@ -4,6 +4,9 @@
 //! signatures: a lost write can show as a stale read, and later as diverged replicas. A signature
 //! that has only ever occurred after another is therefore listed under that one. For example, the
 //! runs `[A, B]`, `[A, C]` and `[C]` put B under A, but leave C by itself.
+//!
+//! A signature gets a separate group for each set of circumstances, so that the common failures after
+//! file damage don't hide a rare one without it. Both together are called the finding's *label*.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,27 +16,27 @@ use squall_trace::{CheckCategory, Circumstance, Signature, Status};
 
 use crate::plan::SweepPlan;
 use crate::run_record::{Finding, RunRecord};
-use crate::summary::{FailureGroup, MAX_EXAMPLE_RUNS, SweepSummary};
+use crate::summary::{FailureGroup, MAX_EXAMPLE_RUNS, RunId, SweepSummary};
 use crate::text::format_reproduce_command;
 
 /// The most characters in the suggested name of an entry.
 const MAX_NAME_CHARS: usize = 44;
 
-/// The first finding of one run that has a certain signature and status.
+/// The first finding of one run that has a certain label and status.
 struct Occurrence<'a> {
     run: &'a RunRecord,
     finding: &'a Finding,
     position: usize,
-    /// The new signatures that the run had before.
-    earlier: BTreeSet<&'a Signature>,
+    /// The labels of the new findings that the run had before.
+    earlier: BTreeSet<String>,
 }
 
-/// Groups the findings of `runs` by signature and status, in the order in which reports list them.
+/// Groups the findings of `runs` by label and status, in the order in which reports list them.
 pub(crate) fn group_findings(plan: &SweepPlan, runs: &[&RunRecord]) -> Vec<FailureGroup> {
     let mut by_signature: BTreeMap<_, Vec<Occurrence<'_>>> = BTreeMap::new();
     for occurrence in runs.iter().flat_map(|run| occurrences(run)) {
-        let Finding { status, sig, .. } = occurrence.finding;
-        by_signature.entry((status, sig)).or_default().push(occurrence);
+        let finding = occurrence.finding;
+        by_signature.entry((&finding.status, finding.label())).or_default().push(occurrence);
     }
 
     // Order the new groups by severity and frequency. The others stay in alphabetical order, so that
@@ -48,23 +51,23 @@ pub(crate) fn group_findings(plan: &SweepPlan, runs: &[&RunRecord]) -> Vec<Failu
     // There is only one level, so a group goes under a signature that has also occurred by itself.
     let heads =
         groups.iter().filter(|(group, earlier)| group.status == Status::New && earlier.is_empty());
-    let heads: Vec<Signature> = heads.map(|(group, _)| group.sig.clone()).collect();
+    let heads: Vec<String> = heads.map(|(group, _)| group.label()).collect();
     for (group, earlier) in groups.iter_mut().filter(|(group, _)| group.status == Status::New) {
-        group.after = heads.iter().find(|head| earlier.contains(head)).cloned();
+        group.after = heads.iter().find(|head| earlier.contains(*head)).cloned();
     }
 
     // A signature and those under it take the place of the most serious one among them.
     let mut places = BTreeMap::new();
     let mut placed = Vec::new();
     for (place, (group, _)) in groups.into_iter().enumerate() {
-        let head = group.after.as_ref().unwrap_or(&group.sig);
-        placed.push((*places.entry((group.status.clone(), head.clone())).or_insert(place), group));
+        let head = group.after.clone().unwrap_or_else(|| group.label());
+        placed.push((*places.entry((group.status.clone(), head)).or_insert(place), group));
     }
     placed.sort_by_key(|(place, group)| (*place, group.after.is_some()));
     placed.into_iter().map(|(_, group)| group).collect()
 }
 
-/// Returns one occurrence for each signature and status in a run.
+/// Returns one occurrence for each label and status in a run.
 fn occurrences(run: &RunRecord) -> Vec<Occurrence<'_>> {
     let mut by_time: Vec<&Finding> = run.new_findings().collect();
     by_time.sort_by_key(|finding| finding.t.unwrap_or(u64::MAX));
@@ -72,9 +75,9 @@ fn occurrences(run: &RunRecord) -> Vec<Occurrence<'_>> {
     let mut seen = BTreeSet::new();
     let mut occurrences = Vec::new();
     for (position, finding) in run.findings.iter().enumerate() {
-        if seen.insert((&finding.status, &finding.sig)) {
-            let signatures = by_time.iter().map(|other| &other.sig);
-            let earlier = signatures.take_while(|other| **other != finding.sig).collect();
+        if seen.insert((&finding.status, finding.label())) {
+            let labels = by_time.iter().map(|other| other.label());
+            let earlier = labels.take_while(|label| *label != finding.label()).collect();
             occurrences.push(Occurrence { run, finding, position, earlier });
         }
     }
@@ -82,13 +85,13 @@ fn occurrences(run: &RunRecord) -> Vec<Occurrence<'_>> {
 }
 
 /// Returns the signatures that came before every one of the `occurrences`.
-fn always_earlier<'a>(occurrences: &[Occurrence<'a>]) -> BTreeSet<&'a Signature> {
+fn always_earlier(occurrences: &[Occurrence<'_>]) -> BTreeSet<String> {
     let mut earlier = occurrences[0].earlier.clone();
     earlier.retain(|signature| occurrences.iter().all(|one| one.earlier.contains(signature)));
     earlier
 }
 
-/// Summarizes the `occurrences` of one signature and status.
+/// Summarizes the `occurrences` of one label and status.
 fn group(plan: &SweepPlan, occurrences: &[Occurrence<'_>]) -> FailureGroup {
     let runs = BTreeSet::from_iter(occurrences.iter().map(|one| one.run.run_id()));
     let mut scenarios: BTreeMap<String, u64> = BTreeMap::new();
@@ -102,23 +105,20 @@ fn group(plan: &SweepPlan, occurrences: &[Occurrence<'_>]) -> FailureGroup {
         .expect("a group has at least one run");
     let earliest = run.run_id();
 
-    // The suggested entry must match all the findings, including a run's later ones on other nodes.
-    let mut circumstances = finding.circumstances.clone();
-    for other in occurrences.iter().flat_map(|one| &one.run.findings) {
-        if other.sig == finding.sig && other.status == finding.status {
-            circumstances.retain(|circumstance| other.circumstances.contains(circumstance));
-        }
-    }
+    // A signature selects the first finding that has it, which may belong to another group.
+    let is_shadowed = run.findings[..*position].iter().any(|other| other.sig == finding.sig);
+    let selector = if is_shadowed { format!("v{}", position + 1) } else { finding.sig.to_string() };
 
     FailureGroup {
         sig: finding.sig.clone(),
-        circumstances,
+        circumstances: finding.circumstances.clone(),
         status: finding.status.clone(),
         seeds: runs.len() as u64,
         scenarios,
         after: None,
         examples: runs.into_iter().take(MAX_EXAMPLE_RUNS).collect(),
         position: *position,
+        selector,
         message: finding.message.replace(char::is_control, " "),
         explanation: finding.explanation.clone(),
         reproduce: format_reproduce_command(plan, &earliest.scenario, earliest.seed),
@@ -156,52 +156,82 @@ impl FailureGroup {
         }
 
         // By default, each command would lead with another finding of the run.
-        let signature = shell_quote(&self.sig);
-        vec![format!("{inspect} {signature}"), format!("{shrink} --finding {signature}")]
+        let selector = shell_quote(&self.selector);
+        vec![format!("{inspect} {selector}"), format!("{shrink} --finding {selector}")]
     }
 
     /// Returns the lines of an entry for the list of known failures that matches only this signature.
     pub(crate) fn entry(&self, summary: &SweepSummary) -> Vec<String> {
-        let reason = format!("Found by seed {} of {}.", self.earliest.seed, self.earliest.scenario);
-        let mut lines = vec![
-            "[[failure]]".to_owned(),
-            format!("name = {}", quote(&self.unused_name(summary))),
-            format!("reason = {}", quote(&reason)),
-            format!("signatures = [{}]", quote(&self.sig)),
-        ];
-        if let Some(circumstance) = self.circumstances.first() {
-            lines.push(format!("circumstance = {}", quote(circumstance.name())));
-        }
-        if is_wrong_data(&self.sig) {
-            lines
-                .push("# Add `events`, or this entry also hides other bugs that lose data.".into());
-        }
-        lines
+        entry(&self.unused_name(summary), &self.earliest, &self.sig, &self.circumstances)
     }
 
     /// Returns a name that differs from those of the known failures and of the earlier new ones.
     fn unused_name(&self, summary: &SweepSummary) -> String {
-        let name = self.suggested_name();
+        let name = suggested_name(&self.sig);
         let mut earlier = summary.failures().take_while(|group| *group != self);
         let is_taken = summary.known_failures.iter().any(|entry| entry.name == name)
-            || earlier.any(|group| group.suggested_name() == name);
+            || earlier.any(|group| suggested_name(&group.sig) == name);
         if is_taken { format!("{name}-{}-{}", self.earliest.seed, self.position) } else { name }
     }
+}
 
-    /// Returns the words of the signature after its check, joined by hyphens.
-    fn suggested_name(&self) -> String {
-        let kind = self.sig.detailed_kind();
-        let words =
-            kind.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
-        let name = words.collect::<Vec<_>>().join("-");
-        if name.len() <= MAX_NAME_CHARS {
-            return name;
-        }
-
-        // Signatures that start alike often differ only at the end, as source locations do.
-        let half = MAX_NAME_CHARS / 2;
-        format!("{}..{}", &name[..half], &name[name.len() - half..])
+impl Finding {
+    fn label(&self) -> String {
+        self.sig.label(&self.circumstances)
     }
+}
+
+impl RunRecord {
+    /// Returns the lines of an entry for the list of known failures for each new signature.
+    #[must_use]
+    pub fn suggested_entries(&self) -> Vec<String> {
+        let run = self.run_id();
+        let mut lines = Vec::new();
+        for Occurrence { finding, position, .. } in occurrences(self) {
+            if finding.status == Status::New {
+                let name = format!("{}-{}-{position}", suggested_name(&finding.sig), run.seed);
+                lines.extend(entry(&name, &run, &finding.sig, &finding.circumstances));
+            }
+        }
+        lines
+    }
+}
+
+/// Returns the lines of an entry for the list of known failures that matches a finding of `run`.
+fn entry(
+    name: &str,
+    run: &RunId,
+    signature: &Signature,
+    circumstances: &[Circumstance],
+) -> Vec<String> {
+    let reason = format!("Found by seed {} of {}.", run.seed, run.scenario);
+    let mut lines = vec![
+        "[[failure]]".to_owned(),
+        format!("name = {}", quote(name)),
+        format!("reason = {}", quote(&reason)),
+        format!("signatures = [{}]", quote(signature)),
+    ];
+    if let Some(circumstance) = circumstances.first() {
+        lines.push(format!("circumstance = {}", quote(circumstance.name())));
+    }
+    if is_wrong_data(signature) {
+        lines.push("# Add `events`, or this entry also hides other bugs that lose data.".into());
+    }
+    lines
+}
+
+/// Returns the words of the signature after its check, joined by hyphens.
+fn suggested_name(signature: &Signature) -> String {
+    let kind = signature.detailed_kind();
+    let words = kind.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    let name = words.collect::<Vec<_>>().join("-");
+    if name.len() <= MAX_NAME_CHARS {
+        return name;
+    }
+
+    // Signatures that start alike often differ only at the end, as source locations do.
+    let half = MAX_NAME_CHARS / 2;
+    format!("{}..{}", &name[..half], &name[name.len() - half..])
 }
 
 /// Formats `text` as a TOML string. JSON's escapes are valid there too.

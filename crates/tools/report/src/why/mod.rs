@@ -104,7 +104,7 @@ pub fn explain_failure(
 ) -> Result<Explanation, ExplainError> {
     let mut builder = Builder { trace: Trace(events), explanation: Explanation::default() };
     match target {
-        ExplainTarget::Violation(_) => {
+        ExplainTarget::Violation(_) | ExplainTarget::NthViolation(_) => {
             let (event, violation) = find_violation(events, target)?;
             builder.explain_violation(event, violation);
         }
@@ -122,7 +122,8 @@ fn violations(events: &[Event]) -> impl Iterator<Item = (&Event, &Violation)> {
 
 /// Returns the violation that `target` selects, and the event that reported it.
 ///
-/// A target is the number of that event, or a pattern of signatures. A pattern selects the first
+/// A target is the number of that event, a position in the verdict, or a pattern of signatures.
+/// A pattern selects the first
 /// match in the order of the verdict. It may omit the location, but an exact match is preferred, so
 /// that `sut/halt` can be selected in a run that also has `sut/halt#bad-page`.
 ///
@@ -147,6 +148,7 @@ pub fn find_violation<'a>(
                 .iter()
                 .find(|(_, found)| pattern.matches(&found.signature.without_details())))
         }
+        ExplainTarget::NthViolation(number) => all.get((*number as usize).wrapping_sub(1)),
         ExplainTarget::Event(seq) => all.iter().find(|(event, _)| event.seq == *seq),
         _ => None,
     };
@@ -314,7 +316,7 @@ impl<'a> Builder<'a> {
 
         self.explanation.about = format!("The events that involve {target}");
         let mut events = match *target {
-            ExplainTarget::Violation(_) => return None,
+            ExplainTarget::Violation(_) | ExplainTarget::NthViolation(_) => return None,
             ExplainTarget::Event(seq) => {
                 let event = trace.event(seq)?;
                 if let Some(violation) = event.kind.violation() {

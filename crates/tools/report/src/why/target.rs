@@ -13,6 +13,9 @@ pub enum ExplainTarget {
     /// The violation with this signature, such as `vote-persistence/forgotten`, or the one that
     /// names the verdict if `None`.
     Violation(Option<SignaturePattern>),
+    /// The violation at this position in the verdict, counting from 1, written as `v2`. It tells
+    /// apart violations that have the same signature.
+    NthViolation(u64),
     /// The event with this sequence number.
     Event(u64),
     /// A fault and its effects, written as `f3`.
@@ -36,7 +39,8 @@ pub struct ParseTargetError(String);
 impl ExplainTarget {
     /// A description of the syntax that [`parse`](Self::parse) accepts, for help and error
     /// messages.
-    pub const TARGET_SYNTAX_HELP: &str = "`violation`, a signature (vote-persistence/forgotten), an event (its seq), a fault (f3), a \
+    pub const TARGET_SYNTAX_HELP: &str = "`violation`, a signature (vote-persistence/forgotten), a violation's position (v2), \
+         an event (its seq), a fault (f3), a \
          node (n2), a message (n1>n3#42), an entry (n3@17) or an operation (c2.5)";
 
     /// Parses a target, such as `n2` or `c2.5`.
@@ -55,6 +59,8 @@ impl ExplainTarget {
             && let Ok(fault) = FaultId::try_from(number)
         {
             ExplainTarget::Fault(fault)
+        } else if let Some(number) = parse_prefixed_number(text, 'v') {
+            ExplainTarget::NthViolation(number)
         } else if let Some(node) = parse_prefixed_number(text, 'n') {
             ExplainTarget::Node(node)
         } else if let Some(message) = MessageId::parse(text) {
@@ -79,6 +85,7 @@ impl fmt::Display for ExplainTarget {
         match self {
             ExplainTarget::Violation(None) => write!(f, "violation"),
             ExplainTarget::Violation(Some(signature)) => write!(f, "{signature}"),
+            ExplainTarget::NthViolation(number) => write!(f, "v{number}"),
             ExplainTarget::Event(seq) => write!(f, "{seq}"),
             ExplainTarget::Fault(fault) => write!(f, "f{fault}"),
             ExplainTarget::Node(node) => write!(f, "n{node}"),

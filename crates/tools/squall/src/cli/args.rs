@@ -31,7 +31,7 @@ pub(crate) struct OutputArgs {
 /// The flag that selects one of a run's findings.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct FindingArgs {
-    /// The finding to work on: its signature, or the number of its `check.violation` event.
+    /// The finding to work on: its signature, or its position among the findings, as in v2.
     /// Defaults to the first new one.
     #[arg(long, value_name = "WHICH", value_parser = ExplainTarget::parse)]
     pub(crate) finding: Option<ExplainTarget>,

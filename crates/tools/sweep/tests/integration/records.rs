@@ -521,12 +521,12 @@ fn signatures_are_ordered_by_severity() {
     let summary = summarize_runs("", runs.into());
 
     let order: Vec<_> = summary.failures().map(|group| &*group.sig).collect();
-    assert_eq!(order, [4, 3, 1, 0].map(|seed| signatures[seed]));
+    assert_eq!(order, [4, 3, 2, 0, 1].map(|seed| signatures[seed]));
 
-    // A circumstance only counts if every run has it, which is not true of the stall.
+    // Only the failures after a first start are labeled so, in their line and in their entry.
     let text = render_summary(&summary, "FAIL", true);
     assert!(text.contains("sut/halt#torn (first-start) in 1 run"), "{text}");
-    assert_eq!(text.matches("circumstance = \"first-start\"").count(), 1, "{text}");
+    assert_eq!(text.matches("circumstance = \"first-start\"").count(), 2, "{text}");
 }
 
 #[test]

@@ -33,8 +33,9 @@ pub(crate) struct InspectArgs {
     /// Show the state of every node at this simulated time, such as 1.4905s.
     #[arg(long, value_name = "TIME", conflicts_with = "query")]
     pub(crate) at: Option<String>,
-    /// Explain WHAT, with the events that led to it. WHAT is a violation's signature, an event
-    /// number, a fault (f3), a node (n2), a message (n1>n3#42), a log entry (n3@17) or an operation
+    /// Explain WHAT, with the events that led to it. WHAT is a violation's signature or
+    /// position (v2), an event number,
+    /// a fault (f3), a node (n2), a message (n1>n3#42), a log entry (n3@17) or an operation
     /// (c2.5). Defaults to the first new violation.
     #[arg(
         long,

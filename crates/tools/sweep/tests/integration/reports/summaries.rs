@@ -63,7 +63,7 @@ fn signature(sig: &str, seeds: u64, message: &str) -> serde_json::Value {
     json!({
         "sig": sig, "seeds": seeds, "scenarios": { "lease-read": seeds }, "status": "new",
         "circumstances": [],
-        "position": 0, "trace": "traces/lease-read-2417739004.jsonl.zst",
+        "position": 0, "selector": sig, "trace": "traces/lease-read-2417739004.jsonl.zst",
         "earliest": { "seed": 2_417_739_004_u64, "scenario": "lease-read" },
         "examples": [place], "message": message,
         "explanation": ["c3.1  put x 7   invoked 0.900s  ok 0.905s", "c2.1  get x     -> 3"],

@@ -415,7 +415,7 @@ impl RunResult<'_> {
     /// next steps.
     fn format_failure(&self, first: &Violation, color: bool) -> String {
         let label = output::outcome(self.report.verdict.outcome(), color);
-        let mut head = format!("{label}  {:<40} {}\n", first.signature, self.format_times());
+        let mut head = format!("{label}  {:<40} {}\n", first.label(), self.format_times());
         match &first.status {
             Status::New => {}
             Status::Expected => head += "          the scenario expects this failure\n",
@@ -453,8 +453,8 @@ impl RunResult<'_> {
     fn format_other_findings(&self, first: &Violation) -> String {
         let violations = self.report.verdict.violations().iter();
         let listed = violations.filter(|other| other.status.known_as().is_none());
-        let mut signatures: BTreeSet<_> = listed.map(|other| &other.signature).collect();
-        signatures.remove(&first.signature);
+        let mut signatures: BTreeSet<_> = listed.map(Violation::label).collect();
+        signatures.remove(&first.label());
         signatures.iter().map(|signature| format!("    also  {signature}\n")).collect()
     }
 

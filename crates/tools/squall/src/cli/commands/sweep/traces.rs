@@ -120,7 +120,7 @@ fn files(directory: &Path, groups: &[FailureGroup]) -> FailureFiles {
 }
 
 fn target(group: &FailureGroup) -> ExplainTarget {
-    ExplainTarget::Violation(Some(group.sig.clone().into()))
+    ExplainTarget::NthViolation(group.position as u64 + 1)
 }
 
 fn trace_name(group: &FailureGroup) -> String {
