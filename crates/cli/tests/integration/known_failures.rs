@@ -120,12 +120,11 @@ fn list_never_tolerates_the_bug_of_a_regression_test() {
     let head = "squall-case = '1.2'\ntitle = 'x'\nseed = 0\norigin.scenario = 'two.toml'";
     let expect = "expect = { verdict = 'pass', signatures = ['sut/halt'] }";
     tmp.write("other.case.toml", format!("{head}\n{expect}\n{scenario}"));
-    assert_eq!(run(&tmp, "replay other.case.toml").code, 100);
+    let red = run(&tmp, "replay other.case.toml");
+    assert!(red.code == 100 && red.stdout.contains("squall run other.case.toml"), "{red:?}");
+    tmp.write("known.toml", pasted_entries(&red.stdout));
     let result = run(&tmp, "replay other.case.toml --known-failures known.toml");
-    assert!(
-        result.stdout.contains("UNKNOWN") && result.stdout.contains("early-reply"),
-        "{result:?}"
-    );
+    assert!(result.stdout.contains("UNKNOWN") && result.stdout.contains("-0-0"), "{result:?}");
 }
 
 #[test]

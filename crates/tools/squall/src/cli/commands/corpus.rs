@@ -502,11 +502,13 @@ fn verify_case(
     message += &case::hash_change_note(&case, &run.sut, report);
     message += &result.other_seeds_note();
 
+    let record = result.to_record(&case, &run, path);
+    let advice = result.advise_on_other_failure(&record, None);
     Ok(VerifiedFile {
-        record: result.to_record(&case, &run, path),
+        record,
         message,
         is_updated,
-        next: next_commands(path, directory, &result),
+        next: advice.unwrap_or_else(|| next_commands(path, directory, &result)),
     })
 }
 

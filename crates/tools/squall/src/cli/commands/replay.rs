@@ -189,7 +189,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
         result.outcome = replay_outcome(&case, &others);
         json = RunRecord {
             outcome: result.outcome,
-            reproduce: others.failed.as_ref().and(next_command(&others)),
+            reproduce: Some(format!("{} replay {DIVERGED_TRACE}", invocation::command_name())),
             diverged: json.diverged,
             details: json.details,
             ..others.to_record(&case, &recorded.run, &path)
@@ -208,6 +208,11 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
             Ok(_) => text += &detail("new trace", DIVERGED_TRACE),
             Err(error) => error.warn(),
         }
+    }
+    if let Some(advice) =
+        verified.and_then(|result| result.advise_on_other_failure(&json, Some(DIVERGED_TRACE)))
+    {
+        text.extend(advice.iter().map(|line| format!("  {line}\n")));
     }
 
     output::print_result(&match args.output.result.format {
@@ -404,15 +409,19 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
 
     let result = case::verify(&case, &saved, CaseResult::new(outcome, report), context);
     let outcome = replay_outcome(&case, &result);
+    let record = RunRecord { outcome, ..result.to_record(&case, &saved, path) };
 
-    let mut text = match args.output.result.format {
-        Format::Human => render_text(&case, &run.sut, &result, context.color.on_stdout()),
-        Format::Json => RunRecord { outcome, ..result.to_record(&case, &saved, path) }.to_line(),
-    };
-    if let (Format::Human, Some(command)) = (args.output.result.format, result.next_command(path)) {
+    let mut text = render_text(&case, &run.sut, &result, context.color.on_stdout());
+    if let Some(advice) = result.advise_on_other_failure(&record, None) {
+        text.extend(advice.iter().map(|line| format!("  {line}\n")));
+    } else if let Some(command) = result.next_command(path) {
         text += &detail(if result.failed.is_some() { "reproduce" } else { "sweep" }, &command);
     }
-    output::print_result(&text)?;
+
+    output::print_result(&match args.output.result.format {
+        Format::Human => text,
+        Format::Json => record.to_line(),
+    })?;
     Ok(outcome.exit_code())
 }
 

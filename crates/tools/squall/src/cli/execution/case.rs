@@ -83,6 +83,28 @@ impl CaseResult {
         }
     }
 
+    /// Returns the lines that say how to inspect or tolerate a different failure than the case's own
+    /// bug, if there is one. `record` is that of the failed run, which may have a saved `trace`.
+    pub(crate) fn advise_on_other_failure(
+        &self,
+        record: &RunRecord,
+        trace: Option<&str>,
+    ) -> Option<Vec<String>> {
+        self.answer.as_ref()?;
+        let command = match trace {
+            Some(trace) => format!("{} inspect {trace} --why", invocation::command_name()),
+            None => record.reproduce.clone()?,
+        };
+
+        let mut lines = vec![
+            "To inspect the different failure, run:".to_owned(),
+            format!("  {command}"),
+            "To tolerate it, add this to the case or to your --known-failures file:".to_owned(),
+        ];
+        lines.extend(record.suggested_entries().iter().map(|line| format!("  {line}")));
+        Some(lines)
+    }
+
     /// Returns further lines of output about the other seeds, or an empty string.
     pub(crate) fn other_seeds_note(&self) -> String {
         self.notes.iter().map(|note| format!("\n          {note}")).collect()
@@ -92,6 +114,8 @@ impl CaseResult {
     /// failed, and else the `saved` one. `path` is the case's file.
     pub(crate) fn to_record(&self, case: &Case, saved: &PlannedRun, path: &Path) -> RunRecord {
         let mut record = record::of_run(saved, &self.report);
+        record.reproduce =
+            Some(invocation::reproduce_command(&path.to_string_lossy(), saved.plan.seed, &[]));
         if let Some(failed) = &self.failed {
             record = record::of_run(&failed.run, &failed.report);
             record.reproduce = self.next_command(path);
