@@ -258,7 +258,7 @@ fn read_of_nil_warns_unless_it_is_checked() {
     let result = tmp.run(&["check", "history.txt"]);
     assert!(result.code == 0 && result.stderr.contains("--nil-is-absent"), "{result:?}");
     let json = tmp.run(&["check", "history.txt", "--format", "json"]).stdout;
-    assert!(json.contains(r#""unknown":0,"#), "a read of nil has a known outcome: {json}");
+    assert!(json.contains(r#""unknown":0"#), "a read of nil has a known outcome: {json}");
     assert_eq!(tmp.run(&["check", "history.txt", "--nil-is-absent"]).code, 100);
 }
 

@@ -20,7 +20,7 @@ fn three_defects() -> TestDir {
         include_str!("../../../hosts/server/examples/replicated-fixture/fixture.toml");
 
     // Without membership changes, upgrades and large values, the trial is much shorter.
-    let needed = ["command", "election-timeout", "port", "get", "put", "log.forbidden"];
+    let needed = ["command", "member", "election-timeout", "port", "get", "put", "log.forbidden"];
     let lines = description.split_inclusive('\n');
     let description: String =
         lines.filter(|line| needed.iter().any(|key| line.starts_with(key))).collect();

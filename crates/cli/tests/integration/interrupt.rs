@@ -189,7 +189,9 @@ fn interrupted_corpus_verify_prints_completed_results() {
     let running = RunGuard::start(&tmp, "interrupted-corpus", &["corpus", "verify"]);
     let result = running.interrupt("-INT", |running| running.read("stdout").ends_with('\n'));
     assert_eq!(result.code, 130, "{result:?}");
-    assert!(result.stdout.contains("ok  traces/a.case.toml") && !result.stdout.contains("b.case"));
+    assert!(
+        result.stdout.contains("PASS  traces/a.case.toml") && !result.stdout.contains("b.case")
+    );
     assert!(result.stderr.contains(" stopped  by SIGINT, after 1 of 2 files"), "{result:?}");
     // `corpus add` runs the case before saving it, so an interrupt leaves no file.
     let add = ["corpus", "add", "traces/b.case.toml", "--title", "y"];

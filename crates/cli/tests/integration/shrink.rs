@@ -70,7 +70,8 @@ fn json_output_reports_sizes() {
     let result = tmp.run(&shrink);
     assert_eq!((result.code, result.stderr.as_str()), (0, ""), "{result:?}");
     let output = result.json();
-    let size = |when: &str, of: &str| output[when][of].as_u64().expect("expected a number");
+    let size =
+        |when: &str, of: &str| output["details"][when][of].as_u64().expect("expected a number");
     assert!(size("after", "events") < size("before", "events"), "{output}");
     assert!(size("after", "nodes") < size("before", "nodes"), "{output}");
     assert!(output["details"]["minimal"] == true && output["file"] == "small.toml", "{output}");

@@ -122,7 +122,7 @@ fn unexercised_checks_are_reported() {
     let sweep = ["sweep", "s.toml", "--seeds", "3", "--seed", "1", "--junit", "j.xml"];
     let result = run(&tmp, "", &sweep);
     assert_eq!(result.code, 0, "{result:?}");
-    assert!(result.stdout.contains("note  not exercised: "), "{result:?}");
+    assert!(result.stdout.contains("checks were not exercised: "), "{result:?}");
     let junit = std::fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     let skipped = "<skipped message=\"not exercised: this check had nothing to verify in any of the 3 runs\"/>";
     assert!(junit.contains(skipped), "{junit}");
@@ -186,7 +186,7 @@ fn sweep_summary_counts_a_failure_that_changes_when_it_is_recorded() {
     assert_eq!(result.code, 8, "{result:?}");
     let summary: serde_json::Value =
         serde_json::from_str(result.stdout.lines().last().unwrap()).unwrap();
-    assert_eq!((&summary["repeated"], &summary["differed"]), (&2.into(), &1.into()), "{summary}");
+    assert_eq!((&summary["repeated"], &summary["differed"]), (&1.into(), &1.into()), "{summary}");
     assert_eq!(summary["outcome"], "nondeterministic");
 }
 

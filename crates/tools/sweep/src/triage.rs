@@ -39,12 +39,13 @@ pub(crate) fn group_findings(plan: &SweepPlan, runs: &[&RunRecord]) -> Vec<Failu
         by_signature.entry((&finding.status, finding.label())).or_default().push(occurrence);
     }
 
-    // Order the new groups by severity and frequency. The others stay in alphabetical order, so that
-    // all shards agree on the first signature of a known failure, which is the one that gets a trace.
+    // Order the new groups by severity, by whether they ever lead a run, and by frequency. The others
+    // stay in alphabetical order, so that all shards agree on the first signature of a known failure,
+    // which is the one that gets a trace.
     let mut groups: Vec<_> =
         by_signature.values().map(|all| (group(plan, all), always_earlier(all))).collect();
     groups.sort_by_key(|(group, _)| {
-        let rank = (severity(group), Reverse(group.seeds));
+        let rank = (severity(group), group.position > 0, Reverse(group.seeds));
         (group.status.clone(), (group.status == Status::New).then_some(rank))
     });
 

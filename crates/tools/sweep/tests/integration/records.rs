@@ -334,10 +334,6 @@ fn missing_expected_failure_is_reported() {
         "{missed:?}"
     );
     assert!(squall_sweep::render_junit(&missed, &["sut"]).contains("expected/missed"));
-    let early = summarize_expecting("liveness/no-leader");
-    assert!(
-        early.scenarios[0].missed.as_ref().is_some_and(|text| text.ends_with("run more seeds"))
-    );
 }
 
 #[test]

@@ -11,7 +11,7 @@
             <skipped message="not exercised: this check had nothing to verify in any of the 10000 runs"/>
         </testcase>
         <testcase name="lease" classname="chaos">
-            <skipped message="not exercised: reads go | through the log"/>
+            <skipped message="not exercised: this check had nothing to verify in any of the 10000 runs"/>
         </testcase>
         <testcase name="sut" classname="chaos"/>
         <testcase name="coverage two-leaders-at-once" classname="chaos"/>
@@ -31,24 +31,28 @@ squall run chaos --seed 41 --set limits.duration=20s</failure>
             <property name="digest" value="00000000000000aa"/>
         </properties>
         <testcase name="linearizable" classname="lease-read">
-            <failure message="c2 read x and got `&lt;img src=x&gt;` | 3 at 1.500s ```" type="linearizable/stale-read">c2 read x and got `&lt;img src=x&gt;` | 3 at 1.500s ```
-linearizable/stale-read: 31 seeds
+            <failure message="linearizable/stale-read in 31 runs" type="linearizable/stale-read">linearizable/stale-read in 31 runs
+c2 read x and got `&lt;img src=x&gt;` | 3 at 1.500s ```
 c3.1  put x 7   invoked 0.900s  ok 0.905s
 c2.1  get x     -&gt; 3
+squall inspect traces/lease-read-2417739004.jsonl.zst --why
+squall shrink traces/lease-read-2417739004.jsonl.zst
 squall run lease-read --seed 2417739004</failure>
         </testcase>
         <testcase name="election-safety" classname="lease-read">
             <skipped message="not exercised: this check had nothing to verify in any of the 10000 runs"/>
         </testcase>
         <testcase name="lease" classname="lease-read">
-            <skipped message="not exercised: reads go | through the log"/>
+            <skipped message="not exercised: this check had nothing to verify in any of the 10000 runs"/>
         </testcase>
         <testcase name="sut" classname="lease-read"/>
         <testcase name="simulator" classname="lease-read">
-            <failure message="index out of bounds" type="simulator/panicked">index out of bounds
-simulator/panicked: 3 seeds
+            <failure message="simulator/panicked in 3 runs" type="simulator/panicked">simulator/panicked in 3 runs
+index out of bounds
 c3.1  put x 7   invoked 0.900s  ok 0.905s
 c2.1  get x     -&gt; 3
+squall inspect traces/lease-read-2417739004.jsonl.zst --why
+squall shrink traces/lease-read-2417739004.jsonl.zst
 squall run lease-read --seed 2417739004</failure>
         </testcase>
         <testcase name="coverage two-leaders-at-once" classname="lease-read"/>

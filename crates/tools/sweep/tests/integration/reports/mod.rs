@@ -220,9 +220,9 @@ fn slow_recovery_appears_in_every_report() {
 fn one_scenario_suffices_to_exercise_a_check() {
     let mut summary = passing();
     let idle = |summary: &SweepSummary| tables::unexercised_checks(summary).join(" ");
-    assert_eq!(idle(&summary), "election-safety");
+    assert_eq!(idle(&summary), "election-safety lease");
     summary.scenarios[1].checks.insert("election-safety".to_owned(), 1);
-    assert_eq!(idle(&summary), "");
+    assert_eq!(idle(&summary), "lease");
 }
 
 #[test]
