@@ -25,6 +25,9 @@ use crate::cli::storage::failures::{self, FailureFiles};
 use crate::cli::storage::saved_runs;
 use crate::planned_run::PlannedRun;
 
+/// The subdirectory of the results directory that holds the traces.
+pub(super) const TRACES: &str = "traces";
+
 /// Reruns the example of each new signature and known failure, and saves its files in the results
 /// `directory`, if there is one. A rerun that differs makes the summary nondeterministic.
 pub(crate) fn rerun_examples(
@@ -124,15 +127,15 @@ fn target(group: &FailureGroup) -> ExplainTarget {
 }
 
 fn trace_name(group: &FailureGroup) -> String {
-    format!("traces/{}-{}.jsonl.zst", group.earliest.scenario, group.earliest.seed)
+    format!("{TRACES}/{}-{}.jsonl.zst", group.earliest.scenario, group.earliest.seed)
 }
 
 /// Returns the name of a finding's report. Those of a run's later findings are numbered.
 fn page_name(group: &FailureGroup) -> String {
     let RunId { scenario, seed } = &group.earliest;
     match group.position {
-        0 => format!("traces/{scenario}-{seed}.html"),
-        position => format!("traces/{scenario}-{seed}.{position}.html"),
+        0 => format!("{TRACES}/{scenario}-{seed}.html"),
+        position => format!("{TRACES}/{scenario}-{seed}.{position}.html"),
     }
 }
 
