@@ -65,7 +65,9 @@ pub use plan::{Seeds, VerifyPolicy};
 pub use record::{ChunkFooter, ChunkRecord, CounterDistribution, CoverageTotals, RunTotals};
 pub use record_set::{RecordSet, RejectedRecord};
 pub use recovery::RecoveryStats;
-pub use run_record::{Divergence, Finding, RESULT_FORMAT_VERSION, RunRecord, run_record_schema};
+pub use run_record::{
+    Divergence, Finding, RESULT_FORMAT_VERSION, RunId, RunRecord, run_record_schema,
+};
 pub use shard::{Shard, ShardError};
 pub use stop_condition::StopCondition;
 pub use summary::SweepSummary;

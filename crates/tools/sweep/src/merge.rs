@@ -15,10 +15,10 @@ use crate::record::{ChunkFooter, ChunkRecord, add_digests};
 use crate::record_set::RecordSet;
 use crate::recovery;
 use crate::recovery::RecoveryStats;
-use crate::run_record::{RESULT_FORMAT_VERSION, RunRecord};
+use crate::run_record::{RESULT_FORMAT_VERSION, RunId, RunRecord};
 use crate::summary::{
     CanaryResult, ChunkStatus, InconclusiveGroup, KnownFailureCount, MAX_EXAMPLE_RUNS,
-    NondeterministicRun, RunId, ScenarioSummary, SweepSummary,
+    NondeterministicRun, ScenarioSummary, SweepSummary,
 };
 use crate::text::format_reproduce_command;
 use crate::triage::group_findings;

@@ -15,7 +15,7 @@ use squall_system::Digest;
 use squall_trace::{Assessment, HealthOutcome, Histogram, Obligation, TestOutcome};
 
 use crate::recovery::{AvailabilityStats, SlowestRun};
-use crate::run_record::{RESULT_FORMAT_VERSION, RunRecord};
+use crate::run_record::{RESULT_FORMAT_VERSION, RunRecord, json};
 
 /// Totals for one coverage point across many runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -331,12 +331,6 @@ pub struct RunTotals {
     pub longest_write_outage: Option<u64>,
     /// The run's record, which may be left out if it passed.
     pub record: Option<RunRecord>,
-}
-
-pub(crate) fn json(line: &impl serde::Serialize) -> String {
-    let mut text = serde_json::to_string(line).expect("a record is serializable");
-    text.push('\n');
-    text
 }
 
 fn checksum(lines: &str, footer: &ChunkFooter) -> String {

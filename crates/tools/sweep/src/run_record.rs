@@ -4,11 +4,10 @@
 use std::path::PathBuf;
 
 use schemars::JsonSchema;
+use schemars::generate::SchemaSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_trace::{Circumstance, Signature, Status, TestOutcome, Verdict, Violation};
-
-use crate::summary::RunId;
 
 /// The format version of run records, and of a sweep's plan, chunks and summary. A plan with a
 /// different major version is rejected.
@@ -53,6 +52,15 @@ pub struct RunRecord {
     pub chunk: Option<u64>,
     /// Statistics and diagnostics that depend on the command. They may change in any release.
     pub details: Value,
+}
+
+/// Identifies one run of a sweep.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct RunId {
+    /// The seed of the run.
+    pub seed: u64,
+    /// The name of the scenario.
+    pub scenario: String,
 }
 
 /// A violation that a check found in a run.
@@ -144,7 +152,7 @@ impl RunRecord {
     /// Formats the record as a line of JSON, including its newline.
     #[must_use]
     pub fn to_line(&self) -> String {
-        crate::record::json(self)
+        json(self)
     }
 }
 
@@ -173,5 +181,21 @@ fn serialize_path<S: serde::Serializer>(path: &Option<PathBuf>, out: S) -> Resul
 /// Returns the JSON Schema of a [`RunRecord`].
 #[must_use]
 pub fn run_record_schema() -> Value {
-    crate::summary::schema_for::<RunRecord>("Squall run record")
+    schema_for::<RunRecord>("Squall run record")
+}
+
+/// Returns a JSON Schema of `T` without references.
+pub(crate) fn schema_for<T: JsonSchema>(title: &str) -> Value {
+    let settings =
+        SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
+    let mut schema = settings.into_generator().into_root_schema_for::<T>().to_value();
+    schema["title"] = title.into();
+    schema
+}
+
+/// Formats a value as a line of JSON.
+pub(crate) fn json(line: &impl serde::Serialize) -> String {
+    let mut text = serde_json::to_string(line).expect("a record is serializable");
+    text.push('\n');
+    text
 }

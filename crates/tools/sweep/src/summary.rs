@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
-use schemars::generate::SchemaSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_scenario::RecoveryBounds;
@@ -13,7 +12,7 @@ use crate::format::format_count;
 use crate::plan::Seeds;
 use crate::record::{CounterDistribution, CoverageTotals};
 use crate::recovery::{AvailabilityStats, RecoveryStats, SlowestRun};
-use crate::run_record::Divergence;
+use crate::run_record::{Divergence, RunId, schema_for};
 
 /// The maximum number of example runs to list for each failure signature, and for each reason that
 /// runs were inconclusive.
@@ -148,15 +147,6 @@ pub struct ChunkStatus {
     /// The command line that runs the missing chunks, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resume: Option<String>,
-}
-
-/// Identifies one run of a sweep.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-pub struct RunId {
-    /// The seed of the run.
-    pub seed: u64,
-    /// The name of the scenario.
-    pub scenario: String,
 }
 
 /// An entry in the list of known failures, with the number of runs that matched it.
@@ -444,13 +434,4 @@ impl SweepSummary {
 #[must_use]
 pub fn summary_schema() -> Value {
     schema_for::<SweepSummary>("Squall sweep summary")
-}
-
-/// Returns a JSON Schema of `T` without references.
-pub(crate) fn schema_for<T: JsonSchema>(title: &str) -> Value {
-    let settings =
-        SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
-    let mut schema = settings.into_generator().into_root_schema_for::<T>().to_value();
-    schema["title"] = title.into();
-    schema
 }

@@ -10,7 +10,8 @@ use squall_trace::text::format_time;
 
 use crate::format::{format_count, format_thousands};
 use crate::recovery::{AvailabilityStats, SlowestRun};
-use crate::summary::{CanaryResult, RunId, ScenarioSummary, SweepSummary};
+use crate::run_record::RunId;
+use crate::summary::{CanaryResult, ScenarioSummary, SweepSummary};
 
 /// The totals for one coverage point across all scenarios of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]

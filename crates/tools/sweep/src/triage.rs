@@ -15,8 +15,8 @@ use squall_trace::text::shell_quote;
 use squall_trace::{CheckCategory, Circumstance, Signature, Status};
 
 use crate::plan::SweepPlan;
-use crate::run_record::{Finding, RunRecord};
-use crate::summary::{FailureGroup, MAX_EXAMPLE_RUNS, RunId, SweepSummary};
+use crate::run_record::{Finding, RunId, RunRecord};
+use crate::summary::{FailureGroup, MAX_EXAMPLE_RUNS, SweepSummary};
 use crate::text::format_reproduce_command;
 
 /// The most characters in the suggested name of an entry.

@@ -12,8 +12,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use squall_report::why::ExplainTarget;
-use squall_sweep::summary::{FailureGroup, NondeterministicRun, RunId};
-use squall_sweep::{RecordSet, RunRecord, SweepPlan, SweepSummary};
+use squall_sweep::summary::{FailureGroup, NondeterministicRun};
+use squall_sweep::{RecordSet, RunId, RunRecord, SweepPlan, SweepSummary};
 use squall_trace::Status;
 
 use crate::cli::context::Context;
