@@ -206,7 +206,7 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
 
     let notes = summary.trial_notes.iter().map(|note| format!("trial: {note}"));
     caveats.extend(notes.chain(crate::functions::describe(summary)).map(Caveat::sentence));
-    caveats.extend(Caveat::list("these situations never happened", &summary.never_happened));
+    caveats.extend(Caveat::list("these never happened", &summary.never_happened));
 
     caveats.extend(tables::long_outages(summary).map(Caveat::sentence));
     let weak_runs = [
