@@ -205,7 +205,7 @@ fn server_may_wait_for_a_restart_only_after_a_disk_error_and_only_if_declared() 
 
     let undeclared = after_disk_error(stuck, "").signature();
     assert!(
-        undeclared.starts_with("liveness/") && undeclared.ends_with("disk-error"),
+        undeclared.starts_with("liveness/") && undeclared.ends_with("(disk-error)"),
         "{undeclared}"
     );
 
