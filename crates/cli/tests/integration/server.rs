@@ -1,4 +1,4 @@
-//! Tests of `--sut server:FILE`, on raftkv.
+//! Tests of `--sut server:FILE`, mostly on the small replicated fixture, which is cheap to run.
 
 use crate::test_dir::{TestDir, example, scenarios};
 
@@ -15,39 +15,39 @@ reconfigure = { at = '1500ms', remove = ['n2'] }
 crash = { at = '2s', for = '100ms', target = 'leader' }
 ";
 
-const SMALL_VALUES: &str = "max-value-bytes = 1000\n";
-
-/// Returns a directory with [`SCENARIO`] and raftkv's description, to which `edit` is applied. Its
-/// values are small, which shortens the trial.
+/// Returns a directory with [`SCENARIO`] and `kv.toml`, the description of the replicated fixture, to
+/// which `edit` is applied. It has no procedures or large values, which shortens the trial.
 fn directory(name: &str, edit: impl Fn(String) -> String) -> TestDir {
     let tmp = TestDir::empty(name);
-    let program = format!("{:?}, ", example("raftkv-fixture"));
-    let text =
-        include_str!("../../../reference/raftkv/raftkv.toml").replacen("\"raftkv\", ", &program, 1);
-    tmp.write("raftkv.toml", edit(format!("{SMALL_VALUES}{text}")));
+    let omitted =
+        ["#", "previous-command", "rollback", "join", "add", "remove", "tasks", "log.removed"];
+    let text = include_str!("../../../hosts/server/examples/replicated-fixture/fixture.toml");
+    let lines = text.split_inclusive('\n');
+    let text: String =
+        lines.filter(|line| !omitted.iter().any(|key| line.starts_with(key))).collect();
+
+    let program = format!("{:?}", example("replicated-fixture"));
+    let text = text.replace("\"./replicated-fixture\"", &program).replace("70_000", "1000");
+    tmp.write("kv.toml", edit(text));
     tmp.write("s.toml", SCENARIO);
     tmp
 }
 
-/// Removes the membership changes from a description, which shortens its trial.
-fn without_membership(description: String) -> String {
-    let is_kept =
-        |line: &&str| !["join ", "add ", "remove "].iter().any(|key| line.starts_with(key));
-    description.split_inclusive('\n').filter(is_kept).collect()
-}
-
 /// Returns a directory like [`directory`], but for a single node, whose trial is much shorter.
 fn with_single_node(name: &str) -> TestDir {
-    let tmp = directory(name, |text| format!("single-node = true\n{}", without_membership(text)));
+    let tmp = directory(name, |text| format!("single-node = true\n{text}"));
     let short = "about = 'Short.'\ncluster = { nodes = 1, clients = 1 }\nlimits.duration = '100ms'";
     tmp.write("s.toml", short);
     tmp
 }
 
 #[test]
+#[ignore = "slow; .ci/run runs it"]
 fn raftkv_survives_power_failures_and_replays_with_its_log() {
-    let tmp = directory("server-replay", |text| text.replace(SMALL_VALUES, ""));
-    let run = ["run", "s.toml", "--sut", "server:raftkv.toml", "--seed", "1", "--trace", "t.jsonl"];
+    let program = format!("{:?}, ", example("raftkv-fixture"));
+    let text = include_str!("../../../reference/raftkv/raftkv.toml");
+    let tmp = directory("server-replay", |_| text.replacen("\"raftkv\", ", &program, 1));
+    let run = ["run", "s.toml", "--sut", "server:kv.toml", "--seed", "1", "--trace", "t.jsonl"];
     let result = tmp.run(&run);
     assert_eq!(result.code, 0, "{result:?}");
     let replay = ["replay", "t.jsonl", "--keep-data", "kept"];
@@ -70,13 +70,13 @@ fn raftkv_survives_power_failures_and_replays_with_its_log() {
 #[test]
 fn verbose_run_shows_its_cost_and_has_the_same_hash() {
     let tmp = with_single_node("server-cost");
-    let run = ["run", "s.toml", "--sut=server:raftkv.toml", "--seed=1"];
+    let run = ["run", "s.toml", "--sut=server:kv.toml", "--seed=1"];
     let plain = tmp.run(&run);
     assert!(plain.code == 0 && !plain.stdout.contains("syscalls"), "{plain:?}");
 
     let verbose = tmp.run(&[&run[..], &["-v"]].concat());
     for part in
-        ["  cpu  ", "formation ", "  programs   raftkv-fixture ", " starts)", "  syscalls  "]
+        ["  cpu  ", "formation ", "  programs   replicated-fixture ", " starts)", "  syscalls  "]
     {
         assert!(verbose.stdout.contains(part), "{part}: {verbose:?}");
     }
@@ -85,14 +85,14 @@ fn verbose_run_shows_its_cost_and_has_the_same_hash() {
 
 #[test]
 fn trial_shows_its_steps_unless_it_is_cached_or_quiet() {
-    let plan = ["run", "s.toml", "--sut=server:raftkv.toml", "--dry-run"];
+    let plan = ["run", "s.toml", "--sut=server:kv.toml", "--dry-run"];
     let tmp = with_single_node("server-progress");
     let first = tmp.run(&plan);
     assert!(first.stderr.contains("trial  stopping the nodes\n"), "{first:?}");
     assert!(!tmp.run(&plan).stderr.contains("trial  "));
 
     // A trial that fails at once is enough for this.
-    let broken = directory("server-quiet", |text| text.replace("--data-dir", "--data"));
+    let broken = directory("server-quiet", |text| text.replace("\"{id}\", ", "\"--data\", "));
     assert!(broken.run(&plan).stderr.contains("trial  starting"));
     assert!(!broken.run(&[&plan[..], &["--quiet"]].concat()).stderr.contains("trial  "));
 }
@@ -100,7 +100,7 @@ fn trial_shows_its_steps_unless_it_is_cached_or_quiet() {
 #[test]
 fn built_in_scenarios_adapt_to_the_server_but_overrides_do_not() {
     let tmp = with_single_node("server-adapt");
-    let run = ["run", "swarm", "--sut", "server:raftkv.toml", "--seed", "1", "--dry-run"];
+    let run = ["run", "swarm", "--sut", "server:kv.toml", "--seed", "1", "--dry-run"];
     let plan = tmp.run(&[&run[..], &["--format", "json", "--set", "limits.settle=7s"]].concat());
     let limits = &plan.json()["scenario"]["limits"];
     assert_eq!(limits["settle"], "7s", "{plan:?}");
@@ -110,23 +110,23 @@ fn built_in_scenarios_adapt_to_the_server_but_overrides_do_not() {
 #[test]
 fn mistakes_in_the_setup_are_invalid_input() {
     for (from, to, expected) in [
-        ("{ip}:9021", "{host}:9021", "--> raftkv.toml:9:"),
-        ("--data-dir", "--data", "unexpected argument '--data'"),
+        ("{cluster}", "{host}", "--> kv.toml:1:"),
+        ("command = [", "command = ['env', '--data', ", "option '--data'"),
     ] {
         let tmp = directory("server-mistake", |text| text.replace(from, to));
-        let result = tmp.run(&["sweep", "--sut", "server:raftkv.toml"]);
+        let result = tmp.run(&["sweep", "--sut", "server:kv.toml"]);
         assert!(result.code == 2 && result.stderr.contains(expected), "{result:?}");
     }
 }
 
 #[test]
 fn failed_trial_prints_its_log_and_saves_a_trace() {
-    let tmp = directory("server-trial", |text| text.replace("port = 9121", "port = 9122"));
-    let result = tmp.run(&["run", "swarm", "--sut", "server:raftkv.toml", "--log", "info"]);
-    assert!(result.code == 2 && result.stderr.contains(" n3  logs: "), "{result:?}");
-    assert!(result.stderr.contains("inspect .squall/trials/raftkv.jsonl"), "{result:?}");
-    let log = tmp.run(&["inspect", ".squall/trials/raftkv.jsonl", "k:log role"]);
-    assert!(log.stdout.contains("role changed"), "{log:?}");
+    let tmp = directory("server-trial", |text| text.replace("port = 80", "port = 81"));
+    let result = tmp.run(&["run", "swarm", "--sut", "server:kv.toml", "--log", "info"]);
+    assert!(result.code == 2 && result.stderr.contains("  logs: "), "{result:?}");
+    assert!(result.stderr.contains("inspect .squall/trials/kv.jsonl"), "{result:?}");
+    let log = tmp.run(&["inspect", ".squall/trials/kv.jsonl", "k:log term"]);
+    assert!(log.stdout.contains("leading in term"), "{log:?}");
 }
 
 #[test]
@@ -158,9 +158,9 @@ fn stuck_trial_logs_at_once_and_shows_its_status_when_interrupted() {
 #[test]
 fn misplaced_description_leads_to_the_right_command() {
     let tmp = directory("server-misplaced", |text| text);
-    for args in [["sweep", "--sut=raftkv.toml"], ["run", "raftkv.toml"]] {
+    for args in [["sweep", "--sut=kv.toml"], ["run", "kv.toml"]] {
         let result = tmp.run(&args);
-        assert!(result.code == 2 && result.stderr.contains("server:raftkv.toml"), "{result:?}");
+        assert!(result.code == 2 && result.stderr.contains("server:kv.toml"), "{result:?}");
     }
 }
 
@@ -168,9 +168,9 @@ fn misplaced_description_leads_to_the_right_command() {
 fn hang_limit_applies_to_servers() {
     // The counter keeps the runner from proving that the loop is endless.
     let spin = r#""sh", "-c", "i=0; while :; do i=$((i + 1)); done""#;
-    let program = format!("{:?}", example("raftkv-fixture"));
+    let program = format!("{:?}", example("replicated-fixture"));
     let tmp = directory("server-hang", |text| text.replacen(&program, spin, 1));
-    let result = tmp.run(&["run", "s.toml", "--sut=server:raftkv.toml", "--hang-limit=300ms"]);
+    let result = tmp.run(&["run", "s.toml", "--sut=server:kv.toml", "--hang-limit=300ms"]);
     assert!(result.code == 100 && result.stdout.contains("sut/hung"), "{result:?}");
 }
 
@@ -179,8 +179,8 @@ fn hang_limit_applies_to_servers() {
 fn no_server_survives_a_killed_squall() {
     let marker = format!("--cluster-name=orphan-{}", std::process::id());
     let tmp = with_single_node("server-orphans");
-    let text = std::fs::read_to_string(tmp.path("raftkv.toml")).unwrap();
-    tmp.write("raftkv.toml", text.replace("\"--id=", &format!("{marker:?}, \"--id=")));
+    let text = std::fs::read_to_string(tmp.path("kv.toml")).unwrap();
+    tmp.write("kv.toml", text.replace("\"{cluster}\"", &format!("\"{{cluster}}\", {marker:?}")));
     let wait_until = |is_running: bool| {
         for _ in 0..3000 {
             let entries = std::fs::read_dir("/proc").unwrap().flatten();
@@ -197,8 +197,8 @@ fn no_server_survives_a_killed_squall() {
     };
     for command in ["run", "sweep"] {
         // Only the long run is left once the trial has been cached.
-        assert_eq!(tmp.run(&["run", "s.toml", "--sut=server:raftkv.toml", "--dry-run"]).code, 0);
-        let args = [command, "s.toml", "--sut=server:raftkv.toml", "--set=limits.duration=10m"];
+        assert_eq!(tmp.run(&["run", "s.toml", "--sut=server:kv.toml", "--dry-run"]).code, 0);
+        let args = [command, "s.toml", "--sut=server:kv.toml", "--set=limits.duration=10m"];
         let mut squall = tmp.squall(&args).stderr(std::process::Stdio::null()).spawn().unwrap();
         wait_until(true);
         squall.kill().unwrap();
@@ -221,13 +221,13 @@ fn checked_in_server_schema_is_current() {
 #[test]
 fn saved_run_works_from_another_directory_and_break_at_writes_a_core_file() {
     let tmp = with_single_node("server-core");
-    let run = ["run", "s.toml", "--sut=server:raftkv.toml", "--seed=1", "--trace=runs/t.jsonl"];
+    let run = ["run", "s.toml", "--sut=server:kv.toml", "--seed=1", "--trace=runs/t.jsonl"];
     assert_eq!(tmp.run(&run).code, 0);
     let elsewhere = TestDir::empty("server-core-elsewhere");
     let trace = tmp.path("runs/t.jsonl");
     let trace = trace.to_str().expect("the path is UTF-8");
     let launches = elsewhere.run(&["inspect", trace, "k:server.launch"]).stdout;
-    assert!(launches.contains("raftkv-fixture --id=1"), "{launches}");
+    assert!(launches.contains("replicated-fixture 1"), "{launches}");
     let responses = elsewhere.run(&["inspect", trace, "k:wire.response"]).stdout;
     let seq = responses.split_whitespace().next().expect("the server has responded");
 
@@ -241,7 +241,7 @@ fn saved_run_works_from_another_directory_and_break_at_writes_a_core_file() {
     let segments = usize::from(u16::from_le_bytes([core[56], core[57]]));
     let has_arguments = (0..segments).rev().map(|index| number(32) + 56 * index).any(|header| {
         let contents = &core[number(header + 8)..][..number(header + 32)];
-        contents.windows(8).rev().take(8192).any(|bytes| bytes == b"\0--id=1\0")
+        contents.windows(8).rev().take(8192).any(|bytes| bytes == b"xture\x001\0")
     });
     assert!(has_arguments);
 
@@ -329,14 +329,10 @@ fn command_runs_at_any_moment_of_a_replay() {
     }
 }
 
-/// Returns a directory in which raftkv reads its local state, so that `lagging.toml` fails for most
-/// seeds. Its pauses are harmless.
+/// Returns a directory in which a node without a leader reads its local state, so that
+/// `lagging.toml` fails for most seeds. Its pauses are harmless.
 fn with_stale_reads(name: &str) -> TestDir {
-    let local = "GET /v1/kv/{key}?consistency=local";
-    let tmp = directory(name, |text| {
-        let text = without_membership(text).replace("GET /v1/kv/{key}", local);
-        format!("stale-reads = false\n{text}")
-    });
+    let tmp = directory(name, |text| text.replace("{cluster}\"", "{cluster}\", '--stale-reads'"));
     tmp.write(
         "lagging.toml",
         "about = 'A follower falls behind.'
@@ -354,8 +350,7 @@ fn with_stale_reads(name: &str) -> TestDir {
 #[test]
 fn sweep_explains_failures_without_running_each_of_them_twice() {
     let tmp = with_stale_reads("server-sweep");
-    let sweep =
-        "sweep lagging.toml --sut server:raftkv.toml --seeds 0..3 --verify none --format json";
+    let sweep = "sweep lagging.toml --sut server:kv.toml --seeds 0..3 --verify none --format json";
     let summary = crate::sweep::summary(&crate::sweep::run(&tmp, sweep));
 
     assert!(summary["fail"].as_u64() > Some(1) && summary["repeated"] == 0, "{summary}");
@@ -364,7 +359,7 @@ fn sweep_explains_failures_without_running_each_of_them_twice() {
 }
 
 fn assert_sweep_says_what_never_happened(tmp: &TestDir) {
-    let sweep = "sweep s.toml --sut server:raftkv.toml --seeds 1..2 --verify none";
+    let sweep = "sweep s.toml --sut server:kv.toml --seeds 1..2 --verify none";
     let output = crate::sweep::run(tmp, sweep).stdout;
 
     // The scenario changes the members.
@@ -377,7 +372,7 @@ fn assert_sweep_says_what_never_happened(tmp: &TestDir) {
 fn failure_shrinks_to_a_slice_that_fails_for_most_seeds() {
     let tmp = with_stale_reads("server-slice");
     let run =
-        "run lagging.toml --sut server:raftkv.toml --seed 1 --no-verify --set node.reset-after=0s";
+        "run lagging.toml --sut server:kv.toml --seed 1 --no-verify --set node.reset-after=0s";
     assert_eq!(crate::sweep::run(&tmp, run).code, 100);
 
     let shrink = "shrink latest --budget 50k -o small.case.toml --format json";
@@ -396,7 +391,7 @@ fn failure_shrinks_to_a_slice_that_fails_for_most_seeds() {
 #[test]
 fn corpus_stores_a_relative_path_to_a_description_in_the_project() {
     let tmp = with_single_node("server-corpus");
-    let description = tmp.path("raftkv.toml").canonicalize().expect("the description exists");
+    let description = tmp.path("kv.toml").canonicalize().expect("the description exists");
     let sut = format!("--sut=server:{}", description.display());
     assert_eq!(tmp.run(&["run", "s.toml", &sut, "--seed=1", "--trace=t.jsonl"]).code, 0);
 
@@ -405,7 +400,7 @@ fn corpus_stores_a_relative_path_to_a_description_in_the_project() {
 
     let path = result.stdout.split_whitespace().nth(1).expect("the output names the case");
     let case = std::fs::read_to_string(tmp.path(path)).expect("the case was saved");
-    assert!(case.contains("sut = \"server:raftkv.toml\""), "{case}");
+    assert!(case.contains("sut = \"server:kv.toml\""), "{case}");
 }
 
 #[test]
@@ -418,14 +413,14 @@ fn case_is_inconclusive_if_its_faults_no_longer_take_place() {
             expect = {{ verdict = 'fail', signatures = ['linearizable/stale-read'] }}
             seed = 1
             failure-rate = {{ failed = 10, seeds = 10, actions = 1 }}
-            sut = 'server:raftkv.toml'
+            sut = 'server:kv.toml'
             cluster = {{ nodes = 1, clients = 1 }}
             budget.first-start = false
             limits.duration = '1500ms'
             fault = [{{ optional = true, pause = {{ at = '{fault_at}', for = '50ms', node = 'n1' }} }}]"
         );
         tmp.write("a.case.toml", case);
-        tmp.run(&["replay", "a.case.toml", "--trust=server:raftkv.toml"])
+        tmp.run(&["replay", "a.case.toml", "--trust=server:kv.toml"])
     };
 
     let in_time = replay("1400ms");
@@ -437,10 +432,10 @@ fn case_is_inconclusive_if_its_faults_no_longer_take_place() {
 #[test]
 fn notes_of_the_trial_are_in_every_format_of_a_summary() {
     let tmp = with_single_node("server-notes");
-    let text = std::fs::read_to_string(tmp.path("raftkv.toml")).expect("the description exists");
-    tmp.write("raftkv.toml", format!("check.command = ['false']\n{text}"));
+    let text = std::fs::read_to_string(tmp.path("kv.toml")).expect("the description exists");
+    tmp.write("kv.toml", format!("check.command = ['false']\n{text}"));
 
-    let sweep = "sweep s.toml --sut server:raftkv.toml --seeds 1..2 --verify none --out s \
+    let sweep = "sweep s.toml --sut server:kv.toml --seeds 1..2 --verify none --out s \
                  --set workload.external=false";
     let merge = "sweep merge s --junit s.xml --summary-md s.md --format json";
     let printed = [sweep, merge].map(|command| crate::sweep::run(&tmp, command).stdout);
