@@ -239,11 +239,11 @@ fn system_workflow_extracts_reproduce_command() {
     let filter =
         text.lines().find(|line| line.contains("sed -nE")).expect("the workflow has a sed filter");
     let sweep = "squall sweep partitions --seeds 1..2 --set limits.duration=1s \
-                 --inject-bug read-local | sed 's/ squall / cargo run --release -F cli -- /' > sweep.txt";
+                 --inject-bug read-local | sed 's/ squall / cargo run --profile test -F cli -- /' > sweep.txt";
     let result = CompletedProcess::from_output(
         tmp.shell(&format!("{sweep}; {filter}")).output().expect("sh"),
     );
-    let expected = "cargo run --release -F cli -- run partitions --seed 1 --set limits.duration=1s \
+    let expected = "cargo run --profile test -F cli -- run partitions --seed 1 --set limits.duration=1s \
                     --inject-bug read-local\n";
     assert_eq!(result.stdout, expected, "{result:?}");
 }
@@ -326,7 +326,7 @@ fn gitignore_entry_is_appended_once() {
 #[test]
 fn scenario_gives_the_command_that_tests_the_project() {
     for (template, command) in [
-        ("--system=mine", "cargo run --release -F cli -- sweep basic"),
+        ("--system=mine", "cargo run --profile test -F cli -- sweep basic"),
         ("--openraft", "--example squall -- sweep basic"),
         ("--raft-rs", "--example squall -- sweep basic"),
         ("--hashicorp", "squall sweep basic --sut exec:./node"),

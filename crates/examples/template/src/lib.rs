@@ -15,7 +15,7 @@ use squall_kit::{RaftState, Replica, WalEntry};
 /// Returns the system under test, for `squall::main` and `squall::test`.
 pub fn sut() -> squall::Sut {
     squall::Sut::new::<Node>("my-raft", "0.1.0", |_| ())
-        .with_command("cargo run --release -F cli --")
+        .with_command("cargo run --profile test -F cli --")
 }
 
 /// One node: an instance of your library and the code that drives it.

@@ -149,7 +149,7 @@ struct Usage {
 }
 
 const BUILT_IN: Usage = Usage { setup: "", command: "squall", flags: "" };
-const ADAPTER: Usage = Usage { command: "cargo run --release -F cli --", ..BUILT_IN };
+const ADAPTER: Usage = Usage { command: "cargo run --profile test -F cli --", ..BUILT_IN };
 const APPLICATION: Usage =
     Usage { command: "cargo run --profile test -F cli --example squall --", ..BUILT_IN };
 const GO_MODULE: Usage = Usage {
