@@ -396,7 +396,7 @@ fn words(tmp: &TestDir, code: i32, command: &str) -> String {
 #[test]
 fn bug_that_moved_to_another_seed_is_not_called_fixed() {
     let (tmp, path) = with_moved_bug("moved");
-    let moved = "the saved seed doesn't fail, but seed 9 fails with durability/";
+    let moved = "the saved seed doesn't have this bug, but seed 9 fails with durability/";
     assert!(words(&tmp, 0, "corpus verify").contains(moved));
     assert!(words(&tmp, 100, &format!("replay {path}")).contains(moved));
 
@@ -411,6 +411,29 @@ fn bug_that_moved_to_another_seed_is_not_called_fixed() {
     expect(&tmp, 0, "corpus update");
     assert!(fs::read_to_string(tmp.path(&path)).unwrap().contains("\nseed = 9\n"));
     expect(&tmp, 0, "corpus verify");
+}
+
+#[test]
+fn case_answers_for_its_own_bug_before_it_names_another() {
+    let tmp = TestDir::empty("next-bug");
+
+    // The case was about a crash, which is fixed, but half of its seeds lose writes.
+    let fixed = UNRELIABLE.replace("linearizable/lost-update", "sut/halt");
+    let fixed = format!("{fixed}failure-rate = {{ failed = 1, seeds = 2 }}\n");
+    for verdict in ["'fail'", "'pass'"] {
+        for (saved, failing) in [("seed = 4", "seed 9"), ("seed = 0", "seed 0")] {
+            tmp.write("a.case.toml", fixed.replace("'fail'", verdict).replace("seed = 0", saved));
+            let output = words(&tmp, 100, "replay a.case.toml");
+            assert!(output.starts_with("FAIL this bug no longer occurs in "), "{output}");
+            assert!(output.contains(&format!("{failing} has a different failure: ")), "{output}");
+        }
+    }
+
+    // A run with both failures is no evidence of a fix.
+    let both = "assert = [{ never = 'k:node.start' }]";
+    tmp.write("a.case.toml", format!("{UNRELIABLE}{both}").replace("seed = 0", "seed = 4"));
+    let output = words(&tmp, 100, "replay a.case.toml");
+    assert!(output.starts_with("FAIL this bug still occurs with seed 9"), "{output}");
 }
 
 #[test]

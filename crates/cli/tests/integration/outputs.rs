@@ -200,7 +200,8 @@ fn unmet_expectation_does_not_pass() {
     for command in ["run", "replay", "shrink"] {
         for file in ["fixed.case.toml", "changed.case.toml"] {
             let result = run(&tmp, &format!("{command} {file}"));
-            assert_eq!(result.code, 7, "{command} {file}: {result:?}");
+            let code = if file == "fixed.case.toml" || command == "shrink" { 7 } else { 100 };
+            assert_eq!(result.code, code, "{command} {file}: {result:?}");
         }
     }
     assert_eq!(run(&tmp, "run fixed.case.toml --seed 2").code, 0);

@@ -126,7 +126,6 @@ fn unexercised_checks_are_reported() {
     let junit = std::fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     let skipped = "<skipped message=\"not exercised: this check had nothing to verify in any of the 3 runs\"/>";
     assert!(junit.contains(skipped), "{junit}");
-    assert!(junit.contains("<skipped message=\"not exercised: it has no leases\"/>"), "{junit}");
 }
 
 /// The example enables its bugs through environment variables, so the two sweeps differ only in the

@@ -21,7 +21,7 @@ use crate::cli::context::Context;
 use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::{record, rerun, shrinking, stalls};
 use crate::cli::input::known_failures::KnownFailureArgs;
-use crate::cli::input::{find, traces, trust};
+use crate::cli::input::{find, trust};
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
 use crate::cli::printing::{dry_run, format, invocation};
 use crate::cli::storage::failures::{self, SavedFailure};
@@ -278,11 +278,10 @@ fn execute(
     Ok((recording.report.clone(), recording.explanation()))
 }
 
-/// Returns the signature that a case expects, if its run no longer has that failure.
+/// Returns the signature that a case expects, if its run has neither that failure nor a new one.
 fn unreproduced_signature(case: &Case, report: &RunReport) -> Option<String> {
-    let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
     let is_gone = verification::outcome(case, report) == TestOutcome::NoRepro
-        && !traces::has_panic_moved(case.scenario.expect.signatures.first(), events, report);
+        && !report.verdict.has_new_violation();
     if is_gone { case.scenario.expect.signatures.first().map(ToString::to_string) } else { None }
 }
 
