@@ -72,13 +72,14 @@ pub(crate) fn chunks(tmp: &TestDir, directory: &str) -> Vec<(String, Vec<u8>)> {
 #[test]
 fn expected_failures_pass_the_sweep() {
     let tmp = sweep_dir("expected");
-    let expect = |signature: &str, within: u64| {
+    let expect = |signature: &str| {
         format!(
-            "{WRONG}[expect]\nverdict = 'fail'\nsignatures = ['{signature}']\nalso = ['durability/*', 'read-freshness/*']\nwithin = {within}\n"
+            "{WRONG}[expect]\nverdict = 'fail'\nsignatures = ['{signature}']\n\
+             [[failure]]\nname = 'stale'\nreason = 'x'\nsignatures = ['read-freshness/*']"
         )
     };
-    tmp.write("known.toml", expect("linearizable/*", 20));
-    tmp.write("other.toml", expect("election-safety/*", 20));
+    tmp.write("known.toml", expect("linearizable/*"));
+    tmp.write("other.toml", expect("election-safety/*"));
     let line = "sweep short.toml known.toml --seeds 20 --seed 1 --junit j.xml --progress none";
     let result = run(&tmp, line);
     assert_eq!(result.code, 0, "{result:?}");
