@@ -256,3 +256,29 @@ fn inspect_aligns_times_and_stops_reading_at_its_limit() {
     assert_eq!(run(&tmp, "inspect t.jsonl").code, 2);
     assert_eq!(run(&tmp, "inspect t.jsonl k:op --limit 5").stdout.lines().count(), 5);
 }
+
+#[test]
+fn files_that_the_user_has_not_named_stay_inside_the_project() {
+    let tmp = with_trace("unnamed");
+    let outside = TestDir::empty("unnamed-outside");
+    outside.write("private", "token: SECRET");
+    let private = outside.path("private");
+
+    assert_eq!(run(&tmp, "sweep failing.toml --seeds 1..2 --out s").code, 100);
+    tmp.write(".squall/runs/latest", private.to_str().unwrap());
+    for link in ["scenarios/linked.toml", "traces/a.case.toml", "s/traces/failing-1.jsonl.zst"] {
+        fs::create_dir_all(tmp.path(link).parent().unwrap()).unwrap();
+        tmp.write(link, "");
+        fs::remove_file(tmp.path(link)).unwrap();
+        std::os::unix::fs::symlink(&private, tmp.path(link)).unwrap();
+    }
+
+    for command in ["report latest", "run linked", "corpus verify"] {
+        let result = run(&tmp, command);
+        assert!(result.code == 2 && result.stderr.contains("outside"), "{command}: {result:?}");
+        assert!(!result.stderr.contains("SECRET"), "{command}: {result:?}");
+    }
+
+    assert_eq!(run(&tmp, "sweep --plan s/plan.json --out s").code, 100);
+    assert_eq!(tmp.shell("grep -r SECRET .squall").output().unwrap().status.code(), Some(1));
+}

@@ -21,7 +21,6 @@ fn run(scenario: &Scenario) -> Vec<Event> {
     let plan = squall_simulator::build_plan(scenario, 3);
     let report = squall_bugs::run(&plan, &mut |event| events.push(event.clone()));
     assert_eq!(report.verdict, Verdict::Pass);
-    assert_eq!(report.knobs, plan.knobs);
     events
 }
 

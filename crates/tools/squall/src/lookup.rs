@@ -46,6 +46,9 @@ impl ScenarioFile {
     /// [`DIRECTORIES`], then as the name of a built-in scenario.
     pub(crate) fn find(name: &str) -> Result<Self, Error> {
         if let Some(path) = path_of(name) {
+            if path != Path::new(name) && path.is_symlink() {
+                check_inside_project(&path)?;
+            }
             return ScenarioFile::open(&path);
         }
         if let Some(text) = built_in::source_text(name) {
@@ -96,6 +99,18 @@ pub(crate) fn path_of(name: &str) -> Option<PathBuf> {
         return Some(path.to_owned());
     }
     local_scenario_files().into_iter().find(|path| stem(path) == name)
+}
+
+/// Fails if `path` leads out of the current directory. Use this for a file that the user hasn't named,
+/// because its path or a link on the way may have come from someone else.
+pub(crate) fn check_inside_project(path: &Path) -> Result<(), Error> {
+    let unreadable = |error| Error::Read { path: path.to_owned(), error };
+    let project = Path::new(".").canonicalize().map_err(unreadable)?;
+    if !path.canonicalize().map_err(unreadable)?.starts_with(project) {
+        let reason = "it leads outside the project; to use it anyway, pass its path";
+        return Err(unreadable(std::io::Error::other(reason)));
+    }
+    Ok(())
 }
 
 /// Lists the scenario files in [`DIRECTORIES`].

@@ -113,7 +113,8 @@ impl Sut {
         }
     }
 
-    /// Sets the command that starts this system's Squall binary, such as `cargo run -F cli --`.
+    /// Sets the command that starts this system's Squall binary, such as
+    /// `cargo run --profile test -F cli --`.
     /// The commands that failed tests and the binary itself suggest start with it.
     #[must_use]
     pub fn with_command(mut self, command: &str) -> Self {

@@ -108,7 +108,6 @@ impl World<'_> {
             reached_functions: BTreeSet::new(),
             host: BTreeMap::new(),
             unsupported: self.effective_plan.unsupported.clone(),
-            knobs: self.plan.knobs.clone(),
         };
         (report, self.recorder.events.abandoned)
     }
@@ -253,9 +252,6 @@ pub struct RunReport {
     /// The settings and faults that were skipped because the system doesn't support them, with
     /// their counts.
     pub unsupported: BTreeMap<UnsupportedFeature, u64>,
-    /// The parameters that were randomly chosen for this seed, such as fault rates. Copied from
-    /// [`squall_scenario::Plan::knobs`].
-    pub knobs: Vec<(String, u64)>,
 }
 
 impl RunReport {

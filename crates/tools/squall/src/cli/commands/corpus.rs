@@ -114,13 +114,18 @@ fn entries(directory: &Path) -> Result<Vec<PathBuf>, CommandError> {
 
         for path in listed.flatten().map(|entry| entry.path()) {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            if path.is_dir() {
-                if !path.join(CORPUS_MARKER).exists() {
-                    open.push(path);
-                }
+            let list = if path.is_dir() && !path.join(CORPUS_MARKER).exists() {
+                &mut open
             } else if is_case(&path) || name.ends_with(".jsonl") || name.ends_with(".jsonl.zst") {
-                found.push(path);
-            }
+                &mut found
+            } else {
+                continue;
+            };
+
+            // A link could form a cycle or reveal another file, and a pipe would never end.
+            recording::refuse_links(&path, 0)
+                .map_err(|error| CommandError::bad_input(error.to_string()))?;
+            list.push(path);
         }
     }
 

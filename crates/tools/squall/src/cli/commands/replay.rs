@@ -135,6 +135,7 @@ impl ReplayArgs {
     fn announce(&self, run: &PlannedRun, more: &str, color: Color) {
         if !self.output.quiet {
             let label = output::label("replay", Style::Plain, color.on_stderr());
+            let more = format::one_line(more);
             let about = format!("{}  seed {}  {more}", run.plan.scenario.name, run.plan.seed);
             output::eprint_line(&format!("{label}  {}", format::header(&about, &run.sut)));
         }

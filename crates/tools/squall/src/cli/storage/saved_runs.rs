@@ -143,7 +143,10 @@ fn resolve_latest() -> Result<PathBuf, CommandError> {
     let trace = latest_trace()?;
     let is_shrunk = modified(Path::new(SHRUNK_FILE)) >= modified(&trace);
     let latest = match fs::read_to_string(SHRUNK_FILE).map(PathBuf::from) {
-        Ok(case) if is_shrunk && case.is_file() => case,
+        Ok(case) if is_shrunk && case.is_file() => {
+            crate::lookup::check_inside_project(&case)?;
+            case
+        }
         _ => trace,
     };
 

@@ -70,7 +70,11 @@ impl SweepReportArgs {
             write_report(path, &squall_sweep::render_junit(summary, &checks));
         }
         if let Some(path) = &self.summary_md {
-            write_report(path, &squall_sweep::render_markdown(summary));
+            // Markdown has no escapes of its own for control characters, and may go to a terminal.
+            let markdown = squall_sweep::render_markdown(summary);
+            let lines =
+                markdown.lines().map(|line| squall_trace::text::escape_controls(line) + "\n");
+            write_report(path, &String::from_iter(lines));
         }
 
         if github && self.is_github() {

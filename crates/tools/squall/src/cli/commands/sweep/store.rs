@@ -214,7 +214,8 @@ fn chunk_file_paths(directory: &Path) -> Result<BTreeSet<PathBuf>, CommandError>
 /// Reads and validates a plan file.
 pub(crate) fn read_plan_file(path: &Path) -> Result<SweepPlan, CommandError> {
     let at = path.display();
-    let text = fs::read_to_string(path)
+    let text = open_regular(path)
+        .and_then(io::read_to_string)
         .map_err(|error| CommandError::bad_input(format!("cannot read plan {at}: {error}")))?;
     SweepPlan::from_json(&text)
         .map_err(|problem| CommandError::bad_input(format!("{at}: {problem}")))

@@ -156,6 +156,7 @@ pub(crate) fn mark_latest(set: &RecordSet<'_>, summary: &SweepSummary) {
     if summary.nondeterminism.is_empty()
         && let Some(FailureGroup { earliest, trace: Some(trace), .. }) = summary.failures().next()
         && let Some((_, hash)) = completed_run(set, earliest)
+        && !Path::new(trace).is_symlink()
     {
         let copy = saved_runs::directory(hash).join(format!("{}.zst", saved_runs::TRACE));
         match saved_runs::write_atomically(&copy, |out| io::copy(&mut File::open(trace)?, out)) {
