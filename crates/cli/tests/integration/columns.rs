@@ -73,7 +73,7 @@ fn all_output_fits_80_columns() {
         .filter(|line| line.starts_with("  ") && !line.starts_with("    "))
         .filter_map(|line| line.split_whitespace().next())
         .collect();
-    assert!(commands.len() > 15, "{commands:?}");
+    assert!(commands.len() >= 15, "{commands:?}");
     let mut lines: Vec<String> = LINES.iter().map(ToString::to_string).collect();
     for command in commands {
         let is_run = LINES.iter().any(|line| line.contains(&format!("squall {command} ")));

@@ -332,7 +332,10 @@ fn command_runs_at_any_moment_of_a_replay() {
 /// Returns a directory in which a node without a leader reads its local state, so that
 /// `lagging.toml` fails for most seeds. Its pauses are harmless.
 fn with_stale_reads(name: &str) -> TestDir {
-    let tmp = directory(name, |text| text.replace("{cluster}\"", "{cluster}\", '--stale-reads'"));
+    let tmp = directory(name, |text| {
+        let text = text.replace("{cluster}\"", "{cluster}\", '--stale-reads'");
+        format!("stale-reads = false\n{text}")
+    });
     tmp.write(
         "lagging.toml",
         "about = 'A follower falls behind.'

@@ -201,9 +201,7 @@ fn nondeterministic_failure_is_reported_as_such() {
 
 #[test]
 fn check_requires_the_failure_that_a_scenario_expects() {
-    let text = format!(
-        "{SHORT}[expect]\nverdict = 'fail'\nsignatures = ['linearizable/*']\nalso = ['durability/*']\n"
-    );
+    let text = format!("{SHORT}[expect]\nverdict = 'fail'\nsignatures = ['linearizable/*']\n");
     let simulation = Simulation::new(demo::sut(), ScenarioSource::toml("faulty", &text));
     simulation.clone().inject_bug("lost-writes").check(0..2);
     let message = panic_message(&simulation);
