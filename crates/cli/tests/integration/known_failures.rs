@@ -115,7 +115,7 @@ fn list_never_tolerates_the_bug_of_a_regression_test() {
     let result = run(&tmp, "corpus verify");
     assert!(result.code != 0 && result.stdout.contains("early-reply"), "{result:?}");
 
-    // For the test of another bug, these failures are not new, but they are no evidence either.
+    // For the test of another bug, these failures can be tolerated, and stay visible.
     let scenario = fs::read_to_string(tmp.path("two.toml")).unwrap();
     let head = "squall-case = '1.2'\ntitle = 'x'\nseed = 0\norigin.scenario = 'two.toml'";
     let expect = "expect = { verdict = 'pass', signatures = ['sut/halt'] }";
@@ -124,7 +124,7 @@ fn list_never_tolerates_the_bug_of_a_regression_test() {
     assert!(red.code == 100 && red.stdout.contains("squall run other.case.toml"), "{red:?}");
     tmp.write("known.toml", pasted_entries(&red.stdout));
     let result = run(&tmp, "replay other.case.toml --known-failures known.toml");
-    assert!(result.stdout.contains("UNKNOWN") && result.stdout.contains("-0-0"), "{result:?}");
+    assert!(result.code == 0 && result.stdout.contains("-0-0"), "{result:?}");
 }
 
 #[test]

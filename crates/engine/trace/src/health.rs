@@ -60,6 +60,12 @@ squall_system::named! {
 }
 
 impl HealthOutcome {
+    /// Returns whether the run, or its cluster, has stopped before the check.
+    #[must_use]
+    pub fn is_cut_short(self) -> bool {
+        matches!(self, Self::EndedEarly | Self::NoQuorum | Self::ThreadDied)
+    }
+
     /// Returns whether a run has reached its end with something to check, but could not check it.
     #[must_use]
     pub fn is_gap(self) -> bool {

@@ -80,14 +80,20 @@ impl CaseResult {
         let expect = &case.scenario.expect;
         let must_pass = !expect.must_fail;
         let has_saved_failed = self.report.verdict.has_new_violation();
-        let is_open = match (self.outcome, &self.report.verdict) {
-            (TestOutcome::Unknown, Verdict::Unknown(why)) => why.cause == UnknownCause::MissedStep,
-            (TestOutcome::Pass | TestOutcome::Untested, _) => must_pass,
-            (TestOutcome::Fail, _) if expect.must_fail => {
+        if expect.must_fail && has_bug(case, &self.report) {
+            if self.outcome == TestOutcome::NoRepro {
+                self.notes
+                    .push("some of the expected failures still occur, but not all".to_owned());
+            }
+            if has_saved_failed && self.outcome != TestOutcome::Nondeterministic {
                 return self.fail_differently(saved, "this bug still occurs".to_owned());
             }
-            (TestOutcome::Fail, _) => !is_regression(case, &self.report),
-            (outcome, _) => outcome == TestOutcome::NoRepro,
+            return self;
+        }
+        let is_open = match self.outcome {
+            TestOutcome::Pass | TestOutcome::Untested => must_pass,
+            TestOutcome::Fail => !is_regression(case, &self.report),
+            outcome => matches!(outcome, TestOutcome::NoRepro | TestOutcome::Unknown),
         };
         let is_handwritten = case.origin.is_none() && expect.signatures.is_empty();
         if !is_open || is_handwritten {
@@ -103,7 +109,7 @@ impl CaseResult {
             }
             None if !must_pass => MAX_SAMPLE_SEEDS,
             None if deviation.is_some() => EXPECTED_FAILURES,
-            None => return self,
+            None => return self.note_known_failures(),
         };
         let others = OtherSeeds::run(case, saved, seeds);
         if let Some(found) = others.with_bug {
@@ -123,7 +129,47 @@ impl CaseResult {
             return self.fail_differently(saved, answer);
         }
 
-        // Nothing has failed, which only means something if a seed has run as recorded.
+        self.conclude_without_failure(case, saved, others.passed, load);
+        self.note_known_failures()
+    }
+
+    /// Names the known failures of the saved seed, because they may be other symptoms of the bug.
+    fn note_known_failures(mut self) -> Self {
+        let mut remaining = BTreeSet::new();
+        for violation in self.report.verdict.violations() {
+            if let Status::Known(name) = &violation.status {
+                remaining.insert(format!(
+                    "{} remains, as the known failure `{name}`",
+                    violation.label()
+                ));
+            }
+        }
+        self.notes.extend(remaining);
+        self
+    }
+
+    /// Decides on a case in which no seed has failed, which only means something if they have run as
+    /// recorded. `other_passes` counts the seeds that have, besides the saved one.
+    fn conclude_without_failure(
+        &mut self,
+        case: &Case,
+        saved: &PlannedRun,
+        other_passes: u64,
+        load: &dyn Fn(&CaseOrigin) -> Result<Scenario, String>,
+    ) {
+        // Other seeds can stand in for one whose fault has missed, but not for one that has run into
+        // a limit, for example.
+        if let Verdict::Unknown(reason) = &self.report.verdict
+            && reason.cause != UnknownCause::MissedStep
+        {
+            self.notes
+                .push(format!("no seed has this bug, but the saved one is inconclusive: {reason}"));
+            return;
+        }
+
+        let must_pass = !case.scenario.expect.must_fail;
+        let deviation = deviation(case, &self.report);
+        let passed = u64::from(deviation.is_none()) + other_passes;
         let origin = self.find_origin(case, saved);
         if let (0, Some(deviation)) = (passed, deviation) {
             self.outcome = TestOutcome::Unknown;
@@ -132,7 +178,7 @@ impl CaseResult {
             ));
             if must_pass {
                 match load(&origin) {
-                    Ok(scenario) => self.run_origin(saved, &origin, &scenario),
+                    Ok(scenario) => self.run_origin(case, saved, &origin, &scenario),
                     Err(_) if !ScenarioFile::is_valid(&origin.scenario) => {
                         let name = &origin.scenario;
                         self.notes.push(format!("cannot run its origin: `{name}` is invalid"));
@@ -140,7 +186,7 @@ impl CaseResult {
                     Err(error) => self.notes.push(format!("cannot run its origin: {error}")),
                 }
             }
-        } else if others.passed == 0 && !must_pass {
+        } else if other_passes == 0 && !must_pass {
             self.outcome = TestOutcome::Unknown;
             self.notes.push("the saved seed passes, but no other runs as recorded".to_owned());
         } else {
@@ -149,7 +195,6 @@ impl CaseResult {
         }
 
         self.origin = Some(origin);
-        self
     }
 
     /// Completes the result of a case whose bug was `found` with another seed than the saved one.
@@ -201,7 +246,13 @@ impl CaseResult {
     }
 
     /// Runs a few seeds of `scenario`, the origin of a regression test, in place of the test.
-    fn run_origin(&mut self, saved: &PlannedRun, origin: &CaseOrigin, scenario: &Scenario) {
+    fn run_origin(
+        &mut self,
+        case: &Case,
+        saved: &PlannedRun,
+        origin: &CaseOrigin,
+        scenario: &Scenario,
+    ) {
         let ran = format!("ran `{}` instead", origin.scenario);
 
         // The origin may still expect the failure that the test guards against.
@@ -216,7 +267,9 @@ impl CaseResult {
                 self.failed = Some(failed);
                 return;
             }
-            passed += u64::from(report.verdict == Verdict::Pass);
+            let is_conclusive = !matches!(report.verdict, Verdict::Unknown(_))
+                && obstructing_known_failure(&case.scenario.expect, &report).is_none();
+            passed += u64::from(is_conclusive);
         }
 
         self.notes.push(format!("{ran}: {} passed", count_seeds(passed)));
@@ -352,11 +405,8 @@ fn deviation(case: &Case, report: &RunReport) -> Option<String> {
         return Some(format!("it fails with {}", violation.signature));
     }
 
-    // A known failure may have ended the run, or may be the case's own bug with misleading evidence.
-    for violation in report.verdict.violations() {
-        if let Status::Known(name) = &violation.status {
-            return Some(format!("it has the known failure `{name}`"));
-        }
+    if let Some(name) = obstructing_known_failure(&case.scenario.expect, report) {
+        return Some(format!("the known failure `{name}` may hide the bug"));
     }
 
     let rate = case.failure_rate.as_ref();
@@ -379,6 +429,24 @@ fn deviation(case: &Case, report: &RunReport) -> Option<String> {
 
     let unreached = unreached_guards(case, report);
     (!unreached.is_empty()).then(|| format!("it doesn't reach {}", unreached.join(", ")))
+}
+
+/// Returns the name of a known failure that may have kept a run from showing the bug in `expect`.
+///
+/// Bugs are fixed one at a time, so a run with another, known bug usually counts toward a fix. It
+/// doesn't if it ended before its last check. Nor does it if the known failure has the case's own
+/// signature, because that may be the same bug with misleading evidence.
+fn obstructing_known_failure<'a>(expect: &Expectation, report: &'a RunReport) -> Option<&'a str> {
+    let is_cut_short = report.health.iter().any(|check| check.outcome.is_cut_short());
+    for violation in report.verdict.violations() {
+        let ends_run = is_cut_short || violation.is_from(CheckId::Liveness);
+        if let Status::Known(name) = &violation.status
+            && (ends_run || expect.is_about(&violation.signature))
+        {
+            return Some(name);
+        }
+    }
+    None
 }
 
 /// Returns the number of faults that have started, and are not known to have had no effect.
@@ -479,7 +547,7 @@ fn sample(
 
 #[cfg(test)]
 mod tests {
-    use squall_trace::{Excuse, Signature};
+    use squall_trace::{Excuse, HealthOutcome, Signature};
 
     use super::*;
 
@@ -491,8 +559,11 @@ mod tests {
         let saved = PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]);
 
         let crash = Verdict::Fail(vec![Violation::new(Signature::new("sut", "halt"), "")]);
-        for (verdict, expected) in [(Verdict::Pass, TestOutcome::Pass), (crash, TestOutcome::Fail)]
-        {
+        for (verdict, expected) in [
+            (Verdict::Pass, TestOutcome::Pass),
+            (Verdict::unknown(UnknownCause::RunLimit, ""), TestOutcome::Pass),
+            (crash, TestOutcome::Fail),
+        ] {
             let report = RunReport { verdict, ..saved.report() };
             let result = CaseResult::new(outcome(&case, &report), report);
             assert_eq!(result.verify(&case, &saved, &|_| Err(String::new())).outcome, expected);
@@ -514,6 +585,26 @@ mod tests {
         let result = result.verify(&case, &saved, &|_| Err(String::new()));
         assert_eq!(result.outcome, TestOutcome::Unknown);
         assert!(result.notes.concat().contains("no other runs as recorded"), "{:?}", result.notes);
+    }
+
+    #[test]
+    fn run_with_a_known_failure_counts_unless_that_may_hide_the_bug() {
+        let text = "squall-case = '1.2'\ntitle = 'x'\nseed = 1\nlimits.duration = '100ms'\n\
+            expect = { verdict = 'fail', signatures = ['sut/panic'] }";
+        let case = squall_scenario::parse_case("x.case.toml", text, &[]).unwrap();
+        let mut report = PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]).report();
+
+        for (kind, health, counts) in [
+            ("halt", HealthOutcome::Met, true),
+            ("halt", HealthOutcome::EndedEarly, false),
+            ("panic", HealthOutcome::Met, false),
+        ] {
+            let mut violation = Violation::new(Signature::new("sut", kind), "");
+            violation.status = Status::Known("other".to_owned());
+            report.verdict = Verdict::Fail(vec![violation]);
+            report.health[0].outcome = health;
+            assert_eq!(deviation(&case, &report).is_none(), counts, "{kind}, {health:?}");
+        }
     }
 
     #[test]

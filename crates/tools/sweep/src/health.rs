@@ -41,8 +41,7 @@ pub(crate) fn all_known_message(summary: &SweepSummary) -> Option<String> {
 
     // The contents are compared last.
     let mut outcomes = outcomes(summary, Obligation::Contents).into_keys();
-    let have_all_ended = outcomes
-        .all(|outcome| matches!(outcome, HealthOutcome::EndedEarly | HealthOutcome::NoQuorum));
+    let have_all_ended = outcomes.all(HealthOutcome::is_cut_short);
 
     let message = "no run reached its final checks; fix the failure, or run seeds that avoid it";
     (are_all_known && have_all_ended).then(|| message.to_owned())

@@ -233,6 +233,9 @@ fn describe_addition(case: &Case, result: &CaseResult, directory: &Path) -> Stri
     {
         lines.push(format!("also fails with {rate}"));
     }
+    for entry in &case.scenario.known_failures {
+        lines.push(format!("the case tolerates the known failure `{}`", entry.name));
+    }
 
     if result.outcome == TestOutcome::Fail {
         let now = case::verdict_label(result.decisive_report());
