@@ -108,9 +108,11 @@ fn list_never_tolerates_the_bug_of_a_regression_test() {
     let result = run(&tmp, "corpus verify --known-failures known.toml");
     assert_eq!(result.code, 100, "{result:?}");
 
-    // Nor does the case pass if it has such an entry itself.
+    // Nor does the case pass in a sweep, or if it has such an entry itself.
     let path =
         fs::read_dir(tmp.path("traces/regressions")).unwrap().next().unwrap().unwrap().path();
+    let sweep = format!("sweep {} --seeds 0..2 --known-failures known.toml", path.display());
+    assert_eq!(run(&tmp, &sweep).code, 100);
     fs::write(&path, fs::read_to_string(&path).unwrap() + ENTRY).unwrap();
     let result = run(&tmp, "corpus verify");
     assert!(result.code != 0 && result.stdout.contains("early-reply"), "{result:?}");

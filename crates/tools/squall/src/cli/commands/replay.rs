@@ -33,7 +33,7 @@ use crate::cli::execution::case;
 use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::{record, rerun};
 use crate::cli::input::find;
-use crate::cli::input::known_failures::{KnownFailureArgs, other_bugs};
+use crate::cli::input::known_failures::{KnownFailureArgs, add_other_bugs};
 use crate::cli::input::registry::server::keeping_data;
 use crate::cli::input::traces::{self, RecordedRun, ReplayResult};
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style, detail};
@@ -196,6 +196,10 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
             ..others.to_record(&case, &recorded.run, &path)
         };
         verified = Some(others);
+    } else if !known_failures.is_empty() {
+        output::eprint_line(
+            "warning: --known-failures has no effect, because a trace keeps the list of its run",
+        );
     }
 
     // Describe the result, and keep a trace of the run that it rests on.
@@ -231,7 +235,7 @@ fn verify_failure(
     context: &Context,
 ) -> CaseResult {
     let mut saved = PlannedRun::new(sut, &case.scenario, case.seed, &[]);
-    saved.plan.scenario.add_known_failures(other_bugs(known_failures, case));
+    add_other_bugs(&mut saved.plan.scenario, known_failures);
 
     let report = saved.report();
     let outcome = verification::outcome(case, &report);

@@ -20,7 +20,7 @@ use crate::cli::args::{DetailArgs, OutputArgs, OverrideArgs, SeedArgs};
 use crate::cli::context::Context;
 use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::{record, rerun, shrinking, stalls};
-use crate::cli::input::known_failures::KnownFailureArgs;
+use crate::cli::input::known_failures::{KnownFailureArgs, add_other_bugs};
 use crate::cli::input::{find, trust};
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
 use crate::cli::printing::{dry_run, format, invocation};
@@ -115,7 +115,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     // Load the scenario, and plan the run for one seed. A dry run only prints the plan.
     let overrides = args.overrides();
     let mut loaded = find::load_scenario(&args.scenario, &overrides, context)?;
-    loaded.scenario.add_known_failures(args.known_failures.read(context)?);
+    add_other_bugs(&mut loaded.scenario, args.known_failures.read(context)?);
     let seed = loaded.choose_seed(args.seed.seed);
     let mut run = loaded.plan(seed.value, &overrides);
     if args.dry_run {

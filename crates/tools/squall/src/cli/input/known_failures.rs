@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use squall_scenario::{Case, KnownFailure};
+use squall_scenario::{Case, KnownFailure, Scenario};
 
 use crate::cli::context::Context;
 use crate::cli::input::{find, signatures};
@@ -34,7 +34,7 @@ impl KnownFailureArgs {
         Ok(entries)
     }
 
-    /// Reads a case, and returns it with a run that has the [other bugs](other_bugs) of the list.
+    /// Reads a case, and returns it with a run that has the [other bugs](add_other_bugs) of the list.
     pub(crate) fn load_case(
         &self,
         path: &Path,
@@ -42,19 +42,19 @@ impl KnownFailureArgs {
     ) -> Result<(Case, PlannedRun), CommandError> {
         let entries = self.read(context)?;
         let (case, mut run) = find::load_case(path, context)?;
-        run.plan.scenario.add_known_failures(other_bugs(entries, &case));
+        add_other_bugs(&mut run.plan.scenario, entries);
         Ok((case, run))
     }
 }
 
-/// Leaves out the entries that could be about a case's own bug, because the case says whether that
-/// may occur.
-pub(crate) fn other_bugs(mut entries: Vec<KnownFailure>, case: &Case) -> Vec<KnownFailure> {
-    for bug in &case.scenario.expect.signatures {
+/// Adds known failures to a scenario or case. Leaves out the entries that could be about its own bug,
+/// because its `expect` table says whether that may occur.
+pub(crate) fn add_other_bugs(scenario: &mut Scenario, mut entries: Vec<KnownFailure>) {
+    for bug in &scenario.expect.signatures {
         entries.retain(|entry| {
             let mut patterns = entry.signatures.iter();
             !patterns.any(|pattern| pattern.same_failure().covers(bug) || bug.covers(pattern))
         });
     }
-    entries
+    scenario.add_known_failures(entries);
 }

@@ -15,6 +15,7 @@ use crate::cli::execution::chunks::WorkerFault;
 use crate::cli::execution::supervisor;
 use crate::cli::exit;
 use crate::cli::input::find::{self, LoadedScenario};
+use crate::cli::input::known_failures::add_other_bugs;
 use crate::cli::input::trust::open_regular;
 use crate::cli::printing::output::{self, CommandError};
 use crate::cli::printing::{format, invocation};
@@ -99,7 +100,7 @@ pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan,
     for argument in &what.scenarios {
         let LoadedScenario { sut, mut scenario, .. } =
             find::load_scenario(argument, &set, context)?;
-        scenario.add_known_failures(known_failures.clone());
+        add_other_bugs(&mut scenario, known_failures.clone());
         version.get_or_insert_with(|| recording::build_info(&sut));
         let entry =
             PlannedScenario::new(argument, &scenario).with_options(sut.config_text(&scenario));
