@@ -738,6 +738,12 @@ fn earlier_violation(trace: Trace<'_>, violation: &Violation, cited: &[&Event]) 
     let causes = violations(trace.0)
         .map(|(_, found)| found)
         .filter(|found| !is_stall(found) && (found.key.is_none() || found.key == violation.key));
+
+    // Raft tolerates the crash of a node, which can therefore only explain a stall of the others.
+    let causes = causes.filter(|found| {
+        let is_elsewhere = !found.nodes.iter().any(|node| violation.nodes.contains(node));
+        is_stall(violation) || !(found.is_from(CheckId::Sut) && is_elsewhere)
+    });
     let first = causes.min_by_key(|found| found.core.last().unwrap_or(&u64::MAX))?;
 
     let step = trace.event(*first.core.last()?)?;
