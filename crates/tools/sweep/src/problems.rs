@@ -9,9 +9,6 @@ use crate::summary::{FailureGroup, NondeterministicRun, SweepSummary};
 /// The maximum number of characters shown of a failure's message. The HTML report has all of it.
 const MAX_MESSAGE_CHARS: usize = 300;
 
-/// The number of characters of a shortened message, which fits on one indented line.
-const SHORT_MESSAGE_CHARS: usize = 70;
-
 /// One reason why a sweep didn't pass.
 #[derive(Default)]
 pub(crate) struct Problem {
@@ -37,10 +34,9 @@ impl Problem {
         Problem { title, scenario, message: message.to_owned(), ..Problem::default() }
     }
 
-    /// Drops all of a signature's details except the start of its message and its first command.
+    /// Drops all of a signature's details except its message and its first command.
     pub(crate) fn shorten(&mut self) {
         if self.is_failure {
-            self.message = crate::format::truncate(&self.message, SHORT_MESSAGE_CHARS);
             self.lines.truncate(1);
         }
     }
