@@ -845,7 +845,13 @@ impl Client {
     pub(crate) fn repeat_failures(&mut self, world: &mut World<'_>) {
         for op in world.outcomes.worst() {
             self.pending_reads.push_back(read_of(&op));
-            if !op.is_read() {
+
+            // A server has no way to say `too-large`. If it has never accepted such a value, its
+            // error may mean just that, and repeating the write would never succeed.
+            let may_exceed_limit = world.checker().formation().is_some()
+                && large_size(&world.scenario().workload, &op).is_some()
+                && world.outcomes.is_justified(&op, Refusal::TooLarge.name());
+            if !op.is_read() && !may_exceed_limit {
                 self.last_writes.push_back(op);
             }
         }
