@@ -124,6 +124,7 @@ fn draw() -> Value {
 pub fn case_schema(options: &[OptionSpec]) -> Value {
     let mut schema = scenario_schema(options);
 
+    schema["properties"]["expect"]["required"] = json!(["verdict"]);
     schema["properties"]["expect"]["properties"]["checks"] =
         described(one_or_more(text()), "The checks that a passing run must exercise.");
 

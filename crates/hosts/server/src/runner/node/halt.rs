@@ -123,7 +123,7 @@ pub(super) fn report_thread_panics(machine: &NodeMachine) {
 
     while let Some(output) = log.thread_panics.take_due(due) {
         let summary = output.summary();
-        let detail = format_truncated(&output.detail(), MAX_EXPLANATION_BYTES);
+        let detail = format_truncated(output.detail(), MAX_EXPLANATION_BYTES);
 
         // Treat the thread as a worker process that has failed with these words.
         let exit = Exit::Status(1);

@@ -113,8 +113,8 @@ pub(crate) struct SweepArgs {
     /// started still finish, and all results are saved for resuming or merging.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) budget: Option<Duration>,
-    /// Stop after this many distinct failure signatures, or 0 for no limit. Defaults to 10, or to
-    /// no limit with --plan or --worker.
+    /// Stop after this many distinct failure signatures, or 0 for no limit. Only the first finding
+    /// of a run counts. Defaults to 10, or to no limit with --plan or --worker.
     #[arg(long, value_name = "N")]
     pub(crate) max_fail: Option<u64>,
     /// Run only shard M of N, counting from 1. With `auto`, detect the shard from the environment
