@@ -380,7 +380,7 @@ fn failure_shrinks_to_a_slice_that_fails_for_most_seeds() {
 
     let shrink = "shrink latest --budget 50k -o small.case.toml --format json";
     let result = crate::sweep::run(&tmp, shrink).json();
-    let count = |table: &str, key: &str| result[table][key].as_u64().expect(key);
+    let count = |table: &str, key: &str| result["details"][table][key].as_u64().expect(key);
     assert!(count("before", "faults") > 5 && count("before", "operations") > 50, "{result}");
     assert!(count("after", "faults") <= 3 && count("after", "operations") <= 15, "{result}");
     assert!(2 * count("failure_rate", "failed") >= count("failure_rate", "seeds"), "{result}");

@@ -50,7 +50,7 @@ fn every_report_lists_every_signature_with_its_trace() {
     }
 
     let text = render_summary(&summary, "VERDICT", false);
-    assert!(text.lines().count() < 5 * 40, "the details should be shortened: {text}");
+    assert!(text.matches("squall shrink").count() < 20, "the details should be shortened: {text}");
     assert!(text.lines().last().is_some_and(|line| line.starts_with("VERDICT")), "{text}");
 
     for report in reports(&summary).into_iter().chain([annotations(&summary).concat()]) {
