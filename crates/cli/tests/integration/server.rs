@@ -33,6 +33,12 @@ fn directory(name: &str, edit: impl Fn(String) -> String) -> TestDir {
     tmp
 }
 
+/// Returns the description of raftkv, which is much more expensive to run than the fixture.
+fn raftkv() -> String {
+    let program = format!("{:?}, ", example("raftkv-fixture"));
+    include_str!("../../../reference/raftkv/raftkv.toml").replacen("\"raftkv\", ", &program, 1)
+}
+
 /// Returns a directory like [`directory`], but for a single node, whose trial is much shorter.
 fn with_single_node(name: &str) -> TestDir {
     let tmp = directory(name, |text| format!("single-node = true\n{text}"));
@@ -44,9 +50,7 @@ fn with_single_node(name: &str) -> TestDir {
 #[test]
 #[ignore = "slow; .ci/run runs it"]
 fn raftkv_survives_power_failures_and_replays_with_its_log() {
-    let program = format!("{:?}, ", example("raftkv-fixture"));
-    let text = include_str!("../../../reference/raftkv/raftkv.toml");
-    let tmp = directory("server-replay", |_| text.replacen("\"raftkv\", ", &program, 1));
+    let tmp = directory("server-replay", |_| raftkv());
     let run = ["run", "s.toml", "--sut", "server:kv.toml", "--seed", "1", "--trace", "t.jsonl"];
     let result = tmp.run(&run);
     assert_eq!(result.code, 0, "{result:?}");
@@ -329,13 +333,16 @@ fn command_runs_at_any_moment_of_a_replay() {
     }
 }
 
-/// Returns a directory in which a node without a leader reads its local state, so that
-/// `lagging.toml` fails for most seeds. Its pauses are harmless.
+/// Returns a directory in which raftkv reads its local state, so that `lagging.toml` fails for most
+/// seeds. Its pauses are harmless.
 fn with_stale_reads(name: &str) -> TestDir {
-    let tmp = directory(name, |text| {
-        let text = text.replace("{cluster}\"", "{cluster}\", '--stale-reads'");
-        format!("stale-reads = false\n{text}")
-    });
+    // Small values and fixed members shorten the trial.
+    let text = raftkv().replace("GET /v1/kv/{key}", "GET /v1/kv/{key}?consistency=local");
+    let is_kept =
+        |line: &&str| !["join ", "add ", "remove "].iter().any(|key| line.starts_with(key));
+    let text: String = text.split_inclusive('\n').filter(is_kept).collect();
+
+    let tmp = directory(name, |_| format!("stale-reads = false\nmax-value-bytes = 1000\n{text}"));
     tmp.write(
         "lagging.toml",
         "about = 'A follower falls behind.'
@@ -351,6 +358,7 @@ fn with_stale_reads(name: &str) -> TestDir {
 }
 
 #[test]
+#[ignore = "slow; .ci/run runs it"]
 fn sweep_explains_failures_without_running_each_of_them_twice() {
     let tmp = with_stale_reads("server-sweep");
     let sweep = "sweep lagging.toml --sut server:kv.toml --seeds 0..3 --verify none --format json";
@@ -372,6 +380,7 @@ fn assert_sweep_says_what_never_happened(tmp: &TestDir) {
 }
 
 #[test]
+#[ignore = "slow; .ci/run runs it"]
 fn failure_shrinks_to_a_slice_that_fails_for_most_seeds() {
     let tmp = with_stale_reads("server-slice");
     let run =

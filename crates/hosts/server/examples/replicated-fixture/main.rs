@@ -623,7 +623,6 @@ impl Node {
     }
 
     fn on_request(&mut self, request: &Request, client: Sender<Response>) -> io::Result<()> {
-        let is_leaderless = self.role != Role::Leader && self.current_leader().is_none();
         let response = match request.path.as_str() {
             path if path == Message::path() => {
                 self.on_message(&Message::decode(&request.body)).encode()
@@ -631,13 +630,6 @@ impl Node {
             "propose" if has("leader-hangs") && self.was_paused && self.role == Role::Leader => {
                 mem::forget(client);
                 return Ok(());
-            }
-            "propose"
-                if has_flag("--stale-reads")
-                    && is_leaderless
-                    && request.body.starts_with("GET") =>
-            {
-                execute(&mut self.data, &request.body)
             }
             "propose" | "add" | "remove" => match self.command_for(request) {
                 Ok(command) => {
