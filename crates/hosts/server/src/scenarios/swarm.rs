@@ -12,7 +12,6 @@ mod themes;
 
 use squall_scenario::{Sampler, Scenario, format_duration};
 
-use crate::description::Description;
 use crate::{Error, Server};
 use seed::Seed;
 
@@ -44,16 +43,23 @@ squall_system::named! {
 impl Theme {
     const MAX_TURNS: usize = 3;
 
-    /// Returns the number of seeds that the theme gets in one rotation.
-    fn turns(self, description: &Description) -> usize {
+    /// Returns the number of seeds that the theme gets in one rotation. It gets none if its faults
+    /// don't apply to the server.
+    fn turns(self, server: &Server) -> usize {
+        let description = &server.description;
         let restarts = !description.is_volatile;
         let has_backup = restarts && !description.is_single_node;
+        let has_functions = server.calibration.missing_functions.is_none();
+
         match self {
-            Theme::Races | Theme::Procedures | Theme::Aimed => Theme::MAX_TURNS,
+            Theme::Races if restarts || has_functions => Theme::MAX_TURNS,
+            Theme::Procedures if restarts || description.can_change_members() => Theme::MAX_TURNS,
+            Theme::Aimed if restarts || !description.log.events.is_empty() => Theme::MAX_TURNS,
             Theme::Mixed | Theme::Pauses => 2,
             Theme::LongOutages if restarts && description.has_peers() => 2,
             Theme::FirstStart if restarts && description.allows_first_start_faults => 1,
             Theme::Damage if has_backup && description.allows_damage => 1,
+            Theme::Races | Theme::Procedures | Theme::Aimed => 0,
             Theme::LongOutages | Theme::FirstStart | Theme::Damage => 0,
         }
     }
@@ -73,8 +79,8 @@ impl Theme {
 }
 
 /// Returns the themes that have a turn in this round of the rotation. The first round has all.
-fn round(description: &Description, number: usize) -> impl Iterator<Item = Theme> {
-    Theme::ALL.into_iter().filter(move |theme| theme.turns(description) > number)
+fn round(server: &Server, number: usize) -> impl Iterator<Item = Theme> {
+    Theme::ALL.into_iter().filter(move |theme| theme.turns(server) > number)
 }
 
 impl Server {
@@ -116,11 +122,14 @@ impl Server {
     ) -> Result<(), Error> {
         let (Some(name), true) = (&scenario.theme, scenario.sample_options) else { return Ok(()) };
 
-        let rounds = (0..Theme::MAX_TURNS).flat_map(|number| round(&self.description, number));
-        let rotation: Vec<Theme> =
-            rounds.filter(|theme| name == ANY_THEME || name == theme.name()).collect();
-        if rotation.is_empty() {
-            let names: Vec<&str> = round(&self.description, 0).map(Theme::name).collect();
+        let mut rotation = Vec::new();
+        for turn in 0..Theme::MAX_TURNS {
+            rotation.extend(round(self, turn).map(|theme| (theme, turn)));
+        }
+
+        let selected = round(self, 0).find(|theme| name == theme.name());
+        if selected.is_none() && name != ANY_THEME {
+            let names: Vec<&str> = round(self, 0).map(Theme::name).collect();
             let problem = format!("it has no theme `{name}`; expected one of {}", names.join(", "));
             return Err(Error::Scenario { name: self.name().to_owned(), problem });
         }
@@ -128,8 +137,9 @@ impl Server {
         let server = self.clone();
         let fixed_keys: Vec<String> = overrides.iter().map(|(key, _)| key.clone()).collect();
         scenario.sampler = Some(Sampler::new(move |scenario, number| {
-            let theme = rotation[(number % rotation.len() as u64) as usize];
-            let mut seed = Seed::draw(&server, scenario, &fixed_keys, number);
+            let (dealt, turn) = rotation[(number % rotation.len() as u64) as usize];
+            let theme = selected.unwrap_or(dealt);
+            let mut seed = Seed::draw(&server, scenario, &fixed_keys, number, turn);
             theme.apply(&mut seed);
             seed.finish(theme.name());
         }));

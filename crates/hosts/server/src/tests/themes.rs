@@ -1,6 +1,7 @@
 //! Tests of the plans that the default sweep draws.
 
 use squall_scenario::{Fault, Plan, parse_scenario};
+use squall_simulator::EffectivePlan;
 
 use super::procedures::{CHANGES, LEARNERS, RECOVERY};
 use super::*;
@@ -41,6 +42,32 @@ fn short_sweep_has_every_theme_that_the_description_allows() {
     let mut scenario = parse_scenario("s", &plain.adapt_scenario("swarm", ""), &flags).unwrap();
     let error = plain.add_themes(&mut scenario, &flags).unwrap_err().to_string();
     assert!(error.contains("no theme `damage`; expected one of mixed, races"), "{error}");
+}
+
+#[test]
+fn short_sweep_has_io_errors_failed_syncs_and_slow_links() {
+    let all = swarm_plans(&cluster("min-nodes = 3"), &[], 100);
+    for fault in ["IoError", "SyncKeeps", "delay: Some"] {
+        let have_fault: Vec<bool> = all.iter().map(|plan| has(plan, fault)).collect();
+        assert!(have_fault.windows(17).all(|seeds| seeds.contains(&true)), "{fault}");
+    }
+}
+
+#[test]
+fn every_seed_of_a_volatile_server_has_faults_and_all_of_them_apply() {
+    for (keys, can_lose_node) in [("", true), (CHANGES, true), ("single-node = true", false)] {
+        let server = cluster(&format!("volatile = true\n{keys}"));
+        let plans = swarm_plans(&server, &[], 50);
+        assert_eq!(plans.iter().any(|plan| has(plan, "Destroy")), can_lose_node);
+
+        for plan in &plans {
+            let effective = EffectivePlan::new(plan, server.contract(&plan.scenario));
+            let mut numbers = 1..=plan.faults.len() as u32;
+            assert_eq!(numbers.find_map(|number| effective.skip_reason(number)), None);
+            assert!(!plan.faults.is_empty(), "seed {}", plan.seed);
+            assert!(!(has(plan, "Destroy") && has(plan, "Membership")), "seed {}", plan.seed);
+        }
+    }
 }
 
 #[test]

@@ -56,15 +56,16 @@ pub(super) fn sequence(seed: &mut Seed<'_>) {
 fn draw(seed: &mut Seed<'_>) -> Vec<Procedure> {
     let description = seed.description;
     let is_cluster = seed.nodes > 2;
+    let restarts = !description.is_volatile;
     let can_force = description.start.recover.is_some() && !description.needs_workload();
     let candidates = [
         (Procedure::AddNode, 80, description.can_change_members()),
         (Procedure::RemoveNode, 70, description.can_change_members() && is_cluster),
-        (Procedure::ReplaceNode, 25, description.replacement.is_some() && is_cluster),
+        (Procedure::ReplaceNode, 25, description.replacement.is_some() && is_cluster && restarts),
         (Procedure::RunTasks, 50, true),
-        (Procedure::RollingRestart, 40, true),
-        (Procedure::Upgrade, 65, description.previous_start.is_some()),
-        (Procedure::ForcedRecovery, 35, can_force),
+        (Procedure::RollingRestart, 40, restarts),
+        (Procedure::Upgrade, 65, description.previous_start.is_some() && restarts),
+        (Procedure::ForcedRecovery, 35, can_force && restarts),
     ];
 
     // Every candidate takes its draws, so turning one off only changes the seeds that had it.
@@ -84,7 +85,7 @@ fn draw(seed: &mut Seed<'_>) -> Vec<Procedure> {
         sequence.retain(|procedure| *procedure != Procedure::RemoveNode);
     }
     if sequence.iter().all(|procedure| *procedure == Procedure::RunTasks) {
-        sequence.push(Procedure::RollingRestart);
+        sequence.push(if restarts { Procedure::RollingRestart } else { Procedure::AddNode });
     }
     sequence
 }

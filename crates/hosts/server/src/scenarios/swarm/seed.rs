@@ -3,7 +3,9 @@
 use serde_json::{Value, json};
 use squall_environment::{KeyedRng, RngStream, StreamKey};
 use squall_scenario::MemberChangeKind::{self, Add, AddLearner, Promote};
-use squall_scenario::{SampledOptions, Scenario, TriggerCondition, format_duration};
+use squall_scenario::{
+    FaultDistribution, SampledOptions, Scenario, TriggerCondition, format_duration,
+};
 use squall_system::options::{MILLISECOND, SECOND};
 use squall_system::{Capabilities, Nanos};
 
@@ -30,6 +32,11 @@ pub(super) struct Seed<'a> {
     /// The keys that the user has set.
     fixed_keys: &'a [String],
     random: RngStream,
+    /// The number of earlier seeds in this rotation that were dealt the same theme. A fault that
+    /// depends on the turn, instead of on chance, is part of every rotation.
+    pub(super) turn: usize,
+    /// The percentage by which the chance of each fault is multiplied, unless the fault is certain.
+    pub(super) share: u32,
 
     pub(super) nodes: u64,
     /// The length of the fault phase once the cluster has formed.
@@ -61,6 +68,7 @@ impl<'a> Seed<'a> {
         scenario: &'a mut Scenario,
         fixed_keys: &'a [String],
         number: u64,
+        turn: usize,
     ) -> Self {
         let calibration = &*server.calibration;
         let mut random = KeyedRng::new(number).stream(StreamKey::Swarm(u64::from(u16::MAX)));
@@ -92,6 +100,8 @@ impl<'a> Seed<'a> {
             scenario,
             fixed_keys,
             random,
+            turn,
+            share: 100,
         };
         if seed.chance(12) && calibration.has_five_voters {
             seed.resize(5);
@@ -111,9 +121,35 @@ impl<'a> Seed<'a> {
         self.random.uniform_below(bound as u64) as usize
     }
 
-    /// Enables `faults` in this percentage of the seeds.
+    /// Enables `faults` in this percentage of the seeds, provided that they apply to the cluster.
     pub(super) fn add(&mut self, percent: u32, faults: Faults) {
-        self.scenario.swarm.push(faults.into_generator(percent));
+        let percent = if percent == 100 { percent } else { percent * self.share / 100 };
+        let generator = faults.into_generator(percent);
+        if self.is_affected_by(&generator.fault) {
+            self.scenario.swarm.push(generator);
+        }
+    }
+
+    /// Returns whether a fault applies. A volatile server has no files and must not restart, and a
+    /// single node has no peer to be cut off from.
+    fn is_affected_by(&self, fault: &FaultDistribution) -> bool {
+        use FaultDistribution::{Clog, Crash, CrashLoop, Disk, Partition, Restart, ThreadStall};
+
+        match fault {
+            Crash { .. }
+            | CrashLoop { .. }
+            | Restart { .. }
+            | Disk { .. }
+            | ThreadStall { function: None, .. } => !self.description.is_volatile,
+            Partition { .. } | Clog { .. } => self.all_nodes() > 1,
+            _ => true,
+        }
+    }
+
+    /// Returns whether the cluster keeps a quorum if it loses a node, given the faults so far.
+    pub(super) fn can_lose_node(&self) -> bool {
+        let mut faults = self.scenario.swarm.iter().map(|generator| &generator.fault);
+        self.nodes > 2 && !faults.any(|fault| matches!(fault, FaultDistribution::Membership { .. }))
     }
 
     /// Changes the number of voters, unless the user or the description rules that out.

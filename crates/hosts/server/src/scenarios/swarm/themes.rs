@@ -5,16 +5,16 @@
 
 use squall_environment::PathPrefix;
 use squall_scenario::CrashMode::{Kill, Power, Stop};
-use squall_scenario::DiskFaultKind::{BitRot, Full, IoError, Slow, Stall, SyncKeeps};
+use squall_scenario::DiskFaultKind::{self, BitRot, Full, IoError, Slow, Stall, SyncKeeps};
 use squall_scenario::EffectClass::{Reply, Send, Sync, Write};
-use squall_scenario::FaultDistribution::{CrashLoop, Drift, Jump, Links};
+use squall_scenario::FaultDistribution::{CrashLoop, Destroy, Drift, Jump, Links};
 use squall_scenario::FaultTarget::{All, Any, Follower, Leader, Node, Role, Subject};
 use squall_scenario::LinkSelector::{Bridge, Deaf, Isolate, Mute, OneWay};
 use squall_scenario::MemberChangeKind::{Remove, RemoveLeader};
 use squall_scenario::{
     ClockSkewDirection, DiskFaultOptions, LinkConditionsDistribution, ThreadStall, TriggerCondition,
 };
-use squall_system::options::MILLISECOND as MS;
+use squall_system::options::{Delay, MILLISECOND as MS};
 
 use super::faults::{
     Faults, PERCENT, clog, crash, disk, event, membership, partition, pause, stall, task,
@@ -23,11 +23,10 @@ use super::seed::Seed;
 
 pub(super) fn mixed(seed: &mut Seed<'_>) {
     let t = seed.timeout();
-    add_routine(seed);
 
     // With few kinds of fault, the cluster is healthy for long enough to be hit at the right moment.
-    let share = seed.choose(&["100%", "60%", "60%", "30%"]);
-    seed.set("budget.swarm-share", if seed.nodes == 1 { "100%" } else { share });
+    seed.share = seed.choose(&[100, 60, 60, 30]);
+    add_routine(seed);
 
     // Nodes crash at any time, during I/O, right after a reply, all at once, or while they recover.
     let any_crash = crash(&[Leader, Any], &[Power, Power, Kill, Stop]).inside(50, &[]);
@@ -42,11 +41,12 @@ pub(super) fn mixed(seed: &mut Seed<'_>) {
     seed.add(20, crash_loop.every(13 * t..=33 * t).lasting(t / 2..=3 * t));
 
     // Disks and clocks misbehave.
-    let errors =
-        [IoError, SyncKeeps].map(|kind| DiskFaultOptions { chance: 20 * PERCENT, ..kind.into() });
-    let others = [Stall.into(), Slow.into(), DiskFaultOptions { room: 2000, ..Full.into() }];
-    let disk_faults = disk(&[Leader, Any], &[&errors[..], &others].concat());
-    seed.add(40, disk_faults.every(7 * t..=27 * t).lasting(t / 3..=4 * t));
+    if seed.turn == 0 {
+        add_disk_errors(seed, &[IoError, SyncKeeps]);
+    }
+    let full = DiskFaultOptions { room: 2000, ..Full.into() };
+    let disk_faults = disk(&[Leader, Any], &[Stall.into(), Slow.into(), full]);
+    seed.add(30, disk_faults.every(7 * t..=27 * t).lasting(t / 3..=4 * t));
     let directions = ClockSkewDirection::ALL;
     let drift = Drift {
         target: vec![Leader, Any],
@@ -72,7 +72,49 @@ pub(super) fn mixed(seed: &mut Seed<'_>) {
     };
     let links = Faults::new(Links { quality, shape: Vec::new(), kinds: Vec::new() });
     seed.add(30, links.every(7 * t..=20 * t).lasting(t..=7 * t));
-    seed.add(100, pause_during_request().every(t..=7 * t).lasting(t..=5 * t));
+    seed.add(90, pause_during_request().every(t..=7 * t).lasting(t..=5 * t));
+    if seed.turn == 1 {
+        add_slow_links(seed);
+    }
+}
+
+/// Delays packets for so long that a reply can arrive after its recipient has moved on to a later term.
+fn add_slow_links(seed: &mut Seed<'_>) {
+    let t = seed.timeout();
+
+    // If all links are slow, elections overlap. If only those of one node are, the others carry on,
+    // and its messages are out of date when they arrive.
+    let of_one_node = vec![Isolate(Leader), Deaf(Leader), Isolate(Any), Mute(Any)];
+    for (shape, max) in [(Vec::new(), seed.choose(&[t / 2, t, 3 * t / 2])), (of_one_node, 3 * t)] {
+        let delay = Some(Delay::Uniform { min: max / 4, max });
+        let quality = LinkConditionsDistribution { delay, ..Default::default() };
+        let links = Faults::new(Links { quality, shape, kinds: Vec::new() });
+        seed.add(100, links.every(4 * t..=8 * t).lasting(4 * t..=10 * t));
+    }
+}
+
+/// Makes disk operations fail with these kinds of error.
+fn add_disk_errors(seed: &mut Seed<'_>, kinds: &[DiskFaultKind]) {
+    let t = seed.timeout();
+    let count = kinds.len() as u64;
+
+    for &kind in kinds {
+        // A run has few writes, so all of them fail for a while, starting when the cluster is at work.
+        let always = DiskFaultOptions { chance: 100 * PERCENT, ..kind.into() };
+        let outage = disk(&[Leader, Any, All], &[always]).on([event("k:op.ok").spaced(4 * t)]);
+        seed.add(100, outage.every(7 * count * t..=10 * count * t).lasting(t..=3 * t));
+
+        // Occasional errors reach the later steps of a procedure, such as the writing of a snapshot.
+        let sometimes = DiskFaultOptions { chance: 20 * PERCENT, ..kind.into() };
+        let triggers =
+            [seed.log_events(), seed.task_starts(), vec![event("k:disk.create")]].concat();
+        let flaky = disk(&[Subject], &[sometimes]).on(triggers);
+        seed.add(50, flaky.every(3 * t..=10 * t).lasting(t / 3..=2 * t));
+
+        // A server that ignores an error only loses the data if the power fails before its next sync.
+        let failed = event(&format!("k:disk.fault {}", kind.name())).delayed(t / 3).spaced(4 * t);
+        seed.add(50, crash(&[All], &[Power]).on([failed]).at_most(2).lasting(MS..=t / 2));
+    }
 }
 
 pub(super) fn aimed(seed: &mut Seed<'_>) {
@@ -102,24 +144,33 @@ pub(super) fn aimed(seed: &mut Seed<'_>) {
         let full = disk(&[Subject], &[full]).on(triggers);
         seed.add(30, full.every(3 * t..=10 * t).lasting(t / 3..=5 * t));
     }
+
+    // Many servers stop at their first disk error, so the last turn has none.
+    if let Some(&kind) = [IoError, SyncKeeps].get(seed.turn) {
+        add_disk_errors(seed, &[kind]);
+    }
 }
 
 /// Adds the faults that `mixed` and `aimed` share.
 fn add_routine(seed: &mut Seed<'_>) {
     let t = seed.timeout();
-    end_without_leader(seed);
 
     // One node is its own quorum, so nothing hides a write that it loses after replying.
     if seed.chance(30) && !seed.description.is_volatile {
         seed.resize(1);
     }
     if seed.nodes == 1 {
+        seed.share = 100;
         let after_reply = crash(&[Any], &[Power]).on([event("k:op.ok"), event("k:op.reply")]);
         seed.add(80, after_reply.every(t..=4 * t).lasting(MS..=t / 8));
-    } else if seed.description.can_change_members() {
+    } else if seed.chance(30 * seed.share / 100) && seed.description.can_change_members() {
         let kinds = [seed.additions(), &[Remove, RemoveLeader]].concat();
-        seed.add(30, membership(&kinds, seed.nodes).every(7 * t..=20 * t).lasting(13 * t..=13 * t));
+        seed.add(
+            100,
+            membership(&kinds, seed.nodes).every(7 * t..=20 * t).lasting(13 * t..=13 * t),
+        );
     }
+    end_without_leader(seed);
 
     // The operator runs tasks, and restarts a node while its disk is still full.
     for name in seed.tasks() {
@@ -139,9 +190,20 @@ fn add_routine(seed: &mut Seed<'_>) {
 }
 
 /// Keeps the leader down when the faults end, so that the other nodes must take over.
+///
+/// A volatile server can't restart, so its leader is lost for good. If that could cost the cluster its
+/// quorum, as after the removal of another node, the leader is only paused.
 pub(super) fn end_without_leader(seed: &mut Seed<'_>) {
     let at = seed.duration - 4 * seed.timeout();
-    seed.add(100, crash(&[Leader], &[Kill]).once_at(at).lasting(seed.duration..=seed.duration));
+    let outage = seed.duration..=seed.duration;
+    let faults = if !seed.description.is_volatile {
+        crash(&[Leader], &[Kill]).lasting(outage)
+    } else if seed.can_lose_node() {
+        Faults::new(Destroy { target: vec![Leader] })
+    } else {
+        pause(Leader).lasting(outage)
+    };
+    seed.add(100, faults.once_at(at));
 }
 
 /// Makes nodes fall behind, so that they need snapshots.
@@ -171,7 +233,8 @@ pub(super) fn races(seed: &mut Seed<'_>) {
     seed.operations = 500;
     seed.keys = seed.keys.max(3);
 
-    if seed.chance(50) && seed.calibration.missing_functions.is_none() {
+    let prefers_functions = seed.chance(50) || seed.description.is_volatile;
+    if prefers_functions && seed.calibration.missing_functions.is_none() {
         stall_functions(seed);
     } else {
         stall_rare_procedures(seed);
@@ -304,11 +367,12 @@ pub(super) fn first_start(seed: &mut Seed<'_>) {
     let risky_kinds = ["k:disk.write ", "k:disk.append ", "k:disk.rename "];
     let mut risky = all.clone();
     risky.retain(|step| risky_kinds.iter().any(|kind| step.starts_with(kind)));
+    let percent = if seed.nodes == 1 { 100 } else { 70 };
     for (steps, times, how) in [(risky, 4, &[Power][..]), (all, 1, &[Power, Kill, Kill])] {
         for node in (1..=seed.nodes).filter(|_| !steps.is_empty()) {
             let filters = steps.iter().map(|step| format!("{step} node:n{node}"));
             let triggers = filters.map(|filter| TriggerCondition { times, ..event(&filter) });
-            seed.add(70, crash(&[Subject], how).on(triggers).at_most(3).lasting(MS / 10..=MS));
+            seed.add(percent, crash(&[Subject], how).on(triggers).at_most(3).lasting(MS / 10..=MS));
         }
     }
 
