@@ -32,14 +32,12 @@ pub struct ProcessFacts {
     pub stage: Stage,
     /// The exit status, as a shell would report it. Any status that means success is 0.
     pub status: i32,
-    /// Whether the server has ended a graceful stop with this status in its trial.
-    pub is_usual_stop_status: bool,
     /// Whether the server's description declares this exit.
     pub is_declared: bool,
     /// Whether the process has said that it exits because it was removed from the cluster.
     pub claims_removal: bool,
-    /// Whether its fatal message is an exception that names no cause outside the program.
-    pub has_unexplained_exception: bool,
+    /// Whether its fatal message is an exception with a stack trace.
+    pub has_exception: bool,
 }
 
 /// A stage in the life of a server's process.
@@ -107,14 +105,10 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
 
     let is_process = exit.process.is_some();
     let process = exit.process.unwrap_or_default();
-    let ProcessFacts { status, is_declared, claims_removal, .. } = process;
+    let ProcessFacts { status, is_declared, claims_removal, has_exception, .. } = process;
     let is_named = context.has_disk_error && exit.names_disk_error;
     let is_prompt = context.disk_error_age.is_some_and(|age| age <= MAX_SHUTDOWN_TIME);
     let ExitContext { stops_on_disk_error, is_exposed_to_damage, .. } = context;
-
-    // A handler for all exceptions makes a bug look like a deliberate exit. After an unexplained
-    // exception, a join, a recent disk error or a stop is therefore no excuse alone.
-    let is_deliberate = !process.has_unexplained_exception;
 
     match (exit.reason, process.stage) {
         // A server that runs away unprovoked would do so in every run.
@@ -128,8 +122,9 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         (Aborted | Crashed, Stage::EarlyChild) => Excused(Exemption::EarlyChildCrash),
 
         // Helper programs routinely fail, but a supervisor doesn't entitle the server to do so.
+        // A stack trace shows that a worker has died, even if a handler has caught the exception.
         (Exited, Stage::Child | Stage::Supervised) if status == 0 => Finished,
-        (Exited, Stage::Child) if is_deliberate => Finished,
+        (Exited, Stage::Child) if !has_exception => Finished,
 
         // A server that survives its workers may declare any way in which they end.
         (Aborted | Crashed, Stage::Child) if is_declared => Excused(DeclaredExit),
@@ -140,15 +135,8 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         (HaltReason::Stopped, _) if context.may_stop => Finished,
         (Exited, Stage::Stopping) if status == 0 => Finished,
 
-        // Many servers report a failure if they stop or join while they can't reach their peers.
-        (Exited, Stage::Stopping)
-            if is_deliberate && (status == 1 || process.is_usual_stop_status) =>
-        {
-            Excused(Exemption::FailedStop)
-        }
-        (Exited, Stage::Joining) if !claims_removal && (is_deliberate || is_declared) => {
-            Excused(Exemption::JoinRetry)
-        }
+        // Many servers give up if they can't reach their peers while they join.
+        (Exited, Stage::Joining) if !claims_removal => Excused(Exemption::JoinRetry),
         (Aborted, Stage::Joining) if is_declared => Excused(Exemption::JoinRetry),
         (HaltReason::Removed, _) if context.may_be_joining => Excused(Exemption::JoinRetry),
 
@@ -160,8 +148,8 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         }
         (Exited | Aborted, _) if is_declared => Excused(DeclaredExit),
 
-        // Without a panic, an exit that closely follows a disk error needs no message.
-        (Exited, _) if is_prompt && is_deliberate => Excused(DiskErrorExit),
+        // A library's node that halts soon after a disk error needs no message.
+        (Exited, _) if is_prompt && !is_process => Excused(DiskErrorExit),
         (Corrupt | Inconsistent | Library, _) if is_prompt && stops_on_disk_error => {
             Excused(DiskErrorExit)
         }
@@ -220,12 +208,10 @@ mod tests {
         (Stopped, "may-leave", Failed),
         (Exited, "process stopping 0", Finished),
         (Exited, "process may-stop 0", Failed),
-        (Exited, "process stopping 1", Excused(FailedStop)),
-        (Exited, "process stopping 2", Failed),
+        (Exited, "process stopping 1", Failed),
+        (Exited, "process stopping 1 declared", Excused(DeclaredExit)),
+        (Exited, "process stopping 1 old-error named", Excused(DiskErrorExit)),
         (Aborted, "process stopping 1", Failed),
-        (Aborted, "process stopping 134 usual", Failed),
-        (Exited, "process stopping 2 usual", Excused(FailedStop)),
-        (Crashed, "process stopping 2 usual", Failed),
         // Joins and declared exits
         (Exited, "process joining", Excused(JoinRetry)),
         (Aborted, "process joining", Failed),
@@ -238,6 +224,7 @@ mod tests {
         (DiskFailed, "old-error", Excused(DiskErrorExit)),
         (DiskFailed, "named", Failed),
         (Exited, "recent-error", Excused(DiskErrorExit)),
+        (Exited, "process recent-error", Failed),
         (Exited, "old-error named", Excused(DiskErrorExit)),
         (Exited, "old-error", Failed),
         (Exited, "named", Failed),
@@ -246,16 +233,10 @@ mod tests {
         (Aborted, "stops old-error named", Excused(DiskErrorExit)),
         (Aborted, "stops recent-error", Failed),
         (Crashed, "process stops recent-error named", Failed),
-        // Unexplained exceptions
-        (Exited, "process exception recent-error", Failed),
-        (Exited, "process exception recent-error named", Excused(DiskErrorExit)),
-        (Exited, "process exception stopping 1", Failed),
-        (Exited, "process exception stopping 2 usual", Failed),
+        // Exceptions
         (Exited, "process exception child 1", Failed),
         (Exited, "process exception child 1 declared", Excused(DeclaredExit)),
-        (Exited, "process exception joining", Failed),
-        (Exited, "process exception joining declared", Excused(JoinRetry)),
-        (Exited, "process exception exposed", Excused(DamagedExit)),
+        (Exited, "process exception joining", Excused(JoinRetry)),
         // Damage
         (Corrupt, "untracked", Excused(DamagedExit)),
         (Inconsistent, "untracked", Failed),
@@ -278,10 +259,9 @@ mod tests {
                 "supervised" => process.stage = Stage::Supervised,
                 "joining" => process.stage = Stage::Joining,
                 "stopping" => process.stage = Stage::Stopping,
-                "usual" => process.is_usual_stop_status = true,
                 "declared" => process.is_declared = true,
                 "claims-removal" => process.claims_removal = true,
-                "exception" => process.has_unexplained_exception = true,
+                "exception" => process.has_exception = true,
                 "may-stop" => context.may_stop = true,
                 "may-leave" => context.may_leave = true,
                 "may-be-joining" => context.may_be_joining = true,

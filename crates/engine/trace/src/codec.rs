@@ -766,6 +766,9 @@ struct ViolationWire {
     key: Option<String>,
     /// A one-sentence description of the violation.
     msg: String,
+    /// The line of a server's description that would allow this behavior, if it may be by design.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    declaration: Option<String>,
     /// The virtual time at which the violation became certain, in nanoseconds.
     at: u64,
     /// The operations involved.
@@ -786,6 +789,7 @@ impl ViolationWire {
             status,
             key,
             message: msg,
+            declaration,
             at,
             ops,
             nodes,
@@ -796,7 +800,20 @@ impl ViolationWire {
         let sig = signature.to_string();
         let ops = map(ops, OpText);
         let nodes = map(nodes, NodeText);
-        ViolationWire { check, sig, circumstances, status, key, msg, at, ops, nodes, indexes, core }
+        ViolationWire {
+            check,
+            sig,
+            circumstances,
+            status,
+            key,
+            msg,
+            declaration,
+            at,
+            ops,
+            nodes,
+            indexes,
+            core,
+        }
     }
 
     fn into_violation(self) -> Result<Violation, String> {
@@ -807,6 +824,7 @@ impl ViolationWire {
             status,
             key,
             msg,
+            declaration,
             at,
             ops,
             nodes,
@@ -826,6 +844,7 @@ impl ViolationWire {
             status,
             key,
             message: msg,
+            declaration,
             at,
             ops,
             nodes,

@@ -35,10 +35,11 @@ macro_rules! exemptions {
 }
 
 exemptions! {
-    /// A process that has received a disk error may stop, and is restarted. Its fatal message, or a
-    /// last line that contains its panic message, must name the error, unless it exits without a
-    /// panic within 5 s, and before it has acknowledged any later write. A memory fault or a runtime
-    /// error, such as a nil dereference, is never excused.
+    /// A node that can't write its log is right to stop, so Squall restarts it. The process must
+    /// have received a disk error, and its fatal message must name that error, as in "cannot
+    /// append: No space left on device". A library's node needs no message if it halts within 5 s,
+    /// and before it has acknowledged a later write. A memory fault or a runtime error, such as a nil
+    /// dereference, is never excused.
     DiskErrorExit = "disk-error-exit",
     /// If the cluster is stuck, each node whose process has received a disk error is restarted, and
     /// the cluster must then recover. This applies only if the system declares it, with
@@ -61,14 +62,12 @@ exemptions! {
     /// excused if it can't be replaced: its description has no `replace`, it is not a voter, or other
     /// members are lost or in doubt too. An excused server may log its `log.forbidden` lines.
     DamagedNode = "damaged-node",
-    /// A server may exit in a way that `expected-exits` in its description lists, and is restarted.
-    /// A panic must be listed by its message, and an abort by its fatal line or its status. A memory
-    /// fault or a runtime error is only excused in a child that the server survives, by its signal's
-    /// status or its message. The cluster must still recover.
+    /// Squall can't know which exits are by design, so a description declares them. `expected-exits`
+    /// lists their messages or statuses, and `stop-status` is the status of an ordinary stop. Squall
+    /// restarts the server, and the cluster must still recover. A panic must be listed by its
+    /// message. A memory fault or a runtime error can only be declared for a child process that the
+    /// server survives.
     DeclaredExit = "declared-exit",
-    /// A server that was asked to stop may report a failure, with a status that its trial has seen
-    /// or with status 1. This never excuses a panic.
-    FailedStop = "failed-stop",
     /// A node that has not exited 5 s after it was asked to stop is killed, as by a service manager.
     /// It must recover as from any other crash.
     SlowStop = "slow-stop",

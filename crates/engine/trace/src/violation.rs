@@ -171,6 +171,8 @@ pub struct Violation {
     pub key: Option<String>,
     /// A one-sentence description of what happened.
     pub message: String,
+    /// The line of a server's description that would allow this behavior, if it may be by design.
+    pub declaration: Option<String>,
     /// The virtual time of the last event that proves the violation, in nanoseconds.
     pub at: Nanos,
     /// The client operations involved. In a linearizability violation, the last one is at fault.
@@ -192,12 +194,22 @@ impl Violation {
             status: Status::New,
             key: None,
             message: message.into(),
+            declaration: None,
             at: 0,
             ops: Vec::new(),
             nodes: Vec::new(),
             indexes: Vec::new(),
             core: Vec::new(),
         }
+    }
+
+    /// Sets the line that would allow the behavior. Does nothing if the line is empty.
+    #[must_use]
+    pub fn with_declaration(mut self, line: &str) -> Violation {
+        if !line.is_empty() {
+            self.declaration = Some(line.to_owned());
+        }
+        self
     }
 
     /// Appends `#` and a source location to the signature. Does nothing if the location is empty.

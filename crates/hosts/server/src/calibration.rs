@@ -61,8 +61,6 @@ pub(crate) struct Calibration {
     pub(crate) usual_alarms: Option<BTreeSet<String>>,
     /// The [`wording`] of each line that the server has logged, once that is known.
     pub(crate) usual_lines: Option<BTreeSet<u32>>,
-    /// The exit statuses, other than those for success, with which the server has stopped on request.
-    pub(crate) stop_statuses: BTreeSet<i32>,
     /// The programs and libraries that the nodes run on the current release.
     pub(crate) binaries: BTreeSet<PathBuf>,
     /// The reason why threads can't stall at functions, if the trial has found one.
@@ -114,7 +112,6 @@ impl Calibration {
             common_operations: None,
             usual_alarms: None,
             usual_lines: None,
-            stop_statuses: BTreeSet::new(),
             binaries: description.programs.values().cloned().collect(),
             missing_functions: None,
             spin_loops: description.spin_loops.iter().cloned().collect(),
@@ -203,8 +200,6 @@ pub(crate) struct Usage {
     pub(crate) alarms: BTreeSet<String>,
     /// The [`wording`] of each line that a server has logged in a run without a violation.
     pub(crate) lines: BTreeSet<u32>,
-    /// The exit statuses, other than those for success, with which a server has stopped on request.
-    pub(crate) stop_statuses: BTreeSet<i32>,
 }
 
 /// The protocol with which a port has responded.

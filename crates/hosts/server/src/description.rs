@@ -143,6 +143,8 @@ pub(crate) struct LogPatterns {
 #[derive(Default)]
 pub(crate) struct ExpectedExits {
     pub(crate) statuses: Vec<i32>,
+    /// The status with which an ordinary graceful stop ends.
+    pub(crate) stop_status: Option<i32>,
     pub(crate) lines: Vec<Pattern>,
 }
 

@@ -179,7 +179,6 @@ impl Trial<'_> {
         let usage = self.survey.borrow();
         self.calibration.usual_alarms = Some(usage.alarms.clone());
         self.calibration.usual_lines = Some(usage.lines.clone());
-        self.calibration.stop_statuses = usage.stop_statuses.clone();
         self.calibration.checksum = usage.checksum(self.description);
         self.calibration.description = Some(self.description.checksum());
         self.calibration.programs = program_checksums(self.description);

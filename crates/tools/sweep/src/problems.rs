@@ -3,7 +3,7 @@
 use squall_trace::TestOutcome;
 use squall_trace::text::format_time;
 
-use crate::format::format_count;
+use crate::format::{DECLARATION_HINT, format_count};
 use crate::summary::{FailureGroup, NondeterministicRun, SweepSummary};
 
 /// The maximum number of characters shown of a failure's message. The HTML report has all of it.
@@ -34,10 +34,12 @@ impl Problem {
         Problem { title, scenario, message: message.to_owned(), ..Problem::default() }
     }
 
-    /// Drops all of a signature's details except its message and its first command.
+    /// Drops all of a signature's details except its message, its first command and its declaration.
     pub(crate) fn shorten(&mut self) {
         if self.is_failure {
-            self.lines.truncate(1);
+            let declaration = self.lines.iter().position(|line| line == DECLARATION_HINT);
+            let end = declaration.unwrap_or(self.lines.len());
+            self.lines.drain(end.min(1)..end);
         }
     }
 
@@ -119,12 +121,17 @@ fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
     let runs = format_count(group.seeds, "run", "runs");
     let order = group.after.as_ref().map_or(String::new(), |head| format!(", only after {head}"));
 
+    let mut lines = group.commands(&summary.program);
+    if let Some(declaration) = &group.declaration {
+        lines.extend([DECLARATION_HINT.to_owned(), format!("  {declaration}")]);
+    }
+
     Problem {
         title: format!("{} in {runs} of {scenarios}{order}", group.label()),
         entry: group.entry(summary),
         scenario: group.earliest.scenario.clone(),
         message: crate::format::truncate(&group.message, MAX_MESSAGE_CHARS),
-        lines: group.commands(&summary.program),
+        lines,
         is_failure: true,
         is_nested: group.after.is_some(),
     }

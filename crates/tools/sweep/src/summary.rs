@@ -192,6 +192,9 @@ pub struct FailureGroup {
     pub selector: String,
     /// The finding's message.
     pub message: String,
+    /// The line of a server's description that would allow this behavior, if it may be by design.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declaration: Option<String>,
     /// The events that led to the finding, one per line, if it is the run's first.
     pub explanation: Vec<String>,
     /// The command line that repeats the run.

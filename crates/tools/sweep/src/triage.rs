@@ -121,6 +121,7 @@ fn group(plan: &SweepPlan, occurrences: &[Occurrence<'_>]) -> FailureGroup {
         position: *position,
         selector,
         message: finding.message.replace(char::is_control, " "),
+        declaration: finding.declaration.clone(),
         explanation: finding.explanation.clone(),
         reproduce: format_reproduce_command(plan, &earliest.scenario, earliest.seed),
         earliest,

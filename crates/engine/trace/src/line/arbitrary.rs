@@ -35,6 +35,7 @@ any_fields!(Violation {
     status,
     key,
     message,
+    declaration,
     at,
     ops,
     nodes,

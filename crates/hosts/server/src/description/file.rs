@@ -198,6 +198,9 @@ pub(super) struct DescriptionFile {
     /// The exits that the server makes on purpose, to be restarted by its supervisor. Each is an exit
     /// status, or a pattern for a line that directly precedes the exit.
     pub(super) expected_exits: Option<ExpectedExitList>,
+    /// The exit status with which the server ends an ordinary graceful stop, if that is neither 0 nor
+    /// 143. It excuses no other exit.
+    pub(super) stop_status: Option<u8>,
     /// Whether the server may stay out of service after a disk error, until it is restarted.
     #[serde(default)]
     pub(super) restart_after_disk_error: bool,

@@ -561,7 +561,8 @@ impl Reader {
     }
 
     fn expected_exits(&mut self, file: &DescriptionFile) -> ExpectedExits {
-        let mut exits = ExpectedExits::default();
+        let stop_status = file.stop_status.map(i32::from);
+        let mut exits = ExpectedExits { stop_status, ..ExpectedExits::default() };
         let Some(ExpectedExitList(list)) = &file.expected_exits else { return exits };
 
         for exit in list.get_ref() {

@@ -10,8 +10,8 @@ use squall_linux::Exit;
 use squall_system::{DiskError, HaltReason};
 
 use super::log_lines::{
-    exceptions, has_fatal_level, is_goroutine_heading, is_panic, is_runtime_error, matches_any,
-    names_outside_cause,
+    has_exception, has_fatal_level, is_failure, is_goroutine_heading, is_panic, is_runtime_error,
+    matches_any, may_be_reason, panic_lines, suggest_pattern,
 };
 use crate::description::ExpectedExits;
 
@@ -24,6 +24,8 @@ pub(super) struct LastWords {
     pub(super) lines: Vec<String>,
     /// Its fatal line and those that follow. Empty if nothing explains the exit.
     pub(super) fatal_message: Vec<String>,
+    /// Whether the server has kept working after that line, which may therefore be a routine one.
+    pub(super) has_worked_since: bool,
 }
 
 impl LastWords {
@@ -59,28 +61,55 @@ impl LastWords {
         let panic = self.fatal_message.first().and_then(|line| line.strip_prefix("panic: "));
         let repeats =
             self.lines.iter().filter(move |line| panic.is_some_and(|text| line.contains(text)));
-        self.fatal_message.iter().chain(repeats)
+        let message = match self.fatal_message.first() {
+            Some(first) if is_panic(first) => panic_lines(&self.fatal_message),
+            _ => &self.fatal_message,
+        };
+        message.iter().chain(repeats)
     }
 
     pub(super) fn names_disk_error(&self) -> bool {
         self.message().any(|line| DiskError::is_named_in(line))
     }
 
-    /// Returns whether the fatal message has an exception, and no exception of its chain names a
-    /// cause outside the program. No list of runtime errors is complete, so this lists the excuses.
-    pub(super) fn has_unexplained_exception(&self) -> bool {
-        let mut chain = exceptions(&self.fatal_message);
-        let Some(&first) = chain.first() else { return false };
+    /// Returns whether the fatal message is an exception, and has directly preceded the exit.
+    pub(super) fn has_exception(&self) -> bool {
+        has_exception(&self.fatal_message) && has_exception(&self.lines)
+    }
 
-        // The fatal line may be one of the causes, so add the exceptions that wrap it.
-        for exception in exceptions(&self.lines).into_iter().rev().skip_while(|line| *line != first)
+    /// Returns whether the process has exited by itself, without a panic, an exception or a fatal line.
+    pub(super) fn is_orderly(&self, exit: &Exit) -> bool {
+        self.reason(exit, false) == HaltReason::Exited
+            && !self.has_exception()
+            && !self.has(has_fatal_level)
+    }
+
+    /// Returns the line with which a description could allow this exit, and no unrelated one.
+    pub(super) fn declaration(&self, exit: &Exit, is_stopping: bool) -> Option<String> {
+        // A bare status or a line such as "INFO stopped" would excuse every exit.
+        let first = self.fatal_message.first().map_or("", String::as_str);
+        let is_reason = may_be_reason(first) && !self.has_worked_since
+            || is_failure(first) && !is_stopping
+            || is_panic(first);
+        if is_reason
+            && !self.is_silent_abort(exit)
+            && let Some(pattern) = suggest_pattern(&self.fatal_message)
         {
-            chain.push(exception);
-            if !exception.starts_with("Caused by") {
-                break;
-            }
+            return Some(format!("expected-exits = [\"{pattern}\"]"));
         }
-        !chain.into_iter().any(names_outside_cause)
+
+        // Some servers end every stop with a status other than 0.
+        if is_stopping && self.is_orderly(exit) {
+            return Some(format!("stop-status = {}", shell_status(exit)));
+        }
+        None
+    }
+
+    /// Returns whether the process has aborted without a message. Its last line may then be any.
+    fn is_silent_abort(&self, exit: &Exit) -> bool {
+        let mut lines = self.lines.iter().chain(&self.fatal_message);
+        is_abort(exit)
+            && !lines.any(|line| is_panic(line) || is_failure(line) && may_be_reason(line))
     }
 
     /// Returns whether an exit is one of the `expected` ones. `fault` is the signal of a hardware fault.
@@ -108,11 +137,8 @@ impl LastWords {
         let first = panic.or_else(|| self.lines.iter().position(|line| has_fatal_level(line)));
         let mut lines = self.lines[first.unwrap_or(0)..].iter().chain(self.message());
 
-        // An abort without a message may follow any line too.
-        let is_silent_abort = first.is_none() && is_abort(exit);
-
         expected.statuses.contains(&shell_status(exit)) && panic.is_none()
-            || !is_silent_abort && lines.any(|line| matches_any(&expected.lines, line))
+            || !self.is_silent_abort(exit) && lines.any(|line| matches_any(&expected.lines, line))
     }
 }
 
@@ -143,7 +169,7 @@ mod tests {
 
     fn reason(exit: Exit, log: &str) -> HaltReason {
         let lines = log.lines().map(str::to_owned).collect();
-        LastWords { lines, fatal_message: Vec::new() }.reason(&exit, false)
+        LastWords { lines, fatal_message: Vec::new(), has_worked_since: false }.reason(&exit, false)
     }
 
     #[test]

@@ -17,8 +17,8 @@ use super::deployment::Deployment;
 use super::exit::{LastWords, is_abort};
 use super::lifecycle::Lifecycle;
 use super::log_lines::{
-    CPP_BANNER, EXPLANATION_WINDOW, Level, guess_fatal_line, is_failure, is_panic, matches_any,
-    signature, top_frame,
+    CPP_BANNER, EXPLANATION_WINDOW, Level, MAX_EXPLANATION_BYTES, guess_fatal_line,
+    has_fatal_level, is_failure, is_panic, matches_any, may_be_reason, signature, top_frame,
 };
 use super::readiness::Milestone;
 use super::repeats::{MAX_REPEATS, Repeats};
@@ -44,8 +44,6 @@ const MAX_REPORTED_BYTES: usize = 64 << 20;
 
 /// The approximate size of an event without its text.
 const EVENT_BYTES: usize = 128;
-
-pub(super) const MAX_EXPLANATION_BYTES: usize = 600;
 
 /// The observer of a machine's kernel, which reports the output as events. For a server, it also
 /// applies the description's patterns.
@@ -249,17 +247,19 @@ impl Log {
     pub(super) fn last_words(&mut self, exit: &Exit, started_at: Nanos, now: Nanos) -> LastWords {
         self.end_line(now);
 
-        // An abort is sudden, so no older line has announced it.
-        if is_abort(exit) {
+        // An abort is sudden, so no older line has announced it, unless the log ends with a fatal one.
+        if is_abort(exit) && !self.recent.back().is_some_and(|(_, line)| has_fatal_level(line)) {
             self.record_work(now.saturating_sub(EXPLANATION_WINDOW));
         }
 
         let first_own = self.recent.partition_point(|(at, _)| *at < started_at);
         let copy_from = |position| self.lines_from(position).map(str::to_owned).collect();
         let fatal_line = self.fatal_line(now).map(|position| position.max(first_own));
+        let logged = fatal_line.and_then(|position| self.recent.get(position));
         LastWords {
             lines: copy_from(self.window_start(now).max(first_own)),
             fatal_message: fatal_line.map(copy_from).unwrap_or_default(),
+            has_worked_since: logged.is_some_and(|(at, _)| *at < self.working_at),
         }
     }
 
@@ -277,6 +277,20 @@ impl Log {
             return Some(position);
         }
 
+        // The server may also have reported a failure, and then only logged its shutdown.
+        let since = self.working_at.max(now.saturating_sub(MAX_SHUTDOWN_TIME));
+        if let Some(&(at, _)) = self.recent.iter().rfind(|(_, line)| may_be_reason(line))
+            && (since..now.saturating_sub(EXPLANATION_WINDOW)).contains(&at)
+            && let Some(position) = self.guess_from(self.window_start(at))
+            && is_failure(&self.recent[position].1)
+        {
+            return Some(position);
+        }
+
+        self.guess_from(start)
+    }
+
+    fn guess_from(&self, start: usize) -> Option<usize> {
         guess_fatal_line(self.lines_from(start)).map(|offset| start + offset)
     }
 
@@ -301,8 +315,8 @@ impl Log {
             }
         };
 
-        let line = format_truncated(&self.recent[position].1, MAX_EXPLANATION_BYTES);
-        Some(signature(&line, self.lines_from(position + 1))).filter(|words| !words.is_empty())
+        let lines: Vec<&str> = self.lines_from(0).collect();
+        Some(signature(&lines, position)).filter(|words| !words.is_empty())
     }
 }
 

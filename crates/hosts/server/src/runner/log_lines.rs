@@ -4,15 +4,22 @@
 //! The phrases here are those of the languages' runtimes and of common log formats. Whatever is
 //! specific to a server comes from its description.
 
+use squall_system::Nanos;
+use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
-use squall_system::{DiskError, Nanos};
 
 use crate::template::Pattern;
 
 /// How long before an exit a line may have been logged to count as its explanation.
 pub(super) const EXPLANATION_WINDOW: Nanos = 100 * MILLISECOND;
 
-/// The phrases that mark an error of a language's runtime, such as a nil dereference.
+pub(super) const MAX_EXPLANATION_BYTES: usize = 600;
+
+/// The length at which a suggested pattern is specific enough.
+const MAX_PATTERN_BYTES: usize = 120;
+
+/// The phrases that mark an error of a language's runtime, such as a nil dereference. Rust and
+/// Python need none, because their panics and tracebacks always give the place.
 const RUNTIME_ERRORS: &[&str] = &[
     // Go
     "runtime error:",
@@ -34,59 +41,12 @@ const RUNTIME_ERRORS: &[&str] = &[
     "StackOverflowError",
     "NegativeArraySizeException",
     "IllegalMonitorStateException",
-    // Rust
-    "index out of bounds: the len is",
-    "out of range for slice",
-    "on a `None` value",
-    " with overflow",
-    "attempt to divide by zero",
-    "has overflowed its stack",
-    "is not a char boundary",
-    "already borrowed",
-    "already mutably borrowed",
-    // Python
-    "AttributeError:",
-    "IndexError:",
-    "KeyError:",
-    "NameError:",
-    "RecursionError:",
-    "TypeError:",
-    "UnboundLocalError:",
-    "ZeroDivisionError:",
     // glibc
     "double free",
     "free(): invalid",
     "malloc(): corrupted",
     "buffer overflow detected",
     "stack smashing detected",
-];
-
-/// The fragments with which an exception blames the disk, the network, a peer or a request to stop.
-const OUTSIDE_CAUSES: &[&str] = &[
-    // The disk
-    "ioexception",
-    "ioerror",
-    "oserror",
-    "java.io.",
-    "java.nio.file.",
-    "storage",
-    // The network and the peers
-    "java.net.",
-    "socket",
-    "connect",
-    "timeout",
-    "timed out",
-    "unreachable",
-    "unavailable",
-    "notleader",
-    "no leader",
-    "no quorum",
-    // A stop
-    "interrupt",
-    "cancel",
-    "closed",
-    "shutdown",
-    "shutting down",
 ];
 
 /// The start of the line with which libstdc++ names the class of an uncaught exception.
@@ -169,25 +129,32 @@ pub(super) fn is_panic(line: &str) -> bool {
         || starts.iter().any(|start| line.starts_with(start))
 }
 
-/// Returns the lines that name the class of an exception and are followed by its stack trace, as in
-/// Java, JavaScript, C# and Ruby.
-pub(super) fn exceptions(lines: &[String]) -> Vec<&str> {
-    let mut exceptions = Vec::new();
-    for (line, next) in lines.iter().zip(lines.iter().skip(1)) {
+/// Returns whether `lines` have the class of an exception, followed by its stack trace, as in Java,
+/// JavaScript, C# and Ruby.
+pub(super) fn has_exception(lines: &[String]) -> bool {
+    lines.iter().zip(lines.iter().skip(1)).any(|(line, next)| {
         let mut words = line.split(|c: char| !c.is_ascii_alphanumeric());
-        let has_class = words
-            .any(|word| word.ends_with("Exception") || word.ends_with("Error") && word != "Error");
-        if has_class && !is_stack_frame(line) && is_stack_frame(next) {
-            exceptions.push(line.as_str());
-        }
-    }
-    exceptions
+        let has_class = words.any(|word| word.ends_with("Exception") || word.ends_with("Error"));
+        has_class && !is_stack_frame(line) && is_stack_frame(next)
+    })
 }
 
-/// Returns whether an exception blames the program's environment.
-pub(super) fn names_outside_cause(exception: &str) -> bool {
-    let lower = exception.to_lowercase();
-    DiskError::is_named_in(exception) || OUTSIDE_CAUSES.iter().any(|cause| lower.contains(cause))
+/// Returns the panic with which `lines` begin, without the log of the threads that kept running.
+pub(super) fn panic_lines(lines: &[String]) -> &[String] {
+    // The second line may be the panic's message, which can begin with any word.
+    let is_logged = |line: &String| {
+        !line.starts_with([' ', '\t'])
+            && matches!(Level::of(line), Some(Level::Harmless | Level::Error))
+    };
+    match lines.iter().skip(2).position(is_logged) {
+        Some(offset) => &lines[..2 + offset],
+        None => lines,
+    }
+}
+
+/// Returns whether `line` could be the reason for an exit, unlike "INFO stopped" or "exiting with 1".
+pub(super) fn may_be_reason(line: &str) -> bool {
+    Level::of(line) != Some(Level::Harmless) && !is_farewell(line)
 }
 
 /// Returns the position of the line that most likely explains an exit, among the last `lines`.
@@ -198,12 +165,22 @@ pub(super) fn names_outside_cause(exception: &str) -> bool {
 pub(super) fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Option<usize> {
     let lines: Vec<(usize, &str)> = lines.enumerate().collect();
     let mut serious = lines.clone();
-    serious.retain(|(_, line)| Level::of(line) != Some(Level::Harmless) && !is_farewell(line));
+    serious.retain(|(_, line)| may_be_reason(line));
 
     // Go prints a panic that occurs during another one below it.
     let mut found =
         serious.iter().find(|(_, line)| line.starts_with("\tpanic: ") && is_runtime_error(line));
     found = found.or_else(|| serious.iter().find(|(_, line)| line.starts_with(CPP_BANNER)));
+
+    // Python prints an exception below its stack, and the last one of a chain is the uncaught one.
+    if let Some(frame) = lines.iter().rposition(|(_, line)| python_function(line).is_some()) {
+        let mut below = lines[frame..].iter().filter(|(_, line)| !line.starts_with(' '));
+        let exception = below.next();
+        if !below.any(|(_, line)| has_fatal_level(line)) {
+            found = found.or(exception);
+        }
+    }
+
     for word in &FAILURE_WORDS[..FATAL_WORDS] {
         found = found.or_else(|| serious.iter().find(|(_, line)| is_marked_as(line, word)));
     }
@@ -240,6 +217,10 @@ pub(super) fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Opti
 
 /// Returns whether `line` mentions `word`, or has a level that means the same.
 fn is_marked_as(line: &str, word: &str) -> bool {
+    // A stack frame may name a function such as `runtime.sigpanic`.
+    if frame_function(line).is_some() {
+        return false;
+    }
     mentions(&line.to_lowercase(), word) || word == "fatal" && Level::of(line) == Some(Level::Fatal)
 }
 
@@ -271,9 +252,18 @@ fn mentions(line: &str, word: &str) -> bool {
     line.match_indices(word).any(|(at, _)| !is_extension(&line[at + word.len()..]))
 }
 
-/// Summarizes a fatal `line`. If its message comes from the language's runtime, and is therefore the
-/// same for unrelated bugs, the `following` lines supply the place.
-pub(super) fn signature<'a>(line: &str, mut following: impl Iterator<Item = &'a str>) -> String {
+/// Summarizes the fatal line at `position`. If its message comes from the language's runtime, and may
+/// therefore be the same for unrelated bugs, the lines around it supply the place.
+pub(super) fn signature(lines: &[&str], position: usize) -> String {
+    let line = &*format_truncated(without_thread(lines[position]), MAX_EXPLANATION_BYTES);
+    let mut following = lines[position + 1..].iter().copied();
+
+    // Python's innermost frame is just above the exception.
+    let mut stack = lines[..position].iter().rev().take_while(|line| line.starts_with(' '));
+    if let Some(function) = stack.find_map(|line| python_function(line)) {
+        return format!("{}-in-{}", summarize(line), words_of(function));
+    }
+
     // Rust prints the file first, and the message on the next line.
     if let Some((_, place)) = line.split_once(" panicked at ") {
         let file = place.split(".rs").next().and_then(|path| path.rsplit('/').next());
@@ -298,6 +288,55 @@ pub(super) fn signature<'a>(line: &str, mut following: impl Iterator<Item = &'a 
     summary
 }
 
+/// Returns a pattern that matches a fatal `message` in any run, or `None` if it has no constant words.
+///
+/// For example, `00:02 FATAL cannot sync /data/7.wal at 96` becomes `FATAL cannot sync * at`.
+pub(super) fn suggest_pattern(message: &[String]) -> Option<String> {
+    // Rust and C++ print their message below the banner.
+    let line = match message {
+        [banner, next, ..] if banner.contains(" panicked at ") => next,
+        [banner, next, ..] if banner.starts_with(CPP_BANNER) && next.contains("what():") => next,
+        [line, ..] => message_of(without_thread(line)),
+        [] => return None,
+    };
+
+    // Leave gaps for the words that vary, and for the characters that would need escaping.
+    let is_special = |c: char| "{}*|\"\\".contains(c) || !c.is_ascii() || c.is_control();
+    let mut text = String::new();
+    for word in line.replace(is_special, "*").replace("  ", "*").split_inclusive([' ', '*']) {
+        if text.len() > MAX_PATTERN_BYTES {
+            break;
+        }
+        if word.starts_with('/') || word.contains(|c: char| c.is_ascii_digit()) {
+            text += if word.ends_with(' ') { "* " } else { "*" };
+        } else {
+            text += word;
+        }
+    }
+
+    // Merge the gaps that have no word between them.
+    let pieces: Vec<&str> =
+        text.split('*').filter(|piece| piece.contains(char::is_alphabetic)).collect();
+    let pattern = pieces.join("*").trim().to_owned();
+
+    // A level alone would match every fatal line.
+    let mut words = pattern.split(|c: char| !c.is_alphabetic());
+    let has_words = words.any(|word| word.len() > 1 && Level::parse(word).is_none());
+    has_words.then_some(pattern)
+}
+
+/// Removes the thread's name from Java's banner, because any thread of a pool may meet the same bug.
+fn without_thread(line: &str) -> &str {
+    let rest = line.strip_prefix("Exception in thread \"").and_then(|rest| rest.split_once('"'));
+    rest.map_or(line, |(_, exception)| exception)
+}
+
+/// Returns the function in a stack frame of Python.
+pub(super) fn python_function(line: &str) -> Option<&str> {
+    let (_, function) = line.strip_prefix("  File \"")?.rsplit_once(", in ")?;
+    Some(function)
+}
+
 /// Returns the simple name of the Java exception with which `line` ends, such as `EOFException`.
 fn exception_without_message(line: &str) -> Option<&str> {
     let (package, class) = line.split_whitespace().next_back()?.rsplit_once('.')?;
@@ -307,18 +346,20 @@ fn exception_without_message(line: &str) -> Option<&str> {
     (is_error || class.ends_with("Exception")).then_some(class)
 }
 
-/// Returns the function in a stack frame of Go or Java, unless it belongs to the runtime.
-fn own_function(line: &str) -> Option<&str> {
+/// Returns the function in a stack frame of Go or Java.
+fn frame_function(line: &str) -> Option<&str> {
     let frame = line.trim().trim_start_matches("at ");
     let (function, _) = frame.strip_suffix(')')?.rsplit_once('(')?;
-
-    let is_runtime =
-        ["runtime.", "runtime/", "java.", "jdk."].iter().any(|prefix| function.starts_with(prefix));
     let is_function = function.contains('.') && !function.contains(' ');
-    if !is_function || is_runtime {
+    is_function.then_some(function)
+}
+
+/// Returns the function in a stack frame of Go or Java, unless it belongs to the runtime.
+fn own_function(line: &str) -> Option<&str> {
+    let function = frame_function(line)?;
+    if ["runtime.", "runtime/", "java.", "jdk."].iter().any(|prefix| function.starts_with(prefix)) {
         return None;
     }
-
     function.rsplit('/').next()
 }
 
@@ -386,7 +427,7 @@ mod tests {
 
     #[test]
     fn errors_of_the_runtime_are_told_apart_by_their_place() {
-        let of = |log: &str| signature(log.lines().next().unwrap(), log.lines().skip(1));
+        let of = |log: &str| signature(&log.lines().collect::<Vec<_>>(), 0);
         let go = "panic: runtime error: index out of range [3]\ngoroutine 1 [running]:\n\
                   panic({0x1, 0x2})\nruntime.goPanicIndex(0x3)\nexample.com/kv.(*fsm).Apply(0xc0, {0x1})";
         assert_eq!(of(go), "runtime-index-out-of-range-in-kv-fsm-apply");
@@ -413,7 +454,32 @@ mod tests {
         ] {
             let banner = format!("{CPP_BANNER}'{class}'");
             assert_eq!(guess_fatal_line(["ERROR no peer", &banner, what].into_iter()), Some(1));
-            assert_eq!(signature(&banner, [what].into_iter()), expected);
+            assert_eq!(signature(&[&banner, what], 0), expected);
+        }
+    }
+
+    #[test]
+    fn uncaught_exception_of_python_is_the_last_of_its_chain() {
+        let log = "  File \"kv.py\", line 2, in save\nAssertionError: No space left\n\
+                   During handling of the above exception, another exception occurred:\n  \
+                   File \"kv.py\", line 4, in undo\n    del self.log[7]\nKeyError: 7";
+        assert_eq!(guess_fatal_line(log.lines()), Some(5));
+        assert_eq!(signature(&log.lines().collect::<Vec<_>>(), 5), "keyerror-in-undo");
+    }
+
+    #[test]
+    fn suggested_pattern_has_only_the_constant_text() {
+        for (message, expected) in [
+            ("00:02 FATAL cannot sync /data/wal at 96", Some("FATAL cannot sync * at")),
+            ("2027-01-01|00003|raft|EMER|bad term 12", Some("raft*EMER*bad term")),
+            (r#"{"level":"fatal","ts":"2027","msg":"cannot save"}"#, Some("cannot save")),
+            ("thread 'a' panicked at src/log.rs:7:5:\nlost \"{x}\" disk", Some("lost *x* disk")),
+            ("Exception in thread \"a\" kv.LogError: closed", Some("kv.LogError: closed")),
+            ("java.io.EOFException", Some("java.io.EOFException")),
+            ("00:02 FATAL 17", None),
+        ] {
+            let lines: Vec<String> = message.lines().map(str::to_owned).collect();
+            assert_eq!(suggest_pattern(&lines).as_deref(), expected);
         }
     }
 

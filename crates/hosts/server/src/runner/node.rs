@@ -162,7 +162,7 @@ impl System for ServerNode {
         // Deal with the failures that don't end the main process.
         halt::stop_if_child_has_crashed(machine);
         halt::stop_if_retrying_endlessly(machine);
-        halt::report_thread_panics(machine);
+        halt::report_thread_panics(machine, machine.kernel.now());
 
         // Start the server if it has been waiting, and let the operator see the node's progress.
         if let Err(exit) = self.start_server_if_due() {
@@ -256,6 +256,11 @@ impl ServerNode {
             return effects.halt(Halt::stopped());
         }
 
+        // Older errors don't explain the coming exit, unless the disk has already caused a shutdown.
+        if !machine.log.borrow().has_disk_error {
+            machine.log.borrow_mut().record_work(machine.kernel.now());
+        }
+
         machine.phase = Phase::Stopping;
         machine.kernel.request_stop();
     }
@@ -302,6 +307,7 @@ impl ServerNode {
 
 impl Drop for ServerNode {
     fn drop(&mut self) {
+        halt::report_thread_panics(&self.machine, Nanos::MAX);
         self.machine.shut_down();
         self.service.park(&mut self.machine);
     }

@@ -12,7 +12,8 @@ use std::collections::VecDeque;
 
 use squall_system::Nanos;
 
-use super::log_lines::{EXPLANATION_WINDOW, signature};
+use super::exit::LastWords;
+use super::log_lines::{EXPLANATION_WINDOW, panic_lines, python_function, signature};
 
 /// The number of panics that are held back at once, and the number of lines of each.
 const MAX_PANICS: usize = 16;
@@ -47,37 +48,43 @@ pub(super) struct PanicOutput {
     runtime: Runtime,
     at: Nanos,
     /// The banner and the lines that have followed it.
-    pub(super) lines: Vec<String>,
+    lines: Vec<String>,
 }
 
 impl PanicOutput {
-    /// Returns the line that completes the banner: the message or, for Java, the innermost frame.
-    fn second_line(&self) -> &str {
-        let line = match self.runtime {
-            Runtime::Rust | Runtime::Java => self.lines.get(1),
-            Runtime::Python => {
-                // The last exception of a chain is the uncaught one.
-                let frame = self.lines.iter().rposition(|line| line.starts_with("  File \""));
-                self.lines[frame.unwrap_or(1)..].iter().find(|line| !line.starts_with(' '))
-            }
-        };
-        line.map_or("", |line| line.trim())
+    /// Returns the position of the exception in Python's traceback, or else that of the banner.
+    fn fatal_line(&self) -> usize {
+        let Runtime::Python = self.runtime else { return 0 };
+
+        // The last exception of a chain is the uncaught one.
+        let frame = self.lines.iter().rposition(|line| python_function(line).is_some());
+        let mut below = frame.unwrap_or(1)..self.lines.len();
+        below.find(|position| !self.lines[*position].starts_with(' ')).unwrap_or(0)
     }
 
+    /// Returns the banner with the message or, for Java, with the innermost frame.
     pub(super) fn detail(&self) -> String {
-        format!("{} {}", self.lines[0], self.second_line())
+        let second = self.lines.get(self.fatal_line().max(1));
+        format!("{} {}", self.lines[0], second.map_or("", |line| line.trim()))
     }
 
-    /// Returns the words that tell this panic from others. The thread's name is not among them,
-    /// because any thread of a pool may meet the same bug.
+    /// Returns the words that tell this panic from others.
     pub(super) fn summary(&self) -> String {
-        let banner = self.lines[0].as_str();
-        let message = match self.runtime {
-            Runtime::Rust => banner,
-            Runtime::Java => banner.splitn(3, '"').last().unwrap_or(banner),
-            Runtime::Python => return signature(self.second_line(), std::iter::empty()),
+        let lines: Vec<&str> = self.lines.iter().map(String::as_str).collect();
+        signature(&lines, self.fatal_line())
+    }
+
+    /// Returns the panic alone, because the output of other threads must not excuse it.
+    pub(super) fn last_words(&self) -> LastWords {
+        let fatal_message = match self.runtime {
+            Runtime::Rust | Runtime::Java => panic_lines(&self.lines).to_vec(),
+            Runtime::Python => vec![self.lines[self.fatal_line()].clone()],
         };
-        signature(message, self.lines[1..].iter().map(String::as_str))
+        LastWords {
+            lines: [&self.lines[..1], &fatal_message].concat(),
+            fatal_message,
+            has_worked_since: false,
+        }
     }
 }
 
@@ -105,9 +112,10 @@ impl ThreadPanics {
         Some(self.0.front()?.at + EXPLANATION_WINDOW)
     }
 
-    /// Takes the oldest panic, if it is due at the time `now`.
-    pub(super) fn take_due(&mut self, now: Nanos) -> Option<PanicOutput> {
-        if self.deadline()? <= now { self.0.pop_front() } else { None }
+    /// Takes the panics that are due at the time `now`.
+    pub(super) fn take_due(&mut self, now: Nanos) -> Vec<PanicOutput> {
+        let count = self.0.partition_point(|panic| panic.at + EXPLANATION_WINDOW <= now);
+        self.0.drain(..count).collect()
     }
 
     /// Drops the panics that belong to the failure of a process which started at `started_at`.
@@ -126,7 +134,7 @@ mod tests {
     fn summary(log: &str) -> Option<String> {
         let mut panics = ThreadPanics::default();
         log.lines().for_each(|line| panics.observe(line, 0));
-        Some(panics.take_due(EXPLANATION_WINDOW)?.summary())
+        Some(panics.take_due(EXPLANATION_WINDOW).first()?.summary())
     }
 
     #[test]
@@ -137,8 +145,11 @@ mod tests {
                 "Exception in thread \"raft\" kv.GapException: bad term\n\tat kv.A.b(A.java:7)",
                 "bad-term",
             ),
-            (&format!("Exception in thread raft:\n{TRACEBACK}\nINFO ok"), "valueerror-bad-term"),
-            ("Exception in thread raft:", ""),
+            (
+                &format!("Exception in thread raft:\n{TRACEBACK}\nINFO ok"),
+                "valueerror-bad-term-in-run",
+            ),
+            ("Exception in thread raft:", "in-thread-raft"),
         ] {
             assert_eq!(summary(log).unwrap(), expected);
         }

@@ -39,10 +39,11 @@ fn after_disk_error(reaction: &str, keys: &str) -> Run {
 }
 
 #[test]
-fn exit_after_a_disk_error_must_be_prompt_or_name_the_error() {
+fn exit_after_a_disk_error_must_name_the_error() {
     let panic = |message: &str| format!("echo 'panic: {message}'; exit 2");
     for reaction in [
-        "echo giving up; exit 1",
+        "kill -KILL $!; echo ERROR no space left; sleep 1; echo INFO stopped; exit 1",
+        "kill -KILL $!; echo FATAL no space left; sleep 0.2; kill -ABRT $$",
         "sleep 0.15; echo 'fatal: No space left on device'; exit 1",
         &format!("sleep 0.15; {}", panic("no space left on device")),
         &format!("echo cannot store: no space left on device; {}", panic("cannot store")),
@@ -51,7 +52,8 @@ fn exit_after_a_disk_error_must_be_prompt_or_name_the_error() {
     }
 
     for (reaction, summary) in [
-        ("sleep 0.15; echo fatal: bad index; exit 1", "bad-index"),
+        ("echo fatal: bad index; exit 1", "bad-index"),
+        ("kill -KILL $!; echo ERROR no space left; sleep 1; echo bad index; exit 1", "bad-index"),
         ("echo No space left on device; sleep 0.15; exit 1", "exit"),
         (&format!("echo No space left on device; {}", panic("bad index")), "bad-index"),
         ("echo assertion failed; kill -ABRT $$", "assertion-failed"),
@@ -83,23 +85,20 @@ fn fault_that_the_process_has_survived_is_no_crash() {
 }
 
 #[test]
-fn exception_after_a_disk_error_must_name_an_outside_cause() {
-    let with = |trace: &str| after_disk_error(&format!("printf '{trace}\\n'; exit 1"), "");
-    for trace in [
-        "java.util.NoSuchElementException\n\tat kv.Connection.next(Connection.java:7)",
-        "java.util.NoSuchElementException: leader\n\tat kv.A.b(A.java:7)",
-        "WARN java.net.ConnectException\n\tat kv.A.b(A.java:7)\nFATAL kv.GapException\n\tat kv.C.d(C.java:3)",
-        "RangeError: Invalid array length\n    at append (log.js:7:1)",
-        "log.rb:7: undefined method for nil (NoMethodError)\n\tfrom kv.rb:3",
-    ] {
-        assert!(with(trace).signature().starts_with("sut/halt#"), "{trace}");
-    }
+fn suggested_declaration_allows_only_its_own_exit() {
+    let suggested = |run: Run| run.report.verdict.violations()[0].declaration.clone();
+    let exception =
+        |text| format!("echo kv.StorageException: {text}; echo '  at kv.A.b(A.java:7)'; exit 1");
 
-    for trace in [
-        "java.io.SyncFailedException: sync failed\n\tat kv.Log.sync(Log.java:7)",
-        "kv.StorageException\n\tat kv.A.b(A.java:7)\nCaused by: kv.LogError\n\tat kv.C.d(C.java:3)",
-    ] {
-        with(trace).assert_excused(Exemption::DiskErrorExit);
+    let line = suggested(after_disk_error(&exception("cannot write entry 7 out"), "")).unwrap();
+    after_disk_error(&exception("cannot write entry 12 out"), &line)
+        .assert_excused(Exemption::DeclaredExit);
+    after_disk_error(&exception("entry 7 is missing"), &line)
+        .assert_fails("sut/halt#entry-is-missing (disk-error)");
+
+    // These exits have no message that would tell them from a bug.
+    for reaction in ["echo INFO stopped; exit 1", "echo busy; kill -ABRT $$"] {
+        assert_eq!(suggested(after_disk_error(reaction, "")), None, "{reaction}");
     }
 }
 
@@ -315,24 +314,21 @@ fn only_declared_exits_are_restarted() {
 }
 
 #[test]
-fn graceful_stop_may_end_with_a_status_that_the_trial_has_seen() {
-    // The trial stops the server before it has been up for a second.
-    let with = |early: &str, late: &str| {
-        let script = format!(
-            "early() {{ {early}; }}; late() {{ {late}; }}; trap early TERM; FIXTURE rename & \
-             sleep 1 & wait $!; trap late TERM; wait"
-        );
-        let server = scripted(&script, "single-node = true").try_out(None).unwrap();
-        run(&server, 1, &STOP.replace("100ms", "1100ms"), &[("limits.duration", "1200ms")])
+fn graceful_stop_may_only_end_with_the_declared_status() {
+    let with = |ending: &str, keys| {
+        let steps = format!("stop() {{ {ending}; }}; trap stop TERM; wait");
+        run(&scripted(&first_start(&steps), keys), 1, STOP, &[])
     };
-    with("exit 15", "exit 15").assert_excused(Exemption::FailedStop);
-    with("exit 0", "exit 1").assert_excused(Exemption::FailedStop);
-    assert_eq!(with("exit 15", "exit 0").report.excuses, []);
+    let declared = "stop-status = 1";
 
-    with("exit 15", "exit 16").assert_fails("sut/halt#exit");
-    with("exit 0", "echo 'panic: closed'; exit 1").assert_fails("sut/halt#closed");
-    with("exit 2", &format!("{NIL_DEREFERENCE}; exit 2"))
-        .assert_fails("sut/halt#runtime-nil-dereference");
+    let undeclared = with("echo INFO bye; exit 1", "").report.verdict;
+    assert_eq!(undeclared.violations()[0].declaration.as_deref(), Some(declared));
+    with("echo INFO bye; exit 1", declared).assert_excused(Exemption::DeclaredExit);
+
+    with("echo giving up; exit 2", declared).assert_fails("sut/halt#giving-up");
+    with("echo FATAL bad index; exit 1", declared).assert_fails("sut/halt#bad-index");
+    with("echo 'panic: closed'; exit 1", declared).assert_fails("sut/halt#closed");
+    after_disk_error("exit 1", declared).assert_fails("sut/halt#exit (disk-error)");
 }
 
 #[test]
@@ -491,13 +487,17 @@ fn thread_panic(message: &str) -> String {
 #[test]
 fn thread_that_dies_is_a_finding_unless_its_process_fails_too() {
     let panic = thread_panic("bad term");
-    let with = |steps: String, faults| run(&scripted(&first_start(&steps), ""), 1, faults, &[]);
+    let with =
+        |steps: String, faults: &str| run(&scripted(&first_start(&steps), ""), 1, faults, &[]);
 
     let survived = with(format!("sleep 0.11; {panic}; wait"), "");
     survived.assert_fails("sut/panic#bad-term-in-node");
     assert!(survived.message().ends_with("src/node.rs:42:9: bad term"), "{}", survived.message());
     with(format!("stop() {{ {panic}; exit 0; }}; trap stop TERM; wait"), STOP)
         .assert_fails("sut/panic#bad-term-in-node");
+
+    let crash = STOP.replace("'stop'", "'kill'");
+    with(format!("sleep 0.08; {panic}; wait"), &crash).assert_fails("sut/panic#bad-term-in-node");
 
     let exited = with(format!("sleep 0.11; {panic}; sleep 0.01; exit 101"), "");
     exited.assert_fails("sut/halt#bad-term-in-node");
@@ -512,7 +512,7 @@ fn thread_that_dies_has_the_excuses_of_an_exit() {
     let named = thread_panic("No space left on device");
     after_disk_error(&format!("{named}; wait"), "").assert_excused(Exemption::DiskErrorExit);
 
-    let unrelated = format!("{}; wait", thread_panic("bad term"));
+    let unrelated = format!("{}; echo WARN no space left; wait", thread_panic("bad term"));
     assert!(after_disk_error(&unrelated, "").signature().starts_with("sut/panic#bad-term"));
     after_disk_error(&unrelated, "expected-exits = ['bad term']")
         .assert_excused(Exemption::DeclaredExit);

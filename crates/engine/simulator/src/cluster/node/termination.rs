@@ -160,6 +160,9 @@ impl SimNode {
         self.clear();
         self.lifecycle = NodeLifecycle::Down;
 
+        // A server's host holds a thread's panic back for a moment, and the crash must not hide it.
+        self.judge_thread_panics(world);
+
         let (kind, loss) = match how {
             CrashMode::Power => (CrashKind::Power, self.storage.lose_power(world)),
             // A stop that interrupts an effect cannot be graceful, so it counts as a kill.
@@ -259,8 +262,10 @@ impl SimNode {
         let judgment = judge(facts, context);
 
         // Record the judgment.
+        let stopping = self.crashes.stopping();
         let reason = match judgment {
-            Judgment::Finished | Judgment::Excused(Exemption::FailedStop) => HaltReason::Stopped,
+            Judgment::Finished => HaltReason::Stopped,
+            Judgment::Excused(Exemption::DeclaredExit) if stopping.is_some() => HaltReason::Stopped,
             Judgment::Removed => HaltReason::Removed,
             Judgment::Unsupported => HaltReason::Unsupported,
             Judgment::Excused(Exemption::DiskErrorExit) => HaltReason::DiskFailed,
@@ -277,8 +282,6 @@ impl SimNode {
             world.excuse(Excuse::new(exemption, [self.id], detail));
         }
 
-        // `clear` forgets the graceful stop.
-        let stopping = self.crashes.stopping();
         self.clear();
         self.lifecycle = NodeLifecycle::Halted;
 
@@ -312,7 +315,8 @@ impl SimNode {
     /// an exit.
     pub(super) fn judge_thread_panics(&mut self, world: &mut World<'_>) {
         let node = self.id;
-        for ThreadPanic { facts, summary, detail } in world.instrumentation.take_thread_panics(node)
+        for ThreadPanic { facts, summary, detail, declaration } in
+            world.instrumentation.take_thread_panics(node)
         {
             let judgment = judge(facts, self.exit_context(world));
             if let Judgment::Excused(exemption) = judgment {
@@ -326,6 +330,7 @@ impl SimNode {
                 node,
                 summary: summary.into(),
                 detail: detail.into(),
+                declaration: declaration.unwrap_or_default().into(),
                 excused: matches!(judgment, Judgment::Excused(_)),
             };
             world.record(self.cause, event);

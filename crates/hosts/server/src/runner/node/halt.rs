@@ -9,7 +9,7 @@ use squall_trace::{EventKind, Excuse, Exemption};
 
 use super::machine::{NodeMachine, Phase};
 use crate::runner::exit::{LastWords, is_success, shell_status};
-use crate::runner::log::MAX_EXPLANATION_BYTES;
+use crate::runner::log_lines::MAX_EXPLANATION_BYTES;
 use crate::runner::readiness::Milestone;
 
 /// Returns the halt for a server's end, and gives the simulator the evidence to judge it.
@@ -27,14 +27,9 @@ pub(super) fn halt_for(machine: &mut NodeMachine, exit: Exit) -> Halt {
         return runner_error(Exit::Unsupported(problem));
     }
 
-    // Collect the evidence. A trial accepts a stop with any status, and records it for later runs.
+    // Collect the evidence.
     let stage = if machine.phase == Phase::Stopping { Stage::Stopping } else { Stage::Running };
     let facts = exit_facts(machine, &exit, machine.kernel.fatal_fault(), stage, 0);
-    machine.deployment.survey(|usage| {
-        if judge(facts, ExitContext::default()) == Judgment::Excused(Exemption::FailedStop) {
-            usage.stop_statuses.insert(shell_status(&exit));
-        }
-    });
 
     // Describe the exit, with the function in which a crash or a panic has occurred.
     let mut detail = machine.kernel.explain(exit.clone());
@@ -46,9 +41,31 @@ pub(super) fn halt_for(machine: &mut NodeMachine, exit: Exit) -> Halt {
     }
 
     // Leave the judgment to the simulator, which knows the faults that may justify the exit.
-    let event = exit_event(machine, &exit, &detail);
+    let declaration = suggest_declaration(machine, facts, &words, &exit);
+    let event = exit_event(machine, &exit, &detail, declaration);
     machine.deployment.reporter.explain_halt(machine.id, facts, event);
     Halt { reason: facts.reason, detail }
+}
+
+/// Returns the line of a description that would allow an exit, unless the exit is plainly a bug.
+fn suggest_declaration(
+    machine: &NodeMachine,
+    facts: ExitFacts,
+    words: &LastWords,
+    exit: &Exit,
+) -> Option<String> {
+    // Some servers panic on purpose if their disk fails, during a stop, or if they can't join.
+    let is_stopping = machine.phase == Phase::Stopping;
+    let may_be_by_design = match facts.reason {
+        HaltReason::Exited => true,
+        HaltReason::Aborted => {
+            machine.log.borrow().has_disk_error || is_stopping || !machine.has(Milestone::BeenReady)
+        }
+        _ => false,
+    };
+
+    let is_declared = facts.process.is_some_and(|process| process.is_declared);
+    if may_be_by_design && !is_declared { words.declaration(exit, is_stopping) } else { None }
 }
 
 /// Returns the halt for a process that Squall cannot run.
@@ -108,30 +125,29 @@ fn judge_child(machine: &mut NodeMachine, child: FailedChild) {
     }
 }
 
-/// Reports the panics that the server has survived, for the simulator to judge.
-pub(super) fn report_thread_panics(machine: &NodeMachine) {
-    let mut log = machine.log.borrow_mut();
-
+/// Reports the panics that the server has survived, if they are due at the time `now`.
+pub(super) fn report_thread_panics(machine: &NodeMachine, now: Nanos) {
     // An unexpected exit is judged by its last words, but a successful stop must not hide a panic.
     let due = match machine.kernel.exit() {
-        None => machine.kernel.now(),
+        None => now,
         Some(exit) if is_success(shell_status(exit)) && machine.phase == Phase::Stopping => {
             Nanos::MAX
         }
-        Some(_) => return log.thread_panics.attribute_to_exit(0),
+        Some(_) => return machine.log.borrow_mut().thread_panics.attribute_to_exit(0),
     };
 
-    while let Some(output) = log.thread_panics.take_due(due) {
+    let panics = machine.log.borrow_mut().thread_panics.take_due(due);
+    for output in panics {
         let summary = output.summary();
         let detail = format_truncated(output.detail(), MAX_EXPLANATION_BYTES);
 
         // Treat the thread as a worker process that has failed with these words.
         let exit = Exit::Status(1);
-        let words = LastWords { lines: output.lines.clone(), fatal_message: output.lines };
+        let words = output.last_words();
         let expected = &machine.deployment.config.description.expected_exits;
         let facts = ExitFacts {
             reason: words.reason(&exit, false),
-            names_disk_error: log.has_disk_error && words.names_disk_error(),
+            names_disk_error: machine.log.borrow().has_disk_error && words.names_disk_error(),
             process: Some(ProcessFacts {
                 stage: Stage::Child,
                 is_declared: words.is_among(expected, &exit, None),
@@ -139,7 +155,8 @@ pub(super) fn report_thread_panics(machine: &NodeMachine) {
             }),
         };
 
-        let panic = ThreadPanic { facts, summary, detail };
+        let declaration = suggest_declaration(machine, facts, &words, &exit);
+        let panic = ThreadPanic { facts, summary, detail, declaration };
         machine.deployment.reporter.report_thread_panic(machine.id, panic);
     }
 }
@@ -161,7 +178,7 @@ pub(super) fn excuse_failed_join(machine: &mut NodeMachine, exit: &Exit) -> bool
     }
 
     let detail = machine.kernel.explain(exit.clone());
-    machine.deployment.report(exit_event(machine, exit, &detail));
+    machine.deployment.report(exit_event(machine, exit, &detail, None));
     excuse(machine, Exemption::JoinRetry, &detail);
     true
 }
@@ -179,10 +196,14 @@ fn exit_facts(
     stage: Stage,
     started_at: Nanos,
 ) -> ExitFacts {
-    let config = &machine.deployment.config;
+    let expected = &machine.deployment.config.description.expected_exits;
     let mut log = machine.log.borrow_mut();
     let words = log.last_words(exit, started_at, machine.kernel.now());
     let status = shell_status(exit);
+    let is_ordinary_stop = machine.phase == Phase::Stopping
+        && expected.stop_status == Some(status)
+        && fault.is_none()
+        && words.is_orderly(exit);
 
     ExitFacts {
         reason: words.reason(exit, fault.is_some()),
@@ -190,17 +211,20 @@ fn exit_facts(
         process: Some(ProcessFacts {
             stage,
             status: if is_success(status) { 0 } else { status },
-            is_usual_stop_status: config.survey.is_some()
-                || config.calibration.stop_statuses.contains(&status),
-            is_declared: words.is_among(&config.description.expected_exits, exit, fault),
+            is_declared: is_ordinary_stop || words.is_among(expected, exit, fault),
             claims_removal: log.claims_removal(),
-            has_unexplained_exception: words.has_unexplained_exception(),
+            has_exception: words.has_exception(),
         }),
     }
 }
 
 /// Returns the event that names an unexpected exit.
-fn exit_event(machine: &NodeMachine, exit: &Exit, detail: &str) -> EventKind {
+fn exit_event(
+    machine: &NodeMachine,
+    exit: &Exit,
+    detail: &str,
+    declaration: Option<String>,
+) -> EventKind {
     let words = machine.log.borrow_mut().signature(machine.kernel.now());
     let summary = match (exit, machine.kernel.fatal_fault(), words) {
         (Exit::Endless(_), ..) => "endless-loop".to_owned(),
@@ -218,5 +242,6 @@ fn exit_event(machine: &NodeMachine, exit: &Exit, detail: &str) -> EventKind {
         succeeded: false,
         summary: summary.into(),
         detail: detail.into(),
+        declaration: declaration.unwrap_or_default().into(),
     }
 }

@@ -427,6 +427,13 @@ impl RunResult<'_> {
         }
         let message = format::truncate(&format::one_line(&first.message), MAX_MESSAGE_CHARS);
         head += &format!("\n  {}\n", wrap_text(&message, 2, 2));
+        if let Some(declaration) = &first.declaration {
+            head += &format!(
+                "\n  {}\n    {}\n",
+                squall_sweep::format::DECLARATION_HINT,
+                format::one_line(declaration)
+            );
+        }
 
         let mut tail = String::new();
         if let Verification::Diverged(difference) = &self.verified {
