@@ -56,6 +56,7 @@ mod linux {
             }
             "escape" => escape(other),
             "spin" => drop(thread::Builder::new().name("spinner".to_owned()).spawn(spin)),
+            "addresses" => list_addresses(),
             "loop" => spin(),
             "handshake" => shake_hands(other),
             "livelock" => drop(thread::spawn(yield_until_set)),
@@ -129,6 +130,23 @@ mod linux {
                 thread::yield_now();
             }
             thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    /// Prints the IPv4 address of each interface.
+    fn list_addresses() {
+        // SAFETY: The list is never freed, and each pointer in it is null or valid.
+        unsafe {
+            let mut next = std::ptr::null_mut();
+            libc::getifaddrs(&raw mut next);
+            while let Some(entry) = next.as_ref() {
+                if let Some(address) = entry.ifa_addr.as_ref()
+                    && i32::from(address.sa_family) == libc::AF_INET
+                {
+                    println!("address {:?}", &address.sa_data[2..6]);
+                }
+                next = entry.ifa_next;
+            }
         }
     }
 

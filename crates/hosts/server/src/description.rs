@@ -14,7 +14,7 @@ use squall_system::{Capabilities, Nanos, NodeId, NodeSet, OptionSpec, Role};
 use crate::Error;
 use crate::layout::{HERE, LINKS, Layout};
 use crate::operations::{Endpoint, Operations};
-use crate::template::Placeholder::{self, Cluster, Here, Id, Ip, Nodes, Seconds};
+use crate::template::Placeholder::{self, Cluster, Here, Nodes, Peers, Seconds};
 use crate::template::{Pattern, Scope, Template, describe_node};
 
 /// Returns the JSON Schema of a server description.
@@ -203,7 +203,7 @@ impl Description {
             self.settings.iter().map(|setting| setting.name.clone()).collect();
         let roles: Vec<RoleName> = self.roles.keys().copied().collect();
         let scope = Scope {
-            placeholders: &[Id, Ip, Nodes, Cluster, Here],
+            placeholders: &Placeholder::OF_COMMANDS,
             settings: &settings,
             roles: Some(&roles),
             has_files: true,
@@ -220,17 +220,22 @@ impl Description {
 
     /// Returns the value of one of the placeholders that commands can contain.
     pub(crate) fn value(&self, subject: Subject, placeholder: Placeholder) -> String {
-        let node_value = |node, placeholder| describe_node(node, placeholder).unwrap_or_default();
-        let member =
-            |node| self.member.fill_placeholders(&|placeholder| node_value(node, placeholder));
-
+        let Subject { node, members, seconds } = subject;
         match placeholder {
-            Nodes => subject.members.len().to_string(),
-            Cluster => subject.members.iter().map(member).collect::<Vec<_>>().join(&self.separator),
+            Nodes => members.len().to_string(),
+            Cluster => self.list_members(members.iter()),
+            Peers => self.list_members(members.iter().filter(|member| *member != node)),
             Here => HERE.to_owned(),
-            Seconds => subject.seconds.to_string(),
-            _ => node_value(subject.node, placeholder),
+            Seconds => seconds.to_string(),
+            _ => describe_node(node, placeholder).unwrap_or_default(),
         }
+    }
+
+    fn list_members(&self, nodes: impl Iterator<Item = NodeId>) -> String {
+        let entries = nodes.map(|node| {
+            self.member.fill_placeholders(&|name| describe_node(node, name).unwrap_or_default())
+        });
+        entries.collect::<Vec<_>>().join(&self.separator)
     }
 
     pub(crate) fn capabilities(&self) -> Capabilities {
@@ -251,7 +256,8 @@ impl Description {
 
     /// Returns whether the nodes are told their peers, instead of assuming the usual cluster.
     pub(crate) fn adapts_to_size(&self) -> bool {
-        let lists_voters = ["{cluster}", "{voters"].iter().any(|name| self.text.contains(name));
+        let lists_voters =
+            ["{cluster}", "{peers}", "{voters"].iter().any(|name| self.text.contains(name));
         (lists_voters || self.start.forms_by_joining)
             && !self.is_single_node
             && !self.needs_workload()

@@ -15,16 +15,22 @@ squall_system::named! {
     pub enum Placeholder {
         /// The node's ID, from 1.
         Id = "id",
+        /// The node's position, from 0.
+        Index = "index",
         /// The node's IPv4 address.
         Ip = "ip",
         /// The number of initial members.
         Nodes = "nodes",
         /// The `member` template for each initial member, joined with `separator`.
         Cluster = "cluster",
+        /// The entries of `{cluster}` for all members but the node itself.
+        Peers = "peers",
         /// The directory that contains the description.
         Here = "here",
         /// The number of seconds for which faults will go on.
         Seconds = "seconds",
+        /// A number that no other HTTP request of the run has.
+        Request = "request",
         /// An operation's key.
         Key = "key",
         /// An operation's key, in base64.
@@ -45,6 +51,16 @@ squall_system::named! {
         Member = "member",
         /// A Raft term.
         Term = "term",
+    }
+}
+
+impl Placeholder {
+    /// The placeholders that a node's commands and files can contain.
+    pub(crate) const OF_COMMANDS: [Self; 7] =
+        [Self::Id, Self::Index, Self::Ip, Self::Nodes, Self::Cluster, Self::Peers, Self::Here];
+
+    fn is_value(self) -> bool {
+        matches!(self, Placeholder::Value | Placeholder::ValueBase64)
     }
 }
 
@@ -128,12 +144,14 @@ impl<'a> From<&'a [Placeholder]> for Scope<'a> {
 pub(crate) struct Variables<'a> {
     pub(crate) settings: &'a [String],
     pub(crate) cluster: Option<&'a ClusterOptions>,
+    /// The number of the next HTTP request.
+    pub(crate) request: u64,
     pub(crate) read_file: &'a dyn Fn(&str) -> Option<String>,
 }
 
 impl Variables<'_> {
     pub(crate) const NONE: Variables<'static> =
-        Variables { settings: &[], cluster: None, read_file: &|_| None };
+        Variables { settings: &[], cluster: None, request: 0, read_file: &|_| None };
 
     fn addresses(&self, role: Option<RoleName>, list: AddressList) -> String {
         let cluster = self.cluster.expect("a template with addresses is filled in for a run");
@@ -220,6 +238,7 @@ impl Template {
     ) -> Result<String, MissingFile> {
         let fill = |part: &Part| match part {
             Part::Text(text) => Ok(text.clone()),
+            Part::Placeholder(Placeholder::Request) => Ok(variables.request.to_string()),
             Part::Placeholder(placeholder) => Ok(value(*placeholder)),
             Part::Setting(position) => Ok(variables.settings[*position].clone()),
             Part::Addresses(role, list) => Ok(variables.addresses(*role, *list)),
@@ -249,12 +268,6 @@ pub(crate) struct Pattern {
 
 /// The text that each placeholder of a [`Pattern`] has matched.
 pub(crate) struct Captures<'a>(Vec<(Placeholder, &'a str)>);
-
-impl Placeholder {
-    fn is_value(self) -> bool {
-        matches!(self, Placeholder::Value | Placeholder::ValueBase64)
-    }
-}
 
 impl<'a> Captures<'a> {
     /// Returns the matched `text` without the part that is a value.
@@ -341,10 +354,11 @@ impl Pattern {
     }
 }
 
-/// Returns the value of `{id}` or `{ip}` for a node, or `None` for any other placeholder.
+/// Returns the value of `{id}`, `{index}` or `{ip}` for a node, or `None` for any other placeholder.
 pub(crate) fn describe_node(node: NodeId, placeholder: Placeholder) -> Option<String> {
     match placeholder {
         Placeholder::Id => Some(node.to_string()),
+        Placeholder::Index => Some(node.checked_sub(1)?.to_string()),
         Placeholder::Ip => Some(address_of(node).to_string()),
         _ => None,
     }

@@ -644,3 +644,33 @@ fn every_built_in_scenario_stays_valid_when_it_is_adapted() {
         assert!(parse(&adapted).limits.duration > parse(&text).limits.duration, "{name}");
     }
 }
+
+#[test]
+fn node_finds_its_address_on_an_interface() {
+    run(&fixture(&["addresses"]), 1, "", &[]).assert_logged("address [127, 0, 0, 11]");
+}
+
+#[test]
+fn command_can_name_the_other_nodes_by_their_positions() {
+    let script = "echo {index} with {peers}; exec FIXTURE proxy {id}";
+    let server = operator::scripted(script, "member = '{index}@{ip}'");
+    let settings = [operator::THREE_NODES, ("cluster.clients", "0")];
+    run(&server, 1, "", &settings).assert_logged("0 with 1@127.0.0.12,2@127.0.0.13");
+}
+
+#[test]
+fn requests_have_distinct_ids_across_restarts() {
+    let text =
+        description(&["rename"]).replace(r#"ok = "204""#, r#"body = "id={request}", ok = "204""#);
+    let crash = "fault = [{ crash = { at = '100ms', for = '1ms', node = 'n1' } }]";
+
+    let mut ids = BTreeSet::new();
+    for event in run(&load(&text).unwrap(), 1, crash, &[("limits.settle", "1s")]).events {
+        if let EventKind::WireRequest { text, .. } = event
+            && let Some((_, id)) = text.split_once("id=")
+        {
+            assert!(ids.insert(id.parse::<u64>().unwrap()), "{text}");
+        }
+    }
+    assert!(ids.len() > 2, "{ids:?}");
+}

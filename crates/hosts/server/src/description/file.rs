@@ -113,8 +113,8 @@ pub(super) enum Replace {
 #[schemars(title = "Squall server description")]
 pub(super) struct DescriptionFile {
     /// The program and its arguments. The program is looked up in PATH, or relative to this file if
-    /// it contains a slash. The arguments may contain {id}, {ip}, {nodes}, {cluster}, {here} and
-    /// the names of `settings`.
+    /// it contains a slash. The arguments may contain {id}, {index}, {ip}, {nodes}, {cluster},
+    /// {peers}, {here} and the names of `settings`.
     pub(super) command: Vec<Text>,
     /// A program and its arguments, which precede `command` and `previous-command`. It can start a
     /// helper, and must then execute its remaining arguments.
@@ -150,7 +150,7 @@ pub(super) struct DescriptionFile {
     pub(super) setup: Option<Vec<Text>>,
     /// The replacement for `setup` on a node that joins.
     pub(super) join_setup: Option<Vec<Text>>,
-    /// How one member is written in {cluster}, with {id} and {ip}. Default: "{ip}".
+    /// How one member is written in {cluster} and {peers}, with {id}, {index} and {ip}. Default: "{ip}".
     pub(super) member: Option<Text>,
     /// The text between two members in {cluster}. Default: ",".
     pub(super) separator: Option<String>,
@@ -442,7 +442,7 @@ impl<'de> Visitor<'de> for EquivalentsVisitor {
 #[serde(deny_unknown_fields)]
 pub(super) struct OperationTable {
     /// The method and the path, such as "PUT /{key}". May contain {key}, {value} and {expect}, their
-    /// base64 forms, such as {key:base64}, and {file:NAME}.
+    /// base64 forms, such as {key:base64}, the unique number {request}, and {file:NAME}.
     pub(super) request: Text,
     /// The request's body, with the same placeholders as `request`.
     pub(super) body: Option<Text>,

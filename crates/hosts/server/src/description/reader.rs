@@ -24,16 +24,16 @@ use crate::layout::{HERE, Layout};
 use crate::operations::{Endpoint, Meaning, MemberList, Operations};
 use crate::options::KernelOptions;
 use crate::template::Placeholder::{
-    self, Cluster, Digest, Expect, ExpectBase64, Here, Id, Ip, Key, KeyBase64, Member, Nodes,
-    Seconds, Term, Value, ValueBase64, Version,
+    self, Cluster, Digest, Expect, ExpectBase64, Here, Id, Index, Ip, Key, KeyBase64, Member,
+    Nodes, Peers, Request, Seconds, Term, Value, ValueBase64, Version,
 };
 use crate::template::{Pattern, Scope, Template, VOTERS, is_name};
 
 /// The placeholders in commands, environment variables and files.
-const NODE_PLACEHOLDERS: [Placeholder; 5] = [Id, Ip, Nodes, Cluster, Here];
+const NODE_PLACEHOLDERS: [Placeholder; 7] = Placeholder::OF_COMMANDS;
 
 /// The placeholders in the operator's commands and requests.
-const ACTION_PLACEHOLDERS: [Placeholder; 6] = [Id, Ip, Nodes, Cluster, Here, Seconds];
+const ACTION_PLACEHOLDERS: [Placeholder; 8] = [Id, Index, Ip, Nodes, Cluster, Peers, Here, Seconds];
 
 /// The limits on the roles, which leave enough node IDs for the voters.
 const MAX_ROLES: usize = 5;
@@ -133,7 +133,7 @@ impl Reader {
         let settings = self.settings(file);
         let roles = self.roles(file);
         let member = match &file.member {
-            Some(member) => self.template(member, &[Id, Ip], Extras::None),
+            Some(member) => self.template(member, &[Id, Index, Ip], Extras::None),
             None => Template::parse("{ip}", [Ip][..].into()).expect("the template is valid"),
         };
 
@@ -177,7 +177,7 @@ impl Reader {
             expected_exits: self.expected_exits(file),
             log: self.log(file),
             port: port.map(u16::from),
-            headers: self.named(&file.headers, &[], Extras::SettingsAndFiles),
+            headers: self.named(&file.headers, &[Request], Extras::SettingsAndFiles),
             interface: self.interface(file),
             stale_reads: file.stale_reads,
             max_value_bytes: file.max_value_bytes,
@@ -630,7 +630,8 @@ impl Reader {
         };
 
         let mut endpoint = self.request(name, request, table.body.as_ref(), &ACTION_PLACEHOLDERS);
-        let captures: &[Placeholder] = if name == "digest" { &[Id, Ip, Digest] } else { &[Id, Ip] };
+        let captures: &[Placeholder] =
+            if name == "digest" { &[Id, Index, Ip, Digest] } else { &[Id, Index, Ip] };
         match &table.ok {
             Some(ok) => self.add_responses(&mut endpoint, Meaning::Ok, ok, captures),
             None => {
@@ -812,7 +813,8 @@ impl Reader {
         let members = file.members.as_ref().map(|table| self.member_list(table));
         let is_named =
             file.members.as_ref().is_some_and(|list| list.entry.0.get_ref().contains("{member}"));
-        let node: &[Placeholder] = if is_named { &[Id, Ip, Member] } else { &[Id, Ip] };
+        let node: &[Placeholder] =
+            if is_named { &[Id, Index, Ip, Member] } else { &[Id, Index, Ip] };
 
         let key = &[Key, KeyBase64];
         let value = &[Value, ValueBase64];
@@ -830,9 +832,9 @@ impl Reader {
         let mut optional = |name, table: &Option<OperationTable>, inputs: &[&[Placeholder]]| {
             table.as_ref().map(|table| self.endpoint(name, table, inputs))
         };
-        let add = optional("add", &file.add, &[&[Id, Ip]]);
+        let add = optional("add", &file.add, &[&[Id, Index, Ip]]);
         let remove = optional("remove", &file.remove, &[node]);
-        let add_learner = optional("add-learner", &file.add_learner, &[&[Id, Ip]]);
+        let add_learner = optional("add-learner", &file.add_learner, &[&[Id, Index, Ip]]);
         let promote = optional("promote", &file.promote, &[node]);
 
         self.check_dependencies(file, cas.iter().any(Endpoint::sends_version));
@@ -909,8 +911,8 @@ impl Reader {
         let endpoint = self.request("members", &table.request, table.body.as_ref(), &[]);
 
         let errors = self.errors.len();
-        let entry = self.template(&table.entry, &[Id, Ip, Member], Extras::None);
-        if self.errors.len() == errors && !entry.contains(&[Id, Ip]) {
+        let entry = self.template(&table.entry, &[Id, Index, Ip, Member], Extras::None);
+        if self.errors.len() == errors && !entry.contains(&[Id, Index, Ip]) {
             let message = "`entry` does not identify a node";
             self.error("S011", table.entry.0.span(), message, "use {id} or {ip}");
         }
@@ -951,8 +953,8 @@ impl Reader {
     ) -> Endpoint {
         let errors = self.errors.len();
         let span = table.request.0.span();
-        let mut endpoint =
-            self.request(name, &table.request, table.body.as_ref(), &inputs.concat());
+        let placeholders = [inputs.concat(), vec![Request]].concat();
+        let mut endpoint = self.request(name, &table.request, table.body.as_ref(), &placeholders);
         let captures: &[Placeholder] =
             if name == "get" { &[Value, ValueBase64, Version] } else { &[] };
         self.add_responses(&mut endpoint, Meaning::Ok, &table.ok, captures);

@@ -40,6 +40,8 @@ pub(super) struct Deployment {
     pub(super) logged_bytes: Cell<usize>,
     /// The number of operations that the clients have sent to any node.
     pub(super) requests: Cell<u64>,
+    /// The number of HTTP requests that any machine has sent.
+    pub(super) http_requests: Cell<u64>,
 }
 
 /// The facts about a node that the operator can see, or that outlast a crash.
@@ -101,6 +103,7 @@ impl Deployment {
             excuses: RefCell::default(),
             logged_bytes: Cell::new(0),
             requests: Cell::new(0),
+            http_requests: Cell::new(0),
         }
     }
 
@@ -191,7 +194,8 @@ impl Deployment {
             (!text.is_empty()).then_some(text)
         };
         let cluster = Some(&self.config.cluster);
-        fill(Variables { settings: &self.config.settings, cluster, read_file: &read_file })
+        let request = self.http_requests.get() + 1;
+        fill(Variables { settings: &self.config.settings, cluster, request, read_file: &read_file })
     }
 
     /// Updates the record that a monitor shows. Does nothing if there is no monitor.

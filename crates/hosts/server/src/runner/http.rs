@@ -96,6 +96,7 @@ impl<P> HttpClient<P> {
         let end = reused.or_else(|| net.connect(host)).expect("the node exists");
 
         let text = format(deployment, request, host);
+        deployment.http_requests.update(|count| count + 1);
         let unsent = net.write(end, text.as_bytes()).is_err().then_some(text);
         self.exchanges.push(Exchange { purpose, end, unsent, response: Vec::new(), deadline });
     }

@@ -8,8 +8,12 @@ use crate::layout::{DEFAULT_PATH, LINKS};
 use crate::template::{MissingFile, Template, Variables};
 
 /// The environment of every program apart from `PATH`, unless the description overrides it.
-const ENVIRONMENT: [(&str, &str); 3] =
-    [("ANTITHESIS_SDK_LOCAL_OUTPUT", ASSERTIONS_PATH), ("HOME", volumes::DATA), ("TMPDIR", "/tmp")];
+const ENVIRONMENT: [(&str, &str); 4] = [
+    ("ANTITHESIS_SDK_LOCAL_OUTPUT", ASSERTIONS_PATH),
+    ("HOME", volumes::DATA),
+    ("PYTHONUNBUFFERED", "1"),
+    ("TMPDIR", "/tmp"),
+];
 
 /// A program with everything that it needs to start.
 pub(super) struct Launch {

@@ -133,7 +133,7 @@ impl Kernel {
                 call.memory.write(value, &(unread as i32))?;
             }
             _ if matches!(object, Object::Socket(_)) => {
-                return query_interface(call, request.into(), value.address);
+                return query_interface(call, request.into(), value.address, self.net.address());
             }
             _ => return errno(ENOTTY),
         }

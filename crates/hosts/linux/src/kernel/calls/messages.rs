@@ -333,7 +333,7 @@ impl Kernel {
                 self.scheduler.notify();
             }
             (Family::Netlink(netlink), _) => {
-                netlink.request(&source.part(0, len)?)?;
+                netlink.request(&source.part(0, len)?, self.net.address())?;
                 self.scheduler.notify();
             }
         }

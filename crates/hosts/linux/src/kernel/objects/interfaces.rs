@@ -1,4 +1,6 @@
 //! The machine's only network interface, `lo`, as netlink and `ioctl` describe it.
+//!
+//! It has two addresses, 127.0.0.1 and the machine's own, because some servers look for theirs.
 
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -68,7 +70,7 @@ structs! {
     }
 }
 
-/// A netlink socket, which lists the interface and its address. All other lists are empty.
+/// A netlink socket, which lists the interface and its addresses. All other lists are empty.
 #[derive(Default)]
 pub(crate) struct RouteSocket {
     pub(crate) responses: VecDeque<Vec<u8>>,
@@ -80,7 +82,7 @@ impl RouteSocket {
         Readiness::new(!self.responses.is_empty(), true, self.requests)
     }
 
-    pub(crate) fn request(&mut self, bytes: &[u8]) -> CallResult<()> {
+    pub(crate) fn request(&mut self, bytes: &[u8], own_ip: Ipv4Addr) -> CallResult<()> {
         let request = NetlinkHeader::decode(bytes).ok_or(Break::Errno(EINVAL))?;
         if self.responses.len() >= MAX_RESPONSES {
             return errno(ENOBUFS);
@@ -96,7 +98,9 @@ impl RouteSocket {
         match request.kind {
             RTM_GETLINK => self.responses.push_back(message(RTM_NEWLINK, describe_link())),
             RTM_GETADDR if matches!(family, AF_UNSPEC | AF_INET) => {
-                self.responses.push_back(message(RTM_NEWADDR, describe_address()));
+                for ip in [Ipv4Addr::LOCALHOST, own_ip] {
+                    self.responses.push_back(message(RTM_NEWADDR, describe_address(ip)));
+                }
             }
             _ => {}
         }
@@ -123,7 +127,7 @@ fn describe_link() -> Vec<u8> {
     [info.encode(), name, mtu, attribute(IFLA_ADDRESS, &HARDWARE_ADDRESS)].concat()
 }
 
-fn describe_address() -> Vec<u8> {
+fn describe_address(ip: Ipv4Addr) -> Vec<u8> {
     let info = AddressInfo {
         family: AF_INET as u8,
         prefix_bits: PREFIX_BITS,
@@ -131,13 +135,18 @@ fn describe_address() -> Vec<u8> {
         scope: RT_SCOPE_HOST,
         index: INDEX,
     };
-    let ip = Ipv4Addr::LOCALHOST.octets();
+    let ip = ip.octets();
     let label = attribute(IFA_LABEL, b"lo\0");
     [info.encode(), attribute(IFA_ADDRESS, &ip), attribute(IFA_LOCAL, &ip), label].concat()
 }
 
 /// Handles an `ioctl` on a socket that asks about interfaces. Fails with `ENOTTY` for any other.
-pub(crate) fn query_interface(call: Call, request: u64, argument: Address) -> CallResult {
+pub(crate) fn query_interface(
+    call: Call,
+    request: u64,
+    argument: Address,
+    own_ip: Ipv4Addr,
+) -> CallResult {
     let address = |ip| SocketAddress::Inet(SocketAddrV4::new(ip, 0)).encode();
     let entry = |value: &[u8]| InterfaceRequest {
         name: NAME,
@@ -146,11 +155,8 @@ pub(crate) fn query_interface(call: Call, request: u64, argument: Address) -> Ca
 
     let value = match request {
         SIOCGIFCONF => {
-            return list_interfaces(
-                call,
-                Pointer::new(argument),
-                entry(&address(Ipv4Addr::LOCALHOST)),
-            );
+            let entries = [Ipv4Addr::LOCALHOST, own_ip].map(|ip| entry(&address(ip)));
+            return list_interfaces(call, Pointer::new(argument), &entries);
         }
         SIOCGIFINDEX | SIOCGIFNAME => INDEX.encode(),
         SIOCGIFFLAGS => FLAGS.encode(),
@@ -179,15 +185,18 @@ pub(crate) fn query_interface(call: Call, request: u64, argument: Address) -> Ca
 fn list_interfaces(
     call: Call,
     pointer: Pointer<InterfaceList>,
-    only: InterfaceRequest,
+    entries: &[InterfaceRequest],
 ) -> CallResult {
     let list = call.memory.read(pointer)?;
-    let fits = list.entries.is_null() || list.len as usize >= InterfaceRequest::BYTES;
-    if fits {
-        call.memory.write_optional(list.entries, &only)?;
+
+    // Without a buffer, the caller only asks for the size.
+    let mut count = entries.len();
+    if !list.entries.is_null() {
+        count = count.min(list.len as usize / InterfaceRequest::BYTES);
+        call.memory.write_array(list.entries, &entries[..count])?;
     }
 
-    let len = if fits { InterfaceRequest::BYTES as u32 } else { 0 };
+    let len = (count * InterfaceRequest::BYTES) as u32;
     call.memory.write(pointer, &InterfaceList { len, ..list })?;
     Ok(0)
 }
