@@ -12,6 +12,7 @@
 
 pub(crate) mod breakpoints;
 mod calls;
+mod idle;
 pub(crate) mod objects;
 mod scheduler;
 pub(crate) mod spin;
@@ -222,6 +223,8 @@ pub struct Kernel {
     pub(crate) scheduler: Scheduler,
     /// The breakpoints for the programs that start from now on.
     pub breakpoints: Breakpoints,
+    /// The multiple, in nanoseconds, to which the deadlines of idle threads are rounded up.
+    pub timer_slack: Option<Nanos>,
     /// The stall that has yet to strike.
     stall: Option<Stall>,
     /// Whether a goroutine has ever been parked.
@@ -290,6 +293,7 @@ impl Kernel {
             meter,
             scheduler: Scheduler::new(&mut random.preemption)?,
             breakpoints: Breakpoints::default(),
+            timer_slack: None,
             stall: None,
             has_parked: false,
             spins: BTreeMap::new(),
@@ -403,13 +407,19 @@ impl Kernel {
 
             // The call may have ended its own thread.
             let Some(thread) = self.threads.get_mut(&call.thread) else { return };
-            thread.blocked = None;
+            if let Some(blocked) = thread.blocked.take()
+                && call.number != libc::SYS_sched_yield
+                && !matches!(result, Err(Break::Wait(..)))
+            {
+                thread.idleness.record_wakeup(blocked.deadline, self.clock.now());
+            }
 
             let outcome = match result {
                 Ok(value) => value as i64,
                 Err(Break::Errno(errno) | Break::Free(errno)) => (-errno).into(),
                 Err(Break::Wait(wait, deadline)) => {
-                    let deadline = thread.call_state.deadline.or(deadline);
+                    let rounded = deadline.map(|at| thread.idleness.round_up(at, self.timer_slack));
+                    let deadline = thread.call_state.deadline.or(rounded);
                     thread.call_state.deadline = deadline;
                     thread.blocked = Some(Blocked { call, wait, deadline });
                     return self.recheck_signals(call);

@@ -57,6 +57,7 @@ mod linux {
             "escape" => escape(other),
             "spin" => drop(thread::Builder::new().name("spinner".to_owned()).spawn(spin)),
             "addresses" => list_addresses(),
+            "ticks" => count_ticks(other.parse().unwrap()),
             "loop" => spin(),
             "handshake" => shake_hands(other),
             "livelock" => drop(thread::spawn(yield_until_set)),
@@ -148,6 +149,18 @@ mod linux {
                 next = entry.ifa_next;
             }
         }
+    }
+
+    /// Sleeps for 1 ms sixty times, with a write after every `period`, and prints the time in ms.
+    fn count_ticks(period: u32) {
+        let start = std::time::Instant::now();
+        for tick in 1..=60 {
+            thread::sleep(Duration::from_millis(1));
+            if tick % period == 0 {
+                fs::write("/tmp/tick", "x").unwrap();
+            }
+        }
+        println!("tick 60 after {}", start.elapsed().as_millis());
     }
 
     /// Spins in the given way until another thread has woken up.

@@ -93,6 +93,14 @@ impl Cost {
         }
 
         let call = self.calls.first()?;
+        if call.name.ends_with("nanosleep") || call.name == "futex" {
+            let share = self.share_of_calls(call);
+            let name = call.name;
+            return Some(format!(
+                "{share}% of its system calls are `{name}`, so `timer-slack` may help"
+            ));
+        }
+
         let failure = if call.has_failed { " and fail" } else { "" };
         Some(match self.share_of_calls(call) {
             51.. => format!("most system calls are `{}`{failure}", call.name),
@@ -140,6 +148,13 @@ mod tests {
             "it makes many system calls, of which 40% are `openat` and fail"
         );
         assert_eq!(cause(9, 1, 80).unwrap(), "90% of the time goes to `java` itself (starts: 6)");
+    }
+
+    #[test]
+    fn many_sleeps_suggest_timer_slack() {
+        let calls = vec![CallCount { name: "clock_nanosleep", has_failed: false, count: 1 }];
+        let cost = Cost { tracer_time: SLOW_RUN, calls, ..Cost::default() };
+        assert!(cost.cause_of_slowness().unwrap().contains("`timer-slack`"));
     }
 
     #[test]

@@ -58,6 +58,7 @@ pub(crate) struct Description {
     pub(crate) election_timeout: Nanos,
     /// The recovery deadline, if the description sets one.
     pub(crate) settle: Option<Nanos>,
+    pub(crate) timer_slack: Option<Nanos>,
     pub(crate) min_nodes: u64,
     pub(crate) is_single_node: bool,
     pub(crate) is_volatile: bool,

@@ -442,6 +442,13 @@ impl Server {
             }
         }
 
+        if self.description.timer_slack.is_some() {
+            let reason = "its description sets `timer-slack`, so idle threads woke up late";
+            report
+                .unsupported
+                .insert(UnsupportedFeature { item: "exact timers".into(), reason }, 1);
+        }
+
         if self.description.is_volatile {
             let reason = "it is `volatile`, so restarts and durability were not tested";
             report.unsupported.insert(UnsupportedFeature { item: "restarts".into(), reason }, 1);

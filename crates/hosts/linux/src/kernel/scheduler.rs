@@ -555,6 +555,14 @@ impl Kernel {
             return self.count_sign(call.thread, Sign::Yield);
         }
 
+        // A thread that works, or passes work to another one, is not idle.
+        let has_woken_thread = call.number == libc::SYS_futex && matches!(result, Ok(1..));
+        if (self.scheduler.has_worked || has_woken_thread)
+            && let Some(thread) = self.threads.get_mut(&call.thread)
+        {
+            thread.idleness.record_work();
+        }
+
         // A thread that works or waits is not spinning.
         if self.scheduler.has_worked || matches!(result, Err(Break::Wait(..))) {
             self.end_streak(call.thread, result);

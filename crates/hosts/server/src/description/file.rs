@@ -160,6 +160,9 @@ pub(super) struct DescriptionFile {
     /// The recovery deadline, such as "400s": how long a healed cluster may go without progress. It is
     /// the default of a scenario's `limits.settle`. Default: 60 s, or more for a slow server.
     pub(super) settle: Option<Text>,
+    /// The time by which an idle thread's timers may be late, such as "20ms". It makes a server with
+    /// fast timers cheaper, but slows down one that counts their ticks. Default: none.
+    pub(super) timer_slack: Option<Text>,
     /// The size of the smallest cluster that works, from 1 to 3. Default: 1.
     pub(super) min_nodes: Option<NodeCount>,
     /// Whether the server doesn't replicate, and runs on one node only, apart from any `roles`.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Diagnostic, Diagnostics, RoleName};
 use squall_simulator::operator::Replacement;
-use squall_system::options::{MILLISECOND, OptionKind, Options as _, SECOND};
+use squall_system::options::{OptionKind, Options as _};
 use squall_system::{Capabilities, Nanos, OptionSpec, PortableSettings, Role, SystemOptions as _};
 
 use super::file::{
@@ -164,8 +164,20 @@ impl Reader {
             settings,
             member,
             separator: file.separator.clone().unwrap_or_else(|| ",".to_owned()),
-            election_timeout: self.election_timeout(&file.election_timeout),
-            settle: file.settle.as_ref().map(|text| self.settle(text)),
+            election_timeout: self.duration(
+                &file.election_timeout,
+                "election timeout",
+                "10ms",
+                "60s",
+            ),
+            settle: file
+                .settle
+                .as_ref()
+                .map(|text| self.duration(text, "recovery deadline", "1s", "3600s")),
+            timer_slack: file
+                .timer_slack
+                .as_ref()
+                .map(|text| self.duration(text, "timer slack", "1ms", "1s")),
             min_nodes: file.min_nodes.as_ref().map_or(1, |count| self.min_nodes(count, file)),
             is_single_node: file.single_node,
             is_volatile: file.volatile.as_ref().is_some_and(|flag| *flag.get_ref()),
@@ -704,28 +716,15 @@ impl Reader {
         Interface::Program(command, capabilities)
     }
 
-    fn election_timeout(&mut self, Text(text): &Text) -> Nanos {
-        if let Some(timeout) = parse_duration(text.get_ref())
-            && (10 * MILLISECOND..=60 * SECOND).contains(&timeout)
-        {
-            return timeout;
+    /// Reads a duration from `least` to `most`. An error calls it `name`.
+    fn duration(&mut self, Text(text): &Text, name: &str, least: &str, most: &str) -> Nanos {
+        let duration = parse_duration(text.get_ref());
+        if !(parse_duration(least)..=parse_duration(most)).contains(&duration) {
+            let message = format!("invalid {name} `{}`", text.get_ref());
+            let label = format!("expected a duration from {least:?} to {most:?}");
+            self.error("S015", text.span(), message, label);
         }
-
-        let message = format!("invalid election timeout `{}`", text.get_ref());
-        self.error("S015", text.span(), message, "expected a duration from \"10ms\" to \"60s\"");
-        0
-    }
-
-    fn settle(&mut self, Text(text): &Text) -> Nanos {
-        if let Some(deadline) = parse_duration(text.get_ref())
-            && (SECOND..=3600 * SECOND).contains(&deadline)
-        {
-            return deadline;
-        }
-
-        let message = format!("invalid recovery deadline `{}`", text.get_ref());
-        self.error("S015", text.span(), message, "expected a duration from \"1s\" to \"3600s\"");
-        0
+        duration.unwrap_or_default()
     }
 
     fn min_nodes(&mut self, NodeCount(count): &NodeCount, file: &DescriptionFile) -> u64 {

@@ -100,3 +100,16 @@ fn long_line_counts_once_toward_a_retry_loop() {
     Arc::make_mut(&mut server.calibration).usual_lines = Some([].into());
     assert_eq!(run(&server, 1, "", &[]).signature(), "Pass");
 }
+
+#[test]
+fn timer_slack_delays_only_idle_threads_and_only_if_declared() {
+    let declared = "timer-slack = '20ms'\n";
+    for (key, period, expected) in
+        [("", "60", 60..65), (declared, "30", 60..65), (declared, "60", 230..255)]
+    {
+        let server = load(&format!("{key}{}", description(&["ticks", period]))).unwrap();
+        let run = run(&server, 1, "", &[("cluster.clients", "0")]);
+        let elapsed = run.log.iter().find_map(|line| line.strip_prefix("tick 60 after ")).unwrap();
+        assert!(expected.contains(&elapsed.parse::<u32>().unwrap()), "{key} {period}: {elapsed}");
+    }
+}

@@ -14,6 +14,7 @@ use super::timer::{SignalTimer, TimerId};
 use crate::abi::signal::SignalInfo;
 use crate::abi::{Address, Fd, Limit, Pointer};
 use crate::kernel::calls::{AioContext, Segments};
+use crate::kernel::idle::Idleness;
 use crate::kernel::spin::Streak;
 use crate::kernel::{Blocked, CallState, Kernel, Wait};
 use crate::meter::{Account, Meter};
@@ -202,6 +203,7 @@ pub(crate) struct Thread {
     pub(crate) is_stalled: bool,
     pub(crate) parking: Option<Parking>,
     pub(crate) streak: Streak,
+    pub(crate) idleness: Idleness,
     /// The monotonic time until which the thread doesn't run, because it spins.
     pub(crate) naps_until: Option<Nanos>,
     pub(crate) signals: SignalQueue,
@@ -232,6 +234,7 @@ impl Thread {
             is_stalled: false,
             parking: None,
             streak: Streak::default(),
+            idleness: Idleness::default(),
             naps_until: None,
             signals: SignalQueue::default(),
             exit_futex: Pointer::default(),

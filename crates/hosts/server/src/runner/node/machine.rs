@@ -77,6 +77,7 @@ impl NodeMachine {
             meter: deployment.meter.clone(),
             mounts: config.description.clone(),
         })?;
+        kernel.timer_slack = config.description.timer_slack;
         kernel.breakpoints.reached = config.reached_functions.clone();
         kernel.breakpoints.loops = config.calibration.spin_loops.clone();
         if config.writes_cores {
