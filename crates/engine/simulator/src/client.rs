@@ -24,11 +24,14 @@ use squall_system::{
     RequestId, Response, SessionSeq, ValueAlphabet,
 };
 use squall_trace::text::format_bytes;
-use squall_trace::{Event, EventKind, FaultId, HealthOutcome, Obligation, Violation};
+use squall_trace::{
+    Event, EventKind, Excuse, Exemption, FaultId, HealthOutcome, Obligation, Violation,
+};
 
 use crate::conditions::Action;
 use crate::contract::OPERATION;
 use crate::missed::MissReason;
+use crate::outcomes::value_bytes;
 use crate::phase::Phase;
 use crate::workload::{WorkloadGenerator, large_size, read_of};
 use crate::world::{BACKOFF, ScheduledEvent, World, initial_voters, request_id, split_request_id};
@@ -359,6 +362,11 @@ impl Client {
         // The workload ends with the fault phase.
         if !world.phases.is_fault_phase() {
             let op = self.next_required_op(&world.scenario().workload)?;
+            // The repetition of a failed write is meant to show whether its size works.
+            let is_repetition = world.phases.phase() == Phase::FinalWrites
+                && !self.needs_write
+                && !self.is_visiting_replicas();
+            let op = world.value_limit.fit(op, is_repetition);
             return Some(NextOp { op, key: None, to: None });
         }
 
@@ -389,7 +397,8 @@ impl Client {
         let generated = self.generator.generate(workload, self.number + 1);
         let forced = self.load_override.and_then(|load| load.to);
         let picked = generated.random_node_pick.map(|word| pick_node(world.serving, word));
-        NextOp { op: generated.op, key: Some(generated.key_index), to: forced.or(picked) }
+        let op = world.value_limit.fit(generated.op, false);
+        NextOp { op, key: Some(generated.key_index), to: forced.or(picked) }
     }
 
     /// Returns the next operation that a phase after the fault phase requires.
@@ -535,6 +544,14 @@ impl Client {
                 Reply::Unknown(_) => *latest = "unknown",
                 Reply::Ok { .. } => {}
             }
+        }
+
+        // A server's error may mean that the value is too large, unless the node isn't serving.
+        let is_error = matches!(reply, Reply::Unknown(_) | Reply::Failed(_))
+            && reply != Reply::Failed(Refusal::Stopping);
+        if is_error && world.value_limit.observe_error(&operation.op, from) {
+            let detail = format!("n{from} refused a write of {} bytes", value_bytes(&operation.op));
+            world.excuse(Excuse::new(Exemption::RefusedValue, [from], detail));
         }
 
         let is_latest = operation.attempt == attempt && operation.waiting_for != WaitingFor::Retry;
@@ -684,6 +701,11 @@ impl Client {
         // A request with an unknown outcome may still be applied, so later ones need a new session.
         if matches!(outcome, Outcome::Unknown(_)) {
             self.session = None;
+        }
+
+        // A library says so if a value is too large, so only a server's limit must be inferred.
+        if world.is_supervised() {
+            world.value_limit.observe_outcome(&op, &outcome, from);
         }
 
         // Count the outcome toward the phase's requirements or the workload's statistics.
@@ -845,13 +867,7 @@ impl Client {
     pub(crate) fn repeat_failures(&mut self, world: &mut World<'_>) {
         for op in world.outcomes.worst() {
             self.pending_reads.push_back(read_of(&op));
-
-            // A server has no way to say `too-large`. If it has never accepted such a value, its
-            // error may mean just that, and repeating the write would never succeed.
-            let may_exceed_limit = world.checker().formation().is_some()
-                && large_size(&world.scenario().workload, &op).is_some()
-                && world.outcomes.is_justified(&op, Refusal::TooLarge.name());
-            if !op.is_read() && !may_exceed_limit {
+            if !op.is_read() {
                 self.last_writes.push_back(op);
             }
         }

@@ -44,6 +44,7 @@ mod protocol;
 mod recorder;
 mod run;
 pub mod shrink;
+mod value_limit;
 mod workload;
 mod world;
 mod written_values;

@@ -77,7 +77,7 @@ pub(crate) struct Outcomes<'a> {
 }
 
 /// Returns the total length of the values in an operation.
-fn value_bytes(op: &Op) -> usize {
+pub(crate) fn value_bytes(op: &Op) -> usize {
     let values = op.value().into_iter().chain(op.expected_value().flatten());
     values.map(|value| value.len()).sum()
 }

@@ -38,7 +38,7 @@ const BINARY_ENDINGS: [&[u8]; 4] = [b"\xfe\xff", b"\xc3", b"\xc0\x80", b"\xed\xa
 const ENDING_PERIOD: u64 = 32;
 
 /// The length to which the ID of its writer and an ending may extend a short value.
-const MAX_UNPADDED_BYTES: usize = 32;
+pub(crate) const MAX_UNPADDED_BYTES: usize = 32;
 
 /// Generates the random operations of one client.
 #[derive(Debug)]

@@ -45,6 +45,7 @@ use crate::outcomes::Outcomes;
 use crate::phase::{Phase, PhaseState};
 use crate::protocol::Bounds;
 use crate::recorder::{Prefix, Recorder};
+use crate::value_limit::ValueLimit;
 use crate::written_values::WrittenValues;
 use transport::Transport;
 
@@ -110,6 +111,7 @@ pub(crate) struct World<'a> {
     /// The write that was acknowledged last. It is only up to date in a cluster of servers.
     pub(crate) last_write: Option<AcknowledgedWrite>,
     pub(crate) outcomes: Outcomes<'a>,
+    pub(crate) value_limit: ValueLimit,
     pub(crate) transport: Transport,
     /// The requests and replies that a clog is holding back, in order of arrival.
     held_client_messages: Vec<ScheduledEvent>,
@@ -186,6 +188,7 @@ impl<'a> World<'a> {
             held_client_messages: Vec::new(),
             deadline: Deadline::default(),
             outcomes: Outcomes::new(&plan.scenario.workload),
+            value_limit: ValueLimit::default(),
             phases: PhaseState::START,
             active_faults: Vec::new(),
             serving: NodeSet::first_n(cluster.raft_nodes()),

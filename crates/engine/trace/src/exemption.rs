@@ -68,6 +68,10 @@ exemptions! {
     /// message. A memory fault or a runtime error can only be declared for a child process that the
     /// server survives.
     DeclaredExit = "declared-exit",
+    /// A server may answer a write with an error if it has never accepted so large a value. The clients
+    /// then write smaller ones. The error must come from the node that acknowledged the latest write.
+    /// This never excuses a request that hangs, a crash or wrong data.
+    RefusedValue = "refused-value",
     /// A node that has not exited 5 s after it was asked to stop is killed, as by a service manager.
     /// It must recover as from any other crash.
     SlowStop = "slow-stop",
@@ -76,9 +80,9 @@ exemptions! {
     /// be listed in `expected-exits`. A memory fault or a runtime error is never excused. A
     /// library's new member may halt as removed while it replays a configuration without itself.
     JoinRetry = "join-retry",
-    /// A response has an unknown outcome if it has a status of 2xx but matches no pattern, or if it
-    /// contains a word such as "error" or "timeout" that no response of its kind had in the trial.
-    /// The text that `{value}` captures is not searched, and is always checked.
+    /// A response has an unknown outcome if it has a status of 2xx but matches no pattern, or if it answers
+    /// a client and contains a word such as "error" or "timeout" that no response of its kind had in
+    /// the trial. The text that `{value}` captures is not searched, and is always checked.
     UnusualResponse = "unusual-response",
     /// With `stale-reads = true`, a server's reads need not be linearizable. Each value must still
     /// have been written, and every replica must end up with the acknowledged writes.
