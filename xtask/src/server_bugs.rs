@@ -137,7 +137,7 @@ impl ServerBugs {
         for seed in self.seed.. {
             // A worker saves no traces, which would take further runs.
             let seeds = format!("{seed}..{}", seed + 1);
-            let sweep = cmd!(sh, "{squall} sweep --sut server:{description} --seeds {seeds}");
+            let sweep = cmd!(sh, "{squall} sweep swarm --sut server:{description} --seeds {seeds}");
             let flags = ["--known-failures=known-failures.toml", "--verify=none", "--worker"];
             let summary = repo::summary(sweep.args(flags).quiet())?;
             let seconds = (repo::child_cpu_ticks()? - start) / repo::TICKS_PER_SECOND;

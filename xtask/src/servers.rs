@@ -101,7 +101,8 @@ fn test_each(
 /// Checks that a server's sweep is deterministic, has no new failure, and finds the `required` ones.
 fn run_sweep(sh: &Shell, squall: &Path, (name, scenario, seeds, required): &Sweep) -> Result<()> {
     let out = repo::scratch(sh, name)?;
-    let scenario = scenario.split(' ');
+    // A sweep that names no scenario runs the basic tests, and then `swarm`.
+    let scenario = scenario.split(' ').filter(|_| *scenario != "swarm");
     let list = repo::scratch(sh, "known-failures")?.join("list.toml");
     sh.write_file(&list, server_bugs::known_failures(sh, name)?)?;
 

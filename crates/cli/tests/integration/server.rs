@@ -16,7 +16,7 @@ crash = { at = '2s', for = '100ms', target = 'leader' }
 ";
 
 /// Returns a directory with [`SCENARIO`] and `kv.toml`, the description of the replicated fixture, to
-/// which `edit` is applied. It has no procedures or large values, which shortens the trial.
+/// which `edit` is applied. It has no procedures or large values, and so few basic tests.
 fn directory(name: &str, edit: impl Fn(String) -> String) -> TestDir {
     let tmp = TestDir::empty(name);
     let omitted =
@@ -92,7 +92,7 @@ fn trial_shows_its_steps_unless_it_is_cached_or_quiet() {
     let plan = ["run", "s.toml", "--sut=server:kv.toml", "--dry-run"];
     let tmp = with_single_node("server-progress");
     let first = tmp.run(&plan);
-    assert!(first.stderr.contains("trial  stopping the nodes\n"), "{first:?}");
+    assert!(first.stderr.contains("trial  performing each operation\n"), "{first:?}");
     assert!(!tmp.run(&plan).stderr.contains("trial  "));
 
     // A trial that fails at once is enough for this.
@@ -370,7 +370,7 @@ fn sweep_explains_failures_without_running_each_of_them_twice() {
 }
 
 fn assert_sweep_says_what_never_happened(tmp: &TestDir) {
-    let sweep = "sweep s.toml --sut server:kv.toml --seeds 1..2 --verify none";
+    let sweep = "sweep s.toml --sut server:kv.toml --seeds 1..2 --verify none -v";
     let output = crate::sweep::run(tmp, sweep).stdout;
 
     // The scenario changes the members.
@@ -454,6 +454,48 @@ fn notes_of_the_trial_are_in_every_format_of_a_summary() {
     let saved = ["s.xml", "s.md", "s/report.html"]
         .map(|name| std::fs::read_to_string(tmp.path(name)).expect(name));
     for summary in printed.iter().chain(&saved) {
-        assert!(summary.contains("fails even in a run"), "{summary}");
+        assert!(summary.contains("kv-trial-start.jsonl"), "{summary}");
+    }
+}
+
+#[test]
+fn default_sweep_runs_each_basic_test_once_before_its_seeds() {
+    let tmp = with_single_node("server-basic");
+    let run = |command: &str| crate::sweep::run(&tmp, &format!("{command} --sut server:kv.toml"));
+
+    // The shards divide the tests between them, and a resumed shard repeats none.
+    let shards = ["1/2", "2/2", "1/2 --resume"]
+        .map(|shard| run(&format!("sweep --seeds 7..7 --out s --shard {shard}")).stderr);
+    assert_eq!(shards.each_ref().map(|log| log.matches("  ok  ").count()), [2, 2, 0], "{shards:?}");
+    let merged = crate::sweep::run(&tmp, "sweep merge s --junit s.xml");
+    assert!(merged.code == 0 && merged.stdout.contains("4 of 4 tests passed"), "{merged:?}");
+    assert!(std::fs::read_to_string(tmp.path("s.xml")).unwrap().contains("graceful-stop (kv)"));
+
+    let hurried = run("sweep --seeds 7..9 --budget 1ms -j 1");
+    for part in ["before any random seed", "1 of 6 runs"] {
+        assert!(hurried.stdout.contains(part), "{hurried:?}");
+    }
+
+    for (flags, has_tests) in
+        [("--set disk.survive=1", true), ("--set theme=races", false), ("swarm", false)]
+    {
+        assert_eq!(run(&format!("sweep plan {flags}")).stdout.contains("leader-crash"), has_tests);
+    }
+    assert_eq!(run("run power-failure --seed 1").code, 0);
+    assert_eq!(run("run trial-requests --seed 1").code, 0);
+    assert!(run("run five-voters").stderr.contains("doesn't apply"));
+}
+
+#[test]
+fn violation_in_the_trial_fails_a_default_sweep_with_a_trace() {
+    let edit = |text| format!("single-node = true\ncheck.command = ['false']\n{text}");
+    let tmp = directory("server-trial-failure", edit);
+    let sweep = crate::sweep::run(&tmp, "sweep --sut server:kv.toml --seeds 0 --out s");
+    assert_eq!(sweep.code, 100, "{sweep:?}");
+    assert!(sweep.stdout.contains("run trial-start --seed 1"), "{sweep:?}");
+
+    for trace in ["s/traces/trial-start-1.jsonl.zst", ".squall/trials/kv-trial-start.jsonl"] {
+        let replay = tmp.run(&["replay", trace]);
+        assert!(replay.code == 100 && !replay.stdout.contains("diverge"), "{replay:?}");
     }
 }

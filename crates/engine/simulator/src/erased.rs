@@ -117,10 +117,6 @@ impl<S: System + 'static> Operator<Message> for TypedOperator<S> {
         self.0.replacement()
     }
 
-    fn failover_doubt(&self) -> Option<String> {
-        self.0.failover_doubt()
-    }
-
     fn common_operations(&self) -> Option<Vec<squall_system::OpKind>> {
         self.0.common_operations()
     }

@@ -41,9 +41,6 @@ pub trait Operator<M> {
     /// or `None` if they are unknown.
     fn common_operations(&self) -> Option<Vec<OpKind>>;
 
-    /// Returns the reason to doubt that the cluster was set up to survive the loss of a voter, if any.
-    fn failover_doubt(&self) -> Option<String>;
-
     /// Returns the nodes that have last started with the previous release.
     fn previous_release(&self) -> NodeSet;
 

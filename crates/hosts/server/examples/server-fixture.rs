@@ -40,6 +40,7 @@ mod linux {
                 thread::sleep(Duration::from_nanos(args.as_ptr() as u64 % 9_999_991 + 1_000_000))
             }
             "hang-up" => return hang_up(other == "tls"),
+            "refuse" => return refuse(),
             "clocks" => drop(thread::spawn(watch_clocks)),
             "pieces" => drop(thread::spawn(exchange_pieces)),
             "network" => exchange(other.to_owned()),
@@ -105,6 +106,14 @@ mod linux {
             if stream.read(&mut start).is_ok() && knows_tls && start.starts_with(&[22, 3]) {
                 let _ = stream.write_all(&[21, 3, 3, 0, 2, 2, 40]);
             }
+        }
+    }
+
+    /// Answers every request with the status that otherwise stands for a missing key.
+    fn refuse() {
+        for mut stream in TcpListener::bind("0.0.0.0:80").unwrap().incoming().flatten() {
+            let _ = stream.read(&mut [0; 4096]);
+            let _ = stream.write_all(b"HTTP/1.0 404 Not Leader\r\n\r\n");
         }
     }
 

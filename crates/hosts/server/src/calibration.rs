@@ -44,15 +44,6 @@ pub(crate) struct Calibration {
     pub(crate) first_start_steps: Vec<String>,
     /// A pattern for each file that the server writes when it stores a client's value.
     pub(crate) data_files: Vec<String>,
-    /// The length of the largest value that the server doesn't refuse, if it takes large ones.
-    pub(crate) max_value_bytes: Option<u32>,
-    /// Whether a value of that length has caused a violation.
-    pub(crate) mishandles_large_values: bool,
-    /// Whether the description also works for a cluster of five.
-    pub(crate) has_five_voters: bool,
-    /// The target of a fault, such as `leader`, whose loss has stalled the cluster without any sign
-    /// that the other nodes are voters.
-    pub(crate) irreplaceable_node: Option<String>,
     /// The position among equivalent requests that all calls use, until the trial has checked each.
     pub(crate) request_on_trial: Option<usize>,
     /// The names of the kinds of operation that every serving node performs, once that is known.
@@ -69,6 +60,11 @@ pub(crate) struct Calibration {
     pub(crate) spin_loops: BTreeSet<String>,
     /// The functions in which a healthy server keeps spinning.
     pub(crate) usual_spins: BTreeSet<String>,
+    /// The scenario of each of the trial's runs, by name.
+    pub(crate) scenarios: BTreeMap<String, String>,
+    /// The name of each of the trial's runs that has had a violation, with the calibration at that
+    /// time. Any later run of that scenario uses it too, and so has exactly the same violation.
+    pub(crate) failed_runs: Vec<(String, Calibration)>,
     pub(crate) notes: BTreeSet<String>,
     /// The checksum of the programs, scripts and other files that belong to the server.
     pub(crate) checksum: u32,
@@ -104,10 +100,6 @@ impl Calibration {
             first_start_steps: Vec::new(),
             data_files: Vec::new(),
             write_latency: 0,
-            max_value_bytes: None,
-            mishandles_large_values: false,
-            has_five_voters: description.adapts_to_size(),
-            irreplaceable_node: None,
             request_on_trial: Some(0),
             common_operations: None,
             usual_alarms: None,
@@ -116,6 +108,8 @@ impl Calibration {
             missing_functions: None,
             spin_loops: description.spin_loops.iter().cloned().collect(),
             usual_spins: BTreeSet::new(),
+            scenarios: BTreeMap::new(),
+            failed_runs: Vec::new(),
             notes: BTreeSet::new(),
             checksum: 0,
         }
@@ -126,9 +120,16 @@ impl Calibration {
         self.common_operations.as_ref().is_some_and(|names| names.contains(kind.name()))
     }
 
-    /// Returns the form that a trace records, which has none of the host's paths.
-    pub(crate) fn to_record(&self) -> serde_json::Value {
-        serde_json::json!(Calibration { binaries: BTreeSet::new(), ..self.clone() })
+    /// Returns the form that a trace records, which has no scenarios and none of the host's paths.
+    pub(crate) fn to_record(&self) -> Self {
+        Calibration { binaries: BTreeSet::new(), scenarios: BTreeMap::new(), ..self.clone() }
+    }
+
+    fn is_in_range(&self) -> bool {
+        EPOCHS.contains(&self.epoch)
+            && (1..MAX_DURATION).contains(&self.timescale)
+            && self.formation <= MAX_DURATION
+            && self.failed_runs.iter().all(|(_, earlier)| earlier.is_in_range())
     }
 
     /// Reads the form that a trace records, which may come from anyone. Returns `None` if it belongs
@@ -138,10 +139,7 @@ impl Calibration {
         description: &Description,
     ) -> Result<Option<Self>, String> {
         let recorded = Calibration::deserialize(record).map_err(|error| error.to_string())?;
-        if !EPOCHS.contains(&recorded.epoch)
-            || !(1..MAX_DURATION).contains(&recorded.timescale)
-            || recorded.formation > MAX_DURATION
-        {
+        if !recorded.is_in_range() {
             return Err("`epoch`, `timescale` or `formation` is out of range".to_owned());
         }
 
@@ -187,11 +185,8 @@ pub(crate) struct Usage {
     pub(crate) protocols: BTreeMap<u16, Protocol>,
     /// The files that a server left in its temporary directory, with the start of their contents.
     pub(crate) temporary_files: Vec<(String, Vec<u8>)>,
-    /// Whether the latest run has ended while the description's `check` was still due or running, or
-    /// could not be run.
-    pub(crate) is_check_unfinished: bool,
-    /// Whether the latest run has had a wrong answer, after which the operator ends it.
-    pub(crate) has_wrong_answer: bool,
+    /// Whether the trial needs no more of the current run, so that the operator ends it.
+    pub(crate) has_seen_enough: bool,
     /// The version that a compare-and-swap has sent for each key and expected value.
     pub(crate) versions: BTreeMap<(Key, Value), String>,
     /// The nodes that a client program has sent packets to.

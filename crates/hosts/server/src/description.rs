@@ -17,6 +17,12 @@ use crate::operations::{Endpoint, Operations};
 use crate::template::Placeholder::{self, Cluster, Here, Nodes, Peers, Seconds};
 use crate::template::{Pattern, Scope, Template, describe_node};
 
+/// The length of a workload's default values, which every server must accept.
+pub(crate) const USUAL_VALUE_BYTES: u32 = 16;
+
+/// The length of the largest value that a built-in scenario writes. It is just below a common limit.
+const LARGE_VALUE_BYTES: u32 = 1_000_000;
+
 /// Returns the JSON Schema of a server description.
 #[must_use]
 pub fn description_schema() -> serde_json::Value {
@@ -60,6 +66,7 @@ pub(crate) struct Description {
     pub(crate) settle: Option<Nanos>,
     pub(crate) timer_slack: Option<Nanos>,
     pub(crate) min_nodes: u64,
+    max_nodes: u64,
     pub(crate) is_single_node: bool,
     pub(crate) is_volatile: bool,
     pub(crate) joins_automatically: bool,
@@ -76,7 +83,7 @@ pub(crate) struct Description {
     pub(crate) interface: Interface,
     /// Whether reads may be stale, if the description says.
     pub(crate) stale_reads: Option<bool>,
-    pub(crate) max_value_bytes: Option<u32>,
+    pub(crate) max_value_bytes: u32,
     pub(crate) actions: Actions,
 }
 
@@ -255,12 +262,15 @@ impl Description {
         !self.is_single_node || !self.roles.is_empty()
     }
 
-    /// Returns whether the nodes are told their peers, instead of assuming the usual cluster.
-    pub(crate) fn adapts_to_size(&self) -> bool {
+    /// Returns whether a built-in scenario may start this number of voters instead of the usual one.
+    pub(crate) fn can_start_with(&self, nodes: u64) -> bool {
+        // Nodes that aren't told their peers assume the usual cluster, which has no room for more.
         let lists_voters =
             ["{cluster}", "{peers}", "{voters"].iter().any(|name| self.text.contains(name));
-        (lists_voters || self.start.forms_by_joining)
-            && !self.is_single_node
+        let can_grow = (lists_voters || self.start.forms_by_joining) && !self.is_single_node;
+
+        (self.min_nodes..=self.max_nodes).contains(&nodes)
+            && (nodes <= self.usual_nodes() || can_grow)
             && !self.needs_workload()
     }
 

@@ -21,6 +21,7 @@ mod core_file;
 mod cost;
 mod description;
 mod exec;
+mod hints;
 mod inputs;
 mod layout;
 mod monitor;
@@ -46,6 +47,7 @@ pub use exec::{EXEC_PROGRAM, EXEC_RESPONSE_PAUSE, EXEC_RESPONSE_TIME, Exec, Exec
 pub use inputs::ChangedInput;
 pub use monitor::{Monitor, RunStatus};
 pub use options::KernelOptions;
+pub use scenarios::BASIC_TESTS;
 pub use server::Server;
 pub use trial::{TrialProgress, TrialRun};
 #[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]
@@ -57,8 +59,8 @@ pub const EXAMPLE: &str = include_str!("example.toml");
 /// The `program` of the `log.line` events that are remarks of the simulated kernel.
 pub const NOTE_PROGRAM: &str = "squall";
 
-/// The text of the `wire.response` event for a request without a response.
-const TIMED_OUT: &str = "(the request timed out)";
+/// The reason for the verdict of a run that the trial has no need to finish.
+const ENDED_EARLY: &str = "the trial has ended this run early";
 
 /// An error indicating that a server cannot be tested.
 #[derive(Debug, thiserror::Error)]

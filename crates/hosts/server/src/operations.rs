@@ -215,8 +215,8 @@ impl Operations {
         lists.map(Vec::len).into_iter().max().unwrap_or(1)
     }
 
-    pub(crate) fn change_endpoint(&self, change: MemberChange) -> Option<&Endpoint> {
-        match change.kind {
+    pub(crate) fn change_endpoint(&self, kind: ChangeKind) -> Option<&Endpoint> {
+        match kind {
             ChangeKind::Add => self.changes.as_ref().and_then(|(add, _)| add.as_ref()),
             ChangeKind::Remove => self.changes.as_ref().map(|(_, remove)| remove),
             ChangeKind::AddLearner => self.learners.as_ref().map(|(add, _)| add),

@@ -1,5 +1,6 @@
 //! Adapts the built-in scenarios to a server's timeouts and to the cost of its operations.
 
+mod basic;
 mod swarm;
 
 use squall_scenario::parse::quantity::parse_duration;
@@ -9,6 +10,7 @@ use squall_system::{Nanos, PortableSettings};
 use toml::{Table, Value};
 
 use crate::Server;
+pub use basic::BASIC_TESTS;
 
 /// The sections whose durations are relative to the election timeout. The latencies of the network
 /// and the disk are properties of the hardware, so they stay as they are.

@@ -26,6 +26,7 @@ use crate::core_file::{CoreFile, CoreRequest};
 use crate::cost::Cost;
 use crate::description::Description;
 use crate::exec::{Exec, ExecOutput, PlannedExec};
+use crate::hints::Observations;
 use crate::inputs::{self, ChangedInput};
 use crate::monitor::{Monitor, SharedActivity};
 use crate::options::KernelOptions;
@@ -89,7 +90,7 @@ impl Server {
     /// Returns the results of the trial, for the header of a trace.
     #[must_use]
     pub fn recorded_trial(&self) -> serde_json::Value {
-        self.calibration.to_record()
+        serde_json::json!(self.calibration.to_record())
     }
 
     /// Returns this server with the results of a [recorded trial](Self::recorded_trial), or `None` if
@@ -116,6 +117,12 @@ impl Server {
     /// Returns the trial's remarks, for example on system calls that Squall doesn't simulate.
     pub fn notes(&self) -> impl Iterator<Item = &str> {
         self.calibration.notes.iter().map(String::as_str)
+    }
+
+    /// Returns the names of the trial's runs that have had a violation. Each is available as a
+    /// [basic test](Self::basic_test), whose seed 1 repeats it.
+    pub fn failed_trial_runs(&self) -> impl Iterator<Item = &str> {
+        self.calibration.failed_runs.iter().map(|(name, _)| name.as_str())
     }
 
     /// Returns the faults that the server tolerates in a scenario, and the operations it supports.
@@ -357,7 +364,7 @@ impl Server {
 
     /// Returns the default of `limits.settle`. Even an idle server costs CPU time, but some wait for a
     /// minute before they reconnect, however short their election timeout is.
-    fn patience(&self) -> Nanos {
+    pub(crate) fn patience(&self) -> Nanos {
         self.description.settle.unwrap_or((60 * SECOND).max(30 * self.calibration.timescale))
     }
 
@@ -393,10 +400,10 @@ impl Server {
         observer: &mut dyn FnMut(&Event),
     ) -> (RunReport, Cost) {
         let is_trial = config.survey.is_some();
-        let mut has_faults = false;
+        let mut observations = Observations::default();
         let mut spins = BTreeSet::new();
         let (mut report, cost) = crate::runner::run(plan, &config, &mut |event| {
-            has_faults |= matches!(event.kind, EventKind::FaultStart { .. });
+            observations.observe(event);
             if let EventKind::ThreadSpin { function, .. } = &event.kind {
                 spins.insert(function.to_string());
             }
@@ -416,11 +423,12 @@ impl Server {
         // gets a trace, and other seeds can still reach a verdict.
         if let Verdict::Unknown(why) = &mut report.verdict
             && why.cause == UnknownCause::Unsupported
-            && has_faults
+            && observations.has_faults
             && !is_trial
         {
             why.cause = UnknownCause::RunLimit;
         }
+        observations.add_hint(&self.description, &plan.scenario, &mut report);
 
         report.undetectable.clear();
         report.exercised.retain(|(check, was_exercised)| {
@@ -505,10 +513,18 @@ impl Server {
             chosen.unwrap_or(&setting.alternatives[0]).clone()
         });
 
+        // A run that has failed in the trial is repeated under the conditions that it had there.
+        let mut failed_runs = self.calibration.failed_runs.iter();
+        let failed_run = failed_runs.find(|(name, _)| scenario.theme.as_ref() == Some(name));
+        let (calibration, survey) = match failed_run {
+            Some((_, earlier)) => (Arc::new(earlier.clone()), Some(Survey::default())),
+            None => (Arc::clone(&self.calibration), survey),
+        };
+
         let options: KernelOptions = scenario.node_settings().options();
         Config {
             description: Arc::clone(description),
-            calibration: Arc::clone(&self.calibration),
+            calibration,
             seed: plan.seed,
             contract: self.contract(scenario),
             activity: match &self.monitor {

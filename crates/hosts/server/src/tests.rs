@@ -1,5 +1,6 @@
 //! Runs the `server-fixture` example in the simulator.
 
+mod basic;
 mod cost;
 mod defects;
 mod exemptions;

@@ -61,7 +61,7 @@ impl Caveat {
     }
 
     /// Formats the caveat with as many items as fit on a line after a status label.
-    fn brief(&self) -> String {
+    pub(crate) fn brief(&self) -> String {
         let with = |shown: usize| match self.items.len() - shown {
             0 => self.full(),
             more if shown == 0 => format!("{}{more} (listed by -v)", self.label),
@@ -135,11 +135,31 @@ pub(crate) fn known_failures_of_sweep(summary: &SweepSummary) -> Vec<(String, Op
     found
 }
 
+/// Describes the results of a server's basic tests, if any has run.
+pub(crate) fn basic_tests(summary: &SweepSummary) -> Option<String> {
+    let tests = Vec::from_iter(summary.scenarios.iter().filter(|test| test.basic && test.run > 0));
+    if tests.is_empty() {
+        return None;
+    }
+
+    let others = Vec::from_iter(tests.iter().filter(|test| test.pass == 0).map(|test| &*test.name));
+    let count = format_count(tests.len() as u64, "test", "tests");
+    let mut text = format!("{} of {count} passed", tests.len() - others.len());
+    if !others.is_empty() {
+        text += &format!("; these did not: {}", others.join(", "));
+    }
+    if summary.stopped.is_some() && summary.run == tests.len() as u64 {
+        text += "; the sweep stopped before any random seed";
+    }
+    Some(text)
+}
+
 /// Returns the known failures, exemptions and unchecked obligations of a sweep as caveats, followed
 /// by its other caveats.
 pub(crate) fn with_excuses(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> {
     let known = known_failures_of_sweep(summary).into_iter().map(|(label, _)| label);
     let mut caveats = Vec::from_iter(Caveat::list("known", known));
+    caveats.extend(Caveat::list("basic", basic_tests(summary)));
     caveats.extend(Caveat::list("excused", excuses_of_sweep(summary)));
     caveats.extend(crate::health::describe(summary, is_verbose).into_iter().map(Caveat::sentence));
     caveats.extend(of_sweep(summary, is_verbose));
@@ -221,7 +241,8 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     let pairs = skipped.flat_map(|(reason, items)| items.keys().map(|item| (&**reason, &**item)));
     caveats.extend(Caveat::skipped(pairs, is_verbose));
 
-    caveats.extend(scenarios().filter_map(|scenario| {
+    // A basic test doesn't pass unless its fault has had an effect, if only in the health check.
+    caveats.extend(scenarios().filter(|scenario| !scenario.basic).filter_map(|scenario| {
         let label = format!("these faults were without effect in {}", scenario.name);
         Caveat::list(&label, scenario.ineffective_faults())
     }));

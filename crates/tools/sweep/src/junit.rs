@@ -75,7 +75,9 @@ fn scenario_suite(
         diverged.map(|one| format!("{}\n{}", one.message, one.reproduce)).collect();
     suite.add_test_case(test_case(DETERMINISM, class, DETERMINISM, &diverged));
 
-    suite.add_property(Property::new("seeds", summary.seeds.to_string()));
+    let seeds =
+        if scenario.basic { crate::BASIC_SEED.to_string() } else { summary.seeds.to_string() };
+    suite.add_property(Property::new("seeds", seeds));
     suite.add_property(Property::new("runs", scenario.run.to_string()));
     suite.add_property(Property::new("digest", &*scenario.digest));
     for (why, row) in &scenario.skipped {

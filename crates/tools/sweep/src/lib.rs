@@ -60,7 +60,7 @@ pub use html::render_html;
 pub use junit::render_junit;
 pub use markdown::render_markdown;
 pub use merge::{merge_available_records, merge_records};
-pub use plan::{BinaryInfo, ChunkSpec, PlannedScenario, SweepPlan, SweepPlanError};
+pub use plan::{BASIC_SEED, BinaryInfo, ChunkSpec, PlannedScenario, SweepPlan, SweepPlanError};
 pub use plan::{Seeds, VerifyPolicy};
 pub use record::{ChunkFooter, ChunkRecord, CounterDistribution, CoverageTotals, RunTotals};
 pub use record_set::{RecordSet, RejectedRecord};

@@ -188,6 +188,7 @@ fn summarize_scenario(
     ScenarioSummary {
         name: planned.name.clone(),
         argument: planned.argument.clone(),
+        basic: planned.basic,
         injected_bug: scenario.injected_bug.clone(),
         fails: scenario.expect.must_fail,
         run: footer.run,

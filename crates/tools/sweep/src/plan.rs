@@ -8,6 +8,9 @@
 //! seeds `0..10` and a chunk size of 5, chunks 0 and 1 run `a`, chunks 2 and 3 run `b`, and chunk 4
 //! is the canary. They are executed in the order 4, 0, 2, 1, 3, so that a sweep that stops early
 //! has covered every scenario.
+//!
+//! A server's basic tests come before the other scenarios. Each is a chunk with a single run, so it
+//! is saved, resumed and assigned to a shard like any other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -57,7 +60,7 @@ pub struct SweepPlan {
     pub system: String,
     /// The version of the system under test.
     pub system_version: String,
-    /// The scenarios. Each one is run with every seed.
+    /// The scenarios: first any basic tests, and then those that are run with every seed.
     pub scenarios: Vec<PlannedScenario>,
     /// The command-line overrides, which have already been applied to the scenarios.
     pub set: Vec<(String, String)>,
@@ -96,7 +99,10 @@ pub struct PlannedScenario {
     /// contents. `None` if the system is part of the executable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<BTreeMap<String, String>>,
-    /// The remarks of a server's trial, such as the violations that it has seen.
+    /// Whether this is a basic test of a server, which runs once, whatever the plan's seeds are.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub basic: bool,
+    /// The remarks of a server's trial, for example on system calls that Squall doesn't simulate.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub trial_notes: BTreeSet<String>,
     /// The package, the name and the ID of each function whose coverage is measured.
@@ -120,6 +126,7 @@ impl PlannedScenario {
             scenario: scenario.to_json_document(),
             options: String::new(),
             program: None,
+            basic: false,
             trial_notes: BTreeSet::new(),
             functions: Vec::new(),
         }
@@ -147,6 +154,9 @@ impl PlannedScenario {
 
 /// The number of seeds within which the canary (a scenario with a known bug) must fail.
 const CANARY_SEEDS: u64 = 50;
+
+/// The seed of every basic test. A server's trial uses it too.
+pub const BASIC_SEED: u64 = 1;
 
 impl SweepPlan {
     /// Creates a plan and computes its ID. If `chunk` is `None`, the chunk size is derived from the
@@ -278,7 +288,7 @@ impl SweepPlan {
         if self.chunk == 0 {
             return problem("the chunk size must be at least 1".to_owned());
         }
-        let chunks = self.chunks_per_scenario().checked_mul(self.scenarios.len() as u64);
+        let chunks = self.chunks_per_scenario().checked_mul(self.seeded_scenarios());
         if chunks.is_none_or(|chunks| chunks > MAX_CHUNKS) {
             return problem(format!(
                 "the plan would have more than {MAX_CHUNKS} chunks; increase --chunk"
@@ -314,6 +324,17 @@ impl SweepPlan {
         systems.any(|system| system.starts_with("server:"))
     }
 
+    /// Returns the number of basic tests. They are the first scenarios, and the first chunks.
+    #[must_use]
+    pub fn basic_tests(&self) -> u64 {
+        self.scenarios.iter().take_while(|planned| planned.basic).count() as u64
+    }
+
+    /// Returns the number of scenarios that are run with every seed.
+    fn seeded_scenarios(&self) -> u64 {
+        self.scenarios.len() as u64 - self.basic_tests()
+    }
+
     /// Returns the number of chunks per scenario.
     fn chunks_per_scenario(&self) -> u64 {
         self.seeds.count().div_ceil(self.chunk)
@@ -321,7 +342,7 @@ impl SweepPlan {
 
     /// Returns the number of chunks (batches of seeds), excluding the self-test chunk.
     fn seed_chunk_count(&self) -> u64 {
-        self.chunks_per_scenario() * self.scenarios.len() as u64
+        self.basic_tests() + self.chunks_per_scenario() * self.seeded_scenarios()
     }
 
     /// Returns the number of chunks (batches of seeds), including the self-test chunk. Returns 0 if
@@ -337,7 +358,7 @@ impl SweepPlan {
     /// Returns the total number of planned runs, excluding runs of the self-test (canary) scenario.
     #[must_use]
     pub fn run_count(&self) -> u64 {
-        self.seeds.count() * self.scenarios.len() as u64
+        self.basic_tests() + self.seeds.count() * self.seeded_scenarios()
     }
 
     /// Returns the scenario and seeds that a chunk runs, or `None` if the chunk number is out of
@@ -350,11 +371,14 @@ impl SweepPlan {
         if chunk == self.seed_chunk_count() {
             return Some(ChunkSpec::Canary);
         }
+        let Some(chunk) = chunk.checked_sub(self.basic_tests()) else {
+            return Some(ChunkSpec::Seeds { scenario: chunk as usize, from: 0, to: 1 });
+        };
 
         let block = chunk % self.chunks_per_scenario();
         let from = block * self.chunk;
         let to = self.seeds.count().min(from + self.chunk);
-        let scenario = usize::try_from(chunk / self.chunks_per_scenario())
+        let scenario = usize::try_from(self.basic_tests() + chunk / self.chunks_per_scenario())
             .expect("the scenario index fits in usize");
         Some(ChunkSpec::Seeds { scenario, from, to })
     }
@@ -377,12 +401,16 @@ impl SweepPlan {
     #[must_use]
     pub fn chunk_containing(&self, scenario: &str, seed: u64) -> Option<u64> {
         let scenario = self.scenarios.iter().position(|planned| planned.name == scenario)?;
+        let Some(scenario) = (scenario as u64).checked_sub(self.basic_tests()) else {
+            return (seed == BASIC_SEED).then_some(scenario as u64);
+        };
+
         let index = match &self.seeds {
             Seeds::Range { first, end } if seed < *end => seed.checked_sub(*first)?,
             Seeds::Range { .. } => return None,
             Seeds::List(seeds) => seeds.iter().position(|listed| *listed == seed)? as u64,
         };
-        Some(scenario as u64 * self.chunks_per_scenario() + index / self.chunk)
+        Some(self.basic_tests() + scenario * self.chunks_per_scenario() + index / self.chunk)
     }
 
     /// Returns the half-open range of indexes that a chunk covers in the plan's list of seeds.
@@ -407,6 +435,7 @@ impl SweepPlan {
     #[must_use]
     pub fn seed_at(&self, work: ChunkSpec, index: u64) -> u64 {
         match work {
+            ChunkSpec::Seeds { scenario, .. } if self.scenarios[scenario].basic => BASIC_SEED,
             ChunkSpec::Seeds { .. } => self.seeds.seed_at(index),
             ChunkSpec::Canary => index,
         }
@@ -436,16 +465,17 @@ impl SweepPlan {
         }
     }
 
-    /// Returns all chunk numbers in execution order. The self-test (canary) chunk comes first. The
-    /// remaining chunks alternate between scenarios, so that a sweep that stops early still covers
-    /// every scenario.
+    /// Returns all chunk numbers in execution order. The self-test (canary) chunk comes first, and
+    /// then any basic tests. The remaining chunks alternate between scenarios, so that a sweep that
+    /// stops early still covers every scenario.
     #[must_use]
     pub fn execution_order(&self) -> Vec<u64> {
         let Some(canary) = self.chunk_count().checked_sub(1) else { return Vec::new() };
         let blocks = self.chunks_per_scenario();
-        let scenarios = self.scenarios.len() as u64;
+        let scenarios = self.seeded_scenarios();
+        let basic = self.basic_tests();
         let rest = (0..blocks).flat_map(|block| (0..scenarios).map(move |s| s * blocks + block));
-        std::iter::once(canary).chain(rest).collect()
+        std::iter::once(canary).chain(0..basic).chain(rest.map(|chunk| basic + chunk)).collect()
     }
 }
 

@@ -116,7 +116,7 @@ pub struct SweepSummary {
     /// description that it needs, if there are any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub never_happened: Vec<String>,
-    /// The remarks of a server's trial, such as the violations that it has seen.
+    /// The remarks of a server's trial, for example on system calls that Squall doesn't simulate.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub trial_notes: BTreeSet<String>,
     /// The functions of each of a server's packages, if `node.function-coverage` is set.
@@ -256,6 +256,9 @@ pub struct ScenarioSummary {
     pub name: String,
     /// The name or path given on the command line.
     pub argument: String,
+    /// Whether this is a basic test of a server, which runs once with seed 1.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub basic: bool,
     /// The ID of the bug that the scenario injects, if any.
     pub injected_bug: Option<String>,
     /// Whether the scenario expects some seeds to fail.

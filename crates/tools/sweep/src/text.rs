@@ -1,6 +1,6 @@
 //! Renders a sweep summary as terminal text, ending with its verdict.
 
-use crate::caveats::{self, render_caveats, render_excuses};
+use crate::caveats::{self, Caveat, render_caveats, render_excuses};
 use squall_trace::TestOutcome;
 use squall_trace::text::shell_quote;
 
@@ -60,6 +60,9 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
         text.push('\n');
     }
 
+    if let Some(results) = caveats::basic_tests(summary) {
+        text += &format!("   basic  {}\n", wrap_text(&results, TEXT_COLUMN, TEXT_COLUMN));
+    }
     for (label, command) in caveats::known_failures_of_sweep(summary) {
         text += &format!("   known  {label}\n");
         text.extend(command.map(|command| format!("          {command}\n")));
@@ -68,8 +71,11 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
     text += &caveats::render_health(&crate::health::describe(summary, is_verbose));
 
     // The notes say what a pass is worth. After a failure, they would only bury the problems.
-    let is_complete = is_verbose || summary.outcome < TestOutcome::Fail;
-    text += &render_caveats(&caveats::of_sweep(summary, is_verbose), is_complete);
+    let mut notes = caveats::of_sweep(summary, is_verbose);
+    if !is_verbose {
+        notes = notes.iter().map(|note| Caveat::sentence(note.brief())).collect();
+    }
+    text += &render_caveats(&notes, is_verbose || summary.outcome < TestOutcome::Fail);
     text + &format!("{label}  {}\n", wrap_text(&format_totals(summary), TEXT_COLUMN, TEXT_COLUMN))
 }
 

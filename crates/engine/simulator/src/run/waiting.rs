@@ -217,18 +217,7 @@ impl Simulator<'_> {
             return;
         }
 
-        // A stall while a voter is missing proves nothing if the cluster may not be redundant at all.
         let healthy: NodeSet = self.cluster.ids(SimNode::is_up).intersection(healed);
-        let missing = self.world.checker().membership().voters.difference(healthy);
-        if !missing.is_empty()
-            && let Some(operator) = &self.cluster.operator
-            && let Some(doubt) = operator.failover_doubt()
-        {
-            let reason = format!("the cluster stalled while a voter was missing, but {doubt}");
-            self.world.cut_off(Some(Inconclusive::new(UnknownCause::UnsuitableScenario, reason)));
-            return;
-        }
-
         failure.message += &self.describe_wait(waited, healthy);
         failure.core = vec![self.world.phases.start_event];
 

@@ -165,6 +165,9 @@ pub(super) struct DescriptionFile {
     pub(super) timer_slack: Option<Text>,
     /// The size of the smallest cluster that works, from 1 to 3. Default: 1.
     pub(super) min_nodes: Option<NodeCount>,
+    /// The most voters with which a cluster can start, which is at least 3. Default: unlimited.
+    #[schemars(with = "Option<u64>", range(min = 3))]
+    pub(super) max_nodes: Option<Spanned<u64>>,
     /// Whether the server doesn't replicate, and runs on one node only, apart from any `roles`.
     #[serde(default)]
     pub(super) single_node: bool,
@@ -226,8 +229,8 @@ pub(super) struct DescriptionFile {
     /// written, and every replica must catch up with the acknowledged writes. Required if a node
     /// that is cut off still serves reads.
     pub(super) stale_reads: Option<bool>,
-    /// The length of the largest value that the trial and `swarm` may write, if the server doesn't
-    /// refuse larger ones. Their usual values of 16 bytes must always work.
+    /// The length of the largest value that the basic tests and `swarm` may write, if the server
+    /// doesn't refuse larger ones. Their usual values of 16 bytes must always work.
     pub(super) max_value_bytes: Option<u32>,
     /// Writes {value} to a key.
     pub(super) put: Option<Equivalents>,

@@ -179,6 +179,7 @@ impl Reader {
                 .as_ref()
                 .map(|text| self.duration(text, "timer slack", "1ms", "1s")),
             min_nodes: file.min_nodes.as_ref().map_or(1, |count| self.min_nodes(count, file)),
+            max_nodes: file.max_nodes.as_ref().map_or(u64::MAX, |count| self.max_nodes(count)),
             is_single_node: file.single_node,
             is_volatile: file.volatile.as_ref().is_some_and(|flag| *flag.get_ref()),
             joins_automatically: file.auto_join,
@@ -192,7 +193,7 @@ impl Reader {
             headers: self.named(&file.headers, &[Request], Extras::SettingsAndFiles),
             interface: self.interface(file),
             stale_reads: file.stale_reads,
-            max_value_bytes: file.max_value_bytes,
+            max_value_bytes: file.max_value_bytes.unwrap_or(u32::MAX).min(super::LARGE_VALUE_BYTES),
             actions: self.actions(file),
             programs: std::mem::take(&mut self.programs),
             layout: std::mem::take(&mut self.layout),
@@ -733,6 +734,19 @@ impl Reader {
             self.error("S015", count.span(), message, "expected 1, 2 or 3");
         } else if file.single_node && *count.get_ref() > 1 {
             self.error("S014", count.span(), message, "this contradicts `single-node`");
+        }
+        *count.get_ref()
+    }
+
+    fn max_nodes(&mut self, count: &toml::Spanned<u64>) -> u64 {
+        if *count.get_ref() < 3 {
+            let message = format!("`max-nodes` is {}", count.get_ref());
+            self.error(
+                "S015",
+                count.span(),
+                message,
+                "expected at least 3; see also `single-node`",
+            );
         }
         *count.get_ref()
     }

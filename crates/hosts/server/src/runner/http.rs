@@ -33,7 +33,7 @@ impl fmt::Display for NoResponse {
         match self {
             NoResponse::NotListening(address) => write!(f, "(nothing is listening on {address})"),
             NoResponse::Closed => f.write_str("(the connection ended without a complete response)"),
-            NoResponse::TimedOut => f.write_str(crate::TIMED_OUT),
+            NoResponse::TimedOut => f.write_str("(the request timed out)"),
         }
     }
 }

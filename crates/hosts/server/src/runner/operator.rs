@@ -650,7 +650,7 @@ impl OperatorMachine {
                 "be started for an attempt to join".to_owned()
             }
             (ReadinessStage::Starting, Some(port)) => {
-                format!("listen on port {port} of its address")
+                format!("listen on `port` {port} of its address")
             }
             _ if needs_line => format!("log a line that matches `{key}`"),
             (ReadinessStage::Starting, None) => "listen on any port".to_owned(),
@@ -857,8 +857,8 @@ impl Operator<Packet> for OperatorMachine {
             deadline.map_or(poll, |at| at.saturating_sub(monotonic(OPERATOR, now)).clamp(1, poll));
 
         self.deployment.survey(|usage| {
-            if usage.has_wrong_answer {
-                self.setup_error = Some("the trial has stopped at a wrong answer".to_owned());
+            if usage.has_seen_enough {
+                self.setup_error = Some(crate::ENDED_EARLY.to_owned());
             }
         });
 
@@ -878,20 +878,6 @@ impl Operator<Packet> for OperatorMachine {
     fn common_operations(&self) -> Option<Vec<OpKind>> {
         let names = self.deployment.config.calibration.common_operations.as_ref()?;
         Some(OpKind::ALL.into_iter().filter(|kind| names.contains(kind.name())).collect())
-    }
-
-    fn failover_doubt(&self) -> Option<String> {
-        // The trial judges its own stalls.
-        let config = &self.deployment.config;
-        if config.survey.is_some() {
-            return None;
-        }
-
-        let target = config.calibration.irreplaceable_node.as_ref()?;
-        Some(format!(
-            "even in the trial, no node was seen to take over from `{target}`. Either the \
-             description doesn't make all nodes voters, or the server can't fail over"
-        ))
     }
 
     fn previous_release(&self) -> NodeSet {
@@ -952,9 +938,6 @@ impl Drop for OperatorMachine {
             });
             activity.clues.processes.insert(OPERATOR, lines.collect());
         });
-
-        let is_check_unfinished = self.duties.contains_key(&Purpose::Check);
-        self.deployment.survey(|usage| usage.is_check_unfinished |= is_check_unfinished);
     }
 }
 

@@ -145,7 +145,7 @@ impl Requests {
         deadline: Nanos,
     ) {
         let operations = operations(&self.wire.deployment);
-        let step = match (operations.change_endpoint(change), &operations.members) {
+        let step = match (operations.change_endpoint(change.kind), &operations.members) {
             // With `auto-join`, only the list tells whether a node has been added.
             (None, Some(_)) if change.kind == ChangeKind::Add => Step::Lookup(change),
             (None, _) => return self.answer(id, Reply::Failed(Refusal::Unsupported), ""),
@@ -182,7 +182,8 @@ impl Requests {
                 operations.read(self.choice(id)).fill_operation(variables, op, "")
             }
             Step::Change(change) => {
-                let endpoint = operations.change_endpoint(*change).expect("changes are supported");
+                let endpoint =
+                    operations.change_endpoint(change.kind).expect("changes are supported");
                 let value = |placeholder| {
                     describe_node(change.node, placeholder).unwrap_or_else(|| known.to_owned())
                 };
@@ -300,8 +301,9 @@ impl Requests {
                 self.compare(id, op, *version_reads, response)
             }
             Step::Change(change) => {
-                let endpoint = operations.change_endpoint(*change).expect("changes are supported");
-                self.interpret(endpoint, response).map(|(meaning, _)| match meaning {
+                let endpoint =
+                    operations.change_endpoint(change.kind).expect("changes are supported");
+                endpoint.interpret(response).map(|(meaning, _)| match meaning {
                     Meaning::Ok => Next::Reply(CHANGED),
                     Meaning::Negative | Meaning::Refused => Next::refusal(Refusal::Overloaded),
                 })
@@ -435,7 +437,9 @@ fn look_up(
         // The list may be stale, so it doesn't prove that the node has been removed.
         (ChangeKind::Remove | ChangeKind::Promote, None) => Next::refusal(Refusal::InvalidChange),
         // The node joins by itself, so a later attempt will find it.
-        _ if operations.change_endpoint(change).is_none() => Next::refusal(Refusal::Overloaded),
+        _ if operations.change_endpoint(change.kind).is_none() => {
+            Next::refusal(Refusal::Overloaded)
+        }
         (_, name) => Next::Step(Step::Change(change), name.unwrap_or_default().to_owned()),
     })
 }

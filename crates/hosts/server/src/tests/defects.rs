@@ -42,7 +42,7 @@ enum Expected {
     Passes(serde::de::IgnoredAny),
 }
 
-fn description(defect: &str) -> String {
+pub(super) fn description(defect: &str) -> String {
     let proxy = if defect.starts_with("proxy-") { PROXY } else { "" };
     format!("env.DEFECTS = '{defect}'\n{DESCRIPTION}{proxy}")
         .replace("./replicated-fixture", &example_path("replicated-fixture"))

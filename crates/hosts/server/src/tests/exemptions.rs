@@ -407,39 +407,22 @@ fn failed_task_is_reported_but_does_not_excuse_a_crash() {
 }
 
 #[test]
-fn failover_is_aimed_at_the_busiest_server_and_an_unexplained_stall_is_inconclusive() {
+fn failover_is_aimed_at_the_busiest_server_and_its_stall_is_a_failure() {
     // Only n1 has the data, and no pattern reveals that.
     let text = format!(
         "command = ['{}', 'proxy', '{{id}}']\nstale-reads = false{}",
         fixture_path(),
         INTERFACE.replace("log = {", "# {")
     );
-    let server = load(&text).unwrap().try_out(None).unwrap();
-    assert!(server.notes().any(|note| note.contains("did not recover from the loss")));
+    let server = load(&text).unwrap();
 
     let fault = "[[fault]]\ndestroy = { at = '200ms', target = 'leader' }";
     let settings =
         [THREE_NODES, ("cluster.clients", "6"), ("workload.roam", "1"), ("limits.settle", "2s")];
     for seed in 1..=4 {
-        let verdict = run(&server, seed, fault, &settings).report.verdict;
-        assert_eq!(verdict.unknown_cause(), Some(UnknownCause::UnsuitableScenario), "{verdict:?}");
+        let signature = run(&server, seed, fault, &settings).signature();
+        assert!(signature.starts_with("liveness/"), "{signature}");
     }
-}
-
-#[test]
-fn failed_failover_is_a_violation_if_the_other_nodes_campaign() {
-    let script = "[ {id} = 1 ] || for term in 8 9 10 11; do sleep 20; echo voting in $term; done & \
-                  exec $0 proxy {id}";
-    let text = format!(
-        "command = ['sh', '-c', '{script}', '{}']\nstale-reads = false{}",
-        fixture_path(),
-        INTERFACE.replace("log = {", "log = { follower = 'voting in {term}',")
-    );
-    let server = load(&text).unwrap().try_out(None).unwrap();
-
-    let fault = "[[fault]]\ndestroy = { at = '200ms', node = 'n1' }";
-    let signature = run(&server, 1, fault, &[THREE_NODES, ("limits.settle", "2s")]).signature();
-    assert!(signature.starts_with("liveness/"), "{signature}");
 }
 
 #[test]

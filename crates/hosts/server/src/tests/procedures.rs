@@ -159,19 +159,6 @@ fn recovery_tool_runs_on_the_data_before_the_server() {
 }
 
 #[test]
-fn trial_tries_each_procedure() {
-    let keys = [CHANGES, LEARNERS, RECOVERY, "stale-reads = false"].concat();
-    for (script, keys, hint) in [
-        ("", keys.replace("promote-n{id}', ok = '404'", "{id}', ok = '200'"), "[promote]"),
-        ("[ {id}$1 = 2join ] && exit 1", keys.replace(LEARNERS, ""), "check `replace`"),
-        ("[ x$1 = xrecover ] && exit 1", keys.clone(), "check `recover`"),
-    ] {
-        let error = cluster(script, &keys).try_out(None).unwrap_err().to_string();
-        assert!(error.contains(hint), "{error}");
-    }
-}
-
-#[test]
 fn procedure_without_its_prerequisites_is_an_error() {
     for (keys, message) in [
         ("rollback = true", "requires `previous-command`"),

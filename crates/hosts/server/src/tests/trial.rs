@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use squall_system::options::SECOND;
 use squall_trace::{Event, EventKind};
 
-use super::defects::single_node_with;
 use super::{Directory, INTERFACE, description, fixture_path, load, swarm_plans, trial_error};
 use crate::{Error, Monitor, Server, TrialProgress};
 
@@ -17,7 +16,7 @@ create = { request = 'SWAP /{key}/v/{value}', ok = '204', mismatch = '409' }
 
 /// Describes three nodes, of which n1 has the data.
 fn cluster() -> String {
-    description(&["proxy", "{id}"]) + OPTIONAL_OPERATIONS + "stale-reads = false\n"
+    description(&["proxy", "{id}"]) + OPTIONAL_OPERATIONS + "stale-reads = false\nsettle = '3s'\n"
 }
 
 fn single_node(script: &str) -> String {
@@ -33,6 +32,35 @@ fn tried(description: &str) -> Server {
 fn assert_rejected(description: &str, expected: &[&str]) {
     let error = trial_error(description);
     assert!(expected.iter().all(|part| error.contains(part)), "{error}");
+}
+
+/// Checks that the trial accepts a description, but reports a violation in the run `name`, which a
+/// sweep would repeat exactly.
+#[track_caller]
+fn assert_found(description: &str, name: &str, expected: &[&str]) {
+    let mut failures = Vec::new();
+    let server = load(description).unwrap().try_out_with_progress(None, &mut |news| {
+        if let TrialProgress::Failure { run, evidence, .. } = news {
+            failures.push((run.report.hash, evidence.to_owned()));
+        }
+    });
+    let server = server.unwrap_or_else(|error| panic!("{error}"));
+    let (hash, evidence) = &failures[0];
+    assert!(expected.iter().all(|part| evidence.contains(part)), "{evidence}");
+
+    assert_eq!(server.basic_tests()[0], name);
+    let text = server.basic_test(name).unwrap();
+    let scenario = squall_scenario::parse_scenario(name, &text, &[]).unwrap();
+    assert_eq!(server.run(&super::build_plan(&scenario, 1), None, &mut |_| {}).hash, *hash);
+}
+
+#[test]
+fn failed_failover_and_crash_in_a_task_are_ordinary_failures() {
+    assert_found(&cluster(), "trial-failover", &["the server may be at fault"]);
+
+    let script = "FIXTURE rename & until [ -e store ] && grep -q boom store; do sleep 0.3; done";
+    let text = single_node(script) + "tasks.kill.request = 'PUT /boom/1'\nsettle = '2s'";
+    assert_found(&text, "trial-requests", &["the task `kill`"]);
 }
 
 #[test]
@@ -96,16 +124,19 @@ fn version_must_identify_a_value() {
 }
 
 #[test]
-fn nodes_must_form_one_cluster_of_each_size() {
+fn nodes_must_form_one_cluster() {
     let server = tried(&cluster());
     assert!(server.calibration.serves_everywhere(squall_system::OpKind::Put));
-    assert!(server.notes().any(|note| note.contains("did not recover from the loss of one node")));
     let undeclared = cluster().replace("stale-reads = false", "");
     assert_rejected(&undeclared, &["cut off from the others still serves reads", "GET /t2"]);
     let expected = ["is not visible at n", "the nodes did not form one cluster"];
     assert_rejected(&description(&["rename"]), &expected);
-    let needs_peers = cluster().replace("\"{id}\"]", "\"{id}\", \"{nodes}\"]");
-    assert_rejected(&needs_peers, &["not a cluster of 1; if that is expected, set `min-nodes"]);
+}
+
+#[test]
+fn refusal_that_counts_as_absent_is_not_blamed_on_a_split_cluster() {
+    let text = single_node("[ {id} = 1 ] && exec FIXTURE rename; exec FIXTURE refuse");
+    assert_rejected(&text.replace("single-node = true", ""), &["a follower's refusal"]);
 }
 
 #[test]
@@ -133,8 +164,8 @@ fn data_in_the_temporary_directory_is_a_mistake_but_a_missing_sync_is_not() {
         &["keeps its data in /tmp/store"],
     );
     assert_eq!(tried(&single_node("exec FIXTURE rename-unsynced")).notes().count(), 0);
-    let forgetful = tried(&single_node("rm -f store; exec FIXTURE rename"));
-    assert!(forgetful.notes().any(|note| note.contains("loses acknowledged writes")));
+    let forgetful = single_node("rm -f store; exec FIXTURE rename");
+    assert_found(&forgetful, "trial-start", &["with their files intact", "`volatile`"]);
 }
 
 #[test]
@@ -152,7 +183,7 @@ fn exit_precedes_the_guess_and_the_missing_features() {
 fn stall_after_a_restart_shows_the_current_processes_and_listeners() {
     let script = "[ -e lock ] && sleep 999 < /etc/hosts; : > lock; exec FIXTURE rename";
     let expected = ["after a restart, n1", ", `sleep 999`", "no server has listened", "DNS"];
-    assert_rejected(&single_node(script), &expected);
+    assert_found(&single_node(script), "trial-start", &expected);
 }
 
 #[test]
@@ -170,18 +201,16 @@ fn monitor_shows_what_a_stuck_trial_is_waiting_for() {
     assert!(result.is_err() && monitor.status().is_none());
 
     let status = status.unwrap();
-    assert_eq!(status.awaited, ["{n1} to listen on port 80 of its address"]);
+    assert_eq!(status.awaited, ["{n1} to listen on `port` 80 of its address"]);
     assert_eq!(status.lines.last().unwrap(), "n1: no peer");
     assert!(status.now > SECOND / 2 && status.busiest.is_some(), "{status:?}");
     assert!(status.notes.concat().contains("connections to 127.0.0.11:80"), "{status:?}");
 }
 
 #[test]
-fn restart_and_every_setting_must_work() {
+fn restart_must_work() {
     let once = single_node("mkdir first-start && exec FIXTURE rename");
-    assert_rejected(&once, &["not after all nodes have restarted", "File exists"]);
-    let settings = single_node("{guard} && exec FIXTURE rename") + "settings.guard = [true, false]";
-    assert_rejected(&settings, &["but not with guard = `false`"]);
+    assert_found(&once, "trial-start", &["not after all nodes have restarted", "File exists"]);
 }
 
 #[test]
@@ -196,7 +225,7 @@ fn broken_script_is_a_mistake() {
     assert_rejected(&with("on-start", "unsael"), &["`on-start` failed", "unsael: not found"]);
     assert_rejected(&with("ready", "false"), &["`ready` for n1 keeps failing"]);
     assert_rejected(&with("tasks.compact", "echo oops; false"), &["[tasks.compact]", "oops"]);
-    assert!(tried(&with("check", "echo oops; false")).notes().any(|note| note.contains("oops")));
+    assert_found(&with("check", "echo oops; false"), "trial-start", &["oops"]);
 }
 
 #[test]
@@ -271,8 +300,9 @@ fn result_is_cached_until_a_script_changes_and_the_version_covers_it() {
     std::fs::write(&entry, text.replace("\"notes\":[]", "\"notes\":[\"cached\"]")).unwrap();
     assert_eq!(try_out().notes().count(), 1);
 
-    // Neither a comment nor a new modification time is a change.
-    directory.write("cached.toml", &(single_node(". {here}/start.sh") + "# A comment."));
+    // A limit, a comment and a new modification time are not changes.
+    directory
+        .write("cached.toml", &(single_node(". {here}/start.sh") + "max-nodes = 3 # A comment."));
     directory.write("start.sh", &script);
     assert_eq!(try_out().notes().count(), 1);
 
@@ -317,44 +347,11 @@ fn each_equivalent_request_is_checked_and_then_drawn() {
 }
 
 #[test]
-fn description_for_exactly_three_nodes_gets_no_seeds_with_five() {
-    let server = tried(&(cluster() + "wrapper = ['sh', '-c', '[ {id} -le 3 ] && exec $0 $@']"));
-    assert!(server.notes().any(|note| note.starts_with("five voters")));
-    assert!(swarm_plans(&server, &[], 50).iter().all(|plan| plan.scenario.cluster.nodes <= 3));
-}
-
-#[test]
 fn port_that_answers_with_tls_is_named() {
     let error =
         |mode| trial_error(&format!("single-node = true\n{}", description(&["hang-up", mode])));
     assert!(error("tls").contains("port 80 answers with TLS"), "{}", error("tls"));
     assert!(!error("plain").contains("TLS"));
-}
-
-#[test]
-fn swarm_writes_values_as_large_as_the_server_allows() {
-    let largest = |text: &str| {
-        let server = load(text).unwrap().try_out(None).unwrap();
-        let plans = swarm_plans(&server, &[], 200);
-        let sizes = plans.iter().map(|plan| plan.scenario.workload.value_bytes);
-        (sizes.max().unwrap(), server.notes().collect::<String>())
-    };
-
-    // This one refuses a request of more than 64 KiB.
-    assert_eq!(largest(&single_node("exec FIXTURE rename")), (60_000, String::new()));
-
-    // This one acknowledges a large value and stores a part of it, which the sweep must get to see.
-    let (bytes, notes) = largest(&single_node_with("truncates-values"));
-    assert_eq!(bytes, 60_000);
-    assert!(notes.contains("`linearizable/") && notes.contains("half of the seeds"), "{notes}");
-
-    // This one never responds again.
-    let (bytes, notes) = largest(&single_node_with("large-value-deadlocks"));
-    assert_eq!(bytes, 3000);
-    assert!(notes.contains("`liveness/"), "{notes}");
-
-    let declared = single_node_with("truncates-values").replace("70_000", "4096");
-    assert_eq!(largest(&declared), (4096, String::new()));
 }
 
 #[test]

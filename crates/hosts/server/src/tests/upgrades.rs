@@ -125,7 +125,7 @@ fn setup_uses_the_tool_of_the_release_that_each_launch_names() {
 }
 
 #[test]
-fn trial_checks_the_previous_release() {
-    let error = trial_error(&with_releases("exit 3", SERVE));
-    assert!(error.contains("not with `previous-command`"), "{error}");
+fn basic_test_checks_the_previous_release() {
+    let server = load(&with_releases("exit 3", SERVE)).unwrap();
+    basic::assert_basic_fails(&server, "upgrade", "not with `previous-command`");
 }

@@ -16,6 +16,9 @@ use crate::description::Description;
 /// The running executable, even if a newer build has replaced its file.
 const SQUALL: &str = "/proc/self/exe";
 
+/// The keys that a basic test may ask the user to add. The trial doesn't depend on them.
+const LIMITS: [&str; 3] = ["min-nodes", "max-nodes", "max-value-bytes"];
+
 /// The stored result of a successful trial, with everything that it depends on.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Entry {
@@ -105,6 +108,7 @@ impl<'a> Cache<'a> {
         if entry != stored {
             let _ = self.write(&entry);
         }
+        entry.calibration.description = Some(self.description.checksum());
         Lookup::Valid(Box::new(entry.calibration))
     }
 
@@ -152,6 +156,7 @@ impl<'a> Cache<'a> {
         let table: toml::Table = self.description.text.parse().unwrap_or_default();
         let sums = table
             .into_iter()
+            .filter(|(key, _)| !LIMITS.contains(&key.as_str()))
             .map(|(key, value)| (key, crc32fast::hash(value.to_string().as_bytes())));
         sums.collect()
     }

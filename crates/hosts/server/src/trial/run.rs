@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 
 use squall_history::{OpId, Outcome};
 use squall_scenario::Plan;
+use squall_simulator::RunReport;
 use squall_simulator::operator::OPERATOR;
-use squall_simulator::{Liveness, RunReport};
 use squall_system::diagnostics::format_truncated;
-use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op, OpKind, Output, Role, Value};
+use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op, OpKind};
 use squall_trace::{CheckId, Event, EventKind, FaultKind, Phase, UnknownCause, Verdict, Violation};
 
 use crate::calibration::{Protocol, Survey};
 use crate::description::{Description, Interface};
 use crate::monitor::{Clues, machine_name};
 use crate::operations::table_name;
-use crate::{Error, NOTE_PROGRAM, TIMED_OUT};
+use crate::{ENDED_EARLY, Error, NOTE_PROGRAM, Server};
 
 /// The number of lines of a log that an error shows.
 const SHOWN_LINES: usize = 15;
@@ -31,6 +31,9 @@ pub struct TrialRun {
     /// The result of the run.
     pub report: RunReport,
     pub(super) clues: Clues,
+    /// The server with the calibration that the run has had.
+    pub(super) server: Server,
+    pub(super) is_cut_short: bool,
 }
 
 impl std::fmt::Debug for TrialRun {
@@ -50,51 +53,15 @@ pub(super) struct Exchange {
 /// The reason why a run could not complete.
 pub(super) enum Obstacle {
     /// A server has exited, or could not be run.
-    Exit(NodeId, HaltReason, String),
+    Exit(NodeId, String),
     /// The run was cut off, for example by a program that keeps failing.
     Setup(String),
     Stall(Violation),
-    Divergence(Violation),
 }
 
 impl TrialRun {
-    /// Returns whether there was a crash, a stall or wrong data before the final restart.
-    pub(super) fn fails_before_restart(&self) -> bool {
-        use CheckId::{Convergence, Linearizable, Liveness, Sut};
-        let restarted_at = self.start_of(Phase::DurabilityCheck).unwrap_or(Nanos::MAX);
-        self.violations().iter().any(|violation| {
-            violation.at < restarted_at
-                && matches!(violation.check_id(), Some(Convergence | Linearizable | Liveness | Sut))
-        })
-    }
-
-    /// Returns whether the write of `value` has had no effect, and has ended with an error or a closed
-    /// connection. A request that times out has not been refused.
-    pub(super) fn has_refused(&self, value: &Value) -> bool {
-        let mut is_refused = false;
-        for operation in &self.report.history.operations {
-            let is_write = operation.op.value() == Some(value);
-            match &operation.outcome {
-                Outcome::Ok { output: Output::Value(Some(read)), .. } if read == value => {
-                    return false;
-                }
-                Outcome::Ok { .. } if is_write => return false,
-                _ if is_write => {
-                    let exchange = self.last_exchange(|id| id == operation.id);
-                    let response = exchange.and_then(|exchange| exchange.response);
-                    is_refused = response.is_some_and(|text| text != TIMED_OUT);
-                }
-                _ => {}
-            }
-        }
-        is_refused
-    }
-
     pub(super) fn violations(&self) -> &[Violation] {
-        match &self.report.verdict {
-            Verdict::Fail(violations) => violations,
-            Verdict::Pass | Verdict::Unknown(_) => &[],
-        }
+        self.report.verdict.violations()
     }
 
     fn time_of(&self, is_wanted: impl Fn(&EventKind) -> bool) -> Option<Nanos> {
@@ -109,46 +76,35 @@ impl TrialRun {
         self.time_of(|kind| matches!(kind, EventKind::Formed {}))
     }
 
-    pub(super) fn has_been_ready(&self, id: NodeId) -> bool {
-        self.time_of(|kind| matches!(kind, EventKind::Ready { node } if *node == id)).is_some()
+    /// Returns whether the cluster has formed and accepted a write, and any `digest` has had a result.
+    pub(super) fn has_worked(&self, description: &Description) -> bool {
+        self.formed_at().is_some()
+            && (!description.has_clients() || !writes(&self.events).is_empty())
+            && self.persistent_failure("digest").is_none()
+            && self.last_digest().is_none_or(|digest| !digest.trim().is_empty())
     }
 
-    /// Returns the obstacle that the run has met before `phase` began, if any.
-    pub(super) fn obstacle_before(&self, phase: Phase) -> Option<Obstacle> {
-        let limit = match self.start_of(phase) {
-            Some(start) if phase != Phase::Finished => start,
-            _ => Nanos::MAX,
-        };
+    /// Returns the obstacle that the run has met, if any.
+    pub(super) fn obstacle(&self) -> Option<Obstacle> {
+        use UnknownCause::{Nondeterminism, RunLimit, UnfinishedProgram, Unsupported};
 
-        let mut events = self.events.iter().take_while(|event| event.at < limit);
-        let exit = events.find_map(|event| match &event.kind {
-            EventKind::Halt { reason: HaltReason::Stopped | HaltReason::Removed, .. } => None,
-            EventKind::Halt { node, reason, detail } => {
-                Some(Obstacle::Exit(*node, *reason, detail.to_string()))
+        for event in &self.events {
+            if let EventKind::Halt { node, reason, detail } = &event.kind
+                && !matches!(reason, HaltReason::Stopped | HaltReason::Removed)
+            {
+                return Some(Obstacle::Exit(*node, detail.to_string()));
             }
-            _ => None,
-        });
-        if exit.is_some() {
-            return exit;
         }
 
-        use UnknownCause::{Nondeterminism, RunLimit, UnfinishedProgram, Unsupported};
         if let Verdict::Unknown(why) = &self.report.verdict
-            && self.report.end_time < limit
+            && why.reason != ENDED_EARLY
             && matches!(why.cause, Unsupported | UnfinishedProgram | RunLimit | Nondeterminism)
         {
             return Some(Obstacle::Setup(why.reason.clone()));
         }
 
-        let mut violations = self.violations().iter().filter(|violation| violation.at < limit);
-        violations.find_map(|violation| match violation.check_id()? {
-            CheckId::Liveness => Some(Obstacle::Stall(violation.clone())),
-            // After a restart, replicas may differ because of a lost write.
-            CheckId::Convergence if phase != Phase::Finished => {
-                Some(Obstacle::Divergence(violation.clone()))
-            }
-            _ => None,
-        })
+        let stall = self.violations().iter().find(|found| found.is_from(CheckId::Liveness));
+        stall.cloned().map(Obstacle::Stall)
     }
 
     fn log(&self) -> impl DoubleEndedIterator<Item = (NodeId, &str, &str)> {
@@ -187,17 +143,6 @@ impl TrialRun {
         self.log().filter(|(_, program, _)| *program == NOTE_PROGRAM).map(|(_, _, text)| text)
     }
 
-    /// Returns the names and messages of the operator's failed checks and assertions.
-    pub(super) fn failed_programs(&self) -> Vec<(String, String)> {
-        let failures = self.events.iter().filter_map(|event| match &event.kind {
-            EventKind::AssertionFailed { node: OPERATOR, name, message } => {
-                Some((name.to_string(), format_truncated(message, MAX_SHOWN_BYTES)))
-            }
-            _ => None,
-        });
-        failures.collect()
-    }
-
     /// Returns the last failure of a program of the operator, unless it has ever succeeded.
     pub(super) fn persistent_failure(&self, name: &str) -> Option<String> {
         let mut failure = None;
@@ -215,19 +160,33 @@ impl TrialRun {
         failure
     }
 
-    /// Names the tasks that have been started, if any, as in "the task `a` or `b`".
-    pub(super) fn started_tasks(&self) -> Option<String> {
-        let names = self.events.iter().filter_map(|event| match &event.kind {
-            EventKind::FaultStart { kind: FaultKind::Task, detail, .. } => {
-                Some(format!("`{}`", detail.how))
+    /// Says what the trial has done to the cluster before `time`, if anything.
+    fn describe_disturbance(&self, time: Nanos) -> Option<String> {
+        if self.start_of(Phase::DurabilityCheck).is_some_and(|start| start < time)
+            && self.plan.faults.is_empty()
+            && !self.server.description.is_volatile
+        {
+            let text = "the cluster works, but not after all nodes have restarted with their files \
+                        intact; unless that is a bug, see `restart`, [on-start] and `volatile`";
+            return Some(text.to_owned());
+        }
+
+        let mut faults = Vec::new();
+        for event in self.events.iter().take_while(|event| event.at <= time) {
+            if let EventKind::FaultStart { kind, detail, .. } = &event.kind {
+                faults.push(match kind {
+                    FaultKind::Task => format!("the task `{}`", detail.how),
+                    FaultKind::Destroy => "the loss of the leader".to_owned(),
+                    _ => "a brief partition".to_owned(),
+                });
             }
-            _ => None,
-        });
-        let names = Vec::from_iter(names.collect::<std::collections::BTreeSet<_>>());
-        if names.is_empty() {
+        }
+        faults.dedup();
+        if faults.is_empty() {
             return None;
         }
-        Some(format!("the task {}", names.join(" or ")))
+        let faults = faults.join(" and ");
+        Some(format!("a node did not recover from {faults}, so the server may be at fault"))
     }
 
     /// Returns the last digest of the run, unless it is so long that its event may omit a part.
@@ -240,17 +199,6 @@ impl TrialRun {
             _ => None,
         });
         digest.filter(|digest| digest.len() <= MAX_BYTES)
-    }
-
-    /// Returns whether the last action of the operator that has failed is `name`.
-    fn has_failed_last(&self, name: &str) -> bool {
-        let last = self.events.iter().rev().find_map(|event| match &event.kind {
-            EventKind::ProgramExit { node: OPERATOR, program, succeeded: false, .. } => {
-                Some(program)
-            }
-            _ => None,
-        });
-        last.is_some_and(|program| program == name)
     }
 
     fn successes(&self) -> impl Iterator<Item = (&Event, OpId, NodeId)> {
@@ -284,50 +232,8 @@ impl TrialRun {
             .map(|operation| &operation.op)
     }
 
-    /// Returns the start and the end of the last attempt of each successful write.
-    fn writes(&self) -> Vec<(Nanos, Nanos)> {
-        let mut attempts = BTreeMap::new();
-        for event in &self.events {
-            if let EventKind::Attempt { id, .. } = event.kind {
-                attempts.insert(id, event.at);
-            }
-        }
-
-        let writes =
-            self.successes().filter(|(_, id, _)| self.op(*id).is_some_and(|op| !op.is_read()));
-        writes.map(|(event, id, _)| (attempts[&id], event.at)).collect()
-    }
-
     pub(super) fn write_latency(&self) -> Nanos {
-        self.writes().iter().map(|(start, end)| end - start).min().unwrap_or(0)
-    }
-
-    /// Returns the time from the destruction of a node until the next successful write.
-    pub(super) fn failover_time(&self) -> Option<Nanos> {
-        let lost_at = self.time_of(|kind| {
-            matches!(kind, EventKind::FaultStart { kind: FaultKind::Destroy, .. })
-        })?;
-        self.writes().iter().find(|(start, _)| *start > lost_at).map(|(_, end)| end - lost_at)
-    }
-
-    /// Returns whether a node has logged an election after another's destruction, or ever crashed.
-    /// A description that fails to make it a voter would explain neither.
-    pub(super) fn has_reaction_to_loss(&self) -> bool {
-        let mut is_lost = false;
-        let mut highest_term = None;
-        for event in &self.events {
-            match event.kind {
-                EventKind::FaultStart { kind: FaultKind::Destroy, .. } => is_lost = true,
-                EventKind::Role { term, .. } if !is_lost => highest_term = highest_term.max(term),
-                EventKind::Role { role, term, .. }
-                    if role == Role::Leader || highest_term.is_some() && term > highest_term =>
-                {
-                    return true;
-                }
-                _ => {}
-            }
-        }
-        self.violations().iter().any(|violation| violation.check_id() == Some(CheckId::Sut))
+        writes(&self.events).iter().map(|(start, end)| end - start).min().unwrap_or(0)
     }
 
     /// Returns the last exchange of the selected operations, preferably one in which the server has
@@ -388,40 +294,70 @@ impl TrialRun {
             _ => None,
         })
     }
-}
 
-impl Obstacle {
-    pub(super) fn explain(self, description: &Description, run: TrialRun) -> Problem {
-        match self {
-            Obstacle::Exit(node, _, detail) => {
-                let role = run.plan.scenario.cluster.role_of(node);
+    /// Describes the obstacle of a run that has not passed, or else its first violation.
+    pub(super) fn explain(self, description: &Description) -> Problem {
+        let first = self.violations().first().cloned();
+        let mut context = first.as_ref().and_then(|found| self.describe_disturbance(found.at));
+
+        let mut problem = match self.obstacle() {
+            Some(Obstacle::Exit(node, detail)) => {
+                let role = self.plan.scenario.cluster.role_of(node);
                 let role = role.map(|role| format!(" ({role})")).unwrap_or_default();
-                Problem::new(format!("on n{node}{role}, {detail}"), run).with_log_of(node)
+                Problem::new(format!("on n{node}{role}, {detail}"), self).with_log_of(node)
             }
-            Obstacle::Setup(reason) => {
+            Some(Obstacle::Setup(reason)) => {
                 let is_stuck =
-                    run.report.verdict.unknown_cause() == Some(UnknownCause::UnfinishedProgram);
-                let problem = Problem::new(reason, run).with_log_of(OPERATOR).with_log_of(1);
+                    self.report.verdict.unknown_cause() == Some(UnknownCause::UnfinishedProgram);
+                let problem = Problem::new(reason, self).with_log_of(OPERATOR).with_log_of(1);
                 Problem { is_stuck, ..problem }
             }
-            Obstacle::Divergence(violation) => {
-                let text = format!(
-                    "{}; [digest] must capture only what all replicas share, and the nodes must \
-                     form one cluster",
-                    violation.message
-                );
-                Problem::new(text, run)
+            Some(Obstacle::Stall(violation)) => explain_stall(description, &violation, self),
+            None => {
+                let first = first.expect("a run without an obstacle has failed a check");
+                if first.is_from(CheckId::Convergence) {
+                    let text = "unless that is a bug, [digest] must capture only what all replicas \
+                                share";
+                    context = Some(text.to_owned());
+                } else if !first.is_from(CheckId::Durability) {
+                    context = None;
+                }
+                Problem::new(first.message, self)
             }
-            Obstacle::Stall(violation) => explain_stall(description, &violation, run),
+        };
+        problem.notes.extend(context);
+        problem
+    }
+}
+
+/// Returns the start and the end of the last attempt of each successful write.
+fn writes(events: &[Event]) -> Vec<(Nanos, Nanos)> {
+    let mut attempts = BTreeMap::new();
+    let mut writes = Vec::new();
+    for event in events {
+        match &event.kind {
+            EventKind::Invoke { id, op } if !op.is_read() => _ = attempts.insert(id, event.at),
+            EventKind::Attempt { id, .. } => _ = attempts.entry(id).and_modify(|at| *at = event.at),
+            EventKind::Return { id, outcome, .. } if matches!(**outcome, Outcome::Ok { .. }) => {
+                writes.extend(attempts.get(id).map(|start| (*start, event.at)));
+            }
+            _ => {}
         }
     }
+    writes
+}
+
+/// Returns the time from the first fault until the next successful write.
+pub(super) fn failover_time(events: &[Event]) -> Option<Nanos> {
+    let lost_at =
+        events.iter().find(|event| matches!(event.kind, EventKind::FaultStart { .. }))?.at;
+    writes(events).iter().find(|(start, _)| *start > lost_at).map(|(_, end)| end - lost_at)
 }
 
 fn explain_stall(description: &Description, violation: &Violation, run: TrialRun) -> Problem {
     let reason = violation.message.split(", after ").next().unwrap_or_default();
-    if run.start_of(Phase::FinalWrites).is_some() && run.has_failed_last("digest") {
-        let text = format!("{reason}; check [digest], and that the nodes form one cluster");
-        return Problem::new(text, run);
+    if run.persistent_failure("digest").is_some() {
+        return Problem::new(format!("{reason}; [digest] has not succeeded at any node"), run);
     }
 
     let stuck = violation.ops.last().copied();
@@ -431,32 +367,25 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
     // An exchange from before the restart doesn't explain why a node is not ready after it.
     let exchange = match stuck {
         None if has_restarted => None,
+        Some(stuck) if !violation.nodes.is_empty() => run.last_exchange(|id| id == stuck),
         _ => run.last_exchange(|id| id.client > 0 && id.number >= since),
     };
     let is_answered = exchange.as_ref().is_some_and(|exchange| exchange.response.is_some());
 
-    let table = stuck.and_then(|id| run.op(id)).map(table_name);
-    let interface = match (&description.interface, table) {
-        (Interface::Http(_), Some(table)) => format!(", `port` and [{table}]"),
+    // A request is only a suspect if it has never worked.
+    let suspect =
+        stuck.and_then(|id| run.op(id)).filter(|op| run.serving_nodes(op.kind()).is_empty());
+    let advice = match (&description.interface, suspect.map(table_name)) {
+        (Interface::Http(_), Some(table)) if is_answered => {
+            Some(format!("no response has counted as a result of [{table}]"))
+        }
         (Interface::Program(..), Some(_)) if !is_answered => {
-            ", and that the client program flushes each result".to_owned()
+            Some("there was no answer; check that the client program flushes each result".into())
         }
-        _ if description.port.is_some() => " and `port`".to_owned(),
-        _ => String::new(),
+        _ => None,
     };
 
-    let is_unready = violation.is(Liveness::NotReady);
     let named = violation.nodes.first().copied();
-    let role = named.and_then(|node| run.plan.scenario.cluster.role_of(node));
-    let readiness = match role {
-        Some(role) if is_unready => format!(", and the keys of [roles.{role}]"),
-        None if is_unready && description.defines_readiness() => {
-            ", and `log.ready` or [ready], which must hold in every start".to_owned()
-        }
-        _ => String::new(),
-    };
-    let advice = format!("check `command`, the peers' addresses{interface}{readiness}");
-
     let node = run
         .exited_node()
         .or(named)
@@ -467,8 +396,13 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
 
     let when = if has_restarted { "after a restart, " } else { "" };
     let problem = Problem { details, ..Problem::new(format!("{when}{reason}"), run) };
-    let mut problem = problem.with_exchange(exchange).with_log_of(node).with_note(&advice);
-    problem.is_stuck = true;
+    let mut problem = problem.with_exchange(exchange).with_log_of(node);
+
+    // A cluster that has worked until a fault has the right addresses, commands and requests.
+    problem.is_stuck = problem.run.report.counters.faults == 0;
+    if problem.is_stuck {
+        problem.notes.extend(advice);
+    }
     problem
 }
 
@@ -482,7 +416,7 @@ pub(super) struct Problem {
     logs: Vec<NodeId>,
     /// Whether the run has timed out, so that its addresses and processes are shown.
     is_stuck: bool,
-    run: Box<TrialRun>,
+    pub(super) run: Box<TrialRun>,
 }
 
 impl Problem {
@@ -499,7 +433,7 @@ impl Problem {
 
     /// Returns whether the run has failed before any write had succeeded.
     pub(super) fn precedes_first_write(&self) -> bool {
-        self.run.writes().is_empty()
+        writes(&self.run.events).is_empty()
     }
 
     pub(super) fn with_note(mut self, note: &str) -> Self {
@@ -523,36 +457,35 @@ impl Problem {
     }
 
     pub(super) fn into_error(self, description: &Description, survey: &Survey) -> Error {
-        let Problem { text, details, mut notes, logs, is_stuck, run } = self;
-        let usage = survey.borrow();
-
-        // Nothing else can work then, so the other evidence would only mislead.
-        if let Some((port, _)) =
-            usage.protocols.iter().find(|(_, protocol)| **protocol == Protocol::Tls)
-        {
-            let problem = format!(
+        // Nothing else can work with TLS, so the other evidence would only mislead.
+        let protocols = &survey.borrow().protocols;
+        let problem = match protocols.iter().find(|(_, protocol)| **protocol == Protocol::Tls) {
+            Some((port, _)) => format!(
                 "port {port} answers with TLS, which Squall's own requests cannot use; turn TLS \
                  off for this port, or use a client program (`client`), and a `command` in each \
                  action"
-            );
-            return Error::Trial { name: description.name.clone(), problem, run };
-        }
+            ),
+            None => self.describe(),
+        };
+        Error::Trial { name: description.name.clone(), problem, run: self.run }
+    }
 
-        let mut lines = vec![text];
-        lines.extend(details);
+    /// Formats the problem, its evidence and its notes.
+    pub(super) fn describe(&self) -> String {
+        let Problem { text, details, notes, logs, is_stuck, run } = self;
+        let mut lines = vec![text.clone()];
+        lines.extend_from_slice(details);
 
-        if is_stuck {
+        if *is_stuck {
             lines.extend(run.clues.describe_addresses());
             lines.extend(logs.iter().filter_map(|machine| run.clues.describe_processes(*machine)));
         }
-
-        for node in &logs {
+        for node in logs {
             lines.extend(run.log_excerpt(*node));
         }
 
-        notes.extend(run.clues.describe_refusals());
-        lines.extend(notes.iter().map(|note| format!("note: {note}")));
-
-        Error::Trial { name: description.name.clone(), problem: lines.join("\n"), run }
+        let refusals = run.clues.describe_refusals();
+        lines.extend(notes.iter().chain(&refusals).map(|note| format!("note: {note}")));
+        lines.join("\n")
     }
 }

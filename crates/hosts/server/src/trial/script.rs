@@ -2,10 +2,10 @@
 
 use squall_history::{OpId, Outcome};
 use squall_scenario::{ScriptedOp, Trigger, TriggerCondition, format_duration};
-use squall_system::{Nanos, NodeId, Op, Output, Value};
+use squall_system::{Nanos, NodeId, Op, OpKind, Output, Value};
 use squall_trace::{Event, EventKind, FaultKind, Phase, Query};
 
-use super::run::{Exchange, Problem, TrialRun};
+use super::run::{Exchange, Obstacle, Problem, TrialRun};
 use crate::description::{Description, Interface};
 use crate::operations::{Endpoint, escape, table_name};
 use crate::template::Placeholder;
@@ -33,6 +33,16 @@ enum Wait {
     Tasks,
 }
 
+/// The last part of a script. Each part includes the earlier ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Extent {
+    Operations,
+    /// A read at a node that is cut off.
+    Isolation,
+    /// The tasks, and then the health check, which computes the digests.
+    Tasks,
+}
+
 type Text = &'static str;
 
 struct Step {
@@ -57,6 +67,7 @@ impl Step {
 
 pub(super) struct Script<'a> {
     description: &'a Description,
+    extent: Extent,
     timescale: Nanos,
     /// The time that the cluster is left alone after it has formed.
     rest: Nanos,
@@ -97,7 +108,7 @@ impl Mistake {
                 "a written value is not read back exactly; check the requests of [put] and \
                  [get], and that `ok` captures the value and nothing else"
             }
-            Mistake::SplitCluster => "the nodes did not form one cluster",
+            Mistake::SplitCluster => "the nodes return different values for one key",
             Mistake::OverlappingKeys => {
                 "an operation has affected another key; check how the requests use {key}"
             }
@@ -127,9 +138,14 @@ impl Mistake {
 }
 
 impl<'a> Script<'a> {
-    pub(super) fn new(description: &'a Description, timescale: Nanos, rest: Nanos) -> Self {
+    pub(super) fn new(
+        description: &'a Description,
+        extent: Extent,
+        timescale: Nanos,
+        rest: Nanos,
+    ) -> Self {
         let mut script =
-            Script { description, timescale, rest, steps: Vec::new(), wait: Wait::Nothing };
+            Script { description, extent, timescale, rest, steps: Vec::new(), wait: Wait::Nothing };
         if description.has_clients() {
             // The cluster has not formed until an operation has succeeded.
             script.try_op(Op::Get { key: "t0".into() });
@@ -140,12 +156,12 @@ impl<'a> Script<'a> {
             script.add_optional_operations();
 
             let has_peers = !description.is_single_node || description.serving_role().is_some();
-            if has_peers && description.stale_reads.is_none() {
+            if extent >= Extent::Isolation && has_peers && description.stale_reads.is_none() {
                 script.wait = Wait::Isolation;
                 script.push(Op::Get { key: "t2".into() }, Some(script.isolated_node()), None);
             }
 
-            if !description.actions.tasks.is_empty() {
+            if script.tasks().next().is_some() {
                 script.wait = Wait::Tasks;
                 script.get("t3", Some("1.5"), Mistake::DestructiveTask);
                 script.get("t12", Some("1.2_;"), Mistake::DestructiveTask);
@@ -301,8 +317,12 @@ impl<'a> Script<'a> {
         self.timescale * if self.description.has_stale_reads() { STALE_LAG } else { 1 }
     }
 
+    fn tasks(&self) -> impl Iterator<Item = &String> {
+        self.description.actions.tasks.keys().filter(|_| self.extent == Extent::Tasks)
+    }
+
     fn task_time(&self) -> Nanos {
-        self.description.actions.tasks.len() as u64 * TASKS * self.timescale
+        self.tasks().count() as u64 * TASKS * self.timescale
     }
 
     /// Returns the filter for the end of the step at this 1-based position.
@@ -385,7 +405,7 @@ impl<'a> Script<'a> {
 
         let waiting = self.steps.iter().position(|step| step.wait == Wait::Tasks);
         let event = waiting.map_or("k:cluster.formed".to_owned(), Script::end_of);
-        for (turn, name) in (0..).zip(self.description.actions.tasks.keys()) {
+        for (turn, name) in (0..).zip(self.tasks()) {
             for node in 1..=self.description.usual_nodes() {
                 let after = format_duration((turn * TASKS + node - 1) * self.timescale);
                 faults.push_str(&format!(
@@ -397,23 +417,36 @@ impl<'a> Script<'a> {
         faults
     }
 
-    /// Returns whether an event of the fault phase ends a step with the wrong result.
-    pub(super) fn is_wrong_answer(&self, event: &Event) -> bool {
-        let EventKind::Return { id: OpId { client: 1, number }, outcome, .. } = &event.kind else {
-            return false;
-        };
-        self.steps.get(*number as usize - 1).is_some_and(|step| step.is_wrong(outcome))
+    /// Returns whether the last of a run's `events` ends the script, or is a wrong answer to it.
+    pub(super) fn is_over(&self, events: &[Event]) -> bool {
+        match events.last().map(|event| &event.kind) {
+            Some(EventKind::Phase { name }) => *name == Phase::DurabilityCheck,
+            Some(EventKind::FaultEnd { .. }) => self.extent == Extent::Isolation,
+            Some(EventKind::Return { id: id @ OpId { client: 1, number }, outcome, .. }) => {
+                let Some(step) = self.steps.get(*number as usize - 1) else { return false };
+                let is_last = self.extent < Extent::Tasks && *number as usize == self.steps.len();
+                (is_last || step.is_wrong(outcome)) && scripted_result(events, *id).is_some()
+            }
+            _ => false,
+        }
     }
 
     /// Fails at the first step that has had the wrong result.
     pub(super) fn judge(&self, run: TrialRun) -> Result<TrialRun, Problem> {
+        // A crash of a node or of one of its threads explains any wrong result.
+        let has_panicked =
+            run.violations().iter().any(|found| found.signature.starts_with("sut/panic"));
+        if has_panicked || matches!(run.obstacle(), Some(Obstacle::Exit(..))) {
+            return Ok(run);
+        }
+
         let mut writer = 0;
         for (number, step) in (1..).zip(&self.steps) {
             let Some((expected, otherwise)) = &step.expected else { continue };
             let id = OpId { client: 1, number };
-            let Some((outcome, node)) = scripted_result(&run, id) else {
+            let Some((outcome, node)) = scripted_result(&run.events, id) else {
                 // The caller reports the obstacle, which is the better explanation.
-                if run.obstacle_before(Phase::DurabilityCheck).is_some() {
+                if run.obstacle().is_some() {
                     break;
                 }
                 let text = "the server was too slow to complete the trial's operations; check \
@@ -432,11 +465,15 @@ impl<'a> Script<'a> {
                 Outcome::Ok { output: Output::Value(None), .. }
                     if *otherwise == Mistake::SplitCluster =>
                 {
-                    format!(
-                        "a write at n{writer} is not visible at n{node}; {}\nif the \
-                         server doesn't replicate, set `single-node = true`",
-                        otherwise.text()
-                    )
+                    // A node that is a cluster of its own would have accepted writes.
+                    let cause = if run.server.calibration.serves_everywhere(OpKind::Put) {
+                        "every node accepts writes, so either the nodes did not form one cluster, \
+                         or their reads are stale (see `single-node` and `stale-reads`)"
+                    } else {
+                        "not every node accepts writes, so `absent` in [get] may also match a \
+                         follower's refusal"
+                    };
+                    format!("a write at n{writer} is not visible at n{node}; {cause}")
                 }
                 Outcome::Ok { output, .. } => {
                     self.describe_mismatch(expected, output, otherwise.text())
@@ -502,9 +539,9 @@ impl<'a> Script<'a> {
 
 /// Returns the outcome of an operation and the node that has ended it, unless the script was cut off
 /// before that operation.
-fn scripted_result(run: &TrialRun, id: OpId) -> Option<(&Outcome, NodeId)> {
+fn scripted_result(events: &[Event], id: OpId) -> Option<(&Outcome, NodeId)> {
     // Later operations belong to a probe or to the final checks.
-    let mut events = run.events.iter();
+    let mut events = events.iter();
     events
         .by_ref()
         .take_while(

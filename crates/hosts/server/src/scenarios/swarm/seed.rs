@@ -12,7 +12,7 @@ use squall_system::{Capabilities, Nanos};
 use super::faults::{Faults, event};
 use crate::Server;
 use crate::calibration::Calibration;
-use crate::description::{Description, Interface};
+use crate::description::{Description, Interface, USUAL_VALUE_BYTES};
 
 /// The usual length of the fault phase once the cluster has formed, in election timeouts.
 pub(super) const USUAL_TIMEOUTS: u64 = 33;
@@ -73,9 +73,8 @@ impl<'a> Seed<'a> {
         let calibration = &*server.calibration;
         let mut random = KeyedRng::new(number).stream(StreamKey::Swarm(u64::from(u16::MAX)));
 
-        // Large values are slow, but even a short sweep must report a bug that the trial has seen.
+        // Large values are slow, so few seeds have them.
         let value_bytes = match random.uniform_below(100) {
-            0..50 if calibration.mishandles_large_values => Some(u32::MAX),
             0..2 => Some(u32::MAX),
             2..7 => Some(20_000),
             _ => None,
@@ -90,7 +89,9 @@ impl<'a> Seed<'a> {
             clients: *random.choose(&[3, 6]),
             patience: random.choose(&[1, 3, 10]) * calibration.timescale,
             keys: *random.choose(&[1, 3, 3, 12, 12, 40]),
-            value_bytes: value_bytes.min(calibration.max_value_bytes),
+            value_bytes: value_bytes
+                .min(Some(server.description.max_value_bytes))
+                .filter(|bytes| *bytes > USUAL_VALUE_BYTES),
             runs_workload: random.uniform_below(2) == 0,
             has_default_settings: false,
             survive_and_tear: *random.choose(&[(0, 30), (30, 30), (60, 100)]),
@@ -103,7 +104,7 @@ impl<'a> Seed<'a> {
             turn,
             share: 100,
         };
-        if seed.chance(12) && calibration.has_five_voters {
+        if seed.chance(12) {
             seed.resize(5);
         }
         seed
@@ -156,7 +157,7 @@ impl<'a> Seed<'a> {
     pub(super) fn resize(&mut self, nodes: u64) {
         let is_fixed =
             self.fixed_keys.iter().any(|key| ["cluster", "cluster.nodes"].contains(&&**key));
-        if !is_fixed && nodes >= self.description.min_nodes && !self.description.needs_workload() {
+        if !is_fixed && self.description.can_start_with(nodes) {
             self.nodes = nodes;
         }
     }

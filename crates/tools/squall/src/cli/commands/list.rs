@@ -218,6 +218,8 @@ fn scenarios(context: &Context) -> String {
     };
     let others = built_in::ALL.iter().map(|(name, _)| *name).filter(|name| !has_topic(name));
     sections.push(("Other", others.map(built_in_row).collect()));
+    let basic_tests = squall_server::BASIC_TESTS.map(|(name, about)| row(name, about));
+    sections.push(("Basic tests of a server binary", basic_tests.concat()));
 
     let local_rows = local.iter().map(|file| {
         // Loading a scenario would start its system.

@@ -21,6 +21,7 @@ use crate::cli::context::Context;
 use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::{record, rerun, shrinking, stalls};
 use crate::cli::input::known_failures::{KnownFailureArgs, add_other_bugs};
+use crate::cli::input::registry::server::recall_failures;
 use crate::cli::input::{find, trust};
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
 use crate::cli::printing::{dry_run, format, invocation};
@@ -118,6 +119,11 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     add_other_bugs(&mut loaded.scenario, args.known_failures.read(context)?);
     let seed = loaded.choose_seed(args.seed.seed);
     let mut run = loaded.plan(seed.value, &overrides);
+    if let Some(server) = &run.sut.server {
+        for note in server.notes().map(str::to_owned).chain(recall_failures(server)) {
+            output::eprint_line(&format!("note: trial: {note}"));
+        }
+    }
     if args.dry_run {
         return dry_run::print_dry_run(args.output.result.format, &run);
     }

@@ -382,6 +382,10 @@ fn show_runs(
     plan: &SweepPlan,
     progress: &mut SweepProgress,
 ) -> Result<(), CommandError> {
+    if runs.footer.chunk < plan.basic_tests() {
+        progress.on_basic_test(runs);
+    }
+
     let is_canary = plan.chunk_spec(runs.footer.chunk) == Some(ChunkSpec::Canary);
     progress.on_chunk_complete(runs, is_canary);
     result::print_findings_json(args, plan, runs)

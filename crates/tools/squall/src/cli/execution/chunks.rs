@@ -9,7 +9,7 @@ use squall_simulator::RunReport;
 use squall_sweep::caveats::WORKAROUNDS;
 use squall_sweep::record::RunTotals;
 use squall_sweep::workers::protocol::{Job, Reply, RunName, SeedsRequest};
-use squall_sweep::{ChunkRecord, ChunkSpec, PlannedScenario, RunRecord, SweepPlan};
+use squall_sweep::{ChunkRecord, ChunkSpec, PlannedScenario, RunRecord, SweepPlan, VerifyPolicy};
 use squall_trace::{Signature, TestOutcome, Verdict, Violation};
 
 use crate::cli::context::Context;
@@ -108,7 +108,10 @@ impl<'a> ChunkRunner<'a> {
                 ChunkSpec::Seeds { .. } => {
                     let planned = loaded.plan(seed, &self.plan.set);
                     let mut run = self.run(&planned)?;
-                    if self.needs_rerun(&run, index) {
+                    // A sample would include every basic test, because each is a first seed.
+                    let is_exempt =
+                        chunk < self.plan.basic_tests() && self.plan.verify != VerifyPolicy::All;
+                    if !is_exempt && self.needs_rerun(&run, index) {
                         self.send_provisional(&record, &run, send);
                         self.verify(&planned, &mut run)?;
                     }

@@ -11,7 +11,7 @@ use crate::cli::context::Context;
 use crate::cli::input::registry::server::locate_description;
 use crate::cli::input::{signatures, trust};
 use crate::cli::printing::invocation;
-use crate::cli::printing::output::{self, CommandError};
+use crate::cli::printing::output::CommandError;
 use crate::lookup::{self, ScenarioFile};
 use crate::planned_run::PlannedRun;
 use crate::seed::Seed;
@@ -63,7 +63,10 @@ pub(crate) fn load_scenario(
     overrides: &[(String, String)],
     context: &Context,
 ) -> Result<LoadedScenario, CommandError> {
-    let ScenarioFile { file, bytes, is_built_in } = ScenarioFile::find(name)?;
+    let ScenarioFile { file, bytes, is_built_in } = match ScenarioFile::find(name) {
+        Ok(found) => found,
+        Err(error) => return basic_test(name, overrides, context)?.ok_or_else(|| error.into()),
+    };
 
     if squall_scenario::is_case_file(&file, &bytes) {
         let (case, run) = parse_case(&file, &bytes, overrides, context)?;
@@ -90,7 +93,10 @@ pub(crate) fn load_scenario(
         return Ok(LoadedScenario { is_built_in, ..parse(&file, &bytes, overrides, context)? });
     }
 
-    let adapted = adapt_to_server(&file, &bytes, overrides, context)?;
+    // The overrides apply to the adapted scenario, so they keep their values.
+    let adapted = selected_server(overrides, context)?.map(|server| {
+        server.adapt_scenario(&lookup::stem(Path::new(&file)), &String::from_utf8_lossy(&bytes))
+    });
     let bytes = adapted.map_or(bytes, String::into_bytes);
     let mut loaded = parse(&file, &bytes, overrides, context)?;
     if !loaded.sut.meets_built_in_expectations() {
@@ -99,25 +105,61 @@ pub(crate) fn load_scenario(
     Ok(LoadedScenario { is_built_in, is_custom: false, ..loaded })
 }
 
-/// Returns the text of a built-in scenario for the server that `overrides` select, if they select
-/// one. The other overrides apply to the result, so they keep their values.
-fn adapt_to_server(
-    file: &str,
-    bytes: &[u8],
+/// Returns the server that `overrides` select, if they select one.
+pub(crate) fn selected_server(
     overrides: &[(String, String)],
     context: &Context,
-) -> Result<Option<String>, CommandError> {
+) -> Result<Option<Server>, CommandError> {
     let sut: Vec<_> = overrides.iter().filter(|(key, _)| key == "sut").cloned().collect();
-    if sut.is_empty() {
+    let scenario = squall_scenario::parse_scenario("sut.toml", "about = 'Any scenario.'", &sut)
+        .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
+    context.systems.server(&scenario, context.color)
+}
+
+/// Loads a basic test of the server that `overrides` select, or one of the runs of its trial. Returns
+/// `None` if no server has a test with this name.
+pub(crate) fn basic_test(
+    name: &str,
+    overrides: &[(String, String)],
+    context: &Context,
+) -> Result<Option<LoadedScenario>, CommandError> {
+    let is_listed = squall_server::BASIC_TESTS.iter().any(|(test, _)| *test == name);
+    if !is_listed && !name.starts_with("settings-") && !name.starts_with("trial-") {
         return Ok(None);
     }
 
-    let scenario = squall_scenario::parse_scenario_bytes(file, bytes, &sut)
-        .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
-    let Some(server) = context.systems.server(&scenario, context.color)? else { return Ok(None) };
+    let Some(server) = selected_server(overrides, context)? else {
+        return Err(CommandError::bad_input(format!(
+            "`{name}` is a basic test, which needs a server binary (--sut server:FILE); see \
+             `squall list scenarios`"
+        )));
+    };
+    let Some(text) = server.basic_test(name) else {
+        return Err(CommandError::bad_input(format!(
+            "`{name}` doesn't apply to the description of {}, whose basic tests are: {}",
+            server.name(),
+            server.basic_tests().join(", ")
+        )));
+    };
 
-    let text = String::from_utf8_lossy(bytes);
-    Ok(Some(server.adapt_scenario(&scenario.name, &text)))
+    // The trial has recorded every key of its runs, including those that `parse` calls ineffective.
+    let file = built_in::display_file_name(name);
+    if name.starts_with("trial-") {
+        let scenario = squall_scenario::parse_scenario(&file, &text, overrides)
+            .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
+        server.check_scenario(&scenario).map_err(CommandError::bad_input)?;
+        let sut = context.systems.select(&scenario, context.color)?;
+        return Ok(Some(LoadedScenario {
+            sut,
+            scenario,
+            case: None,
+            is_built_in: true,
+            is_custom: false,
+        }));
+    }
+
+    let loaded = parse(&file, text.as_bytes(), overrides, context)?;
+    Ok(Some(LoadedScenario { is_built_in: true, is_custom: false, ..loaded }))
 }
 
 /// Parses a built-in scenario and applies `overrides` to it.
@@ -153,7 +195,6 @@ pub(crate) fn parse(
     validate_check_names(file, bytes, &scenario)?;
     if let Some(server) = server {
         server.add_themes(&mut scenario, overrides).map_err(CommandError::bad_input)?;
-        server.notes().for_each(|note| output::eprint_line(&format!("note: trial: {note}")));
     }
 
     let contract = sut.contract(&scenario);

@@ -15,9 +15,9 @@ use crate::seed::{self, Seed};
 /// The arguments that define a sweep plan.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct PlanContentArgs {
-    /// Scenario names (see `squall list scenarios`) or scenario files. The default scenario samples
-    /// every option and fault.
-    #[arg(value_name = "SCENARIO", default_value = "swarm")]
+    /// Scenario names (see `squall list scenarios`) or scenario files. Defaults to `swarm`, which
+    /// samples every option and fault. For a server, the default also includes the basic tests.
+    #[arg(value_name = "SCENARIO")]
     pub(crate) scenarios: Vec<String>,
     /// The seeds to run: a count N starting at --seed, a half-open range A..B, or @FILE with one
     /// seed per line. Defaults to 1000.
@@ -50,10 +50,16 @@ pub(crate) struct PlanContentArgs {
 }
 
 impl PlanContentArgs {
+    /// Returns the scenarios that are run with every seed.
+    pub(super) fn seeded_scenarios(&self) -> Vec<String> {
+        if self.scenarios.is_empty() { vec!["swarm".to_owned()] } else { self.scenarios.clone() }
+    }
+
     /// Returns the files that the arguments refer to.
     pub(super) fn input_files(&self) -> Vec<PathBuf> {
         let seed_file = self.seeds.as_deref().and_then(|seeds| seeds.strip_prefix('@'));
-        let scenarios = self.scenarios.iter().filter_map(|name| lookup::path_of(name));
+        let scenarios =
+            self.seeded_scenarios().into_iter().filter_map(|name| lookup::path_of(&name));
         scenarios
             .chain(seed_file.map(PathBuf::from))
             .chain(self.known_failures.path().map(PathBuf::from))

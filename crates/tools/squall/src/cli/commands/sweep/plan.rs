@@ -5,7 +5,6 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use squall_scenario::Scenario;
-use squall_server::Server;
 use squall_sweep::{BinaryInfo, PlannedScenario, Seeds, SweepPlan};
 use squall_system::Digest;
 
@@ -16,6 +15,7 @@ use crate::cli::execution::supervisor;
 use crate::cli::exit;
 use crate::cli::input::find::{self, LoadedScenario};
 use crate::cli::input::known_failures::add_other_bugs;
+use crate::cli::input::registry::server::recall_failures;
 use crate::cli::input::trust::open_regular;
 use crate::cli::printing::output::{self, CommandError};
 use crate::cli::printing::{format, invocation};
@@ -39,6 +39,18 @@ inject-bug = "lost-writes"
 limits.duration = "200ms"
 expect = { verdict = "fail", signatures = ["linearizable/*"] }
 "#;
+
+/// The prefixes of the overrides that adapt a run to a server, and so suit its basic tests too. Any
+/// other override, such as `theme` or `cluster.nodes`, asks for particular runs.
+const GENERAL_OVERRIDES: [&str; 7] = [
+    "sut",
+    "disk.",
+    "net.",
+    "node.",
+    "limits.settle",
+    "limits.stop-on-violation",
+    "workload.external",
+];
 
 /// The read buffer size for hashing a file.
 const BUILD_BLOCK: usize = 1 << 16;
@@ -84,6 +96,10 @@ impl NewPlan {
     pub(crate) fn describe(&self) -> String {
         match &self.plan.scenarios[..] {
             [one] => format!("{}  {}", one.name, self.seeds),
+            [tests @ .., one] if self.plan.basic_tests() > 0 => {
+                let tests = format::format_count(tests.len() as u64, "basic test", "basic tests");
+                format!("{tests}, then {}  {}", one.name, self.seeds)
+            }
             many => format!("{} scenarios x {}", many.len(), self.seeds),
         }
     }
@@ -94,38 +110,69 @@ pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan,
     let set = what.overrides.to_pairs();
     let known_failures = what.known_failures.read(context)?;
 
+    let mut loaded = basic_tests(what, &set, context)?;
+    let basic_count = loaded.len();
+    for argument in what.seeded_scenarios() {
+        let scenario = find::load_scenario(&argument, &set, context)?;
+        loaded.push((argument, scenario));
+    }
+
     // The plan records the build information of the first scenario's system.
-    let mut version = None;
+    let version = recording::build_info(&loaded[0].1.sut);
     let mut planned = Vec::new();
-    for argument in &what.scenarios {
-        let LoadedScenario { sut, mut scenario, .. } =
-            find::load_scenario(argument, &set, context)?;
+    for (argument, LoadedScenario { sut, mut scenario, .. }) in loaded {
         add_other_bugs(&mut scenario, known_failures.clone());
-        version.get_or_insert_with(|| recording::build_info(&sut));
-        let entry =
-            PlannedScenario::new(argument, &scenario).with_options(sut.config_text(&scenario));
-        let program = program_hashes(&scenario);
-        let server = context.systems.server(&scenario, context.color)?;
-        if let Some(server) = &server {
+        let mut entry =
+            PlannedScenario::new(&argument, &scenario).with_options(sut.config_text(&scenario));
+        entry.program = program_hashes(&scenario);
+        entry.basic = planned.len() < basic_count;
+
+        if let Some(server) = sut.server.as_ref().filter(|_| !entry.basic) {
             server.check_previous_release().map_err(CommandError::bad_input)?;
+            entry.functions = server.measured_functions(&scenario);
+            entry.trial_notes = server.notes().map(str::to_owned).collect();
+            if basic_count == 0 {
+                entry.trial_notes.extend(recall_failures(server));
+            }
         }
-        let trial_notes = server.iter().flat_map(Server::notes).map(str::to_owned).collect();
-        let functions =
-            server.iter().flat_map(|server| server.measured_functions(&scenario)).collect();
-        planned.push(PlannedScenario { program, trial_notes, functions, ..entry });
+        planned.push(entry);
     }
 
     let (seeds, description) = seeds(what)?;
     let canary = canary(what, context)?;
     WorkerFault::parse(what.worker_fault.as_deref()).map_err(CommandError::bad_input)?;
 
-    let version = version.expect("there is at least one scenario");
     let program = BinaryInfo { command: invocation::command_name(), version, build: build_id()? };
     let verify = what.verify.into();
     let plan = SweepPlan::new(&program, planned, &set, seeds, what.chunk, verify, canary);
     let plan = plan.map_err(CommandError::bad_input)?.with_worker_fault(what.worker_fault.clone());
     let plan = plan.with_known_failures(what.known_failures.path().map(str::to_owned));
     Ok(NewPlan { plan, seeds: description })
+}
+
+/// Loads the basic tests with their names, if this is the default sweep of a server.
+fn basic_tests(
+    what: &PlanContentArgs,
+    set: &[(String, String)],
+    context: &Context,
+) -> Result<Vec<(String, LoadedScenario)>, CommandError> {
+    let mut tests = Vec::new();
+    if !what.scenarios.is_empty() {
+        return Ok(tests);
+    }
+    let Some(server) = find::selected_server(set, context)? else { return Ok(tests) };
+
+    for (key, _) in set {
+        if !GENERAL_OVERRIDES.iter().any(|prefix| key.starts_with(prefix)) {
+            output::eprint_line(&format!("    note  --set {key} leaves out the basic tests"));
+            return Ok(tests);
+        }
+    }
+
+    for name in server.basic_tests() {
+        tests.extend(find::basic_test(&name, set, context)?.map(|test| (name, test)));
+    }
+    Ok(tests)
 }
 
 fn canary(what: &PlanContentArgs, context: &Context) -> Result<PlannedScenario, CommandError> {

@@ -147,6 +147,33 @@ impl SweepProgress {
         }
     }
 
+    /// Prints the result of a basic test, like a test runner.
+    pub(crate) fn on_basic_test(&mut self, record: &ChunkRecord) {
+        let run = record.runs.first();
+        let (word, style, detail) = match (run, run.and_then(|run| run.findings.first())) {
+            (None, _) => ("ok", Style::Plain, String::new()),
+            (Some(run), None) => {
+                ("unknown", Style::Warning, run.reason.clone().unwrap_or_default())
+            }
+            (_, Some(finding)) => match finding.status.known_as() {
+                Some(entry) => ("known", Style::Warning, entry.to_owned()),
+                None => ("failed", Style::Failure, format!("{}: {}", finding.sig, finding.message)),
+            },
+        };
+        self.signatures.extend(
+            run.into_iter().flat_map(RunRecord::new_findings).map(|finding| finding.sig.clone()),
+        );
+
+        let label = output::label(word, style, self.color);
+        self.println(&format!("{label}  {}", record.footer.scenario));
+        if !detail.is_empty() {
+            self.println(&format!(
+                "          {}",
+                format::wrap_after_label(&format::one_line(&detail))
+            ));
+        }
+    }
+
     /// Counts the failures in results that were saved before the sweep was resumed, without
     /// printing them.
     pub(crate) fn count_resumed_failures(&mut self, record: &ChunkRecord) {

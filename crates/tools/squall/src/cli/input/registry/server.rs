@@ -153,7 +153,7 @@ fn try_out(path: &Path, color: Color) -> Result<Server, CommandError> {
 
     let cache = Some(Path::new(TRIALS_DIRECTORY));
     status::set_in_trial(true);
-    let result = watched(&described).try_out_with_progress(cache, &mut trial_printer(color));
+    let result = watched(&described).try_out_with_progress(cache, &mut trial_printer(path, color));
     status::set_in_trial(false);
 
     let error = match result {
@@ -162,7 +162,7 @@ fn try_out(path: &Path, color: Color) -> Result<Server, CommandError> {
     };
 
     if let Error::Trial { run, .. } = &error
-        && let Ok(trace) = save_trace(&described, run)
+        && let Ok(trace) = save_trace(&described, path, described.name(), run)
     {
         return Err(CommandError::bad_input(format!(
             "{error}\nsee all events with: {} inspect {}",
@@ -179,7 +179,7 @@ fn watched(server: &Server) -> Server {
 }
 
 /// Returns a function that prints each step of a trial, and explains its first slow run.
-fn trial_printer(color: Color) -> impl FnMut(TrialProgress<'_>) {
+fn trial_printer(path: &Path, color: Color) -> impl FnMut(TrialProgress<'_>) {
     let mut is_explained = false;
     let mut printed_at = Instant::now();
     move |news| {
@@ -189,6 +189,9 @@ fn trial_printer(color: Color) -> impl FnMut(TrialProgress<'_>) {
             }
             TrialProgress::Step(step) => ("trial", step.to_owned()),
             TrialProgress::Event(event) => return logs::print_output(event),
+            TrialProgress::Failure { server, run, evidence } => {
+                return report_failure(server, path, run, evidence, color);
+            }
             TrialProgress::Run(report, cost) => match cost.cause_of_slowness() {
                 Some(cause) if !is_explained => {
                     is_explained = true;
@@ -218,9 +221,44 @@ fn describe_run(report: &RunReport) -> String {
     }
 }
 
-fn save_trace(server: &Server, run: &TrialRun) -> Result<PathBuf, CommandError> {
-    let path = Path::new(TRIALS_DIRECTORY).join(format!("{}.jsonl", server.name()));
-    let header = recording::trace_header(&sut(server, None), &run.plan, &[]);
+/// Prints a violation that the trial of the description at `path` has seen, and saves its trace.
+fn report_failure(server: &Server, path: &Path, run: &TrialRun, evidence: &str, color: Color) {
+    let name = &run.plan.scenario.name;
+    let signature = &run.report.verdict.violations()[0].signature;
+    let label = output::label("found", Style::Failure, color.on_stderr());
+    output::eprint_line(&format!("{label}  {signature} in {name}"));
+    for line in evidence.lines() {
+        output::eprint_line(&format!("          {}", format::wrap_after_label(line)));
+    }
+
+    match save_trace(server, path, &format!("{}-{name}", server.name()), run) {
+        Ok(trace) => output::eprint_line(&format!(
+            "          {} inspect {} --why",
+            invocation::command_name(),
+            format::quote_path(&trace)
+        )),
+        Err(error) => error.warn(),
+    }
+}
+
+/// Returns a reminder of each violation in a server's trial, for a command that doesn't repeat them.
+pub(crate) fn recall_failures(server: &Server) -> impl Iterator<Item = String> {
+    server.failed_trial_runs().map(|name| {
+        format!("`{name}` has failed; see {TRIALS_DIRECTORY}/{}-{name}.jsonl", server.name())
+    })
+}
+
+fn save_trace(
+    server: &Server,
+    description: &Path,
+    stem: &str,
+    run: &TrialRun,
+) -> Result<PathBuf, CommandError> {
+    let mut plan = run.plan.clone();
+    plan.scenario.sut = Some(format!("{SERVER_PREFIX}{}", description.display()));
+
+    let path = Path::new(TRIALS_DIRECTORY).join(format!("{stem}.jsonl"));
+    let header = recording::trace_header(&sut(server, None), &plan, &[]);
     saved_runs::write_atomically(&path, |out| {
         Recording::new(&header, None, out, &|observer| {
             run.events.iter().for_each(observer);

@@ -1,0 +1,195 @@
+//! Hints for a run whose failure may be due to the description, and not to a bug.
+//!
+//! The trial only starts the usual cluster, so a basic test is the first to use much of a
+//! description. A hint names the key that may be wrong or missing, and must follow from an
+//! observation. For example, `min-nodes` is suggested if a cluster of one never accepts a write, but
+//! not if it loses one.
+
+use std::collections::BTreeMap;
+
+use squall_history::Outcome;
+use squall_scenario::Scenario;
+use squall_simulator::RunReport;
+use squall_system::diagnostics::format_truncated;
+use squall_system::{NodeSet, Refusal};
+use squall_trace::{Event, EventKind, Phase, UnknownCause, Verdict};
+
+use crate::description::{Description, Interface, USUAL_VALUE_BYTES};
+use crate::operations::{ChangeKind, Meaning};
+
+/// The HTTP statuses which say that a request itself is wrong, whatever the state of the cluster.
+const REJECTIONS: [&str; 8] = ["400", "401", "403", "404", "405", "415", "422", "501"];
+
+const MAX_RESPONSE_BYTES: usize = 120;
+
+/// The facts about a run, up to its final power failure, from which the hints follow.
+#[derive(Default)]
+pub(crate) struct Observations {
+    pub(crate) has_faults: bool,
+    is_formed: bool,
+    is_health_checked: bool,
+    /// The nodes that have started after a fault, and have not become ready since.
+    unready: NodeSet,
+    /// The responses to each membership request since the last one that succeeded, by its number.
+    responses: BTreeMap<u64, Vec<String>>,
+    /// Whether a client program has called one of these requests unsupported.
+    is_unsupported: bool,
+}
+
+impl Observations {
+    pub(crate) fn observe(&mut self, event: &Event) {
+        match &event.kind {
+            _ if self.is_health_checked => {}
+            EventKind::Phase { name: Phase::DurabilityCheck } => self.is_health_checked = true,
+            EventKind::FaultStart { .. } => self.has_faults = true,
+            EventKind::Formed {} => self.is_formed = true,
+            EventKind::Start { node, .. } if self.has_faults => _ = self.unready.insert(*node),
+            EventKind::Ready { node } => _ = self.unready.remove(*node),
+            EventKind::AdminInvoke { id, .. } => _ = self.responses.insert(id.number, Vec::new()),
+            EventKind::AdminDone { .. } => self.responses.clear(),
+            EventKind::AdminFailed { error, .. } => {
+                self.is_unsupported |= *error == Refusal::Unsupported.name();
+            }
+            EventKind::WireResponse { id, text, .. } if id.client == 0 => {
+                if let Some(responses) = self.responses.get_mut(&id.number) {
+                    responses.push(text.trim_end().to_owned());
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Puts a hint before the reason why a run of a built-in theme has not passed, if there is one.
+    pub(crate) fn add_hint(
+        &self,
+        description: &Description,
+        scenario: &Scenario,
+        report: &mut RunReport,
+    ) {
+        let Some(theme) = &scenario.theme else { return };
+        if report.verdict == Verdict::Pass {
+            return;
+        }
+
+        let mut operations = report.history.operations.iter();
+        let has_written = operations.any(|operation| {
+            !operation.op.is_read() && matches!(operation.outcome, Outcome::Ok { .. })
+        });
+        let has_worked = self.is_formed && (has_written || !description.has_clients());
+
+        let hint = if let Some(hint) = self.describe_change(theme) {
+            if self.is_change_rejected(description) {
+                let reason = format!("{} does not work as described: {hint}", description.name);
+                report.verdict = Verdict::unknown(UnknownCause::Unsupported, reason);
+                return;
+            }
+            Some(hint)
+        } else if theme == "large-values" {
+            describe_large_values(report)
+        } else if has_worked || self.has_faults {
+            self.describe_unready_node(theme)
+        } else {
+            describe_failed_start(description, scenario, theme)
+        };
+
+        match (&mut report.verdict, hint) {
+            (Verdict::Fail(found), Some(hint)) => {
+                found[0].message = format!("{hint}. {}", found[0].message);
+            }
+            // The usual cluster has passed its trial, so this must not stop the other runs of a sweep.
+            (Verdict::Unknown(why), Some(hint)) => {
+                why.reason = format!("{hint}. {}", why.reason);
+                why.cause = UnknownCause::UnsuitableScenario;
+            }
+            _ => {}
+        }
+    }
+
+    /// Shows the response to a basic test's membership request, if that has never succeeded.
+    fn describe_change(&self, theme: &str) -> Option<String> {
+        let tables = match theme {
+            "add-node" => "[add]",
+            "remove-node" => "[remove]",
+            "promote-learner" => "[add-learner] or [promote]",
+            _ => return None,
+        };
+
+        // An error says more than the list of members, which Squall requests before each attempt.
+        let responses = self.responses.values().next()?;
+        let response = responses.iter().max_by_key(|response| !response.starts_with('2'))?;
+        let response = format_truncated(response, MAX_RESPONSE_BYTES);
+        Some(format!("the request of {tables} never succeeded, and got the response `{response}`"))
+    }
+
+    /// Returns whether the leader has called each attempt of a membership request malformed.
+    fn is_change_rejected(&self, description: &Description) -> bool {
+        let Interface::Http(operations) = &description.interface else {
+            return self.is_unsupported;
+        };
+        let Some(responses) = self.responses.values().next() else { return false };
+
+        // The description may declare such a status as a temporary refusal.
+        let mut errors = responses.iter().filter(|response| !response.starts_with('2')).peekable();
+        errors.peek().is_some()
+            && errors.all(|response| {
+                let kinds = ChangeKind::ALL.into_iter();
+                let mut endpoints = kinds.filter_map(|kind| operations.change_endpoint(kind));
+                REJECTIONS.iter().any(|status| response.starts_with(status))
+                    && endpoints.all(|endpoint| {
+                        !matches!(endpoint.interpret(response), Some((Meaning::Refused, _)))
+                    })
+            })
+    }
+
+    /// Names the keys with which a procedure has started a node that never became ready.
+    fn describe_unready_node(&self, theme: &str) -> Option<String> {
+        let node = self.unready.iter().next()?;
+        let keys = match (theme, node) {
+            ("recover-quorum", 1) => "`recover` and `recover-setup`",
+            ("replace-node", 2) => "`replace` and `join`",
+            ("recover-quorum", _) | ("add-node" | "promote-learner", 4) => "`join`",
+            _ => return None,
+        };
+        Some(format!("n{node} never became ready; unless that is a bug, check {keys}"))
+    }
+}
+
+/// Suggests `max-value-bytes`, if the run has written a large value.
+fn describe_large_values(report: &RunReport) -> Option<String> {
+    let values = report.history.operations.iter().filter_map(|operation| operation.op.value());
+    let bytes = values.map(|value| value.len()).max()?;
+    (bytes > USUAL_VALUE_BYTES as usize).then(|| {
+        format!(
+            "the values had up to {bytes} bytes; if that is too much by design, set \
+             `max-value-bytes = {USUAL_VALUE_BYTES}` or the real limit in the description"
+        )
+    })
+}
+
+/// Says how a cluster that has never worked differs from that of the trial.
+fn describe_failed_start(
+    description: &Description,
+    scenario: &Scenario,
+    theme: &str,
+) -> Option<String> {
+    let nodes = scenario.cluster.nodes;
+    if nodes != description.usual_nodes() {
+        let key = if nodes < description.usual_nodes() { "min-nodes" } else { "max-nodes" };
+        return Some(format!(
+            "three nodes work, but not a cluster of {nodes}; if that is expected, set `{key} = 3` \
+             in the description"
+        ));
+    }
+    if theme == "upgrade" {
+        return Some("the server works, but not with `previous-command`".to_owned());
+    }
+    if !theme.starts_with("settings-") {
+        return None;
+    }
+
+    let chosen = description.settings.iter().filter_map(|setting| {
+        let alternative = setting.alternative(scenario.system_options.get(&setting.name))?;
+        Some(format!("{} = `{alternative}`", setting.name))
+    });
+    Some(format!("the server works, but not with {}", Vec::from_iter(chosen).join(" and ")))
+}

@@ -1,0 +1,233 @@
+//! The basic tests: one short scenario for each thing that a cluster must survive.
+//!
+//! They are ordinary scenarios, so each ends with the health check and a power failure of all nodes.
+//! A test's name is also its `theme`, which a shrunk case keeps. Nothing else depends on a test's
+//! result: if it meets a limit of the server, [`hints`](crate::hints) says how to declare that.
+
+use squall_scenario::format_duration;
+use squall_system::Nanos;
+use squall_system::options::SECOND;
+
+use crate::Server;
+use crate::description::USUAL_VALUE_BYTES;
+
+/// The additional time for a membership change. Some servers refuse one until their members have
+/// been connected for five seconds. The health check completes a change that takes even longer.
+const CHANGE_TIME: Nanos = 5 * SECOND;
+
+/// The name and the purpose of each basic test, from easy to hard.
+pub const BASIC_TESTS: [(&str, &str); 15] = [
+    ("leader-crash", "The leader is killed, and comes back."),
+    ("partition", "The leader is cut off from the others for a while."),
+    ("graceful-stop", "The leader is asked to stop, and starts again."),
+    ("power-failure", "All nodes lose power, and every write that wasn't synced."),
+    ("lost-node", "n1 is lost for good, and the others restart without it."),
+    ("large-values", "A client writes values of up to 1 MB."),
+    ("one-voter", "A cluster of one starts and restarts."),
+    ("five-voters", "A cluster of five starts and restarts."),
+    ("settings-N", "Each setting has its Nth alternative, from 2 on."),
+    ("add-node", "A fourth voter joins."),
+    ("remove-node", "A follower is removed."),
+    ("promote-learner", "A learner joins, and becomes a voter."),
+    ("replace-node", "n2 loses its disk, and is replaced."),
+    ("recover-quorum", "The cluster is rebuilt from n1 alone."),
+    ("upgrade", "The nodes move from the previous release, one at a time."),
+];
+
+/// The parts in which the tests differ.
+#[derive(Default)]
+struct Test {
+    /// The number of voters, unless it is the usual one.
+    nodes: Option<u64>,
+    /// The time that the faults take, or `None` if the cluster only starts and restarts.
+    duration: Option<Nanos>,
+    /// The faults and any other keys, in TOML.
+    keys: String,
+}
+
+impl Test {
+    fn lasting(duration: Nanos, keys: String) -> Self {
+        Test { nodes: None, duration: Some(duration), keys }
+    }
+}
+
+impl Server {
+    /// Returns the names of the tests that a default sweep runs before its random seeds. Those are
+    /// the runs in which the trial has seen a violation, and then the basic tests that apply.
+    #[must_use]
+    pub fn basic_tests(&self) -> Vec<String> {
+        let mut names = Vec::from_iter(self.failed_trial_runs().map(str::to_owned));
+        names.extend(self.applicable_tests().into_iter().map(|(name, _)| name));
+        names
+    }
+
+    /// Returns the scenario of a basic test or of one of the trial's runs, as text. Returns `None`
+    /// if there is no such test, or if it doesn't apply to this server.
+    #[must_use]
+    pub fn basic_test(&self, name: &str) -> Option<String> {
+        let mut tests = self.applicable_tests();
+        tests.extend(self.calibration.scenarios.clone());
+        tests.into_iter().find(|(other, _)| other == name).map(|(_, text)| text)
+    }
+
+    /// Returns the name and the scenario of each basic test that applies.
+    fn applicable_tests(&self) -> Vec<(String, String)> {
+        let mut scenarios = Vec::new();
+        for (name, about) in BASIC_TESTS {
+            let tests = match self.fault_test(name).or_else(|| self.procedure_test(name)) {
+                Some(test) => vec![(name.to_owned(), test)],
+                None if name == "settings-N" => self.settings_tests(),
+                None => continue,
+            };
+            for (name, test) in tests {
+                let text = self.test_text(&name, about, &test);
+                scenarios.push((name, text));
+            }
+        }
+        scenarios
+    }
+
+    fn test_text(&self, name: &str, about: &str, test: &Test) -> String {
+        let timescale = self.calibration.timescale;
+        let nodes = test.nodes.unwrap_or(self.description.usual_nodes());
+        let roles = self.description.role_counts();
+        let think = format_duration(timescale);
+        let timeout = format_duration(2 * timescale);
+        let keys = &test.keys;
+
+        // The cluster may take longer to form than in the trial, for example after a split vote.
+        let lead = 2 * self.calibration.formation + 3 * timescale;
+        let duration = format_duration(test.duration.map_or(timescale, |faults| lead + faults));
+
+        format!(
+            "about = \"{about}\"
+             theme = '{name}'
+             cluster.nodes = {nodes}
+             cluster.roles = {roles}
+             cluster.clients = 1
+             limits = {{ duration = '{duration}', probe = 0, available-within = '0s' }}
+             budget.data-loss = 1
+             disk = {{ survive = {survive}, tear = 0 }}
+             workload.keys = 2
+             workload.sessions = false
+             workload.external = false
+             workload.pace.closed.think = '{think}'
+             workload.mix = {{ get = 1, put = 3 }}
+             workload.attempt-timeout = '{timeout}'
+             workload.op-timeout = '{timeout}'
+             {keys}",
+            // A missing sync should fail one test, and not all of them.
+            survive = u8::from(name != "power-failure"),
+        )
+    }
+
+    /// Returns a fault that starts this many `timeouts` after the cluster has formed.
+    fn fault(&self, timeouts: u64, kind: &str, keys: &str) -> String {
+        let after = format_duration(timeouts * self.calibration.timescale);
+        let when = format!("{{ event = 'k:cluster.formed', after = '{after}' }}");
+        format!("[[fault]]\n{kind} = {{ when = {when}, {keys} }}\n")
+    }
+
+    /// Returns the test with this name, if it applies and needs no procedure from the description.
+    fn fault_test(&self, name: &str) -> Option<Test> {
+        let description = &self.description;
+        let restarts = !description.is_volatile;
+        let is_cluster = !description.is_single_node;
+        let bytes = description.max_value_bytes;
+        let outage = 4 * self.calibration.timescale;
+
+        let (duration, kind, keys) = match name {
+            "leader-crash" if restarts => (outage, "crash", "target = 'leader', how = 'kill'"),
+            "partition" if is_cluster => (outage, "partition", "shape = 'isolate-leader'"),
+            "graceful-stop" if restarts => (outage / 4, "crash", "target = 'leader', how = 'stop'"),
+            "power-failure" if restarts => (outage / 4, "crash", "target = 'all', how = 'power'"),
+            "lost-node" if is_cluster => {
+                return Some(Test::lasting(outage / 4, self.fault(1, "destroy", "target = 'n1'")));
+            }
+            "large-values" if description.has_clients() && bytes > USUAL_VALUE_BYTES => {
+                let keys = format!("workload.large-values = {{ chance = 1, bytes = {bytes} }}");
+                return Some(Test::lasting(0, keys));
+            }
+            "one-voter" if is_cluster && description.can_start_with(1) => {
+                return Some(Test { nodes: Some(1), ..Test::default() });
+            }
+            "five-voters" if description.can_start_with(5) => {
+                return Some(Test { nodes: Some(5), ..Test::default() });
+            }
+            _ => return None,
+        };
+        let keys = format!("for = '{}', {keys}", format_duration(duration));
+        Some(Test::lasting(duration, self.fault(1, kind, &keys)))
+    }
+
+    /// Returns the test with this name, if it is that of a procedure which the description has.
+    fn procedure_test(&self, name: &str) -> Option<Test> {
+        let description = &self.description;
+        let changes_members = description.can_change_members();
+        let timescale = self.calibration.timescale;
+
+        Some(match name {
+            "add-node" if changes_members => {
+                self.change_test(&[self.fault(1, "reconfigure", "for = '60m', add = ['n4']")])
+            }
+            "remove-node" if changes_members => {
+                let removal = "for = '60m', kind = 'remove', voters = [2, 3]";
+                self.change_test(&[self.fault(1, "membership", removal)])
+            }
+            "promote-learner" if changes_members && description.capabilities().learners => {
+                let learner = self.fault(1, "reconfigure", "for = '60m', learner = ['n4']");
+                let promotion = "reconfigure = { when = 'k:admin.ok', for = '60m', add = ['n4'] }";
+                self.change_test(&[learner, format!("[[fault]]\n{promotion}\n")])
+            }
+            "replace-node" if description.replacement.is_some() => {
+                let wipe = "for = '1ms', node = 'n2', what = 'wipe'";
+                Test::lasting(timescale, self.fault(1, "disk", wipe))
+            }
+            "recover-quorum" if description.start.recover.is_some() => {
+                let force = "for = '1ms', node = 'n1', how = 'stop', setup.members = ['n1']";
+                Test::lasting(timescale, self.fault(1, "restart", force))
+            }
+            "upgrade" if description.previous_start.is_some() => {
+                let roles = description.roles.values().map(|role| role.nodes);
+                let nodes = description.usual_nodes() + roles.sum::<u64>();
+                let mut keys = "node.release = 1\n".to_owned();
+                for node in 1..=nodes {
+                    let step = "for = '1ms', how = 'stop', setup.release = 2";
+                    keys +=
+                        &self.fault(3 * node - 2, "restart", &format!("node = 'n{node}', {step}"));
+                }
+                Test::lasting((3 * nodes - 2) * timescale, keys)
+            }
+            _ => return None,
+        })
+    }
+
+    /// Returns a test in which each of these membership `changes` must succeed. They are optional as
+    /// faults, because they may do so as late as in the health check.
+    fn change_test(&self, changes: &[String]) -> Test {
+        let count = changes.len() as u64;
+        let mut keys = format!(
+            "cluster.spares = 1
+             assert = [{{ name = 'change-succeeds', count = 'k:admin.ok', at-least = {count} }}]\n"
+        );
+        for change in changes {
+            keys += &format!("{change}optional = true\n");
+        }
+        Test::lasting(count * CHANGE_TIME.max(4 * self.calibration.timescale), keys)
+    }
+
+    /// Returns a test for the second alternatives of the settings, one for the third, and so on. A
+    /// description may repeat an alternative to make it likelier, which needs no further test.
+    fn settings_tests(&self) -> Vec<(String, Test)> {
+        let mut tests = std::collections::BTreeMap::<usize, Test>::new();
+        for setting in &self.description.settings {
+            for (index, alternative) in setting.alternatives.iter().enumerate().skip(1) {
+                if !setting.alternatives[..index].contains(alternative) {
+                    let test = tests.entry(index + 1).or_default();
+                    test.keys += &format!("node.{} = {}\n", setting.name, index + 1);
+                }
+            }
+        }
+        tests.into_iter().map(|(position, test)| (format!("settings-{position}"), test)).collect()
+    }
+}

@@ -1,0 +1,126 @@
+//! Tests of the basic tests, and of the hints for their failures.
+
+use squall_trace::{Exemption, UnknownCause};
+
+use super::defects::single_node_with;
+use super::operator::scripted;
+use super::procedures::{CHANGES, LEARNERS, RECOVERY};
+use super::*;
+
+/// Runs a basic test, with a short deadline.
+pub(super) fn run_basic(server: &Server, name: &str) -> RunReport {
+    let text = server.basic_test(name).expect(name);
+    let deadline = [("limits.settle".to_owned(), "2s".to_owned())];
+    let scenario = squall_scenario::parse_scenario("basic.toml", &text, &deadline)
+        .unwrap_or_else(|error| panic!("{}", error.render(false)));
+    server.run(&build_plan(&scenario, 1), None, &mut |_| {})
+}
+
+#[track_caller]
+pub(super) fn assert_basic_fails(server: &Server, name: &str, expected: &str) {
+    let verdict = run_basic(server, name).verdict;
+    let message = verdict.violations().first().map(|found| &found.message);
+    assert!(message.is_some_and(|text| text.contains(expected)), "{name}: {verdict:?}");
+}
+
+/// Returns a cluster that runs `script` in each start. Only n1 stores data.
+fn cluster(script: &str, keys: &str) -> Server {
+    scripted(&format!("{script}\nexec FIXTURE proxy {{id}}"), keys)
+}
+
+#[test]
+fn correct_server_passes_every_test_that_applies() {
+    let server = load(&defects::description("")).unwrap().try_out(None).unwrap();
+    let expected = "leader-crash partition graceful-stop power-failure lost-node large-values \
+                    one-voter five-voters add-node remove-node upgrade";
+    assert_eq!(server.basic_tests().join(" "), expected);
+    for name in server.basic_tests() {
+        assert_eq!(run_basic(&server, &name).verdict, Verdict::Pass, "{name}");
+    }
+}
+
+#[test]
+fn missing_sync_only_fails_the_test_of_a_power_failure() {
+    let server = scripted("exec FIXTURE rename-unsynced", "single-node = true");
+    let mut tests = server.basic_tests();
+    tests.retain(|name| run_basic(&server, name).verdict != Verdict::Pass);
+    assert_eq!(tests, ["power-failure"]);
+}
+
+#[test]
+fn limit_on_the_size_of_a_cluster_must_be_declared() {
+    let script = "[ {nodes} = 3 ] || exit 1";
+    for (name, nodes, line) in
+        [("one-voter", 1, "min-nodes = 3"), ("five-voters", 5, "max-nodes = 3")]
+    {
+        let has_seed = |server| {
+            swarm_plans(server, &[], 300).iter().any(|plan| plan.scenario.cluster.nodes == nodes)
+        };
+        let undeclared = cluster(script, "");
+        assert_basic_fails(&undeclared, name, line);
+        assert!(has_seed(&undeclared));
+
+        let declared = cluster(script, line);
+        assert!(declared.basic_test(name).is_none() && !has_seed(&declared));
+    }
+    assert!(load(&(description(&[]) + "max-nodes = 2")).is_err());
+}
+
+#[test]
+fn each_distinct_setting_must_work() {
+    let keys = "single-node = true\nsettings.guard = [true, true, false]";
+    let server = scripted("{guard} && exec FIXTURE rename", keys);
+    assert!(server.basic_test("settings-2").is_none());
+    assert_basic_fails(&server, "settings-3", "but not with guard = `false`");
+}
+
+#[test]
+fn failed_procedure_names_its_keys() {
+    let keys = [CHANGES, LEARNERS, RECOVERY].concat();
+    for (name, script, hint) in [
+        ("add-node", "[ {id} = 4 ] && exit 1", "check `join`"),
+        ("replace-node", "[ {id}$1 = 2join ] && exit 1", "check `replace`"),
+        ("recover-quorum", "[ x$1 = xrecover ] && exit 1", "check `recover`"),
+    ] {
+        assert_basic_fails(&cluster(script, &keys), name, hint);
+    }
+}
+
+#[test]
+fn rejected_request_is_a_mistake_but_an_endless_refusal_is_a_failure() {
+    let with = |patterns: &str| {
+        let request = format!("{{id}}', {patterns}");
+        cluster("", &[CHANGES, LEARNERS].concat().replace("promote-n{id}', ok = '404'", &request))
+    };
+    let evidence = "[promote] never succeeded, and got the response `404`";
+
+    let verdict = run_basic(&with("ok = '200'"), "promote-learner").verdict;
+    assert_eq!(verdict.unknown_cause(), Some(UnknownCause::Unsupported), "{verdict:?}");
+    assert!(format!("{verdict:?}").contains(evidence), "{verdict:?}");
+
+    assert_basic_fails(&with("ok = '200', refused = '404'"), "promote-learner", evidence);
+}
+
+#[test]
+fn clean_refusal_of_a_large_value_passes_in_any_run() {
+    // The fixture refuses a request of more than 64 KiB.
+    let server = scripted("exec FIXTURE rename", "single-node = true");
+    let all_large = run(&server, 1, "", &[("workload.value-bytes", "100000")]).report;
+    for report in [run_basic(&server, "large-values"), all_large] {
+        assert_eq!(report.verdict, Verdict::Pass);
+        assert!(report.exemptions().contains_key(&Exemption::RefusedValue));
+    }
+}
+
+#[test]
+fn mishandled_large_value_fails_unless_it_exceeds_a_declared_limit() {
+    for defect in ["truncates-values", "large-value-deadlocks"] {
+        let server = load(&single_node_with(defect)).unwrap();
+        assert_basic_fails(&server, "large-values", "`max-value-bytes = ");
+    }
+
+    let declared = load(&single_node_with("truncates-values").replace("70_000", "4096")).unwrap();
+    assert_eq!(run_basic(&declared, "large-values").verdict, Verdict::Pass);
+    let plans = swarm_plans(&declared, &[], 200);
+    assert_eq!(plans.iter().map(|plan| plan.scenario.workload.value_bytes).max(), Some(4096));
+}
