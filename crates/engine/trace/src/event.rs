@@ -447,7 +447,7 @@ events! {
             /// The path of the file. It is empty at the entry of a function.
             path: FilePath = Text("file"),
         },
-        /// A thread of a server has been spinning for a second.
+        /// A thread of a server has been spinning for half a second.
         ThreadSpin "thread.spin" {
             /// The node that runs the server.
             node: NodeId = Node,

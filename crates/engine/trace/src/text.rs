@@ -187,7 +187,7 @@ pub fn describe_event(kind: &EventKind) -> String {
             format!("a thread dies: {}", escape_controls(detail))
         }
         EventKind::ThreadSpin { function, .. } => {
-            format!("has been spinning in {} for a second", escape_controls(function))
+            format!("has been spinning in {} for half a second", escape_controls(function))
         }
         EventKind::ThreadStall { fault, thread, call, path, .. } if path.is_empty() => {
             // An import path would push the function's own name out of a narrow line.

@@ -40,7 +40,7 @@ pub trait Observer {
     /// Records that a thread has [stalled](crate::Kernel::set_stall).
     fn thread_stalled(&mut self, _thread: u64, _place: StallPlace<'_>) {}
 
-    /// Records that a thread has been spinning in `function` for a second.
+    /// Records that a thread has been spinning in `function` for half a second.
     fn thread_spins(&mut self, _function: &str) {}
 
     /// Returns whether a spin in `function` may exceed the limit on its calls.

@@ -230,7 +230,7 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
 
     caveats.extend(tables::long_outages(summary).map(Caveat::sentence));
     let weak_runs = [
-        ("long-spins", "a thread spun for over a second (`thread.spin`)"),
+        ("long-spins", "a thread spun for over half a second (`thread.spin`)"),
         ("mostly-unsuccessful", "most reads or most writes did not succeed"),
     ];
     for (counter, what) in weak_runs {

@@ -220,7 +220,7 @@ pub struct RunReport {
     pub reached_functions: BTreeSet<u64>,
     /// The host's inputs to a server's run, for the [footer](squall_trace::TraceFooter) of its trace.
     pub host: BTreeMap<String, Vec<String>>,
-    /// The functions in which a thread of a server has spun for at least a second.
+    /// The functions in which a thread of a server has spun for at least half a second.
     pub spins: BTreeSet<String>,
     /// The name of each check, and whether the run produced anything for it to verify.
     pub exercised: Vec<(&'static str, bool)>,

@@ -30,7 +30,7 @@ const FIRST_NAP_WEIGHT: u64 = 16_384;
 const NAP_WEIGHT: u64 = 256;
 
 /// The total length of the naps from which a spin is reported.
-const LONG_SPIN: Nanos = SECOND;
+const LONG_SPIN: Nanos = SECOND / 2;
 
 /// A spin has ended once it has had no nap for this time, or once its naps are less than this
 /// fraction of its age. Brief spins that recur are thus not one long spin.
@@ -78,7 +78,7 @@ pub struct Spin {
     pub function: String,
     /// The monotonic time at which the spin counts as ended, unless it continues.
     pub ends_at: Nanos,
-    /// Whether it has lasted for a second.
+    /// Whether it has lasted for half a second.
     pub is_long: bool,
 }
 

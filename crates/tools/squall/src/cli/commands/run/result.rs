@@ -271,7 +271,7 @@ impl RunResult<'_> {
             .report
             .spins
             .iter()
-            .map(|function| format!("a thread spun in `{function}` for over a second"));
+            .map(|function| format!("a thread spun in `{function}` for over half a second"));
         caveats.splice(..0, spins.map(Caveat::sentence));
 
         self.format_health() + &self.format_excuses() + &render_caveats(&caveats, self.is_verbose)
