@@ -240,7 +240,7 @@ section! {
         pub duration: Nanos = 8 * SECOND, OptionKind::Duration(MILLISECOND);
         /// How long a healthy quorum may go without progress under ideal conditions before the run
         /// fails. The effective limit is at least twelve election timeouts. 0 selects 200 election
-        /// timeouts, and at least 10 s.
+        /// timeouts, and at least 10 s. For a server, it selects `settle` from the description.
         pub settle: Nanos = 0, OptionKind::Duration(0);
         /// Which nodes are healed when the fault phase ends: all of them, or only a quorum.
         pub heal: HealScope = HealScope::All, Choice::new("heal");

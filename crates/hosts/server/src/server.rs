@@ -345,7 +345,8 @@ impl Server {
         let result = match crate::runner::wait_longer(&adapted, &config)? {
             LongerWait::Stuck(waited) => format!("was still stuck after {}s", waited / SECOND),
             LongerWait::OutOfBudget(waited) => format!(
-                "was still stuck after {}s, when this experiment had used up its budget",
+                "was still stuck after {}s, when this experiment had used up its budget. To \
+                 wait longer, pass `--set limits.settle=600s`",
                 waited / SECOND
             ),
             LongerWait::Recovered(waited) => {

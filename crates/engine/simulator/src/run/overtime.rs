@@ -14,6 +14,10 @@ const MAX_WAIT: Nanos = 600 * SECOND;
 /// CPU time, a count gives the same result on every machine.
 const BUDGET_FACTOR: u64 = 2;
 
+/// The number of steps that it may add to any run, which takes a few CPU-seconds. A short run consists
+/// mostly of its own wait, so twice its work would never get near ten minutes.
+const MIN_BUDGET: u64 = 400_000;
+
 /// The result of waiting beyond the deadline. Each variant has the longest time without progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LongerWait {
@@ -43,7 +47,8 @@ pub(super) enum Overtime {
 impl Overtime {
     /// Starts the experiment for a run that has taken `steps`, and has `waited` in vain.
     pub(super) fn begin(steps: u64, waited: Nanos) -> Self {
-        Overtime::Running { steps_max: steps + BUDGET_FACTOR * steps, longest_wait: waited }
+        let budget = (BUDGET_FACTOR * steps).max(MIN_BUDGET);
+        Overtime::Running { steps_max: steps + budget, longest_wait: waited }
     }
 
     /// Records that the goal is still unmet, which ends a running experiment if it is at a limit.
@@ -79,6 +84,15 @@ impl Overtime {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn experiment_ends_after_twice_the_work_of_a_long_run() {
+        let mut overtime = Overtime::begin(1_000_000, 60 * SECOND);
+        overtime.record_stall(2_999_999, 90 * SECOND);
+        overtime.record_stall(3_000_000, 91 * SECOND);
+        overtime.record_recovery();
+        assert_eq!(overtime.result(), Some(LongerWait::OutOfBudget(91 * SECOND)));
+    }
 
     #[test]
     fn experiment_ends_after_ten_minutes_even_within_its_budget() {

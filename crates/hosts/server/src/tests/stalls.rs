@@ -32,6 +32,6 @@ fn longer_wait_tells_a_slow_cluster_from_a_stuck_one() {
     assert!(slow.contains("recovered after 5s") && slow.contains("`settle = \"10s\"`"), "{slow}");
 
     let stuck = examine(999).unwrap();
-    assert!(stuck.contains("still stuck after 1") && stuck.contains("budget"), "{stuck}");
+    assert!(stuck.contains("still stuck after 600s"), "{stuck}");
     assert_eq!(examine(0), None);
 }

@@ -1,5 +1,6 @@
 //! Tells the user whether a server that has stalled is slow or stuck.
 
+use squall_sweep::format::{TEXT_COLUMN, wrap_text};
 use squall_trace::{CheckId, Signature, Status};
 
 use crate::cli::printing::output;
@@ -20,5 +21,5 @@ pub(crate) fn examine(run: &PlannedRun) {
     output::eprint_line(&format!("   stall  repeating seed {seed} to see if it is slow or stuck"));
     let result = server.examine_stall(&run.plan);
     let text = result.as_deref().unwrap_or("The run doesn't end at the `settle` deadline.");
-    output::eprint_line(&format!("  result  {text}"));
+    output::eprint_line(&format!("  result  {}", wrap_text(text, TEXT_COLUMN, TEXT_COLUMN)));
 }
