@@ -10,8 +10,8 @@ use squall_linux::Exit;
 use squall_system::{DiskError, HaltReason};
 
 use super::log_lines::{
-    has_exception, has_fatal_level, is_failure, is_goroutine_heading, is_panic, is_runtime_error,
-    matches_any, may_be_reason, panic_lines, suggest_pattern,
+    Level, first_record, has_exception, has_fatal_level, is_failure, is_goroutine_heading,
+    is_panic, is_runtime_error, matches_any, may_be_reason, python_causes, suggest_pattern,
 };
 use crate::description::ExpectedExits;
 
@@ -62,10 +62,18 @@ impl LastWords {
         let repeats =
             self.lines.iter().filter(move |line| panic.is_some_and(|text| line.contains(text)));
         let message = match self.fatal_message.first() {
-            Some(first) if is_panic(first) => panic_lines(&self.fatal_message),
+            Some(first) if is_panic(first) || has_fatal_level(first) => {
+                first_record(&self.fatal_message)
+            }
             _ => &self.fatal_message,
         };
-        message.iter().chain(repeats)
+
+        // Python prints the causes of an exception above it.
+        let above = self.lines.len().saturating_sub(self.fatal_message.len());
+        let has_traceback = self.lines[..above].last().is_some_and(|line| line.starts_with("  "));
+        let causes = python_causes(&self.lines[..above]).filter(move |_| has_traceback);
+
+        message.iter().chain(repeats).chain(causes)
     }
 
     pub(super) fn names_disk_error(&self) -> bool {
@@ -77,11 +85,16 @@ impl LastWords {
         has_exception(&self.fatal_message) && has_exception(&self.lines)
     }
 
-    /// Returns whether the process has exited by itself, without a panic, an exception or a fatal line.
+    /// Returns whether the process has exited by itself, and has not reported a failure.
     pub(super) fn is_orderly(&self, exit: &Exit) -> bool {
+        let ends_with_error = self
+            .lines
+            .last()
+            .is_some_and(|line| Level::of(line) == Some(Level::Error) && may_be_reason(line));
         self.reason(exit, false) == HaltReason::Exited
             && !self.has_exception()
             && !self.has(has_fatal_level)
+            && (self.has_worked_since || !ends_with_error)
     }
 
     /// Returns the line with which a description could allow this exit, and no unrelated one.

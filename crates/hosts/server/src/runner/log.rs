@@ -22,7 +22,7 @@ use super::log_lines::{
 };
 use super::readiness::Milestone;
 use super::repeats::{MAX_REPEATS, Repeats};
-use super::thread_panics::ThreadPanics;
+use super::thread_panics::{EXCEPTION_BANNER, ThreadPanics};
 use crate::NOTE_PROGRAM;
 use crate::calibration::wording;
 use crate::layout::{LINKS, below};
@@ -322,6 +322,11 @@ impl Log {
 
 impl Observer for Log {
     fn write(&mut self, bytes: &[u8], now: Nanos) {
+        // A thread may die while another is in the middle of a line.
+        if bytes.starts_with(EXCEPTION_BANNER.as_bytes()) {
+            self.end_line(now);
+        }
+
         for &byte in bytes {
             if byte != b'\n' {
                 self.unfinished.push(byte);

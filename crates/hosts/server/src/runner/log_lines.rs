@@ -4,9 +4,9 @@
 //! The phrases here are those of the languages' runtimes and of common log formats. Whatever is
 //! specific to a server comes from its description.
 
-use squall_system::Nanos;
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
+use squall_system::{DiskError, Nanos};
 
 use crate::template::Pattern;
 
@@ -59,7 +59,7 @@ const FAILURE_WORDS: [&str; 6] = ["panic", "fatal", "assertion", "error", "excep
 const FATAL_WORDS: usize = 3;
 
 /// The phrases with which a program announces its exit.
-const FAREWELLS: [&str; 4] = ["exiting jvm", "exiting with", "exit code", "shutting down"];
+const FAREWELLS: [&str; 3] = ["exiting", "exit code", "shutting down"];
 
 /// The number of words of a fatal message that its summary keeps.
 const SUMMARY_WORDS: usize = 8;
@@ -139,17 +139,24 @@ pub(super) fn has_exception(lines: &[String]) -> bool {
     })
 }
 
-/// Returns the panic with which `lines` begin, without the log of the threads that kept running.
-pub(super) fn panic_lines(lines: &[String]) -> &[String] {
-    // The second line may be the panic's message, which can begin with any word.
-    let is_logged = |line: &String| {
-        !line.starts_with([' ', '\t'])
-            && matches!(Level::of(line), Some(Level::Harmless | Level::Error))
-    };
-    match lines.iter().skip(2).position(is_logged) {
-        Some(offset) => &lines[..2 + offset],
-        None => lines,
-    }
+/// Returns the panic or the fatal record with which `lines` begin, without the log that follows it.
+pub(super) fn first_record(lines: &[String]) -> &[String] {
+    // Rust's message is on the second line, and can begin with any word.
+    let least = if lines[0].contains(" panicked at ") { 2 } else { 1 };
+    let next = lines
+        .iter()
+        .skip(least)
+        .position(|line| !line.starts_with([' ', '\t']) && Level::of(line).is_some());
+    next.map_or(lines, |offset| &lines[..least + offset])
+}
+
+/// Returns the exceptions from which Python has raised the last one of `lines`, as in `raise A from B`.
+pub(super) fn python_causes(lines: &[String]) -> impl Iterator<Item = &String> {
+    let pairs = lines.windows(2).rev();
+    let chain = pairs.take_while(|pair| !pair[1].starts_with("During handling of the above"));
+    chain
+        .filter(|pair| pair[1].starts_with("The above exception was the direct cause"))
+        .map(|pair| &pair[0])
 }
 
 /// Returns whether `line` could be the reason for an exit, unlike "INFO stopped" or "exiting with 1".
@@ -204,6 +211,16 @@ pub(super) fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Opti
         let is_logged = Level::of(last).is_some();
         found = found.or(causes.filter(|cause| !is_logged || serious.contains(cause)).last());
     }
+
+    // A last sentence that bypasses the log outranks a logged error, which may have been survived.
+    if let [.., (_, logged), last @ (_, text)] = serious.as_slice()
+        && Level::of(logged).is_some()
+        && Level::of(text).is_none()
+        && text.starts_with(char::is_alphabetic)
+        && constant_words(text).len() > HEADING_WORDS
+    {
+        found = found.or(Some(last));
+    }
     found = found.or(serious.iter().rfind(|(_, line)| is_failure(line)));
 
     // Settle for the last line that may be a reason.
@@ -226,7 +243,8 @@ fn is_marked_as(line: &str, word: &str) -> bool {
 
 pub(super) fn is_failure(line: &str) -> bool {
     let lower = line.to_lowercase();
-    let has_word = FAILURE_WORDS.iter().any(|word| lower.contains(word));
+    let has_word =
+        FAILURE_WORDS.iter().any(|word| lower.contains(word)) || DiskError::is_named_in(line);
     !is_stack_frame(line)
         && (has_word || matches!(Level::of(line), Some(Level::Error | Level::Fatal)))
 }
@@ -288,12 +306,13 @@ pub(super) fn signature(lines: &[&str], position: usize) -> String {
     summary
 }
 
-/// Returns a pattern that matches a fatal `message` in any run, or `None` if it has no constant words.
+/// Returns a pattern that matches a fatal `message` in any run, or `None` if it is too generic.
 ///
 /// For example, `00:02 FATAL cannot sync /data/7.wal at 96` becomes `FATAL cannot sync * at`.
 pub(super) fn suggest_pattern(message: &[String]) -> Option<String> {
-    // Rust and C++ print their message below the banner.
+    // Rust and C++ print their message below the banner. Many C++ exceptions only have a class.
     let line = match message {
+        [banner, next, ..] if next.ends_with(" std::exception") => banner,
         [banner, next, ..] if banner.contains(" panicked at ") => next,
         [banner, next, ..] if banner.starts_with(CPP_BANNER) && next.contains("what():") => next,
         [line, ..] => message_of(without_thread(line)),
@@ -307,10 +326,16 @@ pub(super) fn suggest_pattern(message: &[String]) -> Option<String> {
         if text.len() > MAX_PATTERN_BYTES {
             break;
         }
-        if word.starts_with('/') || word.contains(|c: char| c.is_ascii_digit()) {
+        if word.starts_with('/') {
             text += if word.ends_with(' ') { "* " } else { "*" };
-        } else {
-            text += word;
+            continue;
+        }
+        for part in word.split_inclusive(|c: char| !c.is_alphanumeric()) {
+            if part.contains(char::is_numeric) {
+                text.extend(["*", part.trim_start_matches(char::is_alphanumeric)]);
+            } else {
+                text += part;
+            }
         }
     }
 
@@ -319,10 +344,10 @@ pub(super) fn suggest_pattern(message: &[String]) -> Option<String> {
         text.split('*').filter(|piece| piece.contains(char::is_alphabetic)).collect();
     let pattern = pieces.join("*").trim().to_owned();
 
-    // A level alone would match every fatal line.
-    let mut words = pattern.split(|c: char| !c.is_alphabetic());
-    let has_words = words.any(|word| word.len() > 1 && Level::parse(word).is_none());
-    has_words.then_some(pattern)
+    // A level or a single word, such as `AssertionError`, would match unrelated failures.
+    let words = pattern.split(|c: char| !c.is_alphabetic());
+    let count = words.filter(|word| word.len() > 1 && Level::parse(word).is_none()).count();
+    (count > 1).then_some(pattern)
 }
 
 /// Removes the thread's name from Java's banner, because any thread of a pool may meet the same bug.
@@ -476,6 +501,9 @@ mod tests {
             ("thread 'a' panicked at src/log.rs:7:5:\nlost \"{x}\" disk", Some("lost *x* disk")),
             ("Exception in thread \"a\" kv.LogError: closed", Some("kv.LogError: closed")),
             ("java.io.EOFException", Some("java.io.EOFException")),
+            ("a.c:7: Assertion `n==0' failed.", Some("a.c:*: Assertion `n==*' failed.")),
+            ("an instance of 'Full'\n  what():  std::exception", Some("an instance of 'Full'")),
+            ("AssertionError", None),
             ("00:02 FATAL 17", None),
         ] {
             let lines: Vec<String> = message.lines().map(str::to_owned).collect();

@@ -13,11 +13,14 @@ use std::collections::VecDeque;
 use squall_system::Nanos;
 
 use super::exit::LastWords;
-use super::log_lines::{EXPLANATION_WINDOW, panic_lines, python_function, signature};
+use super::log_lines::{EXPLANATION_WINDOW, first_record, python_function, signature};
 
 /// The number of panics that are held back at once, and the number of lines of each.
 const MAX_PANICS: usize = 16;
 const MAX_LINES: usize = 256;
+
+/// The start of the banners of Java and Python.
+pub(super) const EXCEPTION_BANNER: &str = "Exception in thread ";
 
 #[derive(Clone, Copy)]
 enum Runtime {
@@ -35,7 +38,7 @@ impl Runtime {
             Some(Runtime::Rust)
         } else if line.starts_with("Exception in thread \"") {
             Some(Runtime::Java)
-        } else if line.starts_with("Exception in thread ") && line.ends_with(':') {
+        } else if line.starts_with(EXCEPTION_BANNER) && line.ends_with(':') {
             Some(Runtime::Python)
         } else {
             None
@@ -62,10 +65,16 @@ impl PanicOutput {
         below.find(|position| !self.lines[*position].starts_with(' ')).unwrap_or(0)
     }
 
-    /// Returns the banner with the message or, for Java, with the innermost frame.
+    /// Returns the banner, with the message and the place.
     pub(super) fn detail(&self) -> String {
         let second = self.lines.get(self.fatal_line().max(1));
-        format!("{} {}", self.lines[0], second.map_or("", |line| line.trim()))
+        let mut text = format!("{} {}", self.lines[0], second.map_or("", |line| line.trim()));
+
+        let mut stack = self.lines[..self.fatal_line()].iter();
+        if let Some(frame) = stack.rfind(|line| python_function(line).is_some()) {
+            text += &format!(" ({})", frame.trim());
+        }
+        text
     }
 
     /// Returns the words that tell this panic from others.
@@ -77,11 +86,11 @@ impl PanicOutput {
     /// Returns the panic alone, because the output of other threads must not excuse it.
     pub(super) fn last_words(&self) -> LastWords {
         let fatal_message = match self.runtime {
-            Runtime::Rust | Runtime::Java => panic_lines(&self.lines).to_vec(),
+            Runtime::Rust | Runtime::Java => first_record(&self.lines).to_vec(),
             Runtime::Python => vec![self.lines[self.fatal_line()].clone()],
         };
         LastWords {
-            lines: [&self.lines[..1], &fatal_message].concat(),
+            lines: [&self.lines[..self.fatal_line()], &fatal_message].concat(),
             fatal_message,
             has_worked_since: false,
         }
@@ -116,6 +125,16 @@ impl ThreadPanics {
     pub(super) fn take_due(&mut self, now: Nanos) -> Vec<PanicOutput> {
         let count = self.0.partition_point(|panic| panic.at + EXPLANATION_WINDOW <= now);
         self.0.drain(..count).collect()
+    }
+
+    /// Drops the panic that explains an exit, and those that follow its fatal line. An earlier one is
+    /// a separate bug, which an excused exit must not hide.
+    pub(super) fn drop_last_words(&mut self, words: &LastWords) {
+        let Some(fatal) = words.fatal_message.first() else { return };
+        self.0.retain(|panic| {
+            !panic.last_words().lines.contains(fatal)
+                && !words.fatal_message.contains(&panic.lines[0])
+        });
     }
 
     /// Drops the panics that belong to the failure of a process which started at `started_at`.

@@ -43,6 +43,9 @@ fn exit_after_a_disk_error_must_name_the_error() {
     let panic = |message: &str| format!("echo 'panic: {message}'; exit 2");
     for reaction in [
         "kill -KILL $!; echo ERROR no space left; sleep 1; echo INFO stopped; exit 1",
+        "echo cannot append: no space left; echo exiting; exit 1",
+        "echo 'OSError: [Errno 28]'; echo The above exception was the direct cause; \
+         echo '  File \"kv.py\", line 7, in put'; echo RuntimeError; exit 1",
         "kill -KILL $!; echo FATAL no space left; sleep 0.2; kill -ABRT $$",
         "sleep 0.15; echo 'fatal: No space left on device'; exit 1",
         &format!("sleep 0.15; {}", panic("no space left on device")),
@@ -52,9 +55,11 @@ fn exit_after_a_disk_error_must_name_the_error() {
     }
 
     for (reaction, summary) in [
+        ("echo FATAL bad index; echo ERROR no space left; exit 1", "bad-index"),
+        ("echo ERROR no space left; echo the log has gaps; exit 1", "the-log-has-gaps"),
         ("echo fatal: bad index; exit 1", "bad-index"),
         ("kill -KILL $!; echo ERROR no space left; sleep 1; echo bad index; exit 1", "bad-index"),
-        ("echo No space left on device; sleep 0.15; exit 1", "exit"),
+        ("echo No space left on device; sleep 0.15; exit 1", "no-space-left-on-device"),
         (&format!("echo No space left on device; {}", panic("bad index")), "bad-index"),
         ("echo assertion failed; kill -ABRT $$", "assertion-failed"),
     ] {
@@ -326,7 +331,7 @@ fn graceful_stop_may_only_end_with_the_declared_status() {
     with("echo INFO bye; exit 1", declared).assert_excused(Exemption::DeclaredExit);
 
     with("echo giving up; exit 2", declared).assert_fails("sut/halt#giving-up");
-    with("echo FATAL bad index; exit 1", declared).assert_fails("sut/halt#bad-index");
+    with("echo ERROR bad index; exit 1", declared).assert_fails("sut/halt#bad-index");
     with("echo 'panic: closed'; exit 1", declared).assert_fails("sut/halt#closed");
     after_disk_error("exit 1", declared).assert_fails("sut/halt#exit (disk-error)");
 }
@@ -499,6 +504,11 @@ fn thread_that_dies_has_the_excuses_of_an_exit() {
     assert!(after_disk_error(&unrelated, "").signature().starts_with("sut/panic#bad-term"));
     after_disk_error(&unrelated, "expected-exits = ['bad term']")
         .assert_excused(Exemption::DeclaredExit);
+
+    // Neither an unfinished line nor an excused exit hides the death of another thread.
+    let steps = "printf busy; echo 'Exception in thread \"a\" kv.GapException: bad term'; \
+                 echo FATAL no space left; exit 1";
+    assert!(after_disk_error(steps, "").signature().starts_with("sut/panic#bad-term"));
 
     let later_exit = format!("{named}; sleep 0.15; echo fatal: bad index; exit 1");
     assert!(after_disk_error(&later_exit, "").signature().starts_with("sut/halt#bad-index"));

@@ -56,16 +56,19 @@ fn suggest_declaration(
 ) -> Option<String> {
     // Some servers panic on purpose if their disk fails, during a stop, or if they can't join.
     let is_stopping = machine.phase == Phase::Stopping;
+    let has_disk_error = machine.log.borrow().has_disk_error;
     let may_be_by_design = match facts.reason {
         HaltReason::Exited => true,
-        HaltReason::Aborted => {
-            machine.log.borrow().has_disk_error || is_stopping || !machine.has(Milestone::BeenReady)
-        }
+        HaltReason::Aborted => has_disk_error || is_stopping || !machine.has(Milestone::BeenReady),
         _ => false,
     };
 
     let is_declared = facts.process.is_some_and(|process| process.is_declared);
-    if may_be_by_design && !is_declared { words.declaration(exit, is_stopping) } else { None }
+    if may_be_by_design && !is_declared {
+        words.declaration(exit, is_stopping && !has_disk_error)
+    } else {
+        None
+    }
 }
 
 /// Returns the halt for a process that Squall cannot run.
@@ -127,13 +130,22 @@ fn judge_child(machine: &mut NodeMachine, child: FailedChild) {
 
 /// Reports the panics that the server has survived, if they are due at the time `now`.
 pub(super) fn report_thread_panics(machine: &NodeMachine, now: Nanos) {
+    if machine.log.borrow().thread_panics.deadline().is_none() {
+        return;
+    }
+
     // An unexpected exit is judged by its last words, but a successful stop must not hide a panic.
     let due = match machine.kernel.exit() {
         None => now,
         Some(exit) if is_success(shell_status(exit)) && machine.phase == Phase::Stopping => {
             Nanos::MAX
         }
-        Some(_) => return machine.log.borrow_mut().thread_panics.attribute_to_exit(0),
+        Some(exit) => {
+            let mut log = machine.log.borrow_mut();
+            let words = log.last_words(exit, 0, machine.kernel.now());
+            log.thread_panics.drop_last_words(&words);
+            Nanos::MAX
+        }
     };
 
     let panics = machine.log.borrow_mut().thread_panics.take_due(due);
