@@ -226,6 +226,22 @@ fn eligible_candidate_gets_the_vote() {
 }
 
 #[test]
+fn refusal_may_answer_an_earlier_request_from_the_mailbox() {
+    let refuses_in_term_2 = |has_answered: bool| {
+        let mut cluster = fresh();
+        cluster.campaign(1, 1, 2).sync(1).request_vote(1, 1, 2);
+        if has_answered {
+            cluster.vote(2, 1, 1).sync(2).send(2, 1, accept(VoteResponse, 1));
+        }
+        cluster.campaign(1, 2, 3).sync(1).request_vote(1, 2, 2);
+        cluster.send(2, 1, message(VoteResponse, 2).with_reject(true));
+        cluster
+    };
+    refuses_in_term_2(false).conforms();
+    refuses_in_term_2(true).breaks("vote-refused");
+}
+
+#[test]
 fn leader_has_received_votes_from_every_majority() {
     let candidate = || {
         let mut cluster = fresh();

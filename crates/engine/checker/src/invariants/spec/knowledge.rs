@@ -491,6 +491,8 @@ pub(super) struct VoteRequest {
     pub(super) last: Option<Position>,
     /// A reason why the node must refuse, if there was one for every copy of the request.
     pub(super) objection: Option<Objection>,
+    /// The number of the peer's requests, from this one onward, that the node has not answered.
+    pub(super) unanswered: u32,
 }
 
 /// A reason why a node must refuse a vote or pre-vote.
@@ -788,16 +790,20 @@ impl Knowledge {
             if request.kind == Vote { &mut peer.vote_request } else { &mut peer.pre_vote_request };
         if term < latest.term.max(state.term) {
             latest.last = None;
+            latest.unanswered += 1;
             return;
         }
 
         // A response can't be matched to a particular copy of a repeated request, so the node may
         // grant the vote if any copy was acceptable.
         if term > latest.term {
-            *latest = VoteRequest { term, seq: now.seq, last: request.position(), objection };
+            // An earlier request may still be in the mailbox, and be refused in this term.
+            let last = if latest.unanswered == 0 { request.position() } else { None };
+            *latest = VoteRequest { term, seq: now.seq, last, objection, unanswered: 0 };
         } else if objection.is_none() {
             latest.objection = None;
         }
+        latest.unanswered += 1;
 
         if request.kind == Vote {
             peer.contact = Some(Contact { from, term, is_leader: false, delivered: now });

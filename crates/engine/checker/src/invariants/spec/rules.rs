@@ -100,6 +100,11 @@ impl Step<'_> {
         self.check_removed_change();
         self.check_declared_commit(to, message);
 
+        if message.kind == VoteResponse {
+            let request = &mut self.knowledge.peer(to).vote_request;
+            request.unanswered = request.unanswered.saturating_sub(1);
+        }
+
         let term = message.term;
         let is_accepted = message.reject == Some(false);
         match message.kind {
