@@ -10,6 +10,15 @@
 //! old cluster's terms and its most recent commits are void. The checker then treats the forced
 //! voters as a new cluster that inherits the log prefix that all of them held. Writes that were
 //! acknowledged beyond that prefix may be lost.
+//!
+//! # Servers
+//!
+//! A server's events are checked like a library's, but less is known about their circumstances:
+//!
+//! * It may build its cluster one member at a time, so its initial configuration is unknown.
+//! * It recovers through the page cache, so a recovered term or vote need not be durable yet.
+//! * Its process may start again while its machine stays up, as after a failed attempt to join.
+//! * It may be restarted on a wiped or damaged disk, where a library must refuse to start.
 
 use squall_history::linearizability::{SearchLimits, explain_each_key};
 use squall_history::{History, OpId, Outcome};
@@ -66,6 +75,9 @@ pub struct Checker {
     violation_log: ViolationLog,
     pub(crate) replicas: PerNode<Replica>,
     membership: MembershipTracker,
+    /// The membership according to the operator's requests alone, without any Raft events.
+    requested_membership: MembershipTracker,
+    is_server: bool,
     /// Each time that an operator forced a new set of voters.
     forced: Vec<ForcedMembership>,
     /// The sequence number of the power failure at the end of the run, after which clients read
@@ -121,7 +133,8 @@ impl Checker {
         let config_safety = ConfigSafety::new(Configuration::from(members));
         let sut = HaltCheck::new(members.voters.union(members.learners));
         let membership = MembershipTracker::new(members);
-        Checker { membership, config_safety, sut, ..Checker::default() }
+        let requested_membership = MembershipTracker::new(members);
+        Checker { membership, requested_membership, config_safety, sut, ..Checker::default() }
     }
 
     /// Lets the run pass even if no client operation succeeds.
@@ -135,6 +148,11 @@ impl Checker {
         self.has_late_events = contract.variations.contains(&RaftVariation::LateEvents);
         self.spec = Specification::new(contract);
         self.formation = contract.is_supervised.then(Formation::default);
+
+        self.is_server = contract.is_opaque;
+        if self.is_server {
+            self.config_safety = ConfigSafety::default();
+        }
     }
 
     /// Returns the readiness of the nodes, if they are servers with an operator.
@@ -156,10 +174,17 @@ impl Checker {
     }
 
     /// Returns the committed membership of the cluster.
+    ///
+    /// This decides when the cluster must make progress. A server's events don't affect it, so that
+    /// a server has the same obligations with and without them.
     #[inline]
     #[must_use]
     pub fn membership(&self) -> Membership {
-        self.membership.membership()
+        if self.is_server {
+            self.requested_membership.membership()
+        } else {
+            self.membership.membership()
+        }
     }
 
     /// Returns `true` if an operator has forced a new set of voters to recover from quorum loss.
@@ -202,6 +227,14 @@ impl Checker {
             self.replicated.observe(event);
         }
 
+        // A second recovery shows that a server's process has been started again.
+        if self.is_server
+            && let EventKind::Raft { node, raft_event: RaftEvent::Recovered { .. } } = event.kind
+            && self.replicas[node].recovered
+        {
+            self.start_process(seq, node);
+        }
+
         // The specification judges a step by the state before it, so it must see the event before
         // the replicas are updated.
         self.spec.observe(event, &self.replicas, &self.requests, &mut self.violation_log);
@@ -221,10 +254,12 @@ impl Checker {
                 let Checker { admin_responses, membership, replicas, .. } = self;
                 admin_responses.on_invoke((seq, *id), admin, membership.configuration(), replicas);
                 membership.request(*id, admin);
+                self.requested_membership.request(*id, admin);
             }
             EventKind::AdminDone { id } => {
                 self.admin_responses.on_complete(seq, *id, true, &mut self.violation_log);
                 self.membership.confirm(*id);
+                self.requested_membership.confirm(*id);
             }
             EventKind::FaultStart { kind: FaultKind::Restart, detail, .. } => {
                 self.membership.prepare_restart(detail);
@@ -370,7 +405,7 @@ impl Checker {
     /// [`DiskContents`](squall_trace::DiskContents) at the end of the run.
     #[must_use]
     pub fn can_check_disks(&self) -> bool {
-        self.violation_log.is_enabled(durability::Kind::AckedWriteLost)
+        !self.is_server && self.violation_log.is_enabled(durability::Kind::AckedWriteLost)
     }
 
     /// Returns the status of `node` as reconstructed from its Raft events.
@@ -497,6 +532,12 @@ impl Checker {
         let kept = started.map(|replica| replica.commit.min(replica.durable)).min().unwrap_or(0);
         self.forced.push(ForcedMembership { seq, kept, kept_until: self.replicated.until(voters) });
         self.membership.force(voters, kept);
+        self.requested_membership.force(voters, kept);
+
+        // A server's recovery tool may rewrite the log and the term, and reports no events.
+        if self.is_server {
+            voters.iter().for_each(|node| self.log_durability.damaged(node));
+        }
 
         self.spec.stop();
         self.committed = Committed::default();
@@ -513,9 +554,18 @@ impl Checker {
             self.force_membership(seq, voters);
         }
 
-        self.replicas[node].start(seq);
         self.removed.remove(node);
         self.violation_log.start(node);
+        self.start_process(seq, node);
+    }
+
+    /// Discards the volatile state of a node.
+    fn start_process(&mut self, seq: u64, node: NodeId) {
+        self.replicas[node].start(seq);
+        if self.is_server && self.log_durability.is_damaged(node) {
+            self.term_monotonic.replace(node);
+            self.vote_durability.replace(node);
+        }
 
         let first_unused_term = self.election_safety.start(node, self.term_monotonic.durable(node));
         self.leader_completeness.start(node, first_unused_term);
@@ -631,6 +681,13 @@ impl Checker {
                 self.admin_responses.observe(event, replica, findings);
             }
             _ => {}
+        }
+
+        if let RaftEvent::Recovered { term: Some(term), vote, .. } = *event.raft_event
+            && !self.is_server
+        {
+            self.term_monotonic.trust_recovery(event, term);
+            self.vote_durability.trust_recovery(event, term, vote);
         }
 
         // A configuration is checked only once it is committed, which may be in this event.

@@ -81,6 +81,29 @@ pub fn checks_by_raft_event() -> impl Iterator<Item = (&'static str, Vec<&'stati
     })
 }
 
+/// Returns the checks that can find a violation in Raft events of these `kinds` alone, without the
+/// summaries of any messages.
+#[must_use]
+pub fn checks_enabled_by(kinds: RaftEventKinds) -> Vec<&'static str> {
+    let mut enabled = Vec::new();
+    for (check, needs, inputs) in CHECKS {
+        let needed_events = mask(needs) & satisfiable_by_any(RaftEventKinds::ALL);
+        if needed_events == 0 || needs.contains(&AppendMessage) {
+            continue;
+        }
+
+        let can_be_exercised = needed_events & !satisfiable_by_any(kinds) == 0;
+        if can_be_exercised && inputs.iter().any(|inputs| kinds.contains_all(*inputs)) {
+            enabled.push(check.name());
+        }
+    }
+    enabled
+}
+
+fn satisfiable_by_any(kinds: RaftEventKinds) -> u32 {
+    kinds.iter().fold(0, |mask, kind| mask | satisfiable_by(kind))
+}
+
 /// Records which checks were exercised in a run.
 ///
 /// Call [`observe`](Self::observe) for every event, and then [`finish`](Self::finish) with the

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use squall_system::{DiskError, DiskFault, HaltReason, Nanos, NodeId, NodeSet, ReadPath, Role};
+use squall_system::{DiskError, DiskFault, HaltReason, Nanos, NodeId, NodeSet, ReadPath};
 use squall_trace::{CheckId, Circumstance, Event, EventKind, Subject, Violation};
 
 /// The readiness of the nodes of a run that has an operator.
@@ -82,7 +82,7 @@ impl Formation {
                 self.interrupt(*node, event.at);
             }
             EventKind::Halt { node, .. } => self.ready.remove(*node),
-            EventKind::Role { role: Role::Leader, .. } => self.has_untried_leader = true,
+            kind if kind.new_leader().is_some() => self.has_untried_leader = true,
             EventKind::Request { .. } => self.has_untried_leader = false,
             EventKind::Return { outcome, node, .. } => {
                 if let squall_history::Outcome::Ok { path, .. } = **outcome
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn first_start_ends_without_a_client_unless_a_request_goes_unserved() {
         let ready = EventKind::Ready { node: 1 };
-        let elected = EventKind::Role { node: 1, role: Role::Leader, term: None };
+        let elected = EventKind::Role { node: 1, role: squall_system::Role::Leader, term: None };
         let asked =
             EventKind::Request { node: 1, id: squall_history::OpId { client: 1, number: 1 } };
         for (kinds, is_first_start) in [

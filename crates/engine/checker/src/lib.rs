@@ -73,7 +73,7 @@ pub fn checks() -> impl Iterator<Item = Check> {
 pub use checker::Checker;
 pub use configuration::{Configuration, InitialMembers};
 pub use coverage::{CoverageTracker, ReachedPoint};
-pub use exercised::{ExercisedChecks, checks_by_raft_event};
+pub use exercised::{ExercisedChecks, checks_by_raft_event, checks_enabled_by};
 pub use formation::Formation;
 pub use invariants::convergence::diverged;
 pub use invariants::event_order::RAFT_EVENT_ORDER;

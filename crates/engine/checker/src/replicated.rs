@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use squall_history::{OpId, Outcome};
 use squall_system::options::SECOND;
-use squall_system::{Nanos, NodeSet, Output, Role};
+use squall_system::{Nanos, NodeSet, Output, RaftEvent, Role};
 use squall_trace::{Event, EventKind};
 
 use crate::per_node::PerNode;
@@ -30,12 +30,12 @@ impl Replicated {
     pub(crate) fn observe(&mut self, event: &Event) {
         match &event.kind {
             EventKind::FaultStart { .. } => self.has_faults = true,
-            EventKind::Role { node, role: Role::Leader, .. } => {
-                self.leaders = NodeSet::from_iter([*node]);
-            }
-            EventKind::Role { node, .. } | EventKind::Start { node, .. } => {
-                self.leaders.remove(*node);
-            }
+            EventKind::Role { node, role, .. }
+            | EventKind::Raft { node, raft_event: RaftEvent::Role { role, .. } } => match role {
+                Role::Leader => self.leaders = NodeSet::from_iter([*node]),
+                _ => self.leaders.remove(*node),
+            },
+            EventKind::Start { node, .. } => self.leaders.remove(*node),
             EventKind::DiskFault { node, what, .. } if what.destroys_durable_data() => {
                 self.until[*node] = 0;
             }

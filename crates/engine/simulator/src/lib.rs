@@ -57,6 +57,7 @@ pub use missed::{MissedFault, MissedOperation};
 pub use nemesis::members::{ClusterMembers, admin_requests_for as membership_steps};
 pub use nemesis::{UNRECOGNIZED_ERROR, describe_admin_request, resolve_target, unavailable_nodes};
 pub use plan::{PlannedOp, build_plan, planned_operations};
+pub use protocol::check_raft_event;
 pub use run::{
     LongerWait, RunDivergence, first_divergence, run_system, run_with_operator, wait_longer,
 };

@@ -259,6 +259,16 @@ impl Bounds {
     }
 }
 
+/// Checks that a Raft event can occur in a run with this number of `nodes`, however long that is.
+///
+/// # Errors
+///
+/// Returns a sentence about the node ID, index or term that is out of range.
+pub fn check_raft_event(event: &RaftEvent, nodes: NodeId) -> Result<(), String> {
+    let bounds = Bounds { nodes, events: i32::MAX as u64 };
+    bounds.raft_event(event).map_err(|error| error.to_string())
+}
+
 /// Checks that a timer's name is not too long and, for a periodic timer, that its period is not too
 /// short.
 pub(crate) fn check_timer(name: &'static str, after: Nanos, periodic: bool) -> Checked {

@@ -171,11 +171,11 @@ impl<'a> World<'a> {
         recorder.misses = MissTracker::new(effective_plan);
         recorder.assertions = AssertionMonitor::new(plan);
 
-        // If the system emits no `Persisted` events, a detailed trace shows which disk writes
-        // contain the clients' values.
+        // For a server, or a system without `Persisted` events, a detailed trace shows which disk
+        // writes contain the clients' values.
         let session = DiagnosticsContext::current();
         if session.wants_message_contents()
-            && !contract.raft_events.contains(RaftEventKind::Persisted)
+            && (contract.is_opaque || !contract.raft_events.contains(RaftEventKind::Persisted))
         {
             recorder.written_values = Some(WrittenValues::default());
         }

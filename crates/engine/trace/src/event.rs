@@ -12,7 +12,7 @@ use squall_history::{CowStr, OpId, Outcome};
 use squall_system::{
     AdminRequest, Contract, DiskError, DiskFault, EffectKind, FilePath, HaltReason, MessageKind,
     MessageName, MessageSummary, Nanos, NodeId, NodeSet, Op, PortableSettings, RaftEvent,
-    RaftEventKinds, RaftVariation, RequestId, RestartContract,
+    RaftEventKinds, RaftVariation, RequestId, RestartContract, Role,
 };
 
 use crate::codec::{
@@ -86,6 +86,17 @@ impl EventKind {
             EventKind::Start { reports, .. } => *reports,
             EventKind::Raft { raft_event, .. } => RaftEventKinds::of(&[raft_event.kind()]),
             _ => RaftEventKinds::NONE,
+        }
+    }
+
+    /// Returns the node that this event shows to have become the leader, whether the node has
+    /// reported a Raft event or only its status.
+    #[must_use]
+    pub fn new_leader(&self) -> Option<NodeId> {
+        match *self {
+            EventKind::Raft { node, raft_event: RaftEvent::Role { role: Role::Leader, .. } }
+            | EventKind::Role { node, role: Role::Leader, .. } => Some(node),
+            _ => None,
         }
     }
 
@@ -733,7 +744,7 @@ fields! {
         is_supervised: bool = DeclaredFlag("operator"),
         /// Whether requests and runs take much real time.
         is_expensive: bool = DeclaredFlag("expensive"),
-        /// Whether the nodes reveal nothing about their messages and logs.
+        /// Whether the nodes reveal nothing about their messages and logs, apart from any Raft events.
         is_opaque: bool = DeclaredFlag("opaque"),
         /// Whether the last two digits of a term are the ID of its candidate or leader.
         has_leader_in_term: bool = DeclaredFlag("leader-in-term"),

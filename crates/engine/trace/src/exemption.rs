@@ -60,7 +60,8 @@ exemptions! {
     /// keep its log, start again or pass the health check. Every response that it does give is
     /// checked. A server's flipped bit only counts once the server has read it. A wiped server is only
     /// excused if it can't be replaced: its description has no `replace`, it is not a voter, or other
-    /// members are lost or in doubt too. An excused server may log its `log.forbidden` lines.
+    /// members are lost or in doubt too. An excused server may log its `log.forbidden` lines. A
+    /// server whose disk was wiped or damaged may restart without the term and vote that it reported.
     DamagedNode = "damaged-node",
     /// Squall can't know which exits are by design, so a description declares them. `expected-exits`
     /// lists their messages or statuses, and `stop-status` is the status of an ordinary stop. Squall

@@ -40,7 +40,7 @@ invariant! {
 #[derive(Debug, Default)]
 pub(crate) struct ConfigSafety {
     /// Each committed configuration by index, with the node and sequence number of its first
-    /// report. The initial configuration is known even if no node reports it.
+    /// report. Except for servers, the initial configuration is known even if no node reports it.
     known: BTreeMap<u64, (Configuration, Option<(NodeId, u64)>)>,
 }
 
@@ -113,9 +113,10 @@ impl ConfigSafety {
             return;
         }
 
-        let last =
-            self.known.last_key_value().expect("the initial configuration is always present");
-        let (_, (old, first)) = last;
+        let Some((_, (old, first))) = self.known.last_key_value() else {
+            self.known.insert(new.index, (new, Some(new_event)));
+            return;
+        };
         let wrong = if new.index < old.index {
             Some(Kind::OutOfOrder)
         } else {

@@ -41,6 +41,10 @@ impl LogKept {
         self.damaged.insert(node);
     }
 
+    pub(crate) fn is_damaged(&self, node: NodeId) -> bool {
+        self.damaged.contains(node)
+    }
+
     /// Returns the index of the last entry that the node has persisted and has not truncated or
     /// replaced since.
     pub(crate) fn durable_index(&self, node: NodeId) -> u64 {

@@ -34,7 +34,7 @@ impl TermMonotonic {
         self.current[node] = (0, 0);
     }
 
-    /// Forgets the node's persisted term, because a new node is taking over its ID.
+    /// Forgets the node's persisted term, because its disk no longer has to hold it.
     pub(crate) fn replace(&mut self, node: NodeId) {
         self.durable[node] = (0, 0);
     }
@@ -71,8 +71,10 @@ impl TermMonotonic {
         }
 
         self.current[node] = (term, event.seq);
-        if matches!(event.raft_event, RaftEvent::Recovered { .. }) {
-            self.durable[node] = (term, event.seq);
-        }
+    }
+
+    /// Records that the `term` that a node has recovered in `event` is durable.
+    pub(crate) fn trust_recovery(&mut self, event: NodeEvent<'_>, term: u64) {
+        self.durable[event.node] = (term, event.seq);
     }
 }

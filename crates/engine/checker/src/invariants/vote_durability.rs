@@ -41,7 +41,7 @@ impl VoteKept {
         self.decided[node] = VoteRecord::default();
     }
 
-    /// Forgets the node's vote, because a new node is taking over its ID.
+    /// Forgets the node's vote, because its disk no longer has to hold it.
     pub(crate) fn replace(&mut self, node: NodeId) {
         self.binding[node] = VoteRecord::default();
     }
@@ -127,7 +127,14 @@ impl VoteKept {
             findings.report(Kind::Forgotten, &evidence, message);
         }
 
-        if vote != 0 && term > old.term {
+        if vote != 0 {
+            self.decided[event.node] = VoteRecord { term, candidate: vote, seq: event.seq };
+        }
+    }
+
+    /// Records that the `vote` that a node has recovered in `event` is durable.
+    pub(crate) fn trust_recovery(&mut self, event: NodeEvent<'_>, term: u64, vote: NodeId) {
+        if vote != 0 && term > self.binding[event.node].term {
             self.binding[event.node] = VoteRecord { term, candidate: vote, seq: event.seq };
         }
     }

@@ -255,7 +255,7 @@ impl<'a> Builder<'a> {
         findings.extend(diverged);
         findings.extend(server::damage(trace, actors, last.seq));
         findings.extend(operations::examine(trace, ops));
-        if !trace.reports_persistence()
+        if (trace.has_servers() || !trace.reports_persistence())
             && let Some((write, read)) = &write_and_read
         {
             findings.extend(lost_write::explain(trace, write, read));

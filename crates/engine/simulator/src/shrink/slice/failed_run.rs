@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use squall_history::OpId;
 use squall_scenario::{Crash, CrashPoint, Fault, FaultKind, Scenario, ScriptedFault};
 use squall_system::options::MILLISECOND;
-use squall_system::{Nanos, NodeId, NodeSet, Op, Role};
+use squall_system::{Nanos, NodeId, NodeSet, Op};
 use squall_trace::{CheckId, Circumstance, Event, EventKind, FaultId, Phase, Violation};
 
 use crate::shrink::pin::{self, ObservedFault};
@@ -88,10 +88,7 @@ impl FailedRun {
             EventKind::Invoke { id, op } if violation.ops.contains(id) && op.is_read() => Some(op),
             _ => None,
         });
-        let leaders = events.iter().filter_map(|event| match event.kind {
-            EventKind::Role { node, role: Role::Leader, .. } => Some((event.at, node)),
-            _ => None,
-        });
+        let leaders = events.iter().filter_map(|event| Some((event.at, event.kind.new_leader()?)));
 
         let mut run = FailedRun {
             scenario: scenario.clone(),
