@@ -87,7 +87,7 @@ pub use kernel::stall::StallPoint;
 pub use kernel::{Kernel, Machine};
 pub use meter::Meter;
 pub use mounts::{Mounts, Source, shown_permissions, shows_modification_time};
-pub use observer::{ASSERTIONS_PATH, Observer, PathUse, StallPlace, Stream};
+pub use observer::{Observer, PathUse, ReportDevice, StallPlace, Stream};
 pub use program::{Exit, FailedChild, Program};
 pub use ptrace::clock::{Clock, monotonic};
 pub use ptrace::core_file::StoppedProcess;

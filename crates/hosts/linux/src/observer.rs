@@ -6,8 +6,25 @@ use squall_system::Nanos;
 
 use crate::program::Exit;
 
-/// The device whose output goes to [`Observer::write_assertions`].
-pub const ASSERTIONS_PATH: &str = "/dev/assertions";
+/// A device whose output goes to [`Observer::write_report`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReportDevice {
+    /// The file for the results of the Antithesis SDKs' assertions.
+    Assertions,
+    /// The file for a server's Raft events.
+    RaftEvents,
+}
+
+impl ReportDevice {
+    /// Returns the path at which programs open the device.
+    #[must_use]
+    pub const fn path(self) -> &'static str {
+        match self {
+            ReportDevice::Assertions => "/dev/assertions",
+            ReportDevice::RaftEvents => "/dev/raft-events",
+        }
+    }
+}
 
 /// The recipient of a machine's output, and of the other facts that its owner may want to know.
 ///
@@ -22,8 +39,8 @@ pub trait Observer {
         false
     }
 
-    /// Receives bytes that a process has written to [`ASSERTIONS_PATH`].
-    fn write_assertions(&mut self, _bytes: &[u8], _now: Nanos) {}
+    /// Receives bytes that a process has written to a [`ReportDevice`].
+    fn write_report(&mut self, _device: ReportDevice, _bytes: &[u8], _now: Nanos) {}
 
     /// Receives the output of the [guest](crate::Kernel::start_guest) and of its children.
     fn write_guest(&mut self, _stream: Stream, _bytes: &[u8]) {}

@@ -1,6 +1,6 @@
 //! The configuration of a server for one run.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use squall_scenario::ClusterOptions;
 use squall_system::{Contract, Nanos, NodeId, NodeSet, OpKind};
-use squall_trace::Query;
+use squall_trace::{Event, Query};
 
 use crate::calibration::{Calibration, Survey};
 use crate::description::{Description, NodeRole};
@@ -50,6 +50,8 @@ pub(crate) struct Config {
     pub(crate) used_paths: Option<Rc<RefCell<BTreeMap<String, bool>>>>,
     /// The IDs of the functions that the nodes have entered, if the run measures that.
     pub(crate) reached_functions: Option<Rc<RefCell<BTreeSet<u64>>>>,
+    /// Whether a node has written a malformed Raft event.
+    pub(crate) has_malformed_event: Rc<Cell<bool>>,
     /// The record of what the programs do, if this is a trial.
     pub(crate) survey: Option<Survey>,
 }
@@ -57,6 +59,11 @@ pub(crate) struct Config {
 impl Config {
     pub(crate) fn starts_on_previous(&self) -> bool {
         self.options.release == 1
+    }
+
+    /// Returns whether one of the plan's thread stalls waits for an event like this.
+    pub(crate) fn triggers_stall(&self, event: &Event) -> bool {
+        self.stall_triggers.iter().any(|trigger| trigger.matches(event))
     }
 
     /// Returns a node's role, or `None` if it is or may become a voter.

@@ -9,11 +9,12 @@ use std::path::{Path, PathBuf};
 use squall_scenario::{ClusterOptions, RoleName};
 use squall_simulator::operator::Replacement;
 use squall_system::options::OptionValue;
-use squall_system::{Capabilities, Nanos, NodeId, NodeSet, OptionSpec, Role};
+use squall_system::{Capabilities, Nanos, NodeId, NodeSet, OptionSpec, RaftEventKind, Role};
 
 use crate::Error;
 use crate::layout::{HERE, LINKS, Layout};
 use crate::operations::{Endpoint, Operations};
+use crate::raft_events::DeclaredEvents;
 use crate::template::Placeholder::{self, Cluster, Here, Nodes, Peers, Seconds};
 use crate::template::{Pattern, Scope, Template, describe_node};
 
@@ -76,6 +77,7 @@ pub(crate) struct Description {
     pub(crate) spin_loops: Vec<String>,
     pub(crate) expected_exits: ExpectedExits,
     pub(crate) log: LogPatterns,
+    pub(crate) raft_events: DeclaredEvents,
 
     /// The port of the voters' HTTP interface, if there is one.
     pub(crate) port: Option<u16>,
@@ -294,6 +296,7 @@ impl Description {
 
     pub(crate) fn reports_leader(&self) -> bool {
         self.log.roles.iter().any(|(role, _)| *role == Role::Leader)
+            || self.raft_events.listed.contains(RaftEventKind::Role)
     }
 
     /// Returns whether the description says when a voter is ready.

@@ -27,6 +27,7 @@ mod layout;
 mod monitor;
 mod operations;
 mod options;
+mod raft_events;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod runner;
 mod scenarios;

@@ -5,6 +5,7 @@ mod assertions;
 mod binaries;
 mod client_program;
 mod deployment;
+mod event_stream;
 mod exit;
 mod files;
 mod guest;

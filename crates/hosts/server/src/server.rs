@@ -32,7 +32,7 @@ use crate::monitor::{Monitor, SharedActivity};
 use crate::options::KernelOptions;
 use crate::runner::{Binaries, describe_inputs};
 
-/// The checks that need no Raft events, and thus apply to a server.
+/// The checks that need no Raft events, and thus apply to every server.
 const CHECKS: [CheckId; 6] = [
     CheckId::Linearizable,
     CheckId::Durability,
@@ -153,6 +153,7 @@ impl Server {
             stops_on_disk_error: true,
             needs_restart_after_disk_error: description.needs_restart_after_disk_error,
             capabilities,
+            raft_events: description.raft_events.available(),
             overrides: match (&description.previous_start, &description.start.recover) {
                 (Some(_), Some(_)) => &[ConfigOverrides::RELEASE_KEY, ConfigOverrides::MEMBERS_KEY],
                 (Some(_), None) => &[ConfigOverrides::RELEASE_KEY],
@@ -425,6 +426,7 @@ impl Server {
         if let Verdict::Unknown(why) = &mut report.verdict
             && why.cause == UnknownCause::Unsupported
             && observations.has_faults
+            && !config.has_malformed_event.get()
             && !is_trial
         {
             why.cause = UnknownCause::RunLimit;
@@ -546,6 +548,7 @@ impl Server {
             kept_data: kept_data.map(Path::to_owned),
             writes_cores: false,
             exec: None,
+            has_malformed_event: Rc::default(),
             used_paths: DiagnosticsContext::current().wants_message_contents().then(Rc::default),
             survey,
         }

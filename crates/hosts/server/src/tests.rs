@@ -10,6 +10,7 @@ mod log;
 mod operator;
 mod portable;
 mod procedures;
+mod raft_events;
 mod roles;
 mod spins;
 mod stalls;

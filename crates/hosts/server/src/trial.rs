@@ -21,7 +21,7 @@ use squall_history::Outcome;
 use squall_scenario::{Scenario, format_duration, parse_scenario};
 use squall_simulator::{RunReport, build_plan};
 use squall_system::options::{MILLISECOND, SECOND};
-use squall_system::{Nanos, Op, OpKind, Role};
+use squall_system::{Nanos, Op, OpKind};
 use squall_trace::{Event, EventKind, Phase};
 
 use crate::calibration::{Calibration, Survey, program_checksums, wording};
@@ -331,6 +331,7 @@ impl Trial<'_> {
     fn start_and_restart(&mut self) -> Result<(), Problem> {
         (self.progress)(TrialProgress::Step("starting and restarting the cluster"));
         let run = self.first_run();
+        let run = self.check_raft_events(run)?;
         let run = self.check_data_directory(run)?;
 
         if let Some(obstacle) = run.obstacle() {
@@ -380,11 +381,24 @@ impl Trial<'_> {
         Ok(())
     }
 
+    /// Fails if a listed kind of Raft event is missing, unless a setup error has cut the run short.
+    fn check_raft_events(&mut self, run: TrialRun) -> Result<TrialRun, Problem> {
+        let declared = self.description.raft_events;
+        if !matches!(run.obstacle(), Some(Obstacle::Setup(_)))
+            && let Err(text) = declared.check_reported(&run.events)
+        {
+            return Err(Problem::new(text, run));
+        }
+
+        self.calibration.notes.extend(declared.advice());
+        Ok(run)
+    }
+
     /// Fails if no line matches `log.leader`, and tells a wrong pattern from a late election.
     fn check_leader_pattern(&mut self, run: TrialRun) -> Result<TrialRun, Problem> {
         let has_leader = |run: &TrialRun| {
             let mut kinds = run.events.iter().map(|event| &event.kind);
-            kinds.any(|kind| matches!(kind, EventKind::Role { role: Role::Leader, .. }))
+            kinds.any(|kind| kind.new_leader().is_some())
         };
         if !self.description.reports_leader() || has_leader(&run) {
             return Ok(run);
@@ -395,6 +409,8 @@ impl Trial<'_> {
         let text = if has_leader(&longer) {
             "the server responds before it has elected a leader; set `log.ready` or [ready] to \
              something that shows that a node has one"
+        } else if self.description.log.roles.is_empty() {
+            "no node reported a `role` event in which it is the leader"
         } else {
             "no node logged a line that matches `leader` in [log]; correct the pattern, or remove it"
         };

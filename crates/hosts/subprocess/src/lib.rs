@@ -35,6 +35,7 @@ pub use description::{DeclaredBug, DescribeError, SystemDescription};
 pub use hang::{HangMeter, Progress};
 pub use model::{ModelError, SubprocessModel};
 pub use node::{SubprocessConfig, SubprocessMessage, SubprocessNode};
+pub use response::{parse_raft_event, raft_event_name};
 
 /// The version of the subprocess protocol. It changes whenever a protocol change could break a
 /// conforming program.

@@ -11,7 +11,7 @@ use squall_system::{
 };
 use squall_trace::Word;
 
-use crate::wire::{Base64, JsonBytes, JsonNodeSet};
+use crate::wire::{Base64, JsonBytes, JsonNodeSet, message_of, quote};
 
 /// The response to `boot` or to a batch of inputs.
 #[derive(Deserialize)]
@@ -318,6 +318,37 @@ macro_rules! json_events {
 }
 
 squall_system::raft_events!(json_events);
+
+/// Parses a `raft` effect that is on a line of its own, which is how a server reports its events.
+///
+/// # Errors
+///
+/// Returns a message that names the problem and quotes the line.
+pub fn parse_raft_event(line: &[u8]) -> Result<RaftEvent, String> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields, expecting = "an object with `raft`")]
+    struct Line {
+        raft: JsonRaftEvent,
+    }
+
+    match serde_json::from_slice::<Line>(line) {
+        Ok(line) => Ok(line.raft.into()),
+        Err(error) => Err(format!("{} in `{}`", message_of(&error), quote(line))),
+    }
+}
+
+/// Returns the protocol's name for a kind of Raft event, such as `snapshot_taken`.
+#[must_use]
+pub fn raft_event_name(kind: RaftEventKind) -> String {
+    let mut name = String::new();
+    for letter in format!("{kind:?}").chars() {
+        if letter.is_uppercase() && !name.is_empty() {
+            name.push('_');
+        }
+        name.push(letter.to_ascii_lowercase());
+    }
+    name
+}
 
 #[cfg(test)]
 mod tests {

@@ -32,13 +32,18 @@ fn describe_error(line: &[u8], error: &serde_json::Error) -> String {
     // Quote the text up to the error, which is more useful than its column in a long line.
     let end = error.column().min(line.len());
     let text = quote(&line[end.saturating_sub(MAX_QUOTED_BYTES / 2)..end]);
-    let message = format_truncated(error, MAX_ERROR_BYTES);
-    let message = message.rsplit_once(" at line ").map_or(&*message, |(message, _)| message);
+    let message = message_of(error);
     format!("the process wrote an invalid response: {message}; the error is at the end of `{text}`")
 }
 
+/// Returns the JSON parser's message without its position.
+pub(crate) fn message_of(error: &serde_json::Error) -> String {
+    let message = format_truncated(error, MAX_ERROR_BYTES);
+    message.rsplit_once(" at line ").map_or(&*message, |(message, _)| message).to_owned()
+}
+
 /// Converts a process's output to text that is short and safe to print on a terminal.
-fn quote(bytes: &[u8]) -> String {
+pub(crate) fn quote(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes).replace(char::is_control, "\u{fffd}");
     format_truncated(text, MAX_QUOTED_BYTES)
 }

@@ -149,6 +149,11 @@ impl Packet {
             .with_name(name)
             .with_bytes((HEADER_BYTES + len) as u32)
     }
+
+    /// Returns whether the packet carries bytes that a program has sent.
+    pub fn has_data(&self) -> bool {
+        self.summary().bytes as usize > HEADER_BYTES
+    }
 }
 
 impl fmt::Display for Packet {

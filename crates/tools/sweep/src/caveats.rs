@@ -174,10 +174,11 @@ pub(crate) fn never_happened(summary: &SweepSummary) -> Vec<String> {
         runs.any(|runs| *runs > 0)
     };
 
-    // Squall only learns of a snapshot from the name of a log event.
+    // Squall only learns of a snapshot from a Raft event, or from the name of a log event.
     let rows = tables::coverage_rows(summary);
     let mut events = rows.iter().filter(|row| row.name.starts_with("app/") && row.seeds > 0);
-    let has_snapshot = events.any(|row| row.name.ends_with("snapshot"));
+    let has_snapshot =
+        is_counted("snapshots-taken") || events.any(|row| row.name.ends_with("snapshot"));
 
     let situations = [
         ("membership change (see `add`)", is_counted("admin-done")),

@@ -201,6 +201,11 @@ pub(super) struct DescriptionFile {
     /// Patterns for the server's output. `*` matches any text.
     #[serde(default)]
     pub(super) log: LogTable,
+    /// The kinds of Raft event that the voters write to the file in $SQUALL_RAFT_EVENTS, such as
+    /// "role" and "vote". Each enables checks of Raft's invariants. With "role", nothing requires
+    /// `log.leader`.
+    #[serde(default)]
+    pub(super) raft_events: Vec<Text>,
     /// The exits that the server makes on purpose, to be restarted by its supervisor. Each is an exit
     /// status, or a pattern for a line that directly precedes the exit.
     pub(super) expected_exits: Option<ExpectedExitList>,

@@ -7,8 +7,11 @@ use std::path::{Path, PathBuf};
 use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Diagnostic, Diagnostics, RoleName};
 use squall_simulator::operator::Replacement;
+use squall_subprocess::raft_event_name;
 use squall_system::options::{OptionKind, Options as _};
-use squall_system::{Capabilities, Nanos, OptionSpec, PortableSettings, Role, SystemOptions as _};
+use squall_system::{
+    Capabilities, Nanos, OptionSpec, PortableSettings, RaftEventKinds, Role, SystemOptions as _,
+};
 
 use super::file::{
     ActionTable, Alternative, ClientTable, DescriptionFile, Equivalents, ExpectedExit,
@@ -23,6 +26,7 @@ use crate::Error;
 use crate::layout::{HERE, Layout};
 use crate::operations::{Endpoint, Meaning, MemberList, Operations};
 use crate::options::KernelOptions;
+use crate::raft_events::{DeclaredEvents, REPORTABLE, quoted_names};
 use crate::template::Placeholder::{
     self, Cluster, Digest, Expect, ExpectBase64, Here, Id, Index, Ip, Key, KeyBase64, Member,
     Nodes, Peers, Request, Seconds, Term, Value, ValueBase64, Version,
@@ -189,6 +193,7 @@ impl Reader {
             spin_loops: file.spin_loops.clone(),
             expected_exits: self.expected_exits(file),
             log: self.log(file),
+            raft_events: self.raft_events(file),
             port: port.map(u16::from),
             headers: self.named(&file.headers, &[Request], Extras::SettingsAndFiles),
             interface: self.interface(file),
@@ -543,6 +548,30 @@ impl Reader {
             has_path,
             arguments: arguments.collect(),
         }
+    }
+
+    fn raft_events(&mut self, file: &DescriptionFile) -> DeclaredEvents {
+        let mut listed = RaftEventKinds::NONE;
+        for Text(name) in &file.raft_events {
+            match REPORTABLE.iter().find(|kind| raft_event_name(*kind) == *name.get_ref()) {
+                Some(kind) => listed.insert(kind),
+                None => {
+                    let message = format!("a server has no Raft event `{}`", name.get_ref());
+                    let help = format!("expected one of {}", quoted_names(REPORTABLE));
+                    self.error("S017", name.span(), message, "").help = Some(help);
+                }
+            }
+        }
+
+        // With any of these keys, the cluster may start small and grow, or change later.
+        let mut operations = file.client.iter().flat_map(|client| &client.operations);
+        let may_change = file.first.is_some()
+            || file.init.is_some()
+            || file.on_start.is_some()
+            || file.auto_join
+            || file.remove.is_some()
+            || operations.any(|operation| matches!(operation, OptionalOperation::Membership));
+        DeclaredEvents { listed, has_fixed_members: !may_change }
     }
 
     fn log(&mut self, file: &DescriptionFile) -> LogPatterns {
@@ -906,6 +935,7 @@ impl Reader {
         }
         if let Some(remove) = &file.remove
             && file.log.leader.is_none()
+            && !file.raft_events.iter().any(|Text(name)| name.get_ref() == "role")
         {
             report(remove, "[remove] requires `log.leader`, to find the leader");
         }

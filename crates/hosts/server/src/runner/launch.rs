@@ -1,6 +1,6 @@
 //! Turns a command of the description into a program that a kernel can start.
 
-use squall_linux::{ASSERTIONS_PATH, Program, volumes};
+use squall_linux::{Program, ReportDevice, volumes};
 
 use crate::config::Config;
 use crate::description::{CommandLine, Subject};
@@ -9,7 +9,7 @@ use crate::template::{MissingFile, Template, Variables};
 
 /// The environment of every program apart from `PATH`, unless the description overrides it.
 const ENVIRONMENT: [(&str, &str); 4] = [
-    ("ANTITHESIS_SDK_LOCAL_OUTPUT", ASSERTIONS_PATH),
+    ("ANTITHESIS_SDK_LOCAL_OUTPUT", ReportDevice::Assertions.path()),
     ("HOME", volumes::DATA),
     ("PYTHONUNBUFFERED", "1"),
     ("TMPDIR", "/tmp"),
@@ -51,6 +51,10 @@ impl Config {
         let path = format!("{LINKS}:{}", DEFAULT_PATH.join(":"));
         let mut environment = vec![("PATH".to_owned(), path)];
         environment.extend(ENVIRONMENT.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        if !description.raft_events.listed.is_empty() {
+            let path = ReportDevice::RaftEvents.path();
+            environment.push(("SQUALL_RAFT_EVENTS".to_owned(), path.to_owned()));
+        }
         environment.extend(fill_all(&description.environment)?);
 
         // Many programs find their installation through their name.

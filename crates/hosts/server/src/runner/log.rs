@@ -6,7 +6,7 @@ use std::net::SocketAddrV4;
 use std::rc::Rc;
 
 use squall_linux::volumes::DATA;
-use squall_linux::{Exit, Observer, PathUse, StallPlace, Stream};
+use squall_linux::{Exit, Observer, PathUse, ReportDevice, StallPlace, Stream};
 use squall_simulator::exit::MAX_SHUTDOWN_TIME;
 use squall_system::diagnostics::format_truncated;
 use squall_system::{DiskError, Nanos, NodeId, NodeStatus};
@@ -14,6 +14,7 @@ use squall_trace::{Event, EventKind};
 
 use super::assertions;
 use super::deployment::Deployment;
+use super::event_stream::EventStream;
 use super::exit::{LastWords, is_abort};
 use super::lifecycle::Lifecycle;
 use super::log_lines::{
@@ -56,6 +57,7 @@ pub(super) struct Log {
     /// Whether `unfinished` is the rest of a line that has been split.
     is_continuation: bool,
     unfinished_assertion: Vec<u8>,
+    pub(super) raft_events: EventStream,
     /// The latest lines of the current program.
     recent: VecDeque<(Nanos, String)>,
     /// The latest time at which the server is known not to have been shutting down.
@@ -86,6 +88,7 @@ impl Log {
             unfinished: Vec::new(),
             is_continuation: false,
             unfinished_assertion: Vec::new(),
+            raft_events: EventStream::new(&deployment.config),
             recent: VecDeque::new(),
             working_at: 0,
             forbidden: BTreeSet::new(),
@@ -163,8 +166,7 @@ impl Log {
         // The simulator only sees the event when the turn ends. By then, the thread would usually
         // have made the calls that the line announces.
         let event = Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind };
-        let triggers = &self.deployment.config.stall_triggers;
-        self.has_stall_trigger |= triggers.iter().any(|trigger| trigger.matches(&event));
+        self.has_stall_trigger |= self.deployment.config.triggers_stall(&event);
 
         self.deployment.report(event.kind);
     }
@@ -203,10 +205,50 @@ impl Log {
         }
     }
 
+    /// Handles output in the [format of the Antithesis SDKs](assertions).
+    fn write_assertions(&mut self, bytes: &[u8], now: Nanos) {
+        let has_logged_error = self.has_disk_error
+            && self.lines_from(self.window_start(now)).any(DiskError::is_named_in);
+        let report = |line: &[u8]| {
+            let reports_disk_error = has_logged_error
+                || self.has_disk_error && DiskError::is_named_in(&String::from_utf8_lossy(line));
+            assertions::report(&self.deployment, self.node, line, reports_disk_error);
+        };
+
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.unfinished_assertion.extend_from_slice(piece);
+            if piece.ends_with(b"\n") || self.unfinished_assertion.len() > MAX_ASSERTION_BYTES {
+                report(&std::mem::take(&mut self.unfinished_assertion));
+            } else if piece.ends_with(b"}") {
+                // The last line may never end. A result that is reported twice counts once.
+                report(&self.unfinished_assertion);
+            }
+        }
+    }
+
+    fn write_raft_events(&mut self, bytes: &[u8]) {
+        // Tools and the nodes of other roles may share the server's code, but they aren't voters.
+        let node = self.node;
+        let config = &self.deployment.config;
+        if self.program.is_some()
+            || config.role_of(node).is_some()
+            || self.deployment.node(node).lifecycle == Lifecycle::RecoverySetup
+        {
+            return;
+        }
+
+        for &raft_event in self.raft_events.write(bytes) {
+            let kind = EventKind::Raft { node, raft_event };
+            let event = Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind };
+            self.has_stall_trigger |= config.triggers_stall(&event);
+        }
+    }
+
     /// Forgets the output and the errors of earlier programs, which can't explain the next exit.
     pub(super) fn begin_program(&mut self, now: Nanos) {
         self.end_line(now);
         self.recent.clear();
+        self.raft_events = EventStream::new(&self.deployment.config);
         self.has_disk_error = false;
     }
 
@@ -342,24 +384,10 @@ impl Observer for Log {
         std::mem::take(&mut self.has_stall_trigger)
     }
 
-    /// Handles output in the [format of the Antithesis SDKs](assertions).
-    fn write_assertions(&mut self, bytes: &[u8], now: Nanos) {
-        let has_logged_error = self.has_disk_error
-            && self.lines_from(self.window_start(now)).any(DiskError::is_named_in);
-        let report = |line: &[u8]| {
-            let reports_disk_error = has_logged_error
-                || self.has_disk_error && DiskError::is_named_in(&String::from_utf8_lossy(line));
-            assertions::report(&self.deployment, self.node, line, reports_disk_error);
-        };
-
-        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            self.unfinished_assertion.extend_from_slice(piece);
-            if piece.ends_with(b"\n") || self.unfinished_assertion.len() > MAX_ASSERTION_BYTES {
-                report(&std::mem::take(&mut self.unfinished_assertion));
-            } else if piece.ends_with(b"}") {
-                // The last line may never end. A result that is reported twice counts once.
-                report(&self.unfinished_assertion);
-            }
+    fn write_report(&mut self, device: ReportDevice, bytes: &[u8], now: Nanos) {
+        match device {
+            ReportDevice::Assertions => self.write_assertions(bytes, now),
+            ReportDevice::RaftEvents => self.write_raft_events(bytes),
         }
     }
 

@@ -158,6 +158,9 @@ impl System for ServerNode {
         machine.start_pending_guest();
         self.service.test_readiness(machine);
         self.service.run(machine);
+        if let Err(exit) = machine.report_raft_events(effects) {
+            return effects.halt(runner_error(exit));
+        }
 
         // Deal with the failures that don't end the main process.
         halt::stop_if_child_has_crashed(machine);

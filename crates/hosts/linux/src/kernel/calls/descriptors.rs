@@ -218,7 +218,7 @@ impl Kernel {
             | Object::Zero
             | Object::Random
             | Object::ThreadName { .. }
-            | Object::Assertions => device_status(&description.object),
+            | Object::Report(_) => device_status(&description.object),
             Object::Pipe(_) | Object::Log(_) => anonymous(S_IFIFO | 0o600),
             Object::Socket(_) => anonymous(S_IFSOCK | 0o777),
             Object::Counter(_) | Object::Timer(_) | Object::Signals(_) | Object::Epoll(_) => {

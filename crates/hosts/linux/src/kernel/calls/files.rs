@@ -52,7 +52,7 @@ impl Kernel {
         match &description.object {
             _ if description.flags & O_PATH != 0 => errno(EBADF),
             Object::File(file) => Ok(Some(file.inode())),
-            Object::ReadOnly(_) | Object::Assertions => Ok(None),
+            Object::ReadOnly(_) | Object::Report(_) => Ok(None),
             _ => errno(EINVAL),
         }
     }
@@ -262,7 +262,7 @@ impl Kernel {
 
     pub(super) fn sys_ftruncate(&mut self, call: Call, fd: Fd, len: i64) -> CallResult {
         let len = u64::try_from(len).or(errno(EINVAL))?;
-        if len == 0 && matches!(self.description(call, fd)?.borrow().object, Object::Assertions) {
+        if len == 0 && matches!(self.description(call, fd)?.borrow().object, Object::Report(_)) {
             return Ok(0);
         }
 

@@ -246,7 +246,7 @@ impl Kernel {
     /// Reads from an object that has no offset. Fails with `EAGAIN` if there is nothing to read yet.
     fn read_stream(&mut self, call: Call, object: &mut Object, len: u64) -> CallResult<Vec<u8>> {
         match object {
-            Object::Null | Object::Log(_) | Object::Assertions => Ok(Vec::new()),
+            Object::Null | Object::Log(_) | Object::Report(_) => Ok(Vec::new()),
             Object::Zero => Ok(vec![0; len as usize]),
             Object::Random => Ok(random_bytes(&mut self.random.entropy, len as usize)),
             Object::ThreadName { id, offset } => {
@@ -369,10 +369,13 @@ impl Kernel {
                     self.scheduler.end_turn(now);
                 }
             }
-            Object::Assertions => {
+            Object::Report(device) => {
                 self.scheduler.record_copy(source.len());
                 let now = self.now();
-                self.observer.borrow_mut().write_assertions(&source.all()?, now);
+                self.observer.borrow_mut().write_report(*device, &source.all()?, now);
+                if self.observer.borrow_mut().take_interruption() {
+                    self.scheduler.end_turn(now);
+                }
             }
             Object::ThreadName { id, .. } => {
                 let thread = self.threads.get_mut(id).ok_or(Break::Errno(ESRCH))?;

@@ -69,7 +69,7 @@ impl Kernel {
             _ if Rc::ptr_eq(&epoll, &target) => return errno(EINVAL),
             Object::File(_)
             | Object::ReadOnly(_)
-            | Object::Assertions
+            | Object::Report(_)
             | Object::Null
             | Object::Zero
             | Object::Random => {

@@ -19,7 +19,7 @@ use super::timer::TimerDescriptor;
 use crate::abi::Fd;
 use crate::abi::signal::SignalSet;
 use crate::kernel::{Break, Call, CallResult, Kernel};
-use crate::observer::Stream;
+use crate::observer::{ReportDevice, Stream};
 
 /// The flags of `open` that are not part of a description.
 const CREATION_FLAGS: i32 = O_CLOEXEC | O_CREAT | O_EXCL | O_NOCTTY | O_TRUNC;
@@ -61,8 +61,8 @@ pub(crate) enum Object {
     ReadOnly(ReadOnlyFile),
     /// Standard output or standard error, with the stream if it belongs to the guest.
     Log(Option<Stream>),
-    /// The file to which the Antithesis SDKs write. It is always empty.
-    Assertions,
+    /// A file through which a program reports to the observer. It is always empty.
+    Report(ReportDevice),
     Null,
     Zero,
     Random,
@@ -298,7 +298,7 @@ impl Kernel {
             Object::Log(_) => Readiness::new(false, true, 0),
             Object::File(_)
             | Object::ReadOnly(_)
-            | Object::Assertions
+            | Object::Report(_)
             | Object::Null
             | Object::Zero
             | Object::Random

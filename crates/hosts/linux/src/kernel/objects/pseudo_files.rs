@@ -15,7 +15,7 @@ use super::process::{Family, ProcessId, ThreadId};
 use super::socket::{self, Socket};
 use crate::abi::{Fd, Limit};
 use crate::kernel::{Call, Kernel};
-use crate::observer::ASSERTIONS_PATH;
+use crate::observer::ReportDevice::{Assertions, RaftEvents};
 use crate::ptrace::memory::MEMORY_BYTES;
 use crate::ptrace::startup::is_vdso_padding;
 use crate::random::random_bytes;
@@ -139,9 +139,10 @@ const IO_STATISTICS: &str = "rchar: 0\nwchar: 0\nsyscr: 0\nsyscw: 0\nread_bytes:
 
 /// The files and links that don't belong to a process.
 const MACHINE_FILES: &[(&str, Fixed)] = &[
-    (ASSERTIONS_PATH, Fixed::Device(|| Object::Assertions)),
+    (Assertions.path(), Fixed::Device(|| Object::Report(Assertions))),
     ("/dev/fd", Fixed::Link("/proc/self/fd")),
     ("/dev/null", Fixed::Device(|| Object::Null)),
+    (RaftEvents.path(), Fixed::Device(|| Object::Report(RaftEvents))),
     ("/dev/random", Fixed::Device(|| Object::Random)),
     ("/dev/shm", Fixed::Link("/tmp")),
     ("/dev/stderr", Fixed::Link("/proc/self/fd/2")),
@@ -384,7 +385,7 @@ impl Kernel {
             Object::File(file) => Some(visible_path(&self.fs.path(file.inode())?).to_owned()),
             Object::ReadOnly(file) => Some(file.path.clone()),
             Object::Null => Some("/dev/null".to_owned()),
-            Object::Assertions => Some(ASSERTIONS_PATH.to_owned()),
+            Object::Report(device) => Some(device.path().to_owned()),
             Object::Zero => Some("/dev/zero".to_owned()),
             Object::Random => Some("/dev/urandom".to_owned()),
             _ => None,

@@ -9,7 +9,7 @@ use squall_linux::{Exit, Kernel, Machine};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::{Network, Packet};
 use squall_system::{
-    BootContext, ConfigOverrides, Effects, Nanos, NodeId, NodeSet, Random, StartMode,
+    BootContext, ConfigOverrides, Effect, Effects, Nanos, NodeId, NodeSet, Random, StartMode,
 };
 use squall_trace::EventKind;
 
@@ -228,6 +228,20 @@ impl NodeMachine {
         let guest = self.record().guest.take();
         if let Some(program) = guest {
             self.deployment.start_guest(&mut self.kernel, program);
+        }
+    }
+
+    /// Passes the server's new Raft events to the simulator. Fails if one was malformed.
+    pub(super) fn report_raft_events(&self, effects: &Effects<Packet>) -> Result<(), Exit> {
+        match self.log.borrow_mut().raft_events.take_due(self.outbox.has_data_for_peer()) {
+            Ok(events) => {
+                events.into_iter().for_each(|event| effects.push(Effect::RaftEvent(event)));
+                Ok(())
+            }
+            Err(problem) => {
+                self.deployment.config.has_malformed_event.set(true);
+                Err(Exit::Unsupported(format!("it wrote a malformed Raft event: {problem}")))
+            }
         }
     }
 

@@ -5,6 +5,7 @@
 
 use squall_linux::{Exit, Kernel, WriteBack};
 use squall_posix::net::{Network, Packet};
+use squall_simulator::operator::OPERATOR;
 use squall_system::{DiskFailure, Effect, Effects, Halt, Reply, RequestId};
 
 /// A queue of outputs, each of which waits until the stores before it have been written back.
@@ -20,6 +21,13 @@ impl Outbox {
     /// Returns whether there are no outputs, apart from any that wait for a write-back in flight.
     pub(super) fn is_empty(&self) -> bool {
         self.queued.is_empty()
+    }
+
+    /// Returns whether a program's data is queued for another node.
+    pub(super) fn has_data_for_peer(&self) -> bool {
+        self.queued.iter().any(|output| {
+            matches!(output, Effect::Send { to, message, .. } if *to != OPERATOR && message.has_data())
+        })
     }
 
     pub(super) fn add_reply(&mut self, request: RequestId, reply: Reply) {

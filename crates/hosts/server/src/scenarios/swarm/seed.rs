@@ -7,7 +7,7 @@ use squall_scenario::{
     FaultDistribution, SampledOptions, Scenario, TriggerCondition, format_duration,
 };
 use squall_system::options::{MILLISECOND, SECOND};
-use squall_system::{Capabilities, Nanos};
+use squall_system::{Capabilities, Nanos, RaftEventKind, RaftEventKinds};
 
 use super::faults::{Faults, event};
 use crate::Server;
@@ -23,6 +23,14 @@ const BURST: Nanos = 2 * SECOND;
 
 /// The total length of the values of a run. It fills the 64 MB of a common log segment.
 const MAX_TOTAL_BYTES: u64 = 100_000_000;
+
+/// The Raft events that faults are aimed at. They are so rare that a fault at a random time misses them.
+const RARE_RAFT_EVENTS: RaftEventKinds = RaftEventKinds::of(&[
+    RaftEventKind::Vote,
+    RaftEventKind::Truncate,
+    RaftEventKind::SnapshotTaken,
+    RaftEventKind::SnapshotInstalled,
+]);
 
 /// A scenario that is being completed for one seed.
 pub(super) struct Seed<'a> {
@@ -208,9 +216,12 @@ impl<'a> Seed<'a> {
         self.tasks().iter().map(|name| event(&format!("k:program.start name:{name}"))).collect()
     }
 
+    /// Returns the triggers for the important lines of the log, and for the rare Raft events.
     pub(super) fn log_events(&self) -> Vec<TriggerCondition> {
         let names = self.description.log.events.keys();
-        names.map(|name| event(&format!("k:app.sometimes name:{name}"))).collect()
+        let lines = names.map(|name| event(&format!("k:app.sometimes name:{name}")));
+        let kinds = self.description.raft_events.listed.intersection(RARE_RAFT_EVENTS);
+        lines.chain(kinds.iter().map(|kind| event(&format!("k:{}", kind.name())))).collect()
     }
 
     /// Returns the number of nodes, including spares and the nodes of other roles.

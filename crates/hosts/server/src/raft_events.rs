@@ -1,0 +1,126 @@
+//! The kinds of Raft event that a description declares, and the checks that they enable.
+
+use squall_checker::checks_enabled_by;
+use squall_history::Outcome;
+use squall_subprocess::raft_event_name;
+use squall_system::RaftEventKind::{
+    Append, Apply, Commit, Compact, Conf, LeaseRefused, Persisted, Proposed, Read, Recovered, Role,
+    SnapshotInstalled, SnapshotTaken, Truncate, Vote,
+};
+use squall_system::{NodeSet, Output, RaftEventKinds as Kinds};
+use squall_trace::{CheckId, Event, EventKind};
+
+/// The kinds that a server can report. The remaining kinds refer to a request by an ID that it never sees.
+pub(crate) const REPORTABLE: Kinds =
+    Kinds::ALL.difference(Kinds::of(&[Read, Proposed, LeaseRefused]));
+
+/// The order in which to add events to a server. The kinds of one step are most useful together.
+const STEPS: [Kinds; 6] = [
+    Kinds::of(&[Role, Vote]),
+    Kinds::of(&[Recovered, Persisted]),
+    Kinds::of(&[Append, Truncate, SnapshotInstalled, Commit]),
+    Kinds::of(&[Conf]),
+    Kinds::of(&[Apply]),
+    Kinds::of(&[SnapshotTaken, Compact]),
+];
+
+/// The Raft events of a server.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct DeclaredEvents {
+    /// The kinds that the description lists.
+    pub(crate) listed: Kinds,
+    /// Whether the initial nodes are the voters from the start of every run to its end.
+    pub(crate) has_fixed_members: bool,
+}
+
+impl DeclaredEvents {
+    /// Returns whether Squall reports `conf` on the server's behalf.
+    pub(crate) fn supplies_conf(self) -> bool {
+        self.has_fixed_members && !self.listed.is_empty() && !self.listed.contains(Conf)
+    }
+
+    /// Returns the kinds that the checks receive.
+    pub(crate) fn available(self) -> Kinds {
+        if self.supplies_conf() { self.listed.union(Kinds::of(&[Conf])) } else { self.listed }
+    }
+
+    /// Names the checks that the events enable, and the events to add next. Returns `None` for a server
+    /// without events.
+    pub(crate) fn advice(self) -> Option<String> {
+        if self.listed.is_empty() {
+            return None;
+        }
+
+        let available = self.available();
+        let mut missing = STEPS.iter().map(|step| step.difference(available));
+        let Some(next) = missing.find(|kinds| !kinds.is_empty()) else {
+            return Some("the events enable all of Raft's invariants".to_owned());
+        };
+
+        // Name the enabled checks or the disabled checks, whichever are fewer. Fixed members need no check.
+        let mut enabled = checks_enabled_by(available);
+        let mut disabled = checks_enabled_by(REPORTABLE);
+        disabled.retain(|check| !enabled.contains(check));
+        if self.supplies_conf() {
+            enabled.retain(|check| *check != CheckId::ConfigSafety.name());
+        }
+        let checks = if enabled.is_empty() {
+            "no check yet".to_owned()
+        } else if disabled.is_empty() {
+            "every check, but some only in part".to_owned()
+        } else if enabled.len() <= disabled.len() {
+            enabled.join(", ")
+        } else {
+            format!("all checks but {}", disabled.join(", "))
+        };
+        Some(format!("the events enable {checks}; next, add {}", quoted_names(next)))
+    }
+
+    /// Checks that the `events` of a cluster's start include each listed kind that must have occurred.
+    /// Otherwise, the checks would take the server's silence for a bug, or would pass without data.
+    pub(crate) fn check_reported(self, events: &[Event]) -> Result<(), String> {
+        let mut reported = Kinds::NONE;
+        let mut started = NodeSet::EMPTY;
+        let mut due = Kinds::NONE;
+        for event in events {
+            match &event.kind {
+                EventKind::Raft { raft_event, .. } => reported.insert(raft_event.kind()),
+                EventKind::Start { node, .. } => started.insert(*node),
+                EventKind::Formed {} => due = due.union(Kinds::of(&[Recovered, Role, Conf])),
+                EventKind::Return { outcome, .. }
+                    if matches!(**outcome, Outcome::Ok { output: Output::Done, .. }) =>
+                {
+                    due = due.union(Kinds::of(&[Append, Persisted, Commit, Apply]));
+                }
+                _ => {}
+            }
+        }
+
+        // A leader needs votes, unless it has founded the cluster alone.
+        let has_leader = events.iter().any(|event| event.kind.new_leader().is_some());
+        if (has_leader || due.contains(Commit)) && self.has_fixed_members && started.len() > 1 {
+            due.insert(Vote);
+        }
+
+        // A commit that seems to lack its entries may end the run before any client has a reply.
+        if reported.contains(Commit) {
+            due = due.union(Kinds::of(&[Append, Persisted]));
+        }
+
+        let missing = self.listed.intersection(due).difference(reported);
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "`raft-events` lists {}, which no node has reported. Write each event as one \
+             unbuffered line to the file that $SQUALL_RAFT_EVENTS names, or remove it from the list",
+            quoted_names(missing)
+        ))
+    }
+}
+
+/// Formats kinds for a message, as in "`role`, `vote`".
+pub(crate) fn quoted_names(kinds: Kinds) -> String {
+    let names = kinds.iter().map(|kind| format!("`{}`", raft_event_name(kind)));
+    names.collect::<Vec<_>>().join(", ")
+}

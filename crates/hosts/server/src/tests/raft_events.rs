@@ -1,0 +1,192 @@
+//! Tests of the Raft events that a server reports. A script writes them before it starts the fixture.
+
+use squall_subprocess::{parse_raft_event, raft_event_name};
+use squall_system::RaftEventKind;
+use squall_trace::{EventKind, UnknownCause, Verdict};
+
+use super::operator::{THREE_NODES, scripted};
+use super::{Run, description, load, run};
+use crate::Server;
+
+/// Shell functions that report events. `first_start` succeeds once on each disk.
+const FUNCTIONS: &str = r#"
+report() { printf '{"raft":{"%s":{%s}}}\n' "$1" "$2" >> "$SQUALL_RAFT_EVENTS"; }
+role() { report role '"leader":0,"role":"'$1'","term":'$2; }
+recovered() { report recovered '"commit":0,"first_index":1,"base_term":0,"snapshot_index":0,"term":'$1',"vote":'$2; }
+append() { report append '"term":1,"kind":"command","digest":7,"index":'$1; }
+persisted() { report persisted '"commit":0,"term":'$1',"vote":'$2',"last_index":'$3; }
+first_start() { [ ! -e started ] && : > started && sync; }
+"#;
+
+const LOG_EVENTS: &str = "raft-events = ['recovered', 'role', 'append', 'truncate', \
+                          'snapshot_installed', 'persisted', 'commit']\n";
+
+fn reporting(script: &str, keys: &str) -> Server {
+    scripted(&format!("{FUNCTIONS}{script}\nexec FIXTURE proxy {{id}}"), keys)
+}
+
+fn kinds_of_n1(run: &Run) -> Vec<String> {
+    let kinds = run.events.iter().filter_map(|event| match event {
+        EventKind::Raft { node: 1, raft_event } => Some(raft_event_name(raft_event.kind())),
+        _ => None,
+    });
+    kinds.collect()
+}
+
+#[test]
+fn events_reach_the_invariants_and_trigger_faults() {
+    let server = reporting("role leader 1", "raft-events = ['role']");
+    let fault = "fault = [{ pause = { when = 'k:raft.role', target = 'subject', for = '1ms' } }]";
+    let run = run(&server, 1, fault, &[THREE_NODES]);
+    let mut found = run.report.verdict.violations().iter().map(|violation| violation.label());
+    assert!(found.any(|label| label == "election-safety/two-leaders-one-term"));
+    assert!(run.events.iter().any(|event| matches!(event, EventKind::FaultStart { .. })));
+}
+
+#[test]
+fn variable_is_unset_unless_events_are_listed() {
+    let server = reporting("echo \"file: $SQUALL_RAFT_EVENTS.\"", "");
+    run(&server, 1, "", &[]).assert_logged("file: .");
+}
+
+#[test]
+fn conf_is_supplied_for_fixed_members_and_unlisted_kinds_are_ignored() {
+    let script = "recovered 1 0; append 1; report compact '\"first_index\":2'; role leader 2";
+    let kinds = |keys: &str| kinds_of_n1(&run(&reporting(script, keys), 1, "", &[]));
+    assert_eq!(kinds(LOG_EVENTS)[..4], ["recovered", "append", "conf", "role"]);
+    assert_eq!(kinds(&format!("{LOG_EVENTS}first = []"))[..3], ["recovered", "append", "role"]);
+}
+
+#[test]
+fn malformed_line_is_a_setup_error_even_after_a_fault() {
+    for (script, expected) in [
+        ("report commit '\"idx\":1'", "unknown field `idx`, expected `index` in `{\"raft\""),
+        ("echo hello > $SQUALL_RAFT_EVENTS", "in `hello`"),
+        ("printf %5000s > $SQUALL_RAFT_EVENTS", "end each with a newline"),
+        ("persisted 1 9 0", "refers to node 9"),
+    ] {
+        let server = reporting(&format!("first_start || {script}"), LOG_EVENTS);
+        let crash = "fault = [{ crash = { at = '100ms', for = '1ms', target = 'n1' } }]";
+        let run = run(&server, 1, crash, &[]);
+        assert_eq!(run.report.verdict.unknown_cause(), Some(UnknownCause::Unsupported), "{script}");
+        assert!(run.signature().replace('\\', "").contains(expected), "{}", run.signature());
+    }
+}
+
+#[test]
+fn commit_counts_a_follower_that_is_still_reporting_its_log() {
+    let signature = |stored: u64| {
+        let script = format!(
+            "recovered 1 0
+            if first_start; then
+                persisted 1 0 0; append 1
+                case {{id}} in
+                1) persisted 1 0 1; (sleep 0.15; report commit '\"index\":1') & ;;
+                2) persisted 1 0 {stored} ;;
+                esac
+            else
+                sleep 0.1; append 1; persisted 1 0 1
+            fi"
+        );
+        let crash = "fault = [{ crash = { at = '100ms', for = '1ms', target = 'n2' } }]";
+        let server = reporting(&script, &LOG_EVENTS.replace("'role', ", ""));
+        run(&server, 1, crash, &[THREE_NODES]).signature()
+    };
+    assert_eq!(signature(1), "Pass");
+    assert_eq!(signature(0), "commit-quorum/not-durable");
+}
+
+#[test]
+fn recovery_is_delivered_once_the_node_sends_data() {
+    let server = reporting("recovered 1 0; append 1", LOG_EVENTS);
+    assert!(kinds_of_n1(&run(&server, 1, "", &[])).is_empty());
+    assert_eq!(kinds_of_n1(&run(&server, 1, "", &[THREE_NODES]))[..2], ["recovered", "append"]);
+}
+
+#[test]
+fn only_a_persisted_term_and_vote_must_survive() {
+    let signature = |first: &str| {
+        let script = format!("if first_start; then {first}; else recovered 0 0; fi; role leader 6");
+        run(&reporting(&script, LOG_EVENTS), 1, "", &[]).signature()
+    };
+    assert_eq!(signature("recovered 5 1"), "Pass");
+    assert_eq!(signature("recovered 0 0; persisted 5 1 0"), "vote-persistence/forgotten");
+}
+
+#[test]
+fn wiped_member_may_forget_its_term_and_vote() {
+    let script = "if first_start; then recovered 0 0; else recovered 5 1; fi; persisted 5 1 0";
+    let server = reporting(script, "raft-events = ['recovered', 'persisted']\nreplace = 'restart'");
+    let wipe = "budget.data-loss = 1
+                fault = [{ disk = { at = '100ms', for = '10ms', what = 'wipe', node = 'n2' } }]";
+    let run = run(&server, 1, wipe, &[THREE_NODES]);
+    assert_eq!(run.report.verdict, Verdict::Pass);
+    assert_eq!(run.report.counters.replacements, 1);
+}
+
+#[test]
+fn process_may_start_again_while_its_machine_stays_up() {
+    let script = "recovered 0 0; role follower 3; recovered 0 0; role leader 1";
+    assert_eq!(run(&reporting(script, LOG_EVENTS), 1, "", &[]).report.verdict, Verdict::Pass);
+}
+
+#[test]
+fn cluster_may_start_with_one_member_but_must_grow_safely() {
+    let signature = |steps: &str| {
+        let script = format!(
+            r#"for voters in {steps}; do
+                index=$((index + 1)); report commit '"index":'$index
+                report conf '"index":'$index',"voters":['$voters']'
+            done"#
+        );
+        let server = reporting(&script, "raft-events = ['commit', 'conf']");
+        run(&server, 1, "", &[THREE_NODES]).signature()
+    };
+    assert_eq!(signature("1 1,2 1,2,3"), "Pass");
+    assert_eq!(signature("1 1,2,3"), "config-safety/jumped");
+}
+
+#[test]
+fn trial_names_the_listed_kinds_that_are_never_reported() {
+    // The commit also looks like a violation, because no entry seems to be durable.
+    let script = "recovered 0 0; role leader 1; append 1; report commit '\"index\":1'";
+    let server = reporting(script, &format!("{LOG_EVENTS}single-node = true"));
+    let error = server.try_out(None).unwrap_err().to_string();
+    assert!(error.contains("lists `persisted`, which no node has reported"), "{error}");
+}
+
+#[test]
+fn advice_names_the_enabled_checks_and_the_next_events() {
+    let advice = |keys: &str| reporting("", keys).description.raft_events.advice();
+    assert_eq!(advice(""), None);
+    assert_eq!(
+        advice("raft-events = ['role']").unwrap(),
+        "the events enable election-safety, term-monotonic; next, add `vote`"
+    );
+}
+
+#[test]
+fn description_rejects_events_that_a_server_cannot_report() {
+    for name in ["leader", "read"] {
+        let error = load(&format!("{}raft-events = ['{name}']", description(&[]))).unwrap_err();
+        assert!(error.to_string().contains(&format!("no Raft event `{name}`")), "{error}");
+    }
+}
+
+#[test]
+fn book_has_a_valid_line_and_the_checks_for_every_event() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../book/src/reference/raft-events.md");
+    let page = std::fs::read_to_string(path).unwrap();
+    for (kind, (_, checks)) in
+        RaftEventKind::ALL.into_iter().zip(squall_checker::checks_by_raft_event())
+    {
+        let name = raft_event_name(kind);
+        let (_, rest) = page.split_once(&format!("### `{name}`\n")).expect(&name);
+        let section = rest.split("\n#").next().unwrap();
+
+        let line = section.lines().find(|line| line.starts_with('{')).expect(&name);
+        assert_eq!(parse_raft_event(line.as_bytes()).map(|event| event.kind()), Ok(kind));
+        let checks = if checks.is_empty() { "none".to_owned() } else { checks.join(", ") };
+        assert!(section.contains(&format!("**Checks:** {checks}.")), "{name}: {checks}");
+    }
+}
