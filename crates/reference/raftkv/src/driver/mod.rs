@@ -16,6 +16,7 @@
 //! the leader.
 
 mod background;
+mod events;
 mod timers;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -41,6 +42,7 @@ use crate::random::OsRandom;
 use crate::shared::{DriverEvent, ExpulsionReason, SharedState, StoreScan};
 use crate::wire::{PeerFrame, RaftMessage};
 use background::BackgroundWorker;
+use events::EventFile;
 use timers::TimerQueue;
 
 /// The maximum number of events per batch, which bounds the time between flushes.
@@ -56,6 +58,7 @@ struct Driver {
     disk: Rc<RealDisk>,
     background: BackgroundWorker,
     effects: Effects,
+    event_file: EventFile,
     node: RaftNode,
     timers: TimerQueue,
     requesters: Requesters,
@@ -122,6 +125,7 @@ pub(crate) fn run(
         directory,
         disk,
         effects,
+        event_file: EventFile::open()?,
         node,
         timers: TimerQueue::default(),
         requesters: Requesters::default(),
@@ -410,6 +414,8 @@ impl Driver {
     }
 
     fn observe(&mut self, raft_event: RaftEvent) {
+        self.event_file.report(raft_event);
+
         let log = &self.shared.log;
         match raft_event {
             RaftEvent::Role { role, term, leader } => {
