@@ -210,6 +210,7 @@ fn every_project_has_a_workflow_and_no_local_path() {
         ("--openraft", "--example squall -- sweep"),
         ("--raft-rs", "--example squall -- sweep"),
         ("--system=oar", "-F cli -- sweep"),
+        ("--python", "--sut 'exec:python3 -S adapter.py'"),
     ];
     for (number, (flag, sweep)) in kinds.into_iter().enumerate() {
         let project = format!("project-{number}");

@@ -48,6 +48,25 @@ fn with_single_node(name: &str) -> TestDir {
 }
 
 #[test]
+#[ignore = "needs Python; .ci/run runs it"]
+fn python_example_passes_with_both_front_ends() {
+    let tmp = TestDir::empty("server-python");
+    assert_eq!(tmp.run(&["init", "--python"]).code, 0);
+    let scenario =
+        "about = 'A crash.'\ncluster = { nodes = 3, clients = 1 }\nlimits.duration = '2s'
+        workload = { keys = 2, pace = { closed = { think = '100ms' } } }
+        fault = [{ crash = { at = '1500ms', for = '100ms', target = 'leader' } }]";
+    tmp.write("s.toml", scenario);
+
+    for sut in ["exec:python3 -S adapter.py", "server:server.toml"] {
+        let result = tmp.run(&["sweep", "s.toml", "--sut", sut, "--seeds", "1..2", "-v"]);
+        assert_eq!(result.code, 0, "{result:?}");
+        let has_advice = result.stdout.contains("enable all of Raft's invariants");
+        assert_eq!(has_advice, sut.starts_with("server"), "{result:?}");
+    }
+}
+
+#[test]
 #[ignore = "slow; .ci/run runs it"]
 fn raftkv_survives_power_failures_and_replays_with_its_log() {
     let tmp = directory("server-replay", |_| raftkv());

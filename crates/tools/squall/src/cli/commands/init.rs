@@ -2,9 +2,10 @@
 //!
 //! By default it writes a scenario, the scenario schema and a `.gitignore` entry. `--openraft`,
 //! `--raft-rs` and `--hashicorp` add an example application with simulation tests, and `--system`
-//! adds a crate with an adapter template. `--server` writes a server description instead, and
-//! `--histories` an example history. Given a git URL of Squall, every project also gets a GitHub
-//! workflow. On a terminal, the command asks interactively if none of these flags is given.
+//! adds a crate with an adapter template. `--python` adds a complete Raft with a subprocess adapter
+//! and a server. `--server` writes a server description instead, and `--histories` an example
+//! history. Given a git URL of Squall, every project also gets a GitHub workflow.
+//! On a terminal, the command asks interactively if none of these flags is given.
 //!
 //! Existing files are never overwritten. If any of them differs from its template, nothing is
 //! written.
@@ -25,15 +26,16 @@ use crate::cli::printing::{format, invocation};
 use crate::cli::storage::saved_runs;
 use workflow::Revision;
 
-/// The opening question of interactive `squall init`, which offers seven numbered choices.
+/// The opening question of interactive `squall init`, which offers eight numbered choices.
 const FIRST_PROMPT: &str = "What do you want to test?\n  1  Squall's reference Raft node\n  2  your own Raft \
      implementation, in Rust\n  3  histories recorded by your own tests, in any language\n  4  an \
      application on openraft\n  5  an application on raft-rs\n  6  an application on \
-     hashicorp/raft, in Go\n  7  a server binary";
+     hashicorp/raft, in Go\n  7  a server binary\n  8  an example Raft in Python, as a model for \
+     any language";
 
 /// Arguments of `squall init`.
 #[derive(Clone, Debug, Default, Args)]
-#[command(group = ArgGroup::new("template").args(["openraft", "raft_rs", "hashicorp", "system", "server", "histories"]))]
+#[command(group = ArgGroup::new("template").args(["openraft", "raft_rs", "hashicorp", "system", "python", "server", "histories"]))]
 pub(crate) struct InitArgs {
     /// The project directory. Defaults to the current directory. With --system, defaults to a new
     /// directory named after the crate.
@@ -54,6 +56,10 @@ pub(crate) struct InitArgs {
     /// a test.
     #[arg(long, value_name = "NAME", value_parser = parse_crate_name)]
     system: Option<String>,
+    /// Also create a textbook Raft in Python, as a model for any language. It runs both as a
+    /// subprocess and as a server that reports Raft events.
+    #[arg(long)]
+    python: bool,
     /// Create a commented description of a server binary, for `--sut server:server.toml`.
     #[arg(long)]
     server: bool,
@@ -78,6 +84,7 @@ enum Template<'a> {
     Openraft,
     RaftRs,
     Hashicorp,
+    Python,
     Server,
     Histories,
 }
@@ -89,6 +96,7 @@ impl InitArgs {
             None if self.openraft => Template::Openraft,
             None if self.raft_rs => Template::RaftRs,
             None if self.hashicorp => Template::Hashicorp,
+            None if self.python => Template::Python,
             None if self.server => Template::Server,
             None if self.histories => Template::Histories,
             None => Template::Reference,
@@ -157,6 +165,7 @@ const GO_MODULE: Usage = Usage {
     flags: "--sut exec:./node ",
     ..BUILT_IN
 };
+const PYTHON: Usage = Usage { flags: "--sut 'exec:python3 -S adapter.py' ", ..BUILT_IN };
 
 /// Runs `squall init`.
 pub(crate) fn init(args: InitArgs, context: &Context) -> Result<u8, CommandError> {
@@ -192,6 +201,7 @@ fn template_files(
         Template::Openraft => application_files(OPENRAFT, directory, squall, options),
         Template::RaftRs => application_files(RAFT_RS, directory, squall, options),
         Template::Hashicorp => go_files(directory, squall, options),
+        Template::Python => python_files(squall, options),
         Template::Server => server_files(squall),
         Template::Histories => history_check_files(squall),
         Template::Reference => {
@@ -245,6 +255,11 @@ fn next_steps(template: Template<'_>, directory: &Path, squall: Option<&str>) ->
         Template::Hashicorp => {
             format!("    next  {here}go mod tidy && go test\n          then read main.go\n")
         }
+        Template::Python => format!(
+            "    next  {here}squall sweep {}--seeds 20\n          \
+             squall sweep --sut server:server.toml --seeds 20\n          then read raft.py\n",
+            PYTHON.flags
+        ),
         Template::Server => format!(
             "    next  replace etcd with your server in server.toml, then run\n          \
              {here}squall sweep --sut server:server.toml --seeds 20\n"
@@ -292,6 +307,7 @@ fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, Co
     let build_output = files.iter().find_map(|(name, _)| match &**name {
         "Cargo.toml" => Some("/target"),
         "go.mod" => Some("/node"),
+        "raft.py" => Some("__pycache__"),
         _ => None,
     });
     let mut is_changed = false;
@@ -323,6 +339,20 @@ fn repository_files(workflow: Option<String>, usage: Usage, options: &[OptionSpe
 
 fn known_failures_file() -> (String, String) {
     file("known-failures.toml", include_str!("init/known-failures.toml"))
+}
+
+/// Returns the files for `--python`: the default ones, plus the example.
+fn python_files(squall: Option<&str>, options: &[OptionSpec]) -> Result<Files, CommandError> {
+    let revision = squall.map(Revision::head_of).transpose()?;
+    let mut files = repository_files(revision.as_ref().map(workflow::for_python), PYTHON, options);
+    files.extend([
+        file("raft.py", include_str!("init/python/raft.py")),
+        file("wal.py", include_str!("init/python/wal.py")),
+        file("adapter.py", include_str!("init/python/adapter.py")),
+        file("server.py", include_str!("init/python/server.py")),
+        file("server.toml", include_str!("init/python/server.toml")),
+    ]);
+    Ok(files)
 }
 
 /// Returns the files for `--server`.
@@ -616,15 +646,15 @@ fn prompt(
     };
 
     let message_of = |error: CommandError| error.message;
-    let is_subject = |text: &str| match ["1", "2", "3", "4", "5", "6", "7"].contains(&text) {
+    let is_subject = |text: &str| match ["1", "2", "3", "4", "5", "6", "7", "8"].contains(&text) {
         true => Ok(()),
-        false => Err("Enter a number from 1 to 7.".to_owned()),
+        false => Err("Enter a number from 1 to 8.".to_owned()),
     };
     let is_repository = |text: &str| Revision::head_of(text).map(drop).map_err(message_of);
     let is_source = |text: &str| dependency_source(Some(text), "kit").map(drop).map_err(message_of);
     let source_question = "Source of the squall dependency (local path, git URL or version)";
 
-    match &*ask(&format!("{FIRST_PROMPT}\n1 to 7"), &is_subject)? {
+    match &*ask(&format!("{FIRST_PROMPT}\n1 to 8"), &is_subject)? {
         "2" => {
             let is_name = |text: &str| match text {
                 "" => Ok(()),
@@ -652,6 +682,7 @@ fn prompt(
         }
         choice => {
             args.server = choice == "7";
+            args.python = choice == "8";
             let question = "Git URL that CI installs squall from [leave empty for no CI]";
             let address = ask(question, &|text| match text {
                 "" => Ok(()),
@@ -672,6 +703,7 @@ fn flags(args: &InitArgs) -> String {
         Template::Openraft => " --openraft".to_owned(),
         Template::RaftRs => " --raft-rs".to_owned(),
         Template::Hashicorp => " --hashicorp".to_owned(),
+        Template::Python => " --python".to_owned(),
         Template::Server => " --server".to_owned(),
         Template::Histories => " --histories".to_owned(),
     };
@@ -700,12 +732,13 @@ mod tests {
     fn answers_become_flags() {
         assert_eq!(flags(&asked("1\n\n").0.expect("answered")), "");
         assert_eq!(flags(&asked("7\n\n").0.expect("answered")), " --server");
+        assert_eq!(flags(&asked("8\n\n").0.expect("answered")), " --python");
         let (args, printed) = asked("2\nMy Raft\noar-raft\n1.2\n");
         assert_eq!(flags(&args.expect("answered")), " --system oar-raft --squall 1.2");
         assert!(printed.contains("expected a crate name"), "{printed}");
         assert_eq!(flags(&asked("5\n1.2\n").0.expect("answered")), " --raft-rs --squall 1.2");
-        let (args, printed) = asked("8\n3\nnowhere\n");
+        let (args, printed) = asked("9\n3\nnowhere\n");
         assert!(args.is_err_and(|error| error.message.contains("nothing was written")));
-        assert!(printed.contains("from 1 to 7") && printed.contains("not a URL"), "{printed}");
+        assert!(printed.contains("from 1 to 8") && printed.contains("not a URL"), "{printed}");
     }
 }

@@ -171,6 +171,16 @@ pub(super) fn for_go_module(squall: &Revision) -> String {
     sweep.render()
 }
 
+pub(super) fn for_python(squall: &Revision) -> String {
+    let sweep = Sweep {
+        header: "# This workflow tests raft.py through adapter.py.\n",
+        squall: Some(squall),
+        subject: "swarm scenarios/*.toml --sut 'exec:python3 -S adapter.py'",
+        ..Sweep::DEFAULT
+    };
+    sweep.render()
+}
+
 pub(super) fn for_server(squall: &Revision) -> String {
     let sweep = Sweep {
         header: "# This workflow tests the server that server.toml describes. A run's hash depends on \
