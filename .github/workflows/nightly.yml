@@ -1,4 +1,4 @@
-# The slow suites that run every night. They need only Rust and Go, and `manual.yml` has the others.
+# The slow suites that run every night. They need only Rust, Go and Python, and `manual.yml` has the others.
 name: nightly
 on:
   schedule:
@@ -21,6 +21,7 @@ jobs:
           - { task: soak }
           - { task: determinism }
           - { task: detection }
+          - { task: python }
           - { task: go, go: true }
           - { task: projects, go: true }
           - { task: track-record, go: true }
