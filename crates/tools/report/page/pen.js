@@ -65,6 +65,8 @@ class Pen {
     this.labels = [];
     // The texts of the labels that had room.
     this.placed = [];
+    // The boxes that labels must keep clear of, as [left, top, right, bottom].
+    this.taken = [];
     // Callbacks that draw on top of the labels.
     this.last = [];
   }
@@ -105,8 +107,7 @@ class Pen {
   }
 
   drawLabels() {
-    const { c } = this;
-    const taken = [];
+    const { c, taken } = this;
     const isFree = (box) => !taken.some(([left, top, right, bottom]) =>
       box[0] < right && left < box[2] && box[1] < bottom && top < box[3]);
     this.labels.sort((one, other) => other.rank - one.rank);

@@ -6,7 +6,7 @@ function drawViolation(pen, nodes, top) {
   const { violation } = axis.run.about;
   if (!violation) return;
   const marks = axis.run.steps.map((step) => markOf(pen, step, nodes)).filter(Boolean);
-  separateMarks(marks);
+  placeNumbers(pen, marks);
   // The links would be hard to tell from the line that joins the linearization points.
   for (let at = 1; at < marks.length && !pen.page.showsPoints; at++) {
     const [one, next] = [marks[at - 1], marks[at]];
@@ -26,14 +26,16 @@ function drawViolation(pen, nodes, top) {
 /** The distance between two numbers at which neither hides the other, in pixels. */
 const MARK_DISTANCE = 21;
 
-/** Moves the mark of an event to the left if a later one on its lane would hide it. */
-function separateMarks(marks) {
+/** Places the number of each mark at its start, or further left if a later one would hide it. */
+function placeNumbers(pen, marks) {
   const limits = new Map();
-  const events = marks.filter(({ step }) => !step.operation);
-  for (const mark of events.sort((one, other) => other.step.pos - one.step.pos)) {
-    mark.from = Math.min(mark.from, limits.get(mark.y) ?? Infinity);
-    mark.to = mark.from;
-    limits.set(mark.y, mark.from - MARK_DISTANCE);
+  for (const mark of [...marks].sort((one, other) => other.from - one.from || other.step.pos - one.step.pos)) {
+    const { operation } = mark.step;
+    const start = operation ? Math.max(mark.from, pen.left + 2) : mark.from;
+    mark.x = Math.min(start, limits.get(mark.y) ?? Infinity);
+    limits.set(mark.y, mark.x - MARK_DISTANCE);
+    // An event has no box, so the lines that join the steps end at its number.
+    if (!operation) Object.assign(mark, { from: mark.x, to: mark.x });
   }
 }
 
@@ -63,7 +65,7 @@ function drawLink(pen, [x, y], [toX, toY]) {
   c.stroke();
 }
 
-function drawMark(pen, { step, from, to, y, isOpen }) {
+function drawMark(pen, { step, from, to, x, y, isOpen }) {
   const { c, ink, axis } = pen;
   if (to < pen.left || from > pen.right) return;
   const { operation, number } = step;
@@ -78,16 +80,16 @@ function drawMark(pen, { step, from, to, y, isOpen }) {
   } else {
     text = leadWithFatalMessage(describe(axis.run, step.pos));
   }
-  const x = operation ? Math.max(from, pen.left + 2) : from;
   drawNumber(pen, number, operation ? x - 5 : x, operation ? y - 13 : y);
   const offsets = operation ? [[8, -18], [-18, -18], [0, 18], [-12, 18]]
     : [[8, 19], [-8, 19], [8, -19], [-8, -19], [8, 33], [-8, 33]];
   pen.label(truncate(text, step === axis.run.steps.at(-1) ? 110 : 64), x, y, { color: ink.bad, bold: true, size: 12, rank: 140 - number / 100, offsets });
 }
 
-/** Draws a number in a circle, on top of the labels. */
+/** Draws a number in a circle, and keeps the labels away from it. */
 function drawNumber(pen, number, x, y) {
   const { c, ink } = pen;
+  pen.taken.push([x - 10, y - 10, x + 10, y + 10]);
   pen.last.push(() => {
     c.fillStyle = ink.paper;
     c.beginPath();

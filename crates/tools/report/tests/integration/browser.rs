@@ -15,6 +15,7 @@ use driver::Browser;
 use serde_json::json;
 use squall_history::formats::{self, FormatHints};
 use squall_history::linearizability::{SearchLimits, explain, linearizations};
+use squall_report::why::ExplainTarget;
 use squall_report::{ReportInput, StateTable, SuggestedCommands, write_report};
 use squall_system::Op;
 use squall_trace::{Event, EventKind, LoadedTrace, Query};
@@ -280,6 +281,34 @@ fn adjacent_terms_have_different_colors() {
         evaluate("terms", &input, &format!("{terms:?}.map((term) => squall.termColor(term))"));
     let colors = colors.as_array().expect("the result is an array");
     assert!(colors.windows(2).all(|pair| pair[0] != pair[1]), "{colors:?}");
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn numbers_of_the_evidence_cover_no_label() {
+    // This finding cites two operations of the same client.
+    let mut input = failing();
+    input.focus_on(&ExplainTarget::NthViolation(3)).expect("the run has three findings");
+
+    let script = "const drawn = new Map();
+        const { prototype } = CanvasRenderingContext2D;
+        prototype.fillText = function (text, x, y) {
+            drawn.set(text, { x, y, right: x + this.measureText(text).width });
+        };
+        const covered = [];
+        let count = 0;
+        for (const end of [3e8, 6e8, 2e9]) {
+            squall.show(0, end);
+            drawn.clear();
+            const { labels } = squall.draw();
+            const numbers = [1, 2, 3].map((number) => drawn.get(number)).filter(Boolean);
+            const isCovered = ({ x, y, right }) => numbers.some((number) =>
+                x < number.x + 9 && number.x - 9 < right && Math.abs(y - number.y) < 14);
+            covered.push(...labels.filter((text) => isCovered(drawn.get(text))));
+            count += numbers.length;
+        }
+        [covered, count > 0]";
+    assert_eq!(evaluate("numbers", &input, script), json!([[], true]));
 }
 
 #[test]
