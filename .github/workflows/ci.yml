@@ -35,3 +35,25 @@ jobs:
           key: ci-${{ runner.arch }}-${{ steps.rust.outputs.version }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
           restore-keys: ci-${{ runner.arch }}-${{ steps.rust.outputs.version }}-
       - run: .ci/run
+
+  # A seed must produce the same trace on Apple Silicon as on Linux.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      # The `raft` crate only accepts version 3.x. Release 21 is the last one that reports that.
+      - name: Install protoc
+        working-directory: ${{ runner.temp }}
+        run: |
+          curl -sSfL -o protoc.zip https://github.com/protocolbuffers/protobuf/releases/download/v21.12/protoc-21.12-osx-aarch_64.zip
+          unzip -q protoc.zip -d protoc
+          echo "$PWD/protoc/bin" >> "$GITHUB_PATH"
+      - name: Run the README's first command, and compare its hash
+        shell: bash
+        run: |
+          expected=$(grep -m 1 -oE 'hash [0-9a-f]{12}' README.md)
+          cargo run -p squall-cli -- run chaos --seed 7 | tee "$RUNNER_TEMP/result"
+          grep -F "$expected" "$RUNNER_TEMP/result"
