@@ -303,13 +303,9 @@ fn tutorial_skips_no_command_and_no_output() {
     let page = Page::read(Path::new("crates/book/src/tutorial.md"));
     for (language, range) in &page.blocks {
         let block = &page.text[range.clone()];
-        // The nightly suite runs the installation command, which builds the binary under test.
         let is_checked = language == "console";
-        assert!(
-            is_checked || block.starts_with("cargo install "),
-            "{}",
-            page.location(range.start)
-        );
+        let builds_the_binary = block.starts_with("cargo build -p squall-cli\n");
+        assert!(is_checked || builds_the_binary, "{}", page.location(range.start));
     }
 }
 
