@@ -1,7 +1,8 @@
 //! The obligations of the health check, and their outcomes.
 //!
-//! Once the faults have healed, the cluster must be as healthy as it was without them. Every run
-//! records one [`EventKind::Health`](crate::EventKind::Health) event for each [`Obligation`].
+//! Once the faults have healed, the nodes must serve requests, membership changes must finish, and the
+//! replicas must agree. Every run records one [`EventKind::Health`](crate::EventKind::Health) event
+//! for each [`Obligation`].
 
 use std::fmt;
 

@@ -1,6 +1,6 @@
 //! The end of a run, which is a list of steps.
 //!
-//! A run only passes if the cluster works as well after its faults as it did before them. The steps
+//! A run only passes if the cluster serves its clients again, and has kept their data. The steps
 //! heal the faults, check the cluster's [health](super::health), and finally cut the power to check
 //! that its data is durable.
 //!
