@@ -217,7 +217,7 @@ enum Command {
         /// The file format to describe.
         what: SchemaFormat,
     },
-    /// Explain an error code, signature, check, exit code or key
+    /// Explain a term, signature, check, error code, exit code or key
     Explain {
         /// The term to explain, such as S012, vote-persistence/changed, check/durability, exit/100,
         /// coverage/all-down, bug/no-fsync or cluster.nodes.

@@ -1,11 +1,13 @@
 //! The `squall explain` command, which defines the terms in Squall's output: error codes, checks,
 //! signatures, verdicts, exit codes, exemptions, coverage points, injected bugs, variations of Raft,
-//! keys of scenarios and server descriptions, and event kinds.
+//! keys of scenarios and server descriptions, event kinds, and the words of the glossary.
+
+mod book;
 
 use serde_json::Value;
 use squall_scenario::RecoveryBounds;
 use squall_system::RaftVariation;
-use squall_trace::{CheckId, CoveragePoint, EventKind, Exemption, Signature};
+use squall_trace::{CheckId, CoveragePoint, EventKind, Signature};
 
 use crate::cli::context::Context;
 use crate::cli::exit;
@@ -36,13 +38,19 @@ fn explanation(word: &str, context: &Context) -> Result<String, CommandError> {
         _ => {}
     }
 
-    let fixed_terms = [error_code, exit_code, check, signature, exemption, variation, event];
-    fixed_terms
+    let fixed_terms = [error_code, exit_code, check, signature, variation, event];
+    let declared = fixed_terms
         .into_iter()
         .find_map(|explain| explain(word))
         .or_else(|| keys::scenario_key(word, context.systems.declared_options()))
-        .or_else(|| bare_name(word, context))
-        .ok_or_else(|| unknown_term(word, context))
+        .or_else(|| bare_name(word, context));
+
+    // A word of the glossary, such as `digest`, may be the name of a key too.
+    let meanings: Vec<String> = book::definition(word).into_iter().chain(declared).collect();
+    if meanings.is_empty() {
+        return Err(unknown_term(word, context));
+    }
+    Ok(meanings.join("\n"))
 }
 
 /// Explains a name that other commands print without its prefix: a coverage point, an injected bug,
@@ -217,16 +225,6 @@ fn variations_line(signature: &Signature) -> String {
     }
 }
 
-/// Explains an exemption, or all of them for the word `exemptions`.
-fn exemption(word: &str) -> Option<String> {
-    let explain =
-        |exemption: Exemption| format!("{}: {}\n", exemption.name(), exemption.description());
-    if word == "exemptions" {
-        return Some(Exemption::ALL.map(explain).join("\n"));
-    }
-    Exemption::named(word).map(explain)
-}
-
 /// Explains a variation of Raft that a contract can declare.
 fn variation(word: &str) -> Option<String> {
     let mut text = format!(
@@ -271,8 +269,9 @@ fn unknown_term(word: &str, context: &Context) -> CommandError {
     } else if let Some(hint) = signatures::hint(word) {
         hint
     } else {
-        "expected an error code such as S001, check/NAME, CHECK/KIND, exit/CODE, coverage/NAME, \
-         bug/ID, a scenario key such as cluster.nodes, or an event kind such as raft.commit"
+        "expected a word of the glossary such as trial, an error code such as S001, check/NAME, \
+         CHECK/KIND, exit/CODE, coverage/NAME, bug/ID, a scenario key such as cluster.nodes, or an \
+         event kind such as raft.commit"
             .to_owned()
     };
     CommandError::bad_input(format!("unknown term `{word}`; {hint}"))
@@ -357,6 +356,7 @@ mod tests {
         words.extend(CoveragePoint::ALL.iter().map(|point| format!("coverage/{}", point.name())));
         words.extend(exit::EXIT_CODES.iter().map(|exit| exit.code.to_string()));
         words.extend(["S001", "previous-command", "log.events", "add.request"].map(String::from));
+        words.extend(["health", "trial", "contents", "damaged-exit"].map(String::from));
         assert!(words.len() > 200, "{words:?}");
         for word in words {
             let text =
