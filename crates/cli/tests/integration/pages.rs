@@ -377,7 +377,7 @@ fn server_reference_lists_the_keys_of_the_schema() {
     let schema = include_str!("../../../hosts/server/server.schema.json");
     let schema: Value = serde_json::from_str(schema).expect("the schema is JSON");
     let definitions = &schema["$defs"];
-    let path = root().join("crates/book/src/reference/servers.md");
+    let path = root().join("crates/book/src/reference/servers/keys.md");
     let page = fs::read_to_string(&path).expect("cannot read the page");
     let (written, _) = page.split_once(MARKER).expect("the page has the marker");
     let mut expected = format!("{written}{MARKER}{HEADER}");
