@@ -54,7 +54,8 @@ fn explanation(word: &str, context: &Context) -> Result<String, CommandError> {
 }
 
 /// Explains a name that other commands print without its prefix: a coverage point, an injected bug,
-/// a kind of fault or violation, a node setting, a model, a built-in scenario or a server's key.
+/// a kind of fault or violation, a node setting, a model, a built-in scenario, a basic test or a
+/// server's key.
 fn bare_name(word: &str, context: &Context) -> Option<String> {
     let bug = context.systems.injected_bugs().find(|(bug, _)| bug.id == word);
     let model = context.systems.models().into_iter().find(|model| model.name() == word);
@@ -66,6 +67,7 @@ fn bare_name(word: &str, context: &Context) -> Option<String> {
         keys::scenario_key(&format!("node.{word}"), context.systems.declared_options()),
         model.map(|model| format!("{word}: {}\n", model.description())),
         built_in_scenario(word, context),
+        basic_test(word),
         description_key(word),
     ];
 
@@ -100,6 +102,16 @@ fn built_in_scenario(word: &str, context: &Context) -> Option<String> {
     built_in::source_text(word)?;
     let about = find::built_in(word, &[], context).ok()?.scenario.description;
     Some(format!("{word}: a built-in scenario. {}\n", format::one_line(&about)))
+}
+
+fn basic_test(word: &str) -> Option<String> {
+    // Numbered tests, such as `settings-2`, share one entry.
+    let listed = match word.rsplit_once('-') {
+        Some((stem, number)) if number.parse::<u64>().is_ok() => format!("{stem}-N"),
+        _ => word.to_owned(),
+    };
+    let (_, about) = squall_server::BASIC_TESTS.into_iter().find(|(name, _)| *name == listed)?;
+    Some(format!("{word}: a basic test of a server. {about}\n"))
 }
 
 /// Explains a key of a server description, such as `add` or `log.events`.
@@ -356,7 +368,8 @@ mod tests {
         words.extend(CoveragePoint::ALL.iter().map(|point| format!("coverage/{}", point.name())));
         words.extend(exit::EXIT_CODES.iter().map(|exit| exit.code.to_string()));
         words.extend(["S001", "previous-command", "log.events", "add.request"].map(String::from));
-        words.extend(["health", "trial", "contents", "damaged-exit"].map(String::from));
+        words.extend(["health", "trial", "contents", "settings-2"].map(String::from));
+        words.extend(squall_server::BASIC_TESTS.map(|(name, _)| name.to_owned()));
         assert!(words.len() > 200, "{words:?}");
         for word in words {
             let text =
