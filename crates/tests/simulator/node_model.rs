@@ -35,11 +35,11 @@ struct ModelComparison {
     /// changes.
     seen: [u64; 5],
     wrong: Option<String>,
-    /// A mismatch since the last observed event. It may come from a trial probe, whose events the
+    /// A mismatch since the last observed event. It may come from a rehearsed probe, whose events the
     /// observer doesn't see.
     unconfirmed: Option<String>,
     /// The nodes that have had their first start. Another one means that the simulation has started
-    /// over after a trial.
+    /// over after a rehearsal.
     started: NodeSet,
     /// Whether the simulation is repeating events that were already observed.
     is_replaying: bool,

@@ -118,7 +118,7 @@ pub enum Job {
     /// Starts the command with which the user examines a replay. On a node, it starts at the next turn.
     Command,
     /// Stalls one of a node's threads, or with `None`, lets it continue at the node's next turn.
-    StallThread(NodeId, Option<PlannedStall>),
+    StallThread(NodeId, Option<PlannedThreadStall>),
     /// Waits for the workload to exit, and from now on, for any unusual spin to end.
     AwaitWorkload,
     /// Asks these nodes for a digest of their state, until those of each release agree. This
@@ -130,7 +130,7 @@ pub enum Job {
 
 /// A `thread-stall` fault that has started. The node reports [`EventKind::ThreadStall`] if it strikes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PlannedStall {
+pub struct PlannedThreadStall {
     /// The fault's position in the plan.
     pub fault: FaultId,
     /// The number of file operations or entries up to and including the one whose thread stalls.

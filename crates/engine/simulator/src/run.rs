@@ -177,7 +177,7 @@ fn run_cluster(
         let mut run = Simulator::new(world, cluster, hindsight.clone());
         simulate(&mut run);
 
-        // A trial probe found no stall, so start over without that probe.
+        // A rehearsed probe found no stall, so start over without that probe.
         if run.hindsight.dismissed.len() > hindsight.dismissed.len() {
             hindsight = Hindsight { observed: run.world.abandoned_at(), ..run.hindsight };
             continue;
@@ -187,7 +187,7 @@ fn run_cluster(
         drop(run.cluster);
         let (mut report, abandoned) = run.world.finish();
         if abandoned.is_some() {
-            // The run ended within a trial, so repeat it for the observer to see.
+            // The run ended within a rehearsal, so repeat it for the observer to see.
             hindsight = Hindsight { is_confirmed: true, observed: abandoned, ..hindsight };
             earlier = Some(report.verdict);
             continue;
@@ -295,7 +295,7 @@ impl<'a> Simulator<'a> {
     fn begin(&mut self) {
         let world = &mut self.world;
         world.begin(self.cluster.operator.is_some());
-        world.update_health(NodeSet::EMPTY);
+        world.update_availability(NodeSet::EMPTY);
 
         // Start the initial members, the operator if there is one, and the clients.
         let options = &world.scenario().cluster;
@@ -305,7 +305,7 @@ impl<'a> Simulator<'a> {
         if self.cluster.operator.is_some() {
             world.schedule(0, ScheduledEvent::Operator);
             self.start_roles();
-            self.update_health();
+            self.update_availability();
         }
         self.begin_clients();
 
@@ -362,25 +362,25 @@ impl<'a> Simulator<'a> {
                 if self.injector().start_fault(fault) {
                     let ends = self.world.now() + plan::fault(self.world.plan, fault).duration;
                     self.probe.faults_until = self.probe.faults_until.max(ends);
-                    self.update_health();
+                    self.update_availability();
                     self.begin_task(fault);
                 }
             }
             ScheduledEvent::FaultEnd(fault) => {
                 self.injector().end_fault(fault);
-                self.update_health();
+                self.update_availability();
                 self.cluster.release_held(&mut self.world);
             }
             ScheduledEvent::Flap { fault } => {
                 self.injector().flap(fault);
-                self.update_health();
+                self.update_availability();
                 self.cluster.release_held(&mut self.world);
             }
 
             // Nodes come back after a crash or a removal.
             ScheduledEvent::Restart { node, incarnation } => {
                 cluster.restart(world, node, incarnation);
-                self.update_health();
+                self.update_availability();
             }
             ScheduledEvent::Recall { node, incarnation } => {
                 cluster.restart_if_member(world, node, incarnation)
@@ -463,10 +463,10 @@ impl<'a> Simulator<'a> {
     }
 
     /// Reports the effects of the active faults to the availability meter.
-    fn update_health(&mut self) {
+    fn update_availability(&mut self) {
         let now = self.world.now();
         let suspended = self.cluster.ids(|node| node.is_suspended(now));
-        self.world.update_health(suspended.union(self.unestablished_nodes()));
+        self.world.update_availability(suspended.union(self.unestablished_nodes()));
     }
 
     /// Returns a failure if one of a node's internal tables exceeds its declared bound, which

@@ -571,7 +571,7 @@ impl<'a> World<'a> {
 
     /// Reports the current link states, and the nodes that are `suspended`, to the availability
     /// meter.
-    pub(crate) fn update_health(&mut self, suspended: NodeSet) {
+    pub(crate) fn update_availability(&mut self, suspended: NodeSet) {
         let nodes = self.nodes();
 
         // To the clients, a cluster that they can't reach is not running.

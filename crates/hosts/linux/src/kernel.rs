@@ -42,7 +42,7 @@ use self::objects::timer::TimerDescriptors;
 use self::objects::unix::UnixNames;
 use self::scheduler::Scheduler;
 use self::spin::Naps;
-use self::stall::Stall;
+use self::stall::ThreadStall;
 use crate::abi::signal::SignalSet;
 use crate::abi::{Fd, Pointer, Timespec};
 use crate::meter::Meter;
@@ -226,7 +226,7 @@ pub struct Kernel {
     /// The multiple, in nanoseconds, to which the deadlines of idle threads are rounded up.
     pub timer_slack: Option<Nanos>,
     /// The stall that has yet to strike.
-    stall: Option<Stall>,
+    stall: Option<ThreadStall>,
     /// Whether a goroutine has ever been parked.
     has_parked: bool,
     /// The recent spins, by the name of their function.

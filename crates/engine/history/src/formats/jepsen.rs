@@ -20,7 +20,7 @@ use super::edn::{self, Visitor};
 use super::events::{EventKind, Events};
 use super::keys::{KeySurvey, Keys};
 use super::objects::Calls;
-use super::value::{Encoder, Role, invalid_initial};
+use super::value::{DatumKind, Encoder, invalid_initial};
 use super::{
     FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, lock, unsupported,
 };
@@ -304,7 +304,7 @@ impl Translator<'_> {
             }
         };
 
-        let key = self.encoder.encode(Role::Key, key)?.ok_or("the key is nil")?;
+        let key = self.encoder.encode(DatumKind::Key, key)?.ok_or("the key is nil")?;
         Ok((key, arguments))
     }
 
@@ -333,7 +333,7 @@ impl Translator<'_> {
 
     /// Builds a key-value or mutex operation.
     fn request(&mut self, f: &str, key: Key, arguments: &[Datum<'_>]) -> Result<Op, String> {
-        let mut encode = |value| self.encoder.encode(Role::Value, value);
+        let mut encode = |value| self.encoder.encode(DatumKind::Value, value);
         let op = match (f, kind_of(f)) {
             ("acquire", _) => lock::acquire_op(key),
             ("release", _) => lock::release_op(key),
@@ -382,7 +382,7 @@ impl Translator<'_> {
             return calls.output(call, &arguments[0]).map(EventKind::Ok);
         }
         if open.output_kind() == OutputKind::Value {
-            return Ok(match self.encoder.encode(Role::Value, &arguments[0])? {
+            return Ok(match self.encoder.encode(DatumKind::Value, &arguments[0])? {
                 None if !self.nil_is_absence => EventKind::NilRead,
                 value => EventKind::Ok(Output::Value(value)),
             });

@@ -14,7 +14,7 @@
 use serde_json::{Map, Value as Json};
 use squall_system::{Op, OpKind, Output, OutputKind, ReadPath, Value};
 
-use super::value::{Encoder, Role};
+use super::value::{DatumKind, Encoder};
 use super::{FormatHints, HistoryFileError, HistoryFormat, ImportedHistory, objects, unsupported};
 use crate::json::{FieldError, JsonFields};
 use crate::line::{parse_op, parse_op_id_field};
@@ -47,7 +47,7 @@ fn read_with(
         }
 
         if fields.contains_key("squall") {
-            encoder.encode_field(Role::Value, &mut fields, "initial").map_err(error_at)?;
+            encoder.encode_field(DatumKind::Value, &mut fields, "initial").map_err(error_at)?;
             initial = header(JsonFields(&fields), number).map_err(error_at)?;
             continue;
         }
@@ -98,7 +98,7 @@ impl LineParser {
                 encoder.encode_request(kind, fields, ["key", "expect", "in"])
             }
             ("op.ok", _) if open.is_some_and(|op| op.kind() == OpKind::Get) => {
-                encoder.encode_field(Role::Value, fields, "out")
+                encoder.encode_field(DatumKind::Value, fields, "out")
             }
             _ => Ok(()),
         }

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value as Json};
 use squall_system::{Op, OpKind, Output, OutputKind, ReadPath, Value};
 
-use super::value::{Encoder, Role};
+use super::value::{DatumKind, Encoder};
 use super::{FormatHints, HistoryFileError, HistoryFormat, ImportedHistory, objects, unsupported};
 use crate::json::JsonFields;
 use crate::operation::{History, OpId, Operation, Outcome, UNTIMED_FLAG};
@@ -91,7 +91,7 @@ fn encode(fields: &mut Map<String, Json>, encoder: &mut Encoder) -> Result<(), S
 
     match fields.get_mut("Output") {
         Some(Json::Object(output)) if kind == OpKind::Get => {
-            encoder.encode_field(Role::Value, output, "Value")
+            encoder.encode_field(DatumKind::Value, output, "Value")
         }
         _ => Ok(()),
     }

@@ -14,7 +14,7 @@ use crate::json::parse_bytes;
 
 /// Selects whether an [`Encoder`] is encoding a key or a value. The two are encoded independently.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Role {
+pub(super) enum DatumKind {
     Key,
     Value,
 }
@@ -26,7 +26,7 @@ pub(super) enum Role {
 #[derive(Debug, Default)]
 pub(super) struct Encoder {
     /// The first non-string key and the first non-string value found in the file, indexed by
-    /// `Role`.
+    /// `DatumKind`.
     structured: [Option<String>; 2],
     must_restart: bool,
     /// Whether the file is JSON, in which case the initial value may be too.
@@ -51,15 +51,15 @@ impl Encoder {
     /// Encodes `datum`, or returns `None` if it is `nil`.
     pub(super) fn encode(
         &mut self,
-        role: Role,
+        kind: DatumKind,
         datum: &Datum<'_>,
     ) -> Result<Option<Value>, String> {
-        match (datum, &self.structured[role as usize]) {
+        match (datum, &self.structured[kind as usize]) {
             (Datum::Nil, _) => Ok(None),
             (_, Some(_)) => Ok(Some(datum.canonical(' ')?.into_bytes().into_boxed_slice().into())),
             (Datum::Text(text), None) => Ok(Some(Value::copy_from_slice(text.as_bytes()))),
             (_, None) => {
-                self.structured[role as usize] = Some(datum.to_short_string());
+                self.structured[kind as usize] = Some(datum.to_short_string());
                 self.must_restart = true;
                 Err("expected a string".to_owned())
             }
@@ -69,7 +69,7 @@ impl Encoder {
     /// Replaces the field `name`, if it is present and not null, with its encoding as a string.
     pub(super) fn encode_field(
         &mut self,
-        role: Role,
+        kind: DatumKind,
         fields: &mut Map<String, Json>,
         name: &str,
     ) -> Result<(), String> {
@@ -79,7 +79,7 @@ impl Encoder {
         // While the file seems to hold only strings, they and `{"hex":"..."}` are used verbatim.
         let is_hex = json.as_object().is_some_and(|object| object.len() == 1);
         let bytes = if is_hex { parse_bytes(json) } else { None };
-        if self.structured[role as usize].is_none() && (json.is_string() || bytes.is_some()) {
+        if self.structured[kind as usize].is_none() && (json.is_string() || bytes.is_some()) {
             return Ok(());
         }
 
@@ -91,7 +91,7 @@ impl Encoder {
             }
             None => Datum::from_json(json),
         };
-        if let Some(value) = self.encode(role, &datum)? {
+        if let Some(value) = self.encode(kind, &datum)? {
             *json = String::from_utf8_lossy(&value).into();
         }
         Ok(())
@@ -105,12 +105,12 @@ impl Encoder {
         fields: &mut Map<String, Json>,
         [key, expect, value]: [&str; 3],
     ) -> Result<(), String> {
-        self.encode_field(Role::Key, fields, key)?;
+        self.encode_field(DatumKind::Key, fields, key)?;
         if kind.takes_expected_value() {
-            self.encode_field(Role::Value, fields, expect)?;
+            self.encode_field(DatumKind::Value, fields, expect)?;
         }
         if kind.takes_value() && kind != OpKind::Call {
-            self.encode_field(Role::Value, fields, value)?;
+            self.encode_field(DatumKind::Value, fields, value)?;
         }
 
         if kind == OpKind::Append { self.check_appendable() } else { Ok(()) }
@@ -118,7 +118,7 @@ impl Encoder {
 
     /// Checks that values can be appended to each other, which is only defined for strings.
     pub(super) fn check_appendable(&self) -> Result<(), String> {
-        match &self.structured[Role::Value as usize] {
+        match &self.structured[DatumKind::Value as usize] {
             Some(other) => Err(format!(
                 "`append` is only defined for strings, but this history contains the value {other}"
             )),
@@ -129,7 +129,7 @@ impl Encoder {
     /// Encodes the initial value that the user specified. In a file of strings, `text` is a string
     /// whether or not it is quoted. In other files, it is EDN, or JSON if the file is.
     pub(super) fn initial(&mut self, text: &str) -> Result<Option<Value>, HistoryFileError> {
-        let is_structured = self.structured[Role::Value as usize].is_some();
+        let is_structured = self.structured[DatumKind::Value as usize].is_some();
         let json = if self.is_json && is_structured {
             serde_json::from_str::<Json>(text).ok()
         } else {
@@ -145,7 +145,7 @@ impl Encoder {
             Err(message) if is_structured => return Err(invalid_initial(&message)),
             _ => Datum::Text(text.into()),
         };
-        self.encode(Role::Value, &datum).map_err(|message| invalid_initial(&message))
+        self.encode(DatumKind::Value, &datum).map_err(|message| invalid_initial(&message))
     }
 }
 

@@ -197,12 +197,12 @@ fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &ValueL
     let has_other_tables = root.get("draw").is_some_and(|tables| tables.items().len() > 1);
     for nth in 0..lines[0].1.len() {
         let mut tree = affected_by(lines, root);
-        let mut trial = Reader::new();
+        let mut scratch = Reader::new();
         for (key, values) in lines {
-            overrides::put(&mut trial, &mut tree, &key.name, key.span, values[nth].clone());
+            overrides::put(&mut scratch, &mut tree, &key.name, key.span, values[nth].clone());
         }
-        let _ = scenario(&mut trial, &tree, stem);
-        let Some(diagnostic) = trial.diagnostics.first() else { continue };
+        let _ = scenario(&mut scratch, &tree, stem);
+        let Some(diagnostic) = scratch.diagnostics.first() else { continue };
 
         let is_culprit = |span: &Span| {
             span.source == diagnostic.source

@@ -22,7 +22,7 @@ pub(crate) struct Storage {
     /// The disk, which the node's effect queue shares for synchronous calls.
     disk: Rc<RefCell<Disk>>,
     /// The latest stall, which may have ended.
-    stall: Option<Stall>,
+    stall: Option<DiskStall>,
     /// The bit rot that has hit the node's server.
     damage: Vec<Damage>,
     pub(crate) troubles: Troubles,
@@ -30,7 +30,7 @@ pub(crate) struct Storage {
 
 /// A `stall` fault, during which no disk operation completes.
 #[derive(Clone, Copy)]
-struct Stall {
+struct DiskStall {
     fault: FaultId,
     until: Nanos,
     /// Whether a probe has made the stall permanent.
@@ -90,7 +90,7 @@ impl Storage {
         let sampled = self.disk_mut().sample_latency(effect);
 
         let mut stalled = 0;
-        if let Some(Stall { fault, until, is_permanent }) = self.stall {
+        if let Some(DiskStall { fault, until, is_permanent }) = self.stall {
             // A permanent stall outlasts its planned end. One nanosecond is enough to make the
             // operation block, because the node postpones its completion while `is_hung` holds.
             stalled = until.saturating_sub(world.now() + delay).max(is_permanent.into());
@@ -235,7 +235,7 @@ impl Storage {
 
     /// Holds up all operations until the time `until`, in place of any earlier stall.
     pub(crate) fn stall(&mut self, fault: FaultId, until: Nanos) {
-        self.stall = Some(Stall { fault, until, is_permanent: false });
+        self.stall = Some(DiskStall { fault, until, is_permanent: false });
     }
 
     /// Returns `true` if a stall is planned to last beyond the time `now`.

@@ -11,7 +11,7 @@ use squall_trace::{FaultDetail, FaultId};
 
 use super::{Inject, Injection, Injector, StartResult};
 use crate::missed::MissReason;
-use crate::operator::{Job, PlannedStall};
+use crate::operator::{Job, PlannedThreadStall};
 
 impl Inject for ThreadStall {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
@@ -29,7 +29,7 @@ impl Inject for ThreadStall {
         let detail = FaultDetail::for_nodes("", victims).with_number("call", self.call);
         injector.fault_started(injection.number, detail);
 
-        let stall = PlannedStall {
+        let stall = PlannedThreadStall {
             fault: injection.number,
             call: self.call,
             function: self.function.clone(),
@@ -61,7 +61,7 @@ impl Injector<'_, '_> {
         }
     }
 
-    fn set_thread_stall(&mut self, node: NodeId, stall: Option<PlannedStall>) {
+    fn set_thread_stall(&mut self, node: NodeId, stall: Option<PlannedThreadStall>) {
         self.cluster[node].thread_stall = stall.as_ref().map(|stall| stall.fault);
 
         let operator = self.cluster.operator.as_mut().expect("only servers have thread stalls");

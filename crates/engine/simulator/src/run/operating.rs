@@ -171,7 +171,7 @@ impl Simulator<'_> {
 
         // The new events may show that a node is ready, or that the cluster has formed.
         if self.world.events() > events {
-            self.update_health();
+            self.update_availability();
         }
     }
 

@@ -13,7 +13,7 @@
 //!
 //! A probe runs at the end of the fault phase, so that healing can't rescue a stuck cluster. It also
 //! runs as soon as an outage is suspiciously long. Because that ends the fault phase early, such a
-//! probe is a *trial* that the observer doesn't see. The simulation then starts over, and either
+//! probe is a *rehearsal* that the observer doesn't see. The simulation then starts over, and either
 //! repeats the probe or, if the cluster recovered, carries on with the fault phase.
 //!
 //! Starting over takes milliseconds for a library, but seconds for servers. Their probe is therefore
@@ -54,9 +54,9 @@ use crate::world::ScheduledEvent;
 /// planned faults, which are numbered from 1.
 const UNHEALED: FaultId = 0;
 
-/// A trial in progress, with the number of violations and excuses that preceded it.
+/// A rehearsal in progress, with the number of violations and excuses that preceded it.
 #[derive(Clone, Copy)]
-struct Trial {
+struct Rehearsal {
     violations: usize,
     excuses: usize,
 }
@@ -65,7 +65,7 @@ struct Trial {
 #[derive(Default)]
 pub(super) struct Probe {
     /// The number of suspicions so far. Each one doubles the length of a suspicious outage, which
-    /// bounds the number of trials.
+    /// bounds the number of rehearsals.
     suspicions: usize,
     /// Whether the latest check found a suspicious outage, and left it time to end by itself.
     is_postponed: bool,
@@ -73,7 +73,7 @@ pub(super) struct Probe {
     postponed_at: Nanos,
     /// The part of the wait for the probe's first operation that the postponement has used up.
     spent_patience: Nanos,
-    trial: Option<Trial>,
+    rehearsal: Option<Rehearsal>,
     /// Whether the probe's client has started.
     is_requesting: bool,
     /// The links that were blocked when the probe began, each with the responsible fault.
@@ -188,13 +188,13 @@ impl Simulator<'_> {
         }
     }
 
-    /// Starts a trial, or the repetition of one that found a stall. Returns `false` if an earlier
+    /// Starts a rehearsal, or the repetition of one that found a stall. Returns `false` if an earlier
     /// simulation has already tried this probe and found nothing.
-    fn begin_trial(&mut self) -> bool {
+    fn begin_rehearsal(&mut self) -> bool {
         let dismissal = self.hindsight.dismissed.get(self.probe.suspicions);
         self.probe.suspicions += 1;
         if let Some(excuses) = dismissal {
-            // The trace doesn't show the trial, but the verdict relies on what it has excused.
+            // The trace doesn't show the rehearsal, but the verdict relies on what it has excused.
             for excuse in excuses {
                 let detail = format!("in a separate experiment, {}", excuse.detail).into();
                 self.world.excuse(Excuse { detail, ..excuse.clone() });
@@ -204,14 +204,15 @@ impl Simulator<'_> {
 
         if !self.hindsight.is_confirmed {
             let violations = self.world.checker().violations().len();
-            self.probe.trial = Some(Trial { violations, excuses: self.world.excuses().len() });
+            self.probe.rehearsal =
+                Some(Rehearsal { violations, excuses: self.world.excuses().len() });
             self.world.abandon();
         }
         true
     }
 
     fn test_suspicion(&mut self, outage: Option<Outage>) {
-        if !self.begin_trial() {
+        if !self.begin_rehearsal() {
             if let Some(outage) = outage {
                 self.note_slow_recovery(outage);
             }
@@ -232,7 +233,7 @@ impl Simulator<'_> {
     /// Returns how long a postponed outage has already gone on under ideal conditions.
     fn ideal_postponement(&self) -> Nanos {
         let is_ideal = self.shortfalls().is_empty()
-            && self.healthy_nodes() == NodeSet::first_n(self.cluster.len());
+            && self.fault_free_nodes() == NodeSet::first_n(self.cluster.len());
         let start = self.probe.postponed_at.max(self.probe.faults_until);
         if is_ideal { self.world.now().saturating_sub(start) } else { 0 }
     }
@@ -346,7 +347,7 @@ impl Simulator<'_> {
         let duration =
             outage.duration.min(self.world.now().saturating_sub(self.probe.faults_until));
         let is_stuck = duration >= self.loaded_patience()
-            && self.healthy_nodes() == NodeSet::first_n(self.cluster.len());
+            && self.fault_free_nodes() == NodeSet::first_n(self.cluster.len());
         is_stuck.then_some(outage)
     }
 
@@ -356,7 +357,7 @@ impl Simulator<'_> {
 
     /// Makes the conditions ideal, but keeps the workload running.
     fn begin_loaded_probe(&mut self, outage: Outage) {
-        if !self.begin_trial() {
+        if !self.begin_rehearsal() {
             self.probe.faults_until = self.world.now();
             return self.note_slow_recovery(outage);
         }
@@ -419,14 +420,14 @@ impl Simulator<'_> {
         self.world.record_untriggered_steps();
         self.clients.iter_mut().for_each(|client| client.record_late_steps(&mut self.world));
 
-        // An assertion presupposes that the faults end as written, so its probe is only a trial.
+        // An assertion presupposes that the faults end as written, so its probe is only a rehearsal.
         let has_assertions = !self.world.scenario().assertions.is_empty();
-        if self.take_postponed_outage().is_some() && (!has_assertions || self.begin_trial()) {
+        if self.take_postponed_outage().is_some() && (!has_assertions || self.begin_rehearsal()) {
             return self.probe_suspicion();
         }
 
         match self.final_probe() {
-            Some(probed) if !has_assertions || self.begin_trial() => self.begin_probe(probed),
+            Some(probed) if !has_assertions || self.begin_rehearsal() => self.begin_probe(probed),
             _ => self.begin_ending(),
         }
     }
@@ -448,7 +449,7 @@ impl Simulator<'_> {
     }
 
     /// Returns a large set of nodes that are free of faults and have healthy links to each other.
-    fn healthy_nodes(&self) -> NodeSet {
+    fn fault_free_nodes(&self) -> NodeSet {
         let now = self.world.now();
         let network = self.world.network();
         let works = |from, to| !network.is_blocked(now, from, to) && !network.is_degraded(from, to);
@@ -463,7 +464,7 @@ impl Simulator<'_> {
     }
 
     fn pick_probed_nodes(&self) -> NodeSet {
-        self.completed_to_quorum(self.healthy_nodes())
+        self.completed_to_quorum(self.fault_free_nodes())
     }
 
     /// Adds random nodes to `nodes` until it contains an intact quorum of the committed
@@ -598,11 +599,11 @@ impl Simulator<'_> {
 
     /// Ends a probe that found no stall.
     fn end_probe(&mut self) {
-        if let Some(trial) = self.probe.trial
-            && trial.violations == self.world.checker().violations().len()
+        if let Some(rehearsal) = self.probe.rehearsal
+            && rehearsal.violations == self.world.checker().violations().len()
         {
-            // The trial has needlessly changed the run, so the simulation starts over without it.
-            let excuses = self.world.excuses()[trial.excuses..].to_vec();
+            // The rehearsal has needlessly changed the run, so the simulation starts over without it.
+            let excuses = self.world.excuses()[rehearsal.excuses..].to_vec();
             self.hindsight.dismissed.push(excuses);
             self.world.phases.enter(Phase::Finished);
         } else {
@@ -695,7 +696,7 @@ impl Simulator<'_> {
         let all = NodeSet::first_n(self.cluster.len());
         network.partition(UNHEALED, isolated.iter().flat_map(|id| partition::isolate(id, all)));
 
-        self.update_health();
+        self.update_availability();
         self.record_probe();
     }
 

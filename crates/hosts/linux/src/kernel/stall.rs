@@ -41,7 +41,7 @@ pub enum StallPoint {
 }
 
 /// A stall that has yet to strike.
-pub(super) struct Stall {
+pub(super) struct ThreadStall {
     point: StallPoint,
     /// The number of points up to and including the one at which a thread stalls. It is 0 while a
     /// goroutine is being parked.
@@ -50,7 +50,7 @@ pub(super) struct Stall {
     sites: Vec<(Arc<Image>, BTreeSet<Address>)>,
 }
 
-impl Stall {
+impl ThreadStall {
     pub(super) fn sites_in(&mut self, image: &Arc<Image>) -> &mut BTreeSet<Address> {
         let known = self.sites.iter().position(|(other, _)| Arc::ptr_eq(other, image));
         let position = known.unwrap_or(self.sites.len());
@@ -73,7 +73,7 @@ impl Kernel {
         self.threads.values_mut().for_each(|thread| thread.is_stalled = false);
         self.processes.values_mut().for_each(|process| process.host.code.is_current = false);
         self.stall =
-            stall.map(|(point, n)| Stall { point, remaining: n.max(1), sites: Vec::new() });
+            stall.map(|(point, n)| ThreadStall { point, remaining: n.max(1), sites: Vec::new() });
     }
 
     /// Returns whether a stall has intervened in the runtime of a Go program.
@@ -87,7 +87,7 @@ impl Kernel {
 
     /// Counts a call that has just completed, and stalls its thread if it is the chosen one.
     pub(super) fn stall_if_due(&mut self, call: Call) {
-        if !matches!(self.stall, Some(Stall { point: StallPoint::FileOperation, .. })) {
+        if !matches!(self.stall, Some(ThreadStall { point: StallPoint::FileOperation, .. })) {
             return;
         }
         let (Some(path), Some(stall)) = (self.file_of(call), &mut self.stall) else { return };
@@ -144,7 +144,7 @@ impl Kernel {
         let parking = thread.parking.take().expect("the thread is parking");
         parking.finish(&mut thread.tracee, host.memory())?;
 
-        if let Some(Stall { remaining: 0, .. }) = self.stall
+        if let Some(ThreadStall { remaining: 0, .. }) = self.stall
             && let Some(module) = host.code.module_at(parking.return_address)
         {
             let function = module.name_at(parking.return_address);

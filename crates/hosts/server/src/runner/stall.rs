@@ -2,20 +2,20 @@
 
 use squall_linux::{Kernel, StallPoint};
 use squall_scenario::ThreadStall;
-use squall_simulator::operator::PlannedStall;
+use squall_simulator::operator::PlannedThreadStall;
 use squall_trace::FaultId;
 
 /// The thread stall of one boot of a node. A request only takes effect at the node's next input,
 /// because the operator has no access to its kernel.
 #[derive(Default)]
 pub(super) struct StallControl {
-    requested: Option<PlannedStall>,
-    applied: Option<PlannedStall>,
+    requested: Option<PlannedThreadStall>,
+    applied: Option<PlannedThreadStall>,
 }
 
 impl StallControl {
     /// Requests a stall or, with `None`, the end of the current one.
-    pub(super) fn request(&mut self, stall: Option<PlannedStall>) {
+    pub(super) fn request(&mut self, stall: Option<PlannedThreadStall>) {
         self.requested = stall;
     }
 
