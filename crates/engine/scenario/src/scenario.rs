@@ -254,6 +254,9 @@ section! {
         /// Whether the cluster is left idle for 20 election timeouts after the final reads, which
         /// enables the `resources` check.
         pub idle: bool = false, OptionKind::Flag, if changed;
+        /// Whether the run finishes with a power failure of all nodes, which checks durability. For a
+        /// server, that restart can be half the cost of a short run.
+        pub final_power_failure: bool = true, OptionKind::Flag, if changed;
         /// The maximum number of events in a run. A run that exceeds it is inconclusive. Default:
         /// 500,000 per second of the fault phase, and at least 5,000,000.
         pub events_max: u64 = Limits::default_events_max(8 * SECOND), OptionKind::Int(1, MAX_INT_OPTION);

@@ -17,7 +17,7 @@ use squall_trace::{Event, EventKind, Phase, UnknownCause, Verdict};
 use crate::description::{Description, Interface, USUAL_VALUE_BYTES};
 use crate::operations::{ChangeKind, Meaning};
 
-/// The HTTP statuses which say that a request itself is wrong, whatever the state of the cluster.
+/// The HTTP statuses which mean that a request itself is wrong, whatever the state of the cluster.
 const REJECTIONS: [&str; 8] = ["400", "401", "403", "404", "405", "415", "422", "501"];
 
 const MAX_RESPONSE_BYTES: usize = 120;
@@ -114,7 +114,7 @@ impl Observations {
             _ => return None,
         };
 
-        // An error says more than the list of members, which Squall requests before each attempt.
+        // An error is more useful than the list of members, which Squall requests before each attempt.
         let responses = self.responses.values().next()?;
         let response = responses.iter().max_by_key(|response| !response.starts_with('2'))?;
         let response = format_truncated(response, MAX_RESPONSE_BYTES);
@@ -166,7 +166,7 @@ fn describe_large_values(report: &RunReport) -> Option<String> {
     })
 }
 
-/// Says how a cluster that has never worked differs from that of the trial.
+/// Describes how a cluster that has never worked differs from that of the trial.
 fn describe_failed_start(
     description: &Description,
     scenario: &Scenario,

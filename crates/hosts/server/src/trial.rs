@@ -1,11 +1,11 @@
 //! The trial, which distinguishes a mistake in the description from a bug in the server.
 //!
 //! A server that cannot start, or whose responses are misread, would otherwise fail every seed. The
-//! user waits for the trial after every rebuild, so it only does what all runs need. It starts and
+//! user waits for the trial after every rebuild, so it is as short as possible. It starts and
 //! restarts the cluster, tries each request, and times one failover. The result is a [`Calibration`].
 //!
 //! The trial only rejects a server if it has never worked, or if an observation points to a mistake.
-//! Any other violation may be a bug, and must not keep the user from finding the others. The trial
+//! Any other violation may be a bug, and must not keep the user from finding more. The trial
 //! then carries on, and the failed run becomes one of the [basic tests](Server::basic_tests).
 
 mod cache;
@@ -184,7 +184,7 @@ impl Trial<'_> {
         }
     }
 
-    /// Returns the server with the calibration so far.
+    /// Returns the server with the current calibration.
     fn server(&self) -> Server {
         Server {
             description: Arc::clone(self.description),
@@ -232,7 +232,7 @@ impl Trial<'_> {
         self.run_until(scenario, &|_| false)
     }
 
-    /// Runs a scenario, and ends it as soon as the trial `has_seen_enough`.
+    /// Runs a scenario, and stops it as soon as the trial `has_seen_enough`.
     fn run_until(&mut self, scenario: &Scenario, has_seen_enough: EndCondition<'_>) -> TrialRun {
         let server = self.server();
         let plan = build_plan(scenario, 1);
@@ -341,7 +341,7 @@ impl Trial<'_> {
                 return Err(Problem::new(text, run).with_exchange(Some(exchange)));
             }
 
-            // Only a cluster that has worked can be said to have failed.
+            // Only a cluster that has worked can count as having failed.
             let may_be_bug = match obstacle {
                 Obstacle::Setup(_) => false,
                 Obstacle::Exit(..) => run.formed_at().is_some(),

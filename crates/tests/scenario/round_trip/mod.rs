@@ -212,6 +212,7 @@ fn end() -> impl Strategy<Value = (Limits, Expectation)> {
                 available_within,
                 probe: (available_within % 1_000_001) as u32,
                 idle: events_max % 2 == 0,
+                final_power_failure: events_max % 2 == 0,
                 events_max,
                 steps_max,
                 check_max,

@@ -71,7 +71,7 @@ fn list_steps(world: &World<'_>) -> Vec<(Phase, Step)> {
     let scenario = world.scenario();
     let has_clients = scenario.cluster.clients > 0;
     let is_server = world.is_supervised();
-    let is_durable = world.effective_plan.allows_restarts();
+    let is_durable = world.effective_plan.allows_restarts() && scenario.limits.final_power_failure;
     let writes_values = final_write_read(&scenario.workload, 1).kind() == OpKind::Get
         && WRITES.iter().any(|kind| has_kind(&scenario.workload, *kind));
 
@@ -353,6 +353,11 @@ fn write_new_keys(run: &mut Simulator<'_>) -> Progress {
 fn cut_power(run: &mut Simulator<'_>) -> Progress {
     if !run.world.effective_plan.allows_restarts() {
         return Progress::Skipped("the nodes cannot restart");
+    }
+    if !run.world.scenario().limits.final_power_failure {
+        run.world.mark_durability_unverified();
+        run.ending.skip_to(Step::RunCheck);
+        return Progress::Skipped("the scenario turns it off");
     }
 
     // If the recovered logs can prove durability, the nodes need not run again.

@@ -1,8 +1,8 @@
 //! The basic tests: one short scenario for each thing that a cluster must survive.
 //!
-//! They are ordinary scenarios, so each ends with the health check and a power failure of all nodes.
-//! A test's name is also its `theme`, which a shrunk case keeps. Nothing else depends on a test's
-//! result: if it meets a limit of the server, [`hints`](crate::hints) says how to declare that.
+//! They are ordinary scenarios, so they have the usual checks, traces and known failures.
+//! A test's name is also its `theme`, which a shrunk case keeps. No other run depends on a test's
+//! result: if it meets a limit of the server, [`hints`](crate::hints) shows how to declare that.
 
 use squall_scenario::format_duration;
 use squall_system::Nanos;
@@ -17,14 +17,14 @@ const CHANGE_TIME: Nanos = 5 * SECOND;
 
 /// The name and the purpose of each basic test, from easy to hard.
 pub const BASIC_TESTS: [(&str, &str); 15] = [
-    ("leader-crash", "The leader is killed, and comes back."),
-    ("partition", "The leader is cut off from the others for a while."),
-    ("graceful-stop", "The leader is asked to stop, and starts again."),
+    ("leader-crash", "The leader is killed, and restarts."),
+    ("partition", "The leader is cut off from its peers for a while."),
+    ("graceful-stop", "The leader stops gracefully, and starts again."),
     ("power-failure", "All nodes lose power, and every write that wasn't synced."),
-    ("lost-node", "n1 is lost for good, and the others restart without it."),
+    ("lost-node", "n1 is lost for good, and its peers restart without it."),
     ("large-values", "A client writes values of up to 1 MB."),
     ("one-voter", "A cluster of one starts and restarts."),
-    ("five-voters", "A cluster of five starts and restarts."),
+    ("five-voters", "A cluster of five starts and serves clients."),
     ("settings-N", "Each setting has its Nth alternative, from 2 on."),
     ("add-node", "A fourth voter joins."),
     ("remove-node", "A follower is removed."),
@@ -34,12 +34,16 @@ pub const BASIC_TESTS: [(&str, &str); 15] = [
     ("upgrade", "The nodes move from the previous release, one at a time."),
 ];
 
+/// The tests that finish with a power failure of all nodes. In the rest, it would
+/// double the cost, and one bug in the recovery would fail them all.
+const RESTARTING_TESTS: [&str; 4] = ["power-failure", "lost-node", "large-values", "one-voter"];
+
 /// The parts in which the tests differ.
 #[derive(Default)]
 struct Test {
     /// The number of voters, unless it is the usual one.
     nodes: Option<u64>,
-    /// The time that the faults take, or `None` if the cluster only starts and restarts.
+    /// The time that the faults take, or `None` if the cluster only has to start.
     duration: Option<Nanos>,
     /// The faults and any other keys, in TOML.
     keys: String,
@@ -52,7 +56,7 @@ impl Test {
 }
 
 impl Server {
-    /// Returns the names of the tests that a default sweep runs before its random seeds. Those are
+    /// Returns the names of the tests that a default sweep runs before its random seeds. They are
     /// the runs in which the trial has seen a violation, and then the basic tests that apply.
     #[must_use]
     pub fn basic_tests(&self) -> Vec<String> {
@@ -93,6 +97,7 @@ impl Server {
         let roles = self.description.role_counts();
         let think = format_duration(timescale);
         let timeout = format_duration(2 * timescale);
+        let restarts = RESTARTING_TESTS.contains(&name);
         let keys = &test.keys;
 
         // The cluster may take longer to form than in the trial, for example after a split vote.
@@ -105,7 +110,10 @@ impl Server {
              cluster.nodes = {nodes}
              cluster.roles = {roles}
              cluster.clients = 1
-             limits = {{ duration = '{duration}', probe = 0, available-within = '0s' }}
+             limits.duration = '{duration}'
+             limits.probe = 0
+             limits.available-within = '0s'
+             limits.final-power-failure = {restarts}
              budget.data-loss = 1
              disk = {{ survive = {survive}, tear = 0 }}
              workload.keys = 2
@@ -140,7 +148,7 @@ impl Server {
             "leader-crash" if restarts => (outage, "crash", "target = 'leader', how = 'kill'"),
             "partition" if is_cluster => (outage, "partition", "shape = 'isolate-leader'"),
             "graceful-stop" if restarts => (outage / 4, "crash", "target = 'leader', how = 'stop'"),
-            "power-failure" if restarts => (outage / 4, "crash", "target = 'all', how = 'power'"),
+            "power-failure" if restarts => return Some(Test::lasting(0, String::new())),
             "lost-node" if is_cluster => {
                 return Some(Test::lasting(outage / 4, self.fault(1, "destroy", "target = 'n1'")));
             }

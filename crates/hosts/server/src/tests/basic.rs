@@ -48,6 +48,13 @@ fn missing_sync_only_fails_the_test_of_a_power_failure() {
 }
 
 #[test]
+fn server_that_cannot_restart_passes_the_tests_that_need_no_restart() {
+    let server = cluster("mkdir first-start && sync || exit 1", "");
+    assert_eq!(run_basic(&server, "five-voters").verdict, Verdict::Pass);
+    assert_basic_fails(&server, "power-failure", "exited with status 1");
+}
+
+#[test]
 fn limit_on_the_size_of_a_cluster_must_be_declared() {
     let script = "[ {nodes} = 3 ] || exit 1";
     for (name, nodes, line) in

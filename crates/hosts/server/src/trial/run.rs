@@ -160,7 +160,7 @@ impl TrialRun {
         failure
     }
 
-    /// Says what the trial has done to the cluster before `time`, if anything.
+    /// Describes the faults or the restart that preceded `time`, if any.
     fn describe_disturbance(&self, time: Nanos) -> Option<String> {
         if self.start_of(Phase::DurabilityCheck).is_some_and(|start| start < time)
             && self.plan.faults.is_empty()

@@ -41,7 +41,7 @@ expect = { verdict = "fail", signatures = ["linearizable/*"] }
 "#;
 
 /// The prefixes of the overrides that adapt a run to a server, and so suit its basic tests too. Any
-/// other override, such as `theme` or `cluster.nodes`, asks for particular runs.
+/// other override, such as `theme` or `cluster.nodes`, selects particular runs.
 const GENERAL_OVERRIDES: [&str; 7] = [
     "sut",
     "disk.",
