@@ -98,7 +98,11 @@ class Node:
 
         self.write_entries(self.last_index + 1, [Entry(self.term, command)])
         self.clients[self.last_index] = client
-        self.replicate_to_all()
+
+        # A peer that is busy with earlier entries gets this one after its reply.
+        for peer in self.peers:
+            if self.next_index[peer] == self.last_index:
+                self.replicate_to(peer)
 
         # The only node of a cluster is a majority by itself.
         self.commit_replicated_entries()
