@@ -314,6 +314,20 @@ fn dirty_read() {
 }
 
 #[test]
+fn value_is_traced_to_a_swap_that_returned_false() {
+    for read in ["get 8", "get 8a"] {
+        let lines =
+            [(1, "put 7", 1, 2), (2, "cas 6 8 -", 3, 4), (3, "append a", 5, 9), (1, read, 6, 7)];
+        let DetailedVerdict::No(proof) = linearizable(&history(&lines), 100_000) else {
+            panic!("expected a violation")
+        };
+        assert_eq!(proof.claim.kind().name(), "dirty-read");
+        assert!(proof.message.contains("although op c2.1 (cas"), "{}", proof.message);
+        assert!(proof.cited.iter().any(|operation| operation.id.client == 2));
+    }
+}
+
+#[test]
 fn value_came_back() {
     assert_violation(
         &[

@@ -180,11 +180,20 @@ impl Case<'_> {
 
     fn dirty(&self, write: &Operation) {
         let seen = self.seen();
-        assert!(failed(write) && write.invoked_seq < self.last.returned_seq);
+        let is_refused_swap = output(write) == Some(&Output::Swapped(false));
+        assert!((failed(write) || is_refused_swap) && write.invoked_seq < self.last.returned_seq);
         assert!(
             !self.can_build(&seen, self.in_time().filter(|o| !failed(o))),
             "a write that did not fail produces the value"
         );
+        if is_refused_swap {
+            let stored = Operation { outcome: Outcome::Unknown("".into()), ..write.clone() };
+            let with_swap = self.in_time().filter(|o| !failed(o)).chain([&stored]);
+            return assert!(
+                self.can_build(&seen, with_swap),
+                "the swap does not produce the value"
+            );
+        }
         assert!(self.can_build(&seen, self.in_time()), "the write does not produce the value");
         // The failed write must be either sufficient or necessary.
         let alone = self.in_time().filter(|o| !failed(o) || o.id == write.id);

@@ -401,7 +401,10 @@ fn never_written<'a>(
     // Finally, admit the operations that were invoked after `last` had returned.
     let others = all.iter().copied().filter(|o| o.id != last.id && !failed(o));
     if !can_be_built(bytes, initial, others.clone()) {
-        return Some(ViolationExplanation::NeverWritten);
+        let swap = find_refused_swap(bytes, initial, &attempted).cloned();
+        return Some(
+            swap.map_or(ViolationExplanation::NeverWritten, ViolationExplanation::FailedWrite),
+        );
     }
     let write = first_needed(last, others, &|operations| {
         can_be_built(bytes, initial, operations.iter().copied())
@@ -434,6 +437,25 @@ fn find_failed_source<'a>(
         !can_be_built(bytes, initial, attempted.clone().filter(move |o| o.id != id))
     };
     suspects.take(MAX_SUSPECTS).find(|o| is_enough(o) || is_needed(o))
+}
+
+/// Finds a compare-and-swap among `attempted` that returned false, but would explain `bytes` if it had
+/// stored its value.
+fn find_refused_swap<'a>(
+    bytes: &[u8],
+    initial: Content<'a>,
+    attempted: &(impl Iterator<Item = &'a Operation> + Clone),
+) -> Option<&'a Operation> {
+    let suspects = attempted.clone().filter(|swap| {
+        matches!(swap.outcome, Outcome::Ok { output: Output::Swapped(false), .. })
+            && swap.op.value().is_some_and(|value| bytes.starts_with(value))
+    });
+    suspects.take(MAX_SUSPECTS).find(|&swap| {
+        let stored = Operation { outcome: Outcome::Unknown("".into()), ..swap.clone() };
+        let mut happened: Vec<&Operation> = attempted.clone().filter(|o| !failed(o)).collect();
+        happened.push(&stored);
+        can_be_built(bytes, initial, happened.into_iter())
+    })
 }
 
 /// Diagnoses an operation that found a key absent, although the key existed initially and hadn't
