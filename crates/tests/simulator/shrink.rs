@@ -3,7 +3,7 @@
 
 use squall_scenario::{Plan, Scenario, Trigger, parse_scenario};
 use squall_simulator::shrink::{DEFAULT_BUDGET, ShrinkResult, shrink};
-use squall_trace::Signature;
+use squall_trace::{EventKind, Signature};
 
 /// Returns the built-in `swarm` scenario with the given bug injected.
 fn swarm(bug: &str) -> Scenario {
@@ -33,7 +33,7 @@ fn shrunk(plan: &Plan, signature: &str, budget: u64) -> ShrinkResult {
 fn shrinks_failures_to_few_entries() {
     // Each bug, with the maximum numbers of faults, operations, nodes and events after shrinking.
     let cases = [
-        ("send-before-persist", [2, 1, 2, 100]),
+        ("send-before-persist", [2, 1, 3, 120]),
         ("blank-disk-accepted", [1, 1, 3, 100]),
         ("joiner-knows-nobody", [2, 1, 3, 150]),
     ];
@@ -117,6 +117,20 @@ fn crash_at_a_count_gets_a_trigger_that_names_a_file() {
         matches!(trigger, Some(Trigger::Event(query)) if query.as_str().contains("wal/")),
         "{faults:?}"
     );
+}
+
+#[test]
+fn first_attempt_removes_the_faults_that_began_after_the_violation() {
+    let (plan, signature) = failing(&swarm("send-before-persist"));
+    let small = shrink(&plan, &signature, u64::MAX, &mut squall_bugs::run, &mut |_| false).unwrap();
+    assert!(small.runs <= 3 && small.size[1].faults < small.size[0].faults, "{:?}", small.size);
+
+    let mut started = 0;
+    let plan = squall_simulator::build_plan(&small.best.scenario, small.best.seed);
+    squall_bugs::run(&plan, &mut |event| {
+        started += u64::from(matches!(event.kind, EventKind::FaultStart { fault: 1.., .. }));
+    });
+    assert_eq!(small.size[1].faults, started);
 }
 
 #[test]

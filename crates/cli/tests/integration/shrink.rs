@@ -55,6 +55,7 @@ fn stopped_search_omits_untested_ranges() {
     let result = tmp.run(&["shrink", "latest", "--budget", "1k"]);
     assert!(result.code == 0 && result.stdout.contains("--budget may remove"), "{result:?}");
     assert!(result.stdout.contains(" stopped  "), "{result:?}");
+    assert!(result.stdout.contains("shrunk.case.toml --budget 2000\n"), "{result:?}");
     assert!(!result.stdout.contains("timing"), "{result:?}");
 
     assert!(result.stdout.contains("other seeds"), "{result:?}");

@@ -7,7 +7,9 @@
 //!
 //! # Algorithm
 //!
-//! Removing one fault or operation shifts the timing of everything after it, which loses a failure
+//! The shrinker first drops everything that began after the violation, which can't lose the failure.
+//!
+//! Removing any other fault or operation shifts the timing of everything after it, which loses a failure
 //! that depends on a race. Removal alone therefore stalls on long runs. The shrinker alternates
 //! between two methods until neither makes progress:
 //!
@@ -23,8 +25,9 @@
 //! may exist. Finally, the shrinker measures how far the start and duration of each fault can vary,
 //! which tells the reader which details matter.
 //!
-//! A run of a server is too expensive for thousands of attempts, so its search begins with a few
-//! educated guesses, called slices. If one of them fails for many seeds, it is the result.
+//! A run of a server is too expensive for thousands of attempts, so its search begins by removing whole
+//! groups of faults. If the violation cites operations, it then makes a few educated guesses, called
+//! slices. If one of them fails for many seeds, it is the result.
 //!
 //! # Other failures
 //!
@@ -34,11 +37,13 @@
 //! The shrinker is deterministic and reads no clock. Its budget only determines where it stops, so
 //! a larger budget continues the same search.
 
+mod certain;
 mod cluster;
 mod constraints;
 mod ddmin;
 mod deadlines;
 mod functions;
+mod groups;
 mod mutate;
 mod operations;
 mod pin;
@@ -52,7 +57,7 @@ mod triggers;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario};
+use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario, ScriptedFault};
 use squall_system::{Digest, Nanos};
 use squall_trace::{CheckId, Circumstance, Event, EventKind, Signature, SystemContract};
 
@@ -157,9 +162,13 @@ pub fn shrink(
     let mut search = Search::new(&plan, signature, budget, run, on_progress)?;
     let before = search.best.size;
 
+    let restriction = search.constraints.restriction_message();
+    if restriction.is_none() {
+        certain::remove_late_steps(&mut search);
+    }
+
     // Prepare a server's run: wait less for replicas that have diverged, and name the functions at
     // which threads are stalled.
-    let restriction = search.constraints.restriction_message();
     let original = deadlines::begin_short_wait(&mut search);
     if restriction.is_none() {
         functions::name(&mut search);
@@ -183,8 +192,13 @@ pub fn shrink(
         timing_notes = sensitivity::ranges(&mut search);
     }
 
+    // The search may pass through runs that are larger than its input, but must not end on one.
+    if !search.is_within_input() {
+        search.best = search.last_within_input.clone();
+        timing_notes.clear();
+    }
     if search.contract.is_expensive && restriction.is_none() {
-        search.reset_unused_options();
+        search.remove_leftovers();
     }
 
     Ok(ShrinkResult {
@@ -202,13 +216,27 @@ pub fn shrink(
 
 /// Makes the best run as small as possible. Returns whether the result is a slice of `failed_run`.
 fn reduce(search: &mut Search<'_>, failed_run: Option<&FailedRun>) -> bool {
-    if failed_run.is_some_and(|failed| slice::shrink(search, failed)) {
-        return true;
+    if search.constraints.restriction_message().is_some() {
+        tidy(search);
+        return false;
     }
 
-    if search.constraints.restriction_message().is_none() {
-        explore(search);
+    if search.contract.is_expensive {
+        // A slice drops the early faults too, and knows better which ones matter.
+        if failed_run.is_none() {
+            groups::remove_early(search);
+        }
+        groups::remove_kinds(search);
+        if failed_run.is_some_and(|failed| slice::shrink(search, failed)) {
+            return true;
+        }
+
+        groups::remove_background(search);
+        ddmin::faults(search);
+        groups::remove_background(search);
     }
+
+    explore(search);
     tidy(search);
     false
 }
@@ -254,7 +282,7 @@ fn explore(search: &mut Search<'_>) {
     if search.best.size.events > LONG_RUN_EVENTS {
         times::truncate(search);
     }
-    pin::remove_unused(search);
+    certain::remove_late_steps(search);
     if search.best.size.faults * search.best.size.events <= DDMIN_EVENTS {
         ddmin::faults(search);
     }
@@ -384,6 +412,33 @@ pub struct ShrinkProgress<'a> {
     pub is_new_best: bool,
 }
 
+/// The times at which a run's cluster formed and its faults began.
+#[derive(Clone, Default)]
+struct Timing {
+    formed_at: Option<Nanos>,
+    /// The start of each fault, by its ID.
+    starts: BTreeMap<String, Nanos>,
+}
+
+impl Timing {
+    fn observe(&mut self, plan: &Plan, event: &Event) {
+        match event.kind {
+            EventKind::Formed {} => _ = self.formed_at.get_or_insert(event.at),
+            EventKind::FaultStart { fault, .. } => {
+                // The simulator's own faults are not in the plan.
+                if let Some(planned) = plan.faults.get((fault as usize).wrapping_sub(1)) {
+                    self.starts.entry(planned.id.clone()).or_insert(event.at);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn start_of(&self, fault: &ScriptedFault) -> Option<Nanos> {
+        self.starts.get(&fault.id).copied()
+    }
+}
+
 /// A candidate that reproduced the failure, with the measurements of its run.
 #[derive(Clone)]
 struct Reproduction {
@@ -395,6 +450,9 @@ struct Reproduction {
     steps: u64,
     /// The virtual time at which the run ended.
     end: Nanos,
+    violated_at: Nanos,
+    timing: Timing,
+    election_timeout: Nanos,
     /// The factor by which the system's election timeout exceeds the scenario's, or else 1.
     stretch: u64,
 }
@@ -405,6 +463,7 @@ impl Reproduction {
         signature: Signature,
         plan: &Plan,
         report: &RunReport,
+        timing: Timing,
     ) -> Self {
         let size = RunSize::of(&plan.scenario, plan.faults.len(), report);
         let stretch = (report.election_timeout / plan.scenario.node.election_timeout()).max(1);
@@ -417,6 +476,13 @@ impl Reproduction {
             size,
             steps: report.steps,
             end: report.end_time,
+            // Some of the final checks give their violations no time.
+            violated_at: found
+                .map(|found| found.at)
+                .filter(|at| *at > 0)
+                .unwrap_or(report.end_time),
+            timing,
+            election_timeout: report.election_timeout,
             stretch,
         }
     }
@@ -458,7 +524,9 @@ impl InitialRuns {
         // Run the candidate. Only an expensive system's events are kept, to derive slices from.
         let plan = crate::build_plan(&candidate.scenario, candidate.seed);
         let mut trace = Vec::new();
+        let mut timing = Timing::default();
         let report = run(&plan, &mut |event| {
+            timing.observe(&plan, event);
             if let EventKind::Contract { contract } = &event.kind {
                 self.contract = SystemContract::clone(contract);
             }
@@ -480,7 +548,7 @@ impl InitialRuns {
 
         self.failed_run =
             FailedRun::new(&candidate.scenario, &trace, violation, report.election_timeout);
-        Ok(Reproduction::new(candidate, found, &plan, &report))
+        Ok(Reproduction::new(candidate, found, &plan, &report, timing))
     }
 }
 
@@ -494,6 +562,9 @@ struct Search<'a> {
     /// The facts about a server's original run, until its slices have been tried.
     failed_run: Option<FailedRun>,
     best: Reproduction,
+    input_size: RunSize,
+    /// The latest best run that was no larger than the input.
+    last_within_input: Reproduction,
     /// The test that simplifications must pass once the best run fails for many seeds.
     reliability: Option<ReliabilityTest>,
     /// The `limits.settle` that replaces that of every candidate, until the result is confirmed.
@@ -557,6 +628,8 @@ impl<'a> Search<'a> {
             budget,
             progress_at: events,
             progress_weight: best.size.weight(),
+            input_size: best.size,
+            last_within_input: best.clone(),
             best,
             other_failures: BTreeMap::new(),
             tried: BTreeSet::new(),
@@ -583,6 +656,13 @@ impl<'a> Search<'a> {
     /// Makes a simplified candidate the best run if it reproduces the failure. It may be slightly
     /// larger, because a simpler scenario is worth a few events.
     fn attempt(&mut self, candidate: ShrinkCandidate) -> bool {
+        // A server does more work with fewer faults. Later passes remove those events again.
+        let has_fewer_faults = (candidate.scenario.faults.len() as u64) < self.best.size.faults;
+        if self.contract.is_expensive && has_fewer_faults {
+            let weight = self.best.size.weight().min(self.input_size.weight());
+            return self.attempt_within(candidate, weight + weight / 2);
+        }
+
         let weight = self.progress_weight.min(self.best.size.weight());
         self.attempt_within(candidate, with_tolerance(weight).max(self.best.size.weight()))
     }
@@ -604,20 +684,40 @@ impl<'a> Search<'a> {
         self.conclude(failure)
     }
 
-    /// Removes the keys that have no effect on a server. This takes one run, even after the search
-    /// has stopped.
-    fn reset_unused_options(&mut self) {
-        let mut candidate = self.best.candidate.clone();
-        settings::reset_unused(&mut candidate.scenario);
-        if candidate == self.best.candidate {
-            return;
-        }
+    /// Returns whether the best run is no larger than the input. A library's run may have more faults,
+    /// because pinning splits one that hit several nodes.
+    fn is_within_input(&self) -> bool {
+        let size = self.best.size;
+        size.weight() <= self.input_size.weight()
+            && size.events <= self.input_size.events
+            && (size.faults <= self.input_size.faults || !self.contract.is_expensive)
+    }
 
-        let plan = crate::build_plan(&candidate.scenario, candidate.seed);
-        let report = self.simulate(&plan, &mut |_| {});
-        if new_failure(&report).as_ref() == Some(&self.best.signature) {
-            self.best = Reproduction::new(candidate, self.best.signature.clone(), &plan, &report);
+    /// Removes the keys that have no effect on a server, and the faults that now come too late. This
+    /// takes one run, even after the search has stopped.
+    fn remove_leftovers(&mut self) {
+        // The operations stay, because a slice has some that only matter with other seeds.
+        let mut candidate = self.best.candidate.clone();
+        candidate.scenario.faults = certain::without_late_steps(&self.best).scenario.faults;
+        settings::reset_unused(&mut candidate.scenario);
+
+        if candidate != self.best.candidate
+            && let Some(run) = self.rerun(candidate)
+            && run.size.events <= self.input_size.events
+        {
+            self.best = run;
         }
+    }
+
+    /// Runs a candidate, even if the search has stopped, and returns it if it has the same failure.
+    fn rerun(&mut self, candidate: ShrinkCandidate) -> Option<Reproduction> {
+        let plan = crate::build_plan(&candidate.scenario, candidate.seed);
+        let mut timing = Timing::default();
+        let report = self.simulate(&plan, &mut |event| timing.observe(&plan, event));
+
+        let found = new_failure(&report)?;
+        let is_same = self.best.signature.same_failure().matches(&found);
+        is_same.then(|| Reproduction::new(candidate, found, &plan, &report, timing))
     }
 
     /// Returns `true` if a candidate reproduces the failure, without making it the best run.
@@ -633,6 +733,9 @@ impl<'a> Search<'a> {
         let is_new_best = new_best.is_some();
         if let Some(best) = new_best {
             self.best = best;
+            if self.is_within_input() && self.short_wait.is_none() {
+                self.last_within_input = self.best.clone();
+            }
         }
 
         // Only a significant reduction renews the search's patience.
@@ -728,7 +831,8 @@ impl<'a> Search<'a> {
 
         // Run the candidate. In a search for a stall, a run that `events_max` has cut off after its
         // fault phase is repeated with the higher limit.
-        let mut report = self.simulate(&plan, &mut |_| {});
+        let mut timing = Timing::default();
+        let mut report = self.simulate(&plan, &mut |event| timing.observe(&plan, event));
         let limits = &mut plan.scenario.limits;
         if is_stall(&self.best.signature)
             && (limits.events_max + 1..whole_run_max).contains(&report.events)
@@ -765,7 +869,7 @@ impl<'a> Search<'a> {
 
         // The failure is the same, but the run must also be small enough.
         self.failing_runs += 1;
-        let mut failure = Reproduction::new(candidate, found, &plan, &report);
+        let mut failure = Reproduction::new(candidate, found, &plan, &report, timing);
         if failure.size.weight() > weight_max {
             return None;
         }

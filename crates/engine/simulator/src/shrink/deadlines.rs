@@ -13,7 +13,7 @@ use squall_scenario::Scenario;
 use squall_system::Nanos;
 use squall_trace::CheckId;
 
-use super::{Reproduction, Search, new_failure};
+use super::{Reproduction, Search};
 use crate::ideal::{SUSPICIOUS_TIMEOUTS, default_patience};
 
 /// Shortens `limits.settle` if that makes the best run end sooner.
@@ -46,7 +46,9 @@ pub(super) fn begin_short_wait(search: &mut Search<'_>) -> Option<Reproduction> 
     }
 
     search.short_wait = Some(shortest(search));
-    let Some(short) = rerun_best(search).filter(|short| short.end < search.best.end) else {
+    let Some(short) =
+        search.rerun(search.best.candidate.clone()).filter(|short| short.end < search.best.end)
+    else {
         search.short_wait = None;
         return None;
     };
@@ -57,7 +59,7 @@ pub(super) fn begin_short_wait(search: &mut Search<'_>) -> Option<Reproduction> 
 /// merely slow, and the search returns to the `original` run.
 pub(super) fn confirm_with_full_wait(search: &mut Search<'_>, original: Reproduction) -> bool {
     search.short_wait = None;
-    let confirmed = rerun_best(search);
+    let confirmed = search.rerun(search.best.candidate.clone());
     let is_confirmed = confirmed.is_some();
 
     search.best = confirmed.unwrap_or(original);
@@ -66,17 +68,6 @@ pub(super) fn confirm_with_full_wait(search: &mut Search<'_>, original: Reproduc
     search.reliability = None;
     search.tried.clear();
     is_confirmed
-}
-
-/// Runs the best candidate, even if the search has stopped, and returns it if it has the same failure.
-fn rerun_best(search: &mut Search<'_>) -> Option<Reproduction> {
-    let candidate = search.best.candidate.clone();
-    let plan = crate::build_plan(&candidate.scenario, candidate.seed);
-    let report = search.simulate(&plan, &mut |_| {});
-
-    let found = new_failure(&report)?;
-    let is_same = search.best.signature.same_failure().matches(&found);
-    is_same.then(|| Reproduction::new(candidate, found, &plan, &report))
 }
 
 /// Returns `scenario` with the deadline of `original`, or `None` if it already has it.

@@ -13,7 +13,7 @@ use squall_system::{Nanos, NodeId};
 use squall_trace::{Event, EventKind, Violation};
 
 use super::slice::FailedRun;
-use super::{Search, ShrinkCandidate, pin};
+use super::{Search, ShrinkCandidate, certain};
 
 /// The number of stalls that are aimed at one function.
 const FOCUSED_STALLS: usize = 8;
@@ -83,7 +83,7 @@ pub(super) fn name(search: &mut Search<'_>) {
             }
         }
     }
-    pin::remove_unused(search);
+    certain::remove_late_steps(search);
 
     // Slices must be cut from the run that has the names.
     let old = search.failed_run.take();

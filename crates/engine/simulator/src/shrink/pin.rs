@@ -85,17 +85,6 @@ pub(super) fn portable_faults(search: &mut Search<'_>) -> Vec<ScriptedFault> {
     faults
 }
 
-/// Removes the faults that never started, because they came too late, exceeded the fault budget or
-/// are not supported by the system.
-pub(super) fn remove_unused(search: &mut Search<'_>) {
-    search.pass = "unused faults";
-    let injected = observed(search);
-    search.attempt_change(|scenario| {
-        let mut numbers = 1..;
-        scenario.faults.retain(|_| numbers.next().is_some_and(|id| injected.contains_key(&id)));
-    });
-}
-
 fn observed(search: &mut Search<'_>) -> BTreeMap<FaultId, ObservedFault> {
     observe_faults(|observer| search.observe(observer))
 }

@@ -1,4 +1,4 @@
-//! The first guess for the failure of a server: a *slice* of its run.
+//! A guess at the failure of a server: a *slice* of its run.
 //!
 //! A run of a server takes seconds, and any change reorders its threads. Removing one piece at a
 //! time is therefore both too slow and a matter of luck. A slice starts from the other end. It has
@@ -20,11 +20,8 @@ use super::{
 pub(super) use failed_run::FailedRun;
 use recipe::Recipe;
 
-/// The most guesses for a violation that cites operations.
+/// The most guesses before the first one fails.
 const MAX_GUESSES: usize = 40;
-
-/// The most guesses for any other violation, whose slices have less to go by.
-const MAX_BLIND_GUESSES: usize = 16;
 
 /// The most further guesses that look for a more reliable slice than the first.
 const MAX_IMPROVEMENTS: usize = 16;
@@ -155,7 +152,7 @@ pub(super) fn shrink(search: &mut Search<'_>, failed: &FailedRun) -> bool {
 /// Tries recipes until one gives a reliable slice, and returns the best hit.
 fn guess(search: &mut Search<'_>, failed: &FailedRun, rng: &mut RngStream) -> Option<Hit> {
     let mut best: Option<Hit> = None;
-    let mut limit = if failed.cites_operations() { MAX_GUESSES } else { MAX_BLIND_GUESSES };
+    let mut limit = MAX_GUESSES;
     let mut number = 0;
     while number < limit && !search.is_stopped {
         let recipe = match &best {

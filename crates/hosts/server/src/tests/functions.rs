@@ -39,10 +39,13 @@ fn stall_at_a_function_exposes_a_race_behind_a_launch_script() {
     assert_eq!(never.report.missed[0].reason, "the node did not reach the function");
 }
 
-fn shrink_race(on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool) -> ShrinkResult {
+fn shrink_race(
+    faults: &str,
+    on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
+) -> ShrinkResult {
     let server = fixture(&["race"]);
     let swarm = "swarm = [{ thread-stall = { every = '40ms', for = '30ms', target = 'any', function = '*' } }]";
-    let plan = build_plan(&scenario(&format!("limits.duration = '1s'\n{swarm}")), 1);
+    let plan = build_plan(&scenario(&format!("limits.duration = '1s'\n{swarm}\n{faults}")), 1);
     let signature = "sut/halt#lost-update".parse().unwrap();
 
     shrink(
@@ -56,9 +59,32 @@ fn shrink_race(on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool) -> Shri
 }
 
 #[test]
+fn crash_loses_its_needless_faults_in_a_few_runs() {
+    let server = fixture(&["race"]);
+    let text = format!(
+        "limits.duration = '1s'
+         swarm = [{{ jump = {{ every = '2ms', by = '1us', target = 'any' }} }}]
+         {}",
+        stall("function = 'successor', call = 3")
+    );
+    let result = shrink(
+        &build_plan(&scenario(&text), 1),
+        &"sut/halt#lost-update".parse().unwrap(),
+        u64::MAX,
+        &mut |plan, observer| server.run(plan, None, observer),
+        &mut |progress| progress.pass != "kinds of fault",
+    );
+
+    let ShrinkResult { size: [before, after], runs, .. } = result.unwrap();
+    assert!(before.faults > 100 && after.faults == 1 && runs <= 10, "{after:?} in {runs} runs");
+    assert!(after.events <= before.events);
+}
+
+#[test]
 fn shrinking_can_be_stopped_while_it_chooses_triggers() {
     let mut started_at = None;
-    let result = shrink_race(&mut |progress| {
+    let jumps = "[[fault]]\njump = { at = '30ms', by = '1us', node = 'n1' }\n".repeat(3);
+    let result = shrink_race(&jumps, &mut |progress| {
         progress.pass == TRIGGER_PASS && *started_at.get_or_insert(progress.runs) == progress.runs
     });
     assert!(result.size[1].faults > 2);
@@ -67,7 +93,8 @@ fn shrinking_can_be_stopped_while_it_chooses_triggers() {
 
 #[test]
 fn shrinking_names_the_random_function() {
-    let result = shrink_race(&mut |progress| progress.pass == "functions");
+    let result =
+        shrink_race("", &mut |progress| ["late steps", "functions"].contains(&progress.pass));
     for planned in result.best.scenario.faults {
         let Fault::ThreadStall(stall) = planned.fault else { panic!("{planned:?}") };
         assert_eq!(stall.function.unwrap(), "server_fixture::linux::successor");

@@ -66,7 +66,8 @@ pub(super) struct Suspect {
 
 impl FailedRun {
     /// Examines the `events` of a run of `scenario`. Returns `None` if the cluster had not formed
-    /// undisturbed, as it does at the start of every slice.
+    /// undisturbed, as it does at the start of every slice, or if the violation cites no operation
+    /// to build a slice around.
     pub(in crate::shrink) fn new(
         scenario: &Scenario,
         events: &[Event],
@@ -102,6 +103,8 @@ impl FailedRun {
             leaders: leaders.collect(),
         };
 
+        run.cited().next()?;
+
         let mut suspects = suspects(scenario, events, end);
         suspects.sort_by_cached_key(|suspect| Reverse((run.suspicion(suspect), suspect.struck_at)));
         run.suspects = suspects;
@@ -122,10 +125,6 @@ impl FailedRun {
 
     pub(super) fn cited(&self) -> impl Iterator<Item = &Operation> + Clone {
         self.operations.iter().filter(|operation| operation.is_cited)
-    }
-
-    pub(super) fn cites_operations(&self) -> bool {
-        self.cited().next().is_some()
     }
 
     /// Returns `true` if `operation` has had the result that is not linearizable.

@@ -20,9 +20,6 @@ use crate::shrink::{operations, settings};
 /// ones give delta debugging a place to start.
 const SIZES: [(usize, usize); 8] = [(1, 0), (1, 0), (2, 0), (1, 0), (3, 0), (2, 3), (6, 8), (4, 3)];
 
-/// The factor for the number of further writes if the violation cites no operation.
-const BLIND_WRITES: usize = 4;
-
 /// The duration of a sync on a disk that makes the most of a power failure.
 const SLOW_SYNC: Nanos = 20 * MILLISECOND;
 
@@ -66,23 +63,22 @@ impl Recipe {
     /// likely choices, and the others make random ones.
     pub(super) fn new(run: &FailedRun, number: usize, rng: &mut RngStream) -> Recipe {
         let (faults, writes) = SIZES[number % SIZES.len()];
-        let is_blind = !run.cites_operations();
         let mut recipe = Recipe {
             faults: (0..faults.min(run.suspects.len())).collect(),
-            further_writes: if is_blind { BLIND_WRITES * writes.max(1) } else { writes },
-            keeps_exposed: is_blind,
+            further_writes: writes,
+            keeps_exposed: false,
             timing: if number == 0 { Timing::OwnTrigger(1) } else { Timing::AfterStep },
             stretch: 100,
             names_followers: false,
-            has_harsh_disk: !is_blind,
-            keeps_settings: is_blind || writes > 0,
+            has_harsh_disk: true,
+            keeps_settings: writes > 0,
         };
 
-        if number >= SIZES.len() || is_blind && number > 0 {
-            recipe.faults = pick_faults(run, faults.max(usize::from(is_blind) + 1), rng);
+        if number >= SIZES.len() {
+            recipe.faults = pick_faults(run, faults, rng);
         }
         if number >= 2 {
-            recipe.keeps_exposed |= rng.uniform_below(2) == 0;
+            recipe.keeps_exposed = rng.uniform_below(2) == 0;
             for _ in 0..=rng.uniform_below(3) {
                 recipe.vary_detail(rng);
             }
@@ -129,9 +125,7 @@ impl Recipe {
         scenario.workload.op_timeout = self.stretched(scenario.workload.op_timeout);
 
         let last = script.iter().map(|op| op.at).chain(slice.times.values().copied()).max();
-        // Without a last read to end on, a fault may still be waiting for its trigger.
-        let slack = if run.cites_operations() { run.timeout / 2 } else { 3 * run.timeout };
-        scenario.limits.duration = last.unwrap_or(run.formed_at) + slack;
+        scenario.limits.duration = last.unwrap_or(run.formed_at) + run.timeout / 2;
         // A probe only looks for stalls, and finds them sooner than an outage does.
         scenario.limits.probe = if is_stall(&run.violation.signature) { MILLION } else { 0 };
         // With another seed, the cluster may form after the time of the first fault.
@@ -443,9 +437,7 @@ fn select_operations<'a>(
                 && (fault.struck_at..fault.ended_at).contains(&op.sent_at)
         };
 
-        // A read leaves nothing behind that could crash or stall a server later.
-        (run.cites_operations() || !op.op.is_read())
-            && faults.iter().any(|fault| op.is_exposed_at(fault.struck_at) || is_queued(fault))
+        faults.iter().any(|fault| op.is_exposed_at(fault.struck_at) || is_queued(fault))
     };
     let (mut selected, mut others): (Vec<&Operation>, Vec<&Operation>) =
         run.operations.iter().partition(|op| op.is_cited || recipe.keeps_exposed && is_exposed(op));

@@ -53,6 +53,15 @@ impl Default for Budget {
 }
 
 impl Budget {
+    /// Returns the value of `--budget` for twice this budget.
+    fn doubled(self) -> String {
+        if self.wall == Duration::MAX {
+            self.events.saturating_mul(2).to_string()
+        } else {
+            format!("{}s", self.wall.as_secs().max(1).saturating_mul(2))
+        }
+    }
+
     /// Returns the time at which a pass must end: after `percent` of the budget, or early enough for the
     /// closing runs, each of which takes `run_time`. The default budget has no such reserve, because
     /// a slow system would then not be shrunk at all.
@@ -159,6 +168,7 @@ pub(crate) struct ShrinkOutput {
     other_failures: Vec<(Signature, PathBuf)>,
     /// The path of the HTML report.
     html_report: Option<PathBuf>,
+    budget: Budget,
     wall: Duration,
 }
 
@@ -236,6 +246,7 @@ pub(crate) fn shrink_and_save(
         case,
         path,
         html_report: page,
+        budget,
         other_failures,
         wall: started.elapsed(),
     })
@@ -569,6 +580,14 @@ pub(crate) fn render_text(result: &ShrinkOutput, color: bool) -> String {
     text.push_str(&format!("{}  {path}\n", label("case")));
     if let Some(page) = &result.html_report {
         text.push_str(&format!("{}  {}\n", label("report"), page.display()));
+    }
+
+    if !result.shrunk.is_minimal {
+        let budget = result.budget.doubled();
+        text.push_str(&format!(
+            "{}  {program} shrink {quoted} --budget {budget}\n",
+            label("continue")
+        ));
     }
     text.push_str(&format!("{}  {program} inspect {quoted} --why\n", label("inspect")));
     text.push_str(&format!("{}  {program} corpus add {quoted}\n", label("keep")));
