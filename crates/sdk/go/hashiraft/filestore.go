@@ -208,6 +208,9 @@ type snapshotStore struct {
 	latest   *snapshot
 	// received is the last snapshot that came from a leader. It may be older than latest.
 	received *snapshot
+	// covered is the index of the newest snapshot that the state machine has taken or restored. It stays
+	// behind latest if Restore fails.
+	covered uint64
 	// pendingDigest is the digest of the state machine when it last began a snapshot.
 	pendingDigest uint64
 	created       int
@@ -227,6 +230,7 @@ func openSnapshotStore(r *reporter) (*snapshotStore, error) {
 	if len(records) > 0 {
 		err = decode(records[0], &s.latest)
 	}
+	s.covered = s.latestMeta().Index
 	return s, err
 }
 
@@ -263,7 +267,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 }
 
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, members raft.Configuration, membersIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
-	if index > 0 && index == s.latestMeta().Index && s.reporter.node.WorksAround(skipSameSnapshot.Key) {
+	if index > 0 && index == s.covered && s.reporter.node.WorksAround(skipSameSnapshot.Key) {
 		return nil, raft.ErrNothingNewToSnapshot
 	}
 	s.created++
@@ -353,6 +357,7 @@ func (s *snapshotSink) save() error {
 		store.latest = &s.snapshot
 	}
 	if s.isLocal {
+		store.covered = max(store.covered, meta.Index)
 		store.reporter.poll()
 		store.reporter.node.Emit(squall.SnapshotTaken{Index: meta.Index, Term: meta.Term, Digest: store.pendingDigest})
 	} else {

@@ -276,7 +276,8 @@ func (f observedFSM) Snapshot() (raft.FSMSnapshot, error) {
 	return snapshot, err
 }
 
-// Restore halts the node if it fails, because the state machine is then in an unknown state.
+// Restore passes a read error on to the library, which keeps running with whatever state is left. That
+// is only safe if the state is unchanged.
 func (f observedFSM) Restore(source io.ReadCloser) error {
 	r := f.reporter
 	var done func()
@@ -285,15 +286,24 @@ func (f observedFSM) Restore(source io.ReadCloser) error {
 		done = r.installed
 	}
 
-	if err := r.call("FSM.Restore", func() error { return f.inner.Restore(source) }, done); err != nil {
+	before := r.digest()
+	err := r.call("FSM.Restore", func() error { return f.inner.Restore(source) }, done)
+	switch {
+	case err == nil:
+	case r.raft == nil || !r.node.HasDiskFailed():
+		// Either the library can't start, or the application has rejected an intact snapshot.
 		r.logs.halt("FSM.Restore failed: " + err.Error())
+	case r.digest() != before:
+		r.node.Halt(squall.Inconsistent, "FSM.Restore changed the state before it failed, and the library keeps using that state")
+		select {}
 	}
-	return nil
+	return err
 }
 
 // installed reports that the state machine has restored the snapshot from the leader.
 func (r *reporter) installed() {
 	meta := r.snapshots.received.Meta
+	r.snapshots.covered = max(r.snapshots.covered, meta.Index)
 	r.node.Emit(squall.SnapshotInstalled{Index: meta.Index, Term: meta.Term, Digest: r.digest()})
 	r.commit, r.applied, r.base = max(r.commit, meta.Index), meta.Index, meta.Index
 	if r.node.WorksAround(resetLog.Key) {

@@ -48,7 +48,7 @@ func (t *transport) submit(rpc raft.RPC) raft.RPCResponse {
 		t.submitting.Lock()
 		defer t.submitting.Unlock()
 	}
-	covered := r.snapshots.latestMeta().Index
+	covered := r.snapshots.covered
 	switch request := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		if trims && request.PrevLogEntry <= covered && covered > 0 {
@@ -70,7 +70,7 @@ func (t *transport) submit(rpc raft.RPC) raft.RPCResponse {
 		heartbeat := &raft.AppendEntriesRequest{RPCHeader: request.RPCHeader, Term: request.Term}
 		response, ok := respond(raft.RPC{Command: heartbeat}, t.enqueue).Response.(*raft.AppendEntriesResponse)
 		entry := r.logs.entries[request.LastLogIndex]
-		if ok && response.Success && (request.LastLogIndex <= r.snapshots.latestMeta().Index || entry != nil && entry.Term == request.LastLogTerm) {
+		if ok && response.Success && (request.LastLogIndex <= r.snapshots.covered || entry != nil && entry.Term == request.LastLogTerm) {
 			return raft.RPCResponse{Response: &raft.InstallSnapshotResponse{Term: response.Term, Success: true}}
 		}
 	}
