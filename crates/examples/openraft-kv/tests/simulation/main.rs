@@ -19,6 +19,12 @@ fn survives_faults_in_a_small_cluster() {
         .check(0..30);
 }
 
+/// Makes nodes lead after they have installed a snapshot, which may contain large values.
+#[test]
+fn serves_the_state_that_it_has_restored() {
+    squall::test(sut::sut(), "restored-leaders", 3);
+}
+
 /// Lets each seed choose the cluster, the settings and the workload too.
 #[test]
 fn survives_all_faults_combined() {

@@ -27,6 +27,12 @@ func TestSimulation(t *testing.T) {
 			"--set=limits.duration=5s")
 	})
 
+	// Nodes lead after they have restored a snapshot. The extra fault makes the first Restore fail.
+	t.Run("restored-leaders", func(t *testing.T) {
+		program.Check(t, "restored-leaders", 3,
+			"--set=fault=[{ disk = { when.call = 'FSM.Restore', what = 'io-error', target = 'subject', for = '5ms' }, optional = true }]")
+	})
+
 	// Here, the seed also chooses the cluster, the settings and the workload.
 	t.Run("all-faults", func(t *testing.T) { program.Check(t, "swarm", 1) })
 }

@@ -177,7 +177,10 @@ const SCENARIO_TOPICS: [(&str, &str); 8] = [
         "Processes and disks",
         "recovery-times catch-up-crashes disk-storm degraded-node lost-nodes upgrades",
     ),
-    ("Snapshots", "snapshot-storm conflicting-snapshots snapshot-races damaged-snapshots"),
+    (
+        "Snapshots",
+        "snapshot-storm conflicting-snapshots snapshot-races damaged-snapshots restored-leaders",
+    ),
     (
         "Membership",
         "membership membership-storm joint-consensus lost-quorum grow-and-shrink single-node cluster-sizes",
