@@ -96,6 +96,15 @@ fn override_keeps_the_choices_that_agree_with_it() {
 }
 
 #[test]
+fn override_keeps_the_harsh_choices_that_agree_with_it() {
+    let text = "about = 'a test'
+        draw = [{ harsh = 2, 'cluster.nodes' = [3, 1, 5, 3], 'workload.keys' = [1, 2, 3, 4] }]";
+    let counts =
+        ["1", "3"].map(|nodes| read(text, &[("cluster.nodes", nodes)]).unwrap().draws[0].harsh);
+    assert_eq!(counts, [0, 1]);
+}
+
+#[test]
 fn invalid_choice_is_reported_at_the_offending_value() {
     let text = "about = \"a test\"\n[[draw]]\n\"cluster.nodes\" = [3]\n\"net.loss\" = [7]";
     let diagnostics = parse_scenario("test.toml", text, &[]).unwrap_err();
@@ -150,6 +159,8 @@ fn invalid_entries_are_reported_with_location() {
         ("\"inject-bug\" = [\"no-fsync\"]", "`inject-bug` cannot be used in [[draw]]"),
         ("\"swarm.0\" = [1]", "`swarm.0` cannot be used in [[draw]]"),
         ("\"node.\" = [1]", "`node.` cannot be used in [[draw]]"),
+        ("\"net.loss\" = [0]\nharsh = 2", "harsh = 2"),
+        ("harsh = 1", "this [[draw]] entry has no keys"),
         ("", "this [[draw]] entry has no keys"),
         (
             "\"node.snapshot-every\" = [1, 2]\n\"net.loss\" = [0]",

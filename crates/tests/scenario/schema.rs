@@ -42,7 +42,7 @@ fn inside(root: &Value, schema: &Value, value: &Value) -> bool {
     let required = schema.get("required").and_then(Value::as_array);
     let complete = required
         .is_none_or(|keys| keys.iter().all(|key| fields.contains_key(key.as_str().unwrap())));
-    let is_open = schema["additionalProperties"] == true;
+    let is_open = schema["additionalProperties"] == true || schema["patternProperties"].is_object();
     let known = schema.get("properties").is_none_or(|properties| {
         fields.iter().all(|(key, value)| {
             properties.get(key).map_or(is_open, |schema| accepts(root, schema, value))

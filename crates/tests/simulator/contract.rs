@@ -158,13 +158,22 @@ fn weaker_contracts_cause_no_false_alarms() {
     assert!(failures.is_empty(), "{}: {failures:#?}", failures.len());
 }
 
-/// Regression test. With this seed, n3 has been removed but is still running when another member is
-/// replaced. n3 must not be chosen as the replacement, because it cannot restart.
+/// Regression test. n3 has been removed but is still running when other members are replaced. It must
+/// not be chosen as a replacement, because it cannot restart.
 #[test]
 fn volatile_node_is_not_readded() {
-    let swarm = built_in().into_iter().find(|scenario| scenario.name == "swarm").expect("swarm");
+    let text = "about = 'A removed node keeps running.'
+        cluster = { nodes = 4, spares = 0, clients = 1 }
+        limits.duration = '2s'
+        fault = [
+          { partition = { at = '400ms', for = '1s', shape = 'isolate-n3' } },
+          { reconfigure = { at = '900ms', remove = ['n3'] } },
+          { membership = { at = '1200ms', kind = 'replace' }, optional = true },
+        ]";
+    let scenario = squall_scenario::parse_scenario("s.toml", text, &[]).expect("valid scenario");
     let volatile = CONTRACTS[1].1;
-    let (report, breach) = run(&swarm, volatile, volatile, true, 162);
+    let (report, breach) = run(&scenario, volatile, volatile, true, 1);
+    assert!(report.missed.iter().any(|fault| fault.id == "f3"), "{:?}", report.missed);
     assert_eq!((report.verdict, breach), (Verdict::Pass, None));
 }
 

@@ -19,7 +19,6 @@ const EXCLUDED: &[(&str, &str)] = &[
     ("cluster.buggify", "each seed already enables a random subset of the fault points"),
     ("workload.external", "only a server's description has such a workload"),
     ("workload.model", "it changes the state machine, which the `data-types` scenario tests"),
-    ("workload.sessions", "without sessions, a duplicated forwarded write is applied twice"),
     ("net.checksum", "Raft does not tolerate undetected corruption"),
     ("net.message-bytes-max", "a snapshot above the limit can never be delivered"),
     ("net.link", "`links` faults vary the conditions of individual links"),
@@ -84,6 +83,34 @@ fn two_thousand_seeds_cover_every_pair_of_values() {
             let is_covered = seeds[first].iter().zip(&seeds[second]).any(|(a, b)| a & b != 0);
             assert!(is_covered, "no seed combines {first} with {second}");
         }
+    }
+}
+
+#[test]
+fn hard_settings_meet_in_about_half_of_the_seeds() {
+    let scenario = Scenario { swarm: Vec::new(), ..swarm() };
+    let harsh = (0..200).filter(|seed| {
+        let drawn = squall_simulator::build_plan(&scenario, *seed).scenario;
+        (2..=20).contains(&drawn.node.snapshot_every)
+            && drawn.net.reorder >= 50_000
+            && drawn.disk.sync.longest() >= 6 * MILLISECOND
+            && drawn.budget.swarm_share == 1_000_000
+    });
+    assert!((80..=120).contains(&harsh.count()));
+
+    // A system's own limits take part, but not its other numbers.
+    let harsh_choices = ["node.append-bytes-max", "node.format"]
+        .map(|key| scenario.draws.iter().find(|draw| draw.affects_key(key)).unwrap().harsh);
+    assert_eq!(harsh_choices, [3, 0]);
+}
+
+#[test]
+fn seeds_without_sessions_duplicate_no_message() {
+    let scenario = swarm();
+    let plans = (0..100).map(|seed| squall_simulator::build_plan(&scenario, seed));
+    let plans = Vec::from_iter(plans.filter(|plan| !plan.scenario.workload.sessions));
+    for plan in &plans[..4] {
+        squall_bugs::run(plan, &mut |event| assert_ne!(event.kind.name(), "msg.dup"));
     }
 }
 

@@ -223,6 +223,9 @@ options! {
         /// Whether clocks may drift and jump. Leases assume bounded clock error, so a scenario that
         /// samples the read mode turns this off together with lease reads.
         pub clock_errors: bool = true, OptionKind::Flag, if changed;
+        /// Whether `[[swarm]]` faults may duplicate messages. A forwarded write is applied twice if it
+        /// has no session, so a scenario that samples `workload.sessions` turns both off together.
+        pub duplicates: bool = true, OptionKind::Flag, if changed;
         /// For server binaries: whether faults may start before the cluster has formed, and crash a
         /// node that has never been ready.
         pub first_start: bool = true, OptionKind::Flag, if changed;
@@ -339,6 +342,9 @@ pub struct SampledOptions {
     /// The alternatives that a seed chooses from, each with one value per key. The list is never
     /// empty and is sampled uniformly, so repeating an alternative makes it more likely.
     pub choices: Vec<Vec<Value>>,
+    /// The number of alternatives at the end of the list that are hard on the system. Half of all seeds
+    /// choose only among those, in every entry that has any, so that hard settings often meet.
+    pub harsh: usize,
 }
 
 /// Returns whether two key paths are equal, or one of them names a table that contains the other.

@@ -62,7 +62,8 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
         "sample-options": flag(),
         /// Scenario options that vary by seed. Each table maps quoted key paths, such as
         /// "cluster.nodes", to lists of values. If a table has several keys, each seed takes the
-        /// value at the same position from every list.
+        /// value at the same position from every list. With `harsh = 2`, the last two positions
+        /// are harsh. Half of all seeds take a harsh position in every table that has one.
         "draw": list(draw()),
         /// Random faults. Each seed samples its own schedule from these entries.
         "swarm": list(swarm_schema()),
@@ -112,6 +113,7 @@ fn draw() -> Value {
     json!({
         "type": "object",
         "minProperties": 1,
+        "properties": { "harsh": { "type": "integer", "minimum": 0, "description": "The number of positions at the end of the lists to which half of all seeds are confined." } },
         "patternProperties": {
             format!("^({sections})\\.[a-z0-9.-]+$"): { "type": "array", "minItems": 1 },
         },

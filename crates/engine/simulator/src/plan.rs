@@ -41,6 +41,9 @@ use crate::workload::WorkloadGenerator;
 /// not known in advance, and most calls are short.
 const CALL_LENGTHS: [u64; 4] = [1, 2, 4, 16];
 
+/// The stream that decides whether a seed is harsh. No scenario has that many `[[draw]]` entries.
+const HARSHNESS: StreamKey = StreamKey::Swarm(u16::MAX as u64 - 1);
+
 /// Creates the plan for one seed: resolves the scenario's `[[draw]]` entries, samples its
 /// `[[swarm]]` entries, and merges the result with the scripted faults.
 ///
@@ -56,10 +59,15 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
         return plan;
     }
 
-    // Choose a value for each option that the scenario leaves to the seed.
+    // Choose a value for each option that the scenario leaves to the seed. A harsh seed takes a
+    // hard one wherever it can, because independent draws would hardly ever combine them.
     let rng = KeyedRng::new(seed);
+    let is_harsh = rng.stream(HARSHNESS).uniform_below(2) == 0;
     let (scenario, sampled) = scenario.resolve_sampled_options(|entry, choices| {
-        rng.stream(StreamKey::Swarm(entry as u64)).uniform_below(choices as u64) as usize
+        let harsh = scenario.draws[entry].harsh;
+        let first = if is_harsh && harsh > 0 { choices - harsh } else { 0 };
+        let mut stream = rng.stream(StreamKey::Swarm(entry as u64));
+        first + stream.uniform_below((choices - first) as u64) as usize
     });
 
     // Take the scripted faults, and add those of each generator that this seed enables. The knobs
@@ -205,6 +213,14 @@ pub(crate) fn sample_swarm(
     let mut knobs = rng.stream(StreamKey::Knob(kind));
     let every = swarm.every.map(|(least, most)| knobs.uniform_between(least, most));
     let mut fault = swarm.fault.clone();
+    match &mut fault {
+        _ if scenario.budget.duplicates => {}
+        FaultDistribution::Links { quality, .. } if quality.duplicate.is_some() => {
+            quality.duplicate = Some((0, 0))
+        }
+        FaultDistribution::Hold { copy } => *copy = false,
+        _ => {}
+    }
     let mut values = Vec::new();
     fault.sample_knobs(&mut knobs, &mut values);
     values.extend(every.map(|every| ("every", every)));

@@ -241,6 +241,7 @@ fn draw() -> impl Strategy<Value = SampledOptions> {
         choices.iter_mut().for_each(|choice| choice.truncate(keys));
         let names = ["net.loss", "node.pre-vote", "workload.large-values"];
         SampledOptions {
+            harsh: 1,
             keys: names[..keys].iter().map(|&name| name.to_owned()).collect(),
             choices,
         }
@@ -382,6 +383,7 @@ fn budget() -> impl Strategy<Value = FaultBudget> {
             unavailable,
             data_loss,
             silent_loss,
+            duplicates: silent_loss % 2 == 0,
             clock_errors: data_loss % 2 == 0,
             swarm_share: 1_000_000 >> (data_loss % 3),
         },

@@ -24,6 +24,13 @@ use crate::syntax::source::{Field, Node, Span, Value};
 pub(crate) const DRAW_SECTIONS: &[&str] =
     &["cluster", "node", "workload", "net", "disk", "budget", "limits"];
 
+/// The key for the number of [harsh](SampledOptions::harsh) choices.
+const HARSH: &str = "harsh";
+
+/// The factor by which a value must be below an option's default to count as a small limit. A value
+/// that is closer, such as format 1 instead of 2, is just another mode.
+const SMALL_LIMIT_FACTOR: u64 = 4;
+
 /// The keys of a `[[draw]]` entry, each with its list of values.
 type ValueLists<'a> = Vec<(&'a Field, &'a [Node])>;
 
@@ -71,9 +78,24 @@ pub(super) fn restrict_to_overrides(root: &mut Node, flags: &[(String, String)])
                 Value::List(choices.iter().map(|nth| values[*nth].clone()).collect());
             fields.push(field);
         }
+        if let Some(harsh) = table.fields().iter().find(|field| field.name == HARSH) {
+            let total = fixed[0].1.len();
+            let Some(count) = harsh_count(reader, table, total) else { continue };
+            let remaining = choices.iter().filter(|nth| **nth >= total - count).count();
+            let mut field = harsh.clone();
+            field.node.value = Value::Int(remaining as i128);
+            fields.push(field);
+        }
+
         let restricted = Node { span: table.span, value: Value::Table(fields) };
         overrides::put(reader, root, &format!("draw.{position}"), table.span, restricted);
     }
+}
+
+/// Parses the number of harsh choices in a `[[draw]]` table that has `total` choices.
+fn harsh_count(reader: &mut Reader, table: &Node, total: usize) -> Option<usize> {
+    let Some(count) = table.get(HARSH) else { return Some(0) };
+    reader.int(count, 0..=total as u64).map(|count| count as usize)
 }
 
 /// Parses the `[[draw]]` tables of an otherwise valid scenario. A table is dropped if it still has
@@ -90,7 +112,9 @@ pub(super) fn draws(
         let keys = lines.iter().map(|(key, _)| key.name.clone()).collect();
         let choices: Vec<_> =
             (0..lines[0].1.len()).map(|nth| choice(reader, &lines, nth)).collect();
-        let draw = SampledOptions { keys, choices: choices.into_iter().collect::<Option<_>>()? };
+        let harsh = harsh_count(reader, entry, choices.len())?;
+        let draw =
+            SampledOptions { keys, choices: choices.into_iter().collect::<Option<_>>()?, harsh };
 
         if flags.iter().any(|(key, _)| draw.affects_key(key)) {
             return None;
@@ -120,7 +144,8 @@ fn smallest_cluster(entry: &Node) -> ValueLists<'_> {
     let size = |nth: &usize| {
         keys.clone().filter_map(|key| json(&key.node.items()[*nth].value)?.as_u64()).sum::<u64>()
     };
-    let nth = (0..entry.fields()[0].node.items().len()).min_by_key(size).unwrap_or(0);
+    let count = keys.clone().next().map_or(0, |key| key.node.items().len());
+    let nth = (0..count).min_by_key(size).unwrap_or(0);
     keys.map(|key| (key, &key.node.items()[nth..=nth])).collect()
 }
 
@@ -138,7 +163,7 @@ fn value_lists<'a>(reader: &mut Reader, entry: &'a Node) -> Option<ValueLists<'a
     };
 
     let mut lines = ValueLists::new();
-    for field in fields {
+    for field in fields.iter().filter(|field| field.name != HARSH) {
         if !can_be_drawn(&field.name) {
             let message = format!("`{}` cannot be used in [[draw]]", field.name);
             let help = format!(
@@ -264,7 +289,8 @@ impl Scenario {
     /// each option in `support` that the scenario neither sets nor draws.
     ///
     /// Each entry lists the option's [sampled values](squall_system::OptionSpec::sampled_values),
-    /// with the default given double weight if there are more than two values. Random `restart`
+    /// with the default given double weight if there are more than two values. Small limits
+    /// are its [harsh](SampledOptions::harsh) choices. Random `restart`
     /// faults get the same choices for every setting that has its own `[[draw]]` entry and may
     /// differ between nodes.
     ///
@@ -309,8 +335,16 @@ impl Scenario {
             if values.len() > 2 {
                 values.insert(0, option.default);
             }
+
+            // With every limit small at once, a cluster gets little done. The harsh choices therefore
+            // include one other value.
+            values.sort_by_key(|value| is_small_limit(*value, option.default));
+            let small =
+                values.iter().filter(|value| is_small_limit(**value, option.default)).count();
+            let harsh = if small > 0 { small + 1 } else { 0 };
+
             let choices = values.iter().filter_map(|value| Some(vec![write_option(*value)?]));
-            self.draws.push(SampledOptions { keys: vec![path], choices: choices.collect() });
+            self.draws.push(SampledOptions { keys: vec![path], choices: choices.collect(), harsh });
             per_node.push((option.key.to_owned(), values));
         }
 
@@ -402,6 +436,13 @@ impl Scenario {
     }
 }
 
+fn is_small_limit(value: OptionValue, default: OptionValue) -> bool {
+    let (OptionValue::Int(value), OptionValue::Int(default)) = (value, default) else {
+        return false;
+    };
+    value < default / SMALL_LIMIT_FACTOR
+}
+
 /// Formats one choice of each given `[[draw]]` entry as `key=value` strings.
 fn describe_choices(choices: &[(&SampledOptions, usize)]) -> Vec<String> {
     choices.iter().flat_map(|(draw, choice)| draw.describe_choice(*choice)).collect()
@@ -451,7 +492,8 @@ pub(super) fn document(draws: &[SampledOptions]) -> Json {
     let entry = |draw: &SampledOptions| {
         let column = |nth: usize| draw.choices.iter().map(|choice| choice[nth].clone()).collect();
         let fields = draw.keys.iter().enumerate().map(|(nth, key)| (key.clone(), column(nth)));
-        Json::Object(fields.collect())
+        let harsh = (draw.harsh > 0).then(|| (HARSH.to_owned(), draw.harsh.into()));
+        Json::Object(fields.chain(harsh).collect())
     };
     draws.iter().map(entry).collect()
 }

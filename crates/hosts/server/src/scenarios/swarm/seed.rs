@@ -273,7 +273,11 @@ impl<'a> Seed<'a> {
 
     /// Sets an option unless the user has. As a draw, it is listed with the run's other random choices.
     pub(super) fn set(&mut self, key: &str, value: impl Into<Value>) {
-        let draw = SampledOptions { keys: vec![key.to_owned()], choices: vec![vec![value.into()]] };
+        let draw = SampledOptions {
+            keys: vec![key.to_owned()],
+            choices: vec![vec![value.into()]],
+            harsh: 0,
+        };
         if !self.fixed_keys.iter().any(|fixed| draw.affects_key(fixed)) {
             self.scenario.draws.push(draw);
         }
