@@ -37,6 +37,8 @@ impl Fact {
         !matches!(
             self.claim,
             Claim::FinalPowerFailure { .. }
+                | Claim::BrokeUncheckedRule { .. }
+                | Claim::StoredBySome { .. }
                 | Claim::StoredInTime { .. }
                 | Claim::ReportedAfterCall { .. }
                 | Claim::StoppedAfterCall { .. }
@@ -101,6 +103,9 @@ claims! {
     State { state: Box<NodeState> } "{state}",
     EarlierViolation { signature: String, message: String }
         "The run had already violated `{signature}`: {message}.",
+    BrokeUncheckedRule { signature: String, message: String, at: DisplayTime }
+        "Possible cause, at {at}: {message}. That breaks `{signature}`, which the default \
+         `variations` turn off.",
     FinalPowerFailure { at: DisplayTime }
         "The violation appeared after the power failure that Squall simulates at the end of the \
          run, at {at}.",
@@ -123,6 +128,9 @@ claims! {
          reported afterwards, at index {index}, already diverged.",
     StateOfOtherIndex { index: u64, other: u64 }
         "reported a state for index {index} that equals the state reported for index {other}.",
+    StoredBySome { op: OpId, holders: NodeSet, others: NodeSet, path: String }
+        "The replicas may have parted at op {op}: {holders} wrote its value to `{path}`, whereas \
+         {others} skipped it and went on to later values.",
 
     // Storage.
     PersistedAfterError { path: String }
@@ -197,6 +205,8 @@ claims! {
         "acknowledged op {op} before any node had written it to disk, and later crashed.",
     AnsweredBeforeReplicating { op: OpId, writer: NodeId }
         "acknowledged op {op} when only n{writer} had written its value to disk.",
+    ValueOfOtherKey { op: OpId, write: OpId }
+        "answered op {op} with the value that op {write} had sent for another key.",
     MayHaveRunTwice { op: OpId, read: OpId, later: OpId }
         "had not answered op {op} when op {read} had read its value and op {later} began. The \
          value came back after that, so op {op} may have taken effect twice.",

@@ -14,16 +14,19 @@
 //! kind of event. The analysis always terminates, even if the trace is corrupt.
 
 mod calls;
+mod copies;
 mod divergence;
 mod explanation;
 mod fact;
 mod index;
+mod inputs;
 mod lost_write;
 mod operations;
 mod server;
 mod stall;
 mod storage;
 mod target;
+mod unchecked;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,6 +69,12 @@ const CONTEXT_FAULTS: usize = 4;
 
 /// The number of events from the end of a causal chain that are offered as context.
 const CONTEXT_CAUSES: usize = 3;
+
+/// The number of changes of state whose messages are offered as context.
+const CONTEXT_INPUTS: usize = 4;
+
+/// The most rules that an explanation mentions although they were turned off.
+const MAX_UNCHECKED_RULES: usize = 3;
 
 /// The number of a node's notable events that are offered as context.
 const CONTEXT_CHANGES: usize = 3;
@@ -221,6 +230,14 @@ impl<'a> Builder<'a> {
             self.explain_steps(findings, &cited, ops, suspects, last);
         }
 
+        // The findings about a stall only say where the cluster is stuck, and not why.
+        let has_cause = self.explanation.findings.iter().any(Fact::is_cause);
+        if self.explanation.needs_cause && (!has_cause || is_stall(violation)) {
+            let later = trace.0.iter().find(|later| later.at > violation.at);
+            let rules = unchecked::broken_rules(trace, later.unwrap_or(event).seq);
+            self.explanation.findings.extend(rules.into_iter().take(MAX_UNCHECKED_RULES));
+        }
+
         self.list(ExplanationSection::EXCHANGES, server::exchanges(trace, ops));
         self.list(ExplanationSection::RELEASES, server::releases(trace, violation.at));
 
@@ -254,6 +271,11 @@ impl<'a> Builder<'a> {
         }
         findings.extend(diverged);
         findings.extend(server::damage(trace, actors, last.seq));
+        if violation.is_from(CheckId::Convergence) && trace.has_servers() {
+            let differing = node_set(violation.nodes.iter().copied());
+            findings.extend(copies::first_partial_write(trace, differing, last.seq));
+        }
+        findings.extend(operations::value_of_other_key(trace, ops));
         findings.extend(operations::examine(trace, ops));
         if (trace.has_servers() || !trace.reports_persistence())
             && let Some((write, read)) = &write_and_read
@@ -405,6 +427,15 @@ impl<'a> Builder<'a> {
         let last_ops = ops.iter().rev().take(CONTEXT_OPERATIONS);
         let mut context: Vec<&Event> = last_ops.flat_map(|op| retries(trace, *op)).collect();
 
+        // The sender of a message may be the node at fault, so show where each change came from.
+        let input = inputs::message_behind(trace, last);
+        context.extend(input.iter().flat_map(|receipt| trace.causes(receipt).take(2)));
+        let changes = evidence(trace, findings).chain(cited.iter().rev().copied());
+        let changes = changes.filter(|event| raft(event).is_some()).take(CONTEXT_INPUTS);
+        context.extend(
+            changes.filter_map(|change| trace.cause(inputs::message_behind(trace, change)?)),
+        );
+
         // A stall leaves no other mark in the trace, and can do its harm long before that shows.
         let earlier = trace.between(0..last.seq).iter().rev();
         let stalls = earlier.filter(|event| matches!(event.kind, EventKind::ThreadStall { .. }));
@@ -421,9 +452,11 @@ impl<'a> Builder<'a> {
             context.extend(recent_faults(trace, nodes, last.seq).take(CONTEXT_FAULTS));
         }
 
-        let causes =
-            trace.causes(last).filter(|event| !matches!(event.kind, EventKind::Attempt { .. }));
-        context.extend(causes.take(CONTEXT_CAUSES));
+        if input.is_none() {
+            let causes =
+                trace.causes(last).filter(|event| !matches!(event.kind, EventKind::Attempt { .. }));
+            context.extend(causes.take(CONTEXT_CAUSES));
+        }
 
         if findings.is_empty() {
             // Several cited events delimit the time that matters. A single one, such as a panic,

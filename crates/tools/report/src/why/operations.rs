@@ -130,6 +130,20 @@ pub(super) fn repeated_put(trace: Trace<'_>, ops: &[OpId]) -> Option<Fact> {
     Some(Fact::new(request, claim).citing([seen, later.invoked]))
 }
 
+/// Returns a fact if the last of `ops` read a value that was written to another key.
+pub(super) fn value_of_other_key(trace: Trace<'_>, ops: &[OpId]) -> Option<Fact> {
+    let read = completed(trace, *ops.last()?)?;
+    let value = value_of(read.returned)?;
+    trace.between(0..read.replied.seq).iter().find_map(|invoked| {
+        let EventKind::Invoke { id, op } = &invoked.kind else { return None };
+        if op.key() == read.op.key() || id.identifying_value(op)? != value {
+            return None;
+        }
+        let claim = Claim::ValueOfOtherKey { op: read.id, write: *id };
+        Some(Fact::new(read.replied, claim).citing([invoked, read.returned]))
+    })
+}
+
 /// Returns a fact if a node has appended the value of `put` to a file both before and after that of
 /// one of the `others`, without truncating or replacing the file in between.
 fn stored_twice(events: &[Event], put: OpId, others: &[OpId]) -> Option<Fact> {
@@ -210,7 +224,7 @@ fn served_after_absence(trace: Trace<'_>, read: &Completed<'_>) -> Option<Fact> 
 }
 
 /// Returns `true` if a node becomes the leader in `event`.
-fn is_election(event: &Event) -> bool {
+pub(super) fn is_election(event: &Event) -> bool {
     has_role(event, Role::Leader)
         || matches!(raft(event), Some(RaftEvent::Role { role: Role::Leader, .. }))
 }

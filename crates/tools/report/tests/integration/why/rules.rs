@@ -4,9 +4,9 @@ use squall_history::OpId;
 use squall_report::why::{Claim, ExplainTarget, Explanation, explain_failure};
 use squall_system::{
     DiskFault, EffectKind, HaltReason, MessageKind, MessageSummary, NodeSet, Op, RaftEvent,
-    ReadPath, Role,
+    RaftVariation, ReadPath, Role,
 };
-use squall_trace::{CrashKind, EventKind, MessageId, PanicInfo, Phase, ReplyKind};
+use squall_trace::{CrashKind, EventKind, MessageId, PanicInfo, Phase, ReplyKind, SystemContract};
 
 use crate::why::builder::{TraceBuilder, request};
 
@@ -602,4 +602,41 @@ fn failed_recovery_names_the_interrupted_call() {
 
     let found = findings(&trace.explain(&[]));
     assert!(found[0].starts_with("n3 crashed inside `save_vote`"), "{found:?}");
+}
+
+#[test]
+fn timeline_shows_the_message_that_a_node_acted_on_at_a_later_tick() {
+    let mut trace = TraceBuilder::cluster(3);
+    let carrier = trace.deliver((1, 2), MessageKind::Append, 1, 0);
+    let unrelated = trace.deliver((3, 2), MessageKind::Append, 1, 7);
+    let tick = trace.add(EventKind::Timer { node: 2, timer: "tick".into() });
+    trace.because(tick);
+    trace.append(2, 1);
+
+    let timeline = trace.explain(&[]).sections.remove(0).facts;
+    let are_shown = [carrier - 1, carrier, unrelated, tick]
+        .map(|seq| timeline.iter().any(|fact| fact.step == seq));
+    assert_eq!(are_shown, [true, true, false, false]);
+}
+
+#[test]
+fn broken_rule_is_mentioned_only_if_it_is_off_by_default() {
+    for (variations, is_mentioned) in
+        [(RaftVariation::ALL.to_vec(), true), (vec![RaftVariation::LateEvents], false)]
+    {
+        let mut trace = TraceBuilder::cluster(3);
+        let contract = Box::new(SystemContract { variations, ..SystemContract::default() });
+        trace.events[0].kind = EventKind::Contract { contract };
+
+        // The candidate's log is empty, but it claims to have five entries.
+        trace.role(2, Role::Candidate, 1);
+        let message = MessageId { from: 2, to: 3, number: 1 };
+        let summary =
+            MessageSummary::new(MessageKind::Vote).with_term(1).with_index(5).with_log_term(1);
+        trace.add(EventKind::Send { message, summary, contents: None });
+        trace.violation("liveness", "no-leader", &[1], &[]);
+
+        let text = findings(&trace.verified()).concat();
+        assert_eq!(text.contains("`spec/vote-request-wrong`"), is_mentioned, "{text}");
+    }
 }

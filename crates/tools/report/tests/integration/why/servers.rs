@@ -544,3 +544,58 @@ fn roles_are_named() {
     let explanation = format!("{:?}", lost_write(trace, "put ok"));
     assert!(explanation.contains("Roles: proxy {n2}."), "{explanation}");
 }
+
+#[test]
+fn divergence_is_traced_to_the_write_that_a_replica_skipped() {
+    for has_caught_up in [false, true] {
+        let mut trace = servers(3);
+
+        // An earlier entry only reaches the log of n3, which is normal.
+        let uncommitted = OpId { client: 3, number: 1 };
+        trace.invoke(uncommitted, Op::Put { key: "z".into(), value: "v".into() }, 3);
+        trace.write_value(3, "wal", uncommitted);
+
+        let mut elections = Vec::new();
+        for (op, key, holders) in [(WRITE, "x", 1..=2), (OTHER, "y", 1..=3)] {
+            elections.push(trace.add(EventKind::Role {
+                node: op.client,
+                role: Role::Leader,
+                term: None,
+            }));
+            trace.invoke(op, Op::Put { key: key.into(), value: "v".into() }, 1);
+            (1..=3).for_each(|node| _ = trace.write_value(node, "wal", op));
+            holders.for_each(|node| _ = trace.write_value(node, &format!("{node}.db"), op));
+        }
+        if has_caught_up {
+            trace.write_value(3, "snapshot", WRITE);
+        }
+
+        let compared = trace.add(EventKind::Phase { name: Phase::FinalReads });
+        let found = Violation::new(Signature::new("convergence", "diverged"), "n3 differs");
+        let found =
+            Violation { at: compared * 1_000_000, core: vec![compared], nodes: vec![3], ..found };
+        trace.add(EventKind::Violation { found: Box::new(found) });
+
+        let findings = trace.verified().findings;
+        assert_eq!(findings.is_empty(), has_caught_up);
+        for fact in findings {
+            let expected = "op c1.1: {n1 n2} wrote its value to `1.db`, whereas {n3} skipped it";
+            assert!(fact.to_string().contains(expected), "{fact}");
+            assert!(elections.iter().all(|election| fact.evidence.contains(election)));
+        }
+    }
+}
+
+#[test]
+fn value_is_traced_to_a_write_of_another_key() {
+    let mut trace = servers(1);
+    trace.invoke(OTHER, Op::Put { key: "y".into(), value: "2.1_".into() }, 1);
+    trace.invoke(READ, Op::Get { key: "x".into() }, 1);
+    let reply = trace.reply(READ, 1, ReplyKind::Ok);
+    trace.because(reply);
+
+    let output = Output::Value(Some("2.1_".into()));
+    let outcome = Box::new(Outcome::Ok { output, path: ReadPath::Log, index: 0 });
+    trace.add(EventKind::Return { node: 1, id: READ, outcome });
+    assert_eq!(claims(&trace.explain(&[READ])), ["ValueOfOtherKey"]);
+}

@@ -11,7 +11,9 @@ use squall_history::{OpId, Outcome};
 use squall_report::why::{
     Claim, DisplayTime, ExplainError, ExplainTarget, Explanation, Fact, explain_failure,
 };
-use squall_system::{EffectKind, MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent, Role};
+use squall_system::{
+    EffectKind, MessageKind, MessageSummary, NodeId, NodeSet, Output, RaftEvent, Role,
+};
 use squall_trace::{CrashKind, Event, EventKind, Phase, ReplyKind, TraceError};
 
 /// The reason why the explanations of a trace could not be verified.
@@ -82,6 +84,8 @@ pub fn fact_holds(events: &[Event], end: u64, fact: &Fact) -> bool {
     let is_about_others = matches!(
         fact.claim,
         Claim::State { .. }
+            | Claim::StoredBySome { .. }
+            | Claim::BrokeUncheckedRule { .. }
             | Claim::StoredInTime { .. }
             | Claim::EarlierViolation { .. }
             | Claim::NobodyCampaigns { .. }
@@ -96,6 +100,7 @@ pub fn fact_holds(events: &[Event], end: u64, fact: &Fact) -> bool {
         Check::operation,
         Check::acknowledgment,
         Check::server,
+        Check::data_flow,
         Check::recurring_cause,
         Check::stalled_exchange,
         Check::stalled_node,
@@ -339,9 +344,39 @@ impl<'a> Check<'a> {
         deliveries.filter_map(|event| self.message(event)).filter(move |message| message.to == to)
     }
 
+    fn data_flow(&self) -> Option<bool> {
+        Some(match &self.fact.claim {
+            Claim::StoredBySome { op, holders, others, .. } => {
+                let later = self.before(self.end).skip(self.step.seq as usize);
+                let copies = later.filter(|event| has_value(event, *op));
+                let writers: NodeSet =
+                    copies.filter_map(|event| event.kind.subject().node).collect();
+                holders.difference(writers).is_empty() && others.intersection(writers).is_empty()
+            }
+            Claim::ValueOfOtherKey { op, write } => {
+                let [read, write] = [op, write].map(|wanted| {
+                    self.events.iter().find_map(|event| match &event.kind {
+                        EventKind::Invoke { id, op } if id == wanted => Some(op),
+                        _ => None,
+                    })
+                });
+                let EventKind::Return { outcome, .. } = &self.evidence().last()?.kind else {
+                    return None;
+                };
+                let Outcome::Ok { output, .. } = &**outcome else { return None };
+                read?.key() != write?.key() && *output == Output::Value(write?.value().cloned())
+            }
+            _ => return None,
+        })
+    }
+
     fn context(&self) -> Option<bool> {
         Some(match &self.fact.claim {
             Claim::Happened {} => true,
+            // The checker's own tests cover the rule.
+            Claim::BrokeUncheckedRule { signature, at, .. } => {
+                signature.starts_with("spec/") && self.step.at == at.0
+            }
             Claim::EarlierViolation { signature, message } => {
                 self.events.iter().filter_map(|event| event.kind.violation()).any(|found| {
                     (&found.signature.to_string(), &found.message) == (signature, message)
