@@ -213,6 +213,8 @@ events! {
             command: Vec<String> = HostTexts,
             /// The environment variables that the description sets, as `NAME=VALUE`.
             environment: Vec<String> = HostTexts,
+            /// Whether the server's runtime logs its stacks on `SIGQUIT`, as Go and the JVM do.
+            dumps_stacks: bool = DeclaredFlag("dumps-stacks"),
         },
         /// A server is given a configuration file that is new or has changed.
         ConfigFile "server.config" {

@@ -271,6 +271,12 @@ impl Server {
         Binaries::open(&self.calibration.binaries).measurable_functions()
     }
 
+    /// Returns whether the voters log their stacks on `SIGQUIT`.
+    #[must_use]
+    pub fn dumps_stacks(&self) -> bool {
+        Binaries::open(&self.calibration.binaries).dumps_stacks()
+    }
+
     /// Runs a plan, and passes every event to `observer`.
     ///
     /// With `kept_data`, each node copies its data directory there: to `n1/start-0`, `n1/start-1`

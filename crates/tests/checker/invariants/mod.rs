@@ -392,6 +392,7 @@ fn added_node_and_node_of_a_role_may_not_leave_unasked() {
         release: "".into(),
         command: Default::default(),
         environment: Default::default(),
+        dumps_stacks: false,
     };
     Run::new().event(launch).event(halt).assert_violation("sut/halt#removed");
 }

@@ -143,6 +143,7 @@ mod tests {
                 release: "".into(),
                 command,
                 environment: Vec::new(),
+                dumps_stacks: false,
             },
             log("checking the version of the data"),
             log("kv Version: 'v1.7.3'"),

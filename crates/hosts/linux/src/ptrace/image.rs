@@ -172,6 +172,12 @@ impl Image {
         matches!(self.language(), Language::UnknownGo)
     }
 
+    /// Returns whether the file contains a runtime that logs its stacks on `SIGQUIT`: Go's, or a JVM.
+    #[must_use]
+    pub fn dumps_stacks(&self) -> bool {
+        ["java", "libjvm.so"].contains(&&*self.name) || go::is_go(&self.elf())
+    }
+
     /// Returns the function that contains `address`.
     pub(crate) fn function_at(&self, address: Address) -> Option<&Function> {
         let functions = &self.table().functions;

@@ -42,6 +42,10 @@ impl Binaries {
         Err(ranked.into_iter().take(SUGGESTIONS).map(|(_, candidate)| candidate).collect())
     }
 
+    pub(crate) fn dumps_stacks(&self) -> bool {
+        self.0.iter().any(|image| image.dumps_stacks())
+    }
+
     pub(crate) fn has_loop(&self, name: &str) -> bool {
         self.0.iter().any(|image| !image.find_loop(name).is_empty())
     }

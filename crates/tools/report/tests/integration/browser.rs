@@ -529,6 +529,7 @@ fn report_of_a_server_has_its_setup_and_logs_but_no_unknown_columns() {
             release: "previous".into(),
             command: vec!["kv".into()],
             environment: vec!["A=1".into()],
+            dumps_stacks: false,
         },
         log(1, "kv version 2.7"),
         EventKind::ProgramStart { program: "init".into(), about: 0 },

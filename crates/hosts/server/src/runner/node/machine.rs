@@ -15,6 +15,7 @@ use squall_trace::EventKind;
 
 use super::outbox::Outbox;
 use crate::description::{CommandLine, Description, Start, Subject};
+use crate::runner::binaries::Binaries;
 use crate::runner::deployment::{Deployment, NodeRecord};
 use crate::runner::files;
 use crate::runner::launch::Launch;
@@ -214,12 +215,15 @@ impl NodeMachine {
         };
 
         let role = config.cluster.role_of(self.id).map(|role| role.to_string());
+        let dumps_stacks =
+            role.is_none() && Binaries::open(&config.calibration.binaries).dumps_stacks();
         self.deployment.report(EventKind::Launch {
             node: self.id,
             role: role.unwrap_or_default().into(),
             release: release.into(),
             command,
             environment,
+            dumps_stacks,
         });
     }
 

@@ -540,6 +540,7 @@ fn roles_are_named() {
         release: "".into(),
         command: Default::default(),
         environment: Default::default(),
+        dumps_stacks: false,
     });
     let explanation = format!("{:?}", lost_write(trace, "put ok"));
     assert!(explanation.contains("Roles: proxy {n2}."), "{explanation}");

@@ -1,6 +1,7 @@
 //! The `squall inspect` command, which queries a trace for events, cluster state and causes.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use clap::Args as ClapArgs;
 use squall_report::StateTable;
@@ -17,8 +18,8 @@ use crate::cli::context::Context;
 use crate::cli::execution::logs;
 use crate::cli::exit;
 use crate::cli::input::{find, traces};
-use crate::cli::printing::invocation;
 use crate::cli::printing::output::{self, CommandError, Format};
+use crate::cli::printing::{format, invocation};
 use crate::cli::storage::saved_runs;
 
 /// Arguments of `squall inspect`.
@@ -114,7 +115,11 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
             let explanation =
                 why::explain_failure(&events, &target).map_err(CommandError::bad_input)?;
             output::print_listing(&match args.format {
-                Format::Human => explanation.render(rows) + &list_other_findings(&events, &target),
+                Format::Human => {
+                    explanation.render(rows)
+                        + &suggest_stacks(&path, &events, &target)
+                        + &list_other_findings(&events, &target)
+                }
                 Format::Json => format!("{}\n", explanation.to_json()),
             })?;
         }
@@ -141,6 +146,17 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
     }
 
     Ok(exit::PASS)
+}
+
+/// Returns the command that shows the stacks, if `target` selects the violation of a stuck server.
+fn suggest_stacks(path: &Path, events: &[Event], target: &ExplainTarget) -> String {
+    let Ok((_, shown)) = why::find_violation(events, target) else { return String::new() };
+
+    let command = invocation::stacks_command(&format::quote_path(path), shown, |stuck| {
+        let mut kinds = events.iter().map(|event| &event.kind);
+        kinds.any(|kind| matches!(kind, EventKind::Launch { node, dumps_stacks: true, .. } if *node == stuck))
+    });
+    command.map_or(String::new(), |command| format!("\nTo see the server's stacks:\n  {command}\n"))
 }
 
 /// Lists the signatures of a run other than the one that `target` selects, if it selects one.

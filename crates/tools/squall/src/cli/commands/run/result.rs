@@ -506,10 +506,19 @@ impl RunResult<'_> {
             }
             if has_failed {
                 text += &detail("inspect", &format!("{program} inspect {path} --why"));
+                text.extend(self.stacks_command(&path).map(|command| detail("stacks", &command)));
                 text += &detail("shrink", &format!("{program} shrink {path}"));
             }
         }
         text + &detail("reproduce", &self.reproduce)
+    }
+
+    fn stacks_command(&self, trace: &str) -> Option<String> {
+        let server = self.run.sut.server.as_ref()?;
+        let cluster = &self.run.plan.scenario.cluster;
+        invocation::stacks_command(trace, self.report.verdict.violations().first()?, |node| {
+            cluster.role_of(node).is_none() && server.dumps_stacks()
+        })
     }
 
     /// Returns the record of the run.
