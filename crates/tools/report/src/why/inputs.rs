@@ -43,7 +43,7 @@ pub(super) fn message_behind<'a>(trace: Trace<'a>, change: &'a Event) -> Option<
 }
 
 /// Returns whether a message from the node `from` can bring about `change`. A field that the system
-/// doesn't report rules nothing out.
+/// doesn't report matches any change.
 fn calls_for(from: NodeId, message: &MessageSummary, change: RaftEvent) -> bool {
     let has_term = |term| message.term.is_none_or(|sent| sent == term);
     match (change, message.kind) {

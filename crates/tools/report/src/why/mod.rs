@@ -230,7 +230,7 @@ impl<'a> Builder<'a> {
             self.explain_steps(findings, &cited, ops, suspects, last);
         }
 
-        // The findings about a stall only say where the cluster is stuck, and not why.
+        // The findings about a stall name the stage that is stuck, but not the cause.
         let has_cause = self.explanation.findings.iter().any(Fact::is_cause);
         if self.explanation.needs_cause && (!has_cause || is_stall(violation)) {
             let later = trace.0.iter().find(|later| later.at > violation.at);
@@ -275,6 +275,8 @@ impl<'a> Builder<'a> {
             let differing = node_set(violation.nodes.iter().copied());
             findings.extend(copies::first_partial_write(trace, differing, last.seq));
         }
+
+        // The cited operations may reveal a wrong response or a lost write.
         findings.extend(operations::value_of_other_key(trace, ops));
         findings.extend(operations::examine(trace, ops));
         if (trace.has_servers() || !trace.reports_persistence())

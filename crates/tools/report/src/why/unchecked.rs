@@ -3,7 +3,7 @@
 //! A system that doesn't list its variations of Raft is assumed to have all of them, which turns off
 //! almost half of the rules. That prevents false alarms, but it can hide the first wrong step of a
 //! run. For example, a vote request that misstates the candidate's log may only show half a minute
-//! later, as a cluster without a leader. Once a run has failed anyway, those rules are worth a look.
+//! later, as a cluster without a leader. Once a run has failed anyway, the rules are worth checking.
 
 use squall_checker::{Checker, InitialMembers, rules_turned_off_by};
 use squall_system::{NodeSet, RaftVariation};
@@ -13,7 +13,7 @@ use super::fact::{Claim, DisplayTime, Fact};
 use super::index::{Trace, node_of, node_set};
 
 /// Checks the events before `end` again without the default variations, and returns a fact about each
-/// rule that they then break. The most suspicious one comes first.
+/// rule that they then break. The most suspicious rule comes first.
 pub(super) fn broken_rules(trace: Trace<'_>, end: u64) -> Vec<Fact> {
     let Some((first, events)) = trace.between(0..end).split_first() else { return Vec::new() };
     let EventKind::Contract { contract } = &first.kind else { return Vec::new() };
@@ -21,7 +21,7 @@ pub(super) fn broken_rules(trace: Trace<'_>, end: u64) -> Vec<Fact> {
         return Vec::new();
     }
 
-    // One variation turns off no rule, and only says how to read the messages.
+    // This variation turns off no rule, and only determines how messages are interpreted.
     let mut contract = contract.clone();
     contract.variations = vec![RaftVariation::UnclassifiedMessages];
 
@@ -31,7 +31,7 @@ pub(super) fn broken_rules(trace: Trace<'_>, end: u64) -> Vec<Fact> {
     checker.observe(&Event { kind: EventKind::Contract { contract }, ..first.clone() });
     events.iter().for_each(|event| checker.observe(event));
 
-    // Any node with several tasks defers its steps, so those rules say the least.
+    // Any node with several tasks defers its steps, so the rules against that rank last.
     let mut broken: Vec<&Violation> = Vec::new();
     for found in checker.violations() {
         let is_off = RaftVariation::ALL.into_iter().any(|variation| turns_off(variation, found));

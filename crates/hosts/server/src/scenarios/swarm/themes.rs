@@ -47,6 +47,7 @@ pub(super) fn mixed(seed: &mut Seed<'_>) {
     let full = DiskFaultOptions { room: 2000, ..Full.into() };
     let disk_faults = disk(&[Leader, Any], &[Stall.into(), Slow.into(), full]);
     seed.add(30, disk_faults.every(7 * t..=27 * t).lasting(t / 3..=4 * t));
+
     let directions = ClockSkewDirection::ALL;
     let drift = Drift {
         target: vec![Leader, Any],
