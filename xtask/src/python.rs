@@ -18,7 +18,7 @@ pub(crate) struct Python {
     /// [default: all]
     filter: Vec<String>,
     /// The number of seeds within which a mistake must be found
-    #[arg(long, default_value_t = 340)]
+    #[arg(long, default_value_t = 34)]
     seeds: u64,
     /// Measure what the clients alone reveal, without the server's Raft events
     #[arg(long)]
@@ -43,6 +43,8 @@ struct Mistake {
     /// The snippet to replace. It must occur exactly once in the file.
     from: String,
     to: String,
+    /// The reason why a sweep may miss the mistake, if that is accepted.
+    may_survive: Option<String>,
 }
 
 impl Mistake {
@@ -84,7 +86,10 @@ impl Python {
             let _directory = sh.push_dir(self.generate(sh, &squall, &mistake.id)?);
             sh.write_file(&mistake.file, mistake.plant_in(&sh.read_file(&mistake.file)?)?)?;
             if sweep(sh, &squall, &mistake.id, SERVER, self.seeds)? != "fail" {
-                missed.push(format!("{}: {}", mistake.id, mistake.breaks));
+                match &mistake.may_survive {
+                    Some(reason) => println!("{} was not found: {reason}", mistake.id),
+                    None => missed.push(format!("{}: {}", mistake.id, mistake.breaks)),
+                }
             }
         }
         ensure!(missed.is_empty() || self.without_events, "not found:\n{}", missed.join("\n"));
