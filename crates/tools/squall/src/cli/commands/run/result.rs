@@ -427,7 +427,7 @@ impl RunResult<'_> {
         }
         let message = format::truncate(&format::one_line(&first.message), MAX_MESSAGE_CHARS);
         head += &format!("\n  {}\n", wrap_text(&message, 2, 2));
-        if let Some(declaration) = &first.declaration {
+        if let (Some(declaration), Status::New) = (&first.declaration, &first.status) {
             head += &format!(
                 "\n  {}\n    {}\n",
                 squall_sweep::format::DECLARATION_HINT,
