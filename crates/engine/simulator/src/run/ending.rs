@@ -251,6 +251,8 @@ impl Step {
 
         let now = run.world.now();
         match self {
+            // A server may keep serving while it stops, and only then fail.
+            Step::Settle if is_server_stopping(run) => return Progress::UnderWay,
             Step::Settle => run.world.phases.recovery = Some(now - run.world.phases.healed_at),
             Step::RepeatChanges => run.injector().assess_changes(),
             Step::Idle if Some(now) < run.world.phases.idle_until => return Progress::UnderWay,
@@ -265,6 +267,10 @@ impl Step {
         }
         Progress::Done
     }
+}
+
+fn is_server_stopping(run: &Simulator<'_>) -> bool {
+    run.world.is_supervised() && run.cluster.iter().any(|node| node.crashes.stopping().is_some())
 }
 
 /// Returns the violation to report if the cluster stays as it is, or `None` if it has done all that

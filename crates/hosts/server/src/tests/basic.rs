@@ -55,6 +55,13 @@ fn server_that_cannot_restart_passes_the_tests_that_need_no_restart() {
 }
 
 #[test]
+fn graceful_stop_is_awaited_even_if_the_server_keeps_serving() {
+    let script =
+        "stop() { sleep 4; echo cannot drain; exit 1; }; trap stop TERM; FIXTURE rename & wait";
+    assert_basic_fails(&scripted(script, "single-node = true"), "graceful-stop", "cannot drain");
+}
+
+#[test]
 fn limit_on_the_size_of_a_cluster_must_be_declared() {
     let script = "[ {nodes} = 3 ] || exit 1";
     for (name, nodes, line) in
