@@ -17,7 +17,7 @@ const CHANGE_TIME: Nanos = 5 * SECOND;
 
 /// The name and the purpose of each basic test, from easy to hard.
 pub const BASIC_TESTS: [(&str, &str); 15] = [
-    ("leader-crash", "The leader is killed, and restarts."),
+    ("leader-crash", "The leader is killed, and another node must take over."),
     ("partition", "The leader is cut off from its peers for a while."),
     ("graceful-stop", "The leader stops gracefully, and starts again."),
     ("power-failure", "All nodes lose power, and every write that wasn't synced."),
@@ -145,6 +145,13 @@ impl Server {
         let outage = 4 * self.calibration.timescale;
 
         let (duration, kind, keys) = match name {
+            // If the leader came back, a cluster that cannot fail over would pass.
+            "leader-crash" if is_cluster => {
+                return Some(Test::lasting(
+                    outage / 4,
+                    self.fault(1, "destroy", "target = 'leader'"),
+                ));
+            }
             "leader-crash" if restarts => (outage, "crash", "target = 'leader', how = 'kill'"),
             "partition" if is_cluster => (outage, "partition", "shape = 'isolate-leader'"),
             "graceful-stop" if restarts => (outage / 4, "crash", "target = 'leader', how = 'stop'"),

@@ -62,6 +62,11 @@ fn graceful_stop_is_awaited_even_if_the_server_keeps_serving() {
 }
 
 #[test]
+fn cluster_must_replace_a_crashed_leader() {
+    assert_basic_fails(&cluster("", ""), "leader-crash", "`settle` deadline");
+}
+
+#[test]
 fn limit_on_the_size_of_a_cluster_must_be_declared() {
     let script = "[ {nodes} = 3 ] || exit 1";
     for (name, nodes, line) in
