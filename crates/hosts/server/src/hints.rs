@@ -12,7 +12,7 @@ use squall_scenario::Scenario;
 use squall_simulator::RunReport;
 use squall_system::diagnostics::format_truncated;
 use squall_system::{NodeSet, Refusal};
-use squall_trace::{Event, EventKind, Phase, UnknownCause, Verdict};
+use squall_trace::{Event, EventKind, Exemption, Phase, UnknownCause, Verdict};
 
 use crate::description::{Description, Interface, USUAL_VALUE_BYTES};
 use crate::operations::{ChangeKind, Meaning};
@@ -21,6 +21,18 @@ use crate::operations::{ChangeKind, Meaning};
 const REJECTIONS: [&str; 8] = ["400", "401", "403", "404", "405", "415", "422", "501"];
 
 const MAX_RESPONSE_BYTES: usize = 120;
+
+/// An observation about a run, and the line that would declare it as a limit of the server.
+struct Hint {
+    text: String,
+    declaration: Option<String>,
+}
+
+impl From<String> for Hint {
+    fn from(text: String) -> Self {
+        Hint { text, declaration: None }
+    }
+}
 
 /// The facts about a run, up to its final power failure, from which the hints follow.
 #[derive(Default)]
@@ -83,22 +95,26 @@ impl Observations {
                 report.verdict = Verdict::unknown(UnknownCause::Unsupported, reason);
                 return;
             }
-            Some(hint)
+            Some(hint.into())
         } else if theme == "large-values" {
             describe_large_values(report)
         } else if has_worked || self.has_faults {
-            self.describe_unready_node(theme)
+            self.describe_unready_node(theme).map(Hint::from)
         } else {
             describe_failed_start(description, scenario, theme)
         };
 
-        match (&mut report.verdict, hint) {
-            (Verdict::Fail(found), Some(hint)) => {
-                found[0].message = format!("{hint}. {}", found[0].message);
+        let Some(Hint { text, declaration }) = hint else { return };
+        match &mut report.verdict {
+            Verdict::Fail(found) => {
+                found[0].message = format!("{text}. {}", found[0].message);
+                found[0].declaration = declaration.or(found[0].declaration.take());
             }
             // The usual cluster has passed its trial, so this must not stop the other runs of a sweep.
-            (Verdict::Unknown(why), Some(hint)) => {
-                why.reason = format!("{hint}. {}", why.reason);
+            Verdict::Unknown(why) => {
+                let advice =
+                    declaration.map(|line| format!("; if that is by design, set `{line}`"));
+                why.reason = format!("{text}{}. {}", advice.unwrap_or_default(), why.reason);
                 why.cause = UnknownCause::UnsuitableScenario;
             }
             _ => {}
@@ -154,15 +170,27 @@ impl Observations {
     }
 }
 
-/// Suggests `max-value-bytes`, if the run has written a large value.
-fn describe_large_values(report: &RunReport) -> Option<String> {
-    let values = report.history.operations.iter().filter_map(|operation| operation.op.value());
-    let bytes = values.map(|value| value.len()).max()?;
-    (bytes > USUAL_VALUE_BYTES as usize).then(|| {
-        format!(
-            "the values had up to {bytes} bytes; if that is too much by design, set \
-             `max-value-bytes = {USUAL_VALUE_BYTES}` or the real limit in the description"
-        )
+/// Suggests `max-value-bytes`, if a large write has neither worked nor been refused, or has been cut off.
+fn describe_large_values(report: &RunReport) -> Option<Hint> {
+    let operations = &report.history.operations;
+    let sizes = operations
+        .iter()
+        .filter_map(|operation| Some((operation.op.value()?.len(), &operation.outcome)));
+    let large = Vec::from_iter(sizes.filter(|(bytes, _)| *bytes > USUAL_VALUE_BYTES as usize));
+    let (bytes, last_outcome) = large.last()?;
+
+    let has_failed = !matches!(last_outcome, Outcome::Ok { .. })
+        && !report.exemptions().contains_key(&Exemption::RefusedValue);
+    let mut findings = report.verdict.violations().iter();
+    let is_altered =
+        findings.any(|found| found.signature.to_string() == "linearizable/value-never-written");
+    if !has_failed && !is_altered {
+        return None;
+    }
+
+    Some(Hint {
+        text: format!("a value of {bytes} bytes may be too large"),
+        declaration: Some(format!("max-value-bytes = {USUAL_VALUE_BYTES}  # Or the real limit.")),
     })
 }
 
@@ -171,17 +199,17 @@ fn describe_failed_start(
     description: &Description,
     scenario: &Scenario,
     theme: &str,
-) -> Option<String> {
+) -> Option<Hint> {
     let nodes = scenario.cluster.nodes;
     if nodes != description.usual_nodes() {
         let key = if nodes < description.usual_nodes() { "min-nodes" } else { "max-nodes" };
-        return Some(format!(
-            "three nodes work, but not a cluster of {nodes}; if that is expected, set `{key} = 3` \
-             in the description"
-        ));
+        return Some(Hint {
+            text: format!("three nodes work, but not a cluster of {nodes}"),
+            declaration: Some(format!("{key} = 3")),
+        });
     }
     if theme == "upgrade" {
-        return Some("the server works, but not with `previous-command`".to_owned());
+        return Some("the server works, but not with `previous-command`".to_owned().into());
     }
     if !theme.starts_with("settings-") {
         return None;
@@ -191,5 +219,5 @@ fn describe_failed_start(
         let alternative = setting.alternative(scenario.system_options.get(&setting.name))?;
         Some(format!("{} = `{alternative}`", setting.name))
     });
-    Some(format!("the server works, but not with {}", Vec::from_iter(chosen).join(" and ")))
+    Some(format!("the server works, but not with {}", Vec::from_iter(chosen).join(" and ")).into())
 }

@@ -460,10 +460,11 @@ impl Server {
         }
 
         if self.description.timer_slack.is_some() {
-            let reason = "its description sets `timer-slack`, so idle threads woke up late";
-            report
-                .unsupported
-                .insert(UnsupportedFeature { item: "exact timers".into(), reason }, 1);
+            let reason = "its description lets idle threads wake up late";
+            report.unsupported.insert(
+                UnsupportedFeature { item: "exact timers (`timer-slack`)".into(), reason },
+                1,
+            );
         }
 
         if self.description.is_volatile {

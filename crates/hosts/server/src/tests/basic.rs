@@ -19,7 +19,10 @@ pub(super) fn run_basic(server: &Server, name: &str) -> RunReport {
 #[track_caller]
 pub(super) fn assert_basic_fails(server: &Server, name: &str, expected: &str) {
     let verdict = run_basic(server, name).verdict;
-    let message = verdict.violations().first().map(|found| &found.message);
+    let message = verdict
+        .violations()
+        .first()
+        .map(|found| format!("{} {:?}", found.message, found.declaration));
     assert!(message.is_some_and(|text| text.contains(expected)), "{name}: {verdict:?}");
 }
 
@@ -52,6 +55,10 @@ fn server_that_cannot_restart_passes_the_tests_that_need_no_restart() {
     let server = cluster("mkdir first-start && sync || exit 1", "");
     assert_eq!(run_basic(&server, "five-voters").verdict, Verdict::Pass);
     assert_basic_fails(&server, "power-failure", "exited with status 1");
+
+    // The size of the values has nothing to do with it.
+    let verdict = run_basic(&server, "large-values").verdict;
+    assert!(!verdict.violations()[0].message.contains("too large"), "{verdict:?}");
 }
 
 #[test]
@@ -135,7 +142,7 @@ fn clean_refusal_of_a_large_value_passes_in_any_run() {
 fn mishandled_large_value_fails_unless_it_exceeds_a_declared_limit() {
     for defect in ["truncates-values", "large-value-deadlocks"] {
         let server = load(&single_node_with(defect)).unwrap();
-        assert_basic_fails(&server, "large-values", "`max-value-bytes = ");
+        assert_basic_fails(&server, "large-values", "max-value-bytes = ");
     }
 
     let declared = load(&single_node_with("truncates-values").replace("70_000", "4096")).unwrap();

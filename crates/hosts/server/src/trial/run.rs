@@ -13,7 +13,7 @@ use squall_trace::{CheckId, Event, EventKind, FaultKind, Phase, UnknownCause, Ve
 use crate::calibration::{Protocol, Survey};
 use crate::description::{Description, Interface};
 use crate::monitor::{Clues, machine_name};
-use crate::operations::table_name;
+use crate::operations::{Meaning, table_name};
 use crate::{ENDED_EARLY, Error, NOTE_PROGRAM, Server};
 
 /// The number of lines of a log that an error shows.
@@ -263,10 +263,17 @@ impl TrialRun {
             }
         }
 
-        // An explanation of Squall's own is in parentheses.
-        let rank =
-            |exchange: &Exchange| exchange.response.as_ref().map(|text| !text.starts_with('('));
-        exchanges.into_iter().map(|(_, exchange)| exchange).max_by_key(rank)
+        // A follower's refusal reveals the least. An explanation of Squall's own is in parentheses.
+        exchanges.into_iter().map(|(_, exchange)| exchange).max_by_key(|exchange| {
+            exchange.response.as_ref().map(|text| (!text.starts_with('('), !self.is_refusal(text)))
+        })
+    }
+
+    fn is_refusal(&self, response: &str) -> bool {
+        let Interface::Http(operations) = &self.server.description.interface else { return false };
+        let mut endpoints = operations.get.iter().chain(&operations.put);
+        endpoints
+            .any(|endpoint| matches!(endpoint.interpret(response), Some((Meaning::Refused, _))))
     }
 
     /// Returns the last exchange of the run if it is that of a failed read, although the response
