@@ -461,19 +461,18 @@ fn case_is_inconclusive_if_its_faults_no_longer_take_place() {
 }
 
 #[test]
-fn notes_of_the_trial_are_in_every_format_of_a_summary() {
+fn failures_and_notes_of_the_trial_are_in_every_format_of_a_summary() {
     let tmp = with_single_node("server-notes");
     let text = std::fs::read_to_string(tmp.path("kv.toml")).expect("the description exists");
-    tmp.write("kv.toml", format!("check.command = ['false']\n{text}"));
+    tmp.write("kv.toml", format!("check.command = ['false']\nspin-loops = ['absent']\n{text}"));
 
-    let sweep = "sweep s.toml --sut server:kv.toml --seeds 1..2 --verify none --out s \
-                 --set workload.external=false";
+    let sweep = "sweep s.toml --sut server:kv.toml --seeds 1..2 --verify none --out s";
     let merge = "sweep merge s --junit s.xml --summary-md s.md --format json";
     let printed = [sweep, merge].map(|command| crate::sweep::run(&tmp, command).stdout);
     let saved = ["s.xml", "s.md", "s/report.html"]
         .map(|name| std::fs::read_to_string(tmp.path(name)).expect(name));
     for summary in printed.iter().chain(&saved) {
-        assert!(summary.contains("kv-trial-start.jsonl"), "{summary}");
+        assert!(summary.contains("trial-start") && summary.contains("spin-loops"), "{summary}");
     }
 }
 
@@ -491,7 +490,7 @@ fn default_sweep_runs_each_basic_test_once_before_its_seeds() {
     assert!(std::fs::read_to_string(tmp.path("s.xml")).unwrap().contains("graceful-stop (kv)"));
 
     let hurried = run("sweep --seeds 7..9 --budget 1ms -j 1");
-    for part in ["before any random seed", "1 of 6 runs"] {
+    for part in ["before any random seed", "large-values", "1 of 6 runs"] {
         assert!(hurried.stdout.contains(part), "{hurried:?}");
     }
 

@@ -150,6 +150,11 @@ pub(crate) fn basic_tests(summary: &SweepSummary) -> Option<String> {
     }
     if summary.stopped.is_some() && summary.run == tests.len() as u64 {
         text += "; the sweep stopped before any random seed";
+        let missed = summary.scenarios.iter().filter(|test| test.basic && test.run == 0);
+        let missed = Vec::from_iter(missed.map(|test| &*test.name));
+        if !missed.is_empty() {
+            text += &format!(", and before these tests: {}", missed.join(", "));
+        }
     }
     Some(text)
 }

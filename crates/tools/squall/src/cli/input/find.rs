@@ -11,7 +11,7 @@ use crate::cli::context::Context;
 use crate::cli::input::registry::server::locate_description;
 use crate::cli::input::{signatures, trust};
 use crate::cli::printing::invocation;
-use crate::cli::printing::output::CommandError;
+use crate::cli::printing::output::{self, CommandError};
 use crate::lookup::{self, ScenarioFile};
 use crate::planned_run::PlannedRun;
 use crate::seed::Seed;
@@ -105,6 +105,22 @@ pub(crate) fn load_scenario(
     Ok(LoadedScenario { is_built_in, is_custom: false, ..loaded })
 }
 
+/// The prefixes of the overrides that adapt a run to a server, and so suit its basic tests too. Any
+/// other override, such as `theme` or `cluster.nodes`, selects particular runs.
+const GENERAL_OVERRIDES: [&str; 7] = [
+    "sut",
+    "disk.",
+    "net.",
+    "node.",
+    "limits.settle",
+    "limits.stop-on-violation",
+    "workload.external",
+];
+
+pub(crate) fn is_general_override(key: &str) -> bool {
+    GENERAL_OVERRIDES.iter().any(|prefix| key.starts_with(prefix))
+}
+
 /// Returns the server that `overrides` select, if they select one.
 pub(crate) fn selected_server(
     overrides: &[(String, String)],
@@ -145,7 +161,13 @@ pub(crate) fn basic_test(
     // The trial has recorded every key of its runs, including those that `parse` calls ineffective.
     let file = built_in::display_file_name(name);
     if name.starts_with("trial-") {
-        let scenario = squall_scenario::parse_scenario(&file, &text, overrides)
+        let (general, ignored): (Vec<_>, Vec<_>) =
+            overrides.iter().cloned().partition(|(key, _)| is_general_override(key));
+        for (key, _) in ignored {
+            output::eprint_line(&format!("    note  --set {key} doesn't apply to {name}"));
+        }
+
+        let scenario = squall_scenario::parse_scenario(&file, &text, &general)
             .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
         server.check_scenario(&scenario).map_err(CommandError::bad_input)?;
         let sut = context.systems.select(&scenario, context.color)?;

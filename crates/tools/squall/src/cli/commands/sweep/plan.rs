@@ -15,7 +15,6 @@ use crate::cli::execution::supervisor;
 use crate::cli::exit;
 use crate::cli::input::find::{self, LoadedScenario};
 use crate::cli::input::known_failures::add_other_bugs;
-use crate::cli::input::registry::server::recall_failures;
 use crate::cli::input::trust::open_regular;
 use crate::cli::printing::output::{self, CommandError};
 use crate::cli::printing::{format, invocation};
@@ -39,18 +38,6 @@ inject-bug = "lost-writes"
 limits.duration = "200ms"
 expect = { verdict = "fail", signatures = ["linearizable/*"] }
 "#;
-
-/// The prefixes of the overrides that adapt a run to a server, and so suit its basic tests too. Any
-/// other override, such as `theme` or `cluster.nodes`, selects particular runs.
-const GENERAL_OVERRIDES: [&str; 7] = [
-    "sut",
-    "disk.",
-    "net.",
-    "node.",
-    "limits.settle",
-    "limits.stop-on-violation",
-    "workload.external",
-];
 
 /// The read buffer size for hashing a file.
 const BUILD_BLOCK: usize = 1 << 16;
@@ -94,14 +81,17 @@ impl NewPlan {
     /// Returns a one-line description of the plan, such as `2 scenarios x 1000 seeds starting at 17
     /// (random)`.
     pub(crate) fn describe(&self) -> String {
-        match &self.plan.scenarios[..] {
+        let (tests, seeded) = self.plan.scenarios.split_at(self.plan.basic_tests() as usize);
+        let runs = match seeded {
             [one] => format!("{}  {}", one.name, self.seeds),
-            [tests @ .., one] if self.plan.basic_tests() > 0 => {
-                let tests = format::format_count(tests.len() as u64, "basic test", "basic tests");
-                format!("{tests}, then {}  {}", one.name, self.seeds)
-            }
             many => format!("{} scenarios x {}", many.len(), self.seeds),
+        };
+        if tests.is_empty() {
+            return runs;
         }
+
+        let tests = format::format_count(tests.len() as u64, "basic test", "basic tests");
+        if self.plan.seeds.count() == 0 { tests } else { format!("{tests}, then {runs}") }
     }
 }
 
@@ -131,9 +121,6 @@ pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan,
             server.check_previous_release().map_err(CommandError::bad_input)?;
             entry.functions = server.measured_functions(&scenario);
             entry.trial_notes = server.notes().map(str::to_owned).collect();
-            if basic_count == 0 {
-                entry.trial_notes.extend(recall_failures(server));
-            }
         }
         planned.push(entry);
     }
@@ -150,26 +137,28 @@ pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan,
     Ok(NewPlan { plan, seeds: description })
 }
 
-/// Loads the basic tests with their names, if this is the default sweep of a server.
+/// Loads the basic tests with their names, if this is the default sweep of a server. Any other sweep
+/// only repeats the runs that have failed in the trial, so that it can't pass despite them.
 fn basic_tests(
     what: &PlanContentArgs,
     set: &[(String, String)],
     context: &Context,
 ) -> Result<Vec<(String, LoadedScenario)>, CommandError> {
     let mut tests = Vec::new();
-    if !what.scenarios.is_empty() {
-        return Ok(tests);
-    }
     let Some(server) = find::selected_server(set, context)? else { return Ok(tests) };
 
-    for (key, _) in set {
-        if !GENERAL_OVERRIDES.iter().any(|prefix| key.starts_with(prefix)) {
-            output::eprint_line(&format!("    note  --set {key} leaves out the basic tests"));
-            return Ok(tests);
+    let mut names = Vec::from_iter(server.failed_trial_runs().map(str::to_owned));
+    if what.scenarios.is_empty() {
+        match set.iter().find(|(key, _)| !find::is_general_override(key)) {
+            Some((key, _)) => {
+                output::eprint_line(&format!("    note  --set {key} leaves out the basic tests"))
+            }
+            None => names = server.basic_tests(),
         }
     }
+    names.retain(|name| !what.scenarios.contains(name));
 
-    for name in server.basic_tests() {
+    for name in names {
         tests.extend(find::basic_test(&name, set, context)?.map(|test| (name, test)));
     }
     Ok(tests)
