@@ -283,9 +283,12 @@ impl CaseResult {
         let Scenario { name, theme, injected_bug, sut, .. } = &case.scenario;
         let mut origin = case.origin.clone().unwrap_or_else(|| CaseOrigin::new(name, &[]));
 
+        // A server's basic test has no file, and is named after its theme.
+        let is_basic_test = theme.as_ref() == Some(&origin.scenario)
+            && sut.as_ref().is_some_and(|sut| sut.starts_with("server:"));
         if ScenarioFile::find(&origin.scenario).is_ok() {
             origin.overrides.extend(theme.clone().map(|theme| ("theme".to_owned(), theme)));
-        } else {
+        } else if !is_basic_test {
             let missing = std::mem::replace(&mut origin.scenario, DEFAULT_ORIGIN.to_owned());
             self.notes.push(format!(
                 "cannot find its origin `{missing}`; using `{DEFAULT_ORIGIN}` until \
