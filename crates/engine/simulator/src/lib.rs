@@ -44,6 +44,7 @@ mod protocol;
 mod recorder;
 mod run;
 pub mod shrink;
+mod stale_read;
 mod value_limit;
 mod workload;
 mod world;

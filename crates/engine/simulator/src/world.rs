@@ -15,14 +15,13 @@ use squall_checker::liveness::{AvailabilityMeter, Liveness};
 use squall_checker::{Checker, InitialMembers};
 use squall_environment::network::MessageInfo;
 use squall_environment::{EventQueue, KeyedRng, LossCause, Network};
-use squall_history::linearizability::has_violation;
-use squall_history::{OpId, Operation, Outcome};
+use squall_history::{OpId, Operation};
 use squall_scenario::{DiskOptions, Judge, Plan, Scenario, TriggerCondition};
 use squall_system::diagnostics::{DiagnosticsContext, Turn, format_truncated};
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
     ClientId, Contract, Effect, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, Output,
-    RaftEvent, RaftEventKind, ReadPath, Reply, Request, RequestId,
+    RaftEvent, RaftEventKind, Reply, Request, RequestId,
 };
 use squall_trace::text::format_time;
 use squall_trace::{
@@ -45,6 +44,7 @@ use crate::outcomes::Outcomes;
 use crate::phase::{Phase, PhaseState};
 use crate::protocol::Bounds;
 use crate::recorder::{Prefix, Recorder};
+use crate::stale_read::StaleRead;
 use crate::value_limit::ValueLimit;
 use crate::written_values::WrittenValues;
 use transport::Transport;
@@ -269,24 +269,23 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Returns whether the read `id`, which is in flight, is linearizable if it returns `output` now.
+    /// Returns whether `output` is the current value, for the read `id` that is about to return it.
     pub(crate) fn is_current(&self, id: OpId, output: &Output) -> bool {
-        // Complete a copy of the read, as if it had just returned.
         let history = &self.recorder.history;
         let Some(open) = history.find_operation(id) else { return false };
-        let read = Operation {
-            outcome: Outcome::Ok { output: output.clone(), path: ReadPath::Local, index: 0 },
-            returned_seq: self.events(),
-            returned_at: self.now(),
-            ..open.clone()
+        let read = StaleRead {
+            read: Operation {
+                returned_seq: self.events(),
+                returned_at: self.now(),
+                ..open.clone()
+            },
+            operations: history.operations_on_key(open.op.key()).collect(),
+            check_max: self.scenario().limits.check_max,
         };
 
-        // Check the key's history with that copy in place of the open read.
-        let operations: Vec<_> = history
-            .operations_on_key(open.op.key())
-            .map(|operation| if operation.id == id { &read } else { operation })
-            .collect();
-        !has_violation(&operations, self.scenario().limits.check_max)
+        // A library's nodes have converged before the final reads, but not after the power failure.
+        let may_lag = self.is_supervised() || self.phases.phase() == Phase::DurabilityCheck;
+        read.is_linearizable(output) && !(may_lag && read.may_be_overwritten(output))
     }
 
     /// Removes the next scheduled event from the queue and advances the clock to its time.
