@@ -548,8 +548,15 @@ fn persisted_after_error(trace: Trace<'_>, path: &str, failed: &Event, stop: u64
         return None;
     }
 
-    // The node may have stopped and started again in between.
+    // A node that has restarted only reports what it has read back. That can still be wrong after a
+    // failed sync, whose data stays in the page cache.
     let restart = between.filter(|event| is_process_event(event)).take(2);
+    if restart.clone().next().is_some()
+        && !matches!(failed.kind, EventKind::Disk { act: EffectKind::Sync, .. })
+    {
+        return None;
+    }
+
     let fact = Fact::new(persisted, Claim::PersistedAfterError { path: path.to_owned() });
     Some(fact.citing([failed]).citing(restart))
 }
