@@ -222,18 +222,7 @@ impl Checker {
         *reported = reported.union(event.kind.reported_raft_events());
 
         self.sut.observe(&event.kind);
-        if let Some(formation) = &mut self.formation {
-            formation.observe(event);
-            self.replicated.observe(event);
-        }
-
-        // A second recovery shows that a server's process has been started again.
-        if self.is_server
-            && let EventKind::Raft { node, raft_event: RaftEvent::Recovered { .. } } = event.kind
-            && self.replicas[node].recovered
-        {
-            self.start_process(seq, node);
-        }
+        self.observe_server(event);
 
         // The specification judges a step by the state before it, so it must see the event before
         // the replicas are updated.
@@ -313,6 +302,23 @@ impl Checker {
 
         self.resources.observe(event, &mut self.violation_log);
         self.violation_log.annotate(event);
+    }
+
+    /// Follows the formation of a cluster of servers, and their processes.
+    #[inline(always)]
+    fn observe_server(&mut self, event: &Event) {
+        if let Some(formation) = &mut self.formation {
+            formation.observe(event);
+            self.replicated.observe(event);
+        }
+
+        // A second recovery shows that a server's process has been started again.
+        if self.is_server
+            && let EventKind::Raft { node, raft_event: RaftEvent::Recovered { .. } } = event.kind
+            && self.replicas[node].recovered
+        {
+            self.start_process(event.seq, node);
+        }
     }
 
     #[inline]

@@ -55,8 +55,8 @@ impl Observations {
             EventKind::Phase { name: Phase::DurabilityCheck } => self.is_health_checked = true,
             EventKind::FaultStart { .. } => self.has_faults = true,
             EventKind::Formed {} => self.is_formed = true,
-            EventKind::Start { node, .. } if self.has_faults => _ = self.unready.insert(*node),
-            EventKind::Ready { node } => _ = self.unready.remove(*node),
+            EventKind::Start { node, .. } if self.has_faults => self.unready.insert(*node),
+            EventKind::Ready { node } => self.unready.remove(*node),
             EventKind::AdminInvoke { id, .. } => _ = self.responses.insert(id.number, Vec::new()),
             EventKind::AdminDone { .. } => self.responses.clear(),
             EventKind::AdminFailed { error, .. } => {
@@ -182,8 +182,7 @@ fn describe_large_values(report: &RunReport) -> Option<Hint> {
     let has_failed = !matches!(last_outcome, Outcome::Ok { .. })
         && !report.exemptions().contains_key(&Exemption::RefusedValue);
     let mut findings = report.verdict.violations().iter();
-    let is_altered =
-        findings.any(|found| found.signature.to_string() == "linearizable/value-never-written");
+    let is_altered = findings.any(|found| found.signature == "linearizable/value-never-written");
     if !has_failed && !is_altered {
         return None;
     }

@@ -56,7 +56,7 @@ pub(super) enum Obstacle {
     Exit(NodeId, String),
     /// The run was cut off, for example by a program that keeps failing.
     Setup(String),
-    Stall(Violation),
+    Stall(Box<Violation>),
 }
 
 impl TrialRun {
@@ -104,7 +104,7 @@ impl TrialRun {
         }
 
         let stall = self.violations().iter().find(|found| found.is_from(CheckId::Liveness));
-        stall.cloned().map(Obstacle::Stall)
+        stall.cloned().map(Box::new).map(Obstacle::Stall)
     }
 
     fn log(&self) -> impl DoubleEndedIterator<Item = (NodeId, &str, &str)> {
