@@ -315,6 +315,8 @@ pub(super) fn suggest_pattern(message: &[String]) -> Option<String> {
         [banner, next, ..] if next.ends_with(" std::exception") => banner,
         [banner, next, ..] if banner.contains(" panicked at ") => next,
         [banner, next, ..] if banner.starts_with(CPP_BANNER) && next.contains("what():") => next,
+        // A handler logs the same line above every exception.
+        [_, exception, _, ..] if has_exception(&message[1..3]) => exception,
         [line, ..] => message_of(without_thread(line)),
         [] => return None,
     };
@@ -503,6 +505,7 @@ mod tests {
             ("java.io.EOFException", Some("java.io.EOFException")),
             ("a.c:7: Assertion `n==0' failed.", Some("a.c:*: Assertion `n==*' failed.")),
             ("an instance of 'Full'\n  what():  std::exception", Some("an instance of 'Full'")),
+            ("FATAL loop died\nkv.LogError: offline\n\tat kv.A.b()", Some("kv.LogError: offline")),
             ("AssertionError", None),
             ("00:02 FATAL 17", None),
         ] {
