@@ -137,7 +137,8 @@ fn divergence_is_shrunk_with_a_short_wait_and_confirmed_with_the_full_one() {
                 full_waits.push(is_full);
                 report
             },
-            &mut |progress| !progress.is_new_best,
+            // Turning off the absent workload changes nothing, so wait for a real reduction.
+            &mut |progress| !progress.is_new_best || progress.pass == "background",
         )
         .unwrap();
 
