@@ -84,10 +84,11 @@ mod tests {
             operation(put("early"), 1, u64::MAX),
             operation(put("acknowledged"), 2, 3),
             operation(put("late"), 4, u64::MAX),
-            operation(Op::Get { key: "k".into() }, 5, 6),
+            operation(Op::Get { key: "k".into() }, 5, u64::MAX),
         ];
         let operations = history.iter().collect();
-        let read = StaleRead { read: history[3].clone(), operations, check_max: 1000 };
+        let returning = operation(history[3].op.clone(), 5, 6);
+        let read = StaleRead { read: returning, operations, check_max: 1000 };
 
         for (value, expected) in [("early", true), ("acknowledged", false), ("late", false)] {
             let output = Output::Value(Some(value.into()));
