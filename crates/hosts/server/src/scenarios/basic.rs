@@ -141,12 +141,14 @@ impl Server {
         let description = &self.description;
         let restarts = !description.is_volatile;
         let is_cluster = !description.is_single_node;
+        // A workload is written for the usual cluster, and may wait for each of its nodes.
+        let may_lose_node = is_cluster && !description.needs_workload();
         let bytes = description.max_value_bytes;
         let outage = 4 * self.calibration.timescale;
 
         let (duration, kind, keys) = match name {
             // If the leader came back, a cluster that cannot fail over would pass.
-            "leader-crash" if is_cluster => {
+            "leader-crash" if may_lose_node => {
                 return Some(Test::lasting(
                     outage / 4,
                     self.fault(1, "destroy", "target = 'leader'"),
@@ -156,7 +158,7 @@ impl Server {
             "partition" if is_cluster => (outage, "partition", "shape = 'isolate-leader'"),
             "graceful-stop" if restarts => (outage / 4, "crash", "target = 'leader', how = 'stop'"),
             "power-failure" if restarts => return Some(Test::lasting(0, String::new())),
-            "lost-node" if is_cluster => {
+            "lost-node" if may_lose_node => {
                 return Some(Test::lasting(outage / 4, self.fault(1, "destroy", "target = 'n1'")));
             }
             "large-values" if description.has_clients() && bytes > USUAL_VALUE_BYTES => {
