@@ -15,7 +15,7 @@ use crate::scripted::Run;
 /// their declarations.
 const EXCLUDED: &[(&str, &str)] = &[
     ("cluster.spares", "membership changes vary the number of spares during the run"),
-    ("cluster.roles", "only a server has roles, and its description sets their sizes"),
+    ("cluster.tiers", "only a server has tiers, and its description sets their sizes"),
     ("cluster.buggify", "each seed already enables a random subset of the fault points"),
     ("workload.external", "only a server's description has such a workload"),
     ("workload.model", "it changes the state machine, which the `data-types` scenario tests"),

@@ -383,7 +383,7 @@ fn server_reference_lists_the_keys_of_the_schema() {
     let mut expected = format!("{written}{MARKER}{HEADER}");
     describe_keys(&schema, definitions, "", &mut expected);
     let tables =
-        [("a role", "RoleTable"), ("an operation", "OperationTable"), ("an action", "ActionTable")];
+        [("a tier", "TierTable"), ("an operation", "OperationTable"), ("an action", "ActionTable")];
     for (title, name) in tables {
         expected.push_str(&format!("\n### Keys of {title}\n{HEADER}"));
         describe_keys(&definitions[name], definitions, "", &mut expected);

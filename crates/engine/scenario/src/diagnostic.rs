@@ -84,7 +84,7 @@ pub const DIAGNOSTIC_CODES: &[(&str, &str)] = &[
         "S021",
         "A node does not exist.\nNodes are named n1, n2 and so on. The voters \
              (`cluster.nodes`) come first, followed by the learners, the spares and the nodes of \
-             `cluster.roles`.",
+             `cluster.tiers`.",
     ),
     (
         "S022",
@@ -94,8 +94,8 @@ pub const DIAGNOSTIC_CODES: &[(&str, &str)] = &[
     (
         "S023",
         "A fault target is invalid.\nA target is a node name such as \"n2\", or one of \
-             \"leader\", \"follower\", \"any\" and \"all\". \"role:NAME\" needs that role in \
-             `cluster.roles`.",
+             \"leader\", \"follower\", \"any\" and \"all\". \"tier:NAME\" needs that tier in \
+             `cluster.tiers`.",
     ),
     ("S024", "A list or table that requires at least one item is empty."),
     ("S025", "A client does not exist.\nClients are numbered from 1 to `cluster.clients`."),

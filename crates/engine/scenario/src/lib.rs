@@ -51,10 +51,10 @@ pub mod parse;
 pub mod plan;
 pub mod preconditions;
 pub mod requirements;
-mod role;
 pub mod scenario;
 pub mod schema;
 mod syntax;
+mod tier;
 mod trigger;
 pub mod workload;
 
@@ -73,7 +73,7 @@ pub use parse::{
 };
 pub use plan::*;
 pub use requirements::{Evidence, Requirement};
-pub use role::RoleName;
 pub use scenario::*;
 pub use schema::{case_schema, scenario_schema};
+pub use tier::TierName;
 pub use workload::*;

@@ -17,8 +17,8 @@ use crate::assertion::Assertion;
 use crate::expect::{Expectation, RecoveryBounds};
 use crate::faults::{LinkOptions, RandomFaultGenerator, ScriptedFault};
 use crate::known_failures::KnownFailure;
-use crate::role::{RoleCounts, RoleName};
 use crate::syntax::codec::{Choice, Nodes, section};
+use crate::tier::{TierCounts, TierName};
 use crate::workload::Workload;
 
 pub use squall_environment::{
@@ -156,10 +156,10 @@ section! {
         /// The number of extra nodes that membership changes can add. They are numbered after the
         /// learners, and start with an empty disk when they are first added.
         pub spares: u64 = 0, Nodes(0..=62);
-        /// For server binaries: the number of nodes of each role that doesn't vote, as in
-        /// { proxy = 2 }. They are numbered after the spares, in alphabetical order of their roles.
+        /// For server binaries: the number of nodes of each tier, as in
+        /// { proxy = 2 }. They are numbered after the spares, in alphabetical order of their tiers.
         /// Default: as in the server's description.
-        pub roles: BTreeMap<RoleName, u64> = BTreeMap::new(), RoleCounts;
+        pub tiers: BTreeMap<TierName, u64> = BTreeMap::new(), TierCounts;
         /// The number of clients, named `c1`, `c2` and so on.
         pub clients: u64 = 5, OptionKind::Int(0, 10_000);
         /// The rate at which a node encodes and decodes messages and file data, in bytes per
@@ -172,10 +172,10 @@ section! {
 }
 
 impl ClusterOptions {
-    /// Returns the number of nodes, including learners, spares and the nodes of other roles.
+    /// Returns the number of nodes, including learners, spares and the nodes of tiers.
     #[must_use]
     pub fn total_nodes(&self) -> u64 {
-        self.raft_nodes() + self.roles.values().sum::<u64>()
+        self.raft_nodes() + self.tiers.values().sum::<u64>()
     }
 
     /// Returns the number of voters, learners and spares.
@@ -184,24 +184,24 @@ impl ClusterOptions {
         self.nodes + self.learners + self.spares
     }
 
-    /// Returns the nodes of all [`roles`](Self::roles).
+    /// Returns the nodes of all [`tiers`](Self::tiers).
     #[must_use]
-    pub fn role_nodes(&self) -> NodeSet {
+    pub fn tier_nodes(&self) -> NodeSet {
         NodeSet::first_n(self.total_nodes()).difference(NodeSet::first_n(self.raft_nodes()))
     }
 
-    /// Returns the nodes of one of the [`roles`](Self::roles).
+    /// Returns the nodes of one of the [`tiers`](Self::tiers).
     #[must_use]
-    pub fn nodes_of(&self, role: RoleName) -> NodeSet {
-        self.role_nodes().iter().filter(|node| self.role_of(*node) == Some(role)).collect()
+    pub fn nodes_of(&self, tier: TierName) -> NodeSet {
+        self.tier_nodes().iter().filter(|node| self.tier_of(*node) == Some(tier)).collect()
     }
 
-    /// Returns a node's role, or `None` if it is a voter, a learner or a spare.
+    /// Returns a node's tier, or `None` if it is a voter, a learner or a spare.
     #[must_use]
-    pub fn role_of(&self, node: NodeId) -> Option<RoleName> {
+    pub fn tier_of(&self, node: NodeId) -> Option<TierName> {
         let position = node.checked_sub(self.raft_nodes() + 1)?;
-        let mut roles = self.roles.iter().flat_map(|(role, count)| (0..*count).map(move |_| *role));
-        roles.nth(position as usize)
+        let mut tiers = self.tiers.iter().flat_map(|(tier, count)| (0..*count).map(move |_| *tier));
+        tiers.nth(position as usize)
     }
 }
 

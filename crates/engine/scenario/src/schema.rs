@@ -182,10 +182,10 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
 }
 
 fn definitions() -> Value {
-    let role = format!("role:{}", crate::role::NAME_PATTERN);
-    let targets = format!("leader|follower|any|all|non-voter|subject|peer|{role}");
+    let tier = format!("tier:{}", crate::tier::NAME_PATTERN);
+    let targets = format!("leader|follower|any|all|non-voter|subject|peer|{tier}");
     let member =
-        &format!("^(leader|follower|any|rest|non-voter|subject|peer|{role}|[nc][1-9][0-9]*)$");
+        &format!("^(leader|follower|any|rest|non-voter|subject|peer|{tier}|[nc][1-9][0-9]*)$");
     let nonempty = |item| json!({ "type": "array", "minItems": 1, "items": item });
     let fraction = json!({ "type": "number", "minimum": 0, "maximum": 1 });
     let shapes = [
@@ -216,7 +216,7 @@ fn definitions() -> Value {
         "node": matching("^n[1-9][0-9]*$"),
         /// A node name, or one of "leader", "follower", "non-voter", "any" and "all". In a
         /// triggered fault, "subject" is the node at which the event occurred, and "peer" is the
-        /// other node that it involves. "role:NAME" is a node of one of `cluster.roles`.
+        /// other node that it involves. "tier:NAME" is a node of one of `cluster.tiers`.
         "target": matching(&format!("^({targets}|n[1-9][0-9]*)$")),
         /// A client name, a node name, or a target such as "leader" or "subject".
         "endpoint": matching(&format!("^({targets}|operator|[nc][1-9][0-9]*)$")),

@@ -225,7 +225,7 @@ impl Client {
     /// Chooses the client's first node, and schedules its first operation.
     pub(crate) fn begin(&mut self, world: &mut World<'_>) {
         // No client starts at a learner or a spare, though roaming or a retry may lead it there.
-        let initial = initial_voters(world.plan).union(world.role_nodes());
+        let initial = initial_voters(world.plan).union(world.tier_nodes());
         self.preferred_node = pick_node(world.serving.intersection(initial), self.id - 1);
         self.pace_at = world.now();
 

@@ -113,7 +113,7 @@ impl Cluster {
         let mut busiest = None;
         let mut highest = Activity::default();
         for node in self.iter() {
-            if !node.is_up() || world.role_nodes().contains(node.id) {
+            if !node.is_up() || world.tier_nodes().contains(node.id) {
                 continue;
             }
             let activity = node.traffic.activity(world.now(), period);
@@ -211,7 +211,7 @@ impl Cluster {
         let voters = world.checker().membership().possible_voters();
         let started = self.ids(|node| node.lifecycle != NodeLifecycle::New);
 
-        for id in started.difference(members).difference(world.role_nodes()).iter() {
+        for id in started.difference(members).difference(world.tier_nodes()).iter() {
             let node = &mut self[id];
             if node.is_up() {
                 node.crash(world, CrashMode::Kill, None, 0);

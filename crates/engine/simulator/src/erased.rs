@@ -109,8 +109,8 @@ impl<S: System + 'static> Operator<Message> for TypedOperator<S> {
         self.0.is_initialized()
     }
 
-    fn serving_role(&self) -> Option<squall_scenario::RoleName> {
-        self.0.serving_role()
+    fn serving_tier(&self) -> Option<squall_scenario::TierName> {
+        self.0.serving_tier()
     }
 
     fn replacement(&self) -> Option<crate::operator::Replacement> {

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use squall_checker::exit::ExitFacts;
-use squall_scenario::RoleName;
+use squall_scenario::TierName;
 use squall_system::{FileTree, Nanos, NodeId, NodeSet, OpKind, Random};
 use squall_trace::{EventKind, FaultId, Violation};
 
@@ -34,8 +34,8 @@ pub trait Operator<M> {
     /// Returns whether the one-time initialization of the cluster has succeeded.
     fn is_initialized(&self) -> bool;
 
-    /// Returns the role that serves the clients, or `None` if the voters do.
-    fn serving_role(&self) -> Option<RoleName>;
+    /// Returns the tier that serves the clients, or `None` if the voters do.
+    fn serving_tier(&self) -> Option<TierName>;
 
     /// Returns the kinds of operation that every serving node performs in a cluster without faults,
     /// or `None` if they are unknown.

@@ -304,7 +304,7 @@ impl<'a> Simulator<'a> {
         }
         if self.cluster.operator.is_some() {
             world.schedule(0, ScheduledEvent::Operator);
-            self.start_roles();
+            self.start_tiers();
             self.update_availability();
         }
         self.begin_clients();

@@ -161,7 +161,7 @@ impl<'a> World<'a> {
             election_timeout,
             plan.scenario.recovery.max,
         );
-        meter.require(cluster.role_nodes());
+        meter.require(cluster.tier_nodes());
         let judge = Judge::new(&plan.scenario);
         let mut recorder = Recorder::new(members, judge, contract.files, meter, observer);
 
@@ -605,9 +605,9 @@ impl<'a> World<'a> {
         self.transport.nodes()
     }
 
-    /// Returns the nodes that have a role other than voting.
-    pub(crate) fn role_nodes(&self) -> NodeSet {
-        self.scenario().cluster.role_nodes()
+    /// Returns the nodes that belong to a tier.
+    pub(crate) fn tier_nodes(&self) -> NodeSet {
+        self.scenario().cluster.tier_nodes()
     }
 
     pub(crate) fn network_mut(&mut self) -> &mut Network {
@@ -950,14 +950,14 @@ impl<'a> World<'a> {
             violation.at = self.now();
         }
 
-        // Add the context of the stall: the cluster's formation, and the first node's role.
+        // Add the context of the stall: the cluster's formation, and the first node's tier.
         if let Some(formation) = self.checker().formation() {
             formation.qualify(&mut violation);
         }
         if let Some(node) = violation.nodes.first()
-            && let Some(role) = self.scenario().cluster.role_of(*node)
+            && let Some(tier) = self.scenario().cluster.tier_of(*node)
         {
-            violation.message += &format!("; n{node} has the role `{role}`");
+            violation.message += &format!("; n{node} is in the tier `{tier}`");
         }
         violation
     }

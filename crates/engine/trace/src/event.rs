@@ -205,8 +205,8 @@ events! {
         Launch "server.launch" {
             /// The node that runs the command.
             node: NodeId = Node,
-            /// The node's role in the description. Absent for a voter.
-            role: CowStr = NonEmptyText("server-role"),
+            /// The node's tier in the description. Absent for a voter.
+            tier: CowStr = NonEmptyText("tier"),
             /// The node's release, `previous` or `current`. Absent unless the run uses both.
             release: CowStr = DeclaredText,
             /// The program's path in the simulation, and its arguments.

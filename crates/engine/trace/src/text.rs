@@ -153,11 +153,11 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::Panic { panic, .. } => {
             format!("panics{}: {}", panic.location_suffix(), panic.message)
         }
-        EventKind::Launch { role, release, command, .. } => {
-            let role = if role.is_empty() { String::new() } else { format!("as {role}: ") };
+        EventKind::Launch { tier, release, command, .. } => {
+            let tier = if tier.is_empty() { String::new() } else { format!("as {tier}: ") };
             let release =
                 if release.is_empty() { String::new() } else { format!("the {release} release: ") };
-            format!("runs {}", escape_controls(&(role + &release + &command.join(" "))))
+            format!("runs {}", escape_controls(&(tier + &release + &command.join(" "))))
         }
         EventKind::ConfigFile { path, text, .. } => {
             format!("gets {path}: {}", escape_controls(text))

@@ -11,7 +11,7 @@ use squall_system::{Contract, Nanos, NodeId, NodeSet, OpKind};
 use squall_trace::{Event, Query};
 
 use crate::calibration::{Calibration, Survey};
-use crate::description::{Description, NodeRole};
+use crate::description::{Description, NodeTier};
 use crate::exec::PlannedExec;
 use crate::monitor::SharedActivity;
 use crate::options::KernelOptions;
@@ -26,7 +26,7 @@ pub(crate) struct Config {
     pub(crate) contract: Contract,
     pub(crate) activity: SharedActivity,
     pub(crate) cluster: ClusterOptions,
-    /// The number of nodes, including spares and the nodes of other roles.
+    /// The number of nodes, including spares and the nodes of tiers.
     pub(crate) nodes: NodeId,
     pub(crate) initial_members: NodeSet,
     /// How long a client waits for a response in the fault phase, and the time at which that ends.
@@ -66,30 +66,30 @@ impl Config {
         self.stall_triggers.iter().any(|trigger| trigger.matches(event))
     }
 
-    /// Returns a node's role, or `None` if it is or may become a voter.
-    pub(crate) fn role_of(&self, node: NodeId) -> Option<&NodeRole> {
-        self.description.roles.get(&self.cluster.role_of(node)?)
+    /// Returns a node's tier, or `None` if it is or may become a voter.
+    pub(crate) fn tier_of(&self, node: NodeId) -> Option<&NodeTier> {
+        self.description.tiers.get(&self.cluster.tier_of(node)?)
     }
 
     /// Returns whether the clients send their operations to a node.
     pub(crate) fn serves_clients(&self, node: NodeId) -> bool {
-        self.cluster.role_of(node) == self.description.serving_role()
+        self.cluster.tier_of(node) == self.description.serving_tier()
     }
 
     /// Returns the port of a node's HTTP interface, if it has one.
     pub(crate) fn port_of(&self, node: NodeId) -> Option<u16> {
-        self.role_of(node).map_or(self.description.port, |role| role.port)
+        self.tier_of(node).map_or(self.description.port, |tier| tier.port)
     }
 
     /// Returns the patterns for the line with which a node becomes ready.
     pub(crate) fn ready_lines(&self, node: NodeId) -> &[Pattern] {
-        self.role_of(node).map_or(&self.description.log.ready, |role| &role.ready)
+        self.tier_of(node).map_or(&self.description.log.ready, |tier| &tier.ready)
     }
 
     /// Returns whether the description says when a node is ready.
     pub(crate) fn defines_readiness(&self, node: NodeId) -> bool {
-        match self.role_of(node) {
-            Some(role) => !role.ready.is_empty(),
+        match self.tier_of(node) {
+            Some(tier) => !tier.ready.is_empty(),
             None => self.description.defines_readiness(),
         }
     }

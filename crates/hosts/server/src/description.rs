@@ -6,7 +6,7 @@ mod reader;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use squall_scenario::{ClusterOptions, RoleName};
+use squall_scenario::{ClusterOptions, TierName};
 use squall_simulator::operator::Replacement;
 use squall_system::options::OptionValue;
 use squall_system::{Capabilities, Nanos, NodeId, NodeSet, OptionSpec, RaftEventKind, Role};
@@ -51,7 +51,7 @@ pub(crate) struct Description {
     pub(crate) missing_release: Option<String>,
     pub(crate) allows_rollback: bool,
     pub(crate) replacement: Option<Replacement>,
-    pub(crate) roles: BTreeMap<RoleName, NodeRole>,
+    pub(crate) tiers: BTreeMap<TierName, NodeTier>,
     /// The ID of the simulated user.
     pub(crate) user: u32,
     pub(crate) environment: Vec<(String, Template)>,
@@ -103,7 +103,7 @@ pub(crate) struct Start {
 }
 
 /// A kind of node that doesn't vote.
-pub(crate) struct NodeRole {
+pub(crate) struct NodeTier {
     pub(crate) command: CommandLine,
     pub(crate) previous_command: Option<CommandLine>,
     pub(crate) setup: Option<CommandLine>,
@@ -211,11 +211,11 @@ impl Description {
     pub(crate) fn shell_command(&self, script: &str) -> Result<CommandLine, Error> {
         let settings: Vec<String> =
             self.settings.iter().map(|setting| setting.name.clone()).collect();
-        let roles: Vec<RoleName> = self.roles.keys().copied().collect();
+        let tiers: Vec<TierName> = self.tiers.keys().copied().collect();
         let scope = Scope {
             placeholders: &Placeholder::OF_COMMANDS,
             settings: &settings,
-            roles: Some(&roles),
+            tiers: Some(&tiers),
             has_files: true,
         };
         let script = Template::parse(script, scope).map_err(|name| {
@@ -261,7 +261,7 @@ impl Description {
     }
 
     pub(crate) fn has_peers(&self) -> bool {
-        !self.is_single_node || !self.roles.is_empty()
+        !self.is_single_node || !self.tiers.is_empty()
     }
 
     /// Returns whether a built-in scenario may start this number of voters instead of the usual one.
@@ -309,32 +309,32 @@ impl Description {
         if self.is_single_node { 1 } else { 3 }
     }
 
-    /// Returns the role that serves the clients, or `None` if the voters do.
-    pub(crate) fn serving_role(&self) -> Option<RoleName> {
-        self.roles.iter().find(|(_, role)| role.serves_clients).map(|(name, _)| *name)
+    /// Returns the tier that serves the clients, or `None` if the voters do.
+    pub(crate) fn serving_tier(&self) -> Option<TierName> {
+        self.tiers.iter().find(|(_, tier)| tier.serves_clients).map(|(name, _)| *name)
     }
 
-    /// Gives `cluster` the roles that it doesn't mention.
-    pub(crate) fn add_roles(&self, cluster: &mut ClusterOptions) {
-        for (name, role) in &self.roles {
-            cluster.roles.entry(*name).or_insert(role.nodes);
+    /// Gives `cluster` the tiers that it doesn't mention.
+    pub(crate) fn add_tiers(&self, cluster: &mut ClusterOptions) {
+        for (name, tier) in &self.tiers {
+            cluster.tiers.entry(*name).or_insert(tier.nodes);
         }
     }
 
-    /// Returns the value of `cluster.roles` for the text of a scenario.
-    pub(crate) fn role_counts(&self) -> toml::Value {
+    /// Returns the value of `cluster.tiers` for the text of a scenario.
+    pub(crate) fn tier_counts(&self) -> toml::Value {
         let counts =
-            self.roles.iter().map(|(name, role)| (name.to_string(), (role.nodes as i64).into()));
+            self.tiers.iter().map(|(name, tier)| (name.to_string(), (tier.nodes as i64).into()));
         toml::Value::Table(counts.collect())
     }
 
     /// Returns the nodes that serve the clients in a cluster with the usual voters and no spares.
     pub(crate) fn usual_serving_nodes(&self) -> NodeSet {
         let mut cluster = ClusterOptions { nodes: self.usual_nodes(), ..ClusterOptions::default() };
-        self.add_roles(&mut cluster);
+        self.add_tiers(&mut cluster);
 
-        match self.serving_role() {
-            Some(role) => cluster.nodes_of(role),
+        match self.serving_tier() {
+            Some(tier) => cluster.nodes_of(tier),
             None => NodeSet::first_n(cluster.nodes),
         }
     }

@@ -169,12 +169,12 @@ impl Server {
         }
     }
 
-    /// Gives a scenario the description's number of nodes for each role that it doesn't mention.
-    pub fn add_roles(&self, scenario: &mut Scenario) {
-        self.description.add_roles(&mut scenario.cluster);
+    /// Gives a scenario the description's number of nodes for each tier that it doesn't mention.
+    pub fn add_tiers(&self, scenario: &mut Scenario) {
+        self.description.add_tiers(&mut scenario.cluster);
     }
 
-    /// Checks that a scenario only uses nodes, roles, tasks and functions that this server has.
+    /// Checks that a scenario only uses nodes, tiers, tasks and functions that this server has.
     ///
     /// # Errors
     ///
@@ -185,12 +185,12 @@ impl Server {
             return error("it is `single-node`, so set `cluster.nodes = 1`".to_owned());
         }
 
-        let mut roles = scenario.cluster.roles.keys();
-        if let Some(name) = roles.find(|name| !self.description.roles.contains_key(name)) {
-            return error(format!("its description has no [roles.{name}]"));
+        let mut tiers = scenario.cluster.tiers.keys();
+        if let Some(name) = tiers.find(|name| !self.description.tiers.contains_key(name)) {
+            return error(format!("its description has no [tiers.{name}]"));
         }
         if self.cluster(scenario).total_nodes() > NodeSet::MAX {
-            return error(format!("with its roles, there are more than {} nodes", NodeSet::MAX));
+            return error(format!("with its tiers, there are more than {} nodes", NodeSet::MAX));
         }
 
         let mut faults = scenario.faults.iter().map(|planned| &planned.fault);
@@ -379,7 +379,7 @@ impl Server {
     /// Returns `plan` with the settings that depend on the server.
     fn adapt(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
-        self.add_roles(&mut plan.scenario);
+        self.add_tiers(&mut plan.scenario);
         if !self.description.has_clients() {
             plan.scenario.cluster.clients = 0;
             plan.scenario.workload.script.clear();
@@ -508,7 +508,7 @@ impl Server {
     fn cluster(&self, scenario: &Scenario) -> ClusterOptions {
         let mut cluster = scenario.cluster.clone();
         cluster.nodes = cluster.nodes.max(self.description.min_nodes);
-        self.description.add_roles(&mut cluster);
+        self.description.add_tiers(&mut cluster);
         cluster
     }
 

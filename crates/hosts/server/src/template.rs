@@ -7,7 +7,7 @@
 use std::fmt;
 
 use squall_posix::net::address_of;
-use squall_scenario::{ClusterOptions, RoleName};
+use squall_scenario::{ClusterOptions, TierName};
 use squall_system::{NodeId, NodeSet};
 
 squall_system::named! {
@@ -64,7 +64,7 @@ impl Placeholder {
     }
 }
 
-/// The name that stands for the initial voters where that of a role could be.
+/// The name that stands for the initial voters where that of a tier could be.
 pub(crate) const VOTERS: &str = "voters";
 
 #[derive(Clone, Debug)]
@@ -75,11 +75,11 @@ enum Part {
     Setting(usize),
     /// The contents of a file in the operator's directory.
     File(String),
-    /// The addresses of a role's nodes or of the initial voters.
-    Addresses(Option<RoleName>, AddressList),
+    /// The addresses of a tier's nodes or of the initial voters.
+    Addresses(Option<TierName>, AddressList),
 }
 
-/// The form in which a template lists the addresses of a role.
+/// The form in which a template lists the addresses of a tier.
 #[derive(Clone, Copy, Debug)]
 enum AddressList {
     /// All addresses, separated by commas.
@@ -95,9 +95,9 @@ enum AddressList {
 pub(crate) struct Scope<'a> {
     pub(crate) placeholders: &'a [Placeholder],
     pub(crate) settings: &'a [String],
-    /// The roles whose addresses are allowed besides those of the [`VOTERS`], or `None` if no
+    /// The tiers whose addresses are allowed besides those of the [`VOTERS`], or `None` if no
     /// addresses are.
-    pub(crate) roles: Option<&'a [RoleName]>,
+    pub(crate) tiers: Option<&'a [TierName]>,
     /// Whether `{file:NAME}` is allowed.
     pub(crate) has_files: bool,
 }
@@ -119,7 +119,7 @@ impl Scope<'_> {
         }
     }
 
-    /// Resolves `ROLE`, `ROLE:PORT` or `ROLE:first`.
+    /// Resolves `TIER`, `TIER:PORT` or `TIER:first`.
     fn resolve_addresses(&self, name: &str) -> Option<Part> {
         let (name, list) = match name.split_once(':') {
             Some((name, "first")) => (name, AddressList::First),
@@ -127,9 +127,9 @@ impl Scope<'_> {
             None => (name, AddressList::All),
         };
 
-        let role = self.roles?.iter().copied().find(|role| role.as_str() == name);
-        let is_known = role.is_some() || name == VOTERS;
-        is_known.then_some(Part::Addresses(role, list))
+        let tier = self.tiers?.iter().copied().find(|tier| tier.as_str() == name);
+        let is_known = tier.is_some() || name == VOTERS;
+        is_known.then_some(Part::Addresses(tier, list))
     }
 }
 
@@ -153,9 +153,9 @@ impl Variables<'_> {
     pub(crate) const NONE: Variables<'static> =
         Variables { settings: &[], cluster: None, request: 0, read_file: &|_| None };
 
-    fn addresses(&self, role: Option<RoleName>, list: AddressList) -> String {
+    fn addresses(&self, tier: Option<TierName>, list: AddressList) -> String {
         let cluster = self.cluster.expect("a template with addresses is filled in for a run");
-        let nodes = role.map_or(NodeSet::first_n(cluster.nodes), |role| cluster.nodes_of(role));
+        let nodes = tier.map_or(NodeSet::first_n(cluster.nodes), |tier| cluster.nodes_of(tier));
 
         let (count, port) = match list {
             AddressList::All => (nodes.len(), String::new()),
@@ -241,7 +241,7 @@ impl Template {
             Part::Placeholder(Placeholder::Request) => Ok(variables.request.to_string()),
             Part::Placeholder(placeholder) => Ok(value(*placeholder)),
             Part::Setting(position) => Ok(variables.settings[*position].clone()),
-            Part::Addresses(role, list) => Ok(variables.addresses(*role, *list)),
+            Part::Addresses(tier, list) => Ok(variables.addresses(*tier, *list)),
             Part::File(name) => {
                 (variables.read_file)(name).ok_or_else(|| MissingFile(name.clone()))
             }

@@ -11,12 +11,12 @@ mod operator;
 mod portable;
 mod procedures;
 mod raft_events;
-mod roles;
 mod spins;
 mod stalls;
 mod storage;
 mod themes;
 mod threads;
+mod tiers;
 mod trial;
 mod upgrades;
 

@@ -198,7 +198,7 @@ impl Trial<'_> {
     /// The end of every run reads all keys, writes one, restarts all nodes and reads it back.
     fn scenario(&self, name: &str, duration: Nanos, faults: &str) -> Scenario {
         let nodes = self.description.usual_nodes();
-        let roles = self.description.role_counts();
+        let tiers = self.description.tier_counts();
         let timeout = self.description.election_timeout;
         let attempt = format_duration((10 * timeout).max(5 * SECOND));
         let patience = format_duration(self.server().patience());
@@ -208,7 +208,7 @@ impl Trial<'_> {
         let text = format!(
             "about = 'A trial run, which checks the description of a server.'
              theme = 'trial-{name}'
-             cluster = {{ nodes = {nodes}, roles = {roles}, clients = 1 }}
+             cluster = {{ nodes = {nodes}, tiers = {tiers}, clients = 1 }}
              disk = {{ survive = 1, tear = 0 }}
              budget = {{ data-loss = 1 }}
              fault = [{faults}]

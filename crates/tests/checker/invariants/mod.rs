@@ -388,7 +388,7 @@ fn added_node_and_node_of_a_role_may_not_leave_unasked() {
 
     let launch = EventKind::Launch {
         node: 9,
-        role: "proxy".into(),
+        tier: "proxy".into(),
         release: "".into(),
         command: Default::default(),
         environment: Default::default(),

@@ -30,7 +30,7 @@ fn target() -> impl Strategy<Value = FaultTarget> {
         Just(FaultTarget::Any),
         Just(FaultTarget::All),
         Just(FaultTarget::NonVoter),
-        Just(FaultTarget::Role(squall_scenario::RoleName::new("proxy").unwrap())),
+        Just(FaultTarget::Tier(squall_scenario::TierName::new("proxy").unwrap())),
     ]
 }
 

@@ -300,7 +300,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                         nodes: NODES - 3,
                         learners: 1,
                         spares: 2,
-                        roles: [(squall_scenario::RoleName::new("proxy").unwrap(), 2)].into(),
+                        tiers: [(squall_scenario::TierName::new("proxy").unwrap(), 2)].into(),
                         clients: 3,
                         cpu_bandwidth: Some(3_000_000),
                     },

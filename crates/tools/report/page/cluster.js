@@ -28,7 +28,7 @@ function findKnownColumns(run) {
 
 function rowOfState(page, id, state) {
   const row = element('tr', undefined, page.isMarked(id) ? { class: 'named' } : {});
-  row.append(element('th', nodeWithRole(page.run, id), { scope: 'row' }));
+  row.append(element('th', nodeWithTier(page.run, id), { scope: 'row' }));
   const cells = state ? cellsOf(state) : ['-', '', '', '', '', ''];
   const before = page.shown.get(id);
   cells.forEach((text, at) => {

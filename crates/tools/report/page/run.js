@@ -31,7 +31,7 @@ function readRun({ about, events, texts, states }) {
   run.messages = readMessages(events, about.nodes);
   run.faults = readFaults(events);
   run.programs = readPrograms(events);
-  run.roles = readRoles(events);
+  run.tiers = readTiers(events);
   const { violation } = about;
   // If the violation lists no nodes, use the ones that its message mentions.
   if (violation && !violation.nodes.length) violation.nodes = violation.msg.match(/\bn\d+\b/g) ?? [];

@@ -39,22 +39,22 @@ function renderServer({ run }) {
     const commands = launches.filter(own).map(({ environment, command }) => [...environment, ...command].join(' '));
     const files = events.filter((event) => event.k === 'server.config' && own(event)).map(({ file, text }) => `# ${file}\n${text}`);
     const setup = [...new Set(commands), ...files].join('\n\n');
-    if (setup) find('#server').append(textSection(`Command line and configuration of ${nodeWithRole(run, id)}`, setup));
+    if (setup) find('#server').append(textSection(`Command line and configuration of ${nodeWithTier(run, id)}`, setup));
     const log = lines.filter((line) => own(line) && line.t <= until);
     const shown = log.slice(-LOG_LINES_MAX).map(({ t, program, text }) => `${shortTime(t)} ${program ? `${program}: ` : ''}${text}`);
     if (log.length > shown.length) shown.unshift(`(search for k:log to see the ${log.length - shown.length} earlier lines)`);
-    if (log.length) find('#server').append(textSection(`Log of ${nodeWithRole(run, id) ?? 'the operator'}`, shown.join('\n')));
+    if (log.length) find('#server').append(textSection(`Log of ${nodeWithTier(run, id) ?? 'the operator'}`, shown.join('\n')));
   }
 }
 
-/** Returns the role of each node that has one other than voting. */
-function readRoles(events) {
-  return new Map(events.filter((event) => event['server-role']).map((event) => [event.node, event['server-role']]));
+/** Returns the tier of each node that has one. */
+function readTiers(events) {
+  return new Map(events.filter((event) => event.tier).map((event) => [event.node, event.tier]));
 }
 
-/** Returns the name of a node, followed by its role if it has one. */
-function nodeWithRole(run, id) {
-  return run.roles.has(id) ? `${id} (${run.roles.get(id)})` : id;
+/** Returns the name of a node, followed by its tier if it has one. */
+function nodeWithTier(run, id) {
+  return run.tiers.has(id) ? `${id} (${run.tiers.get(id)})` : id;
 }
 
 /** Returns the runs of the operator's programs, with the positions at which they start and end. */

@@ -93,9 +93,9 @@ function drawNames(pen) {
     const cited = run.steps.findLast(({ operation }) => run.laneOf.get(operation?.client) === id);
     const name = cited?.operation.client ?? (run.sharedLanes?.has(id) ? `${id}…` : id);
     c.fillText(isNamed ? `✗ ${name}` : name, name.length > 4 ? 6 : isNamed ? 18 : 33, y);
-    if (run.roles.has(id)) {
+    if (run.tiers.has(id)) {
       c.font = `500 10px ${SANS}`;
-      c.fillText(truncate(run.roles.get(id), 8), 13, y + 13);
+      c.fillText(truncate(run.tiers.get(id), 8), 13, y + 13);
     }
     if (!sides.has(id)) continue;
     c.fillStyle = ink.fault;

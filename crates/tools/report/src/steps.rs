@@ -76,11 +76,11 @@ fn describe_step(event: &Event, shown: &BTreeSet<OpId>, has_wire: bool) -> Optio
         EventKind::Invoke { .. } | EventKind::Return { .. } if is_shown && !has_wire => {
             sentence(event)
         }
-        EventKind::Launch { node, role, release, command, .. } => {
-            let role = if role.is_empty() { String::new() } else { format!(" ({role})") };
+        EventKind::Launch { node, tier, release, command, .. } => {
+            let tier = if tier.is_empty() { String::new() } else { format!(" ({tier})") };
             let release =
                 if release.is_empty() { String::new() } else { format!(" ({release} release)") };
-            format!("Run on n{node}{role}{release}: {}", command.join(" "))
+            format!("Run on n{node}{tier}{release}: {}", command.join(" "))
         }
         // The crash itself says more than the fault that causes it.
         EventKind::FaultStart { kind: FaultKind::Crash, .. }
@@ -139,7 +139,7 @@ mod tests {
             EventKind::ConfigFile { node: 1, path: "kv.ini".into(), text: "a=1\nb=2\n".into() },
             EventKind::Launch {
                 node: 1,
-                role: "".into(),
+                tier: "".into(),
                 release: "".into(),
                 command,
                 environment: Vec::new(),

@@ -15,7 +15,7 @@ pub use squall_scenario::{
     Assertion, ClusterOptions, Delay, Diagnostic, Diagnostics, DiskOptions, Expectation,
     FaultBudget, HealScope, KeyDistribution, KnownFailure, LargeValueOptions, Limits, LinkOptions,
     ModelRef, NetworkOptions, OperationMix, Pacing, PathPrefix, RecoveryBounds, Requirement,
-    RoleName, SampledOptions, ScriptedOp, Workload,
+    SampledOptions, ScriptedOp, TierName, Workload,
 };
 pub use squall_system::options::{MICROSECOND, MILLISECOND, SECOND};
 

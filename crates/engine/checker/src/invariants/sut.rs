@@ -85,8 +85,8 @@ pub(crate) struct HaltCheck {
     /// The nodes whose removal has been requested, or that a forced membership has left out.
     asked_to_leave: NodeSet,
     initial_members: NodeSet,
-    /// The nodes of roles, which are never members and so can't be removed.
-    role_nodes: NodeSet,
+    /// The nodes of tiers, which are never members and so can't be removed.
+    tier_nodes: NodeSet,
     /// The latest exit of each server since its node started.
     exits: BTreeMap<NodeId, Exit>,
 }
@@ -113,8 +113,8 @@ impl HaltCheck {
             EventKind::Exempt { excuse } => self.on_excuse(excuse),
             // A thread's excuse doesn't cover a later exit of its process.
             EventKind::ThreadPanic { node, .. } => self.excused.remove(*node),
-            EventKind::Launch { node, role, .. } if !role.is_empty() => {
-                self.role_nodes.insert(*node)
+            EventKind::Launch { node, tier, .. } if !tier.is_empty() => {
+                self.tier_nodes.insert(*node)
             }
             EventKind::Start { node, .. } => {
                 self.exits.remove(node);
@@ -177,12 +177,12 @@ impl HaltCheck {
 
     /// Returns the requests that may justify an exit of `node`.
     pub(crate) fn context(&self, node: NodeId, membership: Membership) -> ExitContext {
-        let is_role = self.role_nodes.contains(node);
-        let was_spare = !is_role && !self.initial_members.contains(node);
+        let is_tier = self.tier_nodes.contains(node);
+        let was_spare = !is_tier && !self.initial_members.contains(node);
         let is_member = membership.voters.union(membership.learners).contains(node);
         ExitContext {
             may_stop: self.asked_to_stop.contains(node),
-            may_leave: !is_role && self.asked_to_leave.contains(node) || was_spare && !is_member,
+            may_leave: !is_tier && self.asked_to_leave.contains(node) || was_spare && !is_member,
             may_be_joining: was_spare,
             ..ExitContext::default()
         }

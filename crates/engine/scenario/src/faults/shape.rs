@@ -8,10 +8,10 @@ use squall_environment::RngStream;
 use squall_system::{ClientId, NodeId, NodeSet};
 
 use crate::faults::field::FaultField;
-use crate::role::RoleName;
 use crate::syntax::reader::{Reader, Table, parse_node_name, suggestion};
 use crate::syntax::schema::{described, one_or_more, properties, reference};
 use crate::syntax::source::{Node, Span, Value};
+use crate::tier::TierName;
 
 /// The TOML keys that select links by naming the nodes at their ends. The keys are mutually
 /// exclusive, except that `from` and `to` can be combined.
@@ -545,8 +545,8 @@ pub enum FaultTarget {
     /// A random running node that is not a voter: a learner, or a node that is joining or has been
     /// removed. If there is none, a random follower.
     NonVoter,
-    /// A random running node of one of the cluster's [roles](crate::ClusterOptions::roles).
-    Role(RoleName),
+    /// A random running node of one of the cluster's [tiers](crate::ClusterOptions::tiers).
+    Tier(TierName),
     /// The node at which the triggering event occurred. For a membership change or transfer
     /// request, this is the node that the request names.
     Subject,
@@ -560,7 +560,7 @@ impl fmt::Display for FaultTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             FaultTarget::Node(id) => return write!(f, "n{id}"),
-            FaultTarget::Role(role) => return write!(f, "role:{role}"),
+            FaultTarget::Tier(tier) => return write!(f, "tier:{tier}"),
             FaultTarget::Leader => "leader",
             FaultTarget::Follower => "follower",
             FaultTarget::Any => "any",
@@ -590,7 +590,7 @@ impl FaultTarget {
     pub fn is_random(self) -> bool {
         matches!(
             self,
-            FaultTarget::Follower | FaultTarget::Any | FaultTarget::NonVoter | FaultTarget::Role(_)
+            FaultTarget::Follower | FaultTarget::Any | FaultTarget::NonVoter | FaultTarget::Tier(_)
         )
     }
 
@@ -599,14 +599,14 @@ impl FaultTarget {
         if let Some(id) = parse_node_name(text) {
             return reader.known_node(id, span).map(FaultTarget::Node);
         }
-        if let Some(role) = text.strip_prefix("role:") {
-            return RoleName::parse_known(reader, role, span).map(FaultTarget::Role);
+        if let Some(tier) = text.strip_prefix("tier:") {
+            return TierName::parse_known(reader, tier, span).map(FaultTarget::Tier);
         }
 
         let found = FaultTarget::ROLES.into_iter().find(|role| role.to_string() == text);
         if found.is_none() {
             let roles = FaultTarget::ROLES.map(|role| format!("\"{role}\"")).join(", ");
-            let label = format!("expected a node such as \"n2\", \"role:NAME\", or one of {roles}");
+            let label = format!("expected a node such as \"n2\", \"tier:NAME\", or one of {roles}");
             reader.error("S023", format!("invalid target `{text}`"), span, label);
         }
         found

@@ -201,9 +201,9 @@ fn cluster(reader: &mut Reader, top: Table<'_>) -> ClusterOptions {
     let (cluster, table) = section::<ClusterOptions>(reader, top, "cluster", "[cluster]");
 
     let total = cluster.nodes.saturating_add(cluster.learners).saturating_add(cluster.spares);
-    let total = total.saturating_add(cluster.roles.values().sum());
+    let total = total.saturating_add(cluster.tiers.values().sum());
     let key =
-        ["nodes", "learners", "spares", "roles"].into_iter().find(|key| table.get(key).is_some());
+        ["nodes", "learners", "spares", "tiers"].into_iter().find(|key| table.get(key).is_some());
     let span = key.and_then(|key| table.get(key)).map_or(table.span(), |node| node.span);
 
     if cluster.nodes == 0 {
@@ -222,7 +222,7 @@ fn cluster(reader: &mut Reader, top: Table<'_>) -> ClusterOptions {
     if reader.diagnostics.len() == before {
         reader.nodes = total;
         reader.nodes_span = key.map(|_| span);
-        reader.roles = Some(cluster.roles.keys().map(ToString::to_string).collect());
+        reader.tiers = Some(cluster.tiers.keys().map(ToString::to_string).collect());
         reader.clients = cluster.clients;
     }
     cluster

@@ -23,8 +23,8 @@ pub(crate) struct Reader {
     /// The location in the scenario file that sets the cluster size, or `None` if the default size
     /// is used.
     pub(crate) nodes_span: Option<Span>,
-    /// The names of the cluster's roles, or `None` if any name is valid.
-    pub(crate) roles: Option<Vec<String>>,
+    /// The names of the cluster's tiers, or `None` if any name is valid.
+    pub(crate) tiers: Option<Vec<String>>,
     /// The highest valid client ID.
     pub(crate) clients: u64,
 }
@@ -70,7 +70,7 @@ impl Reader {
             diagnostics: Vec::new(),
             nodes: NodeSet::MAX,
             nodes_span: None,
-            roles: None,
+            tiers: None,
             clients: u64::MAX,
         }
     }

@@ -118,7 +118,7 @@ impl Injector<'_, '_> {
             return false;
         }
 
-        // Resolve the targets that depend on the trigger, the membership or a role.
+        // Resolve the targets that depend on the trigger, the membership or a tier.
         let planned = plan::fault(self.world.plan, number);
         let name = StreamKey::Target(planned.rng_stream_id(number));
         let mut stream = self.world.rng.stream(name);
@@ -159,8 +159,8 @@ impl Injector<'_, '_> {
         true
     }
 
-    /// Replaces the targets `subject`, `peer`, `non-voter` and `role:NAME` with the nodes that they
-    /// stand for. A role that is repeated stands for another of its nodes each time.
+    /// Replaces the targets `subject`, `peer`, `non-voter` and `tier:NAME` with the nodes that they
+    /// stand for. A tier that is repeated stands for another of its nodes each time.
     fn name_targets(&self, fault: &mut Fault, number: FaultId, stream: &mut RngStream) {
         let mut involved = None;
         let mut named = NodeSet::EMPTY;
@@ -175,9 +175,9 @@ impl Injector<'_, '_> {
                     let up = self.cluster.ids(SimNode::is_up);
                     pick_one(up.difference(self.members().voters), stream)
                 }
-                FaultTarget::Role(role) => {
+                FaultTarget::Tier(tier) => {
                     // Prefer a node that has not been named yet and, among those, a running one.
-                    let nodes = self.world.scenario().cluster.nodes_of(role);
+                    let nodes = self.world.scenario().cluster.nodes_of(tier);
                     let free = nodes.difference(named);
                     let up = free.intersection(self.cluster.ids(SimNode::is_up));
                     [up, free, nodes].into_iter().find_map(|choice| pick_one(choice, stream))
@@ -358,7 +358,7 @@ impl Injector<'_, '_> {
     /// Resolves a fault target to the running nodes that it matches. The set may be empty.
     fn targets(&self, target: FaultTarget, stream: &mut RngStream) -> NodeSet {
         let excluded = match target {
-            FaultTarget::Leader | FaultTarget::Follower => self.world.role_nodes(),
+            FaultTarget::Leader | FaultTarget::Follower => self.world.tier_nodes(),
             _ => NodeSet::EMPTY,
         };
         self.targets_except(target, excluded, stream)
@@ -417,7 +417,7 @@ impl Injector<'_, '_> {
         let members = self
             .cluster
             .ids(|node| !matches!(node.lifecycle, NodeLifecycle::New | NodeLifecycle::Removed))
-            .difference(self.world.role_nodes());
+            .difference(self.world.tier_nodes());
         let now = self.world.now();
         let available = self.cluster.ids(|node| node.is_available(now));
         let up = members.intersection(available).difference(taken);
@@ -429,7 +429,7 @@ impl Injector<'_, '_> {
 }
 
 /// Resolves a fault target, given the running nodes and the current leader. The result is empty if
-/// no running node matches. Targets that depend on the membership, on roles or on a trigger fall
+/// no running node matches. Targets that depend on the membership, on tiers or on a trigger fall
 /// back to a random node, as does the leader if there is none.
 pub fn resolve_target(
     target: FaultTarget,
@@ -444,7 +444,7 @@ pub fn resolve_target(
         FaultTarget::Follower | FaultTarget::NonVoter => {
             pick_one(up.difference(leader().into_iter().collect()), stream)
         }
-        FaultTarget::Any | FaultTarget::Role(_) | FaultTarget::Subject | FaultTarget::Peer => {
+        FaultTarget::Any | FaultTarget::Tier(_) | FaultTarget::Subject | FaultTarget::Peer => {
             pick_one(up, stream)
         }
     };

@@ -10,10 +10,10 @@ use crate::operator::Job;
 
 impl Inject for Task {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        // A task is written for the voters, so it only concerns another role if it names that.
+        // A task is written for the voters, so it only concerns a tier if it names that.
         let excluded = match self.target {
             FaultTarget::Node(_) => NodeSet::EMPTY,
-            _ => injector.world.role_nodes(),
+            _ => injector.world.tier_nodes(),
         };
         let targets = injector.targets_except(self.target, excluded, &mut injection.stream);
         let node = pick_one(targets, &mut injection.stream);

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use squall_checker::liveness::Liveness;
-use squall_scenario::RoleName;
+use squall_scenario::TierName;
 use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::{Event, EventKind, FaultId, FaultKind, Violation};
 
@@ -27,19 +27,19 @@ pub(super) struct Operating {
 }
 
 impl Simulator<'_> {
-    /// Starts the nodes of the roles that don't vote, and directs the clients to the serving one.
-    pub(super) fn start_roles(&mut self) {
-        for id in self.world.role_nodes().iter() {
+    /// Starts the nodes of the tiers, and directs the clients to the serving one.
+    pub(super) fn start_tiers(&mut self) {
+        for id in self.world.tier_nodes().iter() {
             self.cluster.start(&mut self.world, id, Event::NO_CAUSE);
         }
 
-        if let Some(role) = self.serving_role() {
-            self.world.serving = self.world.scenario().cluster.nodes_of(role);
+        if let Some(tier) = self.serving_tier() {
+            self.world.serving = self.world.scenario().cluster.nodes_of(tier);
         }
     }
 
-    pub(super) fn serving_role(&self) -> Option<RoleName> {
-        self.cluster.operator.as_ref()?.serving_role()
+    pub(super) fn serving_tier(&self) -> Option<TierName> {
+        self.cluster.operator.as_ref()?.serving_tier()
     }
 
     /// Starts the clients, or leaves that until the operator has initialized the cluster.
@@ -180,7 +180,7 @@ impl Simulator<'_> {
         let Some(formation) = self.world.checker().formation() else { return };
         let Some(operator) = &mut self.cluster.operator else { return };
 
-        let initial = initial_voters(self.world.plan).union(self.world.role_nodes());
+        let initial = initial_voters(self.world.plan).union(self.world.tier_nodes());
         let is_complete = operator.is_initialized()
             && initial.difference(formation.ever_ready()).is_empty()
             && (formation.has_served() || self.clients.is_empty());
@@ -206,20 +206,20 @@ impl Simulator<'_> {
         }
     }
 
-    /// Returns the healed nodes that are certain to be voters or have another role, and that have
+    /// Returns the healed nodes that are certain to be voters or have a tier, and that have
     /// all their data.
     fn required_members(&self) -> NodeSet {
         let membership = self.world.checker().membership();
         let intact =
             self.cluster.ids(|node| node.is_intact() && node.lifecycle != NodeLifecycle::Removed);
         let members =
-            membership.voters.difference(membership.uncertain).union(self.world.role_nodes());
+            membership.voters.difference(membership.uncertain).union(self.world.tier_nodes());
         members.intersection(intact).intersection(self.world.phases.healed)
     }
 
     /// Returns the healed nodes that are certain to be voters, and that have all their data.
     pub(super) fn required_voters(&self) -> NodeSet {
-        self.required_members().difference(self.world.role_nodes())
+        self.required_members().difference(self.world.tier_nodes())
     }
 
     /// Returns whether the operator is waiting for the digests to agree.

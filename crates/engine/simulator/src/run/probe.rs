@@ -469,10 +469,10 @@ impl Simulator<'_> {
 
     /// Adds random nodes to `nodes` until it contains an intact quorum of the committed
     /// configuration, and of the possibly different configuration of each of its nodes. Also adds
-    /// the intact nodes of the other roles, all of which the cluster may need.
+    /// the intact nodes of the tiers, all of which the cluster may need.
     pub(super) fn completed_to_quorum(&self, mut nodes: NodeSet) -> NodeSet {
         let intact = self.eligible_nodes().difference(self.probe.retired);
-        nodes = nodes.union(self.world.role_nodes().intersection(intact));
+        nodes = nodes.union(self.world.tier_nodes().intersection(intact));
         let node_views = nodes.iter().map(|id| {
             let NodeStatus { voters, outgoing, .. } = self.cluster.status(id);
             Membership { voters, outgoing, ..Membership::default() }
@@ -495,11 +495,11 @@ impl Simulator<'_> {
     }
 
     /// Returns `true` if the nodes that can run with all their data form a quorum, and include
-    /// all nodes of the other roles. Otherwise, the cluster is not required to make progress.
+    /// all nodes of the tiers. Otherwise, the cluster is not required to make progress.
     pub(super) fn has_intact_quorum(&self) -> bool {
         let eligible = self.eligible_nodes();
         self.world.checker().membership().is_quorum(eligible)
-            && self.world.role_nodes().difference(eligible).is_empty()
+            && self.world.tier_nodes().difference(eligible).is_empty()
     }
 
     /// Returns the nodes that count toward a quorum if they are running.
@@ -509,7 +509,7 @@ impl Simulator<'_> {
 
     pub(super) fn members(&self) -> NodeSet {
         let membership = self.world.checker().membership();
-        membership.possible_voters().union(membership.learners).union(self.world.role_nodes())
+        membership.possible_voters().union(membership.learners).union(self.world.tier_nodes())
     }
 
     /// Heals the `probed` nodes, and makes the faults of all others permanent.

@@ -2,7 +2,7 @@
 //!
 //! An ordinary operation goes to whichever node answers, so it never notices a member that is stuck.
 //! A *tour* therefore takes one kind of operation to each running voter: first the final reads, and
-//! then each kind of write. If a role serves the clients, its nodes take the place of the voters.
+//! then each kind of write. If a tier serves the clients, its nodes take the place of the voters.
 //!
 //! A tour has *rounds*. In a round, each member is sent the operations that it has yet to serve,
 //! until one fails. A member that has served all of them is sent one more, as a control.
@@ -182,11 +182,11 @@ impl Tour {
 }
 
 impl Simulator<'_> {
-    /// Returns the nodes that are certain to be voters or have the serving role, are running, and
+    /// Returns the nodes that are certain to be voters or have the serving tier, are running, and
     /// have all their data. Even if followers serve reads, learners may not.
     fn replicas(&self) -> NodeSet {
         let membership = self.world.checker().membership();
-        let members = match self.serving_role() {
+        let members = match self.serving_tier() {
             Some(_) => self.world.serving,
             None => membership.voters.difference(membership.uncertain),
         };

@@ -51,8 +51,8 @@ pub(super) fn without_node(best: &ShrinkCandidate, gone: u64) -> Option<ShrinkCa
         }
     } else if gone <= cluster.nodes + cluster.learners {
         smaller.cluster.learners -= 1;
-    } else if let Some(role) = cluster.role_of(gone) {
-        *smaller.cluster.roles.get_mut(&role).filter(|count| **count > 1)? -= 1;
+    } else if let Some(tier) = cluster.tier_of(gone) {
+        *smaller.cluster.tiers.get_mut(&tier).filter(|count| **count > 1)? -= 1;
     } else {
         smaller.cluster.spares -= 1;
     }
@@ -110,14 +110,14 @@ mod tests {
     }
 
     #[test]
-    fn role_keeps_its_last_node() {
-        let text = "about = 'x'\ncluster = { nodes = 1, roles = { a = 1, b = 2 } }";
+    fn tier_keeps_its_last_node() {
+        let text = "about = 'x'\ncluster = { nodes = 1, tiers = { a = 1, b = 2 } }";
         let scenario = parse_scenario("s.toml", text, &[]).expect("valid scenario");
         let best = ShrinkCandidate { scenario, seed: 1 };
 
         assert!(without_node(&best, 2).is_none());
-        let smaller = without_node(&best, 3).expect("the role has another node");
-        assert_eq!(Vec::from_iter(smaller.scenario.cluster.roles.into_values()), [1, 1]);
+        let smaller = without_node(&best, 3).expect("the tier has another node");
+        assert_eq!(Vec::from_iter(smaller.scenario.cluster.tiers.into_values()), [1, 1]);
     }
 
     #[test]

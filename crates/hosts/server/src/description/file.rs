@@ -168,7 +168,7 @@ pub(super) struct DescriptionFile {
     /// The most voters with which a cluster can start, which is at least 3. Default: unlimited.
     #[schemars(with = "Option<u64>", range(min = 3))]
     pub(super) max_nodes: Option<Spanned<u64>>,
-    /// Whether the server doesn't replicate, and runs on one node only, apart from any `roles`.
+    /// Whether the server doesn't replicate, and runs on one node only, apart from any `tiers`.
     #[serde(default)]
     pub(super) single_node: bool,
     /// Whether the server keeps nothing on disk, so that restarts are not tested.
@@ -179,9 +179,9 @@ pub(super) struct DescriptionFile {
     #[serde(default)]
     pub(super) auto_join: bool,
     /// The kinds of node that don't vote, such as brokers or proxies. {NAME} is the addresses of a
-    /// role's nodes, {voters} those of the initial voters, and {NAME:PORT} adds a port to each.
+    /// tier's nodes, {voters} those of the initial voters, and {NAME:PORT} adds a port to each.
     #[serde(default)]
-    pub(super) roles: BTreeMap<String, RoleTable>,
+    pub(super) tiers: BTreeMap<String, TierTable>,
     /// The simulated user of all programs, "nobody" or "root". Neither has any privileges. Default:
     /// "nobody".
     #[serde(default)]
@@ -286,13 +286,13 @@ pub(super) struct DescriptionFile {
 /// A kind of node that doesn't vote.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
-pub(super) struct RoleTable {
+pub(super) struct TierTable {
     /// The program and its arguments, as for the voters.
     pub(super) command: Vec<Text>,
     /// The replacement for `command` that runs the previous release, as for the voters. By default,
-    /// the role is not upgraded.
+    /// the tier is not upgraded.
     pub(super) previous_command: Option<Vec<Text>>,
-    /// The number of nodes, from 1 to 9, unless a scenario sets `cluster.roles`.
+    /// The number of nodes, from 1 to 9, unless a scenario sets `cluster.tiers`.
     #[schemars(with = "u64", range(min = 1, max = 9))]
     pub(super) nodes: Spanned<u64>,
     /// Whether the clients send their operations to these nodes, and not to the voters.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use squall_scenario::parse::quantity::parse_duration;
-use squall_scenario::{Diagnostic, Diagnostics, RoleName};
+use squall_scenario::{Diagnostic, Diagnostics, TierName};
 use squall_simulator::operator::Replacement;
 use squall_subprocess::raft_event_name;
 use squall_system::options::{OptionKind, Options as _};
@@ -19,7 +19,7 @@ use super::file::{
     Replace, Text,
 };
 use super::{
-    Action, Actions, CommandLine, Description, ExpectedExits, Interface, LogPatterns, NodeRole,
+    Action, Actions, CommandLine, Description, ExpectedExits, Interface, LogPatterns, NodeTier,
     Setting, Start,
 };
 use crate::Error;
@@ -39,9 +39,9 @@ const NODE_PLACEHOLDERS: [Placeholder; 7] = Placeholder::OF_COMMANDS;
 /// The placeholders in the operator's commands and requests.
 const ACTION_PLACEHOLDERS: [Placeholder; 8] = [Id, Index, Ip, Nodes, Cluster, Peers, Here, Seconds];
 
-/// The limits on the roles, which leave enough node IDs for the voters.
-const MAX_ROLES: usize = 5;
-const MAX_ROLE_NODES: u64 = 9;
+/// The limits on the tiers, which leave enough node IDs for the voters.
+const MAX_TIERS: usize = 5;
+const MAX_TIER_NODES: u64 = 9;
 
 const NO_PROGRAM: &str = "cannot find the program";
 
@@ -83,10 +83,10 @@ struct Reader {
     settings: Vec<String>,
     /// The positions of the settings that a template contains.
     used_settings: BTreeSet<usize>,
-    roles: Vec<RoleName>,
+    tiers: Vec<TierName>,
 }
 
-/// The variables that a text may contain in addition to its placeholders. The addresses of roles
+/// The variables that a text may contain in addition to its placeholders. The addresses of tiers
 /// go with the settings.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Extras {
@@ -133,9 +133,9 @@ impl Reader {
     }
 
     fn description(&mut self, file: &DescriptionFile, path: &Path, text: &str) -> Description {
-        // The settings and roles come first, because templates can refer to them.
+        // The settings and tiers come first, because templates can refer to them.
         let settings = self.settings(file);
-        let roles = self.roles(file);
+        let tiers = self.tiers(file);
         let member = match &file.member {
             Some(member) => self.template(member, &[Id, Index, Ip], Extras::None),
             None => Template::parse("{ip}", [Ip][..].into()).expect("the template is valid"),
@@ -145,8 +145,8 @@ impl Reader {
         let previous_start = self.previous_start(file, &command);
         let start = self.start(file, &command);
 
-        // A role that serves the clients may be the only one to listen on the port.
-        let serving = roles.values().find(|role| role.serves_clients);
+        // A tier that serves the clients may be the only one to listen on the port.
+        let serving = tiers.values().find(|tier| tier.serves_clients);
         let port = file.port.filter(|_| serving.is_none() || sends_requests_to_voters(file));
 
         let description = Description {
@@ -160,7 +160,7 @@ impl Reader {
                 Replace::Rejoin => Replacement::Rejoin,
                 Replace::Restart => Replacement::Restart,
             }),
-            roles,
+            tiers,
             user: file.user.id(),
             environment: self.named(&file.env, &NODE_PLACEHOLDERS, Extras::Settings),
             files: self.files(&file.files),
@@ -221,10 +221,10 @@ impl Reader {
         }
 
         // Operations go to the nodes that serve the clients, and all other requests to the voters.
-        let serving = description.roles.values().find(|role| role.serves_clients);
+        let serving = description.tiers.values().find(|tier| tier.serves_clients);
         let needs_port = sends_requests_to_voters(file)
             || (file.get.is_some() || file.put.is_some())
-                && serving.is_none_or(|role| role.port.is_none());
+                && serving.is_none_or(|tier| tier.port.is_none());
         if needs_port && file.port.is_none() {
             self.error("S011", WHOLE_FILE, "missing key `port`", "HTTP requests need a port");
         }
@@ -288,7 +288,7 @@ impl Reader {
             Placeholder::named(name).is_none()
                 && name != VOTERS
                 && !self.settings.contains(name)
-                && self.roles.iter().all(|role| role.as_str() != name)
+                && self.tiers.iter().all(|tier| tier.as_str() != name)
         };
 
         let mut expanded = BTreeMap::new();
@@ -330,33 +330,33 @@ impl Reader {
         settings
     }
 
-    fn roles(&mut self, file: &DescriptionFile) -> BTreeMap<RoleName, NodeRole> {
-        self.roles = file.roles.keys().filter_map(|name| RoleName::new(name)).collect();
+    fn tiers(&mut self, file: &DescriptionFile) -> BTreeMap<TierName, NodeTier> {
+        self.tiers = file.tiers.keys().filter_map(|name| TierName::new(name)).collect();
 
-        let mut roles = BTreeMap::<RoleName, NodeRole>::new();
-        for (name, table) in &file.roles {
+        let mut tiers = BTreeMap::<TierName, NodeTier>::new();
+        for (name, table) in &file.tiers {
             let span = table.nodes.span();
             let nodes = *table.nodes.get_ref();
-            if !(1..=MAX_ROLE_NODES).contains(&nodes) {
-                let message = format!("the role `{name}` has {nodes} nodes");
+            if !(1..=MAX_TIER_NODES).contains(&nodes) {
+                let message = format!("the tier `{name}` has {nodes} nodes");
                 self.error(
                     "S018",
                     span.clone(),
                     message,
-                    format!("expected 1 to {MAX_ROLE_NODES}"),
+                    format!("expected 1 to {MAX_TIER_NODES}"),
                 );
             }
-            if roles.len() == MAX_ROLES {
-                let label = format!("expected at most {MAX_ROLES}");
-                self.error("S018", span.clone(), "there are too many roles", label);
+            if tiers.len() == MAX_TIERS {
+                let label = format!("expected at most {MAX_TIERS}");
+                self.error("S018", span.clone(), "there are too many tiers", label);
             }
-            if table.serves_clients && roles.values().any(|role| role.serves_clients) {
-                let message = format!("`{name}` is the second role with `serves-clients`");
-                self.error("S014", span.clone(), message, "only one role can serve the clients");
+            if table.serves_clients && tiers.values().any(|tier| tier.serves_clients) {
+                let message = format!("`{name}` is the second tier with `serves-clients`");
+                self.error("S014", span.clone(), message, "only one tier can serve the clients");
             }
 
             let mut command = |words| self.command(words, &NODE_PLACEHOLDERS, Extras::Settings);
-            let mut role = NodeRole {
+            let mut tier = NodeTier {
                 command: command(&table.command),
                 previous_command: None,
                 setup: table.setup.as_deref().map(command),
@@ -366,9 +366,9 @@ impl Reader {
                 ready: self.patterns(table.ready_line.as_ref(), &[]),
             };
             if let Some(words) = &table.previous_command {
-                role.previous_command = Some(self.previous_command(words, &role.command));
+                tier.previous_command = Some(self.previous_command(words, &tier.command));
                 if file.previous_command.is_none() {
-                    let message = "a role's `previous-command` requires one for the voters";
+                    let message = "a tier's `previous-command` requires one for the voters";
                     self.error("S014", span.clone(), message, "that may equal their `command`");
                 }
             }
@@ -376,16 +376,16 @@ impl Reader {
             let is_taken = Placeholder::named(name).is_some()
                 || [VOTERS, "file"].contains(&name.as_str())
                 || file.settings.contains_key(name);
-            let message = format!("a role cannot be called `{name}`");
-            match RoleName::new(name) {
-                None => _ = self.error("S017", span, message, RoleName::EXPECTED),
+            let message = format!("a tier cannot be called `{name}`");
+            match TierName::new(name) {
+                None => _ = self.error("S017", span, message, TierName::EXPECTED),
                 Some(_) if is_taken => {
                     _ = self.error("S017", span, message, "a placeholder has this name")
                 }
-                Some(name) => _ = roles.insert(name, role),
+                Some(name) => _ = tiers.insert(name, tier),
             }
         }
-        roles
+        tiers
     }
 
     fn named(
@@ -787,9 +787,9 @@ impl Reader {
         extras: Extras,
     ) -> Template {
         let settings = if extras == Extras::None { &[][..] } else { &self.settings };
-        let roles = if extras == Extras::None { None } else { Some(&self.roles[..]) };
+        let tiers = if extras == Extras::None { None } else { Some(&self.tiers[..]) };
         let scope =
-            Scope { placeholders, settings, roles, has_files: extras == Extras::SettingsAndFiles };
+            Scope { placeholders, settings, tiers, has_files: extras == Extras::SettingsAndFiles };
         let unknown = match Template::parse(text.get_ref(), scope) {
             Ok(template) => {
                 self.used_settings.extend(template.settings());
@@ -801,9 +801,9 @@ impl Reader {
         let mut names: Vec<&str> =
             placeholders.iter().map(|placeholder| placeholder.name()).collect();
         names.extend(settings.iter().map(String::as_str));
-        if let Some(roles) = roles {
+        if let Some(tiers) = tiers {
             names.push(VOTERS);
-            names.extend(roles.iter().map(RoleName::as_str));
+            names.extend(tiers.iter().map(TierName::as_str));
         }
         if scope.has_files {
             names.push("file:NAME");

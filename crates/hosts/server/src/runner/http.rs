@@ -89,7 +89,7 @@ impl<P> HttpClient<P> {
             is_usable
         });
 
-        // A task can name a node whose role has no port. Nothing listens on port 0.
+        // A task can name a node whose tier has no port. Nothing listens on port 0.
         let port = deployment.config.port_of(node).unwrap_or(0);
         let host = SocketAddrV4::new(address_of(node), port);
         let reused = self.idle.pop_if(|end| net.connection(*end).remote == host);

@@ -175,7 +175,7 @@ impl Log {
         let deployment = Rc::clone(&self.deployment);
         let config = &deployment.config;
         let patterns = &config.description.log;
-        let mut roles = patterns.roles.iter().filter(|_| config.role_of(self.node).is_none());
+        let mut roles = patterns.roles.iter().filter(|_| config.tier_of(self.node).is_none());
         if let Some((role, captures)) =
             roles.find_map(|(role, pattern)| Some((*role, pattern.find(line)?)))
         {
@@ -227,11 +227,11 @@ impl Log {
     }
 
     fn write_raft_events(&mut self, bytes: &[u8]) {
-        // Tools and the nodes of other roles may share the server's code, but they aren't voters.
+        // Tools and the nodes of tiers may share the server's code, but they aren't voters.
         let node = self.node;
         let config = &self.deployment.config;
         if self.program.is_some()
-            || config.role_of(node).is_some()
+            || config.tier_of(node).is_some()
             || self.deployment.node(node).lifecycle == Lifecycle::RecoverySetup
         {
             return;

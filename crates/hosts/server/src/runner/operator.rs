@@ -10,7 +10,7 @@ use std::rc::Rc;
 use squall_linux::{Exit, Kernel, Machine, Meter, monotonic};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::{Network, Packet};
-use squall_scenario::RoleName;
+use squall_scenario::TierName;
 use squall_simulator::operator::{
     Job, Moment, OPERATOR, Obstacle, Operator, OperatorContext, OperatorTurn, Progress, Replacement,
 };
@@ -285,7 +285,7 @@ impl OperatorMachine {
         }
 
         // Run `on-start` once the server listens. The description's actions are only for voters.
-        let is_voter = config.role_of(node).is_none();
+        let is_voter = config.tier_of(node).is_none();
         if is_up
             && readiness.stage() == ReadinessStage::Starting
             && readiness.has(Milestone::Listened)
@@ -636,7 +636,7 @@ impl OperatorMachine {
         let record = self.deployment.node(node);
         let needs_line =
             !record.readiness.has(Milestone::LoggedReady) && !config.ready_lines(node).is_empty();
-        let key = if config.role_of(node).is_some() { "ready-line" } else { "log.ready" };
+        let key = if config.tier_of(node).is_some() { "ready-line" } else { "log.ready" };
 
         Some(match (record.readiness.stage(), config.port_of(node)) {
             _ if record.lifecycle == Lifecycle::Down => return None,
@@ -871,8 +871,8 @@ impl Operator<Packet> for OperatorMachine {
         !has_init || self.has_begun_init && !self.duties.contains_key(&Purpose::Init)
     }
 
-    fn serving_role(&self) -> Option<RoleName> {
-        self.deployment.config.description.serving_role()
+    fn serving_tier(&self) -> Option<TierName> {
+        self.deployment.config.description.serving_tier()
     }
 
     fn common_operations(&self) -> Option<Vec<OpKind>> {
@@ -899,8 +899,8 @@ impl Operator<Packet> for OperatorMachine {
     }
 
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle> {
-        // The other roles may be unable to start before `init` has succeeded.
-        let voters = members.difference(self.deployment.config.cluster.role_nodes());
+        // The tiers may be unable to start before `init` has succeeded.
+        let voters = members.difference(self.deployment.config.cluster.tier_nodes());
         if voters.iter().all(|node| self.stage_of(node) != ReadinessStage::Starting)
             && let Some(obstacle) = self.describe_unfinished(&Purpose::Init)
         {

@@ -94,7 +94,7 @@ impl Server {
     fn test_text(&self, name: &str, about: &str, test: &Test) -> String {
         let timescale = self.calibration.timescale;
         let nodes = test.nodes.unwrap_or(self.description.usual_nodes());
-        let roles = self.description.role_counts();
+        let tiers = self.description.tier_counts();
         let think = format_duration(timescale);
         let timeout = format_duration(2 * timescale);
         let restarts = RESTARTING_TESTS.contains(&name);
@@ -108,7 +108,7 @@ impl Server {
             "about = \"{about}\"
              theme = '{name}'
              cluster.nodes = {nodes}
-             cluster.roles = {roles}
+             cluster.tiers = {tiers}
              cluster.clients = 1
              limits.duration = '{duration}'
              limits.probe = 0
@@ -205,8 +205,8 @@ impl Server {
                 Test::lasting(timescale, self.fault(1, "restart", force))
             }
             "upgrade" if description.previous_start.is_some() => {
-                let roles = description.roles.values().map(|role| role.nodes);
-                let nodes = description.usual_nodes() + roles.sum::<u64>();
+                let tiers = description.tiers.values().map(|tier| tier.nodes);
+                let nodes = description.usual_nodes() + tiers.sum::<u64>();
                 let mut keys = "node.release = 1\n".to_owned();
                 for node in 1..=nodes {
                     let step = "for = '1ms', how = 'stop', setup.release = 2";

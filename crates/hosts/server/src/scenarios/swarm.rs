@@ -88,7 +88,7 @@ impl Server {
     pub(super) fn swarm_text(&self) -> String {
         let nodes = self.description.usual_nodes();
         let spares = u64::from(self.description.can_change_members());
-        let roles = self.description.role_counts();
+        let tiers = self.description.tier_counts();
         let timeout = self.calibration.timescale;
         let duration = format_duration(self.calibration.formation + seed::USUAL_TIMEOUTS * timeout);
         let reset = format_duration(3 * timeout);
@@ -97,7 +97,7 @@ impl Server {
             "about = 'Swarm testing for a server binary: few operations, and many aimed faults.'
              theme = '{ANY_THEME}'
              sample-options = true
-             cluster = {{ nodes = {nodes}, spares = {spares}, roles = {roles} }}
+             cluster = {{ nodes = {nodes}, spares = {spares}, tiers = {tiers} }}
              limits.duration = '{duration}'
              workload = {{ sessions = false, roam = 0.5 }}
              net.delay = {{ dist = 'uniform', min = '200us', max = '3ms' }}

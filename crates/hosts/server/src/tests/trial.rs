@@ -384,7 +384,7 @@ fn volatile_server_is_checked_but_never_restarted() {
 }
 
 #[test]
-fn voters_need_no_role_and_an_unknown_placeholder_is_underlined() {
+fn voters_need_no_tier_and_an_unknown_placeholder_is_underlined() {
     assert_rejected(&single_node("echo {voters:7}; exit 1"), &["logged: 127.0.0.11:7"]);
 
     let text = single_node("true\necho {peers:7}\ntrue");

@@ -309,9 +309,9 @@ impl TrialRun {
 
         let mut problem = match self.obstacle() {
             Some(Obstacle::Exit(node, detail)) => {
-                let role = self.plan.scenario.cluster.role_of(node);
-                let role = role.map(|role| format!(" ({role})")).unwrap_or_default();
-                Problem::new(format!("on n{node}{role}, {detail}"), self).with_log_of(node)
+                let tier = self.plan.scenario.cluster.tier_of(node);
+                let tier = tier.map(|tier| format!(" ({tier})")).unwrap_or_default();
+                Problem::new(format!("on n{node}{tier}, {detail}"), self).with_log_of(node)
             }
             Some(Obstacle::Setup(reason)) => {
                 let is_stuck =

@@ -155,7 +155,7 @@ impl<'a> Script<'a> {
             script.add_basics();
             script.add_optional_operations();
 
-            let has_peers = !description.is_single_node || description.serving_role().is_some();
+            let has_peers = !description.is_single_node || description.serving_tier().is_some();
             if extent >= Extent::Isolation && has_peers && description.stale_reads.is_none() {
                 script.wait = Wait::Isolation;
                 script.push(Op::Get { key: "t2".into() }, Some(script.isolated_node()), None);
@@ -363,7 +363,7 @@ impl<'a> Script<'a> {
     }
 
     fn isolated_node(&self) -> NodeId {
-        self.description.usual_serving_nodes().iter().next().expect("every role has a node")
+        self.description.usual_serving_nodes().iter().next().expect("every tier has a node")
     }
 
     /// Returns the 1-based position of the read at an isolated node, if there is one.

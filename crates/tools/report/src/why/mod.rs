@@ -621,7 +621,7 @@ impl<'a> Builder<'a> {
         let cited: Vec<&Event> = cited.filter_map(|seq| self.trace.event(*seq)).collect();
         let recovered = cited.iter().filter(|event| self.trace.is_recovered_entry(event));
         let recovered_entries = recovered.map(|event| event.seq).collect();
-        let notation = explain_terms(self.trace, &cited).or_else(|| explain_roles(self.trace));
+        let notation = explain_terms(self.trace, &cited).or_else(|| explain_tiers(self.trace));
         let events = cited.into_iter().map(|event| (event.seq, event.clone())).collect();
 
         let about = explanation::abbreviate(&self.explanation.about);
@@ -629,24 +629,24 @@ impl<'a> Builder<'a> {
     }
 }
 
-/// Names the role of each node that has one in a server's description.
-fn explain_roles(trace: Trace<'_>) -> Option<String> {
-    let mut roles: BTreeMap<&str, NodeSet> = BTreeMap::new();
+/// Names the tier of each node that has one in a server's description.
+fn explain_tiers(trace: Trace<'_>) -> Option<String> {
+    let mut tiers: BTreeMap<&str, NodeSet> = BTreeMap::new();
     for event in trace.0 {
-        if let EventKind::Launch { node, role, .. } = &event.kind
-            && !role.is_empty()
+        if let EventKind::Launch { node, tier, .. } = &event.kind
+            && !tier.is_empty()
         {
-            let nodes = roles.entry(role).or_default();
+            let nodes = tiers.entry(tier).or_default();
             *nodes = nodes.union(node_set([*node]));
         }
     }
-    if roles.is_empty() {
+    if tiers.is_empty() {
         return None;
     }
 
-    let roles: Vec<String> =
-        roles.iter().map(|(role, nodes)| format!("{} {nodes}", role.escape_debug())).collect();
-    Some(format!("Roles: {}.", roles.join(", ")))
+    let tiers: Vec<String> =
+        tiers.iter().map(|(tier, nodes)| format!("{} {nodes}", tier.escape_debug())).collect();
+    Some(format!("Tiers: {}.", tiers.join(", ")))
 }
 
 /// Explains the first term in the `cited` events, if the system's terms include their leader.

@@ -525,7 +525,7 @@ fn report_of_a_server_has_its_setup_and_logs_but_no_unknown_columns() {
         EventKind::ConfigFile { node: 1, path: "kv.ini".into(), text: "sync=never".into() },
         EventKind::Launch {
             node: 1,
-            role: "".into(),
+            tier: "".into(),
             release: "previous".into(),
             command: vec!["kv".into()],
             environment: vec!["A=1".into()],

@@ -114,13 +114,13 @@ impl FailedRun {
     /// Returns the initial nodes to which the clients send their operations.
     pub(super) fn serving_nodes(&self) -> NodeSet {
         let cluster = &self.scenario.cluster;
-        let role = self.operations.iter().find_map(|operation| cluster.role_of(operation.node));
-        role.map_or(NodeSet::first_n(cluster.nodes), |role| cluster.nodes_of(role))
+        let tier = self.operations.iter().find_map(|operation| cluster.tier_of(operation.node));
+        tier.map_or(NodeSet::first_n(cluster.nodes), |tier| cluster.nodes_of(tier))
     }
 
-    /// Returns `false` for the nodes of the roles that don't vote.
+    /// Returns `false` for the nodes of the tiers.
     pub(super) fn may_vote(&self, node: NodeId) -> bool {
-        self.scenario.cluster.role_of(node).is_none()
+        self.scenario.cluster.tier_of(node).is_none()
     }
 
     pub(super) fn cited(&self) -> impl Iterator<Item = &Operation> + Clone {

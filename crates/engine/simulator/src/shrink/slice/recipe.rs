@@ -134,8 +134,8 @@ impl Recipe {
         let changes_members = |fault: &ScriptedFault| {
             [FaultKind::Membership, FaultKind::Reconfigure].contains(&fault.fault.kind())
         };
-        // The nodes of other roles are numbered after the spares.
-        if scenario.cluster.roles.is_empty() && !scenario.faults.iter().any(changes_members) {
+        // The nodes of tiers are numbered after the spares.
+        if scenario.cluster.tiers.is_empty() && !scenario.faults.iter().any(changes_members) {
             scenario.cluster.spares = 0;
         }
         // One of the settings selects the release that an upgrade starts from.

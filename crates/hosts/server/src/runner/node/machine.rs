@@ -195,7 +195,7 @@ impl NodeMachine {
         }
     }
 
-    /// Reports a program's command line and environment, with the node's role and release.
+    /// Reports a program's command line and environment, with the node's tier and release.
     fn report_launch(&self, Launch { program, .. }: &Launch) {
         let config = &self.deployment.config;
         let mut command = vec![program.path.display().to_string()];
@@ -207,19 +207,19 @@ impl NodeMachine {
         let environment = described.iter().map(|(name, value)| format!("{name}={value}")).collect();
 
         // Name the release only if the node takes part in an upgrade or a downgrade.
-        let release = match (config.role_of(self.id), self.release) {
-            (Some(role), _) if role.previous_command.is_none() => "",
+        let release = match (config.tier_of(self.id), self.release) {
+            (Some(tier), _) if tier.previous_command.is_none() => "",
             (_, Release::Previous) => "previous",
             (_, Release::Current) if config.starts_on_previous() => "current",
             (_, Release::Current) => "",
         };
 
-        let role = config.cluster.role_of(self.id).map(|role| role.to_string());
+        let tier = config.cluster.tier_of(self.id).map(|tier| tier.to_string());
         let dumps_stacks =
-            role.is_none() && Binaries::open(&config.calibration.binaries).dumps_stacks();
+            tier.is_none() && Binaries::open(&config.calibration.binaries).dumps_stacks();
         self.deployment.report(EventKind::Launch {
             node: self.id,
-            role: role.unwrap_or_default().into(),
+            tier: tier.unwrap_or_default().into(),
             release: release.into(),
             command,
             environment,
@@ -344,7 +344,7 @@ fn presumed_members(deployment: &Deployment, boot: &BootContext) -> NodeSet {
     let membership = deployment.membership();
     match boot.start {
         StartMode::Bootstrap { voters, .. } => voters,
-        StartMode::Join if config.role_of(boot.id).is_some() => config.initial_members,
+        StartMode::Join if config.tier_of(boot.id).is_some() => config.initial_members,
         StartMode::Join if membership.is_replacement(boot.id) => {
             membership.members().union(NodeSet::from_iter([boot.id]))
         }

@@ -142,11 +142,11 @@ impl Service {
         id: RequestId,
         request: Request,
     ) {
-        // Apart from operations, only a change of one member is supported, and not at other roles.
+        // Apart from operations, only a change of one member is supported, and not at tiers.
         let deployment = &machine.deployment;
         let change = match request {
             Request::Op { op, .. } => return self.perform(machine, id, op),
-            Request::Admin(_) if deployment.config.role_of(machine.id).is_some() => {
+            Request::Admin(_) if deployment.config.tier_of(machine.id).is_some() => {
                 let refusal = Reply::Failed(Refusal::NotLeader { hint: 0 });
                 return self.answer_at_once(machine, id, refusal);
             }

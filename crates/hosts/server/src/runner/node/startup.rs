@@ -13,7 +13,7 @@ use crate::runner::deployment::Deployment;
 use crate::runner::lifecycle::{Lifecycle, Release};
 use crate::runner::readiness::Milestone;
 
-/// The way in which a voter enters the cluster. It doesn't matter for the nodes of other roles.
+/// The way in which a voter enters the cluster. It doesn't matter for the nodes of tiers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Entry {
     /// The node creates the cluster, alone or with the other initial members.
@@ -38,11 +38,11 @@ impl Entry {
 
 /// Runs the command that prepares a new node's files, if the description has one.
 pub(super) fn set_up(machine: &mut NodeMachine, entry: Entry) -> Result<(), Exit> {
-    // Find the command for the node's role and its way into the cluster.
+    // Find the command for the node's tier and its way into the cluster.
     let deployment = Rc::clone(&machine.deployment);
     let commands = machine.commands(&deployment.config.description);
-    let setup = match (deployment.config.role_of(machine.id), entry) {
-        (Some(role), _) => &role.setup,
+    let setup = match (deployment.config.tier_of(machine.id), entry) {
+        (Some(tier), _) => &tier.setup,
         (None, Entry::Founding) => &commands.setup,
         (None, Entry::Joining | Entry::Added) => &commands.join_setup,
     };
@@ -71,11 +71,11 @@ pub(super) fn start(
     let deployment = Rc::clone(&machine.deployment);
     let config = &deployment.config;
 
-    // A node of another role has just one command for each release.
-    if let Some(role) = config.role_of(machine.id) {
-        return match (machine.release, &role.previous_command) {
+    // A node of a tier has just one command for each release.
+    if let Some(tier) = config.tier_of(machine.id) {
+        return match (machine.release, &tier.previous_command) {
             (Release::Previous, Some(previous)) => machine.start_command(previous),
-            _ => machine.start_command(&role.command),
+            _ => machine.start_command(&tier.command),
         };
     }
 
@@ -112,7 +112,7 @@ pub(super) fn start(
 
 /// Returns whether the node has shown in an earlier boot that it is part of the cluster.
 fn has_joined(machine: &NodeMachine) -> bool {
-    // A voter behind another role never gets an operation to serve, so its readiness has to suffice.
+    // A voter behind a tier never gets an operation to serve, so its readiness has to suffice.
     let config = &machine.deployment.config;
     let trusts_readiness =
         config.defines_readiness(machine.id) || !config.serves_clients(machine.id);

@@ -224,7 +224,7 @@ impl<'a> Seed<'a> {
         lines.chain(kinds.iter().map(|kind| event(&format!("k:{}", kind.name())))).collect()
     }
 
-    /// Returns the number of nodes, including spares and the nodes of other roles.
+    /// Returns the number of nodes, including spares and the nodes of tiers.
     pub(super) fn all_nodes(&self) -> u64 {
         self.scenario.cluster.total_nodes() - self.scenario.cluster.nodes + self.nodes
     }

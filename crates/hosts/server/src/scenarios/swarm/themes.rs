@@ -8,7 +8,7 @@ use squall_scenario::CrashMode::{Kill, Power, Stop};
 use squall_scenario::DiskFaultKind::{self, BitRot, Full, IoError, Slow, Stall, SyncKeeps};
 use squall_scenario::EffectClass::{Reply, Send, Sync, Write};
 use squall_scenario::FaultDistribution::{CrashLoop, Destroy, Drift, Jump, Links};
-use squall_scenario::FaultTarget::{All, Any, Follower, Leader, Node, Role, Subject};
+use squall_scenario::FaultTarget::{All, Any, Follower, Leader, Node, Subject, Tier};
 use squall_scenario::LinkSelector::{Bridge, Deaf, Isolate, Mute, OneWay};
 use squall_scenario::MemberChangeKind::{Remove, RemoveLeader};
 use squall_scenario::{
@@ -57,7 +57,7 @@ pub(super) fn mixed(seed: &mut Seed<'_>) {
     seed.add(20, Faults::new(drift).every(7 * t..=27 * t).lasting(3 * t..=13 * t));
     let jump = Jump { target: vec![Leader, Any], by: (MS, 33 * t), directions: directions.into() };
     seed.add(20, Faults::new(jump).every(7 * t..=27 * t));
-    if seed.nodes == 1 && seed.description.roles.is_empty() {
+    if seed.nodes == 1 && seed.description.tiers.is_empty() {
         return;
     }
 
@@ -180,10 +180,10 @@ fn add_routine(seed: &mut Seed<'_>) {
     let when_full = event("k:disk.fault full").delayed(t / 5);
     seed.add(50, crash(&[Subject], &[Kill, Stop]).on([when_full]).at_most(1).lasting(MS..=t / 8));
 
-    // The faults for leaders and followers miss the nodes of other roles.
-    for role in seed.description.roles.keys().copied().map(Role) {
+    // The faults for leaders and followers miss the nodes of tiers.
+    for tier in seed.description.tiers.keys().copied().map(Tier) {
         for faults in
-            [crash(&[role], &[Power, Kill, Stop]), partition(&[Isolate(role)]), pause(role)]
+            [crash(&[tier], &[Power, Kill, Stop]), partition(&[Isolate(tier)]), pause(tier)]
         {
             seed.add(50, faults.every(5 * t..=13 * t).lasting(t / 10..=8 * t));
         }

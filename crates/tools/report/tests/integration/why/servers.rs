@@ -532,18 +532,18 @@ fn failed_start_is_not_blamed_on_a_directory() {
 }
 
 #[test]
-fn roles_are_named() {
+fn tiers_are_named() {
     let mut trace = servers(2);
     trace.add(EventKind::Launch {
         node: 2,
-        role: "proxy".into(),
+        tier: "proxy".into(),
         release: "".into(),
         command: Default::default(),
         environment: Default::default(),
         dumps_stacks: false,
     });
     let explanation = format!("{:?}", lost_write(trace, "put ok"));
-    assert!(explanation.contains("Roles: proxy {n2}."), "{explanation}");
+    assert!(explanation.contains("Tiers: proxy {n2}."), "{explanation}");
 }
 
 #[test]

@@ -224,7 +224,7 @@ pub(crate) fn parse(
     Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false, is_custom: true })
 }
 
-/// Checks that `server` can run a scenario, and adds its roles. No other kind of system has any.
+/// Checks that `server` can run a scenario, and adds its tiers. No other kind of system has any.
 fn fit_to_server(
     file: &str,
     scenario: &mut Scenario,
@@ -233,12 +233,12 @@ fn fit_to_server(
     match server {
         Some(server) => {
             server.check_scenario(scenario).map_err(CommandError::bad_input)?;
-            server.add_roles(scenario);
+            server.add_tiers(scenario);
             Ok(())
         }
-        None if scenario.cluster.roles.is_empty() => Ok(()),
+        None if scenario.cluster.tiers.is_empty() => Ok(()),
         None => Err(CommandError::bad_input(format!(
-            "{file}: `cluster.roles` needs a server binary (--sut server:FILE)"
+            "{file}: `cluster.tiers` needs a server binary (--sut server:FILE)"
         ))),
     }
 }

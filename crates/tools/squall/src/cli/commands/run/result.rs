@@ -517,7 +517,7 @@ impl RunResult<'_> {
         let server = self.run.sut.server.as_ref()?;
         let cluster = &self.run.plan.scenario.cluster;
         invocation::stacks_command(trace, self.report.verdict.violations().first()?, |node| {
-            cluster.role_of(node).is_none() && server.dumps_stacks()
+            cluster.tier_of(node).is_none() && server.dumps_stacks()
         })
     }
 

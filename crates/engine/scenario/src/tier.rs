@@ -1,4 +1,4 @@
-//! The roles of a deployment whose nodes don't all vote, such as brokers or proxies.
+//! The tiers of a deployment whose nodes don't all vote, such as brokers or proxies.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,14 +12,14 @@ use crate::syntax::source::{Node, Span, Value};
 
 const MAX_NAME_BYTES: usize = 23;
 
-/// A regular expression for a [`RoleName`].
+/// A regular expression for a [`TierName`].
 pub(crate) const NAME_PATTERN: &str = "[a-z][a-z0-9-]{0,22}";
 
-/// The name of a role, such as `proxy`. It is stored inline, so that a fault target can be `Copy`.
+/// The name of a tier, such as `proxy`. It is stored inline, so that a fault target can be `Copy`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RoleName([u8; MAX_NAME_BYTES]);
+pub struct TierName([u8; MAX_NAME_BYTES]);
 
-impl RoleName {
+impl TierName {
     /// The form of a valid name, for an error message.
     pub const EXPECTED: &str =
         "expected up to 23 lowercase letters, digits and hyphens, starting with a letter";
@@ -35,7 +35,7 @@ impl RoleName {
 
         let mut bytes = [0; MAX_NAME_BYTES];
         bytes.get_mut(..text.len())?.copy_from_slice(text.as_bytes());
-        Some(RoleName(bytes))
+        Some(TierName(bytes))
     }
 
     /// Returns the name as text.
@@ -45,52 +45,52 @@ impl RoleName {
     }
 
     fn parse(reader: &mut Reader, text: &str, span: Span) -> Option<Self> {
-        let message = format!("invalid role name `{text}`");
-        RoleName::new(text).or_else(|| reader.reject("S017", message, span, RoleName::EXPECTED))
+        let message = format!("invalid tier name `{text}`");
+        TierName::new(text).or_else(|| reader.reject("S017", message, span, TierName::EXPECTED))
     }
 
-    /// Parses a name, and checks that the cluster has this role.
+    /// Parses a name, and checks that the cluster has this tier.
     pub(crate) fn parse_known(reader: &mut Reader, text: &str, span: Span) -> Option<Self> {
-        let name = RoleName::parse(reader, text, span)?;
-        if reader.roles.as_ref().is_none_or(|roles| roles.iter().any(|role| role == text)) {
+        let name = TierName::parse(reader, text, span)?;
+        if reader.tiers.as_ref().is_none_or(|tiers| tiers.iter().any(|tier| tier == text)) {
             return Some(name);
         }
 
-        let label = format!("declare it, as in `cluster.roles = {{ {name} = 2 }}`");
-        reader.reject("S023", format!("the cluster has no role `{name}`"), span, label)
+        let label = format!("declare it, as in `cluster.tiers = {{ {name} = 2 }}`");
+        reader.reject("S023", format!("the cluster has no tier `{name}`"), span, label)
     }
 }
 
-impl fmt::Display for RoleName {
+impl fmt::Display for TierName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
 }
 
-impl fmt::Debug for RoleName {
+impl fmt::Debug for TierName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.as_str())
     }
 }
 
-/// The codec for the number of nodes of each role.
-pub(crate) struct RoleCounts;
+/// The codec for the number of nodes of each tier.
+pub(crate) struct TierCounts;
 
-impl ValueCodec<BTreeMap<RoleName, u64>> for RoleCounts {
-    fn read(&self, reader: &mut Reader, node: &Node) -> Option<BTreeMap<RoleName, u64>> {
+impl ValueCodec<BTreeMap<TierName, u64>> for TierCounts {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<BTreeMap<TierName, u64>> {
         let Value::Table(fields) = &node.value else {
-            return reader.wrong_type(node, "a table that maps roles to numbers of nodes");
+            return reader.wrong_type(node, "a table that maps tiers to numbers of nodes");
         };
 
         let mut counts = BTreeMap::new();
         for field in fields {
-            let name = RoleName::parse(reader, &field.name, field.span);
+            let name = TierName::parse(reader, &field.name, field.span);
             counts.extend(name.zip(reader.int(&field.node, 1..=NodeSet::MAX - 1)));
         }
         Some(counts)
     }
 
-    fn write(&self, counts: &BTreeMap<RoleName, u64>) -> Option<Json> {
+    fn write(&self, counts: &BTreeMap<TierName, u64>) -> Option<Json> {
         let entries = counts.iter().map(|(name, count)| (name.to_string(), Json::from(*count)));
         (!counts.is_empty()).then(|| entries.collect())
     }
