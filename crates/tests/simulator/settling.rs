@@ -58,9 +58,15 @@ impl System for Node {
 /// Runs a cluster whose client stays idle in the fault phase. Returns the signature of its failure,
 /// if any, and the keys that were used while it settled.
 fn settle(commit: fn(NodeId, u64) -> u64) -> (Option<String>, Vec<Key>) {
+    settle_with("", commit)
+}
+
+/// Does the same as [`settle`], with more `keys` in the scenario.
+fn settle_with(keys: &str, commit: fn(NodeId, u64) -> u64) -> (Option<String>, Vec<Key>) {
     let text = "about = 'A test.'\ncluster = { nodes = 2, clients = 1 }\n\
                 limits = { duration = '10ms', settle = '2s' }\nworkload.pace.closed.think = '1s'";
-    let scenario = squall_scenario::parse_scenario("test.toml", text, &[]).unwrap();
+    let scenario =
+        squall_scenario::parse_scenario("test.toml", &format!("{text}\n{keys}"), &[]).unwrap();
     let plan = squall_simulator::build_plan(&scenario, 1);
     let config = Config { commit, writes: Rc::default() };
 
@@ -91,5 +97,14 @@ fn leader_that_stays_behind_despite_writes_fails() {
 #[test]
 fn follower_that_needs_a_write_to_catch_up_fails() {
     let (failure, _) = settle(|node, writes| if node == 2 && writes == 0 { 1 } else { 2 });
+    assert_eq!(failure.unwrap(), "liveness/not-converged");
+}
+
+#[test]
+fn inherited_entries_may_stay_uncommitted_if_no_client_writes() {
+    let read_only = "workload.mix = { get = 1 }";
+    assert_eq!(settle_with(read_only, |_, _| 1).0, None);
+
+    let (failure, _) = settle_with(read_only, |node, _| if node == 2 { 1 } else { 2 });
     assert_eq!(failure.unwrap(), "liveness/not-converged");
 }

@@ -289,9 +289,9 @@ fn unfinished_work(run: &mut Simulator<'_>) -> Option<Violation> {
     // A library reports its status, so it must also converge after the faults and after each write.
     let healed = run.world.phases.healed;
     match run.world.phases.phase() {
-        Phase::Settle => goals::unsettled(&run.cluster, healed).or(operation),
+        Phase::Settle => unsettled(run).or(operation),
         Phase::FinalWrites => {
-            let unfinished = operation.or_else(|| goals::unsettled(&run.cluster, healed));
+            let unfinished = operation.or_else(|| unsettled(run));
             if unfinished.is_none() && run.world.contract().capabilities.always_replies {
                 return goals::unanswered_request(&run.cluster, healed);
             }
@@ -299,6 +299,23 @@ fn unfinished_work(run: &mut Simulator<'_>) -> Option<Violation> {
         }
         _ => operation.or_else(|| run.injector().unfinished_change()),
     }
+}
+
+/// Returns a violation unless a library's cluster has settled as far as its clients allow.
+fn unsettled(run: &Simulator<'_>) -> Option<Violation> {
+    let healed = run.world.phases.healed;
+    let workload = &run.world.scenario().workload;
+    let has_writes =
+        OpKind::ALL.iter().any(|&kind| kind != OpKind::Get && has_kind(workload, kind));
+
+    // A leader may wait for a write before it commits inherited entries. If none will ever come,
+    // they may stay uncommitted.
+    if (run.clients.is_empty() || !has_writes)
+        && goals::may_need_write(&run.cluster, healed, run.world.checker())
+    {
+        return goals::unstable_leader(&run.cluster, healed, run.cluster.leader_of(healed));
+    }
+    goals::unsettled(&run.cluster, healed)
 }
 
 /// Returns a read of each key of the workload and, after the power failure, of each new key.
