@@ -410,7 +410,11 @@ impl<'a> Builder<'a> {
         self.list("Preceding events at the same node", sorted(preceding.take(TIMELINE_ROWS)));
         self.list("Last notable events at the node", sorted(notable.take(MAX_EVENTS)));
 
-        let timeline = sorted(shown.into_iter()).into_iter().map(Fact::event).collect();
+        // An unexplained response often comes from a node that has yet to apply some of its log.
+        let mut timeline = Vec::from_iter(sorted(shown.into_iter()).into_iter().map(Fact::event));
+        if !findings.iter().any(Fact::is_cause) {
+            timeline.extend(operations::state_at_reply(trace, ops));
+        }
         self.conclude(findings, timeline, nodes, last);
     }
 

@@ -71,6 +71,16 @@ pub(super) fn examine(trace: Trace<'_>, ops: &[OpId]) -> Vec<Fact> {
     early.into_iter().chain(stale).collect()
 }
 
+/// Returns the state in which a node answered the last of `ops`, if it reports its progress.
+pub(super) fn state_at_reply(trace: Trace<'_>, ops: &[OpId]) -> Option<Fact> {
+    let replied = completed(trace, *ops.last()?)?.replied;
+    let state = trace.state_before(replied.seq).node(node_of(replied)?)?;
+    if state.commit.is_none() && state.applied.is_none() {
+        return None;
+    }
+    Some(Fact::new(replied, Claim::State { state: Box::new(state) }))
+}
+
 /// Returns the last read among `ops`, and the last write among them that completed before that read
 /// began. A compare-and-swap that is at fault counts as a read.
 pub(super) fn write_and_read<'a>(

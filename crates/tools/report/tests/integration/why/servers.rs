@@ -58,6 +58,7 @@ fn lost_write(mut trace: TraceBuilder, script: &str) -> Explanation {
             "begin-sync" => trace.add(EventKind::SyncStart { node: 1, path: path.into() }),
             "sync" => trace.disk(1, EffectKind::Sync, path),
             "sync-dir" => trace.disk(1, EffectKind::SyncDir, path),
+            "commit" => trace.raft_event(1, RaftEvent::Commit { index: 4 }),
             "rot" => trace.disk_fault(1, DiskFault::BitRot),
             "read-rot" => trace.add(EventKind::DamageRead { node: 1, path: "wal/1.wal".into() }),
             "power" | "kill" => {
@@ -127,6 +128,12 @@ fn writes_that_lack_the_lost_value_are_ignored() {
         let script = format!("create:wal create:db sync-dir: put-other put {script}");
         assert_eq!(claims(&lost_write(servers(nodes), &script)), expected, "{script}");
     }
+}
+
+#[test]
+fn unexplained_read_is_shown_with_the_progress_of_its_node() {
+    let summary = lost_write(servers(1), "put write:wal ok commit").summary(80);
+    assert!(summary.lines().last().unwrap().contains("commit 4"), "{summary}");
 }
 
 #[test]
