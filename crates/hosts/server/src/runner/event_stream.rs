@@ -74,6 +74,10 @@ impl EventStream {
     }
 
     fn extend_line(&mut self, piece: &[u8]) -> Result<(), String> {
+        if self.unfinished_line.ends_with(b"}") && piece.starts_with(b"{") {
+            return Err("two events are on one line; end each with a newline".to_owned());
+        }
+
         self.unfinished_line.extend_from_slice(piece);
         if self.unfinished_line.len() > MAX_LINE_BYTES {
             return Err(format!("a line exceeds {MAX_LINE_BYTES} bytes; end each with a newline"));

@@ -63,6 +63,7 @@ fn malformed_line_is_a_setup_error_even_after_a_fault() {
         ("report commit '\"idx\":1'", "unknown field `idx`, expected `index` in `{\"raft\""),
         ("echo hello > $SQUALL_RAFT_EVENTS", "in `hello`"),
         ("printf %5000s > $SQUALL_RAFT_EVENTS", "end each with a newline"),
+        ("for _ in 1 2; do printf '\\173\\175'; done > $SQUALL_RAFT_EVENTS", "on one line"),
         ("persisted 1 9 0", "refers to node 9"),
     ] {
         let server = reporting(&format!("first_start || {script}"), LOG_EVENTS);
