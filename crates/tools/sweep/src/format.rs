@@ -63,9 +63,10 @@ pub fn wrap_text(text: &str, from: usize, indent: usize) -> String {
 
 fn split_outside_backticks(line: &str) -> Box<dyn Iterator<Item = Word<'_>> + '_> {
     let mut is_quoted = false;
+    let mut next_characters = line.chars().skip(1);
     let words = line.split_inclusive(move |c| {
         is_quoted ^= c == '`';
-        c == ' ' && !is_quoted
+        next_characters.next() != Some(' ') && c == ' ' && !is_quoted
     });
     Box::new(words.map(Word::from))
 }

@@ -112,7 +112,10 @@ fn wrap_line(line: &str) -> String {
     if width(line) <= COLUMNS || is_command {
         return line.to_owned();
     }
-    format!("{head}{}", wrap_text(words, from, indent))
+
+    // The first word stays beside its label, however long it is.
+    let label = &line[..line.len() - text.len()];
+    format!("{label}{}", wrap_text(text, width(label), indent))
 }
 
 /// Collapses all whitespace, including newlines, into single spaces.
@@ -243,6 +246,9 @@ mod tests {
         assert_eq!(named, format!("  error: {}word\n      word word", "word ".repeat(13)));
         let message = wrap_lines(&format!("{text}end"));
         assert_eq!(message, format!("{}word\nend", "word ".repeat(15)));
+        let signature = "x".repeat(75);
+        let long = wrap_lines(&format!("{label}  {signature}  end"));
+        assert_eq!(long, format!("{label}  {signature}\n{gap}end"));
         let path = "a/".repeat(30);
         let lines = wrap_lines(&format!("{path}  {text}"));
         assert!(lines.contains("\n    word word"), "{lines}");

@@ -33,6 +33,9 @@ use crate::planned_run::PlannedRun;
 /// Maximum number of characters shown of a violation message.
 const MAX_MESSAGE_CHARS: usize = 400;
 
+/// The width of the signature's column in the first line of a failure.
+const SIGNATURE_CHARS: usize = 40;
+
 /// Maximum number of events, nodes or log indexes listed as evidence.
 const MAX_EVIDENCE_ITEMS: usize = 4;
 
@@ -414,26 +417,7 @@ impl RunResult<'_> {
     /// Formats a failure: the signature, the message, as much of the explanation as fits, and the
     /// next steps.
     fn format_failure(&self, first: &Violation, color: bool) -> String {
-        let label = output::outcome(self.report.verdict.outcome(), color);
-        let mut head = format!("{label}  {:<40} {}\n", first.label(), self.format_times());
-        match &first.status {
-            Status::New => {}
-            Status::Expected => head += "          the scenario expects this failure\n",
-            Status::Known(name) => head += &format!("          known failure: {name}\n"),
-        }
-        if let Some(bug) = self.injected_bug() {
-            let injected = format!("injected bug: {}: {}", bug.id, bug.description);
-            head += &format!("          {}\n", wrap_text(&injected, TEXT_COLUMN, TEXT_COLUMN + 2));
-        }
-        let message = format::truncate(&format::one_line(&first.message), MAX_MESSAGE_CHARS);
-        head += &format!("\n  {}\n", wrap_text(&message, 2, 2));
-        if let (Some(declaration), Status::New) = (&first.declaration, &first.status) {
-            head += &format!(
-                "\n  {}\n    {}\n",
-                squall_sweep::format::DECLARATION_HINT,
-                format::one_line(declaration)
-            );
-        }
+        let mut head = self.format_failure_head(first, color);
 
         let mut tail = String::new();
         if let Verification::Diverged(difference) = &self.verified {
@@ -453,6 +437,36 @@ impl RunResult<'_> {
             head.extend(lines.iter().map(|line| format!("  {line}\n")));
         }
         head + &tail
+    }
+
+    /// Formats the signature and the message of the `first` violation.
+    fn format_failure_head(&self, first: &Violation, color: bool) -> String {
+        // The times move to a line of their own after a long signature.
+        let label = output::outcome(self.report.verdict.outcome(), color);
+        let signature = first.label();
+        let gap = if signature.len() > SIGNATURE_CHARS { "\n          " } else { " " };
+        let mut head =
+            format!("{label}  {signature:<SIGNATURE_CHARS$}{gap}{}\n", self.format_times());
+
+        // Say why the failure is no surprise, if it isn't.
+        match &first.status {
+            Status::New => {}
+            Status::Expected => head += "          the scenario expects this failure\n",
+            Status::Known(name) => head += &format!("          known failure: {name}\n"),
+        }
+        if let Some(bug) = self.injected_bug() {
+            let injected = format!("injected bug: {}: {}", bug.id, bug.description);
+            head += &format!("          {}\n", wrap_text(&injected, TEXT_COLUMN, TEXT_COLUMN + 2));
+        }
+
+        // Describe the violation, and how to allow it if it may be intended.
+        let message = format::truncate(&format::one_line(&first.message), MAX_MESSAGE_CHARS);
+        head += &format!("\n  {}\n", wrap_text(&message, 2, 2));
+        if let (Some(declaration), Status::New) = (&first.declaration, &first.status) {
+            let hint = squall_sweep::format::DECLARATION_HINT;
+            head += &format!("\n  {hint}\n    {}\n", format::one_line(declaration));
+        }
+        head
     }
 
     /// Lists the signatures other than that of the `first` violation, except known failures. Unlike
