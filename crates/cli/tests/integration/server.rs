@@ -517,3 +517,18 @@ fn violation_in_the_trial_fails_a_default_sweep_with_a_trace() {
         assert!(replay.code == 100 && !replay.stdout.contains("diverge"), "{replay:?}");
     }
 }
+
+#[test]
+fn setup_error_in_a_later_run_does_not_hide_earlier_findings() {
+    // The fixture takes this request for a read, and responds with 404.
+    let keys = "check.command = ['false']
+        add = { request = 'POST /add', body = '{id}', ok = '200' }
+        remove = { request = 'GET /n{id}', ok = '200' }";
+    let tmp = directory("server-late-setup-error", |text| format!("{keys}\n{text}"));
+    let sweep = crate::sweep::run(
+        &tmp,
+        "sweep trial-start remove-node --sut server:kv.toml --seeds 1..2 -j 1",
+    );
+    assert_eq!(sweep.code, 2, "{sweep:?}");
+    assert!(sweep.stdout.contains("run trial-start --seed 1"), "{sweep:?}");
+}

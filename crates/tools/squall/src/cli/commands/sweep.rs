@@ -80,7 +80,7 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
         jobs,
         args.budget,
     );
-    run(args, context.color, &sink, pool, &mut set, &mut stop, &signals)?;
+    let completion = run(args, context.color, &sink, pool, &mut set, &mut stop, &signals);
 
     // If a program changed during the sweep, the results may come from either version.
     if let Err(changed) = plan::check_same_programs(&plan) {
@@ -88,6 +88,15 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
         return Err(changed);
     }
 
+    // A setup error ends the sweep, but the user must still see the findings of earlier runs.
+    if let Err(error) = completion {
+        if error.code == exit::BAD_INPUT
+            && stop.completed_chunks(&set).any(|chunk| !chunk.runs.is_empty())
+        {
+            result::finish_sweep(args, context, &sink, &set, &stop, &signals)?;
+        }
+        return Err(error);
+    }
     result::finish_sweep(args, context, &sink, &set, &stop, &signals)
 }
 
