@@ -21,7 +21,7 @@ pub struct Program {
 }
 
 /// The reason why a process or a machine has ended.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum Exit {
     /// The process has exited with this status.
     #[error("the process exited with status {0}")]

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_linux::{Meter, Program, Spin, StoppedProcess};
+use squall_linux::{Exit, Meter, Program, Spin, StoppedProcess};
 use squall_posix::fs::FileSystem;
 use squall_simulator::operator::Reporter;
 use squall_system::{Key, NodeId, NodeSet, Value};
@@ -50,6 +50,8 @@ pub(super) struct NodeRecord {
     pub(super) lifecycle: Lifecycle,
     pub(super) readiness: Readiness,
     pub(super) stall: StallControl,
+    /// The ways in which child processes have crashed before the server first listened.
+    pub(super) early_child_crashes: BTreeSet<Exit>,
     /// The user's command, if it starts at the node's next turn.
     pub(super) guest: Option<Program>,
     /// The server's current spins, apart from those that its trial has accepted.

@@ -134,10 +134,17 @@ fn script_that_outlives_its_child_hides_no_crash() {
     assert_eq!(with(&format!("{exception}; sleep 0.001; /bin/false; :")).signature(), "Pass");
     assert_eq!(with("echo not found; exit 1").signature(), "Pass");
     assert_eq!(with("sh -c 'kill -KILL $$'").signature(), "Pass");
+}
 
-    let probe = "[ -e once ] || sh -c 'kill -ILL $$'; sleep 0.01";
-    let script = format!("{probe}; {}", first_start("sleep 0.1; /bin/false; wait"));
-    run(&scripted(&script, ""), 1, "", &[]).assert_excused(Exemption::EarlyChildCrash);
+#[test]
+fn child_may_only_crash_in_a_restart_as_it_did_in_the_first_start() {
+    let restarting_with = |signal: &str| {
+        let probe = format!("s=ILL; [ -e once ] && s={signal}; sh -c 'kill -$0 $$' $s; sleep 0.01");
+        let script = format!("{probe}; {}", first_start("sleep 0.1; /bin/false; wait"));
+        run(&scripted(&script, ""), 1, "", &[])
+    };
+    restarting_with("ILL").assert_excused(Exemption::EarlyChildCrash);
+    restarting_with("SEGV").assert_fails("sut/halt#signal-11");
 }
 
 #[test]

@@ -100,7 +100,12 @@ fn judge_child(machine: &mut NodeMachine, child: FailedChild) {
         Some(port) => ports.contains(&port),
         None => !ports.is_empty(),
     };
-    let has_started = machine.has(Milestone::Listened) || machine.has(Milestone::BeenReady);
+
+    // A test of the environment has the same result in every start. Any other crash after a restart
+    // may be a bug in the recovery.
+    let is_repeated = machine.record().early_child_crashes.contains(&exit);
+    let has_started =
+        machine.has(Milestone::Listened) || machine.has(Milestone::BeenReady) && !is_repeated;
     let stage = match (has_started, is_server) {
         (false, _) => Stage::EarlyChild,
         (true, false) => Stage::Child,
@@ -111,7 +116,8 @@ fn judge_child(machine: &mut NodeMachine, child: FailedChild) {
     match judge(exit_facts(machine, &exit, fault, stage, started_at), ExitContext::default()) {
         Judgment::Finished => return,
         Judgment::Excused(exemption @ Exemption::EarlyChildCrash) => {
-            excuse(machine, exemption, "a child process crashed before the server first listened");
+            machine.record().early_child_crashes.insert(exit);
+            excuse(machine, exemption, "a child process crashed before the server listened");
         }
         Judgment::Excused(exemption @ Exemption::DeclaredExit) => {
             let detail = format!("a child process failed: {}", machine.kernel.explain(exit));
