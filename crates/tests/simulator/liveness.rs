@@ -711,7 +711,7 @@ fn cluster_that_needs_a_removed_node_has_stalled() {
 #[test]
 fn slow_recovery_names_the_removed_node_that_ends_it() {
     let note = notes(&removed_leader_is_switched_off("5s"));
-    assert!(note.contains("ends if {n1}, which had been removed, is restarted"), "{note}");
+    assert!(note.contains("ended after {n1}, which had been removed, was restarted"), "{note}");
 }
 
 #[test]

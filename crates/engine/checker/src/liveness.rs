@@ -123,12 +123,12 @@ impl fmt::Display for LivenessNote {
                 let start = format_time(outage.start);
                 let duration = format_time(outage.duration);
                 write!(f, "slow recovery: an outage that began at {start} lasted at least ")?;
-                write!(f, "{duration}, but ends if ")?;
+                write!(f, "{duration}, and ended after ")?;
 
                 if !restarted.is_empty() {
-                    return write!(f, "{restarted}, which had been removed, is restarted");
+                    return write!(f, "{restarted}, which had been removed, was restarted");
                 }
-                f.write_str("a quorum gets ideal conditions")?;
+                f.write_str("a quorum got ideal conditions")?;
                 if !relaxed.is_empty() {
                     write!(f, " instead of {}", relaxed.join(", "))?;
                 }
