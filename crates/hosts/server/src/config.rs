@@ -29,9 +29,8 @@ pub(crate) struct Config {
     /// The number of nodes, including spares and the nodes of tiers.
     pub(crate) nodes: NodeId,
     pub(crate) initial_members: NodeSet,
-    /// How long a client waits for a response in the fault phase, and the time at which that ends.
+    /// How long a client waits for a response in the fault phase.
     pub(crate) request_timeout: Nanos,
-    pub(crate) faults_end_at: Nanos,
     /// Whether the description has a `workload` that this run leaves out.
     pub(crate) skips_workload: bool,
     /// The end of the fault phase.

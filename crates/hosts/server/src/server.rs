@@ -545,7 +545,6 @@ impl Server {
             initial_members: NodeSet::first_n(cluster.nodes),
             cluster,
             request_timeout: scenario.workload.attempt_timeout,
-            faults_end_at: scenario.limits.duration,
             skips_workload: description.has_optional_workload() && !scenario.workload.external,
             faults_until: scenario.limits.duration,
             stall_triggers: plan.faults.iter().filter_map(stall_trigger).collect(),

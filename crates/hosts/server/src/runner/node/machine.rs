@@ -121,7 +121,7 @@ impl NodeMachine {
         let config = &self.deployment.config;
 
         // The final checks must not blame the server for an impatient client.
-        let least = if self.now < config.faults_end_at { 0 } else { config.calibration.timescale };
+        let least = if self.now < config.faults_until { 0 } else { config.calibration.timescale };
         self.kernel.now() + config.request_timeout.max(least)
     }
 
