@@ -19,8 +19,6 @@ pub(crate) struct LogPosition {
 pub(super) struct MemLog {
     base: LogPosition,
     entries: VecDeque<Entry>,
-    /// The sum of [`entry_bytes`] over `entries`.
-    size_bytes: u64,
 }
 
 /// Returns the approximate memory used by an entry, in bytes.
@@ -45,11 +43,6 @@ impl MemLog {
 
     pub(super) fn last_index(&self) -> u64 {
         self.base.index + self.entries.len() as u64
-    }
-
-    /// Returns the approximate memory used by all entries, in bytes.
-    pub(super) fn size_bytes(&self) -> u64 {
-        self.size_bytes
     }
 
     /// Returns the first index such that the entries before it occupy at least `bytes` bytes. If
@@ -130,9 +123,8 @@ impl MemLog {
         );
 
         let keep = usize::try_from(first - self.first_index()).expect("position fits in usize");
-        self.size_bytes -= self.entries.drain(keep..).map(|entry| entry_bytes(&entry)).sum::<u64>();
+        self.entries.truncate(keep);
 
-        self.size_bytes += entries.iter().map(entry_bytes).sum::<u64>();
         for (offset, entry) in (0u64..).zip(&entries) {
             assert!(entry.index == first + offset, "entry {} is out of order", entry.index);
         }
@@ -156,8 +148,7 @@ impl MemLog {
         };
 
         let count = usize::try_from(index - self.base.index).expect("count fits in usize");
-        self.size_bytes -=
-            self.entries.drain(..count).map(|entry| entry_bytes(&entry)).sum::<u64>();
+        self.entries.drain(..count);
         self.base = LogPosition { index, term };
 
         let end = self.last_index();
@@ -190,10 +181,8 @@ mod tests {
         log.compact(3);
         assert_eq!((log.first_index(), log.last_index(), log.term(2)), (3, 3, Some(2)));
         assert_eq!(log.get(2), None);
-        assert_eq!(log.size_bytes(), entry_bytes(&entry(3, 2)));
         log.compact(4);
         assert_eq!((log.first_index(), log.last_index(), log.term(3)), (4, 3, Some(2)));
-        assert_eq!(log.size_bytes(), 0);
     }
 
     #[test]
