@@ -15,8 +15,8 @@ pub(crate) struct PhaseState {
     pub(crate) healed: NodeSet,
     /// The longest election timeout, once the conditions have become ideal.
     pub(crate) ideal_timeout: Option<Nanos>,
-    /// How long the cluster took to converge after the faults ended, once it has converged.
-    pub(crate) recovery: Option<Nanos>,
+    /// Whether the cluster has converged after the faults ended.
+    pub(crate) has_settled: bool,
     /// The end of the idle period, once it has begun.
     pub(crate) idle_until: Option<Nanos>,
     /// Whether the replicas have had so long to catch up that a stale read counts as final.
@@ -31,7 +31,7 @@ impl PhaseState {
         healed_at: 0,
         healed: NodeSet::EMPTY,
         ideal_timeout: None,
-        recovery: None,
+        has_settled: false,
         idle_until: None,
         accepts_stale_reads: false,
     };

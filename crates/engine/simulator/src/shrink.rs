@@ -398,8 +398,6 @@ pub struct ShrinkProgress<'a> {
     pub pass: &'static str,
     /// The number of runs performed so far.
     pub runs: u64,
-    /// The number of runs so far that reproduced the failure being shrunk.
-    pub failing_runs: u64,
     /// The number of events that have counted against the budget so far.
     pub events: u64,
     /// The size of the best candidate.
@@ -572,7 +570,6 @@ struct Search<'a> {
     /// The name of the current pass, for progress reports.
     pass: &'static str,
     runs: u64,
-    failing_runs: u64,
     /// The number of events simulated so far, and the number at which the search stops.
     events: u64,
     budget: u64,
@@ -623,7 +620,6 @@ impl<'a> Search<'a> {
             short_wait: None,
             pass: "initial run",
             runs,
-            failing_runs: 1,
             events,
             budget,
             progress_at: events,
@@ -749,7 +745,6 @@ impl<'a> Search<'a> {
         let progress = ShrinkProgress {
             pass: self.pass,
             runs: self.runs,
-            failing_runs: self.failing_runs,
             events: self.events,
             size: self.best.size,
             best: &self.best.candidate,
@@ -868,7 +863,6 @@ impl<'a> Search<'a> {
         }
 
         // The failure is the same, but the run must also be small enough.
-        self.failing_runs += 1;
         let mut failure = Reproduction::new(candidate, found, &plan, &report, timing);
         if failure.size.weight() > weight_max {
             return None;

@@ -253,7 +253,7 @@ impl Step {
         match self {
             // A server may keep serving while it stops, and only then fail.
             Step::Settle if is_server_stopping(run) => return Progress::UnderWay,
-            Step::Settle => run.world.phases.recovery = Some(now - run.world.phases.healed_at),
+            Step::Settle => run.world.phases.has_settled = true,
             Step::RepeatChanges => run.injector().assess_changes(),
             Step::Idle if Some(now) < run.world.phases.idle_until => return Progress::UnderWay,
             Step::WriteAtReplicas(_) => {

@@ -96,7 +96,6 @@ impl World<'_> {
             undetectable,
             backtrace: self.backtrace,
             history,
-            recovery: self.phases.recovery.unwrap_or(0),
             availability,
             health: self.recorder.health,
             excuses: self.recorder.excuses,
@@ -164,10 +163,7 @@ impl World<'_> {
                 !(self.is_durability_unverified && *check == CheckId::Durability.name());
         }
 
-        checks.push((
-            CheckId::Liveness.name(),
-            self.phases.recovery.is_some() || self.liveness.is_some(),
-        ));
+        checks.push((CheckId::Liveness.name(), self.phases.has_settled || self.liveness.is_some()));
         if self.scenario().recovery.iter().next().is_some() {
             checks.push((CheckId::Recovery.name(), availability.recoveries.count() > 0));
         }
@@ -233,9 +229,6 @@ pub struct RunReport {
     pub backtrace: Option<Arc<Backtrace>>,
     /// The client operations and their results.
     pub history: History,
-    /// The virtual time, in nanoseconds, that the cluster took to converge after the faults ended,
-    /// or 0 if it did not converge.
-    pub recovery: Nanos,
     /// The outages and recoveries that the clients observed.
     pub availability: Availability,
     /// The outcome of each obligation of the health check.
