@@ -563,20 +563,12 @@ impl Inject for Reconfigure {
         );
         Ok(())
     }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        Some(MissReason::Incomplete(None))
-    }
 }
 
 impl Inject for Transfer {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         injector.request_changes(injection, vec![AdminRequest::Transfer { to: self.to }], "");
         Ok(())
-    }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        Some(MissReason::Incomplete(None))
     }
 }
 
@@ -601,10 +593,6 @@ impl Inject for Membership {
 
         injector.request_changes(injection, steps, self.change.kind.name());
         Ok(())
-    }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        Some(MissReason::Incomplete(None))
     }
 }
 

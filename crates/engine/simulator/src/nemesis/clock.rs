@@ -47,10 +47,6 @@ impl Inject for Drift {
             clock.drift(now, 0, None);
         }
     }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        None
-    }
 }
 
 /// Each targeted clock jumps by its own random amount.
@@ -73,10 +69,6 @@ impl Inject for Jump {
         injector.fault_started(injection.number, detail);
         Ok(())
     }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        None
-    }
 }
 
 impl Inject for TickStall {
@@ -92,10 +84,6 @@ impl Inject for TickStall {
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.cluster.iter_mut().for_each(|node| node.timers.resume(number));
-    }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        Some(MissReason::NoTimer)
     }
 }
 

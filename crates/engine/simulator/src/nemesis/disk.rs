@@ -70,10 +70,6 @@ impl Inject for Disk {
             node.disk_mut().clear_fault(number);
         }
     }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        Some(MissReason::NoOperation)
-    }
 }
 
 /// Describes a disk fault for the trace.

@@ -20,7 +20,7 @@ mod thread;
 
 use squall_environment::partition::DirectedLink;
 use squall_environment::{RngStream, StreamKey};
-use squall_scenario::{Fault, FaultTarget, for_fault};
+use squall_scenario::{CrashPoint, Fault, FaultTarget, for_fault};
 use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::{Event, FaultDetail, FaultId, FaultKind};
 
@@ -76,13 +76,33 @@ pub(crate) trait Inject {
     /// Starts the fault, or returns the reason why it has no effect.
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult;
 
-    /// Returns the reason to report if the fault starts but never affects anything, or `None` if it
-    /// takes effect by starting.
-    fn initial_miss_reason(&self) -> Option<MissReason>;
-
     /// Ends the fault. Only called if [`Fault::has_duration`] is true or the fault has an `until`
     /// condition.
     fn end(&self, _injector: &mut Injector<'_, '_>, _number: FaultId) {}
+}
+
+/// Returns the reason to report if `fault` starts but never affects anything, or `None` if it takes
+/// effect by starting.
+fn initial_miss_reason(fault: &Fault) -> Option<MissReason> {
+    match fault {
+        Fault::Partition(_)
+        | Fault::Links(_)
+        | Fault::Clog(_)
+        | Fault::Hold(_)
+        | Fault::Flap(_) => Some(MissReason::NoMessage),
+        Fault::Reconfigure(_) | Fault::Transfer(_) | Fault::Membership(_) => {
+            Some(MissReason::Incomplete(None))
+        }
+        Fault::Disk(_) => Some(MissReason::NoOperation),
+        Fault::Pause(_) => Some(MissReason::NoInput),
+        Fault::TickStall(_) => Some(MissReason::NoTimer),
+        Fault::Load(_) => Some(MissReason::NoClientOperation),
+        Fault::ThreadStall(stall) if stall.function.is_some() => Some(MissReason::NoFunctionEntry),
+        Fault::ThreadStall(_) => Some(MissReason::NoFileCall),
+        Fault::Crash(crash) if crash.point != CrashPoint::Now => Some(MissReason::NoEffect),
+        Fault::Crash(_) | Fault::CrashLoop(_) | Fault::Restart(_) | Fault::Destroy(_) => None,
+        Fault::Drift(_) | Fault::Jump(_) | Fault::Task(_) => None,
+    }
 }
 
 /// Whether a fault took effect, and if not, the reason.
@@ -130,7 +150,7 @@ impl Injector<'_, '_> {
         let fault = &fault;
         let mut injection =
             Injection { number, duration, may_end_early: planned.until.is_some(), stream };
-        self.world.misses_mut().start(number, for_fault!(fault, one => one.initial_miss_reason()));
+        self.world.misses_mut().start(number, initial_miss_reason(fault));
         if let Err(reason) = for_fault!(fault, one => one.begin(self, &mut injection)) {
             self.world.misses_mut().record(number, reason);
             return false;

@@ -56,10 +56,6 @@ impl Inject for Partition {
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.network_mut().heal_partition(number);
     }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        Some(MissReason::NoMessage)
-    }
 }
 
 impl Inject for Links {
@@ -83,10 +79,6 @@ impl Inject for Links {
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.network_mut().clear_conditions(number);
-    }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        Some(MissReason::NoMessage)
     }
 }
 
@@ -128,10 +120,6 @@ impl Inject for Clog {
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.network_mut().unclog(number);
     }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        Some(MissReason::NoMessage)
-    }
 }
 
 impl Inject for Hold {
@@ -149,10 +137,6 @@ impl Inject for Hold {
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.transport.holds.retain(|hold| hold.fault != number);
     }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        Some(MissReason::NoMessage)
-    }
 }
 
 impl Inject for Flap {
@@ -167,10 +151,6 @@ impl Inject for Flap {
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.network_mut().heal_partition(number);
-    }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        Some(MissReason::NoMessage)
     }
 }
 

@@ -52,10 +52,6 @@ impl Inject for Crash {
         }
         Ok(())
     }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        (self.point != CrashPoint::Now).then_some(MissReason::NoEffect)
-    }
 }
 
 impl Inject for Destroy {
@@ -73,10 +69,6 @@ impl Inject for Destroy {
             injector.cluster[id].destroy(injector.world, injection.number);
         }
         Ok(())
-    }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        None
     }
 }
 
@@ -126,10 +118,6 @@ impl Inject for Restart {
         }
         Ok(())
     }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        None
-    }
 }
 
 /// Pauses the targeted nodes. [`Injector::end_fault`] resumes them after it has recorded the end of
@@ -142,10 +130,6 @@ impl Inject for Pause {
         }
         injector.fault_started(injection.number, FaultDetail::for_nodes("", victims));
         Ok(())
-    }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        Some(MissReason::NoInput)
     }
 }
 
@@ -174,10 +158,6 @@ impl Inject for CrashLoop {
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.cluster.iter_mut().for_each(|node| node.crashes.end_loop(number));
-    }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        None
     }
 }
 
@@ -270,9 +250,5 @@ impl Inject for Load {
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.clients.iter_mut().for_each(|client| client.end_override(injector.world, number));
-    }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        Some(MissReason::NoClientOperation)
     }
 }

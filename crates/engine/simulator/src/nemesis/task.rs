@@ -30,8 +30,4 @@ impl Inject for Task {
         injector.fault_started(injection.number, detail);
         Ok(())
     }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        None
-    }
 }

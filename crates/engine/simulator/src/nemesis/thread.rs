@@ -42,14 +42,6 @@ impl Inject for ThreadStall {
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.release_threads(|fault| fault == number);
     }
-
-    fn initial_miss_reason(&self) -> Option<MissReason> {
-        Some(if self.function.is_some() {
-            MissReason::NoFunctionEntry
-        } else {
-            MissReason::NoFileCall
-        })
-    }
 }
 
 impl Injector<'_, '_> {
