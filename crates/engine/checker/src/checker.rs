@@ -489,7 +489,7 @@ impl Checker {
             );
             return (found, Some(Inconclusive::new(UnknownCause::SearchLimit, reason)));
         }
-        if !has_success(history) && !self.allows_no_success {
+        if !history.has_success() && !self.allows_no_success {
             let reason = "no client operation succeeded, so there was nothing to check";
             return (found, Some(Inconclusive::new(UnknownCause::NothingTested, reason)));
         }
@@ -736,8 +736,4 @@ impl Checker {
             state_machine_safety::report(&mismatch, &mut self.violation_log);
         }
     }
-}
-
-fn has_success(history: &History) -> bool {
-    history.operations.iter().any(|operation| matches!(operation.outcome, Outcome::Ok { .. }))
 }

@@ -79,15 +79,6 @@ impl<'a> JsonFields<'a> {
         value.as_str().ok_or_else(|| FieldError::invalid(key, "a string", value))
     }
 
-    /// Reads an array.
-    pub fn list(self, key: &str) -> Result<&'a [Value], FieldError> {
-        let value = self.require(key)?;
-        value
-            .as_array()
-            .map(Vec::as_slice)
-            .ok_or_else(|| FieldError::invalid(key, "an array", value))
-    }
-
     /// Reads a string and converts it with `parse`. `what` describes a valid value, for use in
     /// error messages.
     pub fn parse_field<T>(
@@ -119,8 +110,12 @@ pub fn parse_bytes(value: &Value) -> Option<Vec<u8>> {
     if let Some(text) = value.as_str() {
         return Some(text.as_bytes().to_vec());
     }
+    decode_hex(value.as_object()?.get("hex")?.as_str()?)
+}
 
-    let digits = value.as_object()?.get("hex")?.as_str()?.as_bytes();
+/// Decodes pairs of hexadecimal digits. Returns `None` if `text` contains anything else.
+pub fn decode_hex(text: &str) -> Option<Vec<u8>> {
+    let digits = text.as_bytes();
     if !digits.len().is_multiple_of(2) {
         return None;
     }

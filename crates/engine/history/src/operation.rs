@@ -135,3 +135,11 @@ pub struct History {
     /// The operations, in invocation order.
     pub operations: Vec<Operation>,
 }
+
+impl History {
+    /// Returns whether any operation has succeeded. If none has, there is nothing to check.
+    #[must_use]
+    pub fn has_success(&self) -> bool {
+        self.operations.iter().any(|operation| matches!(operation.outcome, Outcome::Ok { .. }))
+    }
+}

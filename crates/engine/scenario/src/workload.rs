@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
+use squall_history::json::decode_hex;
 use squall_system::options::{MILLISECOND, OptionKind, Ppm, SECOND};
 use squall_system::{Model, Nanos, NodeId, Op, OpKind, ReadMode, model, options};
 
@@ -405,16 +406,8 @@ fn bytes(reader: &mut Reader, node: &Node) -> Option<Bytes> {
 
     let table = reader.table(node, "this byte string", &["hex"]);
     let text = reader.required(table, "hex", Reader::text)?;
-    decode_hex(&text).or_else(|| reader.wrong_type(node, "pairs of hexadecimal digits"))
-}
-
-fn decode_hex(text: &str) -> Option<Bytes> {
-    let digit = |c: char| u8::try_from(c.to_digit(16)?).ok();
-    let digits: Vec<u8> = text.chars().map(digit).collect::<Option<_>>()?;
-    if !digits.len().is_multiple_of(2) {
-        return None;
-    }
-    Some(digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect())
+    let bytes = decode_hex(&text).map(Bytes::from);
+    bytes.or_else(|| reader.wrong_type(node, "pairs of hexadecimal digits"))
 }
 
 /// Serializes an `[[op]]` entry.

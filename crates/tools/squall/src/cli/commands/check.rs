@@ -105,9 +105,7 @@ fn with_run_verdict(
         // The search has just been repeated, possibly with higher limits.
         (explained, Some(UnknownCause::SearchLimit)) => explained,
         (_, Some(cause)) => HistoryVerdict::Unknown(Inconclusive::new(cause, &run.reason)),
-        _ if run.signature.is_none() && !history::has_success(history) => {
-            HistoryVerdict::Linearizable
-        }
+        _ if run.signature.is_none() && !history.has_success() => HistoryVerdict::Linearizable,
         (explained, None) => explained,
     }
 }

@@ -162,7 +162,7 @@ pub(crate) fn check_history_until(
     effort: CheckLimits,
 ) -> HistoryVerdict {
     let history = &found.history;
-    if !has_success(history) {
+    if !history.has_success() {
         let reason = "no operation succeeded, so there is nothing to check";
         return HistoryVerdict::Unknown(Inconclusive::new(UnknownCause::NothingTested, reason));
     }
@@ -180,11 +180,6 @@ pub(crate) fn check_history_until(
             HistoryVerdict::Unknown(Inconclusive::new(UnknownCause::SearchLimit, reason))
         }
     }
-}
-
-/// Returns `true` if any operation of the history succeeded.
-pub(crate) fn has_success(history: &History) -> bool {
-    history.operations.iter().any(|operation| matches!(operation.outcome, Outcome::Ok { .. }))
 }
 
 /// Time and memory limits for the linearizability search.
