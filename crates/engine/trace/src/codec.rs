@@ -783,73 +783,41 @@ struct ViolationWire {
 
 impl ViolationWire {
     fn new(found: &Violation) -> Self {
-        let Violation {
-            signature,
-            circumstances,
-            status,
-            key,
-            message: msg,
-            declaration,
-            at,
-            ops,
-            nodes,
-            indexes,
-            core,
-        } = found.clone();
-        let check = signature.check_name().to_owned().into();
-        let sig = signature.to_string();
-        let ops = map(ops, OpText);
-        let nodes = map(nodes, NodeText);
         ViolationWire {
-            check,
-            sig,
-            circumstances,
-            status,
-            key,
-            msg,
-            declaration,
-            at,
-            ops,
-            nodes,
-            indexes,
-            core,
+            check: found.signature.check_name().to_owned().into(),
+            sig: found.signature.to_string(),
+            circumstances: found.circumstances.clone(),
+            status: found.status.clone(),
+            key: found.key.clone(),
+            msg: found.message.clone(),
+            declaration: found.declaration.clone(),
+            at: found.at,
+            ops: map(&found.ops, |op| OpText(*op)),
+            nodes: map(&found.nodes, |node| NodeText(*node)),
+            indexes: found.indexes.clone(),
+            core: found.core.clone(),
         }
     }
 
     fn into_violation(self) -> Result<Violation, String> {
-        let ViolationWire {
-            check,
-            sig,
-            circumstances,
-            status,
-            key,
-            msg,
-            declaration,
-            at,
-            ops,
-            nodes,
-            indexes,
-            core,
-        } = self;
-        let signature = parse_signature(sig)?;
+        let check = self.check;
+        let signature = parse_signature(self.sig)?;
         if signature.check_name() != &*check {
             return Err(format!("field `sig`: expected a signature of the check `{check}`"));
         }
 
-        let ops = map(ops, |op| op.0);
-        let nodes = map(nodes, |node| node.0);
         Ok(Violation {
             signature,
-            circumstances,
-            status,
-            key,
-            message: msg,
-            declaration,
-            at,
-            ops,
-            nodes,
-            indexes,
-            core,
+            circumstances: self.circumstances,
+            status: self.status,
+            key: self.key,
+            message: self.msg,
+            declaration: self.declaration,
+            at: self.at,
+            ops: map(self.ops, |op| op.0),
+            nodes: map(self.nodes, |node| node.0),
+            indexes: self.indexes,
+            core: self.core,
         })
     }
 }
