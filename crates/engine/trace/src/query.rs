@@ -28,7 +28,6 @@
 
 mod audit;
 
-use std::fmt;
 use std::sync::LazyLock;
 
 use squall_history::OpId;
@@ -45,21 +44,14 @@ use crate::text::{format_event_line, format_log_line};
 pub use audit::{FilterAudit, RunSize};
 
 /// An error in an event filter.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid filter at column {}: {message}", .offset + 1)]
 pub struct QueryError {
     /// The byte offset in the filter at which the invalid condition starts.
     pub offset: usize,
     /// A description of the error and of the expected syntax.
     pub message: String,
 }
-
-impl fmt::Display for QueryError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "invalid filter at column {}: {}", self.offset + 1, self.message)
-    }
-}
-
-impl std::error::Error for QueryError {}
 
 /// A parsed event filter. See the [module documentation](self) for the syntax.
 ///

@@ -4,8 +4,6 @@
 //! Braces that don't enclose a lowercase word are ordinary text, so JSON needs no escaping. So is
 //! a shell's `${name}`.
 
-use std::fmt;
-
 use squall_posix::net::address_of;
 use squall_scenario::{ClusterOptions, TierName};
 use squall_system::{NodeId, NodeSet};
@@ -168,14 +166,9 @@ impl Variables<'_> {
 }
 
 /// The name of a file that a template needs, and that the operator's directory doesn't have yet.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("no program of the operator has written the file `{0}`")]
 pub(crate) struct MissingFile(pub(crate) String);
-
-impl fmt::Display for MissingFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "no program of the operator has written the file `{}`", self.0)
-    }
-}
 
 /// Text in which placeholders are replaced by values.
 #[derive(Clone, Debug, Default)]

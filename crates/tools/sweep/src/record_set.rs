@@ -9,7 +9,6 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::io::{self, BufRead};
 
 use crate::plan::{ChunkSpec, SweepPlan};
@@ -30,7 +29,8 @@ pub struct RecordSet<'a> {
 }
 
 /// A record that was read but rejected. Its chunk is treated as missing.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{origin}: {reason}")]
 pub struct RejectedRecord {
     /// The file or stream that contained the record.
     pub origin: String,
@@ -39,27 +39,17 @@ pub struct RejectedRecord {
 }
 
 /// The reason a chunk's record was rejected.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The input ended before the record's footer.
+    #[error("truncated record (no footer)")]
     Truncated,
     /// The record is corrupt or doesn't match its chunk, for the given reason.
+    #[error("corrupt record: {0}")]
     Corrupt(String),
     /// The record belongs to a different sweep plan, which has the given ID.
+    #[error("the record belongs to a different plan, {0}")]
     OtherPlan(String),
-}
-
-impl fmt::Display for RejectedRecord {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let origin = &self.origin;
-        match &self.reason {
-            RecordError::Truncated => write!(out, "{origin}: truncated record (no footer)"),
-            RecordError::Corrupt(how) => write!(out, "{origin}: corrupt record: {how}"),
-            RecordError::OtherPlan(plan) => {
-                write!(out, "{origin}: the record belongs to a different plan, {plan}")
-            }
-        }
-    }
 }
 
 impl<'a> RecordSet<'a> {
