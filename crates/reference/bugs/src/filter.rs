@@ -25,23 +25,15 @@ pub type NodeInput = squall_system::Input<Box<Message>>;
 /// filter.
 pub trait EffectFilter {
     /// Modifies the configuration of all nodes before the run. Unlike a change in
-    /// [`boot`](Self::boot), this also affects the contract, so the checks know about it.
+    /// [`misconfigure`](Self::misconfigure), this also affects the contract, so the checks know
+    /// about it.
     fn configure(&self, config: &mut Config) {
         let _ = config;
     }
 
-    /// Starts the node.
-    ///
-    /// # Errors
-    ///
-    /// Returns the reason if the node or the filter refuses to start.
-    fn boot(
-        &mut self,
-        config: &Config,
-        boot: BootContext,
-        effects: &Effects,
-    ) -> Result<RaftNode, Halt> {
-        RaftNode::boot(config, boot, effects)
+    /// Modifies the configuration of a node as it starts, without the checks' knowledge.
+    fn misconfigure(&self, config: &mut Config) {
+        let _ = config;
     }
 
     /// Passes an input to the node.
@@ -68,20 +60,10 @@ pub trait EffectFilter {
 
 /// Lets a stateless bug act as its own filter, so that it needs no separate filter type.
 impl EffectFilter for InjectionPoint {
-    fn boot(
-        &mut self,
-        config: &Config,
-        mut boot: BootContext,
-        effects: &Effects,
-    ) -> Result<RaftNode, Halt> {
-        let mut config = *config;
-        match self {
-            InjectionPoint::Options(change) => change(&mut config),
-            InjectionPoint::Boot(change) => boot = change(boot),
-            InjectionPoint::Startup(start) => return start(&config, boot, effects),
-            _ => {}
+    fn misconfigure(&self, config: &mut Config) {
+        if let InjectionPoint::Options(change) = self {
+            change(config);
         }
-        RaftNode::boot(&config, boot, effects)
     }
 
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, mut input: NodeInput, effects: &Effects) {
@@ -127,12 +109,19 @@ impl System for BuggyNode {
     }
 
     fn boot(config: &BuggyConfig, boot: BootContext, effects: &Effects) -> Result<Self, Halt> {
-        let mut filter = match config.injection {
+        let filter = match config.injection {
             InjectionPoint::Filter(make) => make(),
             injection => Box::new(injection),
         };
 
-        let node = filter.boot(&config.node, boot, effects)?;
+        let mut options = config.node;
+        filter.misconfigure(&mut options);
+
+        let node = match config.injection {
+            InjectionPoint::Boot(change) => RaftNode::boot(&options, change(boot), effects)?,
+            InjectionPoint::Startup(start) => start(&options, boot, effects)?,
+            _ => RaftNode::boot(&options, boot, effects)?,
+        };
         let mut wrapped = BuggyNode { node, filter };
         wrapped.rewrite(effects);
         Ok(wrapped)

@@ -4,7 +4,7 @@
 use raft::eraftpb::MessageType;
 use squall::InjectedBug;
 use squall_node::{Config, RaftNode};
-use squall_system::{BootContext, Halt, MessageKind, Nanos, NodeId, RaftEvent, System};
+use squall_system::{MessageKind, Nanos, NodeId, RaftEvent, System};
 
 use crate::InjectionPoint;
 use crate::filter::{EffectFilter, Effects, NodeEffect, NodeInput};
@@ -217,13 +217,8 @@ struct EarlyCompletion {
 }
 
 impl EffectFilter for EarlyCompletion {
-    fn boot(
-        &mut self,
-        config: &Config,
-        boot: BootContext,
-        effects: &Effects,
-    ) -> Result<RaftNode, Halt> {
-        RaftNode::boot(&Config { async_persist: true, ..*config }, boot, effects)
+    fn misconfigure(&self, config: &mut Config) {
+        config.async_persist = true;
     }
 
     fn flush(&mut self, node: &mut RaftNode, now: Nanos, effects: &Effects) {

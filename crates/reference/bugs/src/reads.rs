@@ -5,8 +5,7 @@ use raft::eraftpb::{Message, MessageType};
 use squall::InjectedBug;
 use squall_node::{Config, RaftNode};
 use squall_system::{
-    BootContext, Halt, MemoryUsage, Nanos, Op, ReadMode, Refusal, Reply, Request, RequestId, Role,
-    System,
+    MemoryUsage, Nanos, Op, ReadMode, Refusal, Reply, Request, RequestId, Role, System,
 };
 
 use crate::InjectionPoint;
@@ -204,14 +203,8 @@ impl EffectFilter for ReusesReadIds {
 struct NeverRetriesReads;
 
 impl EffectFilter for NeverRetriesReads {
-    fn boot(
-        &mut self,
-        config: &Config,
-        boot: BootContext,
-        effects: &Effects,
-    ) -> Result<RaftNode, Halt> {
-        let config = Config { read_retry_ticks: u32::MAX, ..*config };
-        RaftNode::boot(&config, boot, effects)
+    fn misconfigure(&self, config: &mut Config) {
+        config.read_retry_ticks = u32::MAX;
     }
 
     fn rewrite(&mut self, _: &RaftNode, effects: &mut Vec<NodeEffect>) {

@@ -2,7 +2,7 @@
 
 use squall::InjectedBug;
 use squall_node::{Config, RaftNode};
-use squall_system::{BootContext, Halt, Nanos, System};
+use squall_system::{Nanos, System};
 
 use crate::InjectionPoint;
 use crate::filter::{EffectFilter, Effects, NodeInput};
@@ -36,13 +36,8 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
 struct DropsDeliveryReports;
 
 impl EffectFilter for DropsDeliveryReports {
-    fn boot(
-        &mut self,
-        config: &Config,
-        boot: BootContext,
-        effects: &Effects,
-    ) -> Result<RaftNode, Halt> {
-        RaftNode::boot(&Config { snapshot_patience: 0, ..*config }, boot, effects)
+    fn misconfigure(&self, config: &mut Config) {
+        config.snapshot_patience = 0;
     }
 
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: NodeInput, effects: &Effects) {
