@@ -251,6 +251,15 @@ impl ChunkRecord {
         self.runs.extend(part.runs);
     }
 
+    /// Parses the output of [`Self::to_json_lines`]. Returns `None` if it is truncated or corrupt.
+    pub(crate) fn from_json_lines(text: &str) -> Option<Self> {
+        let mut assembler = RecordAssembler::default();
+        match text.lines().map(|line| assembler.push_line(line)).last()? {
+            RecordLine::Complete(record) => Some(*record),
+            _ => None,
+        }
+    }
+
     /// Serializes the record as JSON Lines: one line per listed run, followed by the checksummed
     /// footer.
     #[must_use]

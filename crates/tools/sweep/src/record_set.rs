@@ -244,10 +244,5 @@ fn compress(text: &str) -> Box<[u8]> {
 fn decompress(packed: &[u8]) -> ChunkRecord {
     let text = zstd::decode_all(packed).expect("the record was compressed by this set");
     let text = String::from_utf8(text).expect("a serialized record is UTF-8");
-    let mut assembler = RecordAssembler::default();
-    let record = text.lines().find_map(|line| match assembler.push_line(line) {
-        RecordLine::Complete(record) => Some(*record),
-        _ => None,
-    });
-    record.expect("a stored record is complete")
+    ChunkRecord::from_json_lines(&text).expect("a stored record is complete")
 }

@@ -14,9 +14,9 @@ use std::io;
 use crate::record::RunTotals;
 use crate::workers::crash_record::CrashRecord;
 use crate::workers::protocol::SeedsRequest;
-use crate::workers::worker::{SeedsOutcome, SharedChild, WorkerHandle};
+use crate::workers::worker::{SharedChild, WorkerHandle};
 use crate::workers::{Death, WorkerLauncher};
-use crate::{ChunkRecord, ChunkSpec, RunRecord, SweepPlan};
+use crate::{ChunkRecord, ChunkSpec, PlannedScenario, RunRecord, SweepPlan};
 
 /// The number of times a seed's process may die before the seed is no longer retried.
 const MAX_ATTEMPTS: usize = 2;
@@ -51,26 +51,27 @@ pub fn run_seeds_in_isolation(
     on_seed: &mut dyn FnMut(u64, SharedChild),
 ) -> io::Result<Option<ChunkRecord>> {
     let work = plan.chunk_spec(chunk).expect("the chunk is in the plan");
+    let (planned, _) = plan.scenario_of_chunk(work);
     let (first, to) = plan.seed_index_range(work);
     let from = first + context.completed_seeds;
     let mut record = plan.empty_record(chunk, from);
 
     for index in from..to {
         let seed = plan.seed_at(work, index);
-        let result = match context.journal.begin_isolated(chunk, index) {
-            true => SeedResult::Died(
-                None,
-                "the sweep was killed by an external signal on every attempt to run this seed"
-                    .to_owned(),
-            ),
-            false => run_seed(program, plan, chunk, index, context, on_seed)?,
-        };
-        match result {
-            SeedResult::Record(part) => record.append(*part),
-            SeedResult::Died(sig, cause) => {
-                record.push_run(record_for_dead_process(plan, chunk, seed, sig, &cause));
+        if context.journal.begin_isolated(chunk, index) {
+            let cause =
+                "the sweep was killed by an external signal on every attempt to run this seed";
+            record.push_run(record_for_dead_process(planned, seed, None, cause));
+        } else {
+            match run_seed(program, plan, chunk, index, context, on_seed)? {
+                Some(Ok(part)) => record.append(part),
+                Some(Err(death)) => {
+                    let cause = death.describe(program.hang_limit);
+                    let signature = death.signature();
+                    record.push_run(record_for_dead_process(planned, seed, signature, &cause));
+                }
+                None => return Ok(None),
             }
-            SeedResult::Canceled => return Ok(None),
         }
         context.journal.end_isolated(chunk, index);
 
@@ -82,17 +83,8 @@ pub fn run_seeds_in_isolation(
     Ok(Some(record))
 }
 
-/// The result of running one seed in its own process.
-enum SeedResult {
-    /// The run completed normally.
-    Record(Box<ChunkRecord>),
-    /// The process died. Holds a failure signature (or `None` if the seed isn't to blame) and a
-    /// description of the cause.
-    Died(Option<Signature>, String),
-    /// The sweep was canceled.
-    Canceled,
-}
-
+/// Runs one seed in its own process, and returns its record or the death of its last attempt.
+/// Returns `None` if the sweep is canceled.
 fn run_seed(
     program: WorkerLauncher,
     plan: &SweepPlan,
@@ -100,11 +92,11 @@ fn run_seed(
     index: u64,
     context: &IsolationContext<'_>,
     on_seed: &mut dyn FnMut(u64, SharedChild),
-) -> io::Result<SeedResult> {
+) -> io::Result<Option<Result<ChunkRecord, Death>>> {
     let mut deaths = 0;
     loop {
         if (context.stopped)() {
-            return Ok(SeedResult::Canceled);
+            return Ok(None);
         }
 
         let mut worker = WorkerHandle::for_sweep(program, plan)?;
@@ -112,14 +104,14 @@ fn run_seed(
         let seeds = SeedsRequest { chunk, from: index, to: index + 1, time_left: None };
         let reply = worker.run_seeds(seeds, &mut |seed| on_seed(seed, child.clone()), &drop)?;
         let death = match reply {
-            SeedsOutcome::Record(part) => return Ok(SeedResult::Record(part)),
-            SeedsOutcome::Died(_) if (context.stopped)() => return Ok(SeedResult::Canceled),
-            SeedsOutcome::Died(death) => death,
+            Ok(part) => return Ok(Some(Ok(part))),
+            Err(_) if (context.stopped)() => return Ok(None),
+            Err(death) => death,
         };
 
         deaths += 1;
         if deaths == MAX_ATTEMPTS || matches!(death, Death::Hung | Death::TimedOut) {
-            return Ok(SeedResult::Died(death.signature(), death.describe(program.hang_limit)));
+            return Ok(Some(Err(death)));
         }
     }
 }
@@ -127,14 +119,11 @@ fn run_seed(
 /// Builds the result for a run whose process died. The run is a failure if `sig` holds a signature,
 /// and inconclusive otherwise.
 fn record_for_dead_process(
-    plan: &SweepPlan,
-    chunk: u64,
+    planned: &PlannedScenario,
     seed: u64,
     sig: Option<Signature>,
     cause: &str,
 ) -> RunTotals {
-    let work = plan.chunk_spec(chunk).expect("the chunk is in the plan");
-    let (planned, _) = plan.scenario_of_chunk(work);
     let scenario = planned.parse().expect("the plan was validated");
 
     let verdict = match sig {

@@ -11,7 +11,7 @@ use super::{WorkerLauncher, isolate};
 use crate::workers::crash_record::CrashRecord;
 use crate::workers::isolate::IsolationContext;
 use crate::workers::protocol::SeedsRequest;
-use crate::workers::worker::{SeedsOutcome, SharedChild, WorkerHandle};
+use crate::workers::worker::{SharedChild, WorkerHandle};
 use crate::{ChunkRecord, ChunkSpec, SweepPlan};
 
 /// The unit of CPU time in `/proc` (`USER_HZ` is 100 on Linux).
@@ -263,8 +263,8 @@ impl Shared {
                 &|record| drop(events.send(PoolEvent::Results(record))),
             )?;
             let death = match answer {
-                SeedsOutcome::Record(record) => return Ok(Some(*record)),
-                SeedsOutcome::Died(death) => death,
+                Ok(record) => return Ok(Some(record)),
+                Err(death) => death,
             };
             *slot = None;
             death.describe(self.program.hang_limit)

@@ -8,7 +8,6 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::record::{RecordAssembler, RecordLine};
 use crate::{ChunkRecord, SweepPlan};
 
 use crate::workers::protocol::{REPLIES_VARIABLE, Reply, Request, SeedsRequest};
@@ -27,15 +26,6 @@ pub struct WorkerHandle {
     /// The pipe for requests, unless the worker performs a command.
     stdin: Option<ChildStdin>,
     replies: BufReader<PipeReader>,
-}
-
-/// The outcome of a request for seeds.
-#[derive(Debug)]
-pub enum SeedsOutcome {
-    /// The worker completed the seeds and returned their record.
-    Record(Box<ChunkRecord>),
-    /// The worker exited before completing the request.
-    Died(Death),
 }
 
 impl WorkerHandle {
@@ -154,24 +144,17 @@ impl WorkerHandle {
         seeds: SeedsRequest,
         on_seed_started: &mut dyn FnMut(u64),
         on_provisional: &dyn Fn(Box<ChunkRecord>),
-    ) -> io::Result<SeedsOutcome> {
+    ) -> io::Result<Result<ChunkRecord, Death>> {
         self.send(&Request::Seeds(seeds));
         loop {
             match self.receive()? {
-                Err(death) => return Ok(SeedsOutcome::Died(death)),
+                Err(death) => return Ok(Err(death)),
                 Ok(Reply::Started(run)) => on_seed_started(run.seed),
-                Ok(Reply::Record(text)) => {
-                    let mut assembler = RecordAssembler::default();
-                    match text.lines().map(|line| assembler.push_line(line)).last() {
-                        Some(RecordLine::Complete(record)) if record.footer.provisional => {
-                            on_provisional(record)
-                        }
-                        Some(RecordLine::Complete(record)) => {
-                            return Ok(SeedsOutcome::Record(record));
-                        }
-                        _ => break,
-                    }
-                }
+                Ok(Reply::Record(text)) => match ChunkRecord::from_json_lines(&text) {
+                    Some(record) if record.footer.provisional => on_provisional(Box::new(record)),
+                    Some(record) => return Ok(Ok(record)),
+                    None => break,
+                },
                 Ok(_) => break,
             }
         }
