@@ -268,10 +268,10 @@ fn coverage(summary: &SweepSummary) -> String {
 
 /// Lists the required coverage points that no run reached, by scenario.
 fn missed_coverage(summary: &SweepSummary) -> String {
-    let missed = summary.missed_coverage();
-    let scenarios = missed.chunk_by(|one, other| one.0.name == other.0.name).map(|points| {
-        let names = points.iter().map(|(_, name)| format!("<code>{}</code>", escape(name)));
-        let scenario = escape(&points[0].0.name);
+    let missed = summary.scenarios.iter().filter(|scenario| !scenario.unreached.is_empty());
+    let scenarios = missed.map(|scenario| {
+        let names = scenario.unreached.iter().map(|name| format!("<code>{}</code>", escape(name)));
+        let scenario = escape(&scenario.name);
         let names = names.collect::<Vec<_>>().join(", ");
         format!("<p><strong>Required coverage not reached in {scenario}:</strong> {names}</p>\n")
     });

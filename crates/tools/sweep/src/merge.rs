@@ -143,7 +143,7 @@ impl SweepSummary {
             TestOutcome::Untested
         } else if self.run == 0 {
             TestOutcome::Nothing
-        } else if !self.missed_coverage().is_empty()
+        } else if self.scenarios.iter().any(|scenario| !scenario.unreached.is_empty())
             || crate::health::all_known_message(self).is_some()
             || self.scenarios.iter().any(ScenarioSummary::has_unmet_expectation)
             || self.scenarios.iter().any(ScenarioSummary::skipped_every_fault)

@@ -155,14 +155,12 @@ fn missing_chunks(summary: &SweepSummary) -> Option<Problem> {
 }
 
 fn missed_coverage(summary: &SweepSummary) -> Vec<Problem> {
-    let missed = summary.missed_coverage();
-    let scenarios = missed.chunk_by(|one, other| one.0.name == other.0.name).map(|points| {
-        let scenario = points[0].0;
-        let names = points.iter().map(|(_, name)| *name);
+    let missed = summary.scenarios.iter().filter(|scenario| !scenario.unreached.is_empty());
+    let scenarios = missed.map(|scenario| {
         let message = format!(
             "{} didn't reach {}; run more seeds, or pass `--no-require-coverage`",
             format_count(scenario.run, "run", "runs"),
-            names.collect::<Vec<_>>().join(", "),
+            scenario.unreached.join(", "),
         );
         Problem::new("required coverage not reached", &scenario.name, &message)
     });

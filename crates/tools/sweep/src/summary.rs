@@ -425,14 +425,6 @@ impl SweepSummary {
         }
         self.outcome = self.conclude();
     }
-
-    /// Returns each required coverage point that wasn't reached, with the scenario that requires
-    /// it.
-    #[must_use]
-    pub fn missed_coverage(&self) -> Vec<(&ScenarioSummary, &str)> {
-        let scenarios = self.scenarios.iter();
-        scenarios.flat_map(|one| one.unreached.iter().map(move |name| (one, &**name))).collect()
-    }
 }
 
 /// Returns the JSON Schema of a [`SweepSummary`], which is the last line of

@@ -236,7 +236,8 @@ fn required_coverage_determines_the_verdict() {
     requested.scenarios[0].require.push("all-down".to_owned());
     requested.scenarios[0].unreached.push("all-down".to_owned());
     assert_eq!(requested.conclude(), TestOutcome::Untested);
-    assert!(requested.missed_coverage().iter().all(|(_, name)| *name == "all-down"));
+    let mut missed = requested.scenarios.iter().flat_map(|scenario| &scenario.unreached);
+    assert!(missed.all(|name| name == "all-down"));
 }
 
 #[test]
