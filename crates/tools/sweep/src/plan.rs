@@ -82,7 +82,7 @@ pub struct SweepPlan {
 }
 
 /// A scenario as stored in a sweep plan.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedScenario {
     /// The scenario's name.
     pub name: String,
@@ -124,18 +124,8 @@ impl PlannedScenario {
             name: scenario.name.clone(),
             argument: argument.to_owned(),
             scenario: scenario.to_json_document(),
-            options: String::new(),
-            program: None,
-            basic: false,
-            trial_notes: BTreeSet::new(),
-            functions: Vec::new(),
+            ..PlannedScenario::default()
         }
-    }
-
-    /// Sets the textual form of the system's configuration.
-    #[must_use]
-    pub fn with_options(self, options: String) -> Self {
-        PlannedScenario { options, ..self }
     }
 
     /// Parses the stored scenario.
@@ -308,7 +298,7 @@ impl SweepPlan {
             return problem(format!("scenario `{name}` is listed twice"));
         }
 
-        self.canary.parse().map(|_| ())
+        Ok(())
     }
 
     /// Returns `true` if the plan tests a separate program. Such a program can load files that the

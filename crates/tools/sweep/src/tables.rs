@@ -14,7 +14,7 @@ use crate::run_record::RunId;
 use crate::summary::{CanaryResult, ScenarioSummary, SweepSummary};
 
 /// The totals for one coverage point across all scenarios of a sweep.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CoverageRow {
     /// The name of the coverage point.
     pub name: String,
@@ -63,15 +63,7 @@ pub fn coverage_rows(summary: &SweepSummary) -> Vec<CoverageRow> {
 }
 
 fn row(summary: &SweepSummary, name: String) -> CoverageRow {
-    let mut row = CoverageRow {
-        seeds: 0,
-        hits: 0,
-        first: None,
-        required_by: Vec::new(),
-        missing_in: Vec::new(),
-        needs: None,
-        name,
-    };
+    let mut row = CoverageRow { name, ..CoverageRow::default() };
 
     for scenario in &summary.scenarios {
         let requires = scenario.require.contains(&row.name);

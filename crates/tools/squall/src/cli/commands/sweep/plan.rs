@@ -112,8 +112,8 @@ pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan,
     let mut planned = Vec::new();
     for (argument, LoadedScenario { sut, mut scenario, .. }) in loaded {
         add_other_bugs(&mut scenario, known_failures.clone());
-        let mut entry =
-            PlannedScenario::new(&argument, &scenario).with_options(sut.config_text(&scenario));
+        let mut entry = PlannedScenario::new(&argument, &scenario);
+        entry.options = sut.config_text(&scenario);
         entry.program = program_hashes(&scenario);
         entry.basic = planned.len() < basic_count;
 
