@@ -98,11 +98,11 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
 fn nondeterminism(runs: &[NondeterministicRun]) -> Problem {
     let found = &runs[0];
     let evidence = found.diverged.iter().flat_map(|diverged| {
-        let line = |line: &Option<String>| line.clone().unwrap_or("(end of trace)".into());
+        let [first, second] = diverged.excerpts();
         [
             format!("diverged at event {} (sim {})", diverged.seq, format_time(diverged.t)),
-            format!("first   {}", line(&diverged.first)),
-            format!("second  {}", line(&diverged.second)),
+            format!("first   {first}"),
+            format!("second  {second}"),
         ]
     });
     let mut problem = Problem::new("nondeterministic run", &found.run.scenario, &found.message);

@@ -93,7 +93,7 @@ pub struct Finding {
 }
 
 /// The first event at which two runs of the same plan differ.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Divergence {
     /// The event's sequence number.
     pub seq: u64,
@@ -103,6 +103,14 @@ pub struct Divergence {
     pub first: Option<String>,
     /// An excerpt of the second run's trace line, unless that run had ended.
     pub second: Option<String>,
+}
+
+impl Divergence {
+    /// Returns the differing event of each run, or a placeholder if that run had already ended.
+    #[must_use]
+    pub fn excerpts(&self) -> [&str; 2] {
+        [&self.first, &self.second].map(|line| line.as_deref().unwrap_or("(end of trace)"))
+    }
 }
 
 impl RunRecord {

@@ -15,7 +15,7 @@ use squall_system::{NodeId, RaftEventKinds, RestartContract};
 use squall_trace::{CheckId, TestOutcome, Verdict, Violation};
 
 use crate::cli::context::Context;
-use crate::cli::execution::record::TraceDifference;
+use crate::cli::execution::record;
 use crate::cli::exit;
 use crate::cli::input::trust::EXEC_PREFIX;
 use crate::cli::input::{find, trust};
@@ -146,7 +146,7 @@ fn check(run: &PlannedRun) -> Result<RunReport, String> {
         return Err(format!(
             "the program is nondeterministic; it must use `now` as its only clock and \
                  `seed` as its only source of randomness\n{}",
-            TraceDifference::from(divergence).to_text(false)
+            record::format_divergence(&record::divergence(divergence), false)
         ));
     }
 

@@ -302,10 +302,10 @@ impl ReplayResult<'_> {
             );
         }
 
-        let time = squall_trace::text::format_time(difference.at);
+        let time = squall_trace::text::format_time(difference.t);
         let changed = format!("first difference at event {} (sim {time})", difference.seq);
         let [old, new] = difference.excerpts();
-        let evidence = format!("{}{}{inputs}", detail("recorded", &old), detail("now", &new));
+        let evidence = format!("{}{}{inputs}", detail("recorded", old), detail("now", new));
         if let Some(result) = verified {
             let head = describe_verification(was, result);
             let mut text =
@@ -336,7 +336,7 @@ impl ReplayResult<'_> {
                 + &evidence;
         }
 
-        let head = difference.to_text(color);
+        let head = record::format_divergence(difference, color);
         format!("{head}          the verdict was {was} and is now {now}\n{inputs}{again}")
     }
 }

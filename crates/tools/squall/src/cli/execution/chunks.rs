@@ -195,8 +195,7 @@ impl<'a> ChunkRunner<'a> {
             record.findings = again.findings;
         }
         if !is_same {
-            let difference = rerun::first_difference_from_child(planned, self.context)?;
-            record.diverged = difference.map(|difference| difference.to_divergence());
+            record.diverged = rerun::first_difference_from_child(planned, self.context)?;
             record.outcome = TestOutcome::Nondeterministic;
         }
         Ok(())

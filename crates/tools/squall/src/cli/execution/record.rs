@@ -6,7 +6,6 @@ use std::sync::OnceLock;
 
 use squall_simulator::{RunDivergence, RunReport};
 use squall_sweep::{Divergence, RunRecord};
-use squall_system::Nanos;
 use squall_system::diagnostics::LogFilter;
 use squall_trace::{Event, TestOutcome};
 
@@ -60,65 +59,32 @@ pub(crate) fn of_run(run: &PlannedRun, report: &RunReport) -> RunRecord {
     }
 }
 
-/// The first event at which a run differs from a recording.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TraceDifference {
-    /// The event's sequence number.
-    pub(crate) seq: u64,
-    /// The event's simulated time in the current run, or the end time if that run has no more
-    /// events.
-    pub(crate) at: Nanos,
-    /// The recorded trace line, or `None` if the recording has ended.
-    pub(crate) recorded: Option<String>,
-    /// The current run's trace line, or `None` if that run has ended.
-    pub(crate) now: Option<String>,
+/// Converts the first difference between two runs to excerpts of their trace lines.
+pub(crate) fn divergence(RunDivergence { seq, at, first, second }: RunDivergence) -> Divergence {
+    let lines = [&first, &second].map(|event| event.as_ref().map(Event::to_json));
+    let [old, new] =
+        recording::differing_parts(lines.each_ref().map(|line| line.as_deref().unwrap_or("")));
+    Divergence { seq, t: at, first: first.map(|_| old), second: second.map(|_| new) }
 }
 
-impl From<RunDivergence> for TraceDifference {
-    fn from(RunDivergence { seq, at, first, second }: RunDivergence) -> Self {
-        let recorded = first.as_ref().map(Event::to_json);
-        let now = second.as_ref().map(Event::to_json);
-        TraceDifference { seq, at, recorded, now }
-    }
-}
-
-impl TraceDifference {
-    /// Returns the parts of the recorded and the current event that show the difference.
-    pub(crate) fn excerpts(&self) -> [String; 2] {
-        let lines =
-            [&self.recorded, &self.now].map(|line| line.as_deref().unwrap_or("(end of trace)"));
-        recording::differing_parts(lines)
+/// Formats a divergence for the terminal. One without events stands for a difference that could not
+/// be reproduced.
+pub(crate) fn format_divergence(divergence: &Divergence, color: bool) -> String {
+    let label = output::outcome(TestOutcome::Nondeterministic, color);
+    if divergence.first.is_none() && divergence.second.is_none() {
+        return format!(
+            "{label}  two runs of the same seed differed, but further reruns did not \
+                 reproduce the difference\n"
+        );
     }
 
-    /// Returns the difference in the form that a run's record has.
-    pub(crate) fn to_divergence(&self) -> Divergence {
-        let [first, second] = self.excerpts();
-        Divergence {
-            seq: self.seq,
-            t: self.at,
-            first: self.recorded.as_ref().map(|_| first),
-            second: self.now.as_ref().map(|_| second),
-        }
-    }
-
-    /// Formats the first differing event of the two runs as human-readable text.
-    pub(crate) fn to_text(&self, color: bool) -> String {
-        let label = output::outcome(TestOutcome::Nondeterministic, color);
-        if self.recorded.is_none() && self.now.is_none() {
-            return format!(
-                "{label}  two runs of the same seed differed, but further reruns did not \
-                     reproduce the difference\n"
-            );
-        }
-
-        let [recorded, now] = self.excerpts();
-        format!(
-            "{label}  diverged at event {} (sim {})\n          recorded  {}\n          now       \
-             {}\n",
-            self.seq,
-            squall_trace::text::format_time(self.at),
-            recorded,
-            now,
-        )
-    }
+    let [recorded, now] = divergence.excerpts();
+    format!(
+        "{label}  diverged at event {} (sim {})\n          recorded  {}\n          now       \
+         {}\n",
+        divergence.seq,
+        squall_trace::text::format_time(divergence.t),
+        recorded,
+        now,
+    )
 }

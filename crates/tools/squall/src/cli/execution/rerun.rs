@@ -5,12 +5,13 @@
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use squall_sweep::Divergence;
 use squall_sweep::workers::protocol::{Job, Reply, Request};
 use squall_sweep::workers::worker::WorkerHandle;
 
 use crate::cli::context::Context;
 use crate::cli::execution::breakpoint::Breakpoint;
-use crate::cli::execution::record::{self, TraceDifference};
+use crate::cli::execution::record;
 use crate::cli::printing::output::CommandError;
 use crate::planned_run::PlannedRun;
 
@@ -62,13 +63,13 @@ pub(crate) fn hash_in_child(run: &PlannedRun, context: &Context) -> Result<u64, 
 pub(crate) fn first_difference_from_child(
     run: &PlannedRun,
     context: &Context,
-) -> Result<Option<TraceDifference>, CommandError> {
+) -> Result<Option<Divergence>, CommandError> {
     let mut worker = start_worker(run, Job::Events, context)?;
     let events = std::iter::from_fn(|| match worker.receive() {
         Ok(Ok(Reply::Event(line))) => squall_trace::parse_line(&line).ok()?,
         _ => None,
     });
-    Ok(run.compare(&mut events.fuse()).1.map(TraceDifference::from))
+    Ok(run.compare(&mut events.fuse()).1.map(record::divergence))
 }
 
 fn child_error(error: impl std::fmt::Display) -> CommandError {

@@ -7,14 +7,14 @@ use serde_json::json;
 use squall_scenario::{Case, Expectation};
 use squall_server::ChangedInput;
 use squall_simulator::RunReport;
-use squall_sweep::RunRecord;
+use squall_sweep::{Divergence, RunRecord};
 use squall_trace::text::escape_controls;
 use squall_trace::{
     LoadedTrace, SignaturePattern, TestOutcome, TraceFooter, TraceHeader, Violation,
 };
 
 use crate::cli::context::Context;
-use crate::cli::execution::record::{self, TraceDifference};
+use crate::cli::execution::record;
 use crate::cli::execution::{case, rerun};
 use crate::cli::input::find;
 use crate::cli::printing::output::{self, CommandError};
@@ -105,7 +105,7 @@ pub(crate) struct ReplayResult<'a> {
     pub(crate) outcome: TestOutcome,
     pub(crate) recorded: &'a RecordedRun,
     pub(crate) report: RunReport,
-    pub(crate) difference: Option<TraceDifference>,
+    pub(crate) difference: Option<Divergence>,
 }
 
 impl ReplayResult<'_> {
@@ -113,7 +113,7 @@ impl ReplayResult<'_> {
     pub(crate) fn to_record(&self, path: &Path) -> RunRecord {
         RunRecord {
             outcome: self.outcome,
-            diverged: self.difference.as_ref().map(TraceDifference::to_divergence),
+            diverged: self.difference.clone(),
             file: Some(path.to_owned()),
             details: json!({ "changed_inputs": self.recorded.changed_inputs(&self.report) }),
             ..record::of_run(&self.recorded.run, &self.report)
@@ -185,7 +185,7 @@ pub(crate) fn compare<'a>(
         session = session.with_message_contents();
     }
     let (report, difference) = session.scope(|| recorded.run.compare(&mut lines));
-    let difference = difference.map(TraceDifference::from);
+    let difference = difference.map(record::divergence);
     if let Err(error) = crate::error::check_setup(&report) {
         let message = format!("{error}\n{}", recorded.describe_changed_inputs(&report));
         return Err(CommandError::bad_input(message.trim_end()));

@@ -13,8 +13,8 @@ use squall_server::{CallCount, Cost, ProgramCost};
 use squall_simulator::{
     Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
-use squall_sweep::RunRecord;
 use squall_sweep::caveats::{Caveat, WORKAROUNDS, render_caveats, render_excuses, render_health};
+use squall_sweep::{Divergence, RunRecord};
 use squall_system::{RaftEventKind, ReadMode};
 use squall_trace::{
     Assessment, CheckId, Excuse, Status, TestOutcome, UnknownCause, Verdict, Violation,
@@ -22,7 +22,7 @@ use squall_trace::{
 
 use crate::InjectedBug;
 use crate::cli::execution::case;
-use crate::cli::execution::record::{self, TraceDifference};
+use crate::cli::execution::record;
 use crate::cli::printing::format::{
     self, TEXT_COLUMN, format_count, format_thousands, wrap_after_label, wrap_text,
 };
@@ -56,7 +56,7 @@ pub(crate) enum Verification {
     /// A second run in a new process produced the same events.
     FreshProcess,
     /// The second run produced different events.
-    Diverged(TraceDifference),
+    Diverged(Divergence),
 }
 
 /// The result of a run, with everything needed to print it.
@@ -421,7 +421,7 @@ impl RunResult<'_> {
 
         let mut tail = String::new();
         if let Verification::Diverged(difference) = &self.verified {
-            tail += &format!("\n{}\n", difference.to_text(color).trim_end());
+            tail += &format!("\n{}\n", record::format_divergence(difference, color).trim_end());
         }
         tail += &format!("\n{}{}", self.format_other_findings(first), self.format_caveats());
         tail += &self.format_failure_details(first);
@@ -540,7 +540,7 @@ impl RunResult<'_> {
         let (verified, diverged) = match &self.verified {
             Verification::Skipped => (None, None),
             Verification::FreshProcess => (Some(true), None),
-            Verification::Diverged(difference) => (Some(false), Some(difference.to_divergence())),
+            Verification::Diverged(difference) => (Some(false), Some(difference.clone())),
         };
 
         let record =
