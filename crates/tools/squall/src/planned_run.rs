@@ -69,15 +69,29 @@ impl PlannedRun {
         Recording::new(&self.header(), logs, out, &|observer| self.observe(observer))
     }
 
-    /// Records a run that has failed with the `expected` hash and signature; see
-    /// [`Recording::of_failure`].
+    /// Reruns a failure to record it, and returns the recording with the writer of its trace.
+    ///
+    /// If the system is nondeterministic, this makes several attempts to get the same `signature`,
+    /// and calls `create` for each. Returns `None` if no attempt has the signature.
     pub(crate) fn record_failure<W: Write>(
         &self,
         logs: Option<&LogFilter>,
-        expected: (u64, &Signature),
+        (hash, signature): (u64, &Signature),
         create: impl Fn() -> io::Result<W>,
     ) -> io::Result<Option<(Recording, W)>> {
-        let simulate = |observer: &mut dyn FnMut(&Event)| self.observe(observer);
-        Recording::of_failure(&self.header(), logs, expected, create, &simulate)
+        const MAX_ATTEMPTS: usize = 10;
+
+        for attempt in 0..MAX_ATTEMPTS {
+            let mut out = create()?;
+            let mut recording = self.record(logs, &mut out)?;
+
+            let is_same = recording.report.hash == hash;
+            let violations = recording.report.verdict.violations();
+            if is_same || violations.iter().any(|found| found.signature == *signature) {
+                recording.has_diverged |= attempt > 0 || !is_same;
+                return Ok(Some((recording, out)));
+            }
+        }
+        Ok(None)
     }
 }

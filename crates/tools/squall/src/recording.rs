@@ -9,9 +9,7 @@ use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::Plan;
 use squall_simulator::RunReport;
 use squall_system::diagnostics::{DiagnosticsContext, LogFilter};
-use squall_trace::{
-    BuildInfo, Event, LoadedTrace, Signature, TraceFooter, TraceHeader, TraceWriter, Verdict,
-};
+use squall_trace::{BuildInfo, Event, LoadedTrace, TraceFooter, TraceHeader, TraceWriter, Verdict};
 
 use crate::{Sut, logging};
 
@@ -139,33 +137,6 @@ impl Recording {
         trace.footer = Some(footer);
 
         Ok(Recording { has_diverged: hash != report.hash, report, trace })
-    }
-
-    /// Reruns a failure to record it, and returns the recording with the writer of its trace.
-    ///
-    /// If the system is nondeterministic, this makes several attempts to get the same `signature`,
-    /// and calls `create` for each. Returns `None` if no attempt has the signature.
-    pub(crate) fn of_failure<W: Write>(
-        header: &TraceHeader,
-        logs: Option<&LogFilter>,
-        (hash, signature): (u64, &Signature),
-        create: impl Fn() -> io::Result<W>,
-        run: Simulate<'_>,
-    ) -> io::Result<Option<(Recording, W)>> {
-        const MAX_ATTEMPTS: usize = 10;
-
-        for attempt in 0..MAX_ATTEMPTS {
-            let mut out = create()?;
-            let recording = Recording::new(header, logs, &mut out, run)?;
-
-            let RunReport { hash: found, verdict, .. } = &recording.report;
-            if *found == hash || verdict.violations().iter().any(|one| one.signature == *signature)
-            {
-                let has_diverged = recording.has_diverged || attempt > 0 || *found != hash;
-                return Ok(Some((Recording { has_diverged, ..recording }, out)));
-            }
-        }
-        Ok(None)
     }
 
     /// Returns the lines that explain the run's first violation.

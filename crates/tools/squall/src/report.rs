@@ -234,7 +234,7 @@ impl SimulationReport {
         }
     }
 
-    /// Reruns a failure to record it; see [`Recording::of_failure`].
+    /// Reruns a failure to record it; see [`PlannedRun::record_failure`].
     pub(crate) fn record_failure<W: Write>(
         &self,
         create: impl Fn() -> io::Result<W>,
