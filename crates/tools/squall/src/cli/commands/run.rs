@@ -234,7 +234,7 @@ fn gather_evidence(
         }
         (_, None) => SavedFailure { is_same: true, ..SavedFailure::default() },
         (TraceOutput::SavedRuns, Some(signature)) => {
-            failures::save(run, (report.hash, &signature), None, Some(reproduce))
+            failures::save(run, (report.hash, &signature), None, reproduce)
         }
         (TraceOutput::Nowhere, Some(_)) => {
             let (rerun, explanation) = run.explain();

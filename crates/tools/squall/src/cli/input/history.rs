@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -151,16 +150,6 @@ impl From<HistoryVerdict> for DetailedVerdict {
 
 /// Checks a history for linearizability, within the given time and memory limits.
 pub(crate) fn check_history(found: &ImportedHistory, effort: CheckLimits) -> HistoryVerdict {
-    check_history_until(&AtomicBool::new(false), found, effort)
-}
-
-/// Checks a history for linearizability, and gives up when a limit is reached or `stop` becomes
-/// true.
-pub(crate) fn check_history_until(
-    stop: &AtomicBool,
-    found: &ImportedHistory,
-    effort: CheckLimits,
-) -> HistoryVerdict {
     let history = &found.history;
     if !history.has_success() {
         let reason = "no operation succeeded, so there is nothing to check";
@@ -170,7 +159,7 @@ pub(crate) fn check_history_until(
     let started = Instant::now();
     let searched = explain(history, effort.search_limits(history), &mut |done, all| {
         progress::CHECKED.set(done, all);
-        started.elapsed() < effort.check_limit && !stop.load(Ordering::Relaxed)
+        started.elapsed() < effort.check_limit
     });
 
     match searched {

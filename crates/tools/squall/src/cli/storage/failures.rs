@@ -38,7 +38,7 @@ pub(crate) fn save(
     run: &PlannedRun,
     (hash, signature): (u64, &Signature),
     paths: Option<FailureFiles>,
-    reproduce: Option<&str>,
+    reproduce: &str,
 ) -> SavedFailure {
     let create = || squall_trace::zstd_encoder(Vec::new());
     let recorded = run.record_failure(record::log_filter(), (hash, signature), create);
@@ -63,7 +63,7 @@ pub(crate) fn save(
     }
 
     let mut page = None;
-    if let Some(mut input) = recording.into_report(html::commands(&trace, reproduce)) {
+    if let Some(mut input) = recording.into_report(html::commands(&trace, Some(reproduce))) {
         for (target, file) in pages {
             // The rerun of a nondeterministic system may lack some of the findings.
             if input.focus_on(&target).is_ok() {

@@ -113,7 +113,7 @@ fn save(
     }
 
     let FailureGroup { sig, reproduce, .. } = &groups[0];
-    failures::save(run, (hash, sig), Some(files), Some(reproduce)).is_same
+    failures::save(run, (hash, sig), Some(files), reproduce).is_same
 }
 
 /// Returns the paths of the trace and the reports for the `groups` of one run.
