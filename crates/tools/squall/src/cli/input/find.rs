@@ -208,39 +208,15 @@ pub(crate) fn parse(
 ) -> Result<LoadedScenario, CommandError> {
     let mut scenario = squall_scenario::parse_scenario_bytes(file, bytes, overrides)
         .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
-    trust::choose_if_tracked(Path::new(file), bytes);
-    let server = context.systems.server(&scenario, context.color)?;
-    fit_to_server(file, &mut scenario, server.as_ref())?;
-    let sut = context.systems.select(&scenario, context.color)?;
-
-    check_settings(file, bytes, overrides, &scenario, &sut, context)?;
+    let sut = select_system(file, bytes, overrides, &mut scenario, context)?;
     validate_check_names(file, bytes, &scenario)?;
-    if let Some(server) = server {
+    if let Some(server) = &sut.server {
         server.add_themes(&mut scenario, overrides).map_err(CommandError::bad_input)?;
     }
 
     let contract = sut.contract(&scenario);
     scenario.add_declared_options(&contract.settings, contract.storage_methods);
     Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false, is_custom: true })
-}
-
-/// Checks that `server` can run a scenario, and adds its tiers. No other kind of system has any.
-fn fit_to_server(
-    file: &str,
-    scenario: &mut Scenario,
-    server: Option<&Server>,
-) -> Result<(), CommandError> {
-    match server {
-        Some(server) => {
-            server.check_scenario(scenario).map_err(CommandError::bad_input)?;
-            server.add_tiers(scenario);
-            Ok(())
-        }
-        None if scenario.cluster.tiers.is_empty() => Ok(()),
-        None => Err(CommandError::bad_input(format!(
-            "{file}: `cluster.tiers` needs a server binary (--sut server:FILE)"
-        ))),
-    }
 }
 
 /// Reads and validates a case file. Returns the case and its run.
@@ -274,11 +250,7 @@ pub(crate) fn parse_case(
             .map_err(|error| CommandError::bad_input(format!("{file}: {error}")))?;
     }
 
-    trust::choose_if_tracked(Path::new(file), bytes);
-    let server = context.systems.server(&case.scenario, context.color)?;
-    fit_to_server(file, &mut case.scenario, server.as_ref())?;
-    let sut = context.systems.select(&case.scenario, context.color)?;
-    check_settings(file, bytes, overrides, &case.scenario, &sut, context)?;
+    let sut = select_system(file, bytes, overrides, &mut case.scenario, context)?;
     let contract = sut.contract(&case.scenario);
     case.scenario.add_declared_options(&contract.settings, contract.storage_methods);
 
@@ -326,15 +298,27 @@ pub(crate) fn planned_scenario(
     Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false, is_custom: true })
 }
 
-/// Checks that the system under test supports the node settings in a scenario or case.
-fn check_settings(
+/// Returns the system that a scenario or case file names, and checks that it can run the scenario.
+/// For a server, this also adds the tiers of its description to `scenario`.
+fn select_system(
     file: &str,
     bytes: &[u8],
     overrides: &[(String, String)],
-    scenario: &Scenario,
-    sut: &Sut,
+    scenario: &mut Scenario,
     context: &Context,
-) -> Result<(), CommandError> {
+) -> Result<Sut, CommandError> {
+    trust::choose_if_tracked(Path::new(file), bytes);
+    if let Some(server) = context.systems.server(scenario, context.color)? {
+        server.check_scenario(scenario).map_err(CommandError::bad_input)?;
+        server.add_tiers(scenario);
+    } else if !scenario.cluster.tiers.is_empty() {
+        return Err(CommandError::bad_input(format!(
+            "{file}: `cluster.tiers` needs a server binary (--sut server:FILE)"
+        )));
+    }
+    let sut = context.systems.select(scenario, context.color)?;
+
+    // Reject misspelled settings, and overrides that this system would ignore.
     let contract = sut.contract(scenario);
     let effective = squall_simulator::EffectivePlan::restrict_settings(scenario, contract);
     let is_known = |key: &str| built_in::mentions_key(key) || context.systems.has_option(key);
@@ -346,7 +330,8 @@ fn check_settings(
         &contract,
         &is_known,
     )
-    .map_err(|errors| CommandError::diagnostics(&errors, context.color))
+    .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
+    Ok(sut)
 }
 
 /// Checks that every signature in `[expect]` and in the known failures exists. A
