@@ -385,8 +385,7 @@ fn round_trip(
     let (read, run) = find::parse_case("the new case", case.to_toml().as_bytes(), &[], context)?;
     let (outcome, report) = case::run(&read, &run, context)?;
 
-    let hash = squall_trace::format_hash(report.hash);
-    if case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash) {
+    if case::has_drifted(case, &report) {
         return Err(CommandError::bad_input(
             "cannot save this run as a case: rerunning it from the case file produces a \
                  different trace",

@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::{Command, abort};
 use std::time::Instant;
 
+use clap::ValueEnum;
 use squall_simulator::RunReport;
 use squall_sweep::caveats::WORKAROUNDS;
 use squall_sweep::record::RunTotals;
@@ -243,7 +244,7 @@ fn totals(planned: &PlannedRun, report: &RunReport, explanation: Vec<String>) ->
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WorkerFault(Option<(WorkerFaultKind, u64)>);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum WorkerFaultKind {
     /// The process aborts.
     Abort,
@@ -269,14 +270,7 @@ impl WorkerFault {
         };
 
         let (how, seed) = text.split_once(':').ok_or_else(expected)?;
-        let how = match how {
-            "abort" => WorkerFaultKind::Abort,
-            "kill" => WorkerFaultKind::Kill,
-            "hang" => WorkerFaultKind::Hang,
-            "panic" => WorkerFaultKind::Panic,
-            "differ" => WorkerFaultKind::Differ,
-            _ => return Err(expected()),
-        };
+        let how = WorkerFaultKind::from_str(how, false).map_err(|_| expected())?;
 
         Ok(WorkerFault(Some((how, seed.parse().map_err(|_| expected())?))))
     }
