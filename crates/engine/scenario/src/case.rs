@@ -176,11 +176,14 @@ impl Case {
             document["expect"]["checks"] = self.required_checks.clone().into();
         }
 
+        // Lead with the keys that say what the case is about.
         let mut out = String::new();
         write_key(&mut out, "squall-case", &CASE_VERSION.into());
         write_key(&mut out, "title", &self.title.as_str().into());
         write_key(&mut out, "expect", &document["expect"]);
         write_key(&mut out, "seed", &write_seed(self.seed));
+
+        // Add what is known about the original failure, which is used to verify a fix.
         if let Some(CaseOrigin { scenario, overrides }) = &self.origin {
             let mut origin = serde_json::json!({ "scenario": scenario });
             if !overrides.is_empty() {
@@ -203,6 +206,7 @@ impl Case {
             write_key(&mut out, "recorded", &recorded_document(recorded));
         }
 
+        // The rest of the file is an ordinary scenario.
         out.push('\n');
         write_key(&mut out, "name", &self.scenario.name.as_str().into());
         if self.scenario.description != self.title {

@@ -407,6 +407,7 @@ impl Server {
         config: Config,
         observer: &mut dyn FnMut(&Event),
     ) -> (RunReport, Cost) {
+        // Run the plan, and watch its events for hints and for the status display.
         let is_trial = config.survey.is_some();
         let mut observations = Observations::default();
         let mut spins = BTreeSet::new();
@@ -418,6 +419,8 @@ impl Server {
             config.activity.update(|activity| activity.record_event(event));
             observer(event);
         });
+
+        // Add what the kernel and the monitor have learned, which the simulator can't see.
         report.spins = spins;
         if let Some(paths) = &config.used_paths {
             report.host = describe_inputs(&self.description, &paths.borrow());
@@ -439,22 +442,29 @@ impl Server {
         }
         observations.add_hint(&self.description, &plan.scenario, &mut report);
 
+        // Don't list the checks and settings that a server is not expected to support.
         report.undetectable.clear();
         report.exercised.retain(|(check, was_exercised)| {
             *was_exercised || CHECKS.map(CheckId::name).contains(check)
         });
-
         if plan.scenario.node == PortableSettings::default() {
             report.unsupported.retain(|feature, _| feature.item != "node.election-ticks");
         }
 
+        self.note_skipped_features(&plan.scenario, &mut report);
+        self.note_missing_functions(&plan.scenario, &mut report);
+        (report, cost)
+    }
+
+    /// Reports the features that a run has skipped because of the description or the scenario.
+    fn note_skipped_features(&self, scenario: &Scenario, report: &mut RunReport) {
         let reason = "its description turns these faults off";
         let optional = [
             ("faults.first-start", !self.description.allows_first_start_faults),
             ("faults.damage", !self.description.allows_damage),
         ];
         for (item, is_skipped) in optional {
-            if is_skipped && !plan.scenario.swarm.is_empty() {
+            if is_skipped && !scenario.swarm.is_empty() {
                 report.unsupported.insert(UnsupportedFeature { item: item.into(), reason }, 1);
             }
         }
@@ -472,17 +482,12 @@ impl Server {
             report.unsupported.insert(UnsupportedFeature { item: "restarts".into(), reason }, 1);
         }
 
-        if config.options.release == 2
-            && report.counters.upgrades > 0
-            && report.counters.rollbacks == 0
-        {
+        let KernelOptions { release, .. } = scenario.node_settings().options();
+        if release == 2 && report.counters.upgrades > 0 && report.counters.rollbacks == 0 {
             let reason = "the nodes had the current release already; set `node.release = 1`";
             report.unsupported.insert(UnsupportedFeature { item: "upgrade".into(), reason }, 1);
             report.counters.upgrades = 0;
         }
-
-        self.note_missing_functions(&plan.scenario, &mut report);
-        (report, cost)
     }
 
     /// Reports the features that a run has skipped because the server's functions are unavailable.

@@ -76,7 +76,7 @@ impl CaseResult {
         saved: &PlannedRun,
         load: &dyn Fn(&CaseOrigin) -> Result<Scenario, String>,
     ) -> Self {
-        // The saved seed settles the matter if it has the bug, or if the case names no bug.
+        // The saved seed settles the matter if it has the expected bug.
         let expect = &case.scenario.expect;
         let must_pass = !expect.must_fail;
         let has_saved_failed = self.report.verdict.has_new_violation();
@@ -90,6 +90,9 @@ impl CaseResult {
             }
             return self;
         }
+
+        // Other seeds also add nothing if a fixed bug is back, if the run is nondeterministic, or
+        // if the case names no bug.
         let is_open = match self.outcome {
             TestOutcome::Pass | TestOutcome::Untested => must_pass,
             TestOutcome::Fail => !is_regression(case, &self.report),

@@ -78,6 +78,8 @@ impl NodeMachine {
             meter: deployment.meter.clone(),
             mounts: config.description.clone(),
         })?;
+
+        // Apply the options that tune and observe the server's threads.
         kernel.timer_slack = config.description.timer_slack;
         kernel.breakpoints.reached = config.reached_functions.clone();
         kernel.breakpoints.loops = config.calibration.spin_loops.clone();
