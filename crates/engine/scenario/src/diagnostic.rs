@@ -149,7 +149,7 @@ pub const DIAGNOSTIC_CODES: &[(&str, &str)] = &[
     (
         "S041",
         "The case format version is not supported.\n`squall-case` gives the version of the \
-             file format, not of Squall. The current version is \"1.1\".",
+             file format, not of Squall. The current version is \"1.2\".",
     ),
     (
         "S042",
