@@ -845,16 +845,17 @@ impl<'a> Search<'a> {
             return None;
         }
 
-        // A stall under a shortened deadline only counts if it also misses the original one.
+        // A stall under a shortened deadline only counts if it also misses the original one. The same
+        // goes for a server's replicas that differ, because one of them may still be catching up.
+        let has_timed_out = is_stall(&found) || found.check() == Some(CheckId::Convergence);
         let patient = deadlines::restored(&candidate.scenario, &self.original);
-        let patient = patient.filter(|_| is_stall(&found));
+        let patient = patient.filter(|_| has_timed_out);
 
         // Never adopt a different failure, but keep its first example, unless a short deadline may
         // have caused it.
         if !self.best.signature.same_failure().matches(&found) {
             let is_new =
                 !self.other_failures.keys().any(|other| other.same_failure().matches(&found));
-            let has_timed_out = is_stall(&found) || found.check() == Some(CheckId::Convergence);
             let is_unconfirmed = patient.is_some() || self.short_wait.is_some() && has_timed_out;
             if is_new && !is_unconfirmed {
                 self.other_failures.insert(found, candidate);
