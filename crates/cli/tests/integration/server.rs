@@ -532,3 +532,19 @@ fn setup_error_in_a_later_run_does_not_hide_earlier_findings() {
     assert_eq!(sweep.code, 2, "{sweep:?}");
     assert!(sweep.stdout.contains("run trial-start --seed 1"), "{sweep:?}");
 }
+
+#[test]
+fn all_commands_agree_on_the_findings_of_replicas_that_differ() {
+    let keys = "env.DEFECTS = 'replica-diverges'\nsettle = '4s'";
+    let tmp = directory("server-diverged", |text| format!("{keys}\n{text}"));
+    let pause = "fault = [{ pause = { at = '1s', for = '400ms', target = 'follower' } }]";
+    tmp.write(
+        "s.toml",
+        format!("about = 'x'\ncluster.clients = 1\nlimits.duration = '1500ms'\n{pause}"),
+    );
+
+    for command in ["run s.toml --seed 1 --sut server:kv.toml --trace t.jsonl", "check t.jsonl"] {
+        let result = crate::sweep::run(&tmp, command);
+        assert!(result.code == 100 && result.stdout.contains("convergence/diverged"), "{result:?}");
+    }
+}

@@ -65,7 +65,13 @@ pub fn check_events(
 
     for event in events {
         if let Some(found) = event.kind.violation() {
-            if found.category() != Some(CheckCategory::Liveness) {
+            // Only the running simulation can tell that a deadline has passed. For a server, that
+            // includes the deadlines for its digests to agree and for a spin to end.
+            let is_server = checker.formation().is_some();
+            let has_deadline = found.category() == Some(CheckCategory::Liveness)
+                || is_server
+                    && matches!(found.check_id(), Some(CheckId::Convergence | CheckId::Sut));
+            if !has_deadline {
                 continue;
             }
             outcomes.push(found.clone());
@@ -76,7 +82,8 @@ pub fn check_events(
     }
 
     let (found, _) = checker.into_findings(history, limits);
-    let mut violations = judge.judge([found, outcomes, assertions.finish().violations].concat());
+    outcomes.retain(|outcome| found.iter().all(|again| again.signature != outcome.signature));
+    let mut violations = judge.judge([outcomes, found, assertions.finish().violations].concat());
     violations.sort_by_key(Violation::precedence);
     violations
 }

@@ -297,11 +297,12 @@ impl Violation {
 
     /// Returns the sort key that puts the violations of a trace in the order of its verdict.
     ///
-    /// New violations come first, and known ones last. Within a status, stalls and the scenario's
-    /// assertions follow the other violations, which usually caused them.
+    /// New violations come first, and known ones last. Within a status, diverged replicas, stalls and
+    /// the scenario's assertions follow the other violations, which usually caused them.
     #[must_use]
     pub fn precedence(&self) -> impl Ord + use<> {
-        let consequences = [CheckId::Liveness, CheckId::Recovery, CheckId::Assertion];
+        let consequences =
+            [CheckId::Convergence, CheckId::Liveness, CheckId::Recovery, CheckId::Assertion];
         let position = consequences.iter().position(|check| self.is_from(*check));
         (self.status != Status::New, self.status.known_as().is_some(), position)
     }

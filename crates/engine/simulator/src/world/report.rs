@@ -64,10 +64,12 @@ impl World<'_> {
 
         // Judge the violations and add them to the trace. Liveness violations and slow recoveries
         // were added when they were found.
-        let mut violations = self.recorder.judge.judge([found, assertions.violations].concat());
-        self.recorder.events.add_violations(&violations);
-        violations.extend(self.liveness);
-        violations.extend(self.slow_recovery);
+        let judged = self.recorder.judge.judge([found, assertions.violations].concat());
+        self.recorder.events.add_violations(&judged);
+
+        // Keep the order of the trace, so that its readers agree with the verdict on the first finding.
+        let violations =
+            self.liveness.into_iter().chain(self.slow_recovery).chain(judged).collect();
 
         // List the reasons why the run may be inconclusive, in order of precedence.
         let doubts = [
