@@ -24,6 +24,7 @@ mod node_model;
 mod partial_reports;
 mod partial_service;
 mod random_scenarios;
+mod replica;
 mod reported;
 mod resources;
 mod runs;

@@ -106,8 +106,12 @@ impl Node {
         let Node { id, term, .. } = *self;
         let raft_state = RaftState { role: Role::Leader, term, vote: id, leader: id };
         self.replica.persist_state(raft_state, prefix_len, entries, effects);
-        // 10. Call `effects.send(to, message)` for each outgoing message.
-        // 11. Use your library's commit index.
-        self.replica.commit(self.replica.last_index(), effects);
+
+        // 10. Use your library's commit index.
+        let commit = self.replica.last_index();
+        self.replica.advance_commit(commit, effects);
+
+        // 11. Call `effects.send(to, message)` for each outgoing message.
+        self.replica.commit(commit, effects);
     }
 }

@@ -5,8 +5,10 @@
 //! library, it reports the changes in this order:
 //!
 //! 1. [`Replica::persist_state`] records the role, term, vote and log. They become durable before any effect
-//!    pushed afterwards, so send the library's messages after this call.
-//! 2. [`Replica::commit`] applies committed entries and replies to clients.
+//!    pushed afterwards.
+//! 2. [`Replica::advance_commit`] reports the commit index. Send the library's messages after this
+//!    call, because they depend on both steps.
+//! 3. [`Replica::commit`] applies committed entries and replies to clients.
 //!
 //! # Optional features
 //!
@@ -16,8 +18,8 @@
 //!   [`Replica::start_read`], and call [`Replica::confirm_read`] when the library provides a read
 //!   index.
 //! * **Membership changes** (*thesis §4*): call [`Replica::set_membership`] when the library
-//!   switches configuration. That is before [`Replica::commit`] if it switches on append (*Raft
-//!   §6*), and after it if it switches on apply.
+//!   switches configuration. That is before step 2 if it switches on append (*Raft §6*), and after
+//!   step 3 if it switches on apply.
 //! * **Leadership transfer** (*thesis §3.10*): call [`Replica::start_leadership_transfer`], and pass timers to
 //!   [`Replica::handle_timer`].
 
@@ -69,6 +71,9 @@ pub struct Replica {
     applied: u64,
     /// The highest index known to be committed.
     commit: u64,
+    /// The latest argument of [`Replica::advance_commit`]. It may be below `commit`, for example if
+    /// the library starts at 0 although it has a snapshot.
+    library_commit: u64,
     /// A commit index that has not been written to the log file yet. The next [`Replica::persist_state`]
     /// writes it.
     unsaved_commit: Option<u64>,
@@ -192,6 +197,7 @@ impl Replica {
             wal,
             applied: snapshot.index,
             commit: snapshot.index,
+            library_commit: 0,
             snapshot,
             log,
             machine,
@@ -347,9 +353,17 @@ impl Replica {
         self.unsaved_commit = Some(index);
     }
 
-    /// Advances the commit index without applying entries, for libraries that deliver committed
-    /// entries later.
+    /// Reports the library's commit index, without applying entries. An index below that of the
+    /// previous call fails the `commit-monotonic` check.
     pub fn advance_commit<M>(&mut self, index: u64, effects: &Effects<M>) {
+        if index < self.library_commit {
+            effects.emit(RaftEvent::Commit { index });
+        }
+        self.library_commit = index;
+        self.raise_commit(index, effects);
+    }
+
+    fn raise_commit<M>(&mut self, index: u64, effects: &Effects<M>) {
         if index > self.commit {
             self.commit = index;
             effects.emit(RaftEvent::Commit { index });
@@ -540,7 +554,7 @@ impl Replica {
         if index <= self.applied {
             return;
         }
-        self.advance_commit(index, effects);
+        self.raise_commit(index, effects);
 
         let first = std::mem::replace(&mut self.applied, index) + 1;
         for index in first..=index {
