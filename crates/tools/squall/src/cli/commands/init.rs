@@ -389,7 +389,8 @@ fn system_files(name: &str, [squall, kit]: &[String; 2], options: &[OptionSpec])
 
     let mut files = repository_files(Some(workflow::for_adapter_crate()), ADAPTER, options);
     let one = "# Change this to 3 once your library can elect a leader.\nnodes = 1\n";
-    files[0].1 = files[0].1.replace("nodes = 3\n", one);
+    let swarm = "swarm --set cluster.nodes=1 --budget";
+    files[0].1 = files[0].1.replace("nodes = 3\n", one).replace("swarm --budget", swarm);
 
     files.extend([
         file("Cargo.toml", manifest),
