@@ -576,6 +576,9 @@ fn requests_are_answered_once_the_disk_is_idle() {
     let mut answered = asked();
     busy(answered.vote(4, 1, 2).sync(4).send(4, 2, accept(VoteResponse, 1)));
     answered.conforms();
+    let mut without_term = asked();
+    busy(without_term.send(4, 2, squall_system::MessageSummary::new(VoteResponse)));
+    without_term.conforms();
     let mut removed = asked();
     busy(removed.configure(4, 1, &[1, 3], &[]).deliver(2, 4, request(Vote, 1, (0, 0))));
     removed.conforms();
@@ -833,6 +836,13 @@ fn voter_campaigns_within_two_election_timeouts() {
     led().ping(3).wait(200).ping(3).wait(200).ping(3).conforms();
     led().ping(4).wait(400).ping(4).conforms();
     led_with(&allowing(&[RaftVariation::LateElections])).ping(3).wait(400).ping(3).conforms();
+}
+
+#[test]
+fn follower_campaigns_by_requesting_pre_votes() {
+    let mut cluster = led();
+    cluster.ping(3).wait(200).tick(3).send(3, 2, request(PreVote, 2, (0, 0)));
+    cluster.wait(200).ping(3).conforms();
 }
 
 #[test]

@@ -83,6 +83,14 @@ impl Step<'_> {
         message.is_own_term = message.term <= self.state.term;
         self.knowledge.has_sent = true;
 
+        // A response settles its request, even if its summary has nothing but the kind.
+        if matches!(
+            message.kind,
+            AppendResponse | HeartbeatResponse | VoteResponse | PreVoteResponse
+        ) {
+            self.knowledge.peer(to).open_requests[request_slot(message.kind)] = None;
+        }
+
         // An opaque message can't be checked, and it may be a granted vote, which resets the
         // election timer.
         if message.is_opaque {
@@ -95,7 +103,7 @@ impl Step<'_> {
         }
 
         self.check_step_down();
-        self.check_open_requests(to, message.kind);
+        self.check_open_requests(message.kind);
         self.check_removed_entries();
         self.check_removed_change();
         self.check_declared_commit(to, message);
@@ -302,13 +310,12 @@ impl Step<'_> {
     ///
     /// A response may be waiting for a write, so it is overdue only after the node has sent other
     /// messages in [`QUIET_TURNS`] turns without any disk I/O.
-    fn check_open_requests(&mut self, to: NodeId, kind: MessageKind) {
-        match kind {
-            AppendResponse | HeartbeatResponse | VoteResponse | PreVoteResponse => {
-                self.knowledge.peer(to).open_requests[request_slot(kind)] = None;
-            }
-            Vote | PreVote => {}
-            _ => return,
+    fn check_open_requests(&mut self, kind: MessageKind) {
+        if !matches!(
+            kind,
+            AppendResponse | HeartbeatResponse | VoteResponse | PreVoteResponse | Vote | PreVote
+        ) {
+            return;
         }
 
         let is_new_turn =
@@ -489,7 +496,11 @@ impl Step<'_> {
     /// it is eligible to campaign.
     fn track_election_timer(&mut self, message: &Message) {
         let state = self.state;
-        if matches!(message.kind, VoteResponse | PreVoteResponse) && message.reject != Some(true) {
+
+        // A library without the role of a pre-candidate starts its campaigns as a follower.
+        let is_granted =
+            matches!(message.kind, VoteResponse | PreVoteResponse) && message.reject != Some(true);
+        if is_granted || message.kind == PreVote {
             self.knowledge.election_timer.forget();
         }
 
