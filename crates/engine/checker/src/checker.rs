@@ -729,6 +729,15 @@ impl Checker {
 
     /// Compares a reported state digest with the first one reported for the same index.
     fn check_state(&mut self, event: NodeEvent<'_>) {
+        // If a node omits the term of an applied entry, its log may still show that.
+        let mut raft_event = *event.raft_event;
+        if let RaftEvent::Apply { index, term: term @ None, .. } = &mut raft_event
+            && self.violation_log.reported.contains_all(inputs::LOG.union(inputs::COMMIT))
+        {
+            *term = self.replicas[event.node].log.entry(*index).map(|entry| entry.term);
+        }
+
+        let event = NodeEvent { raft_event: &raft_event, ..event };
         let Some(mismatch) = self.states.observe(event) else { return };
         if mismatch.old.source != Source::Applied || mismatch.new.source != Source::Applied {
             snapshot_prefix::report(&mismatch, &mut self.violation_log);

@@ -13,6 +13,21 @@ fn nodes_apply_same_entry_at_each_index() {
 }
 
 #[test]
+fn omitted_term_of_an_applied_entry_is_taken_from_the_log() {
+    let is_mismatch = |terms: [u64; 2]| {
+        let mut run = Run::with_log();
+        for (node, term) in (1..).zip(terms) {
+            run.append(node, 1, term).commit(node, 1);
+            run.report(node, RaftEvent::Apply { index: 1, term: None, digest: None });
+        }
+        let mut violations = run.checker.violations().iter();
+        violations.any(|found| found.signature == "state-machine-safety/apply-mismatch")
+    };
+    assert!(is_mismatch([1, 2]));
+    assert!(!is_mismatch([1, 1]));
+}
+
+#[test]
 fn entries_are_applied_in_order() {
     Run::new().apply(1, 1, 1, 1).apply(1, 3, 1, 3).assert_violation("apply-order/gap");
     Run::new().apply(1, 1, 1, 1).apply(1, 1, 1, 1).assert_violation("apply-order/again");
