@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 
 use squall_checker::resources::IDLE_TIMEOUTS;
 use squall_scenario::CrashMode;
-use squall_system::{Nanos, Op, OpKind};
+use squall_system::{Nanos, Op, OpKind, RaftEventKind, RaftEventKinds};
 use squall_trace::{Event, EventKind, HealthOutcome, Violation};
 
 use super::{Simulator, goals};
@@ -52,6 +52,8 @@ enum Step {
     WriteNewKeys,
     /// The user's own workload must exit, and any unusual spin must end.
     AwaitWorkload,
+    /// A server that reports what it applies must reach the index that any other had reached.
+    CatchUp,
     /// The digests of the servers must agree.
     CompareReplicas,
     /// The outcome of each obligation of the health check is recorded.
@@ -96,6 +98,7 @@ fn list_steps(world: &World<'_>) -> Vec<(Phase, Step)> {
     steps.push((FinalWrites, Step::WriteNewKeys));
     if is_server {
         steps.push((FinalWrites, Step::AwaitWorkload));
+        steps.push((FinalWrites, Step::CatchUp));
         steps.push((FinalWrites, Step::CompareReplicas));
     }
     steps.push((FinalWrites, Step::RecordHealth));
@@ -120,6 +123,8 @@ fn list_steps(world: &World<'_>) -> Vec<(Phase, Step)> {
 pub(super) struct Ending {
     current: Option<Step>,
     remaining: VecDeque<(Phase, Step)>,
+    /// The index for [`Step::CatchUp`]. It is fixed, because a server may keep writing by itself.
+    catch_up_index: u64,
 }
 
 impl Ending {
@@ -200,6 +205,7 @@ impl Step {
             Step::WriteAtReplicas(kind) => return format!("{} at each replica", kind.name()),
             Step::WriteNewKeys => "write new keys",
             Step::AwaitWorkload => "await the workload",
+            Step::CatchUp => "apply the log",
             Step::CompareReplicas => "compare the replicas",
             Step::RecordHealth => "record the health",
             Step::CutPower => "cut the power and read back",
@@ -223,6 +229,7 @@ impl Step {
             Step::WriteAtReplicas(kind) => run.begin_write_tour(kind),
             Step::WriteNewKeys => write_new_keys(run),
             Step::AwaitWorkload => run.begin_job(Job::AwaitWorkload, "none is running"),
+            Step::CatchUp => begin_catch_up(run),
             Step::CompareReplicas => {
                 run.begin_job(Job::Compare(run.required_voters()), "there is no `digest`")
             }
@@ -269,6 +276,28 @@ impl Step {
     }
 }
 
+/// Fixes the index that the voters must apply. Clients can't see a stuck follower if it forwards their
+/// requests, but its events reveal it.
+fn begin_catch_up(run: &mut Simulator<'_>) -> Progress {
+    let checker = run.world.checker();
+    let needed = RaftEventKinds::of(&[RaftEventKind::Apply, RaftEventKind::SnapshotInstalled]);
+    if !checker.reported_raft_events().contains_all(needed) {
+        return Progress::Skipped("the server doesn't report what it applies");
+    }
+
+    let applied = run.required_voters().iter().map(|id| checker.node_status(id).applied);
+    run.ending.catch_up_index = applied.max().unwrap_or(0);
+    if lagging_server(run).is_some() { Progress::UnderWay } else { Progress::Done }
+}
+
+/// Returns a violation if [`Step::CatchUp`] is waiting for a voter.
+fn lagging_server(run: &Simulator<'_>) -> Option<Violation> {
+    if run.ending.current != Some(Step::CatchUp) {
+        return None;
+    }
+    goals::unapplied(run.world.checker(), run.required_voters(), run.ending.catch_up_index)
+}
+
 fn is_server_stopping(run: &Simulator<'_>) -> bool {
     run.world.is_supervised() && run.cluster.iter().any(|node| node.crashes.stopping().is_some())
 }
@@ -282,7 +311,7 @@ fn unfinished_work(run: &mut Simulator<'_>) -> Option<Violation> {
     // Servers can only be observed from the outside, by the operator and the clients.
     if run.world.is_supervised() {
         let operation = operation.map(|stalled| run.blame_leader(stalled));
-        let unfinished = run.unmet_operator_goal().or(operation);
+        let unfinished = run.unmet_operator_goal().or(operation).or_else(|| lagging_server(run));
         return unfinished.or_else(|| run.injector().unfinished_change());
     }
 

@@ -62,6 +62,14 @@ pub(super) fn unsettled(cluster: &Cluster, healed: NodeSet) -> Option<Violation>
     })
 }
 
+/// Returns a violation unless all of the `nodes` have reported applying the entry at `index`.
+pub(super) fn unapplied(checker: &Checker, nodes: NodeSet, index: u64) -> Option<Violation> {
+    let id = nodes.iter().find(|id| checker.node_status(*id).applied < index)?;
+    let message =
+        format!("n{id} has applied {} of {index} entries", checker.node_status(id).applied);
+    Some(stall(Liveness::NotConverged, message, [id]))
+}
+
 /// Returns whether the cluster may be unable to settle until a client writes.
 ///
 /// A leader only commits the entries of earlier terms together with one of its own (Raft §5.4.2).

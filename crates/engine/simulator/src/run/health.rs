@@ -47,7 +47,10 @@ impl Simulator<'_> {
                 let previous = replicas.intersection(operator.previous_release());
                 let current = replicas.difference(previous);
                 replicas = std::cmp::max_by_key(previous, current, |nodes| nodes.len());
-                operator.can_compare() && replicas.len() > 1
+
+                // The digests in Raft events are compared as they arrive.
+                let has_digests = replicas.iter().all(|id| checker.node_status(id).digest != 0);
+                (operator.can_compare() || has_digests) && replicas.len() > 1
             }
             None => checker.has_compared_replicas(),
         };

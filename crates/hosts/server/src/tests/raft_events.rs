@@ -191,3 +191,17 @@ fn book_has_a_valid_line_and_the_checks_for_every_event() {
         assert!(section.contains(&format!("**Checks:** {checks}.")), "{name}: {checks}");
     }
 }
+
+#[test]
+fn follower_that_forwards_requests_must_still_apply_the_log() {
+    let with_delay = |seconds: u64| {
+        let script = format!(
+            "apply() {{ report apply '\"index\":1'; }}
+            case {{id}} in 3) (sleep {seconds}; apply) & ;; *) apply ;; esac"
+        );
+        let server = reporting(&script, "raft-events = ['apply', 'snapshot_installed']");
+        run(&server, 1, "", &[THREE_NODES, ("limits.settle", "3s")])
+    };
+    assert_eq!(with_delay(2).signature(), "Pass");
+    with_delay(1000).assert_fails("liveness/not-converged");
+}
