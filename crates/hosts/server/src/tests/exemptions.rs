@@ -544,3 +544,9 @@ fn stall_after_a_thread_has_died_is_cut_short_but_durability_is_checked() {
     let lost = with("rm store; sync", "300ms").verdict;
     assert!(lost.violations().iter().any(|found| found.key.is_some()), "{lost:?}");
 }
+
+#[test]
+fn broken_pipe_is_not_named_after_the_last_line() {
+    let script = first_start("sleep 0.11; echo 'vote denied'; kill -PIPE $$");
+    run(&scripted(&script, ""), 1, "", &[]).assert_fails("sut/halt#signal-13");
+}

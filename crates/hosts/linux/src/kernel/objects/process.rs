@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libc::{CLD_EXITED, CLD_KILLED, SIGABRT, SIGCHLD, SIGTERM};
+use libc::{CLD_EXITED, CLD_KILLED, SIGABRT, SIGCHLD, SIGPIPE, SIGTERM};
 use squall_posix::fs::Directory;
 use squall_system::Nanos;
 
@@ -477,7 +477,7 @@ impl Kernel {
             Some(fault) if self.fatal_fault.is_some() => {
                 [registers.rsp, registers.rip] = fault.place
             }
-            _ if matches!(exit, Exit::Signal(SIGABRT)) => {}
+            _ if matches!(exit, Exit::Signal(SIGABRT | SIGPIPE)) => {}
             _ => return None,
         }
         let frame = Frame { instruction: registers.rip, stack: registers.rsp, base: registers.rbp };

@@ -33,6 +33,9 @@ pub(super) fn halt_for(machine: &mut NodeMachine, exit: Exit) -> Halt {
 
     // Describe the exit, with the function in which a crash or a panic has occurred.
     let mut detail = machine.kernel.explain(exit.clone());
+    if exit == Exit::Signal(libc::SIGPIPE) {
+        detail += " (SIGPIPE: it wrote to a closed connection or pipe)";
+    }
     if matches!(facts.reason, HaltReason::Crashed | HaltReason::Aborted) {
         let logged = machine.log.borrow().top_frame(machine.kernel.now());
         if let Some(function) = logged.as_deref().or(machine.kernel.crash_site()) {
@@ -249,6 +252,8 @@ fn exit_event(
         (Exit::OutOfMemory(_), ..) => "out-of-memory".to_owned(),
         // Nothing announces a hardware fault, so the last lines don't explain it.
         (_, Some(signal), _) => format!("signal-{signal}"),
+        // The same goes for a write to a closed connection, or an alarm without a handler.
+        (Exit::Signal(signal @ (libc::SIGPIPE | libc::SIGALRM)), ..) => format!("signal-{signal}"),
         (_, None, Some(words)) => words,
         (Exit::Signal(signal), None, None) => format!("signal-{signal}"),
         (Exit::Status(_) | Exit::Unsupported(_), None, None) => "exit".to_owned(),
