@@ -10,8 +10,21 @@ use crate::abi::Address;
 use crate::ptrace::elf::Elf;
 
 /// The prefixes of the names in the standard libraries of Rust and C++, and of reserved names in C.
-const RUNTIME_PREFIXES: [&str; 10] =
-    ["std::", "core::", "alloc::", "_ZSt", "_ZNS", "_ZNKS", "_ZT", "__", "_start", "_GLOBAL_"];
+const RUNTIME_PREFIXES: [&str; 13] = [
+    "std::",
+    "core::",
+    "alloc::",
+    "_ZSt",
+    "_ZNS",
+    "_ZNKS",
+    "_ZZNS",
+    "_ZN9__gnu_cxx",
+    "_ZNK9__gnu_cxx",
+    "_ZT",
+    "__",
+    "_start",
+    "_GLOBAL_",
+];
 
 pub(super) fn functions(elf: &Elf<'_>) -> Vec<Function> {
     let is_stripped = elf.symbol_table().is_none();
