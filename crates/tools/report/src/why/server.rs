@@ -47,7 +47,15 @@ const PROBLEM_WORDS: [&[&str]; 2] = [
 /// Returns the last request and response of each of the last few `ops`, in order.
 pub(super) fn exchanges<'a>(trace: Trace<'a>, ops: &[OpId]) -> Vec<&'a Event> {
     let last_exchange = |op: &OpId| {
-        let events = trace.of_operation(*op);
+        // An earlier attempt may get its response after the one that has ended the operation.
+        let mut events = trace.of_operation(*op);
+        let returned = events.iter().find(|event| matches!(event.kind, EventKind::Return { .. }));
+        if let Some(reply) = returned.and_then(|returned| trace.cause(returned))
+            && matches!(reply.kind, EventKind::Reply { .. })
+        {
+            events.retain(|event| event.at <= reply.at && node_of(event) == node_of(reply));
+        }
+
         let is_request = |event: &Event| matches!(event.kind, EventKind::WireRequest { .. });
         let response = events
             .iter()

@@ -73,6 +73,7 @@ fn lost_write(mut trace: TraceBuilder, script: &str) -> Explanation {
     let text = format!("404 {} not found", "padding ".repeat(40));
     trace.add(EventKind::WireResponse { node: 1, id: READ, text: text.into() });
     let missed = trace.respond(READ, 1, ReadPath::Log, 0);
+    trace.add(EventKind::WireResponse { node: 2, id: READ, text: "503 too late".into() });
     trace.violation("linearizable", "stale-read", &[written, missed], &[WRITE, READ]);
     trace.verified()
 }
@@ -606,4 +607,10 @@ fn value_is_traced_to_a_write_of_another_key() {
     let outcome = Box::new(Outcome::Ok { output, path: ReadPath::Log, index: 0 });
     trace.add(EventKind::Return { node: 1, id: READ, outcome });
     assert_eq!(claims(&trace.explain(&[READ])), ["ValueOfOtherKey"]);
+}
+
+#[test]
+fn response_to_an_abandoned_attempt_is_not_quoted() {
+    let summary = lost_write(servers(2), "put ok").summary(80);
+    assert!(summary.contains("404") && !summary.contains("too late"), "{summary}");
 }
