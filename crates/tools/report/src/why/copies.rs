@@ -42,7 +42,8 @@ fn without_digits(path: &str) -> impl Iterator<Item = char> {
 }
 
 /// Returns a fact about the first write before the event `end` that separates the `differing` replicas
-/// from the others. It cites the changes of leader just before and after that write.
+/// from the others. It cites the changes of leader just before and after that write, and any
+/// attempt to store it that has failed.
 pub(super) fn first_partial_write(trace: Trace<'_>, differing: NodeSet, end: u64) -> Option<Fact> {
     let writes = stored_writes(trace.between(0..end));
 
@@ -56,7 +57,15 @@ pub(super) fn first_partial_write(trace: Trace<'_>, differing: NodeSet, end: u64
 
     let before = trace.between(0..fact.step).iter().rfind(|event| is_election(event));
     let after = trace.between(fact.step..end).iter().find(|event| is_election(event));
-    Some(fact.citing(before).citing(after))
+    let failed = trace.between(0..end).iter().find(|event| is_failed_copy(event, &fact.claim));
+    Some(fact.citing(before).citing(after).citing(failed))
+}
+
+/// Returns whether one of the nodes that lack the value in `claim` has tried to write it in `event`.
+fn is_failed_copy(event: &Event, claim: &Claim) -> bool {
+    let Claim::StoredBySome { op, others, .. } = claim else { return false };
+    let EventKind::Disk { node, values, error: Some(_), .. } = &event.kind else { return false };
+    others.contains(*node) && values.contains(op)
 }
 
 /// Returns the writes whose values have reached a disk, in the order of their invocations.
