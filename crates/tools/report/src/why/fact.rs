@@ -37,6 +37,7 @@ impl Fact {
         !matches!(
             self.claim,
             Claim::FinalPowerFailure { .. }
+                | Claim::EarlierViolation { .. }
                 | Claim::BrokeUncheckedRule { .. }
                 | Claim::StoredBySome { .. }
                 | Claim::StoredInTime { .. }

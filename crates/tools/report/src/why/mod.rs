@@ -464,7 +464,7 @@ impl<'a> Builder<'a> {
             context.extend(causes.take(CONTEXT_CAUSES));
         }
 
-        if findings.is_empty() {
+        if !findings.iter().any(Fact::is_cause) {
             // Several cited events delimit the time that matters. A single one, such as a panic,
             // doesn't.
             let since = if let [first, _, ..] = cited { first.seq } else { 0 };
@@ -550,17 +550,22 @@ impl<'a> Builder<'a> {
 
         let waiting = op.map(|op| trace.of_operation(*op)).unwrap_or_default();
         let changes = changes_since_request(trace, &waiting, affected, end.seq);
-        let mut timeline: Vec<Fact> = sorted(evidence(trace, &findings).chain(changes))
-            .into_iter()
-            .map(Fact::event)
-            .collect();
+        let causes = Vec::from_iter(findings.iter().filter(|fact| fact.is_cause()).cloned());
+        let shown = sorted(evidence(trace, &causes).chain(changes));
+        let mut timeline = Vec::from_iter(shown.into_iter().map(Fact::event));
 
         // The packets of a server say less than its log.
         let repeats = stall.repeats(affected);
         if timeline.is_empty() && !trace.has_servers() {
             timeline.extend(repeats.iter().rev().take(TIMELINE_ROWS / 2).cloned());
         }
-        if findings.is_empty() {
+
+        // Without a known cause, show the last faults, and the last changes of leadership.
+        if causes.is_empty() {
+            let earlier = trace.between(0..end.seq).iter().rev();
+            let handovers = earlier.filter(|event| is_handover(event)).take(CONTEXT_CHANGES);
+            timeline.extend(handovers.map(Fact::event));
+
             let stalls = server::interrupted_stalls(trace, affected, end.seq);
             let room = (TIMELINE_ROWS / 2).saturating_sub(stalls.len());
             let faults = recent_faults(trace, all_nodes(), end.seq).take(room);
@@ -718,6 +723,12 @@ fn has_failed_to_recover(
     let mut earlier = trace.at(node, 0..event.seq);
     let has_sent = earlier.any(|event| event.seq > start.seq && index::sent(event).is_some());
     Some(event.kind.terminates_node() && !has_sent)
+}
+
+/// Returns `true` if `event` is an election, or a step of a leadership transfer.
+fn is_handover(event: &Event) -> bool {
+    operations::is_election(event)
+        || matches!(raft(event), Some(RaftEvent::Transfer { .. } | RaftEvent::TransferEnded { .. }))
 }
 
 /// Returns the last event in which one of the `affected` nodes received the request of a waiting

@@ -460,6 +460,7 @@ fn consequence_refers_to_the_earlier_violation() {
         explanations.iter().map(claims).collect::<Vec<_>>(),
         [&[][..], &["EarlierViolation"]]
     );
+    assert_eq!(explanations[1].to_json()["marked"], second);
 }
 
 #[test]
