@@ -312,6 +312,13 @@ pub(super) fn explain_data_loss(trace: Trace<'_>, node: NodeId, recovery: &Event
         facts.retain(|fact| matches!(fact.claim, Claim::RenamedBeforeSync { .. }));
     }
 
+    // Several files may be unsafe. The one that was changed just before the last step that relied on
+    // the disk is the likeliest to hold the missing data.
+    if trace.has_servers() {
+        let change = |fact: &Fact| fact.evidence.iter().copied().rfind(|seq| *seq < fact.step);
+        facts.sort_by_key(|fact| std::cmp::Reverse(change(fact)));
+    }
+
     // A step can be a client's event, which belongs to no node.
     facts.into_iter().map(|fact| Fact { node: Some(node), ..fact }).collect()
 }
