@@ -208,6 +208,9 @@ claims! {
         "acknowledged op {op} when only n{writer} had written its value to disk.",
     ValueOfOtherKey { op: OpId, write: OpId }
         "answered op {op} with the value that op {write} had sent for another key.",
+    AlteredValue { op: OpId, write: OpId, kept: usize, sent: usize }
+        "answered op {op} with the value of op {write}, but only the first {kept} of its {sent} bytes \
+         are intact.",
     MayHaveRunTwice { op: OpId, read: OpId, later: OpId }
         "had not answered op {op} when op {read} had read its value and op {later} began. The \
          value came back after that, so op {op} may have taken effect twice.",

@@ -278,6 +278,7 @@ impl<'a> Builder<'a> {
 
         // The cited operations may reveal a wrong response or a lost write.
         findings.extend(operations::value_of_other_key(trace, ops));
+        findings.extend(operations::altered_value(trace, ops));
         findings.extend(operations::examine(trace, ops));
         if (trace.has_servers() || !trace.reports_persistence())
             && let Some((write, read)) = &write_and_read

@@ -154,6 +154,32 @@ pub(super) fn value_of_other_key(trace: Trace<'_>, ops: &[OpId]) -> Option<Fact>
     })
 }
 
+/// Returns a fact if the last of `ops` read an altered copy of the value of a put. Each value starts
+/// with an ID such as `4.1_`, which survives most truncations and mistakes in escaping.
+pub(super) fn altered_value(trace: Trace<'_>, ops: &[OpId]) -> Option<Fact> {
+    let read = completed(trace, *ops.last()?)?;
+    let value = value_of(read.returned)?;
+    let earlier = trace.between(0..read.replied.seq);
+    let writes_it = |event: &Event| matches!(&event.kind, EventKind::Invoke { op, .. } if op.value() == Some(value));
+    if earlier.iter().any(writes_it) {
+        return None;
+    }
+
+    earlier.iter().find_map(|invoked| {
+        let EventKind::Invoke { id, op } = &invoked.kind else { return None };
+        let sent = op.value().filter(|_| op.key() == read.op.key())?;
+        let kept = sent.iter().zip(value).take_while(|(sent, read)| sent == read).count();
+
+        // A longer value may be the result of an append.
+        let id_bytes = sent.iter().position(|byte| *byte == b'_')? + 1;
+        if !(id_bytes..sent.len()).contains(&kept) {
+            return None;
+        }
+        let claim = Claim::AlteredValue { op: read.id, write: *id, kept, sent: sent.len() };
+        Some(Fact::new(read.replied, claim).citing([invoked, read.returned]))
+    })
+}
+
 /// Returns a fact if a node has appended the value of `put` to a file both before and after that of
 /// one of the `others`, without truncating or replacing the file in between.
 fn stored_twice(events: &[Event], put: OpId, others: &[OpId]) -> Option<Fact> {

@@ -595,10 +595,10 @@ fn divergence_is_traced_to_the_write_that_a_replica_skipped() {
     }
 }
 
-#[test]
-fn value_is_traced_to_a_write_of_another_key() {
+/// Returns the claims about a read of `2.1_` from `x`, after a put of `value` to `key`.
+fn unexpected_read(key: &'static str, value: &'static str) -> Vec<&'static str> {
     let mut trace = servers(1);
-    trace.invoke(OTHER, Op::Put { key: "y".into(), value: "2.1_".into() }, 1);
+    trace.invoke(OTHER, Op::Put { key: key.into(), value: value.into() }, 1);
     trace.invoke(READ, Op::Get { key: "x".into() }, 1);
     let reply = trace.reply(READ, 1, ReplyKind::Ok);
     trace.because(reply);
@@ -606,7 +606,14 @@ fn value_is_traced_to_a_write_of_another_key() {
     let output = Output::Value(Some("2.1_".into()));
     let outcome = Box::new(Outcome::Ok { output, path: ReadPath::Log, index: 0 });
     trace.add(EventKind::Return { node: 1, id: READ, outcome });
-    assert_eq!(claims(&trace.explain(&[READ])), ["ValueOfOtherKey"]);
+    claims(&trace.explain(&[READ]))
+}
+
+#[test]
+fn unexpected_value_is_traced_to_its_write() {
+    assert_eq!(unexpected_read("y", "2.1_"), ["ValueOfOtherKey"]);
+    assert_eq!(unexpected_read("x", "2.1_~3b"), ["AlteredValue"]);
+    assert!(unexpected_read("x", "2.1_").is_empty());
 }
 
 #[test]

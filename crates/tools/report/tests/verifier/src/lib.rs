@@ -353,6 +353,21 @@ impl<'a> Check<'a> {
                     copies.filter_map(|event| event.kind.subject().node).collect();
                 holders.difference(writers).is_empty() && others.intersection(writers).is_empty()
             }
+            Claim::AlteredValue { kept, sent, .. } => {
+                let EventKind::Invoke { op, .. } = &self.evidence().next()?.kind else {
+                    return None;
+                };
+                let EventKind::Return { outcome, .. } = &self.evidence().last()?.kind else {
+                    return None;
+                };
+                let Outcome::Ok { output: Output::Value(Some(read)), .. } = &**outcome else {
+                    return None;
+                };
+                let value = op.value()?;
+                value.len() == *sent
+                    && read.starts_with(&value[..*kept])
+                    && !read.starts_with(&value[..=*kept])
+            }
             Claim::ValueOfOtherKey { op, write } => {
                 let [read, write] = [op, write].map(|wanted| {
                     self.events.iter().find_map(|event| match &event.kind {
