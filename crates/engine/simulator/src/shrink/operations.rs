@@ -22,7 +22,10 @@ pub(super) fn script_workload(search: &mut Search<'_>) {
 
 /// Replaces the keys and values of scripted operations with short ones.
 pub(super) fn rename(search: &mut Search<'_>) {
-    let script = renamed(&search.best.candidate.scenario.workload.script);
+    let mut script = renamed(&search.best.candidate.scenario.workload.script);
+    if search.contract.is_expensive {
+        make_traceable(&mut script);
+    }
     if !script.is_empty() {
         search.attempt_change(|scenario| scenario.workload.script = script);
     }
@@ -87,6 +90,28 @@ pub(super) fn renamed(script: &[ScriptedOp]) -> Vec<ScriptedOp> {
     renamed.collect()
 }
 
+/// Names each value after the operation that first writes it, as in `2.1_`. Only such values are
+/// [recognized](crate::written_values) in a server's files, which its explanations rely on.
+pub(super) fn make_traceable(script: &mut [ScriptedOp]) {
+    let mut counts = BTreeMap::new();
+    let mut names = BTreeMap::new();
+    for ScriptedOp { client, op, .. } in script.iter() {
+        let number = counts.entry(client).or_insert(0);
+        *number += 1;
+        if let Some(value) = op.value() {
+            names.entry(value.clone()).or_insert(Bytes::from(format!("{client}.{number}_")));
+        }
+    }
+
+    let name = |value: &Bytes| names.get(value).unwrap_or(value).clone();
+    for ScriptedOp { op, .. } in script {
+        if let Some(value) = op.value() {
+            let expected = op.expected_value().flatten().map(name);
+            *op = op.kind().to_op(op.key().clone(), expected, name(value));
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -96,8 +121,11 @@ mod tests {
         let put = |client, key: &'static str, value: &'static str| {
             ScriptedOp::new(client, 0, Op::Put { key: key.into(), value: value.into() })
         };
-        let script = renamed(&[put(1, "k7", "1.4"), put(2, "k9", "2.1"), put(1, "k7", "2.1")]);
+        let mut script = renamed(&[put(1, "k7", "1.4"), put(2, "k9", "2.1"), put(1, "k7", "2.1")]);
         let expected = [put(1, "k0", "1"), put(2, "k1", "2"), put(1, "k0", "2")];
         assert_eq!(script, expected);
+
+        make_traceable(&mut script);
+        assert_eq!(script, [put(1, "k0", "1.1_"), put(2, "k1", "2.1_"), put(1, "k0", "2.1_")]);
     }
 }

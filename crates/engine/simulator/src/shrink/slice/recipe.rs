@@ -121,6 +121,7 @@ impl Recipe {
         scenario.faults =
             (1..).zip(&slice.faults).map(|(id, fault)| slice.fault(id, fault)).collect();
         scenario.workload.script = operations::renamed(&script);
+        operations::make_traceable(&mut scenario.workload.script);
         scenario.workload.attempt_timeout = self.stretched(scenario.workload.attempt_timeout);
         scenario.workload.op_timeout = self.stretched(scenario.workload.op_timeout);
 
