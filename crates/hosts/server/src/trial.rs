@@ -412,7 +412,8 @@ impl Trial<'_> {
         } else if self.description.log.roles.is_empty() {
             "no node reported a `role` event in which it is the leader"
         } else {
-            "no node logged a line that matches `leader` in [log]; correct the pattern, or remove it"
+            "no node logged a line that matches `leader` in [log]; correct the pattern, or remove it. \
+             If the line is missing from the log, make the server flush its output"
         };
         Err(Problem::new(text, longer).with_log_of(1))
     }

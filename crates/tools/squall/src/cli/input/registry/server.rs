@@ -164,8 +164,9 @@ fn try_out(path: &Path, color: Color) -> Result<Server, CommandError> {
     if let Error::Trial { run, .. } = &error
         && let Ok(trace) = save_trace(&described, path, described.name(), run)
     {
+        let why = if run.report.verdict.violations().is_empty() { "" } else { " --why" };
         return Err(CommandError::bad_input(format!(
-            "{error}\nsee all events with: {} inspect {}",
+            "{error}\nsee more with: {} inspect {}{why}",
             invocation::command_name(),
             trace.display()
         )));
