@@ -47,18 +47,19 @@ impl Simulator<'_> {
                 let previous = replicas.intersection(operator.previous_release());
                 let current = replicas.difference(previous);
                 replicas = std::cmp::max_by_key(previous, current, |nodes| nodes.len());
-
-                // The digests in Raft events are compared as they arrive.
-                let has_digests = replicas.iter().all(|id| checker.node_status(id).digest != 0);
-                (operator.can_compare() || has_digests) && replicas.len() > 1
+                operator.can_compare() && replicas.len() > 1
             }
             None => checker.has_compared_replicas(),
         };
 
+        // The digests in Raft events are compared as they arrive.
+        let has_digests =
+            replicas.len() > 1 && replicas.iter().all(|id| checker.node_status(id).digest != 0);
+
         let mut violations = checker.violations().iter();
         let outcome = if violations.any(|violation| violation.is_from(CheckId::Convergence)) {
             HealthOutcome::Violated
-        } else if is_compared {
+        } else if is_compared || has_digests {
             HealthOutcome::Met
         } else if replicas.len() < 2 {
             HealthOutcome::OneReplica
