@@ -11,6 +11,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use squall_assert::sometimes;
 
+/// The smallest unit that a power failure either preserves or loses.
+const SECTOR_BYTES: usize = 512;
+
 /// An append-only file of records.
 pub struct RecordFile(File);
 
@@ -37,7 +40,7 @@ impl RecordFile {
 
     /// Returns the records in the file at `path`, or an empty list if the file doesn't exist.
     ///
-    /// A crash can tear the last append, so an invalid last record is ignored. Any other invalid
+    /// A crash can tear the last append, so a torn last record is ignored. Any other invalid
     /// record means that durable data was corrupted, and causes an error.
     pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Vec<T>> {
         let bytes = match fs::read(path) {
@@ -53,9 +56,11 @@ impl RecordFile {
         }
 
         // `create` writes the first record atomically, so that one can't be torn.
-        if records.is_empty() || (0..rest.len()).any(|start| decode(&rest[start..]).is_some()) {
+        let offset = bytes.len() - rest.len();
+        let is_last = (0..rest.len()).all(|start| decode(&rest[start..]).is_none());
+        if records.is_empty() || !is_last || !is_torn(rest, offset) {
             let name = path.file_name().unwrap_or_default().display();
-            let message = format!("{name} is corrupt at byte {}", bytes.len() - rest.len());
+            let message = format!("{name} is corrupt at byte {offset}");
             return Err(io::Error::new(ErrorKind::InvalidData, message));
         }
 
@@ -76,6 +81,24 @@ fn decode(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (expected, bytes) = bytes.split_first_chunk()?;
     let (payload, rest) = bytes.split_at_checked(u32::from_le_bytes(*length) as usize)?;
     (checksum(length, payload) == *expected).then_some((payload, rest))
+}
+
+/// Returns whether a crash can explain the invalid record at the start of `bytes`, which are at
+/// `offset` in their file. A flipped bit must not pass for that, because the record may hold a vote.
+fn is_torn(bytes: &[u8], offset: usize) -> bool {
+    let Some((length, rest)) = bytes.split_first_chunk() else { return true };
+    let Some((expected, payload)) = rest.split_first_chunk() else { return true };
+
+    // The record may have lost its end, unless only its length is wrong.
+    let Some(excess) = payload.len().checked_sub(u32::from_le_bytes(*length) as usize) else {
+        return checksum(&(payload.len() as u32).to_le_bytes(), payload) != *expected;
+    };
+
+    // Otherwise, it must have lost a sector, which reads as zeros.
+    let record = &bytes[..bytes.len() - excess];
+    let (first, later) = record.split_at(record.len().min(SECTOR_BYTES - offset % SECTOR_BYTES));
+    let mut sectors = later.chunks(SECTOR_BYTES).chain([first]);
+    sectors.any(|sector| sector.iter().all(|byte| *byte == 0))
 }
 
 fn checksum(length: &[u8; 4], payload: &[u8]) -> [u8; 4] {
