@@ -131,8 +131,7 @@ impl Kernel {
             return errno(if id == INIT { EPERM } else { ESRCH });
         }
 
-        let info = SignalInfo::from_process(signal, call.process, self.user);
-        targets.into_iter().for_each(|id| self.send_signal(Target::Process(id), info));
+        targets.into_iter().for_each(|id| self.signal_process(id, signal, call.process));
         Ok(0)
     }
 

@@ -415,10 +415,7 @@ impl Kernel {
     /// Asks the main process to exit, as a service manager would.
     pub fn request_stop(&mut self) {
         self.is_stopping = true;
-        self.send_signal(
-            Target::Process(self.main),
-            SignalInfo::from_process(SIGTERM, INIT, self.user),
-        );
+        self.signal_process(self.main, SIGTERM, INIT);
     }
 
     /// Kills all processes at once, and closes their sockets.
@@ -554,10 +551,7 @@ impl Kernel {
             // A launch script has not passed the request on. The program still gets to shut down.
             self.find_parent_for_children(self.main, INIT);
             for id in others {
-                self.send_signal(
-                    Target::Process(id),
-                    SignalInfo::from_process(SIGTERM, INIT, self.user),
-                );
+                self.signal_process(id, SIGTERM, INIT);
             }
             return;
         }
@@ -607,10 +601,7 @@ impl Kernel {
             } else if let Some(child) = self.processes.get_mut(&id) {
                 child.family.parent = ancestor;
                 let signal = child.orphan_signal;
-                self.send_signal(
-                    Target::Process(id),
-                    SignalInfo::from_process(signal, exited, self.user),
-                );
+                self.signal_process(id, signal, exited);
             }
         }
     }

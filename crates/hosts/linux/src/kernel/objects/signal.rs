@@ -165,6 +165,11 @@ impl Thread {
 }
 
 impl Kernel {
+    /// Sends `signal` to the process `id`, as if `sender` had called `kill`.
+    pub(crate) fn signal_process(&mut self, id: ProcessId, signal: i32, sender: ProcessId) {
+        self.send_signal(Target::Process(id), SignalInfo::from_process(signal, sender, self.user));
+    }
+
     /// Sends a signal. Does nothing if the target doesn't exist or the signal is 0.
     ///
     /// A fatal signal ends its target at once, even if that has made the current call.
