@@ -44,7 +44,12 @@ const ROUTINE_PROBES: [i64; 3] = [libc::SYS_clone3, libc::SYS_rseq, libc::SYS_st
 
 /// An entry in the table of system calls. `Arguments` is a tuple of the handler's parameter types.
 trait Handler<Arguments> {
-    fn handle(&self, kernel: &mut Kernel, call: Call) -> CallResult;
+    /// The number of arguments that a method takes after the [`Call`], or 0 for any other entry.
+    const ARITY: usize = 0;
+
+    /// Handles `call` with the arguments `args`. They differ from `call.args` if the table has
+    /// supplied some of them.
+    fn handle(&self, kernel: &mut Kernel, call: Call, args: [u64; 6]) -> CallResult;
 
     fn is_traced(&self) -> bool {
         true
@@ -57,8 +62,11 @@ macro_rules! handler_with {
         where
             Method: Fn(&mut Kernel, Call, $($argument),*) -> CallResult,
         {
-            fn handle(&self, kernel: &mut Kernel, call: Call) -> CallResult {
-                self(kernel, call, $($argument::from_register(call.args[$index])),*)
+            const ARITY: usize = <[usize]>::len(&[$($index),*]);
+
+            #[allow(unused_variables, reason = "some methods take no arguments")]
+            fn handle(&self, kernel: &mut Kernel, call: Call, args: [u64; 6]) -> CallResult {
+                self(kernel, call, $($argument::from_register(args[$index])),*)
             }
         }
     };
@@ -71,6 +79,30 @@ handler_with!(A at 0, B at 1, C at 2);
 handler_with!(A at 0, B at 1, C at 2, D at 3);
 handler_with!(A at 0, B at 1, C at 2, D at 3, E at 4);
 handler_with!(A at 0, B at 1, C at 2, D at 3, E at 4, F at 5);
+
+/// An entry that passes `AT_FDCWD` to a handler, followed by the call's own arguments. For example,
+/// `mkdir(path, mode)` is `mkdirat(AT_FDCWD, path, mode)`.
+struct InCwd<H>(H);
+
+impl<Arguments, H: Handler<Arguments>> Handler<Arguments> for InCwd<H> {
+    fn handle(&self, kernel: &mut Kernel, call: Call, mut args: [u64; 6]) -> CallResult {
+        args.rotate_right(1);
+        args[0] = libc::AT_FDCWD as u64;
+        self.0.handle(kernel, call, args)
+    }
+}
+
+/// An entry that passes fixed flags as the last argument of a method. For example, `pipe(fds)` is
+/// `pipe2(fds, 0)`.
+struct WithFlags<Method>(Method, i32);
+
+impl<Arguments, Method: Handler<Arguments>> Handler<Arguments> for WithFlags<Method> {
+    fn handle(&self, kernel: &mut Kernel, call: Call, mut args: [u64; 6]) -> CallResult {
+        let WithFlags(method, flags) = self;
+        args[const { Method::ARITY - 1 }] = *flags as u64;
+        method.handle(kernel, call, args)
+    }
+}
 
 /// The treatment of a call that needs no handler of its own.
 enum Treatment {
@@ -88,7 +120,7 @@ enum Treatment {
 }
 
 impl Handler<Treatment> for Treatment {
-    fn handle(&self, kernel: &mut Kernel, call: Call) -> CallResult {
+    fn handle(&self, kernel: &mut Kernel, call: Call, _: [u64; 6]) -> CallResult {
         match *self {
             Treatment::Untraced => Err(Break::Native),
             Treatment::Returns(value) => Ok(value),

@@ -140,10 +140,6 @@ impl Kernel {
         Ok(0)
     }
 
-    pub(super) fn sys_pipe(&mut self, call: Call, fds: Pointer<[Fd; 2]>) -> CallResult {
-        self.sys_pipe2(call, fds, 0)
-    }
-
     pub(super) fn sys_pipe2(
         &mut self,
         call: Call,
@@ -173,10 +169,6 @@ impl Kernel {
             self.install(call, object, mode | flags)?;
         }
         Ok(0)
-    }
-
-    pub(super) fn sys_eventfd(&mut self, call: Call, count: u32) -> CallResult {
-        self.sys_eventfd2(call, count, 0)
     }
 
     pub(super) fn sys_eventfd2(&mut self, call: Call, count: u32, flags: i32) -> CallResult {

@@ -59,16 +59,6 @@ impl Staging {
 }
 
 impl Kernel {
-    pub(super) fn sys_execve(
-        &mut self,
-        call: Call,
-        path: Address,
-        arguments: Pointer<Address>,
-        environment: Address,
-    ) -> CallResult {
-        self.sys_execveat(call, AT_FDCWD, path, arguments, environment, 0)
-    }
-
     pub(super) fn sys_execveat(
         &mut self,
         call: Call,

@@ -181,20 +181,6 @@ impl Kernel {
 
 /// Inspecting and opening files.
 impl Kernel {
-    pub(super) fn sys_access(&mut self, call: Call, path: Address, mode: i32) -> CallResult {
-        self.sys_faccessat2(call, AT_FDCWD, path, mode, 0)
-    }
-
-    pub(super) fn sys_faccessat(
-        &mut self,
-        call: Call,
-        directory: Fd,
-        path: Address,
-        mode: i32,
-    ) -> CallResult {
-        self.sys_faccessat2(call, directory, path, mode, 0)
-    }
-
     pub(super) fn sys_faccessat2(
         &mut self,
         call: Call,
@@ -209,16 +195,6 @@ impl Kernel {
             Place::Host(path) => self.read_only_access(call, &path, mode),
             Place::Own(entry) => Ok(self.fs.check_access(entry.inode()?, mode).map(|()| 0)?),
         }
-    }
-
-    pub(super) fn sys_readlink(
-        &mut self,
-        call: Call,
-        path: Address,
-        buffer: Address,
-        capacity: i32,
-    ) -> CallResult {
-        self.sys_readlinkat(call, AT_FDCWD, path, buffer, capacity)
     }
 
     pub(super) fn sys_readlinkat(
@@ -241,24 +217,6 @@ impl Kernel {
         target.truncate(capacity as usize);
         call.memory.write_bytes(buffer, &target)?;
         Ok(target.len() as u64)
-    }
-
-    pub(super) fn sys_stat(
-        &mut self,
-        call: Call,
-        path: Address,
-        result: Pointer<Stat>,
-    ) -> CallResult {
-        self.sys_newfstatat(call, AT_FDCWD, path, result, 0)
-    }
-
-    pub(super) fn sys_lstat(
-        &mut self,
-        call: Call,
-        path: Address,
-        result: Pointer<Stat>,
-    ) -> CallResult {
-        self.sys_newfstatat(call, AT_FDCWD, path, result, AT_SYMLINK_NOFOLLOW)
     }
 
     pub(super) fn sys_newfstatat(
@@ -300,16 +258,6 @@ impl Kernel {
         self.status_at(call, &self.place(call, AT_FDCWD, path, Follow::Yes)?)?;
         call.memory.write(result, &file_system_status())?;
         Ok(0)
-    }
-
-    pub(super) fn sys_open(
-        &mut self,
-        call: Call,
-        path: Address,
-        flags: i32,
-        mode: u32,
-    ) -> CallResult {
-        self.sys_openat(call, AT_FDCWD, path, flags, mode)
     }
 
     pub(super) fn sys_creat(&mut self, call: Call, path: Address, mode: u32) -> CallResult {
@@ -397,10 +345,6 @@ impl Kernel {
         self.request_change(call, self.fs.create(&entry, kind, mode)?, Continuation::Success)
     }
 
-    pub(super) fn sys_mkdir(&mut self, call: Call, path: Address, mode: u32) -> CallResult {
-        self.sys_mkdirat(call, AT_FDCWD, path, mode)
-    }
-
     pub(super) fn sys_mkdirat(
         &mut self,
         call: Call,
@@ -410,10 +354,6 @@ impl Kernel {
     ) -> CallResult {
         let mode = mode & 0o1777 & !self.process(call).umask;
         self.create(call, directory, path, FileKind::Directory, mode)
-    }
-
-    pub(super) fn sys_mknod(&mut self, call: Call, path: Address, mode: u32) -> CallResult {
-        self.sys_mknodat(call, AT_FDCWD, path, mode)
     }
 
     pub(super) fn sys_mknodat(
@@ -447,14 +387,6 @@ impl Kernel {
         self.create(call, directory, path, FileKind::Symlink(target.into()), 0o777)
     }
 
-    pub(super) fn sys_unlink(&mut self, call: Call, path: Address) -> CallResult {
-        self.sys_unlinkat(call, AT_FDCWD, path, 0)
-    }
-
-    pub(super) fn sys_rmdir(&mut self, call: Call, path: Address) -> CallResult {
-        self.sys_unlinkat(call, AT_FDCWD, path, AT_REMOVEDIR)
-    }
-
     pub(super) fn sys_unlinkat(
         &mut self,
         call: Call,
@@ -470,17 +402,6 @@ impl Kernel {
 
     pub(super) fn sys_rename(&mut self, call: Call, from: Address, to: Address) -> CallResult {
         self.sys_renameat2(call, AT_FDCWD, from, AT_FDCWD, to, 0)
-    }
-
-    pub(super) fn sys_renameat(
-        &mut self,
-        call: Call,
-        from_directory: Fd,
-        from: Address,
-        to_directory: Fd,
-        to: Address,
-    ) -> CallResult {
-        self.sys_renameat2(call, from_directory, from, to_directory, to, 0)
     }
 
     pub(super) fn sys_renameat2(
@@ -536,10 +457,6 @@ impl Kernel {
         self.request_change(call, change, Continuation::Success)
     }
 
-    pub(super) fn sys_chmod(&mut self, call: Call, path: Address, mode: u32) -> CallResult {
-        self.sys_fchmodat(call, AT_FDCWD, path, mode)
-    }
-
     pub(super) fn sys_fchmodat(
         &mut self,
         call: Call,
@@ -550,26 +467,6 @@ impl Kernel {
         let entry = self.changeable(call, self.place(call, directory, path, Follow::Yes)?)?;
         let change = self.fs.set_permissions(entry.inode()?, mode)?;
         self.request_change(call, change, Continuation::Success)
-    }
-
-    pub(super) fn sys_chown(
-        &mut self,
-        call: Call,
-        path: Address,
-        user: u32,
-        group: u32,
-    ) -> CallResult {
-        self.sys_fchownat(call, AT_FDCWD, path, user, group, 0)
-    }
-
-    pub(super) fn sys_lchown(
-        &mut self,
-        call: Call,
-        path: Address,
-        user: u32,
-        group: u32,
-    ) -> CallResult {
-        self.sys_fchownat(call, AT_FDCWD, path, user, group, AT_SYMLINK_NOFOLLOW)
     }
 
     pub(super) fn sys_fchown(&mut self, call: Call, fd: Fd, user: u32, group: u32) -> CallResult {
@@ -601,15 +498,6 @@ impl Kernel {
             modified: Some(modified.saturating_mul(SECOND)),
         });
         self.set_times(call, self.place(call, AT_FDCWD, path, Follow::Yes)?, times)
-    }
-
-    pub(super) fn sys_utimes(
-        &mut self,
-        call: Call,
-        path: Address,
-        times: Pointer<[Timeval; 2]>,
-    ) -> CallResult {
-        self.sys_futimesat(call, AT_FDCWD, path, times)
     }
 
     pub(super) fn sys_futimesat(

@@ -84,15 +84,6 @@ impl Kernel {
         }
     }
 
-    pub(super) fn sys_signalfd(
-        &mut self,
-        call: Call,
-        fd: Fd,
-        set: Pointer<SignalSet>,
-    ) -> CallResult {
-        self.sys_signalfd4(call, fd, set, 0, 0)
-    }
-
     pub(super) fn sys_signalfd4(
         &mut self,
         call: Call,

@@ -224,16 +224,6 @@ impl Kernel {
         }
     }
 
-    pub(super) fn sys_accept(
-        &mut self,
-        call: Call,
-        fd: Fd,
-        address: Address,
-        len: Pointer<u32>,
-    ) -> CallResult {
-        self.sys_accept4(call, fd, address, len, 0)
-    }
-
     pub(super) fn sys_accept4(
         &mut self,
         call: Call,

@@ -1,17 +1,17 @@
 //! The number, name and handler of every system call of x86-64 Linux.
 
-use libc::{EINVAL, EOPNOTSUPP, EPERM};
+use libc::{AT_REMOVEDIR, AT_SYMLINK_NOFOLLOW, EINVAL, EOPNOTSUPP, EPERM};
 
-use super::Handler;
 use super::Treatment::{Fails, Missing, Optional, Returns, Untraced};
+use super::{Handler, InCwd, WithFlags};
 use crate::kernel::{Call, CallResult, Kernel};
 
 macro_rules! system_calls {
     ($($number:literal $name:ident => $handler:expr,)*) => {
         pub(super) fn handle(kernel: &mut Kernel, call: Call) -> CallResult {
             match call.number {
-                $($number => $handler.handle(kernel, call),)*
-                _ => Missing.handle(kernel, call),
+                $($number => $handler.handle(kernel, call, call.args),)*
+                _ => Missing.handle(kernel, call, call.args),
             }
         }
 
@@ -33,11 +33,11 @@ macro_rules! system_calls {
 system_calls! {
     0 read => Kernel::sys_read,
     1 write => Kernel::sys_write,
-    2 open => Kernel::sys_open,
+    2 open => InCwd(Kernel::sys_openat),
     3 close => Kernel::sys_close,
-    4 stat => Kernel::sys_stat,
+    4 stat => InCwd(WithFlags(Kernel::sys_newfstatat, 0)),
     5 fstat => Kernel::sys_fstat,
-    6 lstat => Kernel::sys_lstat,
+    6 lstat => InCwd(WithFlags(Kernel::sys_newfstatat, AT_SYMLINK_NOFOLLOW)),
     7 poll => Kernel::sys_poll,
     8 lseek => Kernel::sys_lseek,
     9 mmap => Kernel::sys_mmap,
@@ -52,8 +52,8 @@ system_calls! {
     18 pwrite64 => Kernel::sys_pwrite64,
     19 readv => Kernel::sys_readv,
     20 writev => Kernel::sys_writev,
-    21 access => Kernel::sys_access,
-    22 pipe => Kernel::sys_pipe,
+    21 access => InCwd(WithFlags(Kernel::sys_faccessat2, 0)),
+    22 pipe => WithFlags(Kernel::sys_pipe2, 0),
     23 select => Kernel::sys_select,
     24 sched_yield => Kernel::sys_sched_yield,
     25 mremap => Untraced,
@@ -74,7 +74,7 @@ system_calls! {
     40 sendfile => Kernel::sys_sendfile,
     41 socket => Kernel::sys_socket,
     42 connect => Kernel::sys_connect,
-    43 accept => Kernel::sys_accept,
+    43 accept => WithFlags(Kernel::sys_accept4, 0),
     44 sendto => Kernel::sys_sendto,
     45 recvfrom => Kernel::sys_recvfrom,
     46 sendmsg => Kernel::sys_sendmsg,
@@ -90,7 +90,7 @@ system_calls! {
     56 clone => Kernel::sys_clone,
     57 fork => Kernel::sys_fork,
     58 vfork => Kernel::sys_vfork,
-    59 execve => Kernel::sys_execve,
+    59 execve => InCwd(WithFlags(Kernel::sys_execveat, 0)),
     60 exit => Kernel::sys_exit,
     61 wait4 => Kernel::sys_wait4,
     62 kill => Kernel::sys_kill,
@@ -114,18 +114,18 @@ system_calls! {
     80 chdir => Kernel::sys_chdir,
     81 fchdir => Kernel::sys_fchdir,
     82 rename => Kernel::sys_rename,
-    83 mkdir => Kernel::sys_mkdir,
-    84 rmdir => Kernel::sys_rmdir,
+    83 mkdir => InCwd(Kernel::sys_mkdirat),
+    84 rmdir => InCwd(WithFlags(Kernel::sys_unlinkat, AT_REMOVEDIR)),
     85 creat => Kernel::sys_creat,
     86 link => Kernel::sys_link,
-    87 unlink => Kernel::sys_unlink,
+    87 unlink => InCwd(WithFlags(Kernel::sys_unlinkat, 0)),
     88 symlink => Kernel::sys_symlink,
-    89 readlink => Kernel::sys_readlink,
-    90 chmod => Kernel::sys_chmod,
+    89 readlink => InCwd(Kernel::sys_readlinkat),
+    90 chmod => InCwd(Kernel::sys_fchmodat),
     91 fchmod => Kernel::sys_fchmod,
-    92 chown => Kernel::sys_chown,
+    92 chown => InCwd(WithFlags(Kernel::sys_fchownat, 0)),
     93 fchown => Kernel::sys_fchown,
-    94 lchown => Kernel::sys_lchown,
+    94 lchown => InCwd(WithFlags(Kernel::sys_fchownat, AT_SYMLINK_NOFOLLOW)),
     95 umask => Kernel::sys_umask,
     96 gettimeofday => Kernel::sys_gettimeofday,
     97 getrlimit => Kernel::sys_getrlimit,
@@ -164,7 +164,7 @@ system_calls! {
     130 rt_sigsuspend => Kernel::sys_rt_sigsuspend,
     131 sigaltstack => Untraced,
     132 utime => Kernel::sys_utime,
-    133 mknod => Kernel::sys_mknod,
+    133 mknod => InCwd(Kernel::sys_mknodat),
     134 uselib => Missing,
     135 personality => Missing,
     136 ustat => Missing,
@@ -266,7 +266,7 @@ system_calls! {
     232 epoll_wait => Kernel::sys_epoll_wait,
     233 epoll_ctl => Kernel::sys_epoll_ctl,
     234 tgkill => Kernel::sys_tgkill,
-    235 utimes => Kernel::sys_utimes,
+    235 utimes => InCwd(Kernel::sys_futimesat),
     236 vserver => Missing,
     237 mbind => Optional,
     238 set_mempolicy => Optional,
@@ -295,12 +295,12 @@ system_calls! {
     261 futimesat => Kernel::sys_futimesat,
     262 newfstatat => Kernel::sys_newfstatat,
     263 unlinkat => Kernel::sys_unlinkat,
-    264 renameat => Kernel::sys_renameat,
+    264 renameat => WithFlags(Kernel::sys_renameat2, 0),
     265 linkat => Kernel::sys_linkat,
     266 symlinkat => Kernel::sys_symlinkat,
     267 readlinkat => Kernel::sys_readlinkat,
     268 fchmodat => Kernel::sys_fchmodat,
-    269 faccessat => Kernel::sys_faccessat,
+    269 faccessat => WithFlags(Kernel::sys_faccessat2, 0),
     270 pselect6 => Kernel::sys_pselect6,
     271 ppoll => Kernel::sys_ppoll,
     272 unshare => Fails(EPERM),
@@ -313,9 +313,9 @@ system_calls! {
     279 move_pages => Missing,
     280 utimensat => Kernel::sys_utimensat,
     281 epoll_pwait => Kernel::sys_epoll_pwait,
-    282 signalfd => Kernel::sys_signalfd,
+    282 signalfd => WithFlags(Kernel::sys_signalfd4, 0),
     283 timerfd_create => Kernel::sys_timerfd_create,
-    284 eventfd => Kernel::sys_eventfd,
+    284 eventfd => WithFlags(Kernel::sys_eventfd2, 0),
     285 fallocate => Kernel::sys_fallocate,
     286 timerfd_settime => Kernel::sys_timerfd_settime,
     287 timerfd_gettime => Kernel::sys_timerfd_gettime,
