@@ -26,7 +26,7 @@ const MAX_DURATION: Nanos = 1_000_000 * SECOND;
 const SYSTEM_DIRECTORIES: [&str; 5] = ["/usr/", "/lib", "/etc/", "/var/", "/run/"];
 
 /// The facts about a server that its runs depend on.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Calibration {
     /// The [checksum](Description::checksum) of the description that has passed the trial.
     pub(crate) description: Option<u32>,
@@ -92,26 +92,12 @@ impl Calibration {
     /// Returns the calibration for a server that has had no trial.
     pub(crate) fn assumed(description: &Description) -> Self {
         Calibration {
-            description: None,
-            programs: BTreeMap::new(),
             epoch: DEFAULT_EPOCH,
             timescale: description.election_timeout,
-            formation: 0,
-            first_start_steps: Vec::new(),
-            data_files: Vec::new(),
-            write_latency: 0,
             request_on_trial: Some(0),
-            common_operations: None,
-            usual_alarms: None,
-            usual_lines: None,
             binaries: description.programs.values().cloned().collect(),
-            missing_functions: None,
             spin_loops: description.spin_loops.iter().cloned().collect(),
-            usual_spins: BTreeSet::new(),
-            scenarios: BTreeMap::new(),
-            failed_runs: Vec::new(),
-            notes: BTreeSet::new(),
-            checksum: 0,
+            ..Calibration::default()
         }
     }
 

@@ -14,6 +14,7 @@ use super::{Change, FileSystem, Result, Volume, require};
 /// The number of a file or directory. It is never reused while the node runs.
 pub type InodeId = u64;
 
+#[derive(Default)]
 pub(super) struct Inode {
     pub(super) kind: FileKind,
     pub(super) permissions: u32,
@@ -49,13 +50,7 @@ impl Inode {
             created: now,
             modified: now,
             changed: now,
-            contents: FileContents::default(),
-            stored_len: 0,
-            memory: None,
-            entries: BTreeMap::new(),
-            names: Vec::new(),
-            stored_path: OnceCell::new(),
-            holders: Rc::default(),
+            ..Inode::default()
         }
     }
 

@@ -107,8 +107,9 @@ impl Credentials {
     }
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) enum SocketAddress {
+    #[default]
     Unspecified,
     Inet(SocketAddrV4),
     /// A path, a name that starts with a zero byte, or nothing for an unnamed socket.
@@ -297,7 +298,7 @@ impl Drop for Socket {
 }
 
 /// A datagram, or a piece of a stream.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Message {
     pub(crate) bytes: Vec<u8>,
     pub(crate) sender: SocketAddress,
@@ -308,11 +309,6 @@ pub(crate) struct Message {
 
 impl Message {
     pub(crate) fn new(bytes: Vec<u8>) -> Self {
-        Message {
-            bytes,
-            sender: SocketAddress::Unspecified,
-            descriptors: Vec::new(),
-            process: None,
-        }
+        Message { bytes, ..Message::default() }
     }
 }
