@@ -193,7 +193,7 @@ impl CoverageTracker {
             }
             EventKind::Disk { node, act, path, error, .. } => {
                 self.counts.hit_if(*error == Some(DiskError::Full), CoveragePoint::DiskFull);
-                on_disk_op(&mut self.nodes[*node], *act, path, self.files, &mut self.counts);
+                self.on_disk_op(*node, *act, path);
             }
             EventKind::Send { .. } | EventKind::Timer { .. } | EventKind::Attempt { .. } => {}
             EventKind::Receive { message, kind, .. } => {
@@ -241,7 +241,7 @@ impl CoverageTracker {
         raft_event: &RaftEvent,
         replicas: &PerNode<Replica>,
     ) {
-        let CoverageTracker { nodes, cluster, counts, last_ops, .. } = self;
+        let CoverageTracker { nodes, cluster, counts, .. } = self;
         let node = &mut nodes[id];
         let replica = &replicas[id];
 
@@ -259,9 +259,7 @@ impl CoverageTracker {
                     counts.hit_if(has_successor, CoveragePoint::ProposalAtDeposedLeader);
                 }
             }
-            RaftEvent::Read { request, path, .. } => {
-                on_read(id, node, request, path, last_ops, counts)
-            }
+            RaftEvent::Read { request, path, .. } => self.on_read(id, request, path),
             RaftEvent::Role { role, term, leader } => {
                 if std::mem::take(&mut node.is_recovering) {
                     node.recovered = replica.log.last_index();
@@ -269,7 +267,7 @@ impl CoverageTracker {
                     counts.hit_if(is_leaderless, CoveragePoint::RestartInElection);
                 }
                 node.is_rejoining &= leader == 0;
-                on_role(id, node, (role, term), replicas, cluster, counts);
+                self.on_role(id, role, term, replicas);
             }
             RaftEvent::Vote { .. } => node.has_unpersisted_vote = true,
             RaftEvent::Recovered { snapshot_index, .. } => {
@@ -278,14 +276,14 @@ impl CoverageTracker {
             RaftEvent::TornTail { .. } => counts.hit(CoveragePoint::TornTailDiscarded),
             RaftEvent::Conf { index, voters, outgoing, learners } => {
                 let conf = Configuration { index, voters, outgoing, learners };
-                on_configuration(id, conf, replicas, cluster, counts);
+                self.on_configuration(id, conf, replicas);
             }
             RaftEvent::SnapshotSent { to, .. } => {
                 node.snapshots_in_flight.insert(to);
                 counts.hit(CoveragePoint::SnapshotSent);
             }
             RaftEvent::SnapshotInstalled { index, .. } => {
-                on_snapshot_installed(node, replica, index, counts)
+                self.on_snapshot_installed(id, replica, index)
             }
             RaftEvent::Transfer { .. } => {}
             RaftEvent::TransferEnded { moved: true, .. } => {
@@ -303,9 +301,7 @@ impl CoverageTracker {
         let CoverageTracker { nodes, cluster, counts, last_ops, .. } = self;
         match &event.kind {
             EventKind::Invoke { id, op } => on_invoke(*id, op.is_read(), last_ops),
-            EventKind::Request { node, id } => {
-                on_request(*node, &nodes[*node], &replicas[*node], *id, last_ops, counts)
-            }
+            EventKind::Request { node, id } => self.on_request(*node, &replicas[*node], *id),
             EventKind::Return { outcome, .. } => {
                 let remembered = matches!(**outcome, Outcome::Ok { path: ReadPath::Session, .. });
                 counts.hit_if(remembered, CoveragePoint::RetryDeduplicated);
@@ -330,7 +326,7 @@ impl CoverageTracker {
             EventKind::Crash { node, during, lost_bytes, torn_writes, .. } => {
                 counts.hit_if(*torn_writes > 0, CoveragePoint::WriteTorn);
                 counts.hit_if(*lost_bytes > 0, CoveragePoint::UnsyncedLost);
-                on_crash(*node, *during, &nodes[*node], replicas, cluster, counts);
+                self.on_crash(*node, *during, replicas);
             }
             EventKind::Halt { node, reason, .. } => {
                 counts.hit_if(*reason == HaltReason::DiskFailed, CoveragePoint::HaltedByDisk);
@@ -355,81 +351,231 @@ impl CoverageTracker {
             _ => {}
         }
     }
-}
 
-/// Handles a change of a node's role, term or known leader.
-fn on_role(
-    id: NodeId,
-    node: &mut NodeCoverage,
-    (role, term): (Role, u64),
-    replicas: &PerNode<Replica>,
-    cluster: &mut ClusterCoverage,
-    counts: &mut HitCounts,
-) {
-    let old = replicas[id].role;
-    let old_term = std::mem::replace(&mut node.term, term);
+    /// Handles a change of a node's role, term or known leader.
+    fn on_role(&mut self, id: NodeId, role: Role, term: u64, replicas: &PerNode<Replica>) {
+        let old = replicas[id].role;
+        let old_term = std::mem::replace(&mut self.nodes[id].term, term);
 
-    if old == Role::Leader && role != Role::Leader {
-        on_step_down(id, term > old_term, cluster, counts);
+        if old == Role::Leader && role != Role::Leader {
+            self.on_step_down(id, term > old_term);
+        }
+
+        let gave_up = old == Role::PreCandidate && matches!(role, Role::Follower | Role::Learner);
+        self.counts.hit_if(gave_up && term == old_term, CoveragePoint::PreVoteRefused);
+
+        match role {
+            _ if (role, term) == (old, old_term) => {}
+            Role::Candidate => {
+                let last = self.cluster.candidate_term;
+                let is_second = term == last && others_in(role, id, replicas);
+                self.counts.hit_if(is_second, CoveragePoint::TwoCandidatesOneTerm);
+                self.counts.hit_if(
+                    term > last && last > self.cluster.leader_term,
+                    CoveragePoint::TermWithoutLeader,
+                );
+                self.cluster.candidate_term = last.max(term);
+            }
+            Role::Leader => {
+                self.nodes[id].first_of_term = NodeCoverage::NOT_YET;
+                self.nodes[id].last_appended_as_leader = 0;
+                self.counts.hit_if(others_in(role, id, replicas), CoveragePoint::TwoLeadersAtOnce);
+                self.on_elected(id, term);
+            }
+            _ => {}
+        }
     }
 
-    let gave_up = old == Role::PreCandidate && matches!(role, Role::Follower | Role::Learner);
-    counts.hit_if(gave_up && term == old_term, CoveragePoint::PreVoteRefused);
+    fn on_step_down(&mut self, id: NodeId, is_deposed: bool) {
+        self.cluster.lost_leader_while_joint |= !self.cluster.configuration.outgoing.is_empty();
+        let is_voter = self.cluster.configuration.all_voters().contains(id);
+        if is_deposed {
+            self.counts.hit(CoveragePoint::LeaderDeposed);
+        } else {
+            // A leader that was removed from the voters also steps down within its term, so exclude
+            // that case.
+            self.counts.hit_if(is_voter, CoveragePoint::LeaderLosesQuorum);
+        }
+    }
 
-    match role {
-        _ if (role, term) == (old, old_term) => {}
-        Role::Candidate => {
-            let last = cluster.candidate_term;
-            let is_second = term == last && others_in(role, id, replicas);
-            counts.hit_if(is_second, CoveragePoint::TwoCandidatesOneTerm);
+    fn on_elected(&mut self, id: NodeId, term: u64) {
+        let CoverageTracker { cluster, counts, .. } = self;
+        cluster.leader_term = cluster.leader_term.max(term);
+        let again = std::mem::take(&mut cluster.crashed_leader) == id;
+        counts.hit_if(again, CoveragePoint::CrashedLeaderLeadsAgain);
+
+        counts.hit_if(
+            counts.faults.is_any_active(&[FaultKind::Pause]),
+            CoveragePoint::ElectedInPause,
+        );
+        counts.hit_if(
+            counts.faults.is_any_active(&FaultKind::CLOCK),
+            CoveragePoint::ElectedUnderClockFault,
+        );
+    }
+
+    /// Handles a node installing a snapshot from the leader.
+    fn on_snapshot_installed(&mut self, id: NodeId, replica: &Replica, index: u64) {
+        let node = &mut self.nodes[id];
+        let counts = &mut self.counts;
+        let last = replica.log.last_index();
+        node.installs += 1;
+
+        counts.hit(CoveragePoint::SnapshotInstalled);
+        counts.hit_if(counts.faults.is_partitioned(), CoveragePoint::SnapshotInstalledInPartition);
+        counts.hit_if(node.installs > 1, CoveragePoint::SnapshotInstalledTwice);
+        counts.hit_if(last > replica.commit, CoveragePoint::SnapshotReplacesTail);
+        counts.hit_if(last > index, CoveragePoint::SnapshotShortensLog);
+        counts.hit_if(last == 0, CoveragePoint::NewcomerInstallsSnapshot);
+
+        node.last_appended_as_leader = 0;
+        node.recovered = 0;
+        node.last_config_index = 0;
+    }
+
+    fn on_crash(&mut self, id: NodeId, during: Option<EffectKind>, replicas: &PerNode<Replica>) {
+        let CoverageTracker { nodes, cluster, counts, .. } = self;
+        let node = &nodes[id];
+        let replica = &replicas[id];
+
+        counts.hit_if(during == Some(EffectKind::Sync), CoveragePoint::CrashInSync);
+        let renames = during == Some(EffectKind::Rename) || node.file == SnapshotSave::Renamed;
+        counts.hit_if(renames, CoveragePoint::CrashInRename);
+        counts.hit_if(node.file == SnapshotSave::Written, CoveragePoint::CrashInSnapshotFile);
+        counts.hit_if(
+            node.file == SnapshotSave::Unreferenced,
+            CoveragePoint::CrashBeforeSnapshotMark,
+        );
+
+        counts.hit_if(node.is_rejoining, CoveragePoint::CrashBeforeRejoining);
+        counts.hit_if(replica.role == Role::Candidate, CoveragePoint::CandidateCrashes);
+        counts.hit_if(node.has_unpersisted_vote, CoveragePoint::CrashBetweenVoteAndSync);
+
+        if replica.role == Role::Leader {
+            counts.hit_if(node.is_unsynced, CoveragePoint::LeaderCrashesBeforeSync);
             counts.hit_if(
-                term > last && last > cluster.leader_term,
-                CoveragePoint::TermWithoutLeader,
+                node.last_config_index > replica.commit,
+                CoveragePoint::LeaderCrashesInChange,
             );
-            cluster.candidate_term = last.max(term);
+            counts
+                .hit_if(!node.snapshots_in_flight.is_empty(), CoveragePoint::SnapshotSenderCrashes);
+            let is_ahead =
+                replicas.iter().all(|(n, other)| n == id || other.commit < replica.commit);
+            counts.hit_if(is_ahead, CoveragePoint::LeaderCrashesWithCommit);
+            if node.term == cluster.leader_term {
+                cluster.crashed_leader = id;
+            }
         }
-        Role::Leader => {
-            node.first_of_term = NodeCoverage::NOT_YET;
-            node.last_appended_as_leader = 0;
-            counts.hit_if(others_in(role, id, replicas), CoveragePoint::TwoLeadersAtOnce);
-            on_elected(id, term, cluster, counts);
+
+        on_stop(replica, cluster);
+
+        let voters = cluster.configuration.all_voters();
+        if voters.contains(id) {
+            let live: NodeSet = replicas
+                .iter()
+                .filter(|(n, other)| *n != id && other.live)
+                .map(|(n, _)| n)
+                .collect();
+            counts.hit_if(!cluster.configuration.has_quorum(live), CoveragePoint::QuorumDown);
+            counts.hit_if(voters.intersection(live).is_empty(), CoveragePoint::AllDown);
         }
-        _ => {}
+    }
+
+    /// Tracks unsynced log writes and the progress of snapshot files as disk operations complete.
+    fn on_disk_op(&mut self, id: NodeId, act: EffectKind, path: &str) {
+        let node = &mut self.nodes[id];
+        if path.starts_with(self.files.log) {
+            match act {
+                Append | Write => node.is_unsynced = true,
+                Sync => {
+                    node.is_unsynced = false;
+                    if node.file == SnapshotSave::Unreferenced {
+                        node.file = SnapshotSave::None;
+                    }
+                }
+                // Files that recovery removes are leftovers, not compacted segments.
+                Remove => self.counts.hit_if(!node.is_recovering, CoveragePoint::SegmentReleased),
+                _ => {}
+            }
+        } else if path.starts_with(self.files.snapshot) {
+            node.file = match act {
+                Append | Write => SnapshotSave::Written,
+                Rename => SnapshotSave::Renamed,
+                SyncDir if node.file == SnapshotSave::Renamed => SnapshotSave::Unreferenced,
+                _ => node.file,
+            };
+        }
+    }
+
+    /// Handles a node receiving a request.
+    fn on_request(&mut self, id: NodeId, replica: &Replica, op: OpId) {
+        let Some(last) = current_op(op, &mut self.last_ops) else { return };
+        last.node = id;
+        last.term = self.nodes[id].term;
+
+        let waits = replica.role == Role::Leader && replica.commit < self.nodes[id].first_of_term;
+        self.counts.hit_if(last.is_read && waits, CoveragePoint::ReadBeforeFirstCommit);
+    }
+
+    /// Handles a node serving a read.
+    fn on_read(&mut self, id: NodeId, request: RequestId, path: ReadPath) {
+        self.counts.hit_if(path == ReadPath::Lease, CoveragePoint::LeaseRead);
+        self.counts.hit_if(path == ReadPath::FollowerReadIndex, CoveragePoint::FollowerRead);
+
+        if !matches!(path, ReadPath::ReadIndex | ReadPath::FollowerReadIndex) {
+            return;
+        }
+        if let Some(last) = current_op(OpId::from_request_id(request), &mut self.last_ops) {
+            let is_later = last.node == id && last.term > 0 && last.term != self.nodes[id].term;
+            self.counts.hit_if(is_later, CoveragePoint::ReadAcrossLeaders);
+        }
+    }
+
+    /// Handles a node adopting a configuration.
+    fn on_configuration(&mut self, id: NodeId, conf: Configuration, replicas: &PerNode<Replica>) {
+        if conf.index == 0 {
+            return;
+        }
+
+        let leads = replicas[id].role == Role::Leader;
+        let is_voter = conf.all_voters().contains(id);
+        self.counts.hit_if(leads && !is_voter, CoveragePoint::LeaderRemoved);
+
+        if conf.index > self.cluster.configuration.index {
+            self.on_new_configuration(conf, replicas);
+        }
+    }
+
+    /// Handles the first report of a configuration by any node.
+    fn on_new_configuration(&mut self, conf: Configuration, replicas: &PerNode<Replica>) {
+        let CoverageTracker { cluster, counts, .. } = self;
+        counts.hit_if(counts.faults.is_partitioned(), CoveragePoint::ChangeInPartition);
+
+        let was_joint = !cluster.configuration.outgoing.is_empty();
+        if conf.outgoing.is_empty() {
+            counts.hit_if(was_joint, CoveragePoint::JointLeft);
+            counts.hit_if(
+                was_joint && cluster.lost_leader_while_joint,
+                CoveragePoint::JointSurvivesLeader,
+            );
+            cluster.lost_leader_while_joint = false;
+        } else {
+            counts.hit_if(!was_joint, CoveragePoint::JointEntered);
+        }
+
+        for promoted in cluster.configuration.learners.intersection(conf.voters).iter() {
+            counts.hit(CoveragePoint::LearnerPromoted);
+            let lags = replicas[promoted].log.last_index() + MIN_LEARNER_LAG <= conf.index;
+            counts.hit_if(lags, CoveragePoint::LaggingLearnerPromoted);
+        }
+
+        cluster.configuration = conf;
     }
 }
 
 /// Returns `true` if a running node other than `id` has the given role.
 fn others_in(role: Role, id: NodeId, replicas: &PerNode<Replica>) -> bool {
     replicas.iter().any(|(other, replica)| other != id && replica.live && replica.role == role)
-}
-
-fn on_step_down(
-    id: NodeId,
-    is_deposed: bool,
-    cluster: &mut ClusterCoverage,
-    counts: &mut HitCounts,
-) {
-    cluster.lost_leader_while_joint |= !cluster.configuration.outgoing.is_empty();
-    let is_voter = cluster.configuration.all_voters().contains(id);
-    if is_deposed {
-        counts.hit(CoveragePoint::LeaderDeposed);
-    } else {
-        // A leader that was removed from the voters also steps down within its term, so exclude
-        // that case.
-        counts.hit_if(is_voter, CoveragePoint::LeaderLosesQuorum);
-    }
-}
-
-fn on_elected(id: NodeId, term: u64, cluster: &mut ClusterCoverage, counts: &mut HitCounts) {
-    cluster.leader_term = cluster.leader_term.max(term);
-    let again = std::mem::take(&mut cluster.crashed_leader) == id;
-    counts.hit_if(again, CoveragePoint::CrashedLeaderLeadsAgain);
-
-    counts.hit_if(counts.faults.is_any_active(&[FaultKind::Pause]), CoveragePoint::ElectedInPause);
-    counts.hit_if(
-        counts.faults.is_any_active(&FaultKind::CLOCK),
-        CoveragePoint::ElectedUnderClockFault,
-    );
 }
 
 #[inline]
@@ -467,106 +613,10 @@ fn on_truncate(node: &mut NodeCoverage, from: u64, counts: &mut HitCounts) {
     }
 }
 
-/// Handles a node installing a snapshot from the leader.
-fn on_snapshot_installed(
-    node: &mut NodeCoverage,
-    replica: &Replica,
-    index: u64,
-    counts: &mut HitCounts,
-) {
-    let last = replica.log.last_index();
-    node.installs += 1;
-
-    counts.hit(CoveragePoint::SnapshotInstalled);
-    counts.hit_if(counts.faults.is_partitioned(), CoveragePoint::SnapshotInstalledInPartition);
-    counts.hit_if(node.installs > 1, CoveragePoint::SnapshotInstalledTwice);
-    counts.hit_if(last > replica.commit, CoveragePoint::SnapshotReplacesTail);
-    counts.hit_if(last > index, CoveragePoint::SnapshotShortensLog);
-    counts.hit_if(last == 0, CoveragePoint::NewcomerInstallsSnapshot);
-
-    node.last_appended_as_leader = 0;
-    node.recovered = 0;
-    node.last_config_index = 0;
-}
-
-fn on_crash(
-    id: NodeId,
-    during: Option<EffectKind>,
-    node: &NodeCoverage,
-    replicas: &PerNode<Replica>,
-    cluster: &mut ClusterCoverage,
-    counts: &mut HitCounts,
-) {
-    let replica = &replicas[id];
-
-    counts.hit_if(during == Some(EffectKind::Sync), CoveragePoint::CrashInSync);
-    let renames = during == Some(EffectKind::Rename) || node.file == SnapshotSave::Renamed;
-    counts.hit_if(renames, CoveragePoint::CrashInRename);
-    counts.hit_if(node.file == SnapshotSave::Written, CoveragePoint::CrashInSnapshotFile);
-    counts.hit_if(node.file == SnapshotSave::Unreferenced, CoveragePoint::CrashBeforeSnapshotMark);
-
-    counts.hit_if(node.is_rejoining, CoveragePoint::CrashBeforeRejoining);
-    counts.hit_if(replica.role == Role::Candidate, CoveragePoint::CandidateCrashes);
-    counts.hit_if(node.has_unpersisted_vote, CoveragePoint::CrashBetweenVoteAndSync);
-
-    if replica.role == Role::Leader {
-        counts.hit_if(node.is_unsynced, CoveragePoint::LeaderCrashesBeforeSync);
-        counts
-            .hit_if(node.last_config_index > replica.commit, CoveragePoint::LeaderCrashesInChange);
-        counts.hit_if(!node.snapshots_in_flight.is_empty(), CoveragePoint::SnapshotSenderCrashes);
-        let is_ahead = replicas.iter().all(|(n, other)| n == id || other.commit < replica.commit);
-        counts.hit_if(is_ahead, CoveragePoint::LeaderCrashesWithCommit);
-        if node.term == cluster.leader_term {
-            cluster.crashed_leader = id;
-        }
-    }
-
-    on_stop(replica, cluster);
-
-    let voters = cluster.configuration.all_voters();
-    if voters.contains(id) {
-        let live: NodeSet =
-            replicas.iter().filter(|(n, other)| *n != id && other.live).map(|(n, _)| n).collect();
-        counts.hit_if(!cluster.configuration.has_quorum(live), CoveragePoint::QuorumDown);
-        counts.hit_if(voters.intersection(live).is_empty(), CoveragePoint::AllDown);
-    }
-}
-
 /// Handles a node that has crashed, halted or panicked.
 fn on_stop(replica: &Replica, cluster: &mut ClusterCoverage) {
     let is_joint = !cluster.configuration.outgoing.is_empty();
     cluster.lost_leader_while_joint |= is_joint && replica.role == Role::Leader;
-}
-
-/// Tracks unsynced log writes and the progress of snapshot files as disk operations complete.
-fn on_disk_op(
-    node: &mut NodeCoverage,
-    act: EffectKind,
-    path: &str,
-    files: FilePrefixes,
-    counts: &mut HitCounts,
-) {
-    if path.starts_with(files.log) {
-        match act {
-            Append | Write => node.is_unsynced = true,
-            Sync => {
-                node.is_unsynced = false;
-                if node.file == SnapshotSave::Unreferenced {
-                    node.file = SnapshotSave::None;
-                }
-            }
-            // Files that recovery removes are leftovers, not compacted segments.
-            Remove => counts.hit_if(!node.is_recovering, CoveragePoint::SegmentReleased),
-            _ => {}
-        }
-    } else if path.starts_with(files.snapshot) {
-        node.file = match act {
-            Append | Write => SnapshotSave::Written,
-            Rename => SnapshotSave::Renamed,
-            SyncDir if node.file == SnapshotSave::Renamed => SnapshotSave::Unreferenced,
-            _ => node.file,
-        };
-    }
 }
 
 /// Records a client's new operation.
@@ -578,99 +628,10 @@ fn on_invoke(id: OpId, is_read: bool, last_ops: &mut Vec<LastOperation>) {
     last_ops[client] = LastOperation { number: id.number, is_read, node: 0, term: 0 };
 }
 
-/// Handles a node receiving a request.
-fn on_request(
-    id: NodeId,
-    node: &NodeCoverage,
-    replica: &Replica,
-    op: OpId,
-    last_ops: &mut [LastOperation],
-    counts: &mut HitCounts,
-) {
-    let Some(last) = current_op(op, last_ops) else { return };
-    last.node = id;
-    last.term = node.term;
-
-    let waits = replica.role == Role::Leader && replica.commit < node.first_of_term;
-    counts.hit_if(last.is_read && waits, CoveragePoint::ReadBeforeFirstCommit);
-}
-
-/// Handles a node serving a read.
-fn on_read(
-    id: NodeId,
-    node: &NodeCoverage,
-    request: RequestId,
-    path: ReadPath,
-    last_ops: &mut [LastOperation],
-    counts: &mut HitCounts,
-) {
-    counts.hit_if(path == ReadPath::Lease, CoveragePoint::LeaseRead);
-    counts.hit_if(path == ReadPath::FollowerReadIndex, CoveragePoint::FollowerRead);
-
-    if !matches!(path, ReadPath::ReadIndex | ReadPath::FollowerReadIndex) {
-        return;
-    }
-    if let Some(last) = current_op(OpId::from_request_id(request), last_ops) {
-        let is_later = last.node == id && last.term > 0 && last.term != node.term;
-        counts.hit_if(is_later, CoveragePoint::ReadAcrossLeaders);
-    }
-}
-
 /// Returns the record for `op` if it is still its client's latest operation.
 fn current_op(op: OpId, last_ops: &mut [LastOperation]) -> Option<&mut LastOperation> {
     let last = last_ops.get_mut(usize::try_from(op.client).ok()?)?;
     (last.number == op.number).then_some(last)
-}
-
-/// Handles a node adopting a configuration.
-fn on_configuration(
-    id: NodeId,
-    conf: Configuration,
-    replicas: &PerNode<Replica>,
-    cluster: &mut ClusterCoverage,
-    counts: &mut HitCounts,
-) {
-    if conf.index == 0 {
-        return;
-    }
-
-    let leads = replicas[id].role == Role::Leader;
-    let is_voter = conf.all_voters().contains(id);
-    counts.hit_if(leads && !is_voter, CoveragePoint::LeaderRemoved);
-
-    if conf.index > cluster.configuration.index {
-        on_new_configuration(conf, replicas, cluster, counts);
-    }
-}
-
-/// Handles the first report of a configuration by any node.
-fn on_new_configuration(
-    conf: Configuration,
-    replicas: &PerNode<Replica>,
-    cluster: &mut ClusterCoverage,
-    counts: &mut HitCounts,
-) {
-    counts.hit_if(counts.faults.is_partitioned(), CoveragePoint::ChangeInPartition);
-
-    let was_joint = !cluster.configuration.outgoing.is_empty();
-    if conf.outgoing.is_empty() {
-        counts.hit_if(was_joint, CoveragePoint::JointLeft);
-        counts.hit_if(
-            was_joint && cluster.lost_leader_while_joint,
-            CoveragePoint::JointSurvivesLeader,
-        );
-        cluster.lost_leader_while_joint = false;
-    } else {
-        counts.hit_if(!was_joint, CoveragePoint::JointEntered);
-    }
-
-    for promoted in cluster.configuration.learners.intersection(conf.voters).iter() {
-        counts.hit(CoveragePoint::LearnerPromoted);
-        let lags = replicas[promoted].log.last_index() + MIN_LEARNER_LAG <= conf.index;
-        counts.hit_if(lags, CoveragePoint::LaggingLearnerPromoted);
-    }
-
-    cluster.configuration = conf;
 }
 
 /// Tracks which kinds of fault are active.
