@@ -229,16 +229,6 @@ impl LinkSets {
         self.layers.iter().filter(move |(_, links)| links.get(from, to)).map(|(fault, _)| *fault)
     }
 
-    /// Returns the number of faults.
-    pub(super) fn len(&self) -> usize {
-        self.layers.len()
-    }
-
-    /// Returns `true` if `fault` affects the link from `from` to `to`.
-    pub(super) fn holds(&self, fault: u32, from: u64, to: u64) -> bool {
-        self.layers.iter().any(|(other, matrix)| *other == fault && matrix.get(from, to))
-    }
-
     pub(super) fn add(&mut self, fault: u32, pairs: impl IntoIterator<Item = (u64, u64)>) {
         let position = self.layers.iter().position(|&(other, _)| other == fault);
         let position = position.unwrap_or_else(|| {
@@ -332,27 +322,27 @@ impl Matrix {
 /// The active clogs, which are faults that hold a link's messages and deliver them later. A link
 /// that several faults clog is released when the last of them ends.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Clogs {
-    /// The links that each fault clogs.
-    links: LinkSets,
-    /// The end time of each fault.
-    ends: Vec<(u32, Nanos)>,
+pub(super) struct Clogs(Vec<Clog>);
+
+/// The links that one fault clogs, and the time at which they are free again.
+#[derive(Clone, Debug)]
+struct Clog {
+    fault: u32,
+    links: Matrix,
+    end: Nanos,
 }
 
 impl Clogs {
     /// Returns the faults that clog the link.
     pub(super) fn faults_on(&self, from: u64, to: u64) -> impl Iterator<Item = u32> {
-        self.links.faults_on(from, to)
+        self.0.iter().filter(move |clog| clog.links.get(from, to)).map(|clog| clog.fault)
     }
 
     /// Returns the time at which the link stops holding back messages, or 0 if it isn't clogged.
     #[inline]
     pub(super) fn free_at(&self, from: u64, to: u64) -> Nanos {
-        if self.ends.is_empty() {
-            return 0;
-        }
-        let clogging = self.ends.iter().filter(|(fault, _)| self.links.holds(*fault, from, to));
-        clogging.map(|&(_, end)| end).max().unwrap_or(0)
+        let clogging = self.0.iter().filter(|clog| clog.links.get(from, to));
+        clogging.map(|clog| clog.end).max().unwrap_or(0)
     }
 
     pub(super) fn add(
@@ -361,23 +351,17 @@ impl Clogs {
         pairs: impl IntoIterator<Item = (u64, u64)>,
         end: Nanos,
     ) {
-        let known = self.ends.iter().find(|&&(other, _)| other == fault);
+        let known = self.0.iter().find(|clog| clog.fault == fault).map(|clog| (fault, clog.end));
         assert!(
             known.is_none(),
             "fault {fault} cannot clog until {end}: it already has the clog {known:?}"
         );
 
-        self.ends.push((fault, end));
-        self.links.add(fault, pairs);
+        self.0.push(Clog { fault, links: Matrix::of(&Vec::from_iter(pairs)), end });
     }
 
     pub(super) fn remove(&mut self, fault: u32) {
-        self.ends.retain(|&(other, _)| other != fault);
-        self.links.remove(fault);
-
-        let clogs = self.ends.len();
-        let layers = self.links.len();
-        assert!(clogs == layers, "{clogs} clogs have an end time, but {layers} have links");
+        self.0.retain(|clog| clog.fault != fault);
     }
 }
 
