@@ -31,45 +31,20 @@ use crate::check_id::{CheckCategory, CheckId};
 #[serde(try_from = "String")]
 pub struct Signature(String);
 
-/// An earlier event that makes many servers fail in one way or another.
-///
-/// Such failures are common, and would hide rarer ones with the same signature. A violation therefore
-/// lists its circumstances, and a known failure can require one. A circumstance is not a proven cause.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    Deserialize,
-    schemars::JsonSchema,
-)]
-#[serde(rename_all = "kebab-case")]
-pub enum Circumstance {
-    /// A node's first start was interrupted.
-    FirstStart,
-    /// A process has read a damaged file.
-    Damage,
-    /// A process has received a disk error.
-    DiskError,
-}
-
-impl Circumstance {
-    /// Every circumstance.
-    pub const ALL: [Self; 3] = [Self::FirstStart, Self::Damage, Self::DiskError];
-
-    /// Returns the name that traces and known failures use, such as `first-start`.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::FirstStart => "first-start",
-            Self::Damage => "damage",
-            Self::DiskError => "disk-error",
-        }
+squall_system::named! {
+    /// An earlier event that makes many servers fail in one way or another.
+    ///
+    /// Such failures are common, and would hide rarer ones with the same signature. A violation therefore
+    /// lists its circumstances, and a known failure can require one. A circumstance is not a proven cause.
+    #[derive(Hash, Serialize, Deserialize, schemars::JsonSchema)]
+    #[serde(rename_all = "kebab-case")]
+    pub enum Circumstance {
+        /// A node's first start was interrupted.
+        FirstStart = "first-start",
+        /// A process has read a damaged file.
+        Damage = "damage",
+        /// A process has received a disk error.
+        DiskError = "disk-error",
     }
 }
 
