@@ -28,13 +28,13 @@ pub fn release_op(key: Key) -> Op {
 /// Returns whether `op` acquires a lock.
 #[must_use]
 pub fn is_acquire(op: &Op) -> bool {
-    is_change(op, UNLOCKED_VALUE, LOCKED_VALUE)
+    *op == acquire_op(op.key().clone())
 }
 
 /// Returns whether `op` releases a lock.
 #[must_use]
 pub fn is_release(op: &Op) -> bool {
-    is_change(op, LOCKED_VALUE, UNLOCKED_VALUE)
+    *op == release_op(op.key().clone())
 }
 
 /// Returns the initial state of a lock: the user-specified state in `text`, or free by default.
@@ -43,9 +43,4 @@ pub(super) fn initial(text: Option<&str>) -> Result<Value, HistoryFileError> {
         state @ (UNLOCKED_VALUE | LOCKED_VALUE) => Ok(Value::copy_from_slice(state)),
         _ => Err(invalid_initial("a mutex is either `free` or `held`")),
     }
-}
-
-fn is_change(op: &Op, from: &[u8], to: &[u8]) -> bool {
-    let Op::Cas { expect, value, .. } = op else { return false };
-    expect.as_deref() == Some(from) && value == to
 }
