@@ -144,16 +144,9 @@ impl FromStr for LogFilter {
 }
 
 /// The error returned when parsing a [`LogFilter`] that contains an unknown level.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown log level `{0}`; expected off, error, warn, info, debug or trace")]
 pub struct ParseFilterError(String);
-
-impl fmt::Display for ParseFilterError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "unknown log level `{}`; expected off, error, warn, info, debug or trace", self.0)
-    }
-}
-
-impl std::error::Error for ParseFilterError {}
 
 type Callback<T> = Arc<dyn Fn(&T) + Send + Sync>;
 

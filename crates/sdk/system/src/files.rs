@@ -1,6 +1,5 @@
 //! The paths and kinds of files, and the errors and faults of a disk.
 
-use std::fmt;
 use std::sync::Arc;
 
 use crate::contents::FileContents;
@@ -55,18 +54,6 @@ pub struct StoredFile {
     pub same_as: Option<usize>,
 }
 
-impl fmt::Display for DiskError {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(match self {
-            DiskError::NotFound => "no such file (ENOENT)",
-            DiskError::Io => "I/O error (EIO)",
-            DiskError::Full => "no space left on device (ENOSPC)",
-        })
-    }
-}
-
-impl std::error::Error for DiskError {}
-
 impl DiskError {
     /// Returns whether `message` names an I/O error or a full disk, as the C library, a language's
     /// runtime or SQLite would.
@@ -117,12 +104,16 @@ pub fn copy_range(content: &[u8], offset: u64, buffer: &mut [u8]) -> usize {
 
 crate::named! {
     /// An error returned by a disk operation.
+    #[derive(thiserror::Error)]
     pub enum DiskError {
         /// An I/O error (EIO).
+        #[error("I/O error (EIO)")]
         Io = "EIO",
         /// The disk is full (ENOSPC).
+        #[error("no space left on device (ENOSPC)")]
         Full = "ENOSPC",
         /// The file to rename, truncate or sync doesn't exist (ENOENT).
+        #[error("no such file (ENOENT)")]
         NotFound = "ENOENT",
     }
 }

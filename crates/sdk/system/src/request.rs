@@ -123,7 +123,8 @@ pub enum Response {
 }
 
 /// The reason why a request was rejected. A rejected request is guaranteed to have had no effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("the request was refused: {}", self.name())]
 #[non_exhaustive]
 pub enum Refusal {
     /// The node is not the leader.
@@ -154,14 +155,6 @@ pub enum Refusal {
     /// A key or value exceeds the size limit.
     TooLarge,
 }
-
-impl std::fmt::Display for Refusal {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "the request was refused: {}", self.name())
-    }
-}
-
-impl std::error::Error for Refusal {}
 
 impl Refusal {
     /// Returns the name used in traces and histories.
