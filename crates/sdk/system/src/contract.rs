@@ -307,13 +307,8 @@ impl LinkContract {
     };
 
     /// Links that deliver every message exactly once and in order.
-    pub const STREAMS: LinkContract = LinkContract {
-        loss: false,
-        duplicates: false,
-        reordering: false,
-        max_message_bytes: u32::MAX,
-        _non_exhaustive: (),
-    };
+    pub const STREAMS: LinkContract =
+        LinkContract { loss: false, duplicates: false, reordering: false, ..Self::DATAGRAMS };
 }
 
 impl Capabilities {

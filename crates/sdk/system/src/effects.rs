@@ -568,11 +568,7 @@ fn pending_changes<'a, M>(
                 changes.push(effect);
             }
             Effect::Rename { from, to } if *to == name => name = from.clone(),
-            Effect::Rename { from, .. } if *from == name => {
-                exists_on_disk = false;
-                break;
-            }
-            Effect::Remove { path } if *path == name => {
+            Effect::Rename { from: path, .. } | Effect::Remove { path } if *path == name => {
                 exists_on_disk = false;
                 break;
             }
