@@ -113,17 +113,13 @@ impl Timeline<'_> {
             EventKind::Drop { message, .. } if !is_heartbeat(event) => {
                 self.instant(at, message_track(message.from), &event.kind)
             }
-            EventKind::Invoke { id, .. } => {
-                self.async_event(at, "b", "operation", id.to_string(), event)
-            }
-            EventKind::Return { id, .. } => {
-                self.async_event(at, "e", "operation", id.to_string(), event)
-            }
+            EventKind::Invoke { id, .. } => self.span("b", "operation", id.to_string(), event),
+            EventKind::Return { id, .. } => self.span("e", "operation", id.to_string(), event),
             EventKind::FaultStart { fault, .. } => {
-                self.async_event(at, "b", "fault", format!("f{fault}"), event)
+                self.span("b", "fault", format!("f{fault}"), event)
             }
             EventKind::FaultEnd { fault, .. } => {
-                self.async_event(at, "e", "fault", format!("f{fault}"), event)
+                self.span("e", "fault", format!("f{fault}"), event)
             }
             EventKind::Violation { .. } => self.instant(at, GLOBAL_TRACK, &event.kind),
             _ => Ok(()),
@@ -164,19 +160,13 @@ impl Timeline<'_> {
         self.put(at, end, arrow)
     }
 
-    fn async_event(
-        &mut self,
-        at: Nanos,
-        end: &str,
-        category: &str,
-        id: String,
-        event: &Event,
-    ) -> io::Result<()> {
+    /// Writes one end of an operation or a fault, as an async event.
+    fn span(&mut self, end: &str, category: &str, id: String, event: &Event) -> io::Result<()> {
         // Viewers pair the two ends of an async event by name, so the description goes into `args`.
         let args = json!({ "what": text::describe_event(&event.kind) });
         let fields =
             json!({ "name": id, "cat": category, "id": id, "tid": GLOBAL_TRACK, "args": args });
-        self.put(at, end, fields)
+        self.put(event.at, end, fields)
     }
 }
 

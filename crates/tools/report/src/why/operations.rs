@@ -261,8 +261,7 @@ fn served_after_absence(trace: Trace<'_>, read: &Completed<'_>) -> Option<Fact> 
 
 /// Returns `true` if a node becomes the leader in `event`.
 pub(super) fn is_election(event: &Event) -> bool {
-    has_role(event, Role::Leader)
-        || matches!(raft(event), Some(RaftEvent::Role { role: Role::Leader, .. }))
+    event.kind.new_leader().is_some()
 }
 
 /// Returns the value that a read has returned, if `event` is the end of one.

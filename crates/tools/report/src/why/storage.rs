@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_history::Outcome;
+use squall_system::files::parent_dir;
 use squall_system::{DiskFault, EffectKind, NodeId, RaftEvent, RaftEventKind};
 use squall_trace::{CrashKind, Event, EventKind, PanicInfo};
 
@@ -24,12 +25,8 @@ pub(super) fn last_data_loss_fault<'a>(
     node: NodeId,
     before: u64,
 ) -> Option<(DiskFault, &'a Event)> {
-    use DiskFault::{BitRot, LyingSync, Misdirect, Restore, Unreadable, Wipe};
     trace.at(node, 0..before).rev().find_map(|event| match event.kind {
-        EventKind::DiskFault {
-            what: what @ (BitRot | LyingSync | Misdirect | Restore | Unreadable | Wipe),
-            ..
-        } => Some((what, event)),
+        EventKind::DiskFault { what, .. } if what.destroys_durable_data() => Some((what, event)),
         _ => None,
     })
 }
@@ -45,10 +42,6 @@ pub(super) fn is_power_failure(event: &Event) -> bool {
 pub(super) fn disk_operation(event: &Event) -> Option<(EffectKind, &str)> {
     let EventKind::Disk { act, path, error: None, .. } = &event.kind else { return None };
     Some((*act, path))
-}
-
-fn parent_directory(path: &str) -> &str {
-    path.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
 /// The changes to a node's files that a power failure could undo, each with the event that made it.
@@ -79,7 +72,7 @@ impl<'a> UnsyncedChanges<'a> {
         }
         if let EventKind::WriteBack { path, .. } = &event.kind {
             self.writes.remove(&**path);
-            self.directory_changes.retain(|file, _| parent_directory(file) != &**path);
+            self.directory_changes.retain(|file, _| parent_dir(file) != &**path);
         }
 
         let Some((act, path)) = disk_operation(event) else { return };
@@ -117,7 +110,7 @@ impl<'a> UnsyncedChanges<'a> {
             }
             EffectKind::SyncDir => self
                 .directory_changes
-                .retain(|file, _| parent_directory(file) != path.trim_end_matches('/')),
+                .retain(|file, _| parent_dir(file) != path.trim_end_matches('/')),
             EffectKind::Remove => {
                 self.files.remove(path);
                 self.writes.remove(path);
