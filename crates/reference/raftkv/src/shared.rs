@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc::{SyncSender, TrySendError};
+use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
@@ -146,10 +146,7 @@ impl SharedState {
     /// Queues an event for the driver. Returns false if the mailbox is full or the driver has
     /// stopped.
     pub(crate) fn post(&self, event: DriverEvent) -> bool {
-        match self.mailbox.try_send(event) {
-            Ok(()) => true,
-            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => false,
-        }
+        self.mailbox.try_send(event).is_ok()
     }
 
     /// Queues an event that must not be lost, blocking while the mailbox is full. Returns false if

@@ -182,14 +182,10 @@ impl Files for RealDisk {
             slog::error!(self.log, "{}/{dir}: {error}", self.root.display());
             disk_error(&error)
         };
-        let entries = match fs::read_dir(self.root.join(dir)) {
-            Ok(entries) => entries,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-            Err(error) => return Err(failed(error)),
-        };
+        let entries = self.optional(dir, fs::read_dir(self.root.join(dir)))?;
 
         let mut paths: Vec<FilePath> = Vec::new();
-        for entry in entries {
+        for entry in entries.into_iter().flatten() {
             let entry = entry.map_err(failed)?;
             // The node only creates UTF-8 file names.
             let Ok(name) = entry.file_name().into_string() else { continue };
