@@ -15,7 +15,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use squall_system::{NodeId, NodeSet};
+use squall_system::{NodeId, NodeSet, Op};
 
 use crate::url::Url;
 
@@ -41,6 +41,11 @@ pub(crate) struct MemberRecord {
 }
 
 impl MemberRecord {
+    /// Returns the operation that stores this record for node `id`.
+    pub(crate) fn put(&self, id: NodeId) -> Op {
+        Op::Put { key: member_key(id), value: self.encode() }
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let suffix = if self.leaving { " leaving" } else { "" };
         format!("{}{suffix}", self.url).into()

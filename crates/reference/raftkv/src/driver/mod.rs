@@ -490,22 +490,14 @@ impl Driver {
             self.wrote_final_record = true;
             let id = self.shared.settings.id;
             let url = self.shared.settings.own_url().clone();
-            let value = MemberRecord { url, leaving: false }.encode();
-            self.submit_local(
-                Op::Put { key: address_book::member_key(id), value },
-                Requester::Record,
-            );
+            self.submit_local(MemberRecord { url, leaving: false }.put(id), Requester::Record);
         } else if others.is_empty() {
             let detail = "this node is now the only member; restart it without --force-new-cluster";
             self.halt = Some(Halt { reason: HaltReason::Stopped, detail: detail.into() });
         }
 
         for (id, url) in others {
-            let value = MemberRecord { url, leaving: true }.encode();
-            self.submit_local(
-                Op::Put { key: address_book::member_key(id), value },
-                Requester::Record,
-            );
+            self.submit_local(MemberRecord { url, leaving: true }.put(id), Requester::Record);
         }
     }
 

@@ -22,7 +22,6 @@ use tokio::sync::{SemaphorePermit, oneshot};
 use tokio::time::timeout;
 
 use super::{MAX_HEAD_BYTES, browser, response, route};
-use crate::address_book;
 use crate::address_book::MemberRecord;
 use crate::args::CompatMode;
 use crate::http::response::HttpResponse;
@@ -255,10 +254,7 @@ async fn propose_change(
     let id = change.node();
     let leaving = url.is_none();
     if let Some(url) = url.or_else(|| shared.address_book(|book| book.url(id).cloned())) {
-        let op = Op::Put {
-            key: address_book::member_key(id),
-            value: MemberRecord { url, leaving }.encode(),
-        };
+        let op = MemberRecord { url, leaving }.put(id);
         let read = ReadMode::ReadIndex;
         match submit(shared, Request::Op { op, read, session: None }).await {
             Ok(Reply::Ok { .. }) => {}
