@@ -343,7 +343,7 @@ fn type_name(schema: &Value) -> String {
     match definition_name(schema) {
         Some("ActionTable") => return "[action](#keys-of-an-action)".to_owned(),
         Some("OperationTable") => return "[operation](#keys-of-an-operation)".to_owned(),
-        Some("RoleTable") => return "[role](#keys-of-a-role)".to_owned(),
+        Some("TierTable") => return "[tier](#keys-of-a-tier)".to_owned(),
         Some("OptionalOperation") => return "name".to_owned(),
         Some(_) => return "table".to_owned(),
         None => {}
