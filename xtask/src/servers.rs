@@ -151,10 +151,11 @@ fn run_cases(sh: &Shell, squall: &Path, name: &str) -> Result<()> {
             continue;
         }
 
-        // Only a sweep applies the list.
+        // A list never applies to the bug that a case expects, so the sweep drops that expectation.
         let seed = replay["seed"].to_string();
         let out = repo::scratch(sh, "case")?;
         let sweep = cmd!(sh, "{squall} sweep {case} --seed {seed} --seeds 1 --out {out}");
+        let sweep = sweep.arg("--set=expect={verdict='pass'}");
         let summary = repo::summary(sweep.args(["--verify=none", "--known-failures", &list]))?;
         match repo::matched_failures(&summary).as_slice() {
             [] => problems.push(format!("no entry in {list} matches {file}")),
