@@ -3,11 +3,12 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use squall_simulator::RunReport;
 use squall_system::{
     BootContext, Contract, Effects, Halt, Input, Key, NodeId, NodeSet, NodeStatus, ReadPath, Reply,
     Request, Response, Role, System, Timer,
 };
-use squall_trace::{EventKind, Phase};
+use squall_trace::{EventKind, HealthOutcome, Phase};
 
 #[derive(Clone)]
 struct Config {
@@ -58,11 +59,12 @@ impl System for Node {
 /// Runs a cluster whose client stays idle in the fault phase. Returns the signature of its failure,
 /// if any, and the keys that were used while it settled.
 fn settle(commit: fn(NodeId, u64) -> u64) -> (Option<String>, Vec<Key>) {
-    settle_with("", commit)
+    let (report, keys) = settle_with("", commit);
+    (report.verdict.signature().map(|signature| signature.to_string()), keys)
 }
 
-/// Does the same as [`settle`], with more `keys` in the scenario.
-fn settle_with(keys: &str, commit: fn(NodeId, u64) -> u64) -> (Option<String>, Vec<Key>) {
+/// Does the same as [`settle`], with more `keys` in the scenario. Returns the whole report.
+fn settle_with(keys: &str, commit: fn(NodeId, u64) -> u64) -> (RunReport, Vec<Key>) {
     let text = "about = 'A test.'\ncluster = { nodes = 2, clients = 1 }\n\
                 limits = { duration = '10ms', settle = '2s' }\nworkload.pace.closed.think = '1s'";
     let scenario =
@@ -78,7 +80,7 @@ fn settle_with(keys: &str, commit: fn(NodeId, u64) -> u64) -> (Option<String>, V
             EventKind::Invoke { op, .. } if phase == Phase::Settle => keys.push(op.key().clone()),
             _ => {}
         });
-    (report.verdict.signature().map(|signature| signature.to_string()), keys)
+    (report, keys)
 }
 
 #[test]
@@ -103,8 +105,11 @@ fn follower_that_needs_a_write_to_catch_up_fails() {
 #[test]
 fn inherited_entries_may_stay_uncommitted_if_no_client_writes() {
     let read_only = "workload.mix = { get = 1 }";
-    assert_eq!(settle_with(read_only, |_, _| 1).0, None);
+    let (report, _) = settle_with(read_only, |_, _| 1);
+    assert_eq!(report.verdict.signature(), None);
+    assert_eq!(report.health[0].outcome, HealthOutcome::NoWrites);
+    assert_eq!(settle_with(read_only, |_, _| 2).0.health[0].outcome, HealthOutcome::Met);
 
-    let (failure, _) = settle_with(read_only, |node, _| if node == 2 { 1 } else { 2 });
-    assert_eq!(failure.unwrap(), "liveness/not-converged");
+    let (report, _) = settle_with(read_only, |node, _| if node == 2 { 1 } else { 2 });
+    assert_eq!(report.verdict.signature().unwrap(), "liveness/not-converged");
 }

@@ -57,6 +57,8 @@ squall_system::named! {
         OneRelease = "one-release",
         /// The cluster has stalled after a thread of a server died, which is already a finding.
         ThreadDied = "thread-died",
+        /// The workload has no writes, and the leader needs one to commit its inherited entries.
+        NoWrites = "no-writes",
     }
 }
 
@@ -72,8 +74,8 @@ impl HealthOutcome {
     pub fn is_gap(self) -> bool {
         use HealthOutcome::*;
         match self {
-            NoQuorum | NoClients | LeaderOnly | TooLarge | LostMember | Unconfirmed | NoDigest
-            | ThreadDied => true,
+            NoQuorum | NoClients | NoWrites | LeaderOnly | TooLarge | LostMember | Unconfirmed
+            | NoDigest | ThreadDied => true,
             Met | Violated | EndedEarly | NoChange | OneReplica | OneRelease => false,
         }
     }

@@ -333,15 +333,7 @@ fn unfinished_work(run: &mut Simulator<'_>) -> Option<Violation> {
 /// Returns a violation unless a library's cluster has settled as far as its clients allow.
 fn unsettled(run: &Simulator<'_>) -> Option<Violation> {
     let healed = run.world.phases.healed;
-    let workload = &run.world.scenario().workload;
-    let has_writes =
-        OpKind::ALL.iter().any(|&kind| kind != OpKind::Get && has_kind(workload, kind));
-
-    // A leader may wait for a write before it commits inherited entries. If none will ever come,
-    // they may stay uncommitted.
-    if (run.clients.is_empty() || !has_writes)
-        && goals::may_need_write(&run.cluster, healed, run.world.checker())
-    {
+    if run.lacks_write_to_commit() {
         return goals::unstable_leader(&run.cluster, healed, run.cluster.leader_of(healed));
     }
     goals::unsettled(&run.cluster, healed)

@@ -5,14 +5,15 @@
 //! one of them has noted a reason why it could not check it.
 
 use squall_checker::liveness::Liveness;
-use squall_system::NodeSet;
+use squall_system::{NodeSet, OpKind};
 use squall_trace::{
     CheckId, Event, EventKind, Excuse, Exemption, HealthOutcome, Obligation, Violation,
 };
 
-use super::Simulator;
+use super::{Simulator, goals};
 use crate::cluster::{NodeLifecycle, SimNode};
 use crate::phase::Phase;
+use crate::workload::has_kind;
 
 impl Simulator<'_> {
     /// Notes the outcome of the final reads and writes, which have all succeeded.
@@ -22,10 +23,23 @@ impl Simulator<'_> {
             HealthOutcome::Violated
         } else if self.clients.is_empty() {
             HealthOutcome::NoClients
+        } else if !self.world.is_supervised() && self.lacks_write_to_commit() {
+            HealthOutcome::NoWrites
         } else {
             HealthOutcome::Met
         };
         self.world.assess(Obligation::Service, outcome, crashed);
+    }
+
+    /// Returns whether a library's leader may need a write to commit its inherited entries, although
+    /// no client will ever send one. Those entries may then stay uncommitted.
+    pub(super) fn lacks_write_to_commit(&self) -> bool {
+        let workload = &self.world.scenario().workload;
+        let has_writes =
+            OpKind::ALL.iter().any(|&kind| kind != OpKind::Get && has_kind(workload, kind));
+
+        (self.clients.is_empty() || !has_writes)
+            && goals::may_need_write(&self.cluster, self.world.phases.healed, self.world.checker())
     }
 
     /// Returns the members that have stopped for good without an excuse.
