@@ -665,7 +665,11 @@ impl<'a> Search<'a> {
 
     /// Makes a candidate the best run, and returns `true`, if it reproduces the failure with at
     /// most the given weight.
-    fn attempt_within(&mut self, candidate: ShrinkCandidate, weight_max: u64) -> bool {
+    fn attempt_within(&mut self, mut candidate: ShrinkCandidate, weight_max: u64) -> bool {
+        if self.contract.is_expensive {
+            let old = &self.best.candidate.scenario.workload.script;
+            operations::keep_traceable(old, &mut candidate.scenario.workload.script);
+        }
         if self.is_stopped || !self.tried.insert(candidate.fingerprint()) {
             return false;
         }

@@ -112,6 +112,16 @@ pub(super) fn make_traceable(script: &mut [ScriptedOp]) {
     }
 }
 
+/// Applies [`make_traceable`] to the `new` script if it was applied to the `old` one. Removing an
+/// operation or a client changes the IDs of the later operations, so their values must change too.
+pub(super) fn keep_traceable(old: &[ScriptedOp], new: &mut [ScriptedOp]) {
+    let mut traceable = old.to_vec();
+    make_traceable(&mut traceable);
+    if !old.is_empty() && old == traceable {
+        make_traceable(new);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -127,5 +137,12 @@ mod tests {
 
         make_traceable(&mut script);
         assert_eq!(script, [put(1, "k0", "1.1_"), put(2, "k1", "2.1_"), put(1, "k0", "2.1_")]);
+
+        // Other values stay as they are, because the failure may depend on their size.
+        let mut shorter = [script[2].clone()];
+        keep_traceable(&expected, &mut shorter);
+        assert_eq!(shorter, [put(1, "k0", "2.1_")]);
+        keep_traceable(&script, &mut shorter);
+        assert_eq!(shorter, [put(1, "k0", "1.1_")]);
     }
 }
