@@ -3,7 +3,7 @@
 
 use squall_scenario::{Plan, Scenario, Trigger, parse_scenario};
 use squall_simulator::shrink::{DEFAULT_BUDGET, ShrinkResult, shrink};
-use squall_trace::{EventKind, Signature};
+use squall_trace::{Event, EventKind, Signature, Verdict};
 
 /// Returns the built-in `swarm` scenario with the given bug injected.
 fn swarm(bug: &str) -> Scenario {
@@ -79,6 +79,28 @@ fn shrunk_runs_pass_without_the_bug() {
             "{signature}"
         );
     }
+}
+
+#[test]
+fn divergence_under_a_short_deadline_is_not_another_failure() {
+    let (plan, signature) = failing(&swarm("read-never-retried"));
+
+    // Imitate a server whose replica is still catching up when the short deadline passes.
+    let mut has_diverged = false;
+    let mut run = |candidate: &Plan, observer: &mut dyn FnMut(&Event)| {
+        let mut report = squall_bugs::run(candidate, observer);
+        if candidate.scenario.limits.settle != plan.scenario.limits.settle
+            && let Verdict::Fail(violations) = &mut report.verdict
+        {
+            violations[0].signature = Signature::new("convergence", "diverged");
+            has_diverged = true;
+        }
+        report
+    };
+    let small = shrink(&plan, &signature, u64::MAX, &mut run, &mut |now| now.pass != "deadlines");
+
+    assert!(has_diverged);
+    assert!(small.unwrap().other_failures.is_empty());
 }
 
 #[test]
