@@ -176,7 +176,7 @@ impl Case {
             document["expect"]["checks"] = self.required_checks.clone().into();
         }
 
-        // Lead with the keys that say what the case is about.
+        // Lead with the keys that identify the case and its failure.
         let mut out = String::new();
         write_key(&mut out, "squall-case", &CASE_VERSION.into());
         write_key(&mut out, "title", &self.title.as_str().into());

@@ -47,7 +47,7 @@ const PROBLEM_WORDS: [&[&str]; 2] = [
 /// Returns the last request and response of each of the last few `ops`, in order.
 pub(super) fn exchanges<'a>(trace: Trace<'a>, ops: &[OpId]) -> Vec<&'a Event> {
     let last_exchange = |op: &OpId| {
-        // An earlier attempt may get its response after the one that has ended the operation.
+        // The response to an earlier attempt may arrive after the operation has completed.
         let mut events = trace.of_operation(*op);
         let returned = events.iter().find(|event| matches!(event.kind, EventKind::Return { .. }));
         if let Some(reply) = returned.and_then(|returned| trace.cause(returned))

@@ -113,7 +113,7 @@ fn wrap_line(line: &str) -> String {
         return line.to_owned();
     }
 
-    // The first word stays beside its label, however long it is.
+    // Keep the first word on the line of the label, even if it is too long.
     let label = &line[..line.len() - text.len()];
     format!("{label}{}", wrap_text(text, width(label), indent))
 }

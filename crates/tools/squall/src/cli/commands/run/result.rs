@@ -448,7 +448,7 @@ impl RunResult<'_> {
         let mut head =
             format!("{label}  {signature:<SIGNATURE_CHARS$}{gap}{}\n", self.format_times());
 
-        // Say why the failure is no surprise, if it isn't.
+        // Label an expected or known failure.
         match &first.status {
             Status::New => {}
             Status::Expected => head += "          the scenario expects this failure\n",
