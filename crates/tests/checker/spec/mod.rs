@@ -609,7 +609,7 @@ fn leader_may_ignore_a_pre_vote_request_for_its_own_term() {
 }
 
 #[test]
-fn follower_may_ignore_pre_votes_without_check_quorum() {
+fn follower_of_a_live_leader_may_ignore_candidates_without_check_quorum() {
     let settings = SettingsSupport { check_quorum: Support::Fixed(false), ..STRICT.settings };
     let ignored = |kind| {
         let mut cluster = led_with(&Contract { settings, ..STRICT });
@@ -619,7 +619,7 @@ fn follower_may_ignore_pre_votes_without_check_quorum() {
         }
         cluster.broken_rules().contains(&"request-ignored")
     };
-    assert!(ignored(Vote) && !ignored(PreVote));
+    assert!(!ignored(Vote) && !ignored(PreVote));
 }
 
 #[test]

@@ -640,9 +640,8 @@ impl Knowledge {
     /// a node may ignore a stale leader, because the node's next election will depose that leader.
     ///
     /// A node may ignore a vote request that is stale or comes from a non-voter. While it may have a
-    /// leader, it may also ignore a pre-vote request and, with check-quorum, a vote request. A
-    /// system that uses leases may ignore any of them. The last two exceptions don't apply during a
-    /// leadership transfer (thesis §4.2.3, §9.6).
+    /// leader, it may ignore all vote and pre-vote requests, and a system that uses leases may always
+    /// do so. The last two exceptions don't apply during a leadership transfer (thesis §4.2.3, §9.6).
     #[inline]
     fn must_respond(
         &self,
@@ -659,8 +658,7 @@ impl Knowledge {
                     Role::PreCandidate | Role::Candidate => request.term <= state.term,
                     Role::Leader => false,
                 };
-            let defers_to_leader = settings.check_quorum || request.kind == PreVote;
-            let is_free = settings.has_no_leases && (is_leaderless || !defers_to_leader);
+            let is_free = settings.has_no_leases && is_leaderless;
             configuration.all_voters().contains(id.from) && (is_free || request.is_known_transfer)
         };
 
