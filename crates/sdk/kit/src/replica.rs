@@ -27,8 +27,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use squall_system::{
-    BootContext, Capabilities, ConfChange, Contract, Effects, EntryFingerprint, EntryKind, Halt,
-    HaltReason, Key, LinkContract, ModelSupport, Nanos, NodeId, NodeSet, NodeStatus, Output,
+    BootContext, Capabilities, ConfChange, Contract, Effect, Effects, EntryFingerprint, EntryKind,
+    Halt, HaltReason, Key, LinkContract, ModelSupport, Nanos, NodeId, NodeSet, NodeStatus, Output,
     RaftEvent, RaftEventKind, RaftEventKinds, RaftStatus, ReadPath, Refusal, Reply, Request,
     RequestId, Response, RestartContract, Role, StartMode, Timer,
 };
@@ -39,7 +39,9 @@ use crate::wal::{DurableState, Snapshot, Wal, WalEntry};
 
 const MAX_SESSIONS: u64 = 1_000;
 
-const TRANSFER: Timer = Timer("transfer");
+/// The timers that successive leadership transfers use in turn. A busy node may still receive a timer
+/// that fired before it was canceled, and that must not end the next transfer.
+const TRANSFER_TIMERS: [Timer; 2] = [Timer("transfer"), Timer("next-transfer")];
 
 const TRANSFER_TIMEOUT: Nanos = 1_000_000_000;
 
@@ -487,7 +489,7 @@ impl Replica {
         }
 
         effects.emit(RaftEvent::Transfer { to });
-        effects.set_timer(TRANSFER, TRANSFER_TIMEOUT, false);
+        effects.set_timer(TRANSFER_TIMERS[self.admin.timer_index], TRANSFER_TIMEOUT, false);
         self.admin.transfer = Some((to, self.raft_state.term, request));
         true
     }
@@ -495,10 +497,10 @@ impl Replica {
     /// Handles `timer` if it belongs to the replica. Returns `true` if the timer was handled, or
     /// `false` if the caller must handle it.
     pub fn handle_timer<M>(&mut self, timer: Timer, effects: &Effects<M>) -> bool {
-        if timer == TRANSFER {
+        if timer == TRANSFER_TIMERS[self.admin.timer_index] {
             self.end_transfer(false, effects);
         }
-        timer == TRANSFER
+        TRANSFER_TIMERS.contains(&timer)
     }
 
     /// Replies to any pending membership change or leadership transfer that is resolved by a change
@@ -518,6 +520,9 @@ impl Replica {
 
     fn end_transfer<M>(&mut self, moved: bool, effects: &Effects<M>) {
         let Some((to, _, request)) = self.admin.transfer.take() else { return };
+        effects.push(Effect::CancelTimer { timer: TRANSFER_TIMERS[self.admin.timer_index] });
+        self.admin.timer_index = 1 - self.admin.timer_index;
+
         effects.emit(RaftEvent::TransferEnded { to, moved });
         let failed = Reply::Failed(Refusal::TransferFailed);
         effects.reply(request, if moved { done(0) } else { failed });
@@ -759,6 +764,8 @@ struct AdminState {
     /// A pending leadership transfer: the intended leader, the term in which the transfer started,
     /// and the request ID.
     transfer: Option<(NodeId, u64, RequestId)>,
+    /// The position in [`TRANSFER_TIMERS`] of the pending or next transfer's timer.
+    timer_index: usize,
 }
 
 fn done(index: u64) -> Reply {
