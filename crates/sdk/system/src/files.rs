@@ -64,6 +64,8 @@ impl DiskError {
     /// assert!(DiskError::is_named_in("write wal/0.tmp: no space left on device"));
     /// assert!(DiskError::is_named_in("{badmatch,{error,eio}}"));
     /// assert!(DiskError::is_named_in("cannot write the log: errno = 28"));
+    /// assert!(DiskError::is_named_in("read metadata: i/o error"));
+    /// assert!(!DiskError::is_named_in("read metadata: I/O error: unexpected end of file"));
     /// assert!(!DiskError::is_named_in("index 7 is out of range in FileIO"));
     /// ```
     #[must_use]
@@ -84,8 +86,12 @@ impl DiskError {
         let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
         // `unwrap` and `expect` end their message with the error's `Debug` form.
         let is_unwrapped = |error: &DiskError| message.ends_with(&format!(": {error:?}"));
+        // musl and libuv call EIO "I/O error". Many programs use the same words to introduce any
+        // error, so they only count at the end of a line or a quoted string.
+        let mut parts = lower.split(['"', '\n']);
 
         PHRASES.iter().any(|phrase| lower.contains(phrase))
+            || parts.any(|part| part.trim_end().ends_with("i/o error"))
             || words.iter().any(|word| WORDS.contains(word))
             || words.windows(2).any(|pair| matches!(pair, ["errno", "5" | "28"]))
             || [DiskError::Io, DiskError::Full].iter().any(is_unwrapped)
