@@ -151,7 +151,7 @@ fn system_crate_uses_given_name_and_source() {
         assert!(result.stderr.contains(expected), "{result:?}");
     }
     let result = tmp.run(&["init", "--system", "other"]);
-    assert!(result.code == 2 && result.stderr.contains("missing --squall"), "{result:?}");
+    assert_eq!(result.code, 0, "the source should default to this checkout: {result:?}");
 }
 
 #[test]

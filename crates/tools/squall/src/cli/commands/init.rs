@@ -68,8 +68,8 @@ pub(crate) struct InitArgs {
     #[arg(long)]
     histories: bool,
     /// The source of squall: a git URL, which CI installs it from. A generated crate also accepts a
-    /// local path or a version, and a Go module a local path. With --openraft, --raft-rs and
-    /// --hashicorp, defaults to the source directory that this binary was built from.
+    /// local path or a version, and a Go module a local path. Their default is the source
+    /// directory that this binary was built from.
     #[arg(long, value_name = "SOURCE")]
     squall: Option<String>,
 }
@@ -408,7 +408,7 @@ fn application_files(
     squall: Option<&str>,
     options: &[OptionSpec],
 ) -> Result<Files, CommandError> {
-    let [squall, assert] = dependency_source(squall.or(own_checkout()), "assert")?;
+    let [squall, assert] = dependency_source(squall, "assert")?;
 
     let mut files = repository_files(Some(workflow::for_application_crate()), APPLICATION, options);
     files.push(file(
@@ -548,9 +548,10 @@ fn rename_crate(text: &str, old: &str, new: &str) -> String {
 /// Returns the dependency sources, such as `git = "..."`, for `squall` and for the SDK crate in
 /// `crates/sdk/{sdk_crate}`.
 ///
-/// There is no default source, because a guessed registry name could belong to an unrelated crate.
+/// The default is the checkout that this binary was built from. It is never a registry, where the name
+/// could belong to an unrelated crate.
 fn dependency_source(text: Option<&str>, sdk_crate: &str) -> Result<[String; 2], CommandError> {
-    let text = text.ok_or_else(|| {
+    let text = text.or(own_checkout()).ok_or_else(|| {
         CommandError::bad_input("missing --squall <SOURCE>: a local path, a git URL or a version")
     })?;
 
