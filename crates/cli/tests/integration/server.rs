@@ -505,6 +505,21 @@ fn failures_and_notes_of_the_trial_are_in_every_format_of_a_summary() {
 }
 
 #[test]
+fn trial_describes_a_finding_once_but_saves_each_of_its_traces() {
+    let script = "echo 'http: panic serving 10.0.0.1:7: oops'; echo 'goroutine 7 [running]:'";
+    let command = format!("\ncommand = ['sh', '-c', \"{script}; exec \\\"$@\\\"\", 'sh', ");
+    let tmp = directory("server-repeated", |text| {
+        format!("single-node = true\n{text}").replacen("\ncommand = [", &command, 1)
+    });
+
+    let result = crate::sweep::run(&tmp, "sweep plan --sut server:kv.toml");
+    assert_eq!(result.stderr.matches("found  sut/panic").count(), 1, "{result:?}");
+    for name in ["start", "requests"] {
+        assert!(tmp.path(&format!(".squall/trials/kv-trial-{name}.jsonl")).exists(), "{result:?}");
+    }
+}
+
+#[test]
 fn default_sweep_runs_each_basic_test_once_before_its_seeds() {
     let tmp = with_single_node("server-basic");
     let run = |command: &str| crate::sweep::run(&tmp, &format!("{command} --sut server:kv.toml"));

@@ -1,6 +1,7 @@
 //! Support for `--sut server:FILE`, which tests an unmodified server binary.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -231,6 +232,7 @@ fn trial_printer(
 ) -> impl FnMut(TrialProgress<'_>) {
     let mut is_explained = false;
     let mut printed_at = Instant::now();
+    let mut signatures = BTreeSet::new();
     move |news| {
         let (label, text) = match news {
             TrialProgress::Outdated(reason) => {
@@ -247,7 +249,15 @@ fn trial_printer(
                     seed: Some(run.plan.seed),
                     ..RunRecord::new(&run.report.verdict)
                 });
-                return report_failure(server, path, run, evidence, color);
+
+                // One bug often fails several runs. Each has a trace, but one description is enough.
+                let name = &run.plan.scenario.name;
+                let trace = save_trace(server, path, &format!("{}-{name}", server.name()), run);
+                let trace = trace.map_err(|error| error.warn()).ok();
+                if signatures.insert(run.report.verdict.violations()[0].signature.clone()) {
+                    report_failure(path, run, evidence, trace.as_deref(), color);
+                }
+                return;
             }
             TrialProgress::Run(report, cost) => match cost.cause_of_slowness() {
                 Some(cause) if !is_explained => {
@@ -278,8 +288,9 @@ fn describe_run(report: &RunReport) -> String {
     }
 }
 
-/// Prints a violation that the trial of the description at `path` has seen, and saves its trace.
-fn report_failure(server: &Server, path: &Path, run: &TrialRun, evidence: &str, color: Color) {
+/// Prints a violation that the trial of the description at `path` has seen, and the command that
+/// explains its `trace`.
+fn report_failure(path: &Path, run: &TrialRun, evidence: &str, trace: Option<&Path>, color: Color) {
     let name = &run.plan.scenario.name;
     let signature = &run.report.verdict.violations()[0].signature;
     let label = output::label("found", Style::Failure, color.on_stderr());
@@ -291,13 +302,10 @@ fn report_failure(server: &Server, path: &Path, run: &TrialRun, evidence: &str, 
         output::eprint_line(&format!("          {line}"));
     }
 
-    match save_trace(server, path, &format!("{}-{name}", server.name()), run) {
-        Ok(trace) => output::eprint_line(&format!(
-            "          {} inspect {} --why",
-            invocation::command_name(),
-            format::quote_path(&trace)
-        )),
-        Err(error) => error.warn(),
+    if let Some(trace) = trace {
+        let squall = invocation::command_name();
+        let trace = format::quote_path(trace);
+        output::eprint_line(&format!("          {squall} inspect {trace} --why"));
     }
 }
 
