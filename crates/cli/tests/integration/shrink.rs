@@ -60,7 +60,8 @@ fn stopped_search_omits_untested_ranges() {
 
     assert!(result.stdout.contains("other seeds"), "{result:?}");
     let case = tmp.run(&["shrink", "latest", "--budget", "1k", "-o", "-"]).stdout;
-    assert!(case.contains("\nfailure-rate = { "), "{case}");
+    let rate = case.lines().find(|line| line.starts_with("failure-rate = "));
+    assert!(rate.is_some_and(|rate| rate.contains("seeds = 1 }")), "{case}");
 }
 
 #[test]

@@ -213,7 +213,7 @@ fn try_out(case: &mut Case, context: &Context) -> Result<CaseResult, CommandErro
     // A rate from before the fix must survive, so only a sample with the bug replaces it.
     let has_bug = verification::has_bug(case, &result.report);
     if (has_bug || case.failure_rate.is_none())
-        && let Some(rate) = verification::measure(case, &run, &|| true)
+        && let Some(rate) = verification::measure(case, &run, &|_| true)
     {
         case.failure_rate = Some(rate);
     }
@@ -587,7 +587,7 @@ fn update_case(
         }
     }
     if case.scenario.expect.must_fail && case.failure_rate.is_none() {
-        case.failure_rate = verification::measure(case, run, &|| true);
+        case.failure_rate = verification::measure(case, run, &|_| true);
     }
 
     let report = &result.report;

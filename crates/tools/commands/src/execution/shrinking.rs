@@ -239,9 +239,11 @@ pub(crate) fn shrink_and_save(
     failure.signature.clone_from(&shrunk.signature);
     let (mut case, run, record) = verified_case(&failure, &shrunk, context)?;
 
-    // The search may have used up its events, so they don't limit the measurement.
+    // The search may have used up its events, so the measurement gets at least a quarter more.
     let deadline = budget.wall / 100 * MEASUREMENT_END_PERCENT;
-    let keep_going = || !signals.received() && started.elapsed() < deadline;
+    let spare_events = budget.events.saturating_sub(shrunk.events).max(budget.events / 4);
+    let keep_going =
+        |events| events <= spare_events && !signals.received() && started.elapsed() < deadline;
     case.failure_rate = verification::measure(&case, &run, &keep_going);
 
     let text = write(&path, &case, &shrunk.timing_notes)?;

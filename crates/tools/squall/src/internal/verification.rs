@@ -500,13 +500,13 @@ fn actions(case: &Case, report: &RunReport) -> u64 {
 }
 
 /// Measures how many other seeds have the failure that `case` expects, or had before its fix.
-/// `keep_going` is asked before each of them.
+/// `keep_going` is asked before each of them, with the number of events so far.
 ///
 /// Returns `None` if no other seed was run, or if no seed has the failure, not even the `saved` one.
 pub fn measure(
     case: &Case,
     saved: &PlannedRun,
-    keep_going: &dyn Fn() -> bool,
+    keep_going: &dyn Fn(u64) -> bool,
 ) -> Option<FailureRate> {
     /// More failures than this would hardly improve the estimate.
     const ENOUGH_FAILURES: u64 = 10;
@@ -519,11 +519,13 @@ pub fn measure(
     let mut runs = sample(saved, &scenario, &saved.overrides, MAX_SAMPLE_SEEDS);
     let mut failures = Vec::new();
     let mut rate = FailureRate::default();
+    let mut events = 0;
     while rate.failed < ENOUGH_FAILURES
-        && keep_going()
+        && keep_going(events)
         && let Some((_, report)) = runs.next()
     {
         rate.seeds += 1;
+        events += report.events;
         if has_bug(case, &report) {
             rate.failed += 1;
             failures.push(report);
