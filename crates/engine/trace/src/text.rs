@@ -19,6 +19,9 @@ use crate::subject::{EventSubject, FaultId};
 
 const SECOND: Nanos = 1_000_000_000;
 
+/// The target of the log records in which a host summarizes the stacks of a stalled node.
+pub const STACKS_TARGET: &str = "squall::stacks";
+
 /// Formats a key or value for display: as text if it is printable UTF-8, and otherwise as `0x`
 /// followed by hex digits. Any filler bytes that the workload added to enlarge the value are
 /// omitted, and such a value is quoted and escaped if it has unusual bytes.

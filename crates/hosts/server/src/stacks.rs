@@ -12,10 +12,8 @@ use std::collections::BTreeMap;
 
 use squall_system::diagnostics::{self, DiagnosticsContext, Level, Turn};
 use squall_system::{Nanos, NodeId};
+use squall_trace::text::STACKS_TARGET;
 use squall_trace::{CheckId, Event};
-
-/// The target of the log records, by which an explanation recognizes them.
-const TARGET: &str = "squall::stacks";
 
 /// The number of groups that are kept for one node.
 const MAX_GROUPS: usize = 40;
@@ -61,7 +59,7 @@ impl Stacks {
         for (&node, dump) in &self.dumps {
             context.begin_turn(Turn { node, at, events });
             for line in summarize(dump) {
-                diagnostics::log(Level::Info, TARGET, format_args!("{line}"));
+                diagnostics::log(Level::Info, STACKS_TARGET, format_args!("{line}"));
             }
             context.end_turn();
         }

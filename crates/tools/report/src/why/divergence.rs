@@ -57,7 +57,7 @@ pub(super) fn explain_state_divergence(trace: Trace<'_>, step: u64) -> Option<Ve
         return None;
     }
 
-    let conflict = conflict(index, suspect, reference)?;
+    let conflict = conflict(trace, index, suspect, reference)?;
     if matches!(conflict.claim, Claim::AppliedOtherEntry { .. }) {
         return Some(vec![conflict]);
     }
@@ -69,7 +69,12 @@ pub(super) fn explain_state_divergence(trace: Trace<'_>, step: u64) -> Option<Ve
 
 /// Returns a fact about the first of the `suspect` reports for `index`, which contradict the
 /// `reference` reports.
-fn conflict(index: u64, suspect: &[&Event], reference: &[&Event]) -> Option<Fact> {
+fn conflict(
+    trace: Trace<'_>,
+    index: u64,
+    suspect: &[&Event],
+    reference: &[&Event],
+) -> Option<Fact> {
     let first = suspect[0];
     let node = node_of(first)?;
     let minority = nodes(suspect);
@@ -79,20 +84,21 @@ fn conflict(index: u64, suspect: &[&Event], reference: &[&Event]) -> Option<Fact
         .iter()
         .copied()
         .rfind(|event| node_of(event) == Some(node) && event.seq < first.seq);
-    let claim = match previous {
-        Some(_) => Claim::StateChanged { index },
-        None if majority.is_empty() => return None,
-        // Either entry may be the committed one, whichever has more copies.
-        None if term_of(first)
-            .zip(term_of(reference[0]))
-            .is_some_and(|(one, other)| one != other) =>
-        {
-            Claim::AppliedOtherEntry { index, others: majority }
-        }
-        None if minority.len() < majority.len() => {
-            Claim::StateDiverged { index, minority, majority }
-        }
-        None => Claim::StatesTied { index, others: majority },
+    let terms =
+        applied_term(trace, first).zip(applied_term(trace, previous.unwrap_or(reference[0])));
+    let is_other_entry = terms.is_some_and(|(one, other)| one != other);
+
+    let claim = if previous.is_some() && !is_other_entry {
+        Claim::StateChanged { index }
+    } else if majority.is_empty() {
+        return None;
+    } else if is_other_entry {
+        // The state machine is not at fault, and either entry may be the committed one.
+        Claim::AppliedOtherEntry { index, others: majority }
+    } else if minority.len() < majority.len() {
+        Claim::StateDiverged { index, minority, majority }
+    } else {
+        Claim::StatesTied { index, others: majority }
     };
     Some(Fact::new(first, claim).citing([previous.unwrap_or(reference[0])]))
 }
@@ -127,8 +133,10 @@ fn diverged_after_snapshot(trace: Trace<'_>, report: &Event, index: u64) -> Opti
     Some(Fact::new(base, Claim::DivergedAfterSnapshot { snapshot, index }).citing([report]))
 }
 
-fn term_of(report: &Event) -> Option<u64> {
-    report.kind.subject().term.filter(|_| is_applied(report))
+/// Returns the term of the entry that `report` applies. If the event omits it, the node's log may tell.
+fn applied_term(trace: Trace<'_>, report: &Event) -> Option<u64> {
+    let RaftEvent::Apply { index, term, .. } = raft(report)? else { return None };
+    term.or_else(|| trace.state_before(report.seq).replica(node_of(report)?)?.log.term_at(index))
 }
 
 fn is_applied(event: &Event) -> bool {

@@ -5,13 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use squall_system::diagnostics::LogRecord;
 use squall_system::{MessageKind, NodeId};
+use squall_trace::text::STACKS_TARGET;
 use squall_trace::{Event, EventKind, text};
 
 use super::fact::{Claim, DisplayTime, Fact};
 use super::timeline::{MAX_LOG_LINES, Timeline, sort_by_time};
-
-/// The target of the log records in which a host summarizes the stacks of a stalled node.
-pub const STACKS_TARGET: &str = "squall::stacks";
 
 /// The maximum number of characters shown of the contents of a message of an unknown kind.
 const MAX_CONTENTS_CHARS: usize = 100;
@@ -192,6 +190,9 @@ impl Explanation {
         if self.findings.iter().any(|fact| matches!(fact.claim, Claim::TimedOut { .. })) {
             let position = candidates.len().saturating_sub(1);
             candidates.splice(position..position, stacks.by_ref().take(ESSENTIAL_ROWS));
+        } else {
+            // The first group also tells the reader that there are stacks.
+            candidates.extend(stacks.next());
         }
         let (circumstances, findings): (Vec<_>, Vec<_>) =
             findings.partition(|(_, fact)| is_circumstance(fact));
@@ -320,6 +321,7 @@ impl Explanation {
         let mut described = text::describe_event(&event.kind);
         if let EventKind::Send { summary, contents: Some(contents), .. } = &event.kind
             && summary.kind == MessageKind::Other
+            && !is_binary(contents)
         {
             let contents = clip(contents, MAX_CONTENTS_CHARS);
             described = format!("{described}: {contents}");
@@ -389,19 +391,30 @@ fn wrap(text: &str, first: &str, rest: &str, columns: usize) -> String {
 
     let options = textwrap::Options::new(columns).initial_indent(first).subsequent_indent(rest);
     let options = options.word_splitter(textwrap::WordSplitter::NoHyphenation);
-    textwrap::fill(&text, options.break_words(false)).replace(NO_BREAK_SPACE, " ")
+    textwrap::fill(&text, options).replace(NO_BREAK_SPACE, " ")
 }
 
-/// Returns a log line without its leading words that contain digits.
+/// Returns a log line without its leading date and time.
 fn without_timestamp(line: &str) -> &str {
     let mut rest = line.trim_start();
     while let Some((word, after)) = rest.split_once(' ')
-        && word.contains(|c: char| c.is_ascii_digit())
-        && !word.contains('{')
+        && is_timestamp(word)
     {
         rest = after.trim_start();
     }
     rest
+}
+
+/// Returns `true` if `word` is a date or a time, and not a JSON object that contains one.
+fn is_timestamp(word: &str) -> bool {
+    let shape = word.replace(|c: char| c.is_ascii_digit(), "0");
+    let formats = ["00:00:00", "0000/00/00", "0000-00-00"];
+    !word.contains('{') && formats.iter().any(|format| shape.contains(format))
+}
+
+/// Returns `true` if most of the escaped `contents` of a message are not text.
+fn is_binary(contents: &str) -> bool {
+    contents.matches(r"\x").count() * r"\x00".len() > contents.len() / 2
 }
 
 /// Puts `text` on one line of at most `width` characters, by omitting its middle.

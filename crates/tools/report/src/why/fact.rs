@@ -40,6 +40,9 @@ impl Fact {
                 | Claim::EarlierViolation { .. }
                 | Claim::AppendedTwice { .. }
                 | Claim::AppliedOtherEntry { .. }
+                | Claim::SentBeforeStoring { .. }
+                | Claim::SentBeforeVoting { .. }
+                | Claim::InterruptedRepeatedly { .. }
                 | Claim::TimedOut { .. }
                 | Claim::Silent { .. }
                 | Claim::ReadDamage { .. }
@@ -64,6 +67,11 @@ impl Fact {
             | Claim::StateOfOtherIndex { .. } => false,
             _ => self.is_cause(),
         }
+    }
+
+    /// Returns `true` if this finding is about a node on whose message a leader has acted.
+    pub(super) fn is_about_sender(&self) -> bool {
+        matches!(self.claim, Claim::SentBeforeStoring { .. } | Claim::SentBeforeVoting { .. })
     }
 
     /// Returns `true` if this fact is displayed as its event.
@@ -164,6 +172,12 @@ claims! {
         "Op {op} is in the log twice, as entries {first} and {second}.",
     AcknowledgedUnstored { to: NodeId, index: u64, term: u64 }
         "acknowledged entry {index} of term {term} to n{to} without having stored it.",
+    SentBeforeStoring { to: NodeId, index: u64 }
+        "had appended entry {index}, but not persisted it, when it sent the message after which \
+         n{to} committed it. The trace doesn't show what that message said.",
+    SentBeforeVoting { to: NodeId, term: u64 }
+        "had not persisted a vote for n{to} in term {term} when it sent the message after which \
+         n{to} became the leader. The trace doesn't show what that message said.",
     AcceptedMismatch { index: u64, own: u64, theirs: u64 }
         "accepted entries that follow entry {index} of term {theirs}, although its own entry {index} \
          has term {own}.",
@@ -196,7 +210,7 @@ claims! {
          to start.",
     FileUnfinished { path: String, at: DisplayTime }
         "had created or truncated `{path}`, and had not written it since, when it went down at {at}. \
-         It names that file as it fails to start.",
+         It names that path as it fails to start.",
     FileTorn { path: String, at: DisplayTime }
         "had unsynced writes to `{path}` that the power failure at {at} lost or tore, and names \
          that file as it fails to start.",
@@ -208,7 +222,7 @@ claims! {
         "went down at {at}, during its first start, and never became ready after its restart.",
     InterruptedRepeatedly { count: usize, at: DisplayTime }
         "went down {count} times without becoming ready in between, last at {at}, and is still not \
-         ready. Any of these stops may be the cause.",
+         ready.",
     NeverRecovered { at: DisplayTime }
         "went down at {at}, and never became ready after its restart.",
 

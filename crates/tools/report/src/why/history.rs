@@ -380,6 +380,48 @@ pub(super) fn false_acknowledgment(trace: Trace<'_>, commit: &Event) -> Option<F
     Some(Fact::new(acknowledgment, claim).citing([commit]))
 }
 
+/// Returns a fact if a leader took the `step` of committing or winning on an opaque message, whose
+/// sender had not persisted the entry or the vote.
+///
+/// The messages of a server are only bytes. So the sender may have answered too early, or the leader
+/// may have counted a message that was no answer.
+pub(super) fn unpersisted_sender(trace: Trace<'_>, step: &Event) -> Option<Fact> {
+    let to = node_of(step)?;
+    let receipt = super::inputs::message_behind(trace, step)?;
+    let send = trace.cause(receipt)?;
+    if sent(send)?.1.kind != MessageKind::Other {
+        return None;
+    }
+
+    let node = node_of(send)?;
+    match raft(step)? {
+        RaftEvent::Commit { index } => {
+            let table = trace.state_before(send.seq);
+            let sender = table.replica(node).filter(|sender| sender.durable < index)?;
+            sender.log.term_at(index)?;
+
+            let append = trace.event(sender.log.seq_at(index));
+            let report = trace.at(node, send.seq..u64::MAX).find(|event| {
+                matches!(raft(event), Some(RaftEvent::Persisted { last_index, .. })
+                    if last_index >= index)
+            });
+            let fact = Fact::new(send, Claim::SentBeforeStoring { to, index });
+            Some(fact.citing(append).citing(report))
+        }
+        RaftEvent::Role { term, .. } => {
+            let report = trace.at(node, 0..u64::MAX).find(|event| {
+                matches!(raft(event), Some(RaftEvent::Persisted { term: saved, vote, .. })
+                    if (saved, vote) == (term, to))
+            });
+            if report.is_some_and(|report| report.seq < send.seq) {
+                return None;
+            }
+            Some(Fact::new(send, Claim::SentBeforeVoting { to, term }).citing(report))
+        }
+        _ => None,
+    }
+}
+
 /// Returns a fact about the first time before the event `end` that one of the `nodes` accepted
 /// entries, although its log didn't match the leader's just before them (*Raft §5.3*).
 pub(super) fn accepted_mismatch(trace: Trace<'_>, nodes: NodeSet, end: u64) -> Option<Fact> {

@@ -45,7 +45,7 @@ use squall_trace::{
     CheckCategory, CheckId, Event, EventKind, FaultKind, Phase, ReplyKind, Violation, text,
 };
 
-pub use explanation::{Explanation, ExplanationSection, STACKS_TARGET};
+pub use explanation::{Explanation, ExplanationSection};
 pub use fact::{Claim, DisplayTime, Fact, Methods};
 use history::Subject;
 use index::{Trace, actor_of, all_nodes, is_process_event, node_of, node_set, raft};
@@ -246,7 +246,8 @@ impl<'a> Builder<'a> {
         }
 
         let marked = deviation(trace, &findings).or(self_evident(trace, violation, cited, last));
-        let suspect = marked.and_then(actor_of).or(actor_of(last));
+        let sender = findings.iter().find(|fact| fact.is_about_sender()).and_then(|fact| fact.node);
+        let suspect = marked.and_then(actor_of).or(sender).or(actor_of(last));
 
         // Of several replicas that differ, the one that has logged something unusual says the most.
         let unusual = trace.0.iter().find_map(|event| match event.kind {
@@ -301,11 +302,16 @@ impl<'a> Builder<'a> {
 
         // Only the first few causes are shown, so their order matters.
         let mut findings = Vec::from_iter(history::accepted_mismatch(trace, actors, last.seq));
-        if violation.is_from(CheckId::CommitQuorum) {
+        if violation.is_from(CheckId::CommitQuorum) || violation.is_from(CheckId::ElectionQuorum) {
             findings.extend(history::false_acknowledgment(trace, last));
+            findings.extend(history::unpersisted_sender(trace, last));
         }
-        let mut diverged =
-            divergence::explain_state_divergence(trace, last.seq).unwrap_or_default();
+
+        // Terms, votes and logs don't depend on the state machine, so its state can't explain them.
+        let mut diverged = Vec::new();
+        if violation.category() != Some(CheckCategory::Protocol) || !ops.is_empty() {
+            diverged = divergence::explain_state_divergence(trace, last.seq).unwrap_or_default();
+        }
         let suspects = node_set(evidence(trace, &diverged).filter_map(node_of)).union(actors);
         if let Some(ignored) = calls::ignored_error(trace, suspects, last.seq) {
             // The error breaks the tie between two states.
@@ -534,7 +540,9 @@ impl<'a> Builder<'a> {
 
         let is_final =
             |event: &&Event| event.kind == EventKind::Phase { name: Phase::DurabilityCheck };
-        if let Some(phase) = trace.between(0..last).iter().rfind(is_final) {
+        if (is_about_loss || violation.category() != Some(CheckCategory::Protocol))
+            && let Some(phase) = trace.between(0..last).iter().rfind(is_final)
+        {
             facts.push(Fact::new(phase, Claim::FinalPowerFailure { at: DisplayTime(phase.at) }));
         }
         facts

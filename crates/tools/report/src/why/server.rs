@@ -17,7 +17,7 @@ const MAX_EXCHANGES: usize = 3;
 /// The number of disk operations that are shown before a stop.
 const MAX_FILES: usize = 3;
 
-/// The number of stops that are shown if any of them may be the cause.
+/// The number of stops that are shown for a server that has stopped repeatedly.
 const MAX_STOPS: usize = 8;
 
 /// The words that mark a log line as a problem. `e` and `w` are the levels of several logging libraries.
@@ -110,9 +110,9 @@ pub(super) fn damage(trace: Trace<'_>, nodes: NodeSet, end: u64) -> Option<Fact>
 /// Returns a fact if a server has been restarted, and has not become ready before the event `end`.
 ///
 /// If the server fails as it starts, the fact is about the last stop before the first such start,
-/// because the starts before that stop were still possible. If the server is merely stuck, any of
-/// its stops may be the cause. The fact cites the writes that the stop may have lost, or else the
-/// last disk operations, and a thread that was stalled at the time.
+/// because the starts before that stop were still possible. The fact cites the writes that the stop
+/// may have lost, or else the last disk operations, and a thread that was stalled at the time. If the
+/// server is merely stuck after several stops, the fact only lists them.
 pub(super) fn failed_restart(trace: Trace<'_>, node: NodeId, end: u64) -> Option<Fact> {
     let node_events = trace.at(node, 0..end.saturating_add(1));
     let ready = node_events.clone().rfind(|event| matches!(event.kind, EventKind::Ready { .. }));

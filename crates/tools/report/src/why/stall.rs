@@ -18,6 +18,7 @@ use squall_system::{MessageKind, Nanos, NodeId, NodeSet, Op, RaftEvent, ReadPath
 use squall_trace::{Event, EventKind, ReplyKind, Violation, text};
 
 use super::fact::{Claim, DisplayTime, Fact};
+use super::history::Subject;
 use super::index::{Trace, all_nodes, node_of, node_set, raft, sent};
 use super::timeline::{Timeline, first_of, group, is_fault_of, last_of};
 use crate::state::StateTable;
@@ -135,7 +136,7 @@ impl<'a> Stall<'a> {
 
         timeline.add(progress.map(|event| Fact::new(event, Claim::LastProgress {})));
         if progress.is_none() {
-            timeline.show(undone);
+            timeline.show(undone.into_iter().chain(self.furthest_step()));
         }
         let refusal = self.refusal();
         timeline.add(refusal.clone());
@@ -144,7 +145,8 @@ impl<'a> Stall<'a> {
         for round in 0..MAX_ROWS_OF_A_KIND {
             timeline.add(kinds.iter_mut().filter_map(Iterator::next));
             if round == 1 {
-                timeline.show(undone.into_iter().chain(self.last_commit()));
+                timeline.show(undone.into_iter().chain(self.furthest_step()));
+                timeline.show(self.last_commit());
             }
         }
         timeline.show(failure.filter(|_| refusal.is_none()));
@@ -216,6 +218,15 @@ impl<'a> Stall<'a> {
         }
         nearest.sort_by_key(|(is_transient, distance, _)| (*is_transient, *distance));
         nearest.into_iter().filter_map(|(.., fact)| fact).collect()
+    }
+
+    /// Returns the last step in the history of the first write that was not served, which shows how
+    /// far it got.
+    fn furthest_step(&self) -> Option<&'a Event> {
+        let op = self.onset.undone?.kind.subject().op?;
+        let end = self.onset.failure?.seq;
+        let history = Subject::value(self.trace, op).history(self.trace, self.involved(), end);
+        history.into_iter().max_by_key(|event| event.seq)
     }
 
     /// Returns the first commit of the highest committed index, if the whole cluster is stuck.

@@ -361,22 +361,28 @@ impl<'a> DataLoss<'a> {
         self.named_files.is_empty() || path.is_empty() || self.named_files.contains(path)
     }
 
-    /// Returns `true` if `change` apparently need not be durable, as for a file of statistics. No
-    /// error names `path`, the node never syncs or replaces that file, and a sync of another one accounts
-    /// for its next report of a persisted state.
+    /// Returns `true` if `change` apparently need not be durable, as for a file of statistics.
+    ///
+    /// A file matters if an error names it, or if the node ever syncs or replaces it. So does a
+    /// directory with files in it. Any other file is incidental if it has no contents to lose, or if a
+    /// sync of another file accounts for the node's next report of a persisted state.
     fn is_incidental(&self, path: &str, change: &Event) -> bool {
-        use EffectKind::{Rename, Sync};
+        use EffectKind::{Append, Rename, Sync, Write};
         let DataLoss { trace, node, stop, .. } = *self;
 
-        let is_meant_to_last = trace.at(node, 0..stop.seq).any(|event| {
-            matches!(&event.kind, EventKind::Disk { act: Sync | Rename, path: file, .. } if **file == *path)
-        });
-        let has_contents =
-            trace.at(node, 0..stop.seq).filter_map(disk_operation).any(|(act, file)| {
-                file == path && matches!(act, EffectKind::Append | EffectKind::Write)
-            });
-        if is_meant_to_last || !has_contents || self.named_files.contains(path) {
-            return false;
+        let mut has_contents = false;
+        let mut matters = self.named_files.contains(path);
+        for event in trace.at(node, 0..stop.seq) {
+            let EventKind::Disk { act, path: file, .. } = &event.kind else { continue };
+            if **file == *path {
+                has_contents |= matches!(act, Append | Write);
+                matters |= matches!(act, Sync | Rename);
+            } else {
+                matters |= file.strip_prefix(path).is_some_and(|rest| rest.starts_with('/'));
+            }
+        }
+        if matters || !has_contents {
+            return !matters;
         }
 
         trace

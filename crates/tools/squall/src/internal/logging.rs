@@ -8,10 +8,10 @@ use std::backtrace::Backtrace;
 use std::fmt::{self, Write as _};
 use std::sync::{Once, mpsc};
 
-use squall_report::why::STACKS_TARGET;
 use squall_system::diagnostics::{
     self, DiagnosticsContext, Level, LogFilter, LogRecord, ParseFilterError,
 };
+use squall_trace::text::STACKS_TARGET;
 use tracing_core::field::Field;
 use tracing_core::{Dispatch, Interest, Metadata, Subscriber, span};
 

@@ -142,6 +142,7 @@ fn failed_recovery_is_traced_to_the_change_that_the_node_relied_on() {
         ("append s.a; sync s.a; append s.b; rename s.b>s; sync-dir", "s: bad", "RenamedBeforeSync"),
         ("append wal/2; sync wal/2; append wal/1", "wal/2 is missing", "UnsyncedName"),
         ("create wal/2; append wal/1", "wal/2 is missing", "UnsyncedName"),
+        ("create new; append new/2; sync new/2; sync-dir new; persisted 1", "gap", "UnsyncedName"),
         ("drop wal/1; restart; sync wal/1", "corrupt", "ReusedAfterFailedSync"),
         ("fail wal/1; sync wal/1; persisted 1", "wal/1 is corrupt", "PersistedAfterError"),
     ] {
@@ -175,6 +176,7 @@ fn harmless_or_unrelated_unsynced_changes_are_not_blamed() {
     for (script, complaint) in [
         ("append wal/1", "wal/1 is corrupt"),
         ("append stats; append wal/1; sync wal/1; persisted 1", "corrupt"),
+        ("create wal/0.tmp; append wal/1; sync wal/1; persisted 1", "corrupt"),
         ("drop wal/1; restart; truncate wal/1; sync wal/1", "corrupt"),
         ("append wal/1; append snap.tmp", "wal/1 is corrupt"),
         ("append wal/2; sync wal/2; sync-dir wal; remove wal/1; append wal/2", "wal/2: gap"),

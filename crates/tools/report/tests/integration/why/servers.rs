@@ -156,6 +156,9 @@ fn large_value_in_a_response_is_shortened() {
     trace.violation("linearizable", "stale-read", &[read], &[READ]);
 
     let text = trace.verified().render(None);
+    assert!(text.lines().all(|line| line.len() <= 80), "{text}");
+
+    let text: String = text.split_whitespace().collect();
     assert!(text.contains("value=~") && text.contains("~;version=7"), "{text}");
     assert!(text.matches('~').count() < 500, "{text}");
 }

@@ -1,12 +1,13 @@
 //! Tests of the three general views: the end of progress, the history of data, and a node's own words.
 
 use squall_history::{OpId, Outcome};
-use squall_report::why::{ExplainTarget, Explanation, STACKS_TARGET, explain_failure};
+use squall_report::why::{ExplainTarget, Explanation, explain_failure};
 use squall_system::diagnostics::{Level, LogRecord, Turn};
 use squall_system::{
     EffectKind, EntryKind, HaltReason, MessageKind, MessageSummary, NodeId, Op, RaftEvent,
     ReadPath, Role,
 };
+use squall_trace::text::STACKS_TARGET;
 use squall_trace::{CrashKind, EventKind, MessageId, ReplyKind, Signature, Violation};
 
 use crate::why::builder::TraceBuilder;
@@ -235,6 +236,86 @@ fn commit_without_a_quorum_marks_whoever_deviated() {
 }
 
 #[test]
+fn opaque_message_before_a_commit_names_its_sender_if_that_has_not_persisted_the_entry() {
+    for is_persisted in [false, true] {
+        let mut trace = TraceBuilder::cluster(5);
+        trace.role(1, Role::Leader, 1);
+        trace.append(1, 1);
+        trace.append(2, 1);
+        if is_persisted {
+            trace.persisted(2, 1, 1);
+        }
+        handle(&mut trace, (2, 1), MessageSummary::new(MessageKind::Other));
+        let commit = trace.raft_event(1, RaftEvent::Commit { index: 1 });
+        trace.violation("commit-quorum", "not-durable", &[commit], &[]);
+
+        let explanation = trace.verified();
+        let is_named = findings(&explanation).starts_with("n2 had appended entry 1, but not");
+        assert_eq!((is_named, marked(&explanation)), (!is_persisted, None));
+    }
+}
+
+#[test]
+fn opaque_message_before_an_election_names_its_sender_if_that_has_not_persisted_its_vote() {
+    for vote in [0, 1] {
+        let mut trace = TraceBuilder::cluster(5);
+        trace.add(EventKind::Phase { name: squall_trace::Phase::DurabilityCheck });
+        trace.raft_event(2, RaftEvent::Persisted { term: 1, vote, commit: 0, last_index: 0 });
+        handle(&mut trace, (2, 1), MessageSummary::new(MessageKind::Other));
+        let elected = trace.role(1, Role::Leader, 1);
+        trace.violation("election-quorum", "not-durable", &[0, elected], &[]);
+
+        let claims = Vec::from_iter(trace.verified().findings.iter().map(|fact| fact.claim.name()));
+        assert_eq!(claims, if vote == 0 { vec!["SentBeforeVoting"] } else { vec![] });
+    }
+}
+
+#[test]
+fn changed_state_only_explains_a_violation_that_depends_on_it() {
+    for (check, second_term, is_blamed) in [
+        ("state-machine-safety", 1, true),
+        ("state-machine-safety", 2, false),
+        ("log-persistence", 1, false),
+    ] {
+        let mut trace = TraceBuilder::cluster(1);
+        let reports = [(1, 5), (second_term, 9)].map(|(term, digest)| {
+            entry(&mut trace, 1, (1, term), 7);
+            trace.raft_event(1, RaftEvent::Apply { index: 1, term: None, digest: Some(digest) })
+        });
+        let last = if check == "log-persistence" { trace.recovered(1, 1, 0) } else { reports[1] };
+        trace.violation(check, "broken", &[reports[0], last], &[]);
+
+        let found = findings(&trace.verified());
+        assert_eq!(found.contains("reported a state"), is_blamed, "{check}: {found}");
+    }
+}
+
+#[test]
+fn stall_shows_how_far_the_first_unserved_write_got() {
+    let mut trace = TraceBuilder::cluster(1);
+    trace.invoke(op(1), put("x"), 1);
+    entry(&mut trace, 1, (1, 1), 7);
+    let applied = trace.raft_event(1, RaftEvent::Apply { index: 1, term: Some(1), digest: None });
+    trace.reply(op(1), 1, ReplyKind::Refused);
+    assert!(steps(&stuck(trace, "no-write", 1, &[op(1)])).contains(&applied));
+}
+
+#[test]
+fn log_line_only_loses_its_date_and_time() {
+    for (line, shown) in [
+        ("2027/01/01 00:00:03.5 n3 is gone", "logs: n3 is gone"),
+        ("[2027-01-01T00:00:03Z] 10.0.0.1:80 refused", "logs: 10.0.0.1:80 refused"),
+        ("applied(59) is out of range", "logs: applied(59) is out of range"),
+    ] {
+        let mut trace = servers(1);
+        log(&mut trace, 1, line, true);
+        trace.add(EventKind::Halt { node: 1, reason: HaltReason::Corrupt, detail: "".into() });
+        let text = trace.explain(&[]).render(None);
+        assert!(text.contains(shown), "{text}");
+    }
+}
+
+#[test]
 fn diverged_logs_mark_a_follower_only_if_the_message_revealed_the_mismatch() {
     for (claimed_term, is_marked) in [(2, true), (1, false)] {
         let mut trace = TraceBuilder::cluster(2);
@@ -345,7 +426,10 @@ fn log_records_add_the_lines_of_the_suspect_and_the_stacks() {
     ];
 
     let explanation = explain_failure(&trace.events, &ExplainTarget::Violation(None)).unwrap();
-    let text = explanation.with_logs(&logs).render(None);
+    let explanation = explanation.with_logs(&logs);
+    assert!(explanation.summary(78, 10).contains("4 in main.put"));
+
+    let text = explanation.render(None);
     let mut lines = text.lines().skip_while(|line| !line.contains("(last progress)"));
     assert!(lines.nth(1).unwrap().ends_with("n1  logs: dropping the proposal"), "{text}");
     assert!(text.contains("Stacks at the deadline:\n  n3  4 in main.put"), "{text}");

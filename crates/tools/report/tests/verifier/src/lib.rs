@@ -789,6 +789,18 @@ impl<'a> Check<'a> {
                     && message.fields.index? >= index
                     && (model.log.get(&index) != Some(&term) || model.persisted < index)
             }
+            Claim::SentBeforeStoring { to, index } => {
+                self.message(self.step)?.to == to
+                    && (model.log.contains_key(&index) && model.persisted < index)
+            }
+            Claim::SentBeforeVoting { to, term } => {
+                let is_the_vote = |(node, event)| {
+                    matches!(event, RaftEvent::Persisted { term: saved, vote, .. }
+                        if (node, saved, vote) == (self.node, term, to))
+                };
+                self.message(self.step)?.to == to
+                    && !self.before(self.step.seq).filter_map(raft).any(is_the_vote)
+            }
             Claim::AcceptedMismatch { index, own, theirs } => {
                 let send = self.evidence().find(|event| event.kind.name() == "msg.send")?;
                 let fields = self.message(send)?.fields;
