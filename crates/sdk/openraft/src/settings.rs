@@ -76,8 +76,8 @@ system_options! {
         /// because it may have announced a commit index that it had not yet saved when it crashed.
         /// These reads are still checked for linearizability.
         pub allow_reads_behind_commit: bool = true, OptionKind::Flag, sample EXPOSES_A_BUG;
-        /// Drops append requests from a former leader that has seen a higher vote. Its replication
-        /// tasks keep running, and could otherwise send the new leader's entries under the old vote.
+        /// Drops append requests from a former leader. Its replication tasks keep running, and could
+        /// otherwise send the new leader's entries under the old vote, or skip entries that it has purged.
         pub drop_stale_appends: bool = true, OptionKind::Flag, sample EXPOSES_A_BUG;
         /// Delays a `HigherVote` response while the leader is waiting for its log storage. The response
         /// ends a replication task, and openraft shuts down if it then asks that task for a snapshot.

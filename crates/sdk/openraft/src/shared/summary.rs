@@ -1,6 +1,6 @@
 //! Summarizes openraft's requests and responses for traces.
 
-use squall_system::{MessageKind, MessageSummary};
+use squall_system::{MessageKind, MessageSummary, Role};
 
 use super::openraft::raft::AppendEntriesRequest;
 use super::{LogId, SupportedTypes, Vote, ballot, position};
@@ -39,7 +39,10 @@ pub(super) fn append<C: SupportedTypes>(
     tracker: &Tracker,
 ) -> Option<MessageSummary> {
     let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = append;
-    let is_stale = ballot::<C>(vote).term < tracker.read(|state| state.ballot.term);
+
+    // A leader that has removed itself steps down without a new vote.
+    let term = ballot::<C>(vote).term;
+    let is_stale = tracker.read(|state| term < state.ballot.term || state.role() != Role::Leader);
     if is_stale && tracker.workarounds.drop_stale_appends {
         return None;
     }
