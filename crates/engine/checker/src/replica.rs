@@ -209,10 +209,7 @@ impl Replica {
                 let indexes = index.saturating_add(1)..=self.durable;
                 self.durable_tail = indexes.map_while(|index| self.log.entry(index)).collect();
             }
-            RaftEvent::Append { index, term, .. }
-                if self.durable_tail.front().is_some_and(|kept| kept.term == term)
-                    && index == self.durable + 1 =>
-            {
+            RaftEvent::Append { index, term, .. } if self.has_kept(index, term) => {
                 self.durable_tail.pop_front();
                 self.durable = index;
             }
@@ -220,6 +217,12 @@ impl Replica {
             RaftEvent::Conf { .. } => {}
             _ => self.durable_tail.clear(),
         }
+    }
+
+    /// Returns whether an entry that the node is about to report is a durable one, which it has kept
+    /// after installing a snapshot.
+    pub(crate) fn has_kept(&self, index: u64, term: u64) -> bool {
+        self.durable_tail.front().is_some_and(|kept| kept.term == term) && index == self.durable + 1
     }
 
     /// Updates the model with a Raft event from this node.

@@ -124,6 +124,10 @@ impl LogKept {
             RaftEvent::Append { index, term, digest, .. } if replica.is_recovering => {
                 self.compare(event, replica, (index, term, Some(digest)), findings);
             }
+            // An entry that still counts toward a quorum must still survive (figure 13).
+            RaftEvent::Append { index, term, .. } if replica.has_kept(index, term) => {
+                self.durable[event.node].0 = index;
+            }
             RaftEvent::Persisted { last_index, .. } => {
                 self.durable[event.node] = (last_index, event.seq);
                 self.replaced_at[event.node] = 0;

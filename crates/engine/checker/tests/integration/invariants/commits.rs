@@ -203,6 +203,16 @@ fn entries_that_are_kept_after_a_snapshot_stay_durable() {
     // The node has discarded the entry, and later receives it again.
     installed(3).follow(2, 1).append(2, 2, 1).commit(1, 2).assert_violation(quorum);
 
+    // Such an entry must also survive a restart, unlike one that the node has discarded.
+    let restarted = |mut run: Run| {
+        run.crash(2).start(2).recover(2, 1, 0).append(2, 1, 1).follow(2, 1);
+        run
+    };
+    restarted(installed(3)).assert_ok();
+    let mut run = installed(3);
+    run.append(2, 2, 1);
+    restarted(run).assert_violation("log-persistence/forgotten");
+
     // An entry of another term is a new one.
     let mut run = installed(3);
     run.follow(1, 2).report(1, RaftEvent::Truncate { from: 2 }).append(1, 2, 2).sync(1, 2);
