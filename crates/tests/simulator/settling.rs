@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use squall_simulator::RunReport;
 use squall_system::{
-    BootContext, Contract, Effects, Halt, Input, Key, NodeId, NodeSet, NodeStatus, ReadPath, Reply,
-    Request, Response, Role, System, Timer,
+    BootContext, Contract, Effects, Halt, Input, Key, NodeId, NodeSet, NodeStatus, RaftEvent,
+    ReadPath, Reply, Request, Response, Role, System, Timer,
 };
 use squall_trace::{EventKind, HealthOutcome, Phase};
 
@@ -16,6 +16,8 @@ struct Config {
     commit: fn(NodeId, u64) -> u64,
     /// Returns the number of entries that a node has added and applied after some ticks.
     growth: fn(NodeId, u64) -> u64,
+    /// The numbers of voters in the committed configurations that n1 reports.
+    configurations: &'static [u64],
     writes: Rc<Cell<u64>>,
 }
 
@@ -37,6 +39,12 @@ impl System for Node {
     fn boot(config: &Config, boot: BootContext, effects: &Effects<()>) -> Result<Self, Halt> {
         // The simulator learns the role at the end of a turn.
         effects.set_timer(Timer("tick"), 1_000_000, true);
+        for (index, count) in (0..).zip(config.configurations).filter(|_| boot.id == 1) {
+            let voters = NodeSet::first_n(*count);
+            let none = NodeSet::EMPTY;
+            let index = Some(index);
+            effects.emit(RaftEvent::Conf { index, voters, outgoing: none, learners: none });
+        }
         Ok(Node { config: config.clone(), id: boot.id, ticks: 0 })
     }
 
@@ -72,7 +80,7 @@ fn settle(commit: fn(NodeId, u64) -> u64) -> (Option<String>, Vec<Key>) {
 
 /// Does the same as [`settle`], with more `keys` in the scenario. Returns the whole report.
 fn settle_with(keys: &str, commit: fn(NodeId, u64) -> u64) -> (RunReport, Vec<Key>) {
-    run(keys, &Config { commit, growth: |_, _| 0, writes: Rc::default() })
+    run(keys, &Config { commit, growth: |_, _| 0, configurations: &[], writes: Rc::default() })
 }
 
 fn run(keys: &str, config: &Config) -> (RunReport, Vec<Key>) {
@@ -127,7 +135,10 @@ fn inherited_entries_may_stay_uncommitted_if_no_client_writes() {
 #[test]
 fn follower_of_a_leader_that_keeps_appending_may_lag_but_must_advance() {
     let signature = |growth| {
-        let (report, _) = run("", &Config { commit: |_, _| 2, growth, writes: Rc::default() });
+        let (report, _) = run(
+            "",
+            &Config { commit: |_, _| 2, growth, configurations: &[], writes: Rc::default() },
+        );
         report.verdict.signature().map(|signature| signature.to_string())
     };
     let lagging = signature(|node, ticks| if node == 1 { ticks + 5 } else { ticks });
@@ -135,4 +146,17 @@ fn follower_of_a_leader_that_keeps_appending_may_lag_but_must_advance() {
 
     let stuck = signature(|node, ticks| if node == 1 { ticks + 5 } else { ticks.min(100) });
     assert_eq!(stuck.unwrap(), "liveness/not-converged");
+}
+
+#[test]
+fn node_that_starts_alone_must_add_the_others() {
+    let signature = |configurations| {
+        let writes = Rc::default();
+        let config = Config { commit: |_, _| 2, growth: |_, _| 0, configurations, writes };
+        let (report, _) = run("", &config);
+        assert_eq!(report.excuses, [], "a node that was never added is no former member");
+        report.verdict.signature().map(|signature| signature.to_string())
+    };
+    assert_eq!(signature(&[1, 2]), None);
+    assert_eq!(signature(&[1]).unwrap(), "liveness/not-converged");
 }

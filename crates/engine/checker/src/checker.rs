@@ -334,6 +334,9 @@ impl Checker {
         if let Some(formation) = &mut self.formation {
             formation.observe(event);
             self.replicated.observe(event);
+            if matches!(event.kind, EventKind::Formed {}) && self.membership().voters.len() > 1 {
+                self.election_safety.reveal_leaders();
+            }
         }
 
         // A second recovery shows that a server's process has been started again.
@@ -738,6 +741,12 @@ impl Checker {
             self.config_safety.observe(event, &self.replicas[event.node], &mut self.violation_log);
         }
         self.check_committed_configurations(event);
+    }
+
+    /// Returns the scenario's initial members that the reported configurations have always left out.
+    #[must_use]
+    pub fn unjoined_members(&self) -> NodeSet {
+        self.membership.unjoined()
     }
 
     /// Returns whether `node` may be able to win an election with its own vote alone.

@@ -73,11 +73,19 @@ pub(crate) struct MembershipTracker {
     /// The lowest log index at which reported configurations are valid. Configurations at lower
     /// indexes were superseded by a forced membership change.
     valid_from: u64,
+    /// The initial members that no committed configuration has had, and no request has named.
+    unjoined: NodeSet,
 }
 
 impl MembershipTracker {
     pub(crate) fn new(members: InitialMembers) -> Self {
-        MembershipTracker { configuration: members.into(), ..MembershipTracker::default() }
+        let unjoined = members.voters.union(members.learners);
+        MembershipTracker { configuration: members.into(), unjoined, ..Self::default() }
+    }
+
+    /// Returns the initial members that a cluster which started without them has yet to add.
+    pub(crate) fn unjoined(&self) -> NodeSet {
+        if self.is_reported { self.unjoined } else { NodeSet::EMPTY }
     }
 
     /// Returns the latest committed configuration, excluding nodes whose membership change has an
@@ -104,6 +112,7 @@ impl MembershipTracker {
         let RaftEvent::Conf { index: Some(index), voters, outgoing, learners } = *raft_event else {
             return false;
         };
+        self.unjoined = self.unjoined.difference(voters.union(outgoing).union(learners));
 
         let ends_override = self.forced_after.is_some_and(|kept| {
             index > kept && voters == self.configuration.voters && outgoing.is_empty()
@@ -127,6 +136,7 @@ impl MembershipTracker {
     /// Records that an operator has requested a membership change or a leadership transfer.
     pub(crate) fn request(&mut self, id: OpId, request: &AdminRequest) {
         let AdminRequest::Reconfigure { changes, .. } = request else { return };
+        changes.iter().for_each(|change| self.unjoined.remove(change.node()));
         if self.is_reported {
             return;
         }
@@ -186,6 +196,7 @@ impl MembershipTracker {
     /// Forces `voters` to be the only members. `kept` is the index up to which all of them hold the
     /// committed log.
     pub(crate) fn force(&mut self, voters: NodeSet, kept: u64) {
+        self.unjoined = NodeSet::EMPTY;
         let forced = Configuration { index: Some(kept.max(1)), voters, ..Configuration::default() };
         let index = self.configuration.index;
         if index > Some(kept) || self.configuration != (Configuration { index, ..forced }) {

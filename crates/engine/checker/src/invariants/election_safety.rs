@@ -9,7 +9,8 @@
 //! then win the same term again, or vote in it for a node that doesn't yet know that it was removed.
 //!
 //! A leader of several voters is never forgotten. It must have exchanged votes with the others, even
-//! if the events show no message, as those of a server never do.
+//! if the events show no message, as those of a server never do. Neither is a sole voter that has
+//! since gained followers, which shows when one of them names it, or when the cluster has formed.
 
 use std::collections::BTreeMap;
 
@@ -68,6 +69,13 @@ impl ElectionSafety {
         }
     }
 
+    /// Records that the current leaders are known to other nodes.
+    pub(crate) fn reveal_leaders(&mut self) {
+        for (node, term) in self.leads.iter() {
+            self.sent[node] = self.sent[node].max(*term);
+        }
+    }
+
     /// Handles the restart of a node whose persisted term is `durable`.
     ///
     /// Forgets the terms that the node led as a sole voter, and neither persisted nor used in a
@@ -95,8 +103,14 @@ impl ElectionSafety {
         may_be_alone: bool,
         findings: &mut ViolationLog,
     ) {
-        // Ignore everything but the start of a leadership.
-        let RaftEvent::Role { role, term, .. } = *event.raft_event else { return };
+        let RaftEvent::Role { role, term, leader } = *event.raft_event else { return };
+
+        // A node only knows its leader from a message.
+        if leader != 0 && leader != event.node {
+            self.sent[leader] = self.sent[leader].max(term);
+        }
+
+        // Ignore everything else but the start of a leadership.
         let leads = if role == Role::Leader { term } else { 0 };
         let led = std::mem::replace(&mut self.leads[event.node], leads);
         if leads == 0 || leads == led {

@@ -564,6 +564,14 @@ fn highest_applied_index(run: &Simulator<'_>) -> Option<u64> {
     run.required_voters().iter().map(|id| run.world.checker().node_status(id).applied).max()
 }
 
+/// Returns the index that a server's voters must apply without the help of a write, which is the one
+/// that the leader has applied. It never rises, but a new leader may know of fewer commits.
+fn idle_target(run: &Simulator<'_>) -> Option<u64> {
+    let leader = run.cluster.leader_of(run.world.phases.healed)?;
+    let applied = run.world.checker().node_status(leader).applied;
+    Some(run.ending.target_index.map_or(applied, |target| target.min(applied)))
+}
+
 /// Returns a violation if the current step has an index, and a voter has yet to apply it.
 fn lagging_server(run: &Simulator<'_>) -> Option<Violation> {
     goals::unapplied(run.world.checker(), run.required_voters(), run.ending.target_index?)
@@ -583,6 +591,8 @@ fn unfinished_work(run: &mut Simulator<'_>) -> Option<Violation> {
     if run.world.is_supervised() {
         if is_under_load(run) && run.ending.target_index.is_none() {
             run.ending.target_index = highest_applied_index(run);
+        } else if run.ending.current == Some(Step::Settle) && run.has_apply_events() {
+            run.ending.target_index = idle_target(run);
         }
         let operation = operation.map(|stalled| run.blame_leader(stalled));
         let unfinished = run.unmet_operator_goal().or(operation).or_else(|| lagging_server(run));
@@ -630,7 +640,9 @@ fn unsettled(run: &mut Simulator<'_>) -> Option<Violation> {
         }
         _ => None,
     };
+    let intact = run.cluster.ids(SimNode::is_intact).intersection(healed);
     goals::unsettled(&run.cluster, healed, run.ending.target_index)
+        .or_else(|| goals::unjoined(run.world.checker(), intact))
 }
 
 /// Returns a read of each key of the workload and, after the power failure, of each new key.

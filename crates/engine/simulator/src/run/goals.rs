@@ -66,6 +66,13 @@ pub(super) fn unsettled(
     })
 }
 
+/// Returns a violation unless a cluster that has started as one node has added all of its other `nodes`.
+pub(super) fn unjoined(checker: &Checker, nodes: NodeSet) -> Option<Violation> {
+    let id = checker.unjoined_members().intersection(nodes).iter().next()?;
+    let message = format!("n{id} is one of the initial nodes, but has never become a member");
+    Some(stall(Liveness::NotConverged, message, [id]))
+}
+
 /// Returns a violation unless all of the `nodes` have reported applying the entry at `index`.
 pub(super) fn unapplied(checker: &Checker, nodes: NodeSet, index: u64) -> Option<Violation> {
     let id = nodes.iter().find(|id| checker.node_status(*id).applied < index)?;

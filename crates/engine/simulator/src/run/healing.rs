@@ -381,8 +381,8 @@ impl Simulator<'_> {
     /// system doesn't promise to tolerate their elections. Nodes that were evicted before are
     /// omitted.
     fn disruptive_former_members(&self) -> NodeSet {
-        let removed =
-            self.world.phases.healed.difference(self.members().union(self.healing.evicted));
+        let current = self.members().union(self.world.checker().unjoined_members());
+        let removed = self.world.phases.healed.difference(current.union(self.healing.evicted));
         let is_disruptive = |&id: &NodeId| {
             let status = self.cluster.status(id);
             let may_campaign = status.voters.union(status.outgoing).contains(id);

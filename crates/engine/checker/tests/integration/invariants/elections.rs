@@ -1,6 +1,7 @@
 //! Tests of the votes that a leader needs, and of the leaders that a restart may erase.
 
 use squall_system::{NodeId, RaftEvent, RaftEventKind, RaftEventKinds, RestartContract, Role};
+use squall_trace::{EventKind, SystemContract};
 
 use super::run::Run;
 
@@ -126,4 +127,25 @@ fn leader_of_several_voters_is_never_forgotten() {
         run.lead(3, 1).append(3, 1, 1).commit(3, 1);
         run.assert_violation("leader-completeness/missing-committed");
     }
+}
+
+#[test]
+fn founder_is_only_forgotten_until_it_has_followers() {
+    let two_leaders = "election-safety/two-leaders-one-term";
+    let founded = || {
+        let mut run = Run::declaring(RaftEventKinds::NONE);
+        let contract = SystemContract { is_supervised: true, ..SystemContract::default() };
+        run.event(EventKind::Contract { contract: Box::new(contract) }).lead(1, 2);
+        run
+    };
+    let following = |leader| RaftEvent::Role { role: Role::Follower, term: 2, leader };
+
+    founded().report(3, following(0)).crash(1).start(1).lead(2, 2).assert_ok();
+    founded().report(3, following(1)).crash(1).start(1).lead(2, 2).assert_violation(two_leaders);
+    founded()
+        .event(EventKind::Formed {})
+        .crash(1)
+        .start(1)
+        .lead(2, 2)
+        .assert_violation(two_leaders);
 }
