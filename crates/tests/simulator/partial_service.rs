@@ -1,6 +1,6 @@
 //! Tests that a system doesn't pass if only some of its replicas, keys or operations work.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -21,6 +21,8 @@ struct Call<'a> {
     op: &'a Op,
     /// The length of the key's current value.
     stored_bytes: usize,
+    /// Whether a write has arrived since a node last started.
+    has_written: bool,
 }
 
 enum Behavior {
@@ -30,6 +32,8 @@ enum Behavior {
     Forget,
     /// Does the same, but declares that the result may be stale.
     Lag,
+    /// Returns the current value, but declares that it may be stale.
+    Hedge,
     /// Executes the request, but doesn't reveal its outcome.
     Conceal,
     Refuse(Refusal),
@@ -37,7 +41,7 @@ enum Behavior {
     Compete(u64),
 }
 
-use Behavior::{Compete, Conceal, Forget, Ignore, Lag, Refuse, Serve};
+use Behavior::{Compete, Conceal, Forget, Hedge, Ignore, Lag, Refuse, Serve};
 
 const FOLLOWER: Behavior = Refuse(Refusal::NotLeader { hint: 0 });
 
@@ -52,6 +56,7 @@ struct Config {
     store: Rc<RefCell<BTreeMap<Key, Value>>>,
     /// The request with which each node is competing.
     in_progress: Rc<RefCell<BTreeMap<NodeId, (RequestId, Op)>>>,
+    has_written: Rc<Cell<bool>>,
 }
 
 impl Config {
@@ -62,6 +67,7 @@ impl Config {
             leader: None,
             store: Rc::default(),
             in_progress: Rc::default(),
+            has_written: Rc::default(),
         }
     }
 }
@@ -93,6 +99,7 @@ impl System for Node {
     }
 
     fn boot(config: &Config, boot: BootContext, effects: &Effects<()>) -> Result<Self, Halt> {
+        config.has_written.set(false);
         if config.leader == Some(boot.id) {
             effects.emit(RaftEvent::Role { role: Role::Leader, term: 1, leader: boot.id });
         }
@@ -110,7 +117,9 @@ impl System for Node {
                     now,
                     op: &op,
                     stored_bytes,
+                    has_written: self.config.has_written.get(),
                 };
+                self.config.has_written.set(call.has_written || !op.is_read());
                 let behavior = (self.config.behavior)(&call);
                 (id, op, behavior)
             }
@@ -127,9 +136,9 @@ impl System for Node {
             store.extend(value.map(|value| (op.key().clone(), value)));
             output
         };
-        let path = if matches!(behavior, Lag) { ReadPath::Stale } else { ReadPath::Log };
+        let path = if matches!(behavior, Lag | Hedge) { ReadPath::Stale } else { ReadPath::Log };
         let output = match behavior {
-            Serve => execute(),
+            Serve | Hedge => execute(),
             Forget | Lag => op.apply(None).1,
             Ignore => return,
             Conceal => {
@@ -224,6 +233,12 @@ fn replica_that_refuses_one_kind_of_write_until_it_restarts_fails() {
 }
 
 #[test]
+fn quorum_that_has_crashed_by_itself_is_not_blamed_on_faults() {
+    let report = run("", |call| if call.node == 3 { Ignore } else { panic!("a bug") });
+    assert_eq!(report.health[0].outcome, HealthOutcome::EndedEarly, "{:?}", report.verdict);
+}
+
+#[test]
 fn replica_that_loses_every_race_between_writes_passes() {
     // In the health check, n3 refuses whenever n2 writes at the same time.
     let report = run_with_clients(3, "", |call| match (call.node, call.op) {
@@ -298,6 +313,20 @@ fn value_is_only_lost_if_a_quorum_keeps_returning_an_older_one() {
         "{:?}",
         report.verdict
     );
+}
+
+#[test]
+fn stale_reads_may_need_a_write_after_a_restart() {
+    let behavior = |call: &Call<'_>| match call.op.is_read() {
+        true if call.has_written => Hedge,
+        true => Lag,
+        false => Serve,
+    };
+
+    // The first restart is the final power failure. The second comes just before the final reads.
+    for fault in ["", "[[fault]]\ncrash = { at = '1999ms', for = '1s', target = 'all' }"] {
+        assert_eq!(run(fault, behavior).verdict, Verdict::Pass, "{fault}");
+    }
 }
 
 #[test]

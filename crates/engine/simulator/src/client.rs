@@ -130,6 +130,8 @@ struct Failure {
     replies: Replies,
     /// The reason why the refusal was false, if it was a permanent one.
     contradiction: Option<String>,
+    /// Whether the operation was a read whose value was not current.
+    is_stale: bool,
 }
 
 /// The reason for each node's refusal, or a word for another unsuccessful attempt.
@@ -258,13 +260,23 @@ impl Client {
         self.instructions = Some(instructions);
     }
 
-    /// Stops repeating stale reads, until the next instructions.
-    pub(crate) fn treat_stale_reads_as_final(&mut self) {
+    /// Changes the treatment of the stale reads that the client repeats, until the next instructions.
+    pub(crate) fn treat_stale_reads_as(&mut self, treatment: StaleReads) {
         if let Some(Instructions { stale_reads, .. }) = &mut self.instructions
-            && *stale_reads != StaleReads::Accepted
+            && matches!(stale_reads, StaleReads::Repeated { .. })
         {
-            *stale_reads = StaleReads::Final;
+            *stale_reads = treatment;
         }
+    }
+
+    /// Returns whether the latest required operation was a read that returned a stale value.
+    fn has_read_stale_value(&self) -> bool {
+        self.last_failure.as_ref().is_some_and(|last| last.is_stale)
+    }
+
+    /// Returns whether the client is repeating a stale read, and has no write to try.
+    pub(crate) fn awaits_current_value(&self) -> bool {
+        self.has_read_stale_value() && self.last_writes.is_empty()
     }
 
     fn runs_workload(&self) -> bool {
@@ -466,7 +478,10 @@ impl Client {
         if self.needs_write && (self.pending_reads.is_empty() || !has_write_failed) {
             return self.generator.final_write(workload, self.id, self.number + 1);
         }
-        if let Some(read) = self.pending_reads.front() {
+
+        // A new leader may need a write before it applies the entries that it has inherited.
+        let is_write_due = self.has_read_stale_value() && !self.last_writes.is_empty();
+        if let Some(read) = self.pending_reads.front().filter(|_| !is_write_due) {
             return Some(read.clone());
         }
 
@@ -762,7 +777,9 @@ impl Client {
                         self.choose_next_node(world, 0);
                     }
                     let large_size = large_size(&world.scenario().workload, &op);
-                    self.fail_required(Failure { id, op, large_size, replies, contradiction });
+                    let is_stale = matches!(outcome, Outcome::Ok { .. });
+                    let failure = Failure { id, op, large_size, replies, contradiction, is_stale };
+                    self.fail_required(failure);
                 }
             }
         } else if !(is_scripted && is_unsupported) {

@@ -16,7 +16,7 @@ use squall_trace::text::format_time;
 use squall_trace::{Excuse, Exemption, HealthOutcome, Inconclusive, UnknownCause, Violation};
 
 use super::{Simulator, goals};
-use crate::client::Client;
+use crate::client::StaleReads;
 use crate::cluster::SimNode;
 use crate::ideal::{self, SUSPICIOUS_TIMEOUTS};
 use crate::links::client_endpoint;
@@ -127,21 +127,36 @@ impl Simulator<'_> {
             self.world.deadline.observe_nodes(now, &statuses);
         }
 
-        // If a system allows stale reads, an old value may only mean that the replica is behind, so
-        // the client asks again. But a lost write never arrives. Halfway to the deadline, we
-        // therefore take the old value as the final answer. If the leader and a quorum have the value,
-        // it is not lost, and the replicas that lack it will be reported as stuck.
         let waited = self.world.deadline.waited(now);
-        if is_ideal && waited >= self.patience() / 2 && !self.is_only_minority_behind() {
-            self.clients.iter_mut().for_each(Client::treat_stale_reads_as_final);
+        if is_ideal {
+            self.stop_waiting_for_replicas(waited);
         }
-
         if waited >= self.longest_election_timeout().saturating_mul(TIMEOUTS_BEFORE_WRITE) {
             self.write_if_needed();
         }
         if waited >= self.suspicious_outage().min(self.patience()) {
             self.handle_stall(failure, waited);
         }
+    }
+
+    /// Relaxes the treatment of stale reads, once the replicas have had `waited` nanoseconds.
+    ///
+    /// If a system allows stale reads, an old value may only mean that the replica is behind, so the
+    /// client asks again. After a quarter of the deadline, it accepts any value that is linearizable,
+    /// such as that of either of two concurrent writes.
+    ///
+    /// But a lost write never arrives. Halfway to the deadline, we therefore take even an older value as
+    /// the final answer. If the leader and a quorum have the value, it is not lost, and the replicas
+    /// that lack it will be reported as stuck.
+    fn stop_waiting_for_replicas(&mut self, waited: Nanos) {
+        let treatment = if waited >= self.patience() / 2 && !self.is_only_minority_behind() {
+            StaleReads::Final
+        } else if waited >= self.patience() / 4 {
+            StaleReads::Repeated { may_lag: false }
+        } else {
+            return;
+        };
+        self.clients.iter_mut().for_each(|client| client.treat_stale_reads_as(treatment));
     }
 
     /// Helps a cluster that has `waited` for suspiciously long, or stops waiting for it.
@@ -185,17 +200,25 @@ impl Simulator<'_> {
         }
     }
 
-    /// Makes an idle client write, if the cluster must settle and may [need](goals::may_need_write) that.
+    /// Makes a client write, if the leader may [need](goals::may_need_write) that to commit its log. A
+    /// server doesn't report its status, but then all of its nodes keep returning stale values.
     fn write_if_needed(&mut self) {
+        if self.extra_writes >= MAX_EXTRA_WRITES || self.tours.is_in_progress() {
+            return;
+        }
+
         let phases = self.world.phases;
-        if matches!(phases.phase(), Phase::Settle | Phase::FinalWrites)
-            && self.extra_writes < MAX_EXTRA_WRITES
-            && !self.tours.is_in_progress()
-            && goals::may_need_write(&self.cluster, phases.healed, self.world.checker())
-            && let Some(client) = self.clients.first_mut()
-            && client.unfinished_operation().is_none()
-            && !client.is_writing_steadily()
-        {
+        let must_commit = matches!(phases.phase(), Phase::Settle | Phase::FinalWrites)
+            && goals::may_need_write(&self.cluster, phases.healed, self.world.checker());
+        let writer = if must_commit {
+            self.clients.first_mut().filter(|client| {
+                client.unfinished_operation().is_none() && !client.is_writing_steadily()
+            })
+        } else {
+            self.clients.iter_mut().find(|client| client.awaits_current_value())
+        };
+
+        if let Some(client) = writer {
             self.extra_writes += 1;
             client.require_unread_key(&mut self.world);
         }

@@ -244,6 +244,35 @@ fn stale_reads_are_allowed_only_if_declared_and_writes_must_still_survive() {
 }
 
 #[test]
+fn stuck_replica_is_named_even_if_the_last_writes_were_concurrent() {
+    // This client sends everything to n1, except that on n3, it always reads the initial state.
+    let client = r#"while read -r line; do
+        id=$(echo "$line" | sed 's/.*"id":\([0-9]*\).*/\1/'); key=${line#*key\":\"}; key=${key%%\"*}
+        type=ok; value=
+        case $line in
+        *'"put"'*) value=$(echo "$line" | sed 's/.*"value":"\([^"]*\).*/\1/')
+                   FIXTURE request 127.0.0.11 "PUT /$key/$value" >/dev/null 2>&1 || type=info
+                   echo "{\"id\":$id,\"type\":\"$type\"}";;
+        *) [ {id} = 3 ] || value=$(FIXTURE request 127.0.0.11 "GET /$key" 2>/dev/null) || type=fail
+           [ -n "$value" ] && value=\"$value\" || value=null
+           echo "{\"id\":$id,\"type\":\"$type\",\"value\":$value}";;
+        esac
+    done"#;
+    let text = format!(
+        "command = ['FIXTURE', 'proxy', '{{id}}']\nelection-timeout = '100ms'\nstale-reads = true\n\
+         client.command = ['sh', '-c', '''{client}''']"
+    );
+    let server = load(&text.replace("FIXTURE", &fixture_path())).unwrap();
+
+    let writes = "op = [{ client = 1, at = '50ms', put = { key = 'k', value = 'a' } },\
+                  { client = 2, at = '50ms', put = { key = 'k', value = 'b' } }]";
+    let settings = [THREE_NODES, ("cluster.clients", "2"), ("limits.settle", "1s")];
+    let run = run(&server, 1, writes, &settings);
+    assert_eq!(run.signature(), "liveness/not-converged", "{}", run.message());
+    assert!(run.message().starts_with("n3 "), "{}", run.message());
+}
+
+#[test]
 fn refusal_that_has_an_effect_is_a_mistake_in_the_description() {
     let text = format!("command = [{:?}, 'rename']{INTERFACE}", fixture_path());
     let server = load(&text.replace("ok = \"204\"", "ok = \"200\", refused = \"204\"")).unwrap();
