@@ -33,6 +33,7 @@ pub(crate) struct ReportedFields {
     has_recovered_term: bool,
     has_persisted_vote: bool,
     has_snapshot_digest: bool,
+    has_installed_digest: bool,
     lacks_conf_index: bool,
     entry_digests: BTreeSet<u64>,
     state_digests: BTreeSet<u64>,
@@ -46,6 +47,9 @@ impl ReportedFields {
             RaftEvent::Recovered { term, .. } => self.has_recovered_term |= term.is_some(),
             RaftEvent::Persisted { vote, .. } => self.has_persisted_vote |= vote != 0,
             RaftEvent::SnapshotTaken { digest, .. } => self.has_snapshot_digest |= digest.is_some(),
+            RaftEvent::SnapshotInstalled { digest, .. } => {
+                self.has_installed_digest |= digest.is_some();
+            }
             RaftEvent::Conf { index, .. } => self.lacks_conf_index |= index.is_none(),
             RaftEvent::Append { digest, .. } => self.entry_digests.extend([digest]),
             RaftEvent::Apply { digest, .. } => self.state_digests.extend(digest),
@@ -85,6 +89,11 @@ impl ReportedFields {
                 SnapshotTaken,
                 self.has_snapshot_digest,
                 "`snapshot_taken` never had a `digest`, so the contents of snapshots are not checked",
+            ),
+            (
+                SnapshotInstalled,
+                self.has_installed_digest,
+                "`snapshot_installed` never had a `digest`, so restored states are not checked",
             ),
         ];
 
@@ -128,7 +137,10 @@ impl DeclaredEvents {
         let mut notes: Vec<String> = fields.gaps().into_iter().map(str::to_owned).collect();
         notes.extend(self.describe_next_step());
         if notes.is_empty() {
-            notes.push("the events enable all of Raft's invariants".to_owned());
+            // The trial is short, so it has rarely seen a snapshot.
+            let has_seen_all = fields.has_snapshot_digest && fields.has_installed_digest;
+            let proviso = if has_seen_all { "" } else { ", if those of snapshots have a `digest`" };
+            notes.push(format!("the events enable all of Raft's invariants{proviso}"));
         }
         notes
     }

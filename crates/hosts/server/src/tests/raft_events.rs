@@ -2,7 +2,7 @@
 
 use squall_subprocess::{parse_raft_event, raft_event_name};
 use squall_system::{NodeId, RaftEvent, RaftEventKind};
-use squall_trace::{Event, EventKind, UnknownCause, Verdict};
+use squall_trace::{Event, EventKind, HealthOutcome, Obligation, Phase, UnknownCause, Verdict};
 
 use super::operator::{THREE_NODES, scripted};
 use super::{Run, description, load, run};
@@ -328,6 +328,7 @@ fn advice_claims_all_invariants_only_if_every_field_has_a_useful_value() {
             "conf":{"index":0,"voters":[1]}
             "apply":{"index":1,"digest":20}
             "apply":{"index":2,"digest":21}
+            "snapshot_installed":{"index":3,"digest":40}
             "snapshot_taken":{"index":2,"digest":30}"#;
         let mut fields = ReportedFields::default();
         for line in lines.replace(missing, instead).lines().skip(1) {
@@ -341,6 +342,8 @@ fn advice_claims_all_invariants_only_if_every_field_has_a_useful_value() {
 
     assert_eq!(advice("", ""), ["the events enable all of Raft's invariants"]);
     for (missing, instead, kind) in [
+        ("snapshot_installed", "snapshot_taken", "if those of snapshots have a `digest`"),
+        (",\"digest\":40", "", "`snapshot_installed`"),
         ("\"term\":0,", "", "`recovered`"),
         ("\"vote\":2", "\"vote\":0", "`persisted`"),
         ("11", "10", "`append`"),
@@ -391,6 +394,34 @@ fn follower_that_forwards_requests_must_still_apply_the_log() {
     };
     assert_eq!(with_delay(2).signature(), "Pass");
     with_delay(1000).assert_fails("liveness/not-converged");
+}
+
+#[test]
+fn follower_must_catch_up_with_its_leader_before_the_final_reads() {
+    let script = "apply() { report apply '\"index\":1'; }
+        case {id} in 1) role leader 1; apply ;; 2) apply ;; 3) (sleep 2; apply) & ;; esac";
+    let server = reporting(script, "raft-events = ['role', 'apply', 'snapshot_installed']");
+    let run = run(&server, 1, "", &[THREE_NODES, ("limits.final-power-failure", "false")]);
+
+    let position =
+        |wanted: &dyn Fn(&EventKind) -> bool| run.events.iter().position(wanted).unwrap();
+    let applied = position(&|event| {
+        matches!(event, EventKind::Raft { node: 3, raft_event: RaftEvent::Apply { .. } })
+    });
+    let reads = position(&|event| *event == EventKind::Phase { name: Phase::FinalReads });
+    assert!(applied < reads, "{applied} {reads}");
+}
+
+#[test]
+fn contents_are_only_compared_by_digests_that_change() {
+    for (second, expected) in [(6, HealthOutcome::Met), (5, HealthOutcome::NoDigest)] {
+        let script = format!(
+            "report apply '\"index\":1,\"digest\":5'; report apply '\"index\":2,\"digest\":{second}'"
+        );
+        let run = run(&reporting(&script, "raft-events = ['apply']"), 1, "", &[THREE_NODES]);
+        let contents = run.report.health.iter().find(|met| met.obligation == Obligation::Contents);
+        assert_eq!(contents.unwrap().outcome, expected);
+    }
 }
 
 #[test]
