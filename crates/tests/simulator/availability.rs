@@ -271,6 +271,18 @@ fn removed_node_that_disrupts_elections_is_isolated_before_the_run_fails() {
 }
 
 #[test]
+fn removed_node_that_knows_of_its_removal_is_not_isolated() {
+    let text = format!(
+        "{UNPROTECTED}\nlimits = {{ duration = '3s', settle = '3s' }}\nfault = [\n\
+         {{ reconfigure = {{ at = '1s', for = '1s', remove = ['n3'] }} }},\n\
+         {{ crash = {{ at = '2500ms', for = '10ms', target = 'leader' }} }}]"
+    );
+    let report = run_with(NO_FAILOVER, &text);
+    assert!(signature(&report).starts_with("liveness/"), "{}", signature(&report));
+    assert_eq!(report.excuses, []);
+}
+
+#[test]
 fn removed_node_is_not_isolated_for_a_system_that_promises_to_tolerate_it() {
     let breaks_promise = InjectionPoint::Options(|options| {
         options.pre_vote = false;

@@ -27,7 +27,7 @@ mod linux {
     static IS_TERMINATED: AtomicBool = AtomicBool::new(false);
 
     /// The body with which a read of the key `odd` is answered. Unless it is empty, every other value
-    /// is followed by `!`.
+    /// is followed by `! no error`.
     static ODD_RESPONSE: Mutex<String> = Mutex::new(String::new());
 
     pub(super) fn main() {
@@ -347,7 +347,7 @@ mod linux {
             let found =
                 |body: Option<String>| Ok(body.map_or((404, String::new()), |body| (200, body)));
             let odd_response = ODD_RESPONSE.lock().unwrap().clone();
-            let suffix = if odd_response.is_empty() { "" } else { "!" };
+            let suffix = if odd_response.is_empty() { "" } else { "! no error" };
             let changed = |()| (204, String::new());
             let response = match line.split([' ', '/']).collect::<Vec<_>>()[..] {
                 _ if line.len() > 64 << 10 => Ok((414, String::new())),

@@ -168,6 +168,13 @@ fn child_may_only_crash_in_a_restart_as_it_did_in_the_first_start() {
 }
 
 #[test]
+fn child_may_not_crash_once_its_server_listens_even_if_that_is_not_ready() {
+    let script = first_start("sleep 0.05; sh -c 'kill -SEGV $$'; wait");
+    let run = run(&scripted(&script, &shell("on-start", "sleep 0.2")), 1, "", &[]);
+    assert!(run.signature().starts_with("sut/halt#signal-11"), "{}", run.signature());
+}
+
+#[test]
 fn crash_can_be_declared_only_for_a_child() {
     let with = |steps: &str| {
         let script = first_start(&format!("sleep 0.11; {steps}; wait"));
@@ -308,6 +315,14 @@ fn unreachable_assertion_must_report_the_disk_error() {
     ] {
         after_disk_error(&reaction, "").assert_fails("sut/assertion#bad (disk-error)");
     }
+}
+
+#[test]
+fn damage_excuses_no_exit_of_a_process_that_still_has_the_file_cached() {
+    let steps = "echo intact > data; sync; sleep 0.1; read x < data; exit 1";
+    let fault = "[[fault]]\ndisk = { at = '80ms', for = '1ms', node = 'n1', what = 'bit-rot', files = 'data' }";
+    let budget = [("budget.data-loss", "1"), ("budget.silent-loss", "1")];
+    run(&scripted(&first_start(steps), ""), 1, fault, &budget).assert_fails("sut/halt#exit");
 }
 
 #[test]
@@ -456,6 +471,15 @@ fn member_that_has_joined_may_not_give_up_after_a_restart() {
     // The client roams, so that n2 has served it before the crash.
     let settings = [THREE_NODES, ("workload.roam", "1"), ("limits.settle", "2s")];
     run(&scripted(script, "first = []"), 1, crash, &settings).assert_fails("sut/halt#no-peer");
+}
+
+#[test]
+fn alarming_word_that_the_trial_has_seen_excuses_no_response() {
+    let command = format!("command = [{:?}, 'rename', 'wrong! no error']", fixture_path());
+    let text = format!("{command}\nsingle-node = true{INTERFACE}");
+    let server = load(&text.replace("200 {value}", "200 {value}!")).unwrap().try_out(None).unwrap();
+    let steps = "op = [{ client = 1, at = '50ms', get = { key = 'odd' } }]";
+    run(&server, 1, steps, &[]).assert_fails("linearizable/value-never-written");
 }
 
 #[test]
@@ -635,18 +659,22 @@ fn stall_after_a_thread_has_died_is_cut_short_but_durability_is_checked() {
             thread_panic("bad term")
         );
         let settings = [("limits.duration", duration), ("limits.available-within", "1s")];
-        run(&scripted(&script, ""), 1, "", &settings).report
+        run(&scripted(&script, ""), 1, "", &settings)
     };
 
     // The longer run meets the stall in a probe.
     for duration in ["300ms", "2s"] {
-        let report = with(":", duration);
+        let Run { report, events, .. } = with(":", duration);
         assert_eq!(report.verdict.violations().len(), 1, "{:?}", report.verdict);
         assert_eq!(report.health[0].outcome, HealthOutcome::ThreadDied);
         assert!(report.end_time < 10_000_000_000, "{}", report.end_time);
+
+        // The stall only counts once the conditions have been ideal.
+        let position = |name| events.iter().position(|event| event.name() == name).unwrap();
+        assert!(position("probe.start") < position("check.health"));
     }
 
-    let lost = with("rm store; sync", "300ms").verdict;
+    let lost = with("rm store; sync", "300ms").report.verdict;
     assert!(lost.violations().iter().any(|found| found.key.is_some()), "{lost:?}");
 }
 

@@ -9,6 +9,7 @@ mod disks;
 mod elections;
 mod event_order;
 mod evidence;
+mod halts;
 mod reads;
 mod retries;
 mod states;

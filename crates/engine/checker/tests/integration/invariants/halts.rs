@@ -1,0 +1,107 @@
+//! Tests of the facts that the checker collects to excuse a halt, and of their limits.
+
+use squall_history::OpId;
+use squall_system::options::OptionValue;
+use squall_system::{
+    AdminRequest, ConfChange, ConfTransition, ConfigOverrides, HaltReason, NodeId, NodeSet,
+};
+use squall_trace::{EventKind, Excuse, Exemption, FaultDetail, FaultKind};
+
+use super::run::Run;
+
+/// A node that is not among the initial members.
+const SPARE: NodeId = 5;
+
+const REMOVED: &str = "sut/halt#removed";
+
+impl Run {
+    fn excuse(&mut self, node: NodeId, exemption: Exemption) -> &mut Self {
+        self.event(Excuse::new(exemption, [node], "").into())
+    }
+
+    fn halt(&mut self, node: NodeId, reason: HaltReason) -> &mut Self {
+        self.event(EventKind::Halt { node, reason, detail: "".into() })
+    }
+
+    /// Requests a change of the membership, and confirms it.
+    fn reconfigure(&mut self, change: ConfChange) -> &mut Self {
+        let id = OpId { client: 0, number: 1 };
+        let admin =
+            AdminRequest::Reconfigure { changes: vec![change], transition: ConfTransition::Auto };
+        self.event(EventKind::AdminInvoke { id, admin: Box::new(admin) });
+        self.event(EventKind::AdminDone { id })
+    }
+}
+
+#[test]
+fn declared_exit_only_excuses_a_declared_halt_of_the_same_process() {
+    let declared = || {
+        let mut run = Run::new();
+        run.excuse(1, Exemption::DeclaredExit);
+        run
+    };
+    declared().halt(1, HaltReason::Declared).assert_ok();
+    declared().halt(1, HaltReason::Corrupt).assert_violation("sut/halt#corrupt");
+    declared().halt(2, HaltReason::Declared).assert_violation("sut/halt#declared");
+    declared().start(1).halt(1, HaltReason::Declared).assert_violation("sut/halt#declared");
+}
+
+#[test]
+fn retry_of_a_join_only_excuses_the_same_process_of_a_new_member() {
+    let retrying = |node| {
+        let mut run = Run::new();
+        run.reconfigure(ConfChange::AddVoter(SPARE)).excuse(node, Exemption::JoinRetry);
+        run
+    };
+    retrying(SPARE).halt(SPARE, HaltReason::Removed).assert_ok();
+    retrying(SPARE).start(SPARE).halt(SPARE, HaltReason::Removed).assert_violation(REMOVED);
+    retrying(1).halt(1, HaltReason::Removed).assert_violation(REMOVED);
+}
+
+#[test]
+fn node_that_need_not_recover_may_not_halt_for_that_reason() {
+    Run::new().excuse(1, Exemption::DamagedExit).halt(1, HaltReason::Corrupt).assert_ok();
+    Run::new()
+        .excuse(1, Exemption::DamagedNode)
+        .halt(1, HaltReason::Corrupt)
+        .assert_violation("sut/halt#corrupt");
+}
+
+#[test]
+fn node_of_a_tier_cannot_be_removed() {
+    let removed = |tier: &'static str| {
+        let mut run = Run::new();
+        run.event(EventKind::Launch {
+            node: 3,
+            tier: tier.into(),
+            release: "".into(),
+            command: Default::default(),
+            environment: Default::default(),
+            dumps_stacks: false,
+        });
+        run.reconfigure(ConfChange::Remove(3)).halt(3, HaltReason::Removed);
+        run
+    };
+    removed("").assert_ok();
+    removed("proxy").assert_violation(REMOVED);
+}
+
+#[test]
+fn forced_membership_only_removes_the_nodes_that_it_leaves_out() {
+    let forced = || {
+        let voters = NodeSet::first_n(1);
+        let members = (ConfigOverrides::MEMBERS_KEY.into(), OptionValue::Int(voters.bits()));
+        let detail =
+            FaultDetail::for_nodes("", voters).with_overrides(&ConfigOverrides(vec![members]));
+
+        let mut run = Run::new();
+        run.event(EventKind::FaultStart {
+            fault: 1,
+            kind: FaultKind::Restart,
+            detail: Box::new(detail),
+        });
+        run
+    };
+    forced().halt(2, HaltReason::Removed).assert_ok();
+    forced().halt(1, HaltReason::Removed).assert_violation(REMOVED);
+}
