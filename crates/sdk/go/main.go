@@ -79,24 +79,28 @@ type bootJSON struct {
 }
 
 type inputJSON struct {
-	Timer   string `json:"timer"`
-	Message *struct {
-		From NodeID `json:"from"`
-		Body []byte `json:"body"`
-	} `json:"message"`
-	Request  *Request `json:"request"`
+	Timer    string       `json:"timer"`
+	Message  *messageJSON `json:"message"`
+	Request  *Request     `json:"request"`
 	Delivery *struct {
 		Token     uint64 `json:"token"`
 		Delivered bool   `json:"delivered"`
 	} `json:"delivery"`
-	Link       *linkJSON  `json:"link"`
-	Reset      *linkJSON  `json:"reset"`
-	DiskFailed *DiskError `json:"disk_failed"`
-	Completed  *struct {
-		Token   uint64     `json:"token"`
-		Failure *DiskError `json:"failure"`
-	} `json:"completed"`
-	Stop *struct{} `json:"stop"`
+	Link       *linkJSON       `json:"link"`
+	Reset      *linkJSON       `json:"reset"`
+	DiskFailed *DiskError      `json:"disk_failed"`
+	Completed  *completionJSON `json:"completed"`
+	Stop       *struct{}       `json:"stop"`
+}
+
+type messageJSON struct {
+	From NodeID `json:"from"`
+	Body []byte `json:"body"`
+}
+
+type completionJSON struct {
+	Token   uint64     `json:"token"`
+	Failure *DiskError `json:"failure"`
 }
 
 type linkJSON struct {
@@ -138,8 +142,8 @@ func (s *server) respond(text, out []byte) ([]byte, error) {
 	if s.runtime == nil {
 		return nil, errors.New("this program lacks the deterministic runtime; build it with `go run squall/cmd/squall-go build`")
 	}
-	var line lineJSON
-	if err := json.Unmarshal(text, &line); err != nil {
+	line, err := parseLine(text)
+	if err != nil {
 		return nil, fmt.Errorf("invalid request: %w", err)
 	}
 	switch {

@@ -61,6 +61,35 @@ func TestOpSurvivesJSON(t *testing.T) {
 	}
 }
 
+func TestLinesAreReadAsByEncodingJSON(t *testing.T) {
+	for _, text := range []string{
+		`{"turn":7,"now":12,"inputs":[]}`,
+		`{"turn":7,"now":12,"clock_jump":-5,"inputs":[{"timer":"runtime"},{"timer":"a\"]}\u00e9"}]}`,
+		`{"inputs":[{"message":{"from":4,"body":"aGk="}},{"stop":{}},{"link":{"peer":2,"up":true}}]}`,
+		`{"inputs":[{"completed":{"token":9,"failure":null}},{"completed":{"token":8,"failure":{"path":"a,b"}}}]}`,
+		`{"inputs":[{"request":{"id":3,"op":"put","key":"k:{","value":{"base64":"/w=="}}}]}`,
+		`{"boot":{"id":2,"seed":"5","voters":[1,2],"files":{"wal":"aGk="}}}`,
+	} {
+		var want lineJSON
+		if err := json.Unmarshal([]byte(text), &want); err != nil {
+			t.Fatal(err)
+		}
+		r := &reader{rest: []byte(text)}
+		if got := r.line(); r.err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v, %v", text, got, r.err)
+		}
+		for end := range len(text) {
+			if _, err := parseLine([]byte(text[:end])); err == nil {
+				t.Errorf("%s was accepted", text[:end])
+			}
+		}
+	}
+
+	if line, err := parseLine([]byte(`{ "turn": 7 }`)); err != nil || line.Turn != 7 {
+		t.Errorf("got %+v, %v", line, err)
+	}
+}
+
 func TestCASDistinguishesAbsentFromEmpty(t *testing.T) {
 	op := Op{Kind: CAS, Value: Bytes("new")}
 	if value, _ := op.Apply(nil); string(value) != "new" {

@@ -41,6 +41,12 @@ var patches = []patch{
 	{"runtime/proc.go", "\tlockOSThread()\n\n\tif mp != &m0 {", "\n\n\tif mp != &m0 {"},
 	{"runtime/proc.go", "\tneedUnlock := true\n", "\tneedUnlock := false\n"},
 	{"runtime/proc.go", "\tneedUnlock = false\n\tunlockOSThread()\n", "\n\n"},
+	// A node restarts dozens of times in a run, so save the work that every new process repeats: reading
+	// its cgroup, growing its stacks, and faulting in its heap page by page.
+	{"runtime/proc.go", "\tdefaultGOMAXPROCSInit()\n", "\n"},
+	{"runtime/stack.go", "var startingStackSize uint32 = fixedStack", "var startingStackSize uint32 = 16 << 10"},
+	{"runtime/proc.go", "malg(stackMin)", "malg(16 << 10)"},
+	{"runtime/mem_linux.go", "\tsetVMAName(p, n, vmaName)\n\n\t// Disable", "\tsquallUseHugePages(v, n, vmaName)\n\n\t// Disable"},
 	// Return control to package squall when every goroutine is blocked.
 	{"runtime/proc.go", "beforeIdle(now, pollUntil)", "squallIdle(pp)"},
 	// Make heap addresses and map hashes independent of the kernel, the processor and the environment.
