@@ -125,7 +125,7 @@ pub struct CaseRecording {
 
 impl Case {
     /// Creates a case that reproduces a run. The scenario's random fault generators are replaced by
-    /// `faults`, the concrete faults that were planned for that run.
+    /// `faults`, the concrete faults that were planned for that run. They get the IDs that its trace uses.
     #[must_use]
     pub fn from_run(
         title: String,
@@ -136,9 +136,9 @@ impl Case {
     ) -> Case {
         // Shrinking can leave a fault that starts just as the fault phase ends. The parser rejects
         // such a fault unless it is optional.
-        let readable = |fault: &ScriptedFault| {
+        let readable = |(position, fault): (u32, &ScriptedFault)| {
             let optional = fault.optional || fault.at >= scenario.limits.duration;
-            ScriptedFault { optional, ..fault.clone() }
+            ScriptedFault { optional, ..fault.named_after(position) }
         };
 
         let mut scenario = Scenario {
@@ -146,7 +146,7 @@ impl Case {
             draws: Vec::new(),
             sample_options: false,
             swarm: Vec::new(),
-            faults: faults.iter().map(readable).collect(),
+            faults: (1..).zip(faults).map(readable).collect(),
             required_coverage: Vec::new(),
             expect,
             recovery: scenario.recovery.for_single_run(),

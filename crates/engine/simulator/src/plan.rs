@@ -247,8 +247,16 @@ pub(crate) fn sample_swarm(
         let fault = sample_occurrence(&fault, &mut stream);
         let when = (!swarm.when.is_empty()).then(|| stream.choose(&swarm.when).clone());
         let id = String::new();
-        let mut planned =
-            ScriptedFault { id, at, when, duration, until: None, optional: true, fault };
+        let mut planned = ScriptedFault {
+            id,
+            stream: None,
+            at,
+            when,
+            duration,
+            until: None,
+            optional: true,
+            fault,
+        };
 
         // Aim some of the occurrences. This uses the knobs' random stream, so that setting `aimed`
         // doesn't change the others.

@@ -58,6 +58,8 @@ pub struct RandomFaultGenerator {
 pub struct ScriptedFault {
     /// The fault's unique name. Defaults to `f1`, `f2` and so on, by position.
     pub id: String,
+    /// The number of the fault's [random stream](Self::rng_stream_id), unless its ID implies that.
+    pub stream: Option<u32>,
     /// The virtual time at which the fault starts. If `when` is set, the fault starts waiting for
     /// its trigger at this time instead.
     pub at: Nanos,
@@ -83,15 +85,22 @@ impl ScriptedFault {
         matches!(self.when, Some(TriggerCondition { trigger: Trigger::Call(_), .. }))
     }
 
-    /// Returns the number that selects this fault's random number stream. For an ID of the form
-    /// `f7` this is 7; for any other ID it is `index`, the fault's position in the plan.
+    /// Returns the number that selects this fault's random number stream. Unless the fault has a
+    /// `stream`, this is 7 for an ID of the form `f7`, and otherwise its `position` in the plan.
     ///
     /// Deriving the stream from the ID keeps a fault's random choices stable when the shrinker
     /// removes earlier faults.
     #[must_use]
-    pub fn rng_stream_id(&self, index: u32) -> u64 {
+    pub fn rng_stream_id(&self, position: u32) -> u32 {
         let number = self.id.strip_prefix('f').and_then(|number| number.parse().ok());
-        number.unwrap_or_else(|| index.into())
+        self.stream.or(number).unwrap_or(position)
+    }
+
+    /// Returns a copy that makes the same random choices, but has the ID that a trace uses for the
+    /// fault at this `position` of a plan.
+    pub(crate) fn named_after(&self, position: u32) -> ScriptedFault {
+        let stream = Some(self.rng_stream_id(position)).filter(|stream| *stream != position);
+        ScriptedFault { id: format!("f{position}"), stream, ..self.clone() }
     }
 }
 
@@ -195,9 +204,10 @@ fn check_swarm_trigger(
 /// determines the default fault ID, such as `f1`.
 pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Option<ScriptedFault> {
     let kinds = FaultSpec::names(false);
-    let known = [&["id", "optional"], &kinds[..]].concat();
+    let known = [&["id", "stream", "optional"], &kinds[..]].concat();
     let entry = reader.table_of(node, "[[fault]]", &known, ("S012", "fault"));
     let id = reader.optional(entry, "id", Reader::nonempty);
+    let stream = reader.optional(entry, "stream", |reader, node| reader.int32(node, 0..=u32::MAX));
     let optional = reader.optional(entry, "optional", Reader::flag).unwrap_or(false);
 
     let spec = FaultSpec::from_name(reader.exactly_one(entry, &kinds)?);
@@ -226,7 +236,16 @@ pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Optio
     }
 
     let id = id.unwrap_or_else(|| format!("f{number}"));
-    Some(ScriptedFault { id, at: at?, when, duration: duration?, until, optional, fault: fault? })
+    Some(ScriptedFault {
+        id,
+        stream,
+        at: at?,
+        when,
+        duration: duration?,
+        until,
+        optional,
+        fault: fault?,
+    })
 }
 
 /// Returns the table that holds a fault's parameters, such as the value of `crash`. Reports an
@@ -268,6 +287,9 @@ pub fn fault_to_json(fault: &ScriptedFault) -> Json {
     }
 
     let mut entry = json!({ "id": fault.id, fault.fault.kind().name(): fields });
+    if let Some(stream) = fault.stream {
+        entry["stream"] = stream.into();
+    }
     if fault.optional {
         entry["optional"] = true.into();
     }
@@ -326,6 +348,9 @@ pub(crate) fn fault_schema() -> Json {
     let common = properties! {
         /// A unique name for the fault. Default: f1, f2 and so on, by position.
         "id": text(),
+        /// The number of the random stream from which the fault makes its choices. A shrunk case
+        /// uses it to keep those of the original run. Default: 7 for the ID f7, or else the position.
+        "stream": int(0, u32::MAX.into()),
         /// Allows the run to pass even if this fault has no effect. By default, such a run is
         /// inconclusive.
         "optional": flag(),

@@ -37,6 +37,31 @@ fn case_round_trips() {
 }
 
 #[test]
+fn case_names_its_faults_as_a_trace_does_and_keeps_their_streams() {
+    let text = r#"
+        about = "x"
+        fault = [
+          { id = "f7", crash = { at = "1s", for = "1s", target = "leader" } },
+          { id = "again", crash = { at = "3s", for = "1s", target = "leader" } },
+        ]
+    "#;
+    let scenario = parse_scenario("s.toml", text, &[]).expect("valid scenario");
+    let recorded = CaseRecording {
+        squall: "0.1.0".to_owned(),
+        system: "x 1".to_owned(),
+        hash: "0123456789ab".to_owned(),
+        events: 7,
+    };
+    let run = (1, scenario.faults.as_slice());
+    let case = Case::from_run("t".to_owned(), Expectation::default(), &scenario, run, recorded);
+
+    let case = parse_case("s.case.toml", &case.to_toml(), &[]).expect("valid case");
+    let faults = (1..).zip(&case.scenario.faults);
+    let names = faults.map(|(position, fault)| (fault.id.as_str(), fault.rng_stream_id(position)));
+    assert_eq!(Vec::from_iter(names), [("f1", 7), ("f2", 2)]);
+}
+
+#[test]
 fn fault_free_case_pins_empty_fault_list() {
     let scenario = parse_scenario("s.toml", "about = \"x\"", &[]).expect("valid scenario");
     let recorded = CaseRecording {

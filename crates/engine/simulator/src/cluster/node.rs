@@ -865,7 +865,7 @@ impl SimNode {
 
 /// Returns the random stream of `fault`, positioned at the values for one node and iteration.
 fn iteration_stream(world: &World<'_>, fault: FaultId, id: NodeId, iteration: u64) -> RngStream {
-    let number = plan::fault(world.plan, fault).rng_stream_id(fault);
+    let number = u64::from(plan::fault(world.plan, fault).rng_stream_id(fault));
     let mut stream = world.rng.stream(StreamKey::Target(number));
     stream.seek((id * MAX_ITERATIONS + iteration % MAX_ITERATIONS) * WORDS_PER_ITERATION);
     stream

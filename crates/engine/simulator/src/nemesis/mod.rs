@@ -140,7 +140,7 @@ impl Injector<'_, '_> {
 
         // Resolve the targets that depend on the trigger, the membership or a tier.
         let planned = plan::fault(self.world.plan, number);
-        let name = StreamKey::Target(planned.rng_stream_id(number));
+        let name = StreamKey::Target(planned.rng_stream_id(number).into());
         let mut stream = self.world.rng.stream(name);
         let mut fault = planned.fault.clone();
         let duration = planned.duration;

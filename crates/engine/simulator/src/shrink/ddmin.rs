@@ -14,6 +14,7 @@ pub(super) fn faults(search: &mut Search<'_>) {
         scenario.faults.sort_by_key(|fault| fault.at);
         for (fault, number) in scenario.faults.iter_mut().zip(1..) {
             fault.id = format!("f{number}");
+            fault.stream = None;
         }
     });
 }

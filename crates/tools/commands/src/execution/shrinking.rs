@@ -636,12 +636,8 @@ fn format_summary(result: &ShrinkOutput, color: bool) -> String {
 /// Lists the first faults and operations of a case.
 fn format_steps(case: &Case) -> String {
     let scenario = &case.scenario;
-
-    // A trace numbers the faults by their position, whatever their IDs in the case.
-    let faults = scenario.faults.iter().map(fault_to_json).zip(1..).map(|(mut fault, number)| {
-        fault["id"] = json!(format!("f{number}"));
-        format::fault_or_operation(&fault)
-    });
+    let faults =
+        scenario.faults.iter().map(|fault| format::fault_or_operation(&fault_to_json(fault)));
     let document = scenario.to_json_document();
     let ops = document["op"].as_array().into_iter().flatten().map(format::fault_or_operation);
 

@@ -130,7 +130,7 @@ pub(crate) fn fault_or_operation(entry: &Value) -> String {
     let mut fields = serde_json::Map::new();
     for (key, value) in entry.as_object().into_iter().flatten() {
         match (key.as_str(), value) {
-            ("optional", _) => {}
+            ("optional" | "stream", _) => {}
             ("id", _) => names.insert(0, unquoted_value(value)),
             ("client", _) => names.insert(0, format!("c{value}")),
             (_, Value::Object(inner)) if key != "when" => {

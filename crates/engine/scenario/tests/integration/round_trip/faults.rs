@@ -406,6 +406,7 @@ pub(crate) fn fault() -> impl Strategy<Value = ScriptedFault> {
     (times, any::<bool>(), fault)
         .prop_map(|((at, duration, when, until), optional, fault)| ScriptedFault {
             id: String::new(),
+            stream: None,
             at,
             when,
             duration,

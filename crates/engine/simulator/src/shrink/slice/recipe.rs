@@ -331,6 +331,7 @@ impl<'a> Slice<'a> {
         let Suspect { planned, observed, struck_at, ended_at } = suspect;
         let mut fault = ScriptedFault {
             id: format!("f{number}"),
+            stream: None,
             at: self.times[&observed.at],
             when: None,
             until: None,
