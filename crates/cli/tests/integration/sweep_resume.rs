@@ -461,3 +461,17 @@ fn concurrent_writers_of_one_chunk_are_safe() {
     });
     assert!(twice, "the chunk was never written twice");
 }
+
+#[test]
+fn record_that_vanishes_while_the_directory_is_read_is_skipped() {
+    let tmp = crate::sweep::sweep_dir("vanished");
+    let sweep = "sweep short.toml --seeds 0..2 --verify none --out s --resume";
+    assert_eq!(crate::sweep::run(&tmp, sweep).code, 0);
+
+    // Like a file that another shard has just deleted, this link is listed but can't be opened.
+    std::os::unix::fs::symlink("gone", tmp.path("s/chunk-000000.partial.jsonl")).unwrap();
+    for command in [sweep, "sweep merge s"] {
+        let result = crate::sweep::run(&tmp, command);
+        assert_eq!(result.code, 0, "{result:?}");
+    }
+}

@@ -178,7 +178,12 @@ fn is_full(error: &io::Error) -> bool {
 /// Reads every chunk file in a directory into `set`.
 pub(crate) fn load(directory: &Path, set: &mut RecordSet<'_>) -> Result<(), CommandError> {
     for path in chunk_file_paths(directory)? {
-        load_file(&path, set)?;
+        // Other shards may be running, and they delete a partial record once its chunk is complete.
+        // Skipping it hides no work, because a chunk without a record counts as missing.
+        match load_file(&path, set) {
+            Err(_) if !path.exists() => {}
+            result => result?,
+        }
     }
     Ok(())
 }
