@@ -5,7 +5,7 @@
 //! acknowledged, replaced, compacted, lost or unreadable. It uses the Raft events if there are any,
 //! and otherwise the disk writes that contain the value.
 //!
-//! A node has deviated if its own events contradict what it told others. For example, a follower
+//! A node has deviated if its own events contradict its messages. For example, a follower
 //! that acknowledges entry 70 without having it is at fault, and not the leader that believes it.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -70,9 +70,9 @@ pub(super) fn sort_by_time(rows: &mut [Fact]) {
 
 /// Returns the lines that the server `node` logged around `step`, most telling first.
 ///
-/// A line that the server's trial never saw says more than a routine one, and a line about a problem
-/// says more than either. Among equals, the one that is closest to `step` comes first. A line that
-/// repeats is shown once. Routine lines only count from the event `since` on.
+/// Lines are ranked by their distance from `step`. A line ranks higher if it reports a problem, or if
+/// the server's trial never saw it. A repeated line is shown once.
+/// Routine lines only count from the event `since` on.
 pub(super) fn own_words(trace: Trace<'_>, node: NodeId, step: &Event, since: u64) -> Vec<Fact> {
     let lines = trace.at(node, 0..u64::MAX).filter(|event| match &event.kind {
         EventKind::Log { program, text, unusual, .. } => {

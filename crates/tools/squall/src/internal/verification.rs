@@ -500,7 +500,7 @@ fn actions(case: &Case, report: &RunReport) -> u64 {
 }
 
 /// Measures how many other seeds have the failure that `case` expects, or had before its fix.
-/// `keep_going` is asked before each of them, with the number of events so far.
+/// Before each run, `keep_going` is called with the number of events simulated so far.
 ///
 /// Returns `None` if no other seed was run, or if no seed has the failure, not even the `saved` one.
 pub fn measure(
