@@ -743,7 +743,7 @@ impl Checker {
         self.check_committed_configurations(event);
     }
 
-    /// Returns the scenario's initial members that the reported configurations have always left out.
+    /// Returns the scenario's initial voters that the reported configurations have always left out.
     #[must_use]
     pub fn unjoined_members(&self) -> NodeSet {
         self.membership.unjoined()

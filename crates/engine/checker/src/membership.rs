@@ -73,17 +73,17 @@ pub(crate) struct MembershipTracker {
     /// The lowest log index at which reported configurations are valid. Configurations at lower
     /// indexes were superseded by a forced membership change.
     valid_from: u64,
-    /// The initial members that no committed configuration has had, and no request has named.
+    /// The initial voters that no committed configuration has had, and no request has named.
     unjoined: NodeSet,
 }
 
 impl MembershipTracker {
     pub(crate) fn new(members: InitialMembers) -> Self {
-        let unjoined = members.voters.union(members.learners);
+        let unjoined = members.voters;
         MembershipTracker { configuration: members.into(), unjoined, ..Self::default() }
     }
 
-    /// Returns the initial members that a cluster which started without them has yet to add.
+    /// Returns the initial voters that a cluster which started without them has yet to add.
     pub(crate) fn unjoined(&self) -> NodeSet {
         if self.is_reported { self.unjoined } else { NodeSet::EMPTY }
     }
