@@ -420,7 +420,7 @@ impl Client {
 
         match &self.operation {
             None => self.begin_operation(world),
-            Some(operation) if now >= operation.deadline => self.give_up(world, "timeout"),
+            Some(operation) if now >= operation.deadline => self.operation_timed_out(world),
             Some(operation) if operation.waiting_for == WaitingFor::Retry => self.attempt(world),
             Some(_) => self.attempt_timed_out(world),
         }
@@ -731,6 +731,18 @@ impl Client {
         operation.cause = cause;
         let at = at.min(operation.deadline);
         self.sleep_until(world, at);
+    }
+
+    /// Gives up on an operation whose deadline has passed.
+    ///
+    /// The deadline may come during a backoff, or early in an attempt. Under ideal conditions, the next
+    /// operation therefore starts at the same node. Otherwise, each operation could skip the leader.
+    fn operation_timed_out(&mut self, world: &mut World<'_>) {
+        let due = self.preferred_node;
+        self.give_up(world, "timeout");
+        if world.phases.ideal_timeout.is_some() && world.phases.healed.contains(due) {
+            self.preferred_node = due;
+        }
     }
 
     /// Stops retrying the current operation. Its outcome is recorded as unknown if it is a write
