@@ -214,6 +214,8 @@ fn variations() -> &'static [RaftVariation] {
             LateEvents,
             SelectiveVotes,
             RedundantSnapshots,
+            // `Raft::initialize` starts an election without a pre-vote.
+            EarlyElections,
             ExtendedLeases,
             EarlyTransfers,
         ]
