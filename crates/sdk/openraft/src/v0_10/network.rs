@@ -177,7 +177,8 @@ pub(super) fn serve<A: Application>(raft: &Raft<A>, tracker: &Tracker) {
 
     envelope::serve(node, async move |FullSnapshot::<A>(leader, snapshot)| {
         let response = snapshots.install_full_snapshot(leader.clone(), snapshot).await.ok()?;
-        let summary = message(MessageKind::Other, "SnapshotResponse", &response.vote);
+        // Like the response to an append, this one can confirm the leader's reads.
+        let summary = message(MessageKind::AppendResponse, "SnapshotResponse", &response.vote);
         Some((summary.with_reject(response.vote != leader), response))
     });
 
