@@ -325,6 +325,32 @@ fn externally_killed_worker_is_not_a_failure() {
     assert!(result.stderr.contains("a worker died"), "{result:?}");
 }
 
+fn run_with_file_size_limit(tmp: &TestDir, blocks: usize, line: &str) -> CompletedProcess {
+    let mut limited = Command::new("bash");
+    limited.args(["-c", &format!("ulimit -f {blocks}; exec \"$0\" {line}")]);
+    limited.arg(env!("CARGO_BIN_EXE_squall")).current_dir(tmp.path(""));
+    CompletedProcess::from_output(limited.output().expect("cannot start bash"))
+}
+
+#[test]
+fn sweep_that_cannot_save_its_results_still_reports_them() {
+    let tmp = sweep_dir("unsaved");
+    for (name, flags, code, words) in [
+        ("wrong", "", 100, "squall run wrong.toml --seed 17"),
+        ("wrong", "--junit -", 100, "not enough space to write wrong/chunk-"),
+        ("short", "", 75, "a system error has ended the sweep"),
+        ("short", "--worker", 75, "0 failed, 1 passed"),
+    ] {
+        // Leave only one chunk to run, so that no other missing work prevents a pass.
+        let line = format!("sweep {name}.toml --seeds 17..18 --out {name}");
+        run(&tmp, &line);
+        fs::remove_file(tmp.path(&format!("{name}/chunk-000000.jsonl"))).unwrap();
+
+        let result = run_with_file_size_limit(&tmp, 0, &format!("{line} {flags}"));
+        assert!(result.code == code && result.stdout.contains(words), "{result:?}");
+    }
+}
+
 #[test]
 fn file_size_limit_leaves_no_torn_chunks() {
     let tmp = sweep_dir("full");
@@ -334,11 +360,8 @@ fn file_size_limit_leaves_no_torn_chunks() {
     // 1024 bytes.
     let blocks = largest.expect("the sweep wrote chunks") / 1024 - 1;
     let line = "sweep wrong.toml --seeds 0..40 --chunk 20 --max-fail 0 --out out";
-    let mut limited = Command::new("bash");
-    limited.args(["-c", &format!("ulimit -f {blocks}; exec \"$0\" {line}")]);
-    limited.arg(env!("CARGO_BIN_EXE_squall")).current_dir(tmp.path(""));
-    let result = CompletedProcess::from_output(limited.output().expect("cannot start bash"));
-    assert_eq!(result.code, 75, "{result:?}");
+    let result = run_with_file_size_limit(&tmp, blocks, line);
+    assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stderr.contains("not enough space to write out/chunk-"), "{result:?}");
     assert!(result.stderr.contains("rerun with the same --out"), "{result:?}");
     let whole_chunks = chunks(&tmp, "whole");

@@ -210,7 +210,7 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
         }
     });
 
-    let mut missing = Vec::from_iter(summary.setup_error.clone());
+    let mut missing = Vec::from_iter(summary.setup_error.clone().or(summary.system_error.clone()));
     if let Some(Problem { title, message, lines, .. }) = missing_work(summary) {
         missing.push(format!("{title}\n{message}\n{}", lines.join("\n")));
     }

@@ -143,6 +143,7 @@ fn summarize(
         outcome: TestOutcome::Nothing,
         stopped: None,
         setup_error: None,
+        system_error: None,
         not_run: Vec::new(),
         abandoned: records
             .iter()
@@ -190,6 +191,9 @@ impl SweepSummary {
             invalid: u64::from(self.setup_error.is_some()),
             ..Tally::default()
         };
+
+        // Even if every seed has run, a system error may have kept its result from being saved.
+        tally.unfinished += u64::from(self.system_error.is_some());
 
         // An abandoned seed has no verdict, but a violation that it has had is still one.
         if self.failures().next().is_some() {

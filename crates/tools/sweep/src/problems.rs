@@ -54,11 +54,16 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
     let differing =
         summary.nondeterminism.chunk_by(|one, next| one.run.scenario == next.run.scenario);
     let mut found: Vec<Problem> = differing.map(nondeterminism).collect();
-    found.extend(summary.setup_error.iter().map(|error| Problem {
-        title: "a mistake in the setup has ended the sweep".to_owned(),
-        message: crate::format::truncate(error, MAX_MESSAGE_CHARS),
-        ..Problem::default()
-    }));
+    for (cause, error) in [
+        ("a mistake in the setup", &summary.setup_error),
+        ("a system error", &summary.system_error),
+    ] {
+        found.extend(error.iter().map(|error| Problem {
+            title: format!("{cause} has ended the sweep"),
+            message: crate::format::truncate(error, MAX_MESSAGE_CHARS),
+            ..Problem::default()
+        }));
+    }
     found.extend(summary.failures().map(|group| failure(summary, group)));
 
     for scenario in &summary.scenarios {

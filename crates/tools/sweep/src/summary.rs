@@ -84,6 +84,9 @@ pub struct SweepSummary {
     /// The mistake in the sweep's setup that has ended it, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub setup_error: Option<String>,
+    /// The system error that has ended the sweep, such as a full disk, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub system_error: Option<String>,
     /// The scenarios and basic tests that the sweep should have run, but has no result for. This
     /// includes the self-test (canary).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -90,6 +90,7 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
         traces: Traces::new(&plan, sink.directory(), args.budget.is_some()),
         set,
         open_records: BTreeMap::new(),
+        error: None,
     };
     let summary = run(driver, &chunks, context);
 
@@ -99,15 +100,11 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
         return Err(changed);
     }
 
-    result::finish_sweep(args, context, sink.directory(), summary?, &stop)
+    result::finish_sweep(args, context, sink.directory(), summary, &stop)
 }
 
 /// Runs the seeds of `chunks` and saves the traces of their failures. Returns the summary.
-fn run(
-    mut driver: Driver<'_>,
-    chunks: &[u64],
-    context: &Context,
-) -> Result<SweepSummary, CommandError> {
+fn run(mut driver: Driver<'_>, chunks: &[u64], context: &Context) -> SweepSummary {
     let plan = driver.set.plan();
     for chunk in chunks.iter().filter(|chunk| !plan.is_canary(**chunk)) {
         if let Some(record) = driver.set.get(*chunk) {
@@ -126,23 +123,12 @@ fn run(
         {
             let mut record = plan.empty_record(chunk, 0);
             record.push_unfinished(run.seed, failure);
-            driver.add_results(&record)?;
+            driver.add_results(&record);
         }
     }
 
-    // A setup error ends the sweep, but the user must still see the results of the earlier runs.
-    let mut setup_error = None;
-    let early_end = match driver.run_seeds(chunks) {
-        Ok(early_end) => early_end,
-        Err(error) if error.code == exit::BAD_INPUT => {
-            driver.pool.kill_seeds();
-            driver.progress.println(&error.message);
-            setup_error = Some(format::one_line(error.message.trim_start_matches("error: ")));
-            None
-        }
-        Err(error) => return Err(error),
-    };
-    driver.wind_down()?;
+    let early_end = driver.run_seeds(chunks);
+    driver.wind_down();
 
     let directory = driver.sink.directory();
     let resume = match directory {
@@ -150,8 +136,11 @@ fn run(
         None => "run the same command again".to_owned(),
     };
     let scope = MergeScope { chunks, early_end, resume };
-    if driver.traces.has_failure() && !driver.stop.is_requested() {
-        driver.save_examples(&squall_sweep::merge_records(&driver.set, &scope, &|_| true))?;
+
+    // After a system error, such as a full disk, further traces would only fail too.
+    let can_save = driver.error.as_ref().is_none_or(|error| error.code == exit::BAD_INPUT);
+    if can_save && driver.traces.has_failure() && !driver.stop.is_requested() {
+        driver.save_examples(&squall_sweep::merge_records(&driver.set, &scope, &|_| true));
     }
 
     let (runs, wall) = driver.progress.end();
@@ -161,10 +150,16 @@ fn run(
 
     let directories = Vec::from_iter(directory.map(Path::to_owned));
     let mut summary = result::summarize(&driver.set, &scope, &directories, &driver.args.reports);
-    summary.setup_error = setup_error;
+    if let Some(error) = &driver.error {
+        let message = format::one_line(error.message.trim_start_matches("error: "));
+        match error.code {
+            exit::BAD_INPUT => summary.setup_error = Some(message),
+            _ => summary.system_error = Some(message),
+        }
+    }
     traces::report_differences(driver.traces.differing_runs(), &driver.set, chunks, &mut summary);
     driver.progress.warn_of_uncounted(&summary);
-    Ok(summary)
+    summary
 }
 
 /// Reads the `--plan` file, or else creates a plan. Also returns a one-line description.

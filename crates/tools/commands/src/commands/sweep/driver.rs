@@ -2,9 +2,13 @@
 //!
 //! A failure is saved before it is shown. Whatever the user has seen is therefore in the reports,
 //! even if the sweep is killed and then resumed.
+//!
+//! An error, such as a mistake in the setup or a full disk, only stops the seeds. The driver keeps the
+//! error for the summary instead of returning it, so that the user still gets the earlier results.
 
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Duration;
 
 use squall_sweep::workers::{PoolEvent, WorkerPool};
 use squall_sweep::{ChunkRecord, EarlyEnd, FailureLimit, RecordSet, SweepSummary};
@@ -29,6 +33,8 @@ pub(super) struct Driver<'a> {
     pub(super) set: RecordSet<'a>,
     /// The records so far of the chunks that are in progress.
     pub(super) open_records: BTreeMap<u64, ChunkRecord>,
+    /// The error that has stopped the seeds, if there is one.
+    pub(super) error: Option<CommandError>,
 }
 
 impl Driver<'_> {
@@ -40,85 +46,110 @@ impl Driver<'_> {
 
     /// Runs the seeds of `chunks` until they are complete or the sweep has to stop. Returns the reason
     /// for an early end that still allows a verdict.
-    pub(super) fn run_seeds(&mut self, chunks: &[u64]) -> Result<Option<EarlyEnd>, CommandError> {
+    pub(super) fn run_seeds(&mut self, chunks: &[u64]) -> Option<EarlyEnd> {
         let mut limit = FailureLimit::new(self.args.signatures_max(), chunks);
-        loop {
+        while self.error.is_none() {
             if let Some(end) = limit.check(&self.set) {
                 self.pool.kill_seeds();
-                return Ok(Some(end));
+                return Some(end);
             }
 
             if self.stop.signals.received() {
                 self.progress.on_signal(&self.pool.running_seeds());
                 self.pool.abandon_seeds();
-                return Ok(None);
+                return None;
             }
 
             let needs_shrinking = self.args.shrink && self.progress.has_failure();
             if self.stop.is_requested() || needs_shrinking && self.stop.is_time_to_shrink() {
                 self.pool.abandon_seeds();
                 let reason = self.stop.describe_budget();
-                return Ok(Some(EarlyEnd { reason, counted_chunks: chunks.len() }));
+                return Some(EarlyEnd { reason, counted_chunks: chunks.len() });
             }
 
             if self.pool.is_finished() {
-                return Ok(None);
+                return None;
             }
-            self.step()?;
+            self.step();
         }
+        None
     }
 
     /// Waits for the abandoned seeds and the requested traces, and saves the partial records.
-    pub(super) fn wind_down(&mut self) -> Result<(), CommandError> {
+    pub(super) fn wind_down(&mut self) {
         while !self.pool.is_finished() && !self.stop.is_overdue() {
-            self.step()?;
+            self.step();
         }
 
         // A worker that hasn't responded by now is stuck in its seed.
         self.pool.kill_seeds();
-        while let Some(event) =
-            self.pool.next_event(std::time::Duration::ZERO).map_err(pool_error)?
-        {
-            self.handle(event)?;
+        while let Some(event) = self.next_event(Duration::ZERO) {
+            self.handle(event);
         }
 
         for record in std::mem::take(&mut self.open_records).into_values() {
-            self.sink.put(&record, self.set.plan())?;
+            self.save(&record);
             self.set.insert(record);
         }
-        Ok(())
     }
 
     /// Saves the traces of the examples in `summary`, for as long as the sweep may go on.
-    pub(super) fn save_examples(&mut self, summary: &SweepSummary) -> Result<(), CommandError> {
+    pub(super) fn save_examples(&mut self, summary: &SweepSummary) {
         for request in self.traces.of_examples(summary) {
             self.pool.request_trace(request);
         }
         while !self.pool.is_finished() && !self.stop.is_requested() {
-            self.step()?;
+            self.step();
         }
-        Ok(())
     }
 
     /// Gives work to the free workers, and handles their next event if there soon is one.
-    fn step(&mut self) -> Result<(), CommandError> {
-        self.pool.dispatch().map_err(pool_error)?;
-        if let Some(event) = self.pool.next_event(TICK).map_err(pool_error)? {
-            self.handle(event)?;
+    fn step(&mut self) {
+        self.dispatch();
+        if let Some(event) = self.next_event(TICK) {
+            self.handle(event);
         }
         self.progress.tick(&self.pool.running_seeds());
-        Ok(())
     }
 
-    fn handle(&mut self, event: PoolEvent) -> Result<(), CommandError> {
+    fn dispatch(&mut self) {
+        if let Err(error) = self.pool.dispatch() {
+            self.stop_seeds(pool_error(error));
+        }
+    }
+
+    fn next_event(&mut self, timeout: Duration) -> Option<PoolEvent> {
+        self.pool.next_event(timeout).unwrap_or_else(|error| {
+            self.stop_seeds(pool_error(error));
+            None
+        })
+    }
+
+    fn save(&mut self, record: &ChunkRecord) {
+        if let Err(error) = self.sink.put(record, self.set.plan()) {
+            self.stop_seeds(error);
+        }
+    }
+
+    /// Stops the seeds because of `error`. Only the first error is shown, since a full disk, for
+    /// example, also fails every later write.
+    fn stop_seeds(&mut self, error: CommandError) {
+        if self.error.is_none() {
+            self.pool.kill_seeds();
+            self.progress.println(&error.message);
+            self.error = Some(error);
+        }
+    }
+
+    fn handle(&mut self, event: PoolEvent) {
         match event {
             PoolEvent::Results(results) => {
                 // Don't keep the worker waiting for the disk.
                 self.request_first_traces(&results);
                 if !self.stop.is_requested() {
-                    self.pool.dispatch().map_err(pool_error)?;
+                    self.dispatch();
                 }
-                self.add_results(&results)?;
+                self.add_results(&results);
             }
             PoolEvent::Died { chunk, cause } => self.progress.println(&format!(
                 "warning: a worker died in chunk {chunk}; rerunning its seeds one at a time\n  \
@@ -130,7 +161,6 @@ impl Driver<'_> {
                 }
             }
         }
-        Ok(())
     }
 
     fn request_first_traces(&mut self, results: &ChunkRecord) {
@@ -140,7 +170,7 @@ impl Driver<'_> {
     }
 
     /// Adds the next `results` of a chunk to its record, saves that, and then shows them.
-    pub(super) fn add_results(&mut self, results: &ChunkRecord) -> Result<(), CommandError> {
+    pub(super) fn add_results(&mut self, results: &ChunkRecord) {
         let plan = self.set.plan();
         let chunk = results.footer.chunk;
         let record = match self.open_records.remove(&chunk).or_else(|| self.set.get(chunk)) {
@@ -155,7 +185,7 @@ impl Driver<'_> {
         let is_complete = !plan.is_partial(&record);
         let is_checkpoint = self.sink.directory().is_some() && results.footer.run > 0;
         if is_complete || is_checkpoint || self.progress.has_news(results) {
-            self.sink.put(&record, plan)?;
+            self.save(&record);
         }
         if is_complete {
             self.set.insert(record);
@@ -164,10 +194,12 @@ impl Driver<'_> {
         }
 
         if plan.is_canary(chunk) {
-            return Ok(());
+            return;
         }
         self.progress.on_results(results, chunk < plan.basic_tests());
-        result::print_runs_as_json(self.args, results)
+        if let Err(error) = result::print_runs_as_json(self.args, results) {
+            self.stop_seeds(error);
+        }
     }
 }
 

@@ -150,7 +150,7 @@ fn publish(
     let outcome = match summary.outcome {
         outcome if !args.worker => outcome,
         outcome @ (TestOutcome::Invalid | TestOutcome::Nondeterministic) => outcome,
-        _ if summary.chunks.resume.is_none() => TestOutcome::Pass,
+        _ if summary.chunks.resume.is_none() && summary.system_error.is_none() => TestOutcome::Pass,
         _ => TestOutcome::Incomplete,
     };
     Ok(outcome.exit_code())
