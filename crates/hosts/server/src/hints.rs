@@ -102,7 +102,7 @@ impl Observations {
             }
             Some(hint.into())
         } else if theme == "large-values" {
-            describe_large_values(report)
+            describe_large_values(description, report)
         } else if has_worked || self.has_faults {
             self.describe_unready_node(theme).map(Hint::from)
         } else {
@@ -176,7 +176,7 @@ impl Observations {
 }
 
 /// Points to `max-value-bytes`, if the server has cut a large value off, or has accepted only small ones.
-fn describe_large_values(report: &RunReport) -> Option<Hint> {
+fn describe_large_values(description: &Description, report: &RunReport) -> Option<Hint> {
     let operations = &report.history.operations;
     let is_large = |value: &&Value| value.len() > 2 * USUAL_VALUE_BYTES as usize;
     let large = Vec::from_iter(operations.iter().filter_map(|o| o.op.value().filter(is_large)));
@@ -203,11 +203,11 @@ fn describe_large_values(report: &RunReport) -> Option<Hint> {
         return None;
     }
 
-    let text = format!(
-        "no write of {bytes} bytes has succeeded; if the server limits the size of values, declare \
-         its limit as `max-value-bytes`"
-    );
-    Some(text.into())
+    let remark = match description.max_value_bytes {
+        Some(limit) => &format!(", although `max-value-bytes` is {limit}"),
+        None => "; if the server limits the size of values, declare its limit as `max-value-bytes`",
+    };
+    Some(format!("no write of {bytes} bytes has succeeded{remark}").into())
 }
 
 /// Describes how a cluster that has never worked differs from that of the trial.

@@ -146,9 +146,9 @@ fn rejected_request_is_a_mistake_but_an_endless_refusal_is_a_failure() {
 fn refusal_of_a_large_value_fails_unless_the_limit_is_declared() {
     // The fixture refuses a request of more than 64 KiB.
     let with = |keys: &str| scripted("exec FIXTURE rename", &format!("single-node = true\n{keys}"));
-    for keys in ["", "max-value-bytes = 70_000"] {
-        assert_basic_fails(&with(keys), "large-values", "declare its limit as `max-value-bytes`");
-    }
+    assert_basic_fails(&with(""), "large-values", "declare its limit as `max-value-bytes`");
+    let too_high = with("max-value-bytes = 70_000");
+    assert_basic_fails(&too_high, "large-values", "although `max-value-bytes` is 70000. ");
 
     let declared = with("max-value-bytes = 60_000");
     assert_eq!(run_basic(&declared, "large-values").verdict, Verdict::Pass);
