@@ -45,6 +45,9 @@ use Behavior::{Compete, Conceal, Forget, Hedge, Ignore, Lag, Refuse, Serve};
 
 const FOLLOWER: Behavior = Refuse(Refusal::NotLeader { hint: 0 });
 
+/// A fault that restarts every node after the workload's last write, and before the final reads.
+const LATE_CRASH: &str = "[[fault]]\ncrash = { at = '1999ms', for = '1s', target = 'all' }";
+
 #[derive(Clone)]
 struct Config {
     behavior: fn(&Call<'_>) -> Behavior,
@@ -323,10 +326,23 @@ fn stale_reads_may_need_a_write_after_a_restart() {
         false => Serve,
     };
 
-    // The first restart is the final power failure. The second comes just before the final reads.
-    for fault in ["", "[[fault]]\ncrash = { at = '1999ms', for = '1s', target = 'all' }"] {
-        assert_eq!(run(fault, behavior).verdict, Verdict::Pass, "{fault}");
+    // A write always follows the final power failure, so only the earlier crash needs an extra one.
+    for (fault, expected) in [("", vec![]), (LATE_CRASH, vec!["write-after-stale-read"])] {
+        let report = run(fault, behavior);
+        assert_eq!(report.verdict, Verdict::Pass, "{fault}");
+        assert_eq!(crate::exemptions(&report), expected, "{fault}");
     }
+}
+
+#[test]
+fn single_replica_that_lags_until_a_write_fails() {
+    let report = run(LATE_CRASH, |call| match call.op.is_read() {
+        true if call.node == 3 && !call.has_written => Lag,
+        true => Hedge,
+        false => Serve,
+    });
+    assert_fails(&report, "liveness/not-converged", "n3 is running but does not catch up");
+    assert!(report.exemptions().is_empty(), "{:?}", report.excuses);
 }
 
 #[test]

@@ -29,6 +29,7 @@ macro_rules! exemptions {
     };
 }
 
+// A trace's hash depends on the position of each exemption, so add new ones at the end.
 exemptions! {
     /// A node stops in response to a disk error.
     DiskErrorExit = "disk-error-exit",
@@ -60,6 +61,8 @@ exemptions! {
     IsolatedFormerMember = "isolated-former-member",
     /// Recent writes may be lost, because a scenario has forced a new set of voters.
     ForcedMembership = "forced-membership",
+    /// A final read stays stale, so a client writes before the value counts as lost.
+    WriteAfterStaleRead = "write-after-stale-read",
 }
 
 fields! {

@@ -200,8 +200,11 @@ impl Simulator<'_> {
         }
     }
 
-    /// Makes a client write, if the leader may [need](goals::may_need_write) that to commit its log. A
-    /// server doesn't report its status, but then all of its nodes keep returning stale values.
+    /// Makes a client write, if the leader may need that to commit its log.
+    ///
+    /// The leader's status may [show](goals::may_need_write) that need. But a server reports no status,
+    /// so a stale final read from any node counts too, and is reported as an exemption. No write is
+    /// sent while the replicas are read in turn, because it would hide a single one that is stuck.
     fn write_if_needed(&mut self) {
         if self.extra_writes >= MAX_EXTRA_WRITES || self.tours.is_in_progress() {
             return;
@@ -219,6 +222,10 @@ impl Simulator<'_> {
         };
 
         if let Some(client) = writer {
+            if !must_commit {
+                let detail = "a final read was stale, so a client wrote another key";
+                self.world.excuse(Excuse::new(Exemption::WriteAfterStaleRead, [], detail));
+            }
             self.extra_writes += 1;
             client.require_unread_key(&mut self.world);
         }
