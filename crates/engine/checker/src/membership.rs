@@ -238,6 +238,17 @@ mod tests {
     }
 
     #[test]
+    fn founder_must_add_the_initial_voters_but_not_the_learners() {
+        let members = InitialMembers { voters: set(&[1, 2, 3]), learners: set(&[4]) };
+        let mut tracker = MembershipTracker::new(members);
+        report(&mut tracker, 1, &[1]);
+        assert_eq!(tracker.unjoined(), set(&[2, 3]));
+
+        report(&mut tracker, 2, &[1, 2, 3]);
+        assert_eq!(tracker.unjoined(), NodeSet::EMPTY);
+    }
+
+    #[test]
     fn unconfirmed_change_requires_a_quorum_of_both_outcomes() {
         let mut tracker = three();
         let removal = request(&mut tracker, 1, ConfChange::Remove(3));
