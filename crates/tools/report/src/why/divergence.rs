@@ -133,7 +133,8 @@ fn diverged_after_snapshot(trace: Trace<'_>, report: &Event, index: u64) -> Opti
     Some(Fact::new(base, Claim::DivergedAfterSnapshot { snapshot, index }).citing([report]))
 }
 
-/// Returns the term of the entry that `report` applies. If the event omits it, the node's log may tell.
+/// Returns the term of the entry that `report` applies. If the event omits the term, it is looked
+/// up in the node's log.
 fn applied_term(trace: Trace<'_>, report: &Event) -> Option<u64> {
     let RaftEvent::Apply { index, term, .. } = raft(report)? else { return None };
     term.or_else(|| trace.state_before(report.seq).replica(node_of(report)?)?.log.term_at(index))

@@ -23,7 +23,7 @@ const MAX_LOG_CHARS: usize = 160;
 /// The number of rows of the timeline that a summary needs more than anything but the first finding.
 const ESSENTIAL_ROWS: usize = 4;
 
-/// The number of groups of stacks that are shown for the suspect node, and for each of the others.
+/// The number of groups of stacks that are shown for the suspect node, and for each other node.
 const MAX_STACKS: [usize; 2] = [20, 3];
 
 /// An explanation of a violation, or of another item in a trace.
@@ -79,7 +79,7 @@ impl ExplanationSection {
         Self::LEADING.contains(&self.title)
     }
 
-    /// Returns a key that sorts the leading sections before all others.
+    /// Returns a key that sorts the leading sections first.
     fn position(&self) -> usize {
         Self::LEADING.iter().position(|title| *title == self.title).unwrap_or(Self::LEADING.len())
     }
@@ -186,12 +186,12 @@ impl Explanation {
         let mut candidates = Vec::from_iter(findings.next_if(|(_, fact)| !is_circumstance(fact)));
         candidates.extend(timeline.by_ref().take(ESSENTIAL_ROWS));
 
-        // If a node doesn't answer at all, its stacks say more than the events around it.
+        // If a node doesn't answer at all, its stacks are better evidence than the timeline.
         if self.findings.iter().any(|fact| matches!(fact.claim, Claim::TimedOut { .. })) {
             let position = candidates.len().saturating_sub(1);
             candidates.splice(position..position, stacks.by_ref().take(ESSENTIAL_ROWS));
         } else {
-            // The first group also tells the reader that there are stacks.
+            // Show one group anyway, so that the reader learns that the trace has stacks.
             candidates.extend(stacks.next());
         }
         let (circumstances, findings): (Vec<_>, Vec<_>) =

@@ -1,7 +1,7 @@
 //! Shows where a stall began.
 //!
-//! A stall is reported at a deadline, long after its cause. This view goes back to the last progress
-//! of whatever is stuck: a node's log, a kind of request, or a membership change. It shows the faults,
+//! A stall is reported at a deadline, long after its cause. This view starts at the last progress
+//! of the stuck log, kind of request or membership change. It shows the faults,
 //! requests and changes of role around that moment, and then the exchange that repeats, once.
 //!
 //! Whatever repeats is taken from the second half of the stall, called the *window*, by which time
@@ -40,7 +40,7 @@ const LOCAL_READS: [ReadPath; 2] = [ReadPath::Local, ReadPath::Stale];
 struct Onset<'a> {
     /// The last step forward, if there ever was one.
     progress: Option<&'a Event>,
-    /// The first work that was not done: a request, or an entry that others have committed.
+    /// The first work that was not done: a request, or an entry that another node has committed.
     undone: Option<&'a Event>,
     /// The first sign of that, such as a refusal or a retry. A later fault can't be the cause.
     failure: Option<&'a Event>,
@@ -65,7 +65,7 @@ pub(super) struct Stall<'a> {
     before: StateTable,
     /// The state at the end of the window.
     now: StateTable,
-    /// The nodes that are running, except for those that are cut off from all others.
+    /// The nodes that are running and are not completely isolated.
     reachable: NodeSet,
 }
 
@@ -160,7 +160,7 @@ impl<'a> Stall<'a> {
         }
     }
 
-    /// Returns the time at which progress ended.
+    /// Returns the time at which the stall began.
     fn onset_time(&self) -> Nanos {
         self.onset.undone.or(self.onset.progress).map_or(0, |event| event.at)
     }
@@ -176,7 +176,7 @@ impl<'a> Stall<'a> {
         }));
         faults.sort_by_key(|event| event.at.abs_diff(self.onset_time()));
 
-        // If nothing was asked of the cluster for a while, any fault since its last progress counts.
+        // The cluster may have been idle before the stall, so any fault since its last progress counts.
         let start = progress.or(undone).map_or(0, |event| event.at).saturating_sub(VICINITY);
         let own = self.stuck.map(|node| node_set([node]));
         let nearest = faults.iter().find(|event| own.is_none_or(|own| is_fault_of(event, own)));
@@ -220,8 +220,8 @@ impl<'a> Stall<'a> {
         nearest.into_iter().filter_map(|(.., fact)| fact).collect()
     }
 
-    /// Returns the last step in the history of the first write that was not served, which shows how
-    /// far it got.
+    /// Returns the last step in the history of the first write that was not served, which shows
+    /// where that write got stuck.
     fn furthest_step(&self) -> Option<&'a Event> {
         let op = self.onset.undone?.kind.subject().op?;
         let end = self.onset.failure?.seq;
@@ -256,7 +256,7 @@ impl<'a> Stall<'a> {
             response.unwrap_or(reply)
         });
 
-        // A follower only points to the leader, whose own answer says more.
+        // Prefer the leader's answer, because a follower only redirects the client.
         let mut groups = group(answers);
         groups.retain(|answers| answers.last().is_some_and(|last| last.at >= self.since.0));
         let is_leader = |answers: &[&Event]| node_of(answers[0]) == self.leader;
@@ -273,7 +273,7 @@ impl<'a> Stall<'a> {
     /// Returns the last message in each direction between the stuck node and its leader. These follow
     /// the last entries or snapshot that the node was sent, and the loss of that message.
     fn last_messages(&self) -> Vec<Fact> {
-        // Only the messages for a request can tell why it has no answer.
+        // If a request is unanswered, only the messages that it caused are relevant.
         if let Some(request) = self.onset.undone.filter(|event| event.kind.name() == "op.request") {
             let steps = self
                 .trace
@@ -314,7 +314,7 @@ impl<'a> Stall<'a> {
     }
 
     /// Returns the events that repeat in the window, each followed by the message that it answers. A
-    /// healthy cluster also has heartbeats, so those come last.
+    /// healthy cluster also has heartbeats, so they are listed last.
     pub(super) fn repeats(&self) -> Vec<Fact> {
         let mut groups = group(self.window.iter().filter(|event| self.is_activity(event)));
         groups.retain(|events| {
@@ -354,7 +354,7 @@ impl<'a> Stall<'a> {
     /// Returns `true` if `event` is worth showing when it repeats.
     fn is_activity(&self, event: &Event) -> bool {
         match &event.kind {
-            // The packets of a server say less than its log.
+            // A server's packets are opaque, so its log lines are shown instead.
             EventKind::Send { .. } => !self.trace.has_servers(),
             EventKind::Drop { message, .. } => {
                 !self.trace.has_servers()
@@ -446,7 +446,8 @@ impl<'a> Stall<'a> {
             return None;
         }
 
-        // A leader may wait for a node that doesn't answer it, and can only go by those answers.
+        // A leader may wait for a node that doesn't respond, or skip entries that the node has
+        // acknowledged.
         let call = self.messages(leader, node).rfind(|event| {
             matches!(kind_of(event), Some(MessageKind::Append | MessageKind::Heartbeat))
         });
@@ -480,7 +481,7 @@ impl<'a> Stall<'a> {
         receipts.filter_map(|receipt| self.trace.cause(receipt))
     }
 
-    /// Returns the last index that the leader knows a node to have, if their messages tell.
+    /// Returns the last index that `node` has acknowledged to `leader`, if a delivered message shows one.
     fn acknowledged(&self, node: NodeId, leader: NodeId) -> Option<u64> {
         self.delivered(node, leader).find_map(super::history::acknowledged_index)
     }
@@ -522,7 +523,7 @@ impl<'a> Stall<'a> {
     }
 
     /// Returns a fact if the last few requests to the stuck node, or else to the leader, have all
-    /// ended by the client's timeout.
+    /// timed out at the client.
     fn timeouts(&self) -> Option<Fact> {
         let node = self.stuck.or(self.leader)?;
         let recent = self.trace.between(self.onset.undone?.seq..u64::MAX);
@@ -609,7 +610,7 @@ fn find_onset<'a>(trace: Trace<'a>, violation: &Violation, stuck: Option<NodeId>
         return Onset { progress: Some(progress), undone, failure: None };
     }
 
-    // Otherwise, a kind of request is stuck. If others of that kind still succeed, the key matters.
+    // Otherwise, a kind of request is stuck. If that kind succeeds for other keys, the key matters.
     let waiting = op.and_then(|op| trace.operation(op));
     let wants_read = match waiting {
         _ if violation.is(Liveness::NoRead) => Some(true),
@@ -666,7 +667,7 @@ fn unserved_requests<'a>(
     onset
 }
 
-/// Returns `true` if `event` ends an earlier attempt of its operation.
+/// Returns `true` if `event` completes or replaces an earlier attempt of its operation.
 fn ends_attempt(event: &Event) -> bool {
     matches!(
         event.kind,
@@ -674,7 +675,7 @@ fn ends_attempt(event: &Event) -> bool {
     )
 }
 
-/// Returns `true` if `end`, which ends an attempt, is not an answer of the node.
+/// Returns `true` if `end`, the last event of an attempt, is a timeout and not the node's answer.
 fn is_timeout(end: &Event) -> bool {
     match &end.kind {
         EventKind::Return { outcome, .. } => {

@@ -71,7 +71,7 @@ pub(super) fn sort_by_time(rows: &mut [Fact]) {
 /// Returns the lines that the server `node` logged around `step`, most telling first.
 ///
 /// Lines are ranked by their distance from `step`. A line ranks higher if it reports a problem, or if
-/// the server's trial never saw it. A repeated line is shown once.
+/// it never appeared in the server's trial. A repeated line is shown once.
 /// Routine lines only count from the event `since` on.
 pub(super) fn own_words(trace: Trace<'_>, node: NodeId, step: &Event, since: u64) -> Vec<Fact> {
     let lines = trace.at(node, 0..u64::MAX).filter(|event| match &event.kind {
@@ -96,7 +96,7 @@ pub(super) fn own_words(trace: Trace<'_>, node: NodeId, step: &Event, since: u64
     nearest.into_iter().map(|(.., fact)| fact).collect()
 }
 
-/// Returns `true` if a log line is part of a stack trace, which says little without the rest.
+/// Returns `true` if a log line is part of a stack trace, and so is of little use by itself.
 fn is_stack_frame(line: &str) -> bool {
     let first_word = line.split(' ').next().unwrap_or(line);
     line.starts_with(['\t', ' ']) && !is_problem(line)
@@ -150,7 +150,7 @@ pub(super) fn first_of(events: &[&Event]) -> Option<Fact> {
 /// Returns `true` if `event` is a fault or a crash that hits one of the `nodes`.
 pub(super) fn is_fault_of(event: &Event, nodes: NodeSet) -> bool {
     let victims = match &event.kind {
-        // These faults consist of events that say more than their start does.
+        // Each of these faults causes more specific events, which are shown instead.
         EventKind::FaultStart {
             kind:
                 FaultKind::Admin

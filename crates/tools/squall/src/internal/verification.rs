@@ -500,7 +500,9 @@ fn actions(case: &Case, report: &RunReport) -> u64 {
 }
 
 /// Measures how many other seeds have the failure that `case` expects, or had before its fix.
-/// Before each run, `keep_going` is called with the number of events simulated so far.
+///
+/// `keep_going` lets the caller bound the cost. Before each other seed, it receives the total number of
+/// events that the earlier seeds have simulated. If it returns `false`, the measurement stops.
 ///
 /// Returns `None` if no other seed was run, or if no seed has the failure, not even the `saved` one.
 pub fn measure(
@@ -517,6 +519,8 @@ pub fn measure(
 
     let scenario = patient_scenario(case);
     let mut runs = sample(saved, &scenario, &saved.overrides, MAX_SAMPLE_SEEDS);
+
+    // Run other seeds until the estimate is good enough, or a limit is reached.
     let mut failures = Vec::new();
     let mut rate = FailureRate::default();
     let mut events = 0;
@@ -531,6 +535,7 @@ pub fn measure(
             failures.push(report);
         }
     }
+
     if rate.seeds == 0 {
         return None;
     }
@@ -540,6 +545,7 @@ pub fn measure(
     complete.plan.scenario.limits.stop_on_violation = false;
     failures.extend(Some(complete.report()).filter(|report| has_bug(case, report)));
 
+    // Record the conditions of the failures, so that a later pass can be compared with them.
     rate.actions = failures.iter().map(|report| actions(case, report)).min()?;
     rate.exemptions = failures.iter().flat_map(|report| report.exemptions().into_keys()).collect();
     Some(rate)
