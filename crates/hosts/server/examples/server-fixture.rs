@@ -61,6 +61,7 @@ mod linux {
             "ticks" => count_ticks(other.parse().unwrap()),
             "loop" => spin(),
             "handshake" => shake_hands(other),
+            "generated" => spin_in_generated_code(other.parse().unwrap()),
             "livelock" => drop(thread::spawn(yield_until_set)),
             "poll" => drop(thread::spawn(poll_between_sleeps)),
             "race" => (0..2).for_each(|_| drop(thread::spawn(count))),
@@ -124,6 +125,37 @@ mod linux {
         unsafe {
             std::arch::asm!("2: pause", "cmp byte ptr [{}], 0", "je 2b", in(reg) &IS_TERMINATED);
         }
+    }
+
+    /// Waits in code that belongs to no file, like a JVM's, for a flag that is set after `millis`.
+    /// The loop checks the flag in many places, and the one that sees it is printed.
+    fn spin_in_generated_code(millis: u64) {
+        let mut code = Vec::new();
+        for place in 0..100 {
+            // mov al, place; cmp byte ptr [rdi], 0; je over the next instruction; ret
+            code.extend([0xb0, place, 0x80, 0x3f, 0x00, 0x74, 0x01, 0xc3]);
+        }
+        // jmp rsi
+        code.extend([0xff, 0xe6]);
+
+        thread::spawn(move || {
+            thread::sleep(Duration::from_millis(millis));
+            IS_TERMINATED.store(true, SeqCst);
+        });
+
+        let protection = libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC;
+        let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
+        // SAFETY: The mapping has room for the code, which only reads the flag and sets `al`.
+        let place = unsafe {
+            let start = libc::mmap(std::ptr::null_mut(), code.len(), protection, flags, -1, 0);
+            assert_ne!(start, libc::MAP_FAILED);
+            start.cast::<u8>().copy_from(code.as_ptr(), code.len());
+            let wait: extern "C" fn(&AtomicBool, *mut libc::c_void) -> u8 =
+                std::mem::transmute(start);
+            wait(&IS_TERMINATED, start)
+        };
+        IS_TERMINATED.store(false, SeqCst);
+        println!("left the loop at place {place}");
     }
 
     #[inline(never)]

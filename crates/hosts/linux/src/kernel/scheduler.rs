@@ -427,7 +427,7 @@ impl Kernel {
                 self.end_process(process, Exit::Signal(signal));
                 Ok(Preemption::Allowed)
             }
-            Stop::Runaway(runaway) => Err(self.give_up_on(id, &runaway)),
+            Stop::Runaway(runaway) => self.handle_runaway(id, &runaway),
         }
     }
 
@@ -581,11 +581,26 @@ impl Kernel {
         self.count_sign(call.thread, sign)
     }
 
-    /// Returns the exit for a thread that doesn't reach another call.
-    fn give_up_on(&mut self, id: ThreadId, runaway: &Runaway) -> Exit {
+    /// Deals with a thread that doesn't reach another call.
+    fn handle_runaway(&mut self, id: ThreadId, runaway: &Runaway) -> Result<Preemption, Exit> {
         // Locate a loop that may be waiting for another thread, a process or a timer.
         let is_loop = matches!(runaway, Runaway::Spinning | Runaway::TooLong);
-        let place = if is_loop && !self.is_alone(id) { self.find_loop(id) } else { None };
+        let may_be_waiting = is_loop && !self.is_alone(id);
+        let place = if may_be_waiting { self.find_loop(id) } else { None };
+
+        // Interrupting a loop is slow, so it is only for those that no breakpoint can catch.
+        if may_be_waiting
+            && place.is_none()
+            && matches!(runaway, Runaway::Spinning)
+            && self.interrupt_loop(id).is_some()
+        {
+            return Ok(Preemption::Allowed);
+        }
+        Err(self.give_up_on(id, runaway, place))
+    }
+
+    /// Returns the exit for a runaway thread. `place` is the name of its loop, if it has one.
+    fn give_up_on(&mut self, id: ThreadId, runaway: &Runaway, place: Option<String>) -> Exit {
         let problem = format!("{} {runaway}", self.describe_thread(id));
 
         match (runaway, place) {

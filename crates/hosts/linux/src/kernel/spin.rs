@@ -43,6 +43,10 @@ const MAX_SPIN_CALLS: u64 = 300_000;
 /// The number of instructions that are watched to find the place of a loop.
 const LOOP_STEPS: usize = 30_000;
 
+/// The number of times that a loop in generated code is interrupted before the run ends. Each one
+/// takes about a second of real time.
+const MAX_INTERRUPTIONS: u32 = 4;
+
 /// A stop at which a thread has neither blocked nor moved data. The value is its weight.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sign {
@@ -65,6 +69,8 @@ pub(crate) struct Streak {
     weight: u64,
     /// The length of the latest nap, or 0 before the first.
     nap: Nanos,
+    /// The number of times that the watchdog has found the thread in a loop in generated code.
+    interruptions: u32,
     /// The function that spins, once the naps have reached their full length.
     function: Option<String>,
     /// The function of the latest earlier streak, unless the thread has slept since.
@@ -130,6 +136,25 @@ impl Kernel {
         streak.nap = (2 * streak.nap).clamp(MIN_NAP, MAX_NAP);
         thread.naps_until = Some(now + streak.nap);
         if streak.nap == MAX_NAP { self.book_nap(id, calls) } else { Ok(()) }
+    }
+
+    /// Makes a thread nap in an endless loop that can't have a breakpoint, because its code was
+    /// generated at run time. Returns `None` if that can't be done deterministically, or if several
+    /// naps haven't helped.
+    ///
+    /// Lock-free code needs this. For example, the consumer of one of Netty's queues spins while a
+    /// producer has claimed a slot, but was preempted before it could fill it.
+    pub(super) fn interrupt_loop(&mut self, id: ThreadId) -> Option<()> {
+        let now = self.now();
+        let thread = self.threads.get_mut(&id)?;
+        if thread.streak.interruptions == MAX_INTERRUPTIONS {
+            return None;
+        }
+
+        thread.tracee.step_to_start_of_loop(self.processes[&thread.process].host.memory())?;
+        thread.streak.interruptions += 1;
+        thread.naps_until = Some(now + MAX_NAP);
+        Some(())
     }
 
     /// Ends the streak of a thread whose call has blocked or moved data, and its spin if it sleeps.

@@ -21,7 +21,7 @@ use super::page_table::{UNMAPPING_CALLS, UnmapGuard, is_only_guarded};
 use super::patch::patch_program;
 use super::startup::{PADDING_OFFSET, Startup, auxiliary_vector, vdso_padding};
 use super::sys::{self, Pid, Registers};
-use super::watchdog::{Runaway, Watchdog};
+use super::watchdog::{Runaway, Watchdog, general_registers, hash_state};
 use crate::abi::signal::{SignalInfo, SignalSet};
 use crate::abi::{Address, Wire, structs};
 use crate::program::{Exit, Program};
@@ -138,6 +138,35 @@ impl Tracee {
             return Ok(false);
         }
         Ok(libc::WSTOPSIG(status) == libc::SIGTRAP)
+    }
+
+    /// Steps a thread that is in an [endless loop](Runaway::Spinning) to a state that doesn't depend
+    /// on where it was interrupted. Returns `None` if the loop has no such state, or is too long.
+    ///
+    /// The thread cycles through the same states in every run, so it is enough to choose the one
+    /// with the lowest registers. That is usually the loop's first instruction.
+    pub(crate) fn step_to_start_of_loop(&mut self, memory: Memory) -> Option<()> {
+        const MAX_LOOP_STEPS: usize = 4096;
+
+        let mut lowest = self.next_registers()?;
+        for _ in 1..MAX_LOOP_STEPS {
+            lowest = lowest.min(self.next_registers()?);
+        }
+
+        // The same registers may occur with different memory. If two consecutive visits agree in
+        // that too, the state is unique, and the steps above have covered the whole cycle.
+        let mut states = Vec::new();
+        for _ in 0..2 {
+            let mut steps = std::iter::from_fn(|| self.next_registers()).take(MAX_LOOP_STEPS);
+            steps.find(|registers| *registers == lowest)?;
+            states.push(hash_state(memory, self.id, &self.registers).ok()?);
+        }
+        (states[0] == states[1]).then_some(())
+    }
+
+    /// Runs one instruction, if the thread can do so by itself, and returns the general registers.
+    fn next_registers(&mut self) -> Option<[u64; 17]> {
+        self.step().ok()?.then(|| general_registers(&self.registers))
     }
 
     pub(crate) fn instruction(&self) -> Address {

@@ -6,7 +6,8 @@
 //! memory are ever the same as at an earlier interruption, it is provably in an endless loop.
 //! Otherwise, it may continue up to [`CPU_LIMIT`].
 //!
-//! This only ever ends a run, so the use of real time doesn't make completed runs nondeterministic.
+//! Real time decides where the thread is interrupted, so nothing may depend on that place. Either
+//! the run ends, or the kernel first steps the thread to a fixed place in its loop.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -318,8 +319,9 @@ impl Watch<'_> {
             return false;
         }
 
-        let Ok(memory) = hash_memory(Memory(self.process)) else { return false };
-        let state = (hash_registers(self.thread, registers), memory);
+        let Ok(state) = hash_state(Memory(self.process), self.thread, registers) else {
+            return false;
+        };
         if earlier.is_none() {
             faults.sample = Some(state);
         }
@@ -333,12 +335,25 @@ impl Drop for Watch<'_> {
     }
 }
 
-fn hash_registers(thread: Pid, registers: &Registers) -> u64 {
-    let Registers { rip, eflags, rax, rbx, rcx, rdx, rsi, rdi, rbp, rsp, .. } = *registers;
+/// Returns the hashes of a stopped thread's registers and of its process's memory.
+pub(super) fn hash_state(
+    memory: Memory,
+    thread: Pid,
+    registers: &Registers,
+) -> io::Result<(u64, u64)> {
+    Ok((hash_registers(thread, registers), hash_memory(memory)?))
+}
+
+/// Returns the instruction pointer, followed by the general-purpose registers.
+pub(super) fn general_registers(registers: &Registers) -> [u64; 17] {
+    let Registers { rip, rax, rbx, rcx, rdx, rsi, rdi, rbp, rsp, .. } = *registers;
     let Registers { r8, r9, r10, r11, r12, r13, r14, r15, .. } = *registers;
+    [rip, rax, rbx, rcx, rdx, rsi, rdi, rbp, rsp, r8, r9, r10, r11, r12, r13, r14, r15]
+}
+
+fn hash_registers(thread: Pid, registers: &Registers) -> u64 {
     let mut hasher = DefaultHasher::new();
-    [rip, eflags, rax, rbx, rcx, rdx, rsi, rdi, rbp, rsp].hash(&mut hasher);
-    [r8, r9, r10, r11, r12, r13, r14, r15].hash(&mut hasher);
+    (general_registers(registers), registers.eflags).hash(&mut hasher);
     sys::vector_registers(thread).ok().hash(&mut hasher);
     hasher.finish()
 }

@@ -43,6 +43,22 @@ fn trial_finds_a_loop_without_calls_that_a_description_can_name() {
 }
 
 #[test]
+fn loop_in_generated_code_is_interrupted_at_its_start() {
+    let run = run(&fixture(&["generated", "2"]), 1, "", &[]);
+    assert_eq!(run.signature(), "Pass");
+    run.assert_logged("left the loop at place 0");
+}
+
+#[test]
+fn loop_in_generated_code_that_outlasts_its_naps_is_inconclusive() {
+    let run = run(&fixture(&["generated", "100"]), 1, "", &[]);
+    assert!(run.report.verdict.violations().is_empty());
+    assert!(run.events.iter().any(|event| {
+        matches!(event, EventKind::Halt { detail, .. } if detail.contains("if this is a spin loop"))
+    }));
+}
+
+#[test]
 fn spin_that_outlasts_the_final_checks_fails_unless_it_is_usual() {
     let mut server = fixture(&["livelock"]);
     for (usual, expected) in
