@@ -33,7 +33,7 @@ pub(crate) const SWEEPS: &[Sweep] = &[
     (
         "raft-java",
         "raft-java/overwritten-write.toml",
-        "2..3",
+        "1..3",
         &["overwritten-write-is-acknowledged", "truncated-log-is-unreadable"],
     ),
 ];
