@@ -11,7 +11,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strconv"
 	"time"
 )
 
@@ -191,7 +190,6 @@ func (s *server) model(name string) Model {
 func (s *server) boot(boot *bootJSON) {
 	n := &boot.Node
 	n.options, n.bug, n.isActive = boot.Options, boot.Bug, map[string]bool{}
-	n.encoder = json.NewEncoder(&n.effects)
 	n.submissions, n.deliveries = map[uint64]chan error{}, map[uint64]func(bool){}
 	// A delivery report can be for a message from before a restart, so tokens must be unique across restarts.
 	n.lastToken = n.Incarnation << 32
@@ -272,19 +270,29 @@ func (s *server) finishTurn(turn uint64, out []byte) []byte {
 		s.handler.Flush()
 		next = s.runtime.settle()
 	}
-	out = append(strconv.AppendUint(append(out, `{"turn":`...), turn, 10), `,"effects":[`...)
-	effects := s.node.effects.Bytes()
+
+	response := writer{text: out}
+	response.raw("{")
+	response.number("turn", turn)
+	response.key("effects")
+	response.raw("[")
+
 	// The timer comes first, so that blocking file operations don't delay it.
 	if wakeAt := s.monotonic + int64(next); next > 0 && wakeAt != s.wakeAt {
 		s.wakeAt = wakeAt
-		out = append(strconv.AppendInt(append(out, `{"set_timer":{"name":"runtime","after":`...), int64(next), 10), "}}"...)
+		response.raw(`{"set_timer":{"name":"runtime"`)
+		response.number("after", uint64(next))
+		response.raw("}}")
 	} else if next == 0 && s.wakeAt != 0 {
 		s.wakeAt = 0
-		out = append(out, `{"cancel_timer":{"name":"runtime"}}`...)
-	} else {
-		effects = bytes.TrimPrefix(effects, []byte(","))
+		response.raw(`{"cancel_timer":{"name":"runtime"}}`)
 	}
-	out = append(append(out, effects...), "]}"...)
-	s.node.effects.Reset()
-	return out
+
+	if effects := &s.node.effects; len(effects.text) > 0 {
+		response.separate()
+		response.text = append(response.text, effects.text...)
+		effects.text = effects.text[:0]
+	}
+	response.raw("]}")
+	return response.text
 }

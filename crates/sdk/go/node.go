@@ -3,7 +3,6 @@
 package squall
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"time"
@@ -37,52 +36,37 @@ type Node struct {
 	isActive                  map[string]bool
 	hasStarted, hasDiskFailed bool
 
-	// effects holds the JSON of the current turn's effects, each preceded by a comma.
-	effects     bytes.Buffer
-	encoder     *json.Encoder
+	// effects holds the effects of the current turn.
+	effects     writer
 	lastToken   uint64
 	submissions map[uint64]chan error
 	deliveries  map[uint64]func(bool)
 }
 
 // effect queues the effect {name: fields}.
-func (n *Node) effect(name string, fields any) {
-	n.effects.WriteByte(',')
-	n.writeTagged(name, fields)
-}
-
-func (n *Node) writeTagged(name string, fields any) {
-	n.effects.WriteString(`{"`)
-	n.effects.WriteString(name)
-	n.effects.WriteString(`":`)
-	if err := n.encoder.Encode(fields); err != nil {
-		panic(err)
-	}
-	// The closing brace replaces the encoder's newline.
-	n.effects.Bytes()[n.effects.Len()-1] = '}'
-}
+func (n *Node) effect(name string, fields any) { n.effects.tagged(name, fields) }
 
 // Emit reports a change in the node's Raft state to Squall's checks.
 func (n *Node) Emit(event Event) {
-	n.effects.WriteString(`,{"raft":`)
-	n.writeTagged(event.kind(), event)
-	n.effects.WriteByte('}')
+	n.effects.open("raft")
+	n.effects.tagged(event.kind(), event)
+	n.effects.raw("}")
+}
+
+type storageCallJSON struct {
+	Method string `json:"method"`
+	Stage  string `json:"stage"`
 }
 
 // StorageCall runs call, and reports it as a call of one of the [System.StorageMethods]. Faults can then be
 // aimed inside it, and explanations name it.
 func (n *Node) StorageCall(method string, call func() error) error {
-	type report struct {
-		Method string `json:"method"`
-		Stage  string `json:"stage"`
-	}
-
-	n.effect("storage_call", report{method, "begins"})
+	n.effect("storage_call", storageCallJSON{method, "begins"})
 	if err := call(); err != nil {
-		n.effect("storage_call", report{method, "fails"})
+		n.effect("storage_call", storageCallJSON{method, "fails"})
 		return err
 	}
-	n.effect("storage_call", report{method, "succeeds"})
+	n.effect("storage_call", storageCallJSON{method, "succeeds"})
 	return nil
 }
 
@@ -165,11 +149,13 @@ func (n *Node) Send(message Message) {
 		token = n.lastToken
 		n.deliveries[token] = message.OnDelivery
 	}
-	n.effect("send", struct {
-		Message
-		Bytes int    `json:"bytes"`
-		Token uint64 `json:"token,omitempty"`
-	}{message, len(message.Body), token})
+	n.effect("send", &sendJSON{message, len(message.Body), token})
+}
+
+type sendJSON struct {
+	Message
+	Bytes int    `json:"bytes"`
+	Token uint64 `json:"token,omitempty"`
 }
 
 // A FileOp is an operation on the node's simulated disk. Paths are relative, with slashes as separators.
@@ -250,14 +236,13 @@ func (n *Node) Submit(ops ...FileOp) error {
 		return nil
 	}
 	token, done := n.newSubmission()
-	fmt.Fprintf(&n.effects, `,{"submit":{"token":%d,"effects":[`, token)
-	for i, op := range ops {
-		if i > 0 {
-			n.effects.WriteByte(',')
-		}
-		n.writeTagged(op.name, op.fields)
-	}
-	n.effects.WriteString("]}}")
+	n.effects.open("submit")
+	n.effects.open("effects")
+	n.effects.raw("[")
+	n.Write(ops...)
+	n.effects.raw("]")
+	n.effects.number("token", token)
+	n.effects.raw("}}")
 	return <-done
 }
 

@@ -6,21 +6,20 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"iter"
+	"math"
 	"strconv"
+	"time"
 )
-
-var errSyntax = errors.New("invalid JSON")
 
 // parseLine decodes one line from Squall.
 //
-// Nearly every line is a turn with a timer, a message or a completion, and encoding/json needs more time for
-// such a line than most libraries need to handle it. These are therefore read directly. Everything else is
-// left to encoding/json, as is a line that doesn't have the compact form in which Squall writes.
+// Most libraries need less time to handle a line than encoding/json needs to decode it, partly because
+// each new process has to analyze the types again. A [reader] therefore decodes the common lines directly.
+// It leaves the others to encoding/json, such as those with a rare input or an escape sequence.
 func parseLine(text []byte) (lineJSON, error) {
-	r := &reader{rest: text}
-	if line := r.line(); r.err == nil {
+	r := reader{rest: text}
+	if line := r.line(); !r.hasGivenUp {
 		return line, nil
 	}
 
@@ -29,10 +28,10 @@ func parseLine(text []byte) (lineJSON, error) {
 	return line, err
 }
 
-// A reader consumes JSON values from the start of a text. After an error, its results are meaningless.
+// A reader consumes compact JSON from the start of a text. Once it has given up, its results are meaningless.
 type reader struct {
-	rest []byte
-	err  error
+	rest       []byte
+	hasGivenUp bool
 }
 
 func (r *reader) line() (line lineJSON) {
@@ -41,17 +40,79 @@ func (r *reader) line() (line lineJSON) {
 		case "turn":
 			line.Turn = r.number()
 		case "now":
-			line.Now = int64(r.number())
+			line.Now = r.signed()
 		case "inputs":
 			line.Inputs = make([]inputJSON, 0, 1)
 			for range r.items('[', ']') {
 				line.Inputs = append(line.Inputs, r.input())
 			}
+		case "boot":
+			line.Boot = r.boot()
 		default:
-			r.member(key, &line)
+			r.giveUp()
 		}
 	}
 	return line
+}
+
+func (r *reader) boot() *bootJSON {
+	boot := &bootJSON{}
+	for key := range r.object() {
+		switch string(key) {
+		case "id":
+			boot.ID = r.number()
+		case "incarnation":
+			boot.Incarnation = r.number()
+		case "now":
+			boot.Now = r.signed()
+		case "voters":
+			boot.Voters = r.nodes()
+		case "learners":
+			boot.Learners = r.nodes()
+		case "join":
+			boot.Join = r.flag()
+		case "has_prior_state":
+			boot.HasPriorState = r.flag()
+		case "seed":
+			boot.Seed = r.parseNumber(r.text())
+		case "files":
+			boot.Files = map[string][]byte{}
+			for path := range r.object() {
+				boot.Files[string(path)] = r.base64()
+			}
+		case "options":
+			boot.Options = map[string]json.RawMessage{}
+			for option := range r.object() {
+				boot.Options[string(option)] = bytes.Clone(r.literal())
+			}
+		default:
+			r.setting(key, &boot.Settings)
+		}
+	}
+	return boot
+}
+
+func (r *reader) setting(key []byte, settings *Settings) {
+	switch string(key) {
+	case "tick":
+		settings.Tick = time.Duration(r.signed())
+	case "election_ticks":
+		settings.ElectionTicks = int(r.signed())
+	case "heartbeat_ticks":
+		settings.HeartbeatTicks = int(r.signed())
+	case "pre_vote":
+		settings.PreVote = r.flag()
+	case "check_quorum":
+		settings.CheckQuorum = r.flag()
+	case "snapshot_every":
+		settings.SnapshotEvery = r.number()
+	case "catch_up_entries":
+		settings.CatchUpEntries = r.number()
+	case "read_mode":
+		settings.ReadMode = ReadPath(r.text())
+	default:
+		r.giveUp()
+	}
 }
 
 func (r *reader) input() (input inputJSON) {
@@ -61,10 +122,14 @@ func (r *reader) input() (input inputJSON) {
 			input.Timer = string(r.text())
 		case "message":
 			input.Message = r.message()
+		case "request":
+			input.Request = r.request()
 		case "completed":
 			input.Completed = r.completion()
+		case "link":
+			input.Link = r.link()
 		default:
-			r.member(key, &input)
+			r.giveUp()
 		}
 	}
 	return input
@@ -77,14 +142,33 @@ func (r *reader) message() *messageJSON {
 		case "from":
 			message.From = r.number()
 		case "body":
-			var err error
-			message.Body, err = base64.StdEncoding.AppendDecode(nil, r.text())
-			r.fail(err)
+			message.Body = r.base64()
 		default:
-			r.member(key, message)
+			r.giveUp()
 		}
 	}
 	return message
+}
+
+func (r *reader) request() *Request {
+	request := &Request{}
+	for key := range r.object() {
+		switch string(key) {
+		case "id":
+			request.ID = r.number()
+		case "op":
+			request.Kind = OpKind(r.text())
+		case "key":
+			request.Key = bytes.Clone(r.text())
+		case "value":
+			request.Value = bytes.Clone(r.text())
+		case "read":
+			request.Read = ReadPath(r.text())
+		default:
+			r.giveUp()
+		}
+	}
+	return request
 }
 
 func (r *reader) completion() *completionJSON {
@@ -92,20 +176,26 @@ func (r *reader) completion() *completionJSON {
 	for key := range r.object() {
 		if string(key) == "token" {
 			completion.Token = r.number()
-		} else {
-			r.member(key, completion)
+		} else if string(r.literal()) != "null" {
+			r.giveUp()
 		}
 	}
 	return completion
 }
 
-// member decodes the next value with encoding/json, into the field of target that key names.
-func (r *reader) member(key []byte, target any) {
-	value := r.value()
-	if string(value) != "null" {
-		object := bytes.Join([][]byte{[]byte(`{"`), key, []byte(`":`), value, []byte("}")}, nil)
-		r.fail(json.Unmarshal(object, target))
+func (r *reader) link() *linkJSON {
+	link := &linkJSON{}
+	for key := range r.object() {
+		switch string(key) {
+		case "peer":
+			link.Peer = r.number()
+		case "up":
+			link.Up = r.flag()
+		default:
+			r.giveUp()
+		}
 	}
+	return link
 }
 
 // object yields the keys of the next object. The caller must consume each key's value.
@@ -126,52 +216,69 @@ func (r *reader) items(opening, closing byte) func(yield func() bool) {
 		if !r.expect(opening) || r.accept(closing) {
 			return
 		}
-		for r.err == nil && yield() && !r.accept(closing) {
+		for !r.hasGivenUp && yield() && !r.accept(closing) {
 			r.expect(',')
 		}
 	}
 }
 
-func (r *reader) number() uint64 {
-	number, err := strconv.ParseUint(string(r.value()), 10, 64)
-	r.fail(err)
+func (r *reader) nodes() []NodeID {
+	nodes := []NodeID{}
+	for range r.items('[', ']') {
+		nodes = append(nodes, r.number())
+	}
+	return nodes
+}
+
+func (r *reader) number() uint64 { return r.parseNumber(r.literal()) }
+
+// signed reads a number that is not negative, for a field whose type could be.
+func (r *reader) signed() int64 {
+	number := r.number()
+	r.require(number <= math.MaxInt64)
+	return int64(number)
+}
+
+func (r *reader) parseNumber(digits []byte) uint64 {
+	number, err := strconv.ParseUint(string(digits), 10, 64)
+	r.require(err == nil)
 	return number
 }
 
-// text returns the contents of the next string.
-func (r *reader) text() []byte {
-	value := r.value()
-	if len(value) >= 2 && value[0] == '"' && bytes.IndexByte(value, '\\') < 0 {
-		return value[1 : len(value)-1]
-	}
-	var unescaped string
-	r.fail(json.Unmarshal(value, &unescaped))
-	return []byte(unescaped)
+func (r *reader) flag() bool {
+	word := string(r.literal())
+	r.require(word == "true" || word == "false")
+	return word == "true"
 }
 
-// value returns the next value as it is, which ends at the first delimiter outside its strings and brackets.
-func (r *reader) value() []byte {
-	depth, isInString := 0, false
-	for i := 0; i < len(r.rest); i++ {
-		switch c := r.rest[i]; {
-		case isInString && c == '\\':
-			i++
-		case c == '"':
-			isInString = !isInString
-		case isInString:
-		case c == '{' || c == '[':
-			depth++
-		case depth > 0 && (c == '}' || c == ']'):
-			depth--
-		case depth == 0 && (c == '}' || c == ']' || c == ',' || c == ':'):
-			value := r.rest[:i]
-			r.rest = r.rest[i:]
-			return value
-		}
-	}
-	r.fail(errSyntax)
-	return nil
+func (r *reader) base64() []byte {
+	data, err := base64.StdEncoding.AppendDecode([]byte{}, r.text())
+	r.require(err == nil)
+	return data
 }
+
+// text returns the contents of the next string, which must have no escape sequence.
+func (r *reader) text() []byte {
+	r.expect('"')
+	text, rest, isClosed := bytes.Cut(r.rest, []byte(`"`))
+	r.rest = rest
+	r.require(isClosed && bytes.IndexByte(text, '\\') < 0)
+	return text
+}
+
+// literal returns the text of the next value, which must be a natural number, true, false or null.
+func (r *reader) literal() []byte {
+	end := 0
+	for end < len(r.rest) && isAlphanumeric(r.rest[end]) {
+		end++
+	}
+	literal := r.rest[:end]
+	r.rest = r.rest[end:]
+	r.require(end > 0)
+	return literal
+}
+
+func isAlphanumeric(c byte) bool { return '0' <= c && c <= '9' || 'a' <= c && c <= 'z' }
 
 // accept consumes the next byte if it is c.
 func (r *reader) accept(c byte) bool {
@@ -183,15 +290,14 @@ func (r *reader) accept(c byte) bool {
 }
 
 func (r *reader) expect(c byte) bool {
-	if !r.accept(c) {
-		r.fail(errSyntax)
-	}
-	return r.err == nil
+	r.require(r.accept(c))
+	return !r.hasGivenUp
 }
 
-// fail records err, unless it is nil or follows an earlier error.
-func (r *reader) fail(err error) {
-	if r.err == nil {
-		r.err = err
+func (r *reader) require(condition bool) {
+	if !condition {
+		r.giveUp()
 	}
 }
+
+func (r *reader) giveUp() { r.hasGivenUp = true }

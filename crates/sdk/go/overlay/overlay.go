@@ -42,15 +42,18 @@ var patches = []patch{
 	{"runtime/proc.go", "\tneedUnlock := true\n", "\tneedUnlock := false\n"},
 	{"runtime/proc.go", "\tneedUnlock = false\n\tunlockOSThread()\n", "\n\n"},
 	// A node restarts dozens of times in a run, so save the work that every new process repeats: reading
-	// its cgroup, growing its stacks, and faulting in its heap page by page.
+	// its cgroup, installing handlers for signals that don't come from a crash, growing its stacks, and
+	// faulting in its heap page by page.
+	{"runtime/signal_unix.go", "if t.flags == 0 || t.flags&_SigDefault != 0 {", "if t.flags&(_SigPanic|_SigThrow) == 0 {"},
 	{"runtime/proc.go", "\tdefaultGOMAXPROCSInit()\n", "\n"},
 	{"runtime/stack.go", "var startingStackSize uint32 = fixedStack", "var startingStackSize uint32 = 16 << 10"},
 	{"runtime/proc.go", "malg(stackMin)", "malg(16 << 10)"},
 	{"runtime/mem_linux.go", "\tsetVMAName(p, n, vmaName)\n\n\t// Disable", "\tsquallUseHugePages(v, n, vmaName)\n\n\t// Disable"},
 	// Return control to package squall when every goroutine is blocked.
 	{"runtime/proc.go", "beforeIdle(now, pollUntil)", "squallIdle(pp)"},
-	// Make heap addresses and map hashes independent of the kernel, the processor and the environment.
+	// Make heap addresses, map hashes and runtime.NumCPU independent of the machine and the environment.
 	{"runtime/rand.go", "globalRand.state.Init(*seed)", "globalRand.state.Init([32]byte{1})"},
+	{"runtime/os_linux.go", "numCPUStartup = getCPUCount()", "numCPUStartup = 1"},
 	{"runtime/alg.go", "cpu.X86.HasAES &&", "false &&"},
 	{"runtime/alg.go", "&& cpu.ARM64.HasAES", "&& false && cpu.ARM64.HasAES"},
 	{"runtime/runtime1.go", "\tenvs = make([]string, n)\n", "\tsquallSeedInitializers(n)\n\tenvs, n = squallEnvironment(n), 0\n"},
