@@ -27,6 +27,7 @@ use std::sync::Arc;
 use squall_posix::fs::FileSystem;
 use squall_posix::net::Network;
 use squall_system::{Nanos, NodeId};
+use squall_watchdog::Pin;
 
 use self::breakpoints::Breakpoints;
 use self::calls::{FollowUp, Segments};
@@ -49,7 +50,6 @@ use crate::meter::Meter;
 use crate::mounts::Mounts;
 use crate::observer::Observer;
 use crate::program::{Exit, FailedChild};
-use crate::ptrace::affinity::Pin;
 use crate::ptrace::clock::Clock;
 use crate::ptrace::core_file::StoppedProcess;
 use crate::ptrace::memory::{BadAddress, Memory};

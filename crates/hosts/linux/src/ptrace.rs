@@ -3,7 +3,6 @@
 //! It knows nothing about what a call means. [`tracee`] starts, resumes and stops threads, and the
 //! other modules read their memory, remove their sources of nondeterminism and watch them.
 
-pub(crate) mod affinity;
 pub(crate) mod clock;
 pub(crate) mod code;
 pub(crate) mod core_file;

@@ -81,6 +81,8 @@ impl Drop for Reservation {
 
 /// A node that runs as a child process.
 pub struct SubprocessNode {
+    #[cfg(target_os = "linux")]
+    _pin: Option<std::rc::Rc<squall_watchdog::Pin>>,
     child: ChildProcess,
     incarnation: u64,
     turn: u64,
@@ -130,6 +132,9 @@ impl System for SubprocessNode {
         let request = boot_request(config, boot, read_files(description, effects)?);
         let members = [request.voters.0, request.learners.0];
         let mut node = SubprocessNode {
+            // This comes first, so that the process inherits the processor.
+            #[cfg(target_os = "linux")]
+            _pin: squall_watchdog::Pin::acquire(),
             child: ChildProcess::start(&description.program, Some(&request.seed))
                 .map_err(halt_or_unwind)?,
             incarnation: request.incarnation,

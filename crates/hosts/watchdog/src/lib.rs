@@ -3,14 +3,22 @@
 //! On a busy host, a correct program can wait for a processor for any length of time, so wall-clock
 //! time proves nothing. Two kinds of time do: the CPU time that the program uses, and the time in
 //! which all of its threads sleep. Linux reveals both in `/proc`.
+//!
+//! On Linux, the crate also has `Pin`, which keeps a simulation and its programs on one processor.
 
 // The meter runs outside the simulation, so it may use files and the real clock.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
+
+#[cfg(target_os = "linux")]
+mod affinity;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+
+#[cfg(target_os = "linux")]
+pub use affinity::Pin;
 
 /// The unit of the CPU times in `/proc`, which is the same on all common architectures.
 const TICK: Duration = Duration::from_millis(10);

@@ -16,7 +16,6 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use libc::{c_long, c_void};
-use nix::sched::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::ptrace::{self, Options};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -32,9 +31,6 @@ pub(crate) type Registers = libc::user_regs_struct;
 pub(crate) const PAGE_BYTES: usize = 4096;
 
 const STACK_BYTES: u64 = 8 << 20;
-
-/// The ID that stands for the calling thread in the calls for affinity.
-const CALLING_THREAD: NixPid = NixPid::from_raw(0);
 
 fn check(result: impl Into<c_long>) -> io::Result<c_long> {
     match result.into() {
@@ -281,21 +277,6 @@ pub(crate) fn allows_usual_stack() -> bool {
 pub(crate) fn raise_file_limit() {
     if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
         let _ = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
-    }
-}
-
-/// Returns the processor that the calling thread runs on, and all that it may run on.
-pub(crate) fn processors() -> Option<(usize, Vec<usize>)> {
-    let set = sched_getaffinity(CALLING_THREAD).ok()?;
-    let allowed = (0..CpuSet::count()).filter(|index| set.is_set(*index) == Ok(true));
-    Some((sched_getcpu().ok()?, allowed.collect()))
-}
-
-/// Restricts the calling thread to some of the [`processors`], if that is possible.
-pub(crate) fn set_processors(processors: &[usize]) {
-    let mut set = CpuSet::new();
-    if processors.iter().try_for_each(|index| set.set(*index)).is_ok() {
-        let _ = sched_setaffinity(CALLING_THREAD, &set);
     }
 }
 
