@@ -420,6 +420,21 @@ fn gitignore_entry_is_appended_once() {
 }
 
 #[test]
+fn workflow_of_a_rust_project_sweeps_with_its_optimized_profile() {
+    for template in ["--system=mine", "--openraft", "--raft-rs"] {
+        let tmp = TestDir::empty("init-profile");
+        assert_eq!(tmp.run(&["init", template, "--squall", CHECKOUT, "."]).code, 0);
+        let manifest = fs::read_to_string(tmp.path("Cargo.toml")).unwrap();
+        let workflow = fs::read_to_string(tmp.path(WORKFLOW)).unwrap();
+
+        let sweep = workflow.lines().find(|line| line.contains("--budget 2h")).unwrap();
+        let name = sweep.split(' ').skip_while(|word| *word != "--profile").nth(1).unwrap();
+        let profile = format!("[profile.{name}]\ninherits = \"test\"\nopt-level = 1\n");
+        assert!(manifest.contains(&profile), "{manifest}");
+    }
+}
+
+#[test]
 fn scenario_gives_the_command_that_tests_the_project() {
     for (template, command) in [
         ("--system=mine", "cargo run --profile test -F cli -- sweep basic"),

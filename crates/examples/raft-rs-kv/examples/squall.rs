@@ -1,5 +1,6 @@
 //! The `squall` command line for this application, with parallel sweeps and shrinking. Try
-//! `cargo run --profile test -F cli --example squall -- sweep chaos`.
+//! `cargo run --profile test -F cli --example squall -- sweep chaos`. For long sweeps, use
+//! the optimized profile that `squall init` adds to the project, with `--profile sweep`.
 
 #[path = "../tests/simulation/sut.rs"]
 mod sut;

@@ -30,8 +30,8 @@
 //! ```
 //!
 //! Set `SQUALL_SEEDS=1000` to run more seeds without editing the test, for example in a nightly
-//! job. Simulations run much faster with optimizations, so consider setting
-//! `CARGO_PROFILE_TEST_OPT_LEVEL=1`. Unlike `--release`, that keeps your debug assertions on.
+//! job. Simulations run much faster with optimizations, so consider a profile that inherits from
+//! `test` and sets `opt-level = 1`. Unlike `--release`, that keeps your debug assertions on.
 //!
 //! # Asserting on a run
 //!

@@ -83,9 +83,10 @@ struct Sweep<'a> {
     squall: Option<&'a Revision>,
     /// The steps that build and test the system.
     setup: &'a str,
-    /// The variables for `command`, as a prefix for a shell command.
-    variables: &'a str,
+    /// The command that runs the sweeps.
     command: &'a str,
+    /// The command that a failed sweep prints for rerunning a seed.
+    printed: &'a str,
     /// The arguments that select the scenarios and the system.
     subject: &'a str,
     /// The steps that create the `artifact`.
@@ -99,8 +100,8 @@ impl Sweep<'_> {
         header: "",
         squall: None,
         setup: "",
-        variables: "",
         command: "squall",
+        printed: "squall",
         subject: "swarm scenarios/*.toml",
         pack: "",
         artifact: ".squall",
@@ -113,8 +114,8 @@ impl Sweep<'_> {
 
         let text = include_str!("workflow/sweep.yml")
             .replace("TRUST", &trust)
-            .replace("COMMAND ", &format!("{}{} ", self.variables, self.command))
-            .replace("PRINTED", self.command)
+            .replace("COMMAND ", &format!("{} ", self.command))
+            .replace("PRINTED", self.printed)
             .replace("SUBJECT", self.subject)
             .replace("      # PACK\n", self.pack)
             .replace("ARTIFACT", self.artifact)
@@ -137,17 +138,13 @@ pub(super) fn for_reference_node(squall: &Revision) -> String {
     Sweep { header, squall: Some(squall), ..Sweep::DEFAULT }.render()
 }
 
-/// The prefix of a Cargo command that optimizes the user's crates. Unlike `--release`, it keeps their
-/// debug assertions and overflow checks, which find bugs.
-const OPTIMIZE: &str = "CARGO_PROFILE_TEST_OPT_LEVEL=1 ";
-
 pub(super) fn for_adapter_crate() -> String {
     let sweep = Sweep {
         header: "# This workflow tests the system that this crate passes to `squall_commands::main`.\n# Remove \
                  `--set cluster.nodes=1` from the sweeps once your library can elect a leader.\n",
-        setup: &TEST_CRATE.replace("TEST", &format!("{OPTIMIZE}cargo test -F cli")),
-        variables: OPTIMIZE,
-        command: super::ADAPTER.command,
+        setup: TEST_CRATE,
+        command: "cargo run --profile sweep -F cli --",
+        printed: super::ADAPTER.command,
         subject: "swarm scenarios/*.toml --set cluster.nodes=1",
         ..Sweep::DEFAULT
     };
@@ -157,9 +154,9 @@ pub(super) fn for_adapter_crate() -> String {
 pub(super) fn for_application_crate() -> String {
     let sweep = Sweep {
         header: "# This workflow tests the system that examples/squall.rs passes to `squall_commands::main`.\n",
-        setup: &TEST_CRATE.replace("TEST", &format!("{OPTIMIZE}cargo test -F cli")),
-        variables: OPTIMIZE,
-        command: super::APPLICATION.command,
+        setup: TEST_CRATE,
+        command: "cargo run --profile sweep -F cli --example squall --",
+        printed: super::APPLICATION.command,
         ..Sweep::DEFAULT
     };
     sweep.render()
@@ -195,7 +192,7 @@ pub(super) fn for_server(squall: &Revision) -> String {
         setup: include_str!("workflow/install-server.yml"),
         // Naming a scenario would leave out the basic tests.
         subject: "--sut server:server.toml",
-        variables: "PATH=\"$PWD/.squall/bin:$PATH\" ",
+        command: "PATH=\"$PWD/.squall/bin:$PATH\" squall",
         pack: include_str!("workflow/pack-server.yml"),
         artifact: "squall.tar",
         ..Sweep::DEFAULT

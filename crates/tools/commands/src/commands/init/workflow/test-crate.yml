@@ -6,4 +6,4 @@
             target
           key: target-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
       # With the same profile and features as the commands below, everything is compiled only once.
-      - run: TEST
+      - run: cargo test --profile sweep -F cli
