@@ -11,9 +11,6 @@ use crate::semantics::{AckMode, Semantics};
 /// The scenario profile that selects the semantics of [`Config::raftexample`].
 const RAFTEXAMPLE: &str = "raftexample";
 
-/// A low estimate of the size of an entry in the write-ahead log.
-const MIN_ENTRY_BYTES: u64 = 32;
-
 /// The lower limit of `inflight-appends-max` when `ready-on-tick` is set.
 const MIN_INFLIGHT_ON_TICK: u32 = 8;
 
@@ -175,11 +172,6 @@ impl Config {
             catch_up_entries: settings.catch_up_entries,
             ..self
         }
-    }
-
-    /// Returns an upper estimate of the number of entries in one segment of the write-ahead log.
-    pub(crate) fn segment_entries_max(&self) -> u64 {
-        self.segment_bytes / MIN_ENTRY_BYTES
     }
 
     /// Returns a configuration that imitates etcd's raftexample as of 2018. It acknowledges writes

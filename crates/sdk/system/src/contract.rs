@@ -86,10 +86,6 @@ pub struct Contract {
     pub overrides: &'static [&'static str],
     /// The node settings that the system honors, and its system-specific options.
     pub settings: SettingsSupport,
-    /// An upper bound on the number of entries in one log segment file. Compacted entries stay on
-    /// disk until their segment is deleted, so in long runs the checker keeps this many additional
-    /// entries in memory.
-    pub segment_entries_max: u64,
     /// The legal variations of Raft that the system may exhibit. Each one turns off the rules of
     /// the `spec` check that it would break, so a shorter list finds more bugs. The default,
     /// [`RaftVariation::ALL`], suits any correct Raft implementation.
@@ -297,7 +293,6 @@ impl Contract {
         files: FilePrefixes::DEFAULT,
         overrides: &[],
         settings: SettingsSupport::UNKNOWN,
-        segment_entries_max: 2048,
         variations: &RaftVariation::ALL,
         disabled_rules: &[],
         _non_exhaustive: (),
