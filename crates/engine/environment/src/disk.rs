@@ -139,7 +139,6 @@ pub struct Disk {
     names: Namespace,
     inodes: Vec<Option<Inode>>,
     free: Vec<InodeId>,
-    unsynced_byte_count: u64,
     /// The space that all files take, in bytes.
     used: u64,
     /// The baseline fault rates from `options`.
@@ -215,7 +214,6 @@ impl Disk {
             names: Namespace::default(),
             inodes: Vec::new(),
             free: Vec::new(),
-            unsynced_byte_count: 0,
             recent: None,
             latencies,
             outcomes,
@@ -330,7 +328,6 @@ impl Disk {
         }
 
         // Everything that remains is durable, so reset the bookkeeping.
-        self.unsynced_byte_count = 0;
         self.recent = None;
         self.undo_bytes = 0;
         self.recount_links();
@@ -359,7 +356,7 @@ impl Disk {
     /// Returns the number of bytes that have been written but not synced.
     #[must_use]
     pub fn unsynced_byte_count(&self) -> u64 {
-        self.unsynced_byte_count
+        self.live_inodes().map(Inode::dirty_bytes).sum()
     }
 
     /// Looks up the file at `path`, and caches it as the most recently used one.
@@ -383,16 +380,9 @@ impl Disk {
 
     /// Asserts that names, inodes and byte counts are consistent. This scans every file.
     fn assert_consistent(&self) {
-        // The byte counters match the files.
+        // The byte counter matches the files.
         let used: u64 = self.live_inodes().map(|inode| self.space_of(inode)).sum();
         assert!(self.used == used, "files hold {used} bytes, but the counter says {}", self.used);
-
-        let dirty: u64 = self.live_inodes().map(Inode::dirty_bytes).sum();
-        assert!(
-            self.unsynced_byte_count == dirty,
-            "files have {dirty} dirty bytes, but the counter says {}",
-            self.unsynced_byte_count
-        );
 
         // Every inode is either in use or on the free list.
         let live = self.live_inodes().count();
@@ -656,7 +646,6 @@ impl Disk {
 
         self.used += needed;
         self.undo_bytes += RECORD_BYTES + overwritten;
-        self.unsynced_byte_count += data.len() as u64;
     }
 
     /// Sets a file's length. If `reserves` is set, allocates its holes instead of ever shrinking it.
@@ -702,7 +691,6 @@ impl Disk {
     /// Frees an inode if it has no name. No unsynced change to a name may refer to it.
     fn release_if_unlinked(&mut self, id: InodeId) {
         if let Some(inode) = self.inodes[id as usize].take_if(|inode| inode.links == 0) {
-            self.unsynced_byte_count -= inode.dirty_bytes();
             self.used -= self.space_of(&inode);
             self.free.push(id);
         }
@@ -1021,7 +1009,6 @@ impl Disk {
         self.free.clear();
         self.recent = None;
         self.used = 0;
-        self.unsynced_byte_count = 0;
         self.undo_bytes = 0;
     }
 

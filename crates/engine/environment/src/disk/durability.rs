@@ -95,7 +95,6 @@ impl Disk {
             return false;
         }
 
-        self.unsynced_byte_count = self.inodes.iter().flatten().map(Inode::dirty_bytes).sum();
         let written = self.names.files().into_iter().filter(|(_, id)| is_written[*id as usize]);
         self.written_back.extend(written.map(|(path, _)| path));
         true
@@ -161,7 +160,7 @@ impl Disk {
                 self.record_fault(DiskFault::LyingSync, path.clone(), dirty);
             }
             OpOutcome::Whole | OpOutcome::Misdirected(_) => {
-                self.unsynced_byte_count -= self.inode_mut(id).sync(&range);
+                self.inode_mut(id).sync(&range);
                 if let Some(last) = commits_through {
                     self.commit(|stamp| stamp.sequence <= last);
                 }
@@ -214,7 +213,6 @@ impl Disk {
     /// Marks a file's dirty data clean after a failed sync. If `evicts` is set, the cache is also
     /// reloaded from the disk, so any loss becomes visible immediately.
     fn drop_dirty(&mut self, id: InodeId, evicts: bool) {
-        self.unsynced_byte_count -= self.inode(id).dirty_bytes();
         if evicts {
             // The length that remains is durable, so the journal's earlier records must be too.
             if self.model == CrashModel::Ext4 {

@@ -245,9 +245,9 @@ impl Inode {
         allocation.map_or(0, |change| change.stamp.sequence)
     }
 
-    /// Makes all resizings and the writes to `range` durable. Returns the number of bytes synced.
+    /// Makes all resizings and the writes to `range` durable.
     #[inline]
-    pub(super) fn sync(&mut self, range: &Range<u64>) -> u64 {
+    pub(super) fn sync(&mut self, range: &Range<u64>) {
         let synced = self.dirty_bytes_in(range);
         if *range != (0..u64::MAX) {
             self.split_writes_at(range.start);
@@ -262,7 +262,6 @@ impl Inode {
 
         self.dirty_bytes -= synced;
         self.trim_log();
-        synced
     }
 
     /// Makes the changes that satisfy `is_due` durable, as background write-back does. Returns
