@@ -248,8 +248,13 @@ impl TryFrom<Value> for Data {
     }
 }
 
-/// Decodes a field that is present as `Some`, even if it is null.
-pub(crate) fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+/// Decodes a field that is present as `Some`, so that `null` differs from a missing field. Use it
+/// with `#[serde(default, deserialize_with = "present")]`.
+///
+/// # Errors
+///
+/// Returns an error if the field is not a valid `T`.
+pub fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<Option<T>, D::Error> {
     T::deserialize(deserializer).map(Some)

@@ -81,7 +81,7 @@ pub use hash::{RunHash, format_hash};
 pub use header::{BuildInfo, ChangedInput, TRACE_VERSION, TraceHeader};
 pub use health::{Assessment, HealthOutcome, Obligation};
 pub use histogram::Histogram;
-pub use json::Word;
+pub use json::{Word, present};
 pub use line::{LineError, parse_line, write_line};
 pub use outcome::{Question, Tally, TestOutcome};
 pub use query::{Query, QueryError};

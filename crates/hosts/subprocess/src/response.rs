@@ -2,14 +2,14 @@
 
 #[cfg(test)]
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::Value;
 use squall_system::{
     CallStage, EntryKind, HaltReason, MessageKind, MessageName, MessageSummary, Nanos, NodeId,
     NodeSet, NodeStatus, Output, RaftEvent, RaftEventKind, ReadPath, Refusal, Reply, RequestId,
     Response, Role,
 };
-use squall_trace::Word;
+use squall_trace::{Word, present};
 
 use crate::wire::{Base64, JsonBytes, JsonNodeSet, message_of, quote};
 
@@ -178,12 +178,6 @@ pub(crate) struct ReplyArgs {
     index: Option<u64>,
     /// How the request was served. The default is `log`.
     path: Option<Word<ReadPath>>,
-}
-
-/// Deserializes a field that is present as `Some`, so that `null` can be distinguished from a
-/// missing field.
-fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<JsonBytes>>, D::Error> {
-    Option::deserialize(from).map(Some)
 }
 
 #[derive(Deserialize)]

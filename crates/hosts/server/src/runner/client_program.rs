@@ -13,6 +13,7 @@ use squall_posix::net::{Network, address_of};
 use squall_simulator::operator::OPERATOR;
 use squall_system::diagnostics::format_truncated;
 use squall_system::{Nanos, Op, Output, Refusal, Reply, RequestId};
+use squall_trace::present;
 
 use super::files;
 use super::launch::Launch;
@@ -47,12 +48,6 @@ enum Outcome {
     Ok,
     Fail,
     Info,
-}
-
-fn present<'de, D: serde::Deserializer<'de>>(
-    field: D,
-) -> Result<Option<serde_json::Value>, D::Error> {
-    Deserialize::deserialize(field).map(Some)
 }
 
 pub(super) struct ClientProgram {
