@@ -8,6 +8,7 @@ use std::{fs, thread};
 use squall::Sut;
 use squall::internal::recording;
 use squall_server::{Monitor, RunStatus, Server};
+use squall_sweep::workers::WorkerUsage;
 use squall_trace::TraceWriter;
 use squall_trace::text::format_time;
 
@@ -78,23 +79,14 @@ fn print_regularly() {
 /// Returns the CPU time of this process and of its children, which include every simulated process.
 /// On a busy host, wall-clock time would make any run seem slow.
 fn cpu_time() -> Duration {
-    const TICK_MILLIS: u64 = 10;
-    /// The position in `stat`, after the name, of the four times of a process and its past children.
-    const FIRST_TIME: usize = 11;
-
     let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
     let children: String = threads
         .filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok())
         .collect();
 
-    let mut ticks = 0;
-    for process in ["self"].into_iter().chain(children.split_whitespace()) {
-        let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-        let Some((_, fields)) = stat.rsplit_once(") ") else { continue };
-        let times = fields.split(' ').skip(FIRST_TIME).take(4);
-        ticks += times.filter_map(|time| time.parse::<u64>().ok()).sum::<u64>();
-    }
-    Duration::from_millis(ticks * TICK_MILLIS)
+    let children = children.split_whitespace().filter_map(|pid| pid.parse().ok());
+    let processes = children.chain([std::process::id()]);
+    processes.filter_map(|pid| WorkerUsage::measure(pid, None)).map(|usage| usage.cpu).sum()
 }
 
 fn print(status: &RunStatus) {
