@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/json"
-	"iter"
 	"math"
 	"strconv"
 	"time"
@@ -35,15 +34,15 @@ type reader struct {
 }
 
 func (r *reader) line() (line lineJSON) {
-	for key := range r.object() {
-		switch string(key) {
+	for r.expect('{'); r.hasMore('}'); {
+		switch string(r.key()) {
 		case "turn":
 			line.Turn = r.number()
 		case "now":
 			line.Now = r.signed()
 		case "inputs":
 			line.Inputs = make([]inputJSON, 0, 1)
-			for range r.items('[', ']') {
+			for r.expect('['); r.hasMore(']'); {
 				line.Inputs = append(line.Inputs, r.input())
 			}
 		case "boot":
@@ -57,8 +56,8 @@ func (r *reader) line() (line lineJSON) {
 
 func (r *reader) boot() *bootJSON {
 	boot := &bootJSON{}
-	for key := range r.object() {
-		switch string(key) {
+	for r.expect('{'); r.hasMore('}'); {
+		switch key := r.key(); string(key) {
 		case "id":
 			boot.ID = r.number()
 		case "incarnation":
@@ -77,13 +76,15 @@ func (r *reader) boot() *bootJSON {
 			boot.Seed = r.parseNumber(r.text())
 		case "files":
 			boot.Files = map[string][]byte{}
-			for path := range r.object() {
-				boot.Files[string(path)] = r.base64()
+			for r.expect('{'); r.hasMore('}'); {
+				path := string(r.key())
+				boot.Files[path] = r.base64()
 			}
 		case "options":
 			boot.Options = map[string]json.RawMessage{}
-			for option := range r.object() {
-				boot.Options[string(option)] = bytes.Clone(r.literal())
+			for r.expect('{'); r.hasMore('}'); {
+				option := string(r.key())
+				boot.Options[option] = bytes.Clone(r.literal())
 			}
 		default:
 			r.setting(key, &boot.Settings)
@@ -116,8 +117,8 @@ func (r *reader) setting(key []byte, settings *Settings) {
 }
 
 func (r *reader) input() (input inputJSON) {
-	for key := range r.object() {
-		switch string(key) {
+	for r.expect('{'); r.hasMore('}'); {
+		switch string(r.key()) {
 		case "timer":
 			input.Timer = string(r.text())
 		case "message":
@@ -137,8 +138,8 @@ func (r *reader) input() (input inputJSON) {
 
 func (r *reader) message() *messageJSON {
 	message := &messageJSON{}
-	for key := range r.object() {
-		switch string(key) {
+	for r.expect('{'); r.hasMore('}'); {
+		switch string(r.key()) {
 		case "from":
 			message.From = r.number()
 		case "body":
@@ -152,8 +153,8 @@ func (r *reader) message() *messageJSON {
 
 func (r *reader) request() *Request {
 	request := &Request{}
-	for key := range r.object() {
-		switch string(key) {
+	for r.expect('{'); r.hasMore('}'); {
+		switch string(r.key()) {
 		case "id":
 			request.ID = r.number()
 		case "op":
@@ -162,6 +163,8 @@ func (r *reader) request() *Request {
 			request.Key = bytes.Clone(r.text())
 		case "value":
 			request.Value = bytes.Clone(r.text())
+		case "expect":
+			request.Expect = bytes.Clone(r.text())
 		case "read":
 			request.Read = ReadPath(r.text())
 		default:
@@ -173,8 +176,8 @@ func (r *reader) request() *Request {
 
 func (r *reader) completion() *completionJSON {
 	completion := &completionJSON{}
-	for key := range r.object() {
-		if string(key) == "token" {
+	for r.expect('{'); r.hasMore('}'); {
+		if string(r.key()) == "token" {
 			completion.Token = r.number()
 		} else if string(r.literal()) != "null" {
 			r.giveUp()
@@ -185,8 +188,8 @@ func (r *reader) completion() *completionJSON {
 
 func (r *reader) link() *linkJSON {
 	link := &linkJSON{}
-	for key := range r.object() {
-		switch string(key) {
+	for r.expect('{'); r.hasMore('}'); {
+		switch string(r.key()) {
 		case "peer":
 			link.Peer = r.number()
 		case "up":
@@ -198,33 +201,26 @@ func (r *reader) link() *linkJSON {
 	return link
 }
 
-// object yields the keys of the next object. The caller must consume each key's value.
-func (r *reader) object() iter.Seq[[]byte] {
-	return func(yield func([]byte) bool) {
-		for range r.items('{', '}') {
-			key := r.text()
-			if !r.expect(':') || !yield(key) {
-				return
-			}
-		}
+// hasMore reports whether the current object or array has another item, which the caller must then consume.
+// It skips the comma before that item, or else the closing bracket.
+func (r *reader) hasMore(closing byte) bool {
+	if r.hasGivenUp || r.accept(closing) {
+		return false
 	}
+	r.accept(',')
+	return true
 }
 
-// items yields once for each item of the list between two brackets. The caller must consume the item.
-func (r *reader) items(opening, closing byte) func(yield func() bool) {
-	return func(yield func() bool) {
-		if !r.expect(opening) || r.accept(closing) {
-			return
-		}
-		for !r.hasGivenUp && yield() && !r.accept(closing) {
-			r.expect(',')
-		}
-	}
+// key returns the next key of an object, and skips the colon after it.
+func (r *reader) key() []byte {
+	key := r.text()
+	r.expect(':')
+	return key
 }
 
 func (r *reader) nodes() []NodeID {
 	nodes := []NodeID{}
-	for range r.items('[', ']') {
+	for r.expect('['); r.hasMore(']'); {
 		nodes = append(nodes, r.number())
 	}
 	return nodes
@@ -289,10 +285,7 @@ func (r *reader) accept(c byte) bool {
 	return true
 }
 
-func (r *reader) expect(c byte) bool {
-	r.require(r.accept(c))
-	return !r.hasGivenUp
-}
+func (r *reader) expect(c byte) { r.require(r.accept(c)) }
 
 func (r *reader) require(condition bool) {
 	if !condition {
