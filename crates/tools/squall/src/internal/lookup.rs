@@ -92,7 +92,8 @@ pub fn read_prefix(path: &Path, limit: u64) -> Result<Vec<u8>, Error> {
     Ok(bytes)
 }
 
-/// Returns the file that `name` refers to, either as a path or as a stem in [`DIRECTORIES`].
+/// Returns the file that `name` refers to, either as a path or as a stem in `scenarios` or
+/// `scenarios/known`.
 pub fn path_of(name: &str) -> Option<PathBuf> {
     let path = Path::new(name);
     if path.is_file() {
@@ -113,7 +114,7 @@ pub fn check_inside_project(path: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// Lists the scenario files in [`DIRECTORIES`].
+/// Lists the scenario files in `scenarios` and `scenarios/known`.
 pub fn local_scenario_files() -> Vec<PathBuf> {
     DIRECTORIES.iter().flat_map(|directory| scenario_files_in(Path::new(directory))).collect()
 }

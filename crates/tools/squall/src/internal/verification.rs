@@ -6,7 +6,7 @@
 //! 1. The saved seed runs.
 //! 2. If it doesn't have the case's bug, other seeds run. The failure rate that was
 //!    measured while the bug was present determines how many.
-//! 3. If no seed of a regression test has [run as recorded](deviation), a few seeds of its origin run
+//! 3. If no seed of a regression test has run as recorded, a few seeds of its origin run
 //!    instead.
 //!
 //! A young system has several bugs at once, so any of these runs may fail in a different way. That
