@@ -255,7 +255,7 @@ fn set_with_many_timeouts_is_decided_without_a_search() {
                 &format!("{{:process {element} :type :{kind} :f :add :value {element}}}\n");
         }
     }
-    let check = |lost, extra| {
+    let check_from = |initial: Option<&str>, lost, extra| {
         let present = (0..1_000).filter(|element| element % 8 != 0 && *element != lost);
         let present = String::from_iter(present.map(|element| format!("{element} ")));
         let text = format!(
@@ -263,14 +263,20 @@ fn set_with_many_timeouts_is_decided_without_a_search() {
              {{:process 1000 :type :ok :f :read :value #{{{present}{extra}}}}}"
         );
         let parsed = formats::parse_history(text.as_bytes(), &FormatHints::default()).unwrap();
-        linearizable(&parsed.history, 0)
+        let initial = initial.map(|elements| elements.to_owned().into());
+        linearizable(&History { initial, ..parsed.history }, 0)
     };
+    let check = |lost, extra| check_from(None, lost, extra);
 
     assert_eq!(check(4, ""), DetailedVerdict::Yes, "an addition that timed out may be lost");
     let DetailedVerdict::No(lost) = check(5, "") else { panic!("5 was acknowledged") };
     assert!(lost.message.contains("and missed op c5.1 (add 5"), "{}", lost.message);
     let DetailedVerdict::No(invented) = check(4, "1000") else { panic!("1000 was never added") };
     assert!(invented.message.contains("impossible in any order"), "{}", invented.message);
+
+    // The same read is right if the set starts with that element, and then it must not lack it.
+    assert_eq!(check_from(Some("1000"), 4, "1000"), DetailedVerdict::Yes);
+    assert!(matches!(check_from(Some("1000"), 4, ""), DetailedVerdict::No(_)));
 }
 
 #[test]

@@ -44,21 +44,19 @@ struct Call<'a> {
     action: Action<'a>,
 }
 
-/// The calls on a set that starts empty and has no removals, in invocation order.
+/// The calls on a set that has no removals, in invocation order.
 pub(in crate::linearizability) struct GrowingSet<'a> {
+    /// The elements that the set starts with.
+    initial: BTreeSet<&'a str>,
     calls: Vec<Call<'a>>,
 }
 
 impl<'a> GrowingSet<'a> {
     /// Returns `None` unless the operations, which must be in invocation order, are such calls.
     pub(in crate::linearizability) fn new(
-        initial: Option<&[u8]>,
+        initial: Option<&'a [u8]>,
         operations: &[&'a Operation],
     ) -> Option<Self> {
-        if initial.is_some_and(|value| !value.is_empty()) {
-            return None;
-        }
-
         let mut calls = Vec::new();
         for (position, &operation) in operations.iter().enumerate() {
             let call = operation.op.as_model_call().filter(|call| call.model.name() == "set")?;
@@ -86,7 +84,9 @@ impl<'a> GrowingSet<'a> {
             };
             calls.push(Call { position, operation, action });
         }
-        Some(GrowingSet { calls })
+
+        let initial = BTreeSet::from_iter(split_items(initial)?);
+        Some(GrowingSet { initial, calls })
     }
 
     /// Decides whether the calls are linearizable.
@@ -119,7 +119,7 @@ impl<'a> GrowingSet<'a> {
             })
             .collect();
 
-        let mut state = SetState::default();
+        let mut state = SetState { contents: self.initial.clone(), ..SetState::default() };
         remaining.iter().for_each(|call| state.expect(&call.action));
 
         // In each round, apply every call that can go next. One that must wait hides the calls that
@@ -167,7 +167,7 @@ impl<'a> GrowingSet<'a> {
     /// Applying the calls one by one would copy the whole set each time.
     pub(in crate::linearizability) fn contents_after(&self, positions: &[usize]) -> Option<Value> {
         let positions = BTreeSet::from_iter(positions);
-        let mut elements = BTreeSet::new();
+        let mut elements = self.initial.clone();
         for call in self.calls.iter().filter(|call| positions.contains(&call.position)) {
             if let Action::Add(element) = call.action {
                 elements.insert(element);
@@ -177,10 +177,15 @@ impl<'a> GrowingSet<'a> {
     }
 }
 
-/// Returns the space-separated items of a response, or `None` if it isn't text.
+/// Returns the items of a response, or `None` if it isn't text.
 fn items(output: &Output) -> Option<Vec<&str>> {
     let Output::Value(value) = output else { return None };
-    let text = str::from_utf8(value.as_deref().unwrap_or_default()).ok()?;
+    split_items(value.as_deref())
+}
+
+/// Returns the space-separated items of a value, or `None` if it isn't text.
+fn split_items(value: Option<&[u8]>) -> Option<Vec<&str>> {
+    let text = str::from_utf8(value.unwrap_or_default()).ok()?;
     Some(text.split(' ').filter(|item| !item.is_empty()).collect())
 }
 
