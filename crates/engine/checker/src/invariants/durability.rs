@@ -204,10 +204,20 @@ impl Durability {
             return Some((Kind::Unreadable, message));
         }
 
-        let holders = voter_list(holders);
-        let message =
-            format!("{place}, but at the end it is durable on {holders} ({configuration})");
-        Some((Kind::AckedWriteLost, message))
+        // Such a snapshot looks like a copy of the entry in a timeline, so say why it doesn't count.
+        let has_wrong_snapshot = |node: &NodeId| {
+            self.disks.get(node).is_some_and(|(_, found)| {
+                found.snapshot_index >= index && !is_in_snapshot(found, index, states)
+            })
+        };
+        let wrong: NodeSet = voters.iter().filter(has_wrong_snapshot).collect();
+
+        let mut message =
+            format!("{place}, but at the end it is durable on {}", voter_list(holders));
+        if !wrong.is_empty() {
+            message += &format!("; the snapshot has the wrong state on {}", voter_list(wrong));
+        }
+        Some((Kind::AckedWriteLost, format!("{message} ({configuration})")))
     }
 
     fn failed_recovery(&self, node: NodeId) -> bool {

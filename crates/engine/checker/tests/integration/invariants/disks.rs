@@ -251,10 +251,15 @@ fn snapshot_with_correct_digest_covers_write() {
         let found = Box::new(found);
         run.final_disk(1, &[(1, 101)]).final_disk(3, &[]);
         run.event(EventKind::DiskContents { node: 2, found });
-        signature(run, 1)
+        run
     };
-    assert_eq!(snapshot(Some(5)), None);
-    assert_eq!(snapshot(Some(6)), Some("durability/acked-write-lost".to_owned()));
+    assert_eq!(signature(snapshot(Some(5)), 1), None);
+
+    let verdict = snapshot(Some(6)).checker.finish(&acknowledged(1), SearchLimits::new(1000));
+    let Verdict::Fail(found) = verdict else { panic!("the wrong snapshot counted as a copy") };
+    assert_eq!(found[0].signature.to_string(), "durability/acked-write-lost");
+    let reason = "durable on n1; the snapshot has the wrong state on n2 (";
+    assert!(found[0].message.contains(reason), "{}", found[0].message);
 }
 
 #[test]
