@@ -43,7 +43,7 @@ func TestRuntimeDependsOnlyOnTheSeed(t *testing.T) {
 		return responses
 	}
 	first := run(1, 0, 1)
-	for _, want := range []string{`"after":3600000000000`, "slept 1h0m0s, env []"} {
+	for _, want := range []string{`"after":3600000000000`, "slept 1h0m0s, env [], 1 thread"} {
 		if !strings.Contains(first, want) {
 			t.Fatalf("the responses lack %s:\n%s", want, first)
 		}

@@ -15,8 +15,9 @@
 //     the node, and data races between blocking points are not explored.
 //   - The clock stands still until every goroutine is blocked.
 //   - The environment is empty, except for GOCOVERDIR.
+//   - No signals arrive, and signal.Notify does nothing.
 //
-// Writing a real file or opening a socket ends the run with an error, and cgo and signals must not be used.
+// Writing a real file or opening a socket ends the run with an error, and cgo must not be used.
 // Standard output carries the protocol. Write logs to standard error, which Squall records in the trace.
 package squall
 

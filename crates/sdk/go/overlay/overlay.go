@@ -41,6 +41,9 @@ var patches = []patch{
 	{"runtime/proc.go", "\tlockOSThread()\n\n\tif mp != &m0 {", "\n\n\tif mp != &m0 {"},
 	{"runtime/proc.go", "\tneedUnlock := true\n", "\tneedUnlock := false\n"},
 	{"runtime/proc.go", "\tneedUnlock = false\n\tunlockOSThread()\n", "\n\n"},
+	// A node receives no signals, and waiting for one would start more threads.
+	{"os/signal/signal.go", "func Notify(c chan<- os.Signal, sig ...os.Signal) {", "func Notify(c chan<- os.Signal, sig ...os.Signal) {\n\treturn"},
+	{"os/signal/signal_unix.go", "\tsignal_disable(uint32(sig))\n", ""},
 	// A node restarts dozens of times in a run, so save the work that every new process repeats: reading
 	// its cgroup, installing handlers for signals that don't come from a crash, growing its stacks, and
 	// faulting in its heap page by page.

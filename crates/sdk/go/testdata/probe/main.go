@@ -10,6 +10,8 @@ import (
 	"math/rand"
 	randv2 "math/rand/v2"
 	"os"
+	"os/signal"
+	"runtime"
 	"sync"
 	"syscall"
 	"time"
@@ -48,6 +50,10 @@ func main() {
 		case node.HasBug("socket"):
 			syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
 		}
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
+		signal.Reset(syscall.SIGHUP)
+		threads, _ := runtime.ThreadCreateProfile(nil)
+
 		start := time.Now()
 		// Allocate enough for a collection between the two turns.
 		for range 20 {
@@ -75,7 +81,7 @@ func main() {
 		for pointer := range pointers {
 			order = append(order, *pointer)
 		}
-		return nil, fmt.Errorf("initial-random=%v initial-time=%v slept %v, env %v: %v %v, random %v",
-			initialRandom, initialTime, time.Since(start), os.Environ(), start.UnixNano(), order, draw())
+		return nil, fmt.Errorf("initial-random=%v initial-time=%v slept %v, env %v, %v thread: %v %v, random %v",
+			initialRandom, initialTime, time.Since(start), os.Environ(), threads, start.UnixNano(), order, draw())
 	}})
 }
