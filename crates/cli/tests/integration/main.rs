@@ -29,6 +29,7 @@ mod run;
 mod schedulers;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod server;
+mod setup_errors;
 mod shrink;
 mod subprocess;
 mod supervisor;

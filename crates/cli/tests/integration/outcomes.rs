@@ -16,7 +16,6 @@ type Row = (&'static str, fn(&mut Tally), TestOutcome, TestOutcome);
 const ROWS: [Row; 10] = {
     use TestOutcome::*;
     [
-        ("A run revealed a mistake in the setup", |tally| tally.invalid = 1, Invalid, Invalid),
         (
             "The same seed produced two different runs",
             |tally| tally.nondeterministic = 1,
@@ -24,6 +23,7 @@ const ROWS: [Row; 10] = {
             Nondeterministic,
         ),
         ("A run has a new violation", |tally| tally.failed = 1, Fail, Fail),
+        ("A setup error ended a run", |tally| tally.invalid = 1, Invalid, Invalid),
         (
             "A scenario has no run, or chunks are missing",
             |tally| tally.unfinished = 1,

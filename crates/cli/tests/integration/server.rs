@@ -572,9 +572,9 @@ fn setup_error_in_a_later_run_does_not_hide_earlier_findings() {
         &tmp,
         "sweep trial-start remove-node --sut server:kv.toml --seeds 1..2 -j 1",
     );
-    assert_eq!(sweep.code, 2, "{sweep:?}");
+    assert_eq!(sweep.code, 100, "{sweep:?}");
     assert!(sweep.stdout.contains("run trial-start --seed 1"), "{sweep:?}");
-    assert!(sweep.stdout.contains("INVALID  1 failed"), "{sweep:?}");
+    assert!(sweep.stdout.contains("setup error in remove-node seed 1"), "{sweep:?}");
 }
 
 #[test]

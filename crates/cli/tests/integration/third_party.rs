@@ -301,7 +301,7 @@ fn system_that_cannot_be_simulated_is_a_setup_error() {
             assert!(!result.stdout.contains(misleading), "{command}: {result:?}");
         }
         assert!(
-            result.stderr.contains("cannot be simulated: it opened a real socket"),
+            result.stdout.contains("cannot be simulated: it opened a real socket"),
             "{result:?}"
         );
     }

@@ -249,7 +249,7 @@ impl<'a> Judge<'a> {
 /// its checks may be incomplete, most important first.
 ///
 /// Violations outweigh doubts, which they often cause. But a known failure doesn't make a run
-/// conclusive if a limit has kept the checks from looking for a new one.
+/// conclusive if a limit or a setup error has kept the checks from looking for a new one.
 #[must_use]
 pub fn decide(mut violations: Vec<Violation>, doubts: Vec<Inconclusive>) -> Verdict {
     // Without violations, the run passes unless there is a doubt.
@@ -260,7 +260,7 @@ pub fn decide(mut violations: Vec<Violation>, doubts: Vec<Inconclusive>) -> Verd
     };
 
     // If the foremost violation is known, a limit may have hidden a new one.
-    let limits = [UnknownCause::RunLimit, UnknownCause::SearchLimit];
+    let limits = [UnknownCause::Unsupported, UnknownCause::RunLimit, UnknownCause::SearchLimit];
     if let Status::Known(name) = &first.status
         && let Some(doubt) = doubts.find(|doubt| limits.contains(&doubt.cause))
     {

@@ -42,6 +42,8 @@ pub struct Examination<'a> {
 /// a new stall at the end of `plan`, because a suspect shows it sooner and closer to its cause. If all
 /// probes pass, the report is that of `plan`, together with the exemptions that they have needed.
 pub fn examine(plan: &Plan, mut simulate: impl FnMut(&Plan) -> RunReport) -> Examination<'_> {
+    let mut simulate = |plan: &Plan| confirm_setup_error(|| simulate(plan));
+
     let mut result = Examination { plan: Cow::Borrowed(plan), report: simulate(plan) };
     if Severity::of(&result.report.verdict) == Severity::Failure {
         return result;
@@ -61,13 +63,14 @@ pub fn examine(plan: &Plan, mut simulate: impl FnMut(&Plan) -> RunReport) -> Exa
         }
 
         // A probe that passes says nothing about the suspect if the run took another course.
-        let has_failed = matches!(report.verdict, Verdict::Fail(_));
-        if !has_failed && report.probe.prior_hash != suspect.prior_hash {
+        let has_problem =
+            matches!(report.verdict, Verdict::Fail(_)) || report.verdict.is_setup_error();
+        if !has_problem && report.probe.prior_hash != suspect.prior_hash {
             report.verdict = Verdict::unknown(UnknownCause::Nondeterminism, NOT_DETERMINISTIC);
         } else if let Some(excuses) = &report.probe.passed_with {
             suspect.dismiss(excuses, &mut result.report);
             // The probe has answered its question, even if the rest of its run is inconclusive.
-            if !has_failed {
+            if !has_problem {
                 continue;
             }
         }
@@ -77,6 +80,16 @@ pub fn examine(plan: &Plan, mut simulate: impl FnMut(&Plan) -> RunReport) -> Exa
         }
     }
     result
+}
+
+/// Calls `simulate`, and calls it once more if a setup error has ended the run. Returns the last report.
+///
+/// Most setup errors are as repeatable as any other event. But the host can also cause one, for example
+/// by killing a node's process for lack of memory. That says nothing about the seed, so the error only
+/// counts if it happens again.
+pub fn confirm_setup_error(mut simulate: impl FnMut() -> RunReport) -> RunReport {
+    let report = simulate();
+    if report.setup_error.is_some() { simulate() } else { report }
 }
 
 /// The precedence of a verdict over those of the other simulations, from lowest to highest.
@@ -95,12 +108,12 @@ enum Severity {
 
 impl Severity {
     fn of(verdict: &Verdict) -> Severity {
-        use UnknownCause::{Nondeterminism, RunLimit, SearchLimit};
+        use UnknownCause::{Nondeterminism, RunLimit, SearchLimit, Unsupported};
 
         match verdict {
             Verdict::Pass => Severity::Pass,
             Verdict::Unknown(why) => match why.cause {
-                RunLimit | SearchLimit | Nondeterminism => Severity::Unchecked,
+                RunLimit | SearchLimit | Nondeterminism | Unsupported => Severity::Unchecked,
                 _ => Severity::Inconclusive,
             },
             Verdict::Fail(found) => {

@@ -40,7 +40,7 @@ mod suspect;
 mod workload;
 mod world;
 
-pub use examine::{Examination, examine};
+pub use examine::{Examination, confirm_setup_error, examine};
 pub use links::resolve_links;
 pub use nemesis::members::{ClusterMembers, admin_requests_for as membership_steps};
 pub use nemesis::{UNRECOGNIZED_ERROR, describe_admin_request, resolve_target, unavailable_nodes};

@@ -49,7 +49,7 @@ pub struct Tally {
     pub unmet: u64,
     /// The number of required parts of the work that were not done, such as scenarios without a run.
     pub unfinished: u64,
-    /// The number of runs that have revealed a mistake in the test's setup.
+    /// The number of runs that a setup error has ended.
     pub invalid: u64,
 }
 
@@ -62,6 +62,7 @@ impl Tally {
             Verdict::Pass => {}
             Verdict::Fail(_) if verdict.has_new_violation() => tally.failed = 1,
             Verdict::Fail(_) => tally.tolerated = 1,
+            Verdict::Unknown(_) if verdict.is_setup_error() => tally.invalid = 1,
             Verdict::Unknown(_) => tally.inconclusive = 1,
         }
         tally
@@ -70,10 +71,6 @@ impl Tally {
     /// Answers `question`. If several outcomes apply, the one that most needs attention wins.
     #[must_use]
     pub fn outcome(&self, question: Question) -> TestOutcome {
-        // If the test itself is broken, none of its results can be trusted.
-        if self.invalid > 0 {
-            return TestOutcome::Invalid;
-        }
         if self.nondeterministic > 0 {
             return TestOutcome::Nondeterministic;
         }
@@ -81,6 +78,11 @@ impl Tally {
         // A new violation is a fact, whatever else is missing.
         if self.failed > 0 {
             return TestOutcome::Fail;
+        }
+
+        // A setup error would remain even if the missing work were done, so it comes first.
+        if self.invalid > 0 {
+            return TestOutcome::Invalid;
         }
 
         // A run that is missing or inconclusive might have had the expected failure, so that failure
@@ -148,7 +150,7 @@ pub enum TestOutcome {
     Fail,
     /// The same seed produced two different runs.
     Nondeterministic,
-    /// A run has revealed a mistake in the test's setup, such as a wrong request in a description.
+    /// A setup error has ended a run: a mistake in a description, or a limit of Squall.
     Invalid,
 }
 

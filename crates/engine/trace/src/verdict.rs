@@ -45,7 +45,7 @@ squall_system::named! {
     /// The category of problem that makes a run inconclusive.
     #[non_exhaustive]
     pub enum UnknownCause {
-        /// The system can't be simulated, for example because it opened a real socket.
+        /// A setup error has ended the run, for example because the system opened a real socket.
         Unsupported = "unsupported",
         /// The run exceeded a limit on its events or steps.
         RunLimit = "run-limit",
@@ -81,6 +81,12 @@ impl Verdict {
     #[must_use]
     pub fn unknown_cause(&self) -> Option<UnknownCause> {
         if let Verdict::Unknown(why) = self { Some(why.cause) } else { None }
+    }
+
+    /// Returns whether the run is inconclusive because of a setup error.
+    #[must_use]
+    pub fn is_setup_error(&self) -> bool {
+        self.unknown_cause() == Some(UnknownCause::Unsupported)
     }
 
     /// Returns `"pass"`, `"fail"` or `"unknown"`.

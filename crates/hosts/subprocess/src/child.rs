@@ -2,12 +2,14 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsFd;
+use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{ChildStderr, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, poll};
+use nix::sys::signal::Signal;
 use squall_system::diagnostics::{self, Level};
 use squall_watchdog::{HangMeter, Progress};
 
@@ -72,6 +74,8 @@ pub(crate) enum ExchangeError {
          processor; raise --hang-limit"
     )]
     Unobserved(Duration),
+    #[error("the host has killed the process ({0}), perhaps for lack of memory")]
+    Killed(ExitStatus),
     #[error("the process closed its stdout")]
     Closed,
     #[error("the process exited without responding")]
@@ -284,6 +288,7 @@ impl ChildProcess {
         match status {
             None => ExchangeError::Closed,
             Some(status) if status.success() => ExchangeError::Exited,
+            Some(status) if is_killed_from_outside(status) => ExchangeError::Killed(status),
             Some(status) => {
                 ExchangeError::Crashed(Crash::new(status, &String::from_utf8_lossy(&self.log)))
             }
@@ -314,6 +319,15 @@ impl ChildProcess {
         self.pump(false, 0)?;
         if self.output.len() > self.consumed { Err(ExchangeError::SurplusLine) } else { Ok(()) }
     }
+}
+
+/// Returns whether a process has ended with SIGKILL or SIGTERM, which the tools that free memory send.
+fn is_killed_from_outside(status: ExitStatus) -> bool {
+    // If a shell runs the node, it reports the signal in its own exit code.
+    const SHELL_SIGNAL_BASE: i32 = 128;
+
+    let signal = status.signal().or(status.code().map(|code| code - SHELL_SIGNAL_BASE));
+    [Signal::SIGKILL, Signal::SIGTERM].into_iter().any(|known| signal == Some(known as i32))
 }
 
 /// Reads once from a ready pipe and appends the data to `into`. Closes the pipe on EOF.

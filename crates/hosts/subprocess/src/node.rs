@@ -373,7 +373,7 @@ fn halt_or_unwind(failure: ExchangeError) -> Halt {
         ExchangeError::Crashed(crash) => {
             Panic { place: crash.place, message: crash.message, backtrace: None }.resume()
         }
-        ExchangeError::Unobserved(_) => {
+        ExchangeError::Unobserved(_) | ExchangeError::Killed(_) => {
             Halt { reason: HaltReason::Unsupported, detail: failure.to_string() }
         }
         ExchangeError::Timeout(_) => Halt { reason: HaltReason::Hung, detail: failure.to_string() },

@@ -241,7 +241,7 @@ impl SimulationReport {
     ) -> io::Result<Option<Recording>> {
         let logs = logging::filter_from_env().ok().flatten();
         let Some(signature) = self.report.verdict.signature() else { return Ok(None) };
-        let expected = (self.report.hash, &signature);
+        let expected = (self.report.hash, Some(&signature));
         let recorded = self.run.record_failure(logs.as_ref(), expected, create)?;
         Ok(recorded.map(|(recording, _)| recording))
     }

@@ -239,6 +239,12 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     let undetected = scenarios().filter_map(|scenario| scenario.undetected_bug_message());
     let mut caveats: Vec<Caveat> = undetected.map(Caveat::sentence).collect();
 
+    for gap in crate::health::gaps(summary).into_iter().filter(|gap| !gap.is_conclusive) {
+        let (title, scenario) = (gap.title, gap.scenario);
+        caveats
+            .push(Caveat::sentence(format!("{title} in {scenario}, but not all seeds have run")));
+    }
+
     let broad = summary.known_failures.iter().filter(|entry| entry.hides_wrong_data);
     let label = "without `events`, these entries hide any wrong data";
     caveats.extend(Caveat::list(label, broad.map(|entry| &entry.name)));

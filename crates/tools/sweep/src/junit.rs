@@ -8,7 +8,7 @@ use squall_scenario::RecoveryBounds;
 use squall_trace::CheckId;
 
 use crate::format::format_count;
-use crate::problems::{Problem, missing_work};
+use crate::problems::{Problem, missing_work, setup_error};
 use crate::summary::{self, CanaryResult, FailureGroup, ScenarioSummary, SweepSummary};
 
 /// Renders the summary as JUnit XML, with one suite per scenario and one for the sweep itself.
@@ -66,7 +66,8 @@ fn scenario_suite(
         cases.push(coverage_case(point, scenario));
     }
 
-    let unknown = inconclusive_runs(summary, scenario);
+    let mut unknown = setup_errors(summary, scenario);
+    unknown.extend(inconclusive_runs(summary, scenario));
     cases.push(test_case("decided", class, "unknown", &unknown));
 
     let diverged = summary.nondeterminism.iter().filter(|one| one.run.scenario == scenario.name);
@@ -126,6 +127,18 @@ fn coverage_case(point: &String, scenario: &ScenarioSummary) -> TestCase {
     }
 
     test_case(&format!("coverage {point}"), &scenario.name, summary::NOT_REACHED, &found)
+}
+
+/// Returns a message for each setup error that has ended runs of `scenario`.
+fn setup_errors(summary: &SweepSummary, scenario: &ScenarioSummary) -> Vec<String> {
+    let mut messages = Vec::new();
+    for group in &summary.setup_errors {
+        if group.runs.iter().any(|run| run.scenario == scenario.name) {
+            let Problem { title, message, lines, .. } = setup_error(summary, group);
+            messages.push(format!("{title}\n{message}\n{}", lines.join("\n")));
+        }
+    }
+    messages
 }
 
 /// Returns a message for each reason why runs of `scenario` were inconclusive.
@@ -193,11 +206,13 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
         suite.add_property(Property::new("health", line));
     }
 
-    if let Some(message) = crate::health::all_known_message(summary) {
-        suite.add_test_case(test_case("final checks", "sweep", summary::ALL_KNOWN, &[message]));
-    }
-    if let Some(message) = crate::health::no_write_message(summary) {
-        suite.add_test_case(test_case("writes", "sweep", summary::NO_WRITE, &[message]));
+    for gap in crate::health::gaps(summary) {
+        let message = format!("{} in {}: {}", gap.title, gap.scenario, gap.message);
+        let name = format!("{} in {}", gap.signature, gap.scenario);
+        suite.add_test_case(match gap.is_conclusive {
+            true => test_case(&name, "sweep", gap.signature, &[message]),
+            false => skipped_case(&name, "sweep", &message),
+        });
     }
 
     suite.add_test_case(match &summary.canary {
@@ -210,7 +225,7 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
         }
     });
 
-    let mut missing = Vec::from_iter(summary.setup_error.clone().or(summary.system_error.clone()));
+    let mut missing = Vec::from_iter(summary.system_error.clone());
     if let Some(Problem { title, message, lines, .. }) = missing_work(summary) {
         missing.push(format!("{title}\n{message}\n{}", lines.join("\n")));
     }

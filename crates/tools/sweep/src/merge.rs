@@ -18,7 +18,7 @@ use crate::recovery::RecoveryStats;
 use crate::run_record::{RESULT_FORMAT_VERSION, RunId, RunRecord};
 use crate::summary::{
     CanaryResult, ChunkStatus, InconclusiveGroup, KnownFailureCount, MAX_EXAMPLE_RUNS,
-    NondeterministicRun, ScenarioSummary, SweepSummary,
+    NondeterministicRun, ScenarioSummary, SetupErrorGroup, SweepSummary,
 };
 use crate::text::format_reproduce_command;
 use crate::triage::group_findings;
@@ -67,6 +67,7 @@ pub fn merge_records(
     let is_done = |chunk: &&u64| counted.contains(chunk) && set.is_complete(**chunk);
     let missing: BTreeSet<u64> = scope.chunks.iter().filter(|c| !is_done(c)).copied().collect();
     summary.chunks.planned = scope.chunks.len() as u64;
+    summary.chunks.is_shard = summary.chunks.planned < set.plan().chunk_count();
     summary.chunks.found = (scope.chunks.len() - missing.len()) as u64;
     summary.not_run = scenarios_without_result(set.plan(), &missing, &summary);
     match &scope.early_end {
@@ -142,7 +143,6 @@ fn summarize(
         seeds: plan.seeds.clone(),
         outcome: TestOutcome::Nothing,
         stopped: None,
-        setup_error: None,
         system_error: None,
         not_run: Vec::new(),
         abandoned: records
@@ -164,6 +164,7 @@ fn summarize(
         canary,
         signatures: group_findings(plan, &records, has_trace),
         unknowns: group_inconclusive(plan, &records),
+        setup_errors: group_setup_errors(plan, &records, has_trace),
         nondeterminism: nondeterminism(set, requested, &records),
         never_happened: Vec::new(),
         functions: crate::functions::summarize(plan, &reached),
@@ -188,7 +189,7 @@ impl SweepSummary {
             inconclusive: self.unknown,
             nondeterministic: self.nondeterminism.len() as u64,
             unfinished: (self.chunks.missing.len() + self.not_run.len()) as u64,
-            invalid: u64::from(self.setup_error.is_some()),
+            invalid: self.invalid_runs().count() as u64,
             ..Tally::default()
         };
 
@@ -200,8 +201,8 @@ impl SweepSummary {
             tally.failed = tally.failed.max(1);
         }
         tally.unmet += u64::from(self.canary.as_ref().is_some_and(|canary| !canary.caught));
-        tally.unmet += u64::from(crate::health::all_known_message(self).is_some());
-        tally.unmet += u64::from(crate::health::no_write_message(self).is_some());
+        tally.unmet +=
+            crate::health::gaps(self).iter().filter(|gap| gap.is_conclusive).count() as u64;
 
         for scenario in &self.scenarios {
             tally.failed += scenario.slow.len() as u64;
@@ -432,6 +433,35 @@ fn count_known_failures(plan: &SweepPlan, records: &[&RunRecord]) -> Vec<KnownFa
         });
     }
     counts
+}
+
+/// Groups the runs that a setup error has ended by its text. A run with a trace leads its group.
+fn group_setup_errors(
+    plan: &SweepPlan,
+    records: &[&RunRecord],
+    has_trace: &dyn Fn(&RunId) -> bool,
+) -> Vec<SetupErrorGroup> {
+    let mut by_reason: BTreeMap<String, Vec<&RunRecord>> = BTreeMap::new();
+    for run in records.iter().filter(|run| run.outcome == TestOutcome::Invalid) {
+        by_reason.entry(run.reason.clone().unwrap_or_default()).or_default().push(run);
+    }
+
+    let mut groups = Vec::new();
+    for (reason, mut runs) in by_reason {
+        runs.sort_by_key(|run| run.run_id());
+        let example = runs.iter().position(|run| has_trace(&run.run_id())).unwrap_or(0);
+        runs[..=example].rotate_right(1);
+
+        let RunId { scenario, seed } = runs[0].run_id();
+        groups.push(SetupErrorGroup {
+            reason,
+            runs: runs.iter().map(|run| run.run_id()).collect(),
+            hash: runs[0].hash.clone(),
+            reproduce: format_reproduce_command(plan, &scenario, seed),
+            trace: None,
+        });
+    }
+    groups
 }
 
 /// Groups inconclusive runs by reason, most frequent first.

@@ -1,10 +1,13 @@
 //! The reasons why a sweep didn't pass, in the form that all reports share.
 
 use squall_trace::TestOutcome;
-use squall_trace::text::format_time;
+use squall_trace::text::{format_time, shell_quote};
 
 use crate::format::{DECLARATION_HINT, format_count};
-use crate::summary::{FailureGroup, NondeterministicRun, SweepSummary};
+use crate::run_record::RunId;
+use crate::summary::{
+    FailureGroup, MAX_EXAMPLE_RUNS, NondeterministicRun, SetupErrorGroup, SweepSummary,
+};
 
 /// The maximum number of characters shown of a failure's message. The HTML report has all of it.
 const MAX_MESSAGE_CHARS: usize = 300;
@@ -54,17 +57,13 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
     let differing =
         summary.nondeterminism.chunk_by(|one, next| one.run.scenario == next.run.scenario);
     let mut found: Vec<Problem> = differing.map(nondeterminism).collect();
-    for (cause, error) in [
-        ("a mistake in the setup", &summary.setup_error),
-        ("a system error", &summary.system_error),
-    ] {
-        found.extend(error.iter().map(|error| Problem {
-            title: format!("{cause} has ended the sweep"),
-            message: crate::format::truncate(error, MAX_MESSAGE_CHARS),
-            ..Problem::default()
-        }));
-    }
+    found.extend(summary.system_error.iter().map(|error| Problem {
+        title: "a system error has ended the sweep".to_owned(),
+        message: crate::format::truncate(error, MAX_MESSAGE_CHARS),
+        ..Problem::default()
+    }));
     found.extend(summary.failures().map(|group| failure(summary, group)));
+    found.extend(summary.setup_errors.iter().map(|group| setup_error(summary, group)));
 
     for scenario in &summary.scenarios {
         let new = |kind, message: &String| Problem::new(kind, &scenario.name, message);
@@ -74,10 +73,7 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
         found.extend(scenario.unchecked.iter().map(|text| new("recovery bound not checked", text)));
     }
 
-    // After a mistake in the setup, resuming would only repeat that mistake.
-    if summary.outcome != TestOutcome::Invalid {
-        found.extend(missing_work(summary));
-    }
+    found.extend(missing_work(summary));
     found.extend(summary.unknowns.iter().map(|group| Problem {
         title: format!("unknown outcome in {}", format_count(group.seeds, "run", "runs")),
         message: group.reason.clone(),
@@ -96,17 +92,8 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
         let message = "the system supports none of the faults";
         found.push(Problem::new("all faults skipped", &scenario.name, message));
     }
-    if let Some(message) = crate::health::all_known_message(summary) {
-        let title = "every run ended at a known failure".to_owned();
-        found.push(Problem { title, message, ..Problem::default() });
-    }
-
-    if let Some(message) = crate::health::no_write_message(summary) {
-        found.push(Problem {
-            title: "no write succeeded".to_owned(),
-            message,
-            ..Problem::default()
-        });
+    for gap in crate::health::gaps(summary).into_iter().filter(|gap| gap.is_conclusive) {
+        found.push(Problem::new(gap.title, &gap.scenario, &gap.message));
     }
 
     // Failed or missing runs explain missing coverage, so it would only distract from them.
@@ -157,6 +144,23 @@ fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
         is_failure: true,
         is_nested: group.after.is_some(),
     }
+}
+
+/// Describes a setup error with the runs that it has ended, and the commands that show it.
+pub(crate) fn setup_error(summary: &SweepSummary, group: &SetupErrorGroup) -> Problem {
+    let named = Vec::from_iter(group.runs.iter().take(MAX_EXAMPLE_RUNS).map(RunId::to_string));
+    let mut title = format!("setup error in {}", named.join(", "));
+    if group.runs.len() > named.len() {
+        title += &format!(" and {} more", group.runs.len() - named.len());
+    }
+
+    let mut lines = vec![group.reproduce.clone()];
+    if let Some(trace) = &group.trace {
+        lines.push(format!("{} inspect {}", summary.program, shell_quote(trace)));
+    }
+
+    let scenario = group.runs[0].scenario.clone();
+    Problem { title, scenario, message: group.reason.clone(), lines, ..Problem::default() }
 }
 
 /// Describes the chunks and the scenarios that keep a sweep from being complete, if there are any.

@@ -31,10 +31,10 @@ pub(crate) const CANARY: &str = "canary/not-caught";
 /// The failure signature reported when the system supports none of a scenario's faults.
 pub(crate) const ALL_FAULTS_SKIPPED: &str = "faults/all-skipped";
 
-/// The failure signature reported when every run has ended at a known failure.
+/// The failure signature reported when every run of a scenario has ended at a known failure.
 pub(crate) const ALL_KNOWN: &str = "known/every-run";
 
-/// The failure signature reported when no write has succeeded in any run.
+/// The failure signature reported when no write has succeeded in any run of a scenario.
 pub(crate) const NO_WRITE: &str = "writes/none-succeeded";
 
 /// Every sweep-level failure signature, with its description.
@@ -42,8 +42,8 @@ pub const WORKER_FAILURE_SIGNATURES: &[(&str, &str)] = &[
     (RecoveryBounds::FAILURE_SIGNATURE, "a recovery time exceeded the limit in `expect.recovery`"),
     (MISSED, "no seed produced one of the failures in `expect.signatures`"),
     (NOT_REACHED, "a coverage point listed in `[require]` was not reached by any seed"),
-    (ALL_KNOWN, "every run ended at a known failure, before its final checks"),
-    (NO_WRITE, "the clients sent writes, but none succeeded in any run"),
+    (ALL_KNOWN, "every run of a scenario ended at a known failure, before its final checks"),
+    (NO_WRITE, "the clients sent writes, but none succeeded in any run of a scenario"),
     (ALL_FAULTS_SKIPPED, "the system supports none of the scenario's faults, so none was injected"),
     (
         CANARY,
@@ -81,9 +81,6 @@ pub struct SweepSummary {
     /// The reason the sweep stopped early, if it covers only part of the plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
-    /// The mistake in the sweep's setup that has ended it, if there is one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub setup_error: Option<String>,
     /// The system error that has ended the sweep, such as a full disk, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub system_error: Option<String>,
@@ -128,6 +125,9 @@ pub struct SweepSummary {
     pub signatures: Vec<FailureGroup>,
     /// The inconclusive runs, grouped by reason, most frequent first.
     pub unknowns: Vec<InconclusiveGroup>,
+    /// The setup errors that have ended single runs. Those runs have neither passed nor failed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub setup_errors: Vec<SetupErrorGroup>,
     /// The runs and chunks that produced different results when repeated.
     pub nondeterminism: Vec<NondeterministicRun>,
     /// The situations of production that no run of a server was in. Each names the keys of the
@@ -158,6 +158,9 @@ pub struct PackageCoverage {
 pub struct ChunkStatus {
     /// The number of chunks expected.
     pub planned: u64,
+    /// Whether the plan has further chunks, which belong to other shards.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_shard: bool,
     /// The number of expected chunks that are complete.
     pub found: u64,
     /// The missing chunks, as inclusive ranges of chunk numbers.
@@ -244,6 +247,22 @@ pub struct InconclusiveGroup {
     pub examples: Vec<RunId>,
     /// The command line that reproduces the first example.
     pub reproduce: String,
+}
+
+/// A group of runs that the same setup error has ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SetupErrorGroup {
+    /// A description of the error.
+    pub reason: String,
+    /// All of the runs. The remaining fields describe the first one.
+    pub runs: Vec<RunId>,
+    /// The hash of the run's events, unless it could not start.
+    pub hash: Option<String>,
+    /// The command line that repeats the run.
+    pub reproduce: String,
+    /// The saved trace, unless the run has no hash, the sweep has stopped too soon, or the results
+    /// aren't kept in a directory.
+    pub trace: Option<String>,
 }
 
 /// A run or chunk that produced different results when repeated.
@@ -417,6 +436,11 @@ impl SweepSummary {
     /// Returns the groups of new findings.
     pub fn failures(&self) -> impl Iterator<Item = &FailureGroup> {
         self.signatures.iter().filter(|group| group.status == Status::New)
+    }
+
+    /// Returns the runs that a setup error has ended.
+    pub fn invalid_runs(&self) -> impl Iterator<Item = &RunId> {
+        self.setup_errors.iter().flat_map(|group| &group.runs)
     }
 
     /// Returns the groups that should have a trace: each new one, and one for each known failure.

@@ -116,6 +116,7 @@ pub(crate) fn format_totals(summary: &SweepSummary) -> String {
     for (runs, result) in [
         (summary.expected, "with expected failures"),
         (summary.known, "with known failures"),
+        (summary.invalid_runs().count() as u64, "with a setup error"),
         (summary.unknown, "unknown"),
         (summary.differed, "nondeterministic"),
         (abandoned, if has_findings { "abandoned (with findings)" } else { "abandoned" }),

@@ -154,6 +154,7 @@ fn known_failure_does_not_hide_an_unfinished_check() {
     for (status, cause, expected) in [
         (&known, UnknownCause::SearchLimit, "unknown"),
         (&known, UnknownCause::RunLimit, "unknown"),
+        (&known, UnknownCause::Unsupported, "unknown"),
         (&known, UnknownCause::MissedStep, "fail"),
         (&Status::New, UnknownCause::SearchLimit, "fail"),
     ] {

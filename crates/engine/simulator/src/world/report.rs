@@ -79,6 +79,7 @@ impl World<'_> {
         RunReport {
             suspects: std::mem::take(&mut self.findings.suspects),
             probe: std::mem::take(&mut self.findings.probe),
+            setup_error: self.findings.setup_error.clone(),
             verdict: self.findings.into_verdict(judged, doubts.into_iter().flatten()),
             hash: self.recorder.events.hash(),
             events: self.recorder.events.count(),
@@ -191,6 +192,8 @@ fn doubt(cause: UnknownCause, reason: Option<String>) -> Option<Inconclusive> {
 pub struct RunReport {
     /// Whether the run passed, failed or was inconclusive.
     pub verdict: Verdict,
+    /// The setup error that has ended the run early, even if an earlier violation decides the verdict.
+    pub setup_error: Option<String>,
     /// The hash of all events. Identical runs have identical hashes.
     pub hash: u64,
     /// The number of events recorded.

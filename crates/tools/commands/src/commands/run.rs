@@ -180,15 +180,14 @@ fn run_and_verify<'a>(
     cost: &OnceLock<String>,
     context: &Context,
 ) -> Result<RunResult<'a>, CommandError> {
-    // Simulate the seed. A setup error is not a finding, so it aborts the command.
+    // Simulate the seed.
     let started = Instant::now();
     let (report, explanation) = execute(run, args.trace_path())?;
     saved_runs::mark_unsaved();
-    squall::internal::check_setup(&report)?;
     let wall = started.elapsed();
     logs::print_backtrace(&report);
 
-    // Collect the trace and the explanation of a failure.
+    // Collect the trace of a failure or a setup error, and the explanation of a failure.
     let reproduce = invocation::reproduce_command(&args.scenario, run.plan.seed, &run.overrides)
         + &squall_sweep::text::format_known_failures_flag(args.known_failures.path());
     let saved = gather_evidence(args.trace_output(), run, &report, explanation, &reproduce);
@@ -230,7 +229,7 @@ fn run_and_verify<'a>(
 /// Returns the saved files of a run and the explanation of its failure, if any.
 ///
 /// If the run has written its trace to a path, it has also produced the `explanation`. Any other
-/// failure is rerun.
+/// failure is rerun, and so is a setup error whose trace should be saved.
 fn gather_evidence(
     destination: TraceOutput<'_>,
     run: &PlannedRun,
@@ -243,9 +242,13 @@ fn gather_evidence(
             let trace = (!destination::is_stdio(path)).then(|| path.to_owned());
             SavedFailure { is_same: true, explanation, trace, page: None }
         }
-        (_, None) => SavedFailure { is_same: true, ..SavedFailure::default() },
-        (TraceOutput::SavedRuns, Some(signature)) => {
-            failures::save(run, (report.hash, &signature), None, reproduce)
+        (TraceOutput::SavedRuns, signature)
+            if signature.is_some() || report.verdict.is_setup_error() =>
+        {
+            failures::save(run, (report.hash, signature.as_ref()), None, reproduce)
+        }
+        (TraceOutput::SavedRuns, _) | (_, None) => {
+            SavedFailure { is_same: true, ..SavedFailure::default() }
         }
         (TraceOutput::Nowhere, Some(_)) => {
             let (rerun, explanation) = run.explain();

@@ -35,7 +35,6 @@ pub(crate) use plan::write as plan;
 use crate::context::Context;
 use crate::execution::signals::Signals;
 use crate::execution::{chunks, status};
-use crate::exit;
 use crate::input::find;
 use crate::printing::format;
 use crate::printing::output::{self, Color, CommandError, Format, Style};
@@ -51,6 +50,10 @@ use traces::Traces;
 pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandError> {
     let stop = Stop::new(Signals::listen().map_err(CommandError::environment)?, args.budget);
     args.reports.prepare_outputs(args.out.as_deref(), &input_files(args))?;
+
+    // From here on, an error or a kill must not leave the reports of an earlier sweep in place.
+    let earlier_results = args.out.as_deref().filter(|out| out.join(store::PLAN_FILE).is_file());
+    args.reports.remove_old_files(earlier_results);
 
     // Planning includes the trial of a server, which can take minutes.
     let color = context.color;
@@ -138,8 +141,7 @@ fn run(mut driver: Driver<'_>, chunks: &[u64], context: &Context) -> SweepSummar
     let scope = MergeScope { chunks, early_end, resume };
 
     // After a system error, such as a full disk, further traces would only fail too.
-    let can_save = driver.error.as_ref().is_none_or(|error| error.code == exit::BAD_INPUT);
-    if can_save && driver.traces.has_failure() && !driver.stop.is_requested() {
+    if driver.error.is_none() && driver.traces.has_failure() && !driver.stop.is_requested() {
         driver.save_examples(&squall_sweep::merge_records(&driver.set, &scope, &|_| true));
     }
 
@@ -151,11 +153,7 @@ fn run(mut driver: Driver<'_>, chunks: &[u64], context: &Context) -> SweepSummar
     let directories = Vec::from_iter(directory.map(Path::to_owned));
     let mut summary = result::summarize(&driver.set, &scope, &directories, &driver.args.reports);
     if let Some(error) = &driver.error {
-        let message = format::one_line(error.message.trim_start_matches("error: "));
-        match error.code {
-            exit::BAD_INPUT => summary.setup_error = Some(message),
-            _ => summary.system_error = Some(message),
-        }
+        summary.system_error = Some(format::one_line(error.message.trim_start_matches("error: ")));
     }
     traces::report_differences(driver.traces.differing_runs(), &driver.set, chunks, &mut summary);
     driver.progress.warn_of_uncounted(&summary);

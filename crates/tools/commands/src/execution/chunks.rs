@@ -129,7 +129,7 @@ impl<'a> ChunkRunner<'a> {
             let run = match work {
                 ChunkSpec::Seeds { scenario, .. } => {
                     let planned = self.scenarios[scenario].plan(seed, &self.plan.set);
-                    let mut run = self.run(&planned, &record, parent)?;
+                    let mut run = self.run(&planned, &record, parent);
                     if self.needs_rerun(&run, chunk, index) {
                         // The rerun can take minutes. If the sweep stops meanwhile, it must still
                         // have the findings of the first run.
@@ -183,8 +183,13 @@ impl<'a> ChunkRunner<'a> {
         let pages = positions.iter().map(page).collect();
         let files = FailureFiles { trace: directory.join(trace_name(run)), pages };
         let reproduce = format_reproduce_command(&self.plan, &run.scenario, run.seed);
-        let is_same = failures::save(&planned, (*hash, signature), Some(files), &reproduce).is_same;
+        let expected = (*hash, signature.as_ref());
+        let is_same = failures::save(&planned, expected, Some(files), &reproduce).is_same;
 
+        // The host can cause a setup error, so a rerun without it doesn't show nondeterminism.
+        if !is_same && signature.is_none() {
+            return Err(CommandError::environment("its setup error did not happen again"));
+        }
         if !is_same {
             saved_runs::write_atomically(&directory.join(difference_marker(run)), |_| Ok(()))?;
         }
@@ -193,12 +198,7 @@ impl<'a> ChunkRunner<'a> {
 
     /// Runs one seed. If the `parent` gives up meanwhile, this sends it the `earlier` results with the
     /// findings so far, and exits.
-    fn run(
-        &self,
-        planned: &PlannedRun,
-        earlier: &ChunkRecord,
-        parent: &Parent<'_>,
-    ) -> Result<RunTotals, CommandError> {
+    fn run(&self, planned: &PlannedRun, earlier: &ChunkRecord, parent: &Parent<'_>) -> RunTotals {
         let seed = planned.plan.seed;
         let abandon = |violations| {
             let mut record = earlier.clone();
@@ -213,12 +213,11 @@ impl<'a> ChunkRunner<'a> {
         let Ok((mut report, explanation)) = done else {
             let panic = Violation::new(Signature::new("simulator", "panicked"), PANIC.take());
             let record = Some(RunRecord::new(&Verdict::Fail(vec![panic])));
-            return Ok(RunTotals { seed, record, ..RunTotals::default() });
+            return RunTotals { seed, record, ..RunTotals::default() };
         };
-        squall::internal::check_setup(&report)?;
 
         report.hash = self.fault.hash(seed, report.hash);
-        Ok(totals(planned, &report, explanation))
+        totals(planned, &report, explanation)
     }
 
     /// Examines a run, and returns its report with any lines that explain its failure. Once the sweep
@@ -265,8 +264,9 @@ impl<'a> ChunkRunner<'a> {
     fn needs_rerun(&self, run: &RunTotals, chunk: u64, index: u64) -> bool {
         let (Some(record), Some(_)) = (&run.record, run.hash) else { return false };
 
-        // An inconclusive run may have reached a limit on CPU time, which isn't repeatable.
-        if record.outcome == TestOutcome::Unknown {
+        // An inconclusive run may have reached a limit on CPU time, which isn't repeatable. A run with
+        // a setup error has already been repeated.
+        if matches!(record.outcome, TestOutcome::Unknown | TestOutcome::Invalid) {
             return false;
         }
 
@@ -282,7 +282,19 @@ impl<'a> ChunkRunner<'a> {
     /// Repeats a run in a fresh process, and adds the result to its record.
     fn verify(&self, planned: &PlannedRun, run: &mut RunTotals) -> Result<(), CommandError> {
         let record = run.record.as_mut().expect("a completed run has a record");
-        let again: RunRecord = rerun::ask_child(planned, Job::Explain, self.context)?;
+        let again: RunRecord = match rerun::answer_or_death(planned, Job::Explain, self.context)? {
+            Ok(again) => again,
+            // The first run has survived, so one that takes down its process is a different run.
+            Err(death) if death.signature().is_some() => {
+                run.repeated = true;
+                record.verified = Some(false);
+                record.outcome = TestOutcome::Nondeterministic;
+                return Ok(());
+            }
+            // The host has ended the rerun, so the seed doesn't count as repeated.
+            Err(_) => return Ok(()),
+        };
+
         let is_same = again.hash == record.hash;
         run.repeated = true;
         record.verified = Some(is_same);

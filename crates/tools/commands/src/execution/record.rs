@@ -50,12 +50,14 @@ pub(crate) fn run_traced_to_file(path: &Path, run: &PlannedRun) -> Result<Record
 
 /// Returns the record of a `run` that has ended with `report`. Its outcome is that of the verdict.
 pub(crate) fn of_run(run: &PlannedRun, report: &RunReport) -> RunRecord {
+    let record = RunRecord::new(&report.verdict);
     RunRecord {
+        reason: record.reason.clone().or(report.setup_error.clone()),
         scenario: Some(run.plan.scenario.name.clone()),
         seed: Some(run.plan.seed),
         hash: Some(format!("{:016x}", report.hash)),
         events: Some(report.events),
-        ..RunRecord::new(&report.verdict)
+        ..record
     }
 }
 

@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use squall::internal::planned_run::PlannedRun;
 use squall_sweep::Divergence;
+use squall_sweep::workers::Death;
 use squall_sweep::workers::protocol::{Job, Reply, Request};
 use squall_sweep::workers::worker::WorkerHandle;
 
@@ -19,7 +20,7 @@ use crate::printing::output::CommandError;
 /// passed to `send`.
 pub(crate) fn perform(job: Job, run: &PlannedRun, send: &dyn Fn(Reply)) -> Value {
     match job {
-        Job::Hash => json!(run.simulate().hash),
+        Job::Hash => json!(squall_simulator::confirm_setup_error(|| run.simulate()).hash),
         Job::Locate(seq) => json!(Breakpoint::locate(run, seq)),
         Job::Explain => {
             let (report, explanation) = run.explain();
@@ -47,10 +48,26 @@ pub(crate) fn ask_child<T: DeserializeOwned>(
     job: Job,
     context: &Context,
 ) -> Result<T, CommandError> {
-    match start_worker(run, job, context)?.receive().map_err(child_error)? {
-        Ok(Reply::Answer(answer)) => serde_json::from_value(answer).map_err(child_error),
+    let answer = answer_or_death(run, job, context)?;
+    answer.map_err(|death| child_error(death.describe(context.hang_limit)))
+}
+
+/// Performs `job` in a fresh process, and returns its answer or the way in which it has died. If the
+/// host kills the process, the job gets a second attempt.
+pub(crate) fn answer_or_death<T: DeserializeOwned>(
+    run: &PlannedRun,
+    job: Job,
+    context: &Context,
+) -> Result<Result<T, Death>, CommandError> {
+    let mut reply = start_worker(run, job, context)?.receive().map_err(child_error)?;
+    if let Err(Death::Killed(_)) = reply {
+        reply = start_worker(run, job, context)?.receive().map_err(child_error)?;
+    }
+
+    match reply {
+        Ok(Reply::Answer(answer)) => serde_json::from_value(answer).map(Ok).map_err(child_error),
         Ok(_) => Err(child_error("the worker sent an invalid reply")),
-        Err(death) => Err(child_error(death.describe(context.hang_limit))),
+        Err(death) => Ok(Err(death)),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Saves the trace and the HTML report of a failed run.
+//! Saves the trace and the HTML report of a run that has failed, or has met a setup error.
 
 use std::path::PathBuf;
 
@@ -28,10 +28,11 @@ pub(crate) struct SavedFailure {
 }
 
 /// Reruns a failure that has the given hash and signature, and saves its trace and its HTML report
-/// at the `paths`, or else in a new run directory. A file that can't be written is only a warning.
+/// at the `paths`, or else in a new run directory. A setup error has no signature, and gets no report.
+/// A file that can't be written is only a warning.
 pub(crate) fn save(
     run: &PlannedRun,
-    (hash, signature): (u64, &Signature),
+    (hash, signature): (u64, Option<&Signature>),
     paths: Option<FailureFiles>,
     reproduce: &str,
 ) -> SavedFailure {
@@ -58,7 +59,9 @@ pub(crate) fn save(
     }
 
     let mut page = None;
-    if let Some(mut input) = recording.into_report(html::commands(&trace, Some(reproduce))) {
+    if signature.is_some()
+        && let Some(mut input) = recording.into_report(html::commands(&trace, Some(reproduce)))
+    {
         for (target, file) in pages {
             // The rerun of a nondeterministic system may lack some of the findings.
             if input.focus_on(&target).is_ok() {

@@ -27,12 +27,6 @@ pub struct PlannedRun {
     pub overrides: Vec<(String, String)>,
 }
 
-/// The plan that has produced the result of an examination.
-enum PlanUsed {
-    Original,
-    Derived,
-}
-
 impl PlannedRun {
     pub fn new(sut: &Sut, scenario: &Scenario, seed: u64, overrides: &[(String, String)]) -> Self {
         let plan = squall_simulator::build_plan(scenario, seed);
@@ -46,34 +40,39 @@ impl PlannedRun {
 
     /// Examines the run, and returns its report.
     pub fn examine(&mut self) -> RunReport {
-        self.test_suspects(self.simulate()).0
+        self.test_suspects(self.simulate())
     }
 
     /// Examines the run, and also returns some output of the simulation that has produced the report.
     ///
     /// `simulate` must simulate the run that it is given. It is called for this run, and a second time
-    /// if the result comes from a derived plan.
+    /// if the result comes from another simulation, such as that of a derived plan.
     pub fn examine_with<T, E>(
         &mut self,
         mut simulate: impl FnMut(&PlannedRun) -> Result<(RunReport, T), E>,
     ) -> Result<(RunReport, T), E> {
         let (first, output) = simulate(self)?;
-        match self.test_suspects(first) {
-            (report, PlanUsed::Original) => Ok((report, output)),
-            (report, PlanUsed::Derived) => Ok((report, simulate(self)?.1)),
+        let first_hash = first.hash;
+        let first_plan = self.plan.clone();
+
+        let report = self.test_suspects(first);
+        if report.hash == first_hash && self.plan == first_plan {
+            return Ok((report, output));
         }
+        Ok((report, simulate(self)?.1))
     }
 
     /// Completes the examination of the run, given the report of its `first` simulation.
-    fn test_suspects(&mut self, first: RunReport) -> (RunReport, PlanUsed) {
+    fn test_suspects(&mut self, first: RunReport) -> RunReport {
         let mut first = Some(first);
         let Examination { plan, report } = squall_simulator::examine(&self.plan, |plan| {
             first.take().unwrap_or_else(|| self.sut.run(plan, &mut |_| {}))
         });
 
-        let Cow::Owned(derived) = plan else { return (report, PlanUsed::Original) };
-        self.plan = derived;
-        (report, PlanUsed::Derived)
+        if let Cow::Owned(derived) = plan {
+            self.plan = derived;
+        }
+        report
     }
 
     /// Simulates the run once, without testing its suspects.
@@ -118,16 +117,18 @@ impl PlannedRun {
     /// Reruns a failure to record it, and returns the recording with the writer of its trace.
     ///
     /// If the system is nondeterministic, this makes several attempts to get the same `signature`,
-    /// and calls `create` for each. Returns `None` if no attempt has the signature.
+    /// and calls `create` for each. Returns `None` if no attempt has the signature. A setup error has
+    /// no signature, so its rerun must have the same `hash`.
     pub fn record_failure<W: Write>(
         &self,
         logs: Option<&LogFilter>,
-        (hash, signature): (u64, &Signature),
+        (hash, signature): (u64, Option<&Signature>),
         create: impl Fn() -> io::Result<W>,
     ) -> io::Result<Option<(Recording, W)>> {
         const MAX_ATTEMPTS: usize = 10;
 
-        for attempt in 0..MAX_ATTEMPTS {
+        let attempts = if signature.is_some() { MAX_ATTEMPTS } else { 1 };
+        for attempt in 0..attempts {
             let (_, (mut recording, out)) = self.clone().examine_with(|run| {
                 let mut out = create()?;
                 let recording = run.record(logs, &mut out)?;
@@ -136,7 +137,7 @@ impl PlannedRun {
 
             let is_same = recording.report.hash == hash;
             let violations = recording.report.verdict.violations();
-            if is_same || violations.iter().any(|found| found.signature == *signature) {
+            if is_same || violations.iter().any(|found| Some(&found.signature) == signature) {
                 recording.has_diverged = attempt > 0 || !is_same;
                 return Ok(Some((recording, out)));
             }

@@ -217,8 +217,7 @@ impl<'a> WorkerPool<'a> {
     ///
     /// # Errors
     ///
-    /// Fails if a worker reports an error in its turn. If the sweep's setup is invalid, the kind is
-    /// [`io::ErrorKind::InvalidInput`].
+    /// Fails if a worker reports an error in its turn, after which the sweep can't continue.
     pub fn next_event(&mut self, timeout: Duration) -> io::Result<Option<PoolEvent>> {
         let started = Instant::now();
         while self.events.is_empty()
@@ -345,6 +344,12 @@ impl<'a> WorkerPool<'a> {
                 let seed = worker.current_run.map(|(run, _)| run.seed);
                 self.handle_death(chunk, seed, worker.handle.death()?);
             }
+            // The worker can't load the plan, so no seed can run. The error is also recorded for its
+            // seed, because a merge of the shards only sees records.
+            (Some(Task::Turn(chunk)), Some(Reply::Error { is_invalid_input: true, message })) => {
+                self.record_verdict(chunk, &Verdict::unknown(UnknownCause::Unsupported, message));
+                self.kill_seeds();
+            }
             (Some(Task::Turn(chunk)), Some(reply)) => {
                 let number = chunk.number;
                 let result = self.continue_turn(worker, chunk, reply);
@@ -466,9 +471,14 @@ impl<'a> WorkerPool<'a> {
     /// Gives the next seed of `chunk` the [verdict](Self::verdict_on_death) of a run whose process died.
     fn blame_seed(&mut self, chunk: OpenChunk, signature: Option<Signature>, cause: &str) {
         let verdict = self.verdict_on_death(&chunk, signature, cause);
+        self.record_verdict(chunk, &verdict);
+    }
+
+    /// Ends a turn with the `verdict` of the next seed of `chunk`, for which no worker has a result.
+    fn record_verdict(&mut self, chunk: OpenChunk, verdict: &Verdict) {
         let seed = self.plan.seed_at(chunk.spec, chunk.next);
         let mut record = self.plan.empty_record(chunk.number, chunk.next);
-        let run = Some(RunRecord::new(&verdict));
+        let run = Some(RunRecord::new(verdict));
         record.push_run(RunTotals { seed, record: run, ..RunTotals::default() });
         self.end_turn(chunk, record);
     }

@@ -58,15 +58,16 @@ pub struct SeedsRequest {
     pub time_limit: Duration,
 }
 
-/// A failed run of a sweep whose trace is needed.
+/// A run of a sweep whose trace is needed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceRequest {
     /// The run to repeat.
     pub run: RunId,
     /// The hash that the run has had.
     pub hash: u64,
-    /// A signature that the trace must have, even if the system is nondeterministic.
-    pub signature: Signature,
+    /// A signature that the trace must have, even if the system is nondeterministic. A setup error has
+    /// none.
+    pub signature: Option<Signature>,
     /// The positions of the findings that each need an HTML report, counting from 0.
     pub positions: Vec<usize>,
     /// The sweep's results directory. Without one, the run is only repeated.

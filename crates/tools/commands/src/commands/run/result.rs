@@ -134,6 +134,13 @@ impl RunResult<'_> {
                 squall_trace::format_hash(self.report.hash),
                 self.format_times(),
             ),
+            // The run has ended early, so its unchecked parts and its unused faults say nothing.
+            Verdict::Unknown(why) if self.report.verdict.is_setup_error() => format!(
+                "{label}  setup error: {}\n          {}\n{}",
+                wrap_text(&why.reason, TEXT_COLUMN + "setup error: ".len(), TEXT_COLUMN),
+                self.format_times(),
+                self.format_next_steps()
+            ),
             Verdict::Unknown(why) => format!(
                 "{label}  {}\n          {}\n{rest}{}{}",
                 wrap_after_label(&why.reason),
@@ -222,6 +229,8 @@ impl RunResult<'_> {
         if let [first, rest @ ..] = self.report.verdict.violations() {
             let known = rest.iter().filter_map(|other| other.status.known_as());
             let known = known.filter(|name| first.status.known_as() != Some(name));
+            let errors = self.report.setup_error.iter().map(|error| format::one_line(error));
+            caveats.extend(Caveat::list("a setup error ended the run early", errors));
             caveats.extend(Caveat::list("also affected", other_keys(first, rest)));
             caveats.extend(Caveat::list("known", BTreeSet::from_iter(known)));
         } else {

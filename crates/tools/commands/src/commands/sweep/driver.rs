@@ -3,11 +3,10 @@
 //! A failure is saved before it is shown. Whatever the user has seen is therefore in the reports,
 //! even if the sweep is killed and then resumed.
 //!
-//! An error, such as a mistake in the setup or a full disk, only stops the seeds. The driver keeps the
+//! A system error, such as a full disk, only stops the seeds. The driver keeps the
 //! error for the summary instead of returning it, so that the user still gets the earlier results.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::time::Duration;
 
 use squall_sweep::workers::{PoolEvent, WorkerPool};
@@ -18,7 +17,6 @@ use super::progress::SweepProgress;
 use super::stop::{Stop, TICK};
 use super::traces::Traces;
 use super::{RecordSink, result};
-use crate::exit;
 use crate::printing::output::CommandError;
 
 /// A running sweep.
@@ -114,13 +112,13 @@ impl Driver<'_> {
 
     fn dispatch(&mut self) {
         if let Err(error) = self.pool.dispatch() {
-            self.stop_seeds(pool_error(error));
+            self.stop_seeds(CommandError::environment(error));
         }
     }
 
     fn next_event(&mut self, timeout: Duration) -> Option<PoolEvent> {
         self.pool.next_event(timeout).unwrap_or_else(|error| {
-            self.stop_seeds(pool_error(error));
+            self.stop_seeds(CommandError::environment(error));
             None
         })
     }
@@ -201,9 +199,4 @@ impl Driver<'_> {
             self.stop_seeds(error);
         }
     }
-}
-
-fn pool_error(error: io::Error) -> CommandError {
-    let is_invalid = error.kind() == io::ErrorKind::InvalidInput;
-    CommandError::new(if is_invalid { exit::BAD_INPUT } else { exit::ENVIRONMENT }, error)
 }

@@ -11,9 +11,19 @@ use crate::printing::output::{self, Color, CommandError};
 
 /// Runs `squall sweep merge` and returns its exit code.
 pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> {
-    let (plan, path) = plan(args.plan.as_deref(), &args.from)?;
-    super::plan::check_same_programs(&plan)?;
+    // An error must not leave the reports of an earlier sweep in place.
+    let path = args.plan.clone().unwrap_or_else(|| args.from[0].join(store::PLAN_FILE));
     args.reports.prepare_outputs(None, &[&args.from[..], std::slice::from_ref(&path)].concat())?;
+    args.reports.remove_old_files(None);
+
+    if args.plan.is_none() && !path.is_file() {
+        return Err(CommandError::bad_input(format!(
+            "cannot find {}; specify the plan with --plan",
+            path.display()
+        )));
+    }
+    let plan = store::read_plan_file(&path)?;
+    super::plan::check_same_programs(&plan)?;
 
     let set = read(&plan, &args.from)?;
     for refused in set.rejected_records() {
@@ -40,24 +50,6 @@ pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> 
     let color = color.on_stdout();
     output::print_result(&result::format_sweep_summary(&summary, format, args.detail, color))?;
     Ok(summary.outcome.exit_code())
-}
-
-/// Loads the sweep plan from the `--plan` file or, by default, from the first results directory.
-/// Returns the plan and its path.
-fn plan(named: Option<&Path>, from: &[PathBuf]) -> Result<(SweepPlan, PathBuf), CommandError> {
-    let path = match named {
-        Some(path) => path.to_owned(),
-        None => from[0].join(store::PLAN_FILE),
-    };
-
-    if named.is_none() && !path.is_file() {
-        return Err(CommandError::bad_input(format!(
-            "cannot find {}; specify the plan with --plan",
-            path.display()
-        )));
-    }
-
-    Ok((store::read_plan_file(&path)?, path))
 }
 
 /// Reads sweep results from the given directories, files and stdin. Fails if any belong to a

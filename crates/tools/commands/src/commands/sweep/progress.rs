@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{FormattedDuration, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use squall_sweep::{ChunkRecord, RunId, RunRecord, SweepSummary};
-use squall_trace::Signature;
+use squall_trace::{Signature, TestOutcome};
 
 use super::args::ProgressArg;
 use crate::printing::format;
@@ -48,6 +48,8 @@ pub(crate) struct SweepProgress {
     /// The new signatures so far.
     signatures: BTreeSet<Signature>,
     failing: u64,
+    /// The setup errors that have been printed.
+    setup_errors: BTreeSet<String>,
     outliers: Outliers,
 }
 
@@ -121,6 +123,7 @@ impl SweepProgress {
             done: 0,
             signatures: BTreeSet::new(),
             failing: 0,
+            setup_errors: BTreeSet::new(),
             outliers: Outliers::default(),
         }
     }
@@ -150,7 +153,7 @@ impl SweepProgress {
         new_signatures(results).any(|(_, signature)| !self.signatures.contains(signature))
     }
 
-    /// Counts further results of a chunk, and prints each signature that is new.
+    /// Counts further results of a chunk, and prints each signature and setup error that is new.
     pub(crate) fn on_results(&mut self, results: &ChunkRecord, is_basic_test: bool) {
         self.count(results);
 
@@ -164,6 +167,14 @@ impl SweepProgress {
             if self.signatures.insert(signature.clone()) {
                 let label = output::label("found", Style::Failure, self.color);
                 self.println(&format!("{label}  {signature} in {}", run.run_id()));
+            }
+        }
+
+        for run in results.runs.iter().filter(|run| run.outcome == TestOutcome::Invalid) {
+            let is_new = self.setup_errors.insert(run.reason.clone().unwrap_or_default());
+            if is_new && !is_basic_test {
+                let label = output::label("invalid", Style::Warning, self.color);
+                self.println(&format!("{label}  setup error in {}", run.run_id()));
             }
         }
     }
@@ -180,7 +191,8 @@ impl SweepProgress {
         let (word, style, detail) = match (run, run.and_then(|run| run.findings.first())) {
             (None, _) => ("ok", Style::Plain, String::new()),
             (Some(run), None) => {
-                ("unknown", Style::Warning, run.reason.clone().unwrap_or_default())
+                let word = if run.outcome == TestOutcome::Invalid { "invalid" } else { "unknown" };
+                (word, Style::Warning, run.reason.clone().unwrap_or_default())
             }
             (_, Some(finding)) => match finding.status.known_as() {
                 Some(entry) => ("known", Style::Warning, entry.to_owned()),

@@ -57,7 +57,7 @@ impl SweepReportArgs {
     }
 
     /// Removes the reports of an earlier sweep, including the one in the results `directory`. If this
-    /// sweep is killed, they would pass for its own.
+    /// sweep is killed or can't start, they would pass for its own.
     pub(crate) fn remove_old_files(&self, directory: Option<&Path>) {
         let page = directory.map(|directory| directory.join(html::PAGE));
         for path in [&self.junit, &self.summary_md, &page].into_iter().flatten() {

@@ -149,7 +149,7 @@ fn publish(
     // would help, which is the case if the sweep needs to be resumed.
     let outcome = match summary.outcome {
         outcome if !args.worker => outcome,
-        outcome @ (TestOutcome::Invalid | TestOutcome::Nondeterministic) => outcome,
+        TestOutcome::Nondeterministic => TestOutcome::Nondeterministic,
         _ if summary.chunks.resume.is_none() && summary.system_error.is_none() => TestOutcome::Pass,
         _ => TestOutcome::Incomplete,
     };

@@ -1,7 +1,7 @@
 //! The traces and HTML reports that a sweep saves for its failures.
 //!
-//! There is one for each new signature, each known failure and each failed basic test. A worker
-//! records it by repeating the seed in a fresh process, which also checks determinism.
+//! There is one for each new signature, each known failure, each failed basic test and each setup
+//! error. A worker records it by repeating the seed in a fresh process, which also checks determinism.
 //!
 //! A sweep may be stopped at any moment, so the first run with a signature is saved at once. Which
 //! run that is depends on timing. A sweep that has time left therefore also saves the best example
@@ -17,7 +17,7 @@ use squall_sweep::summary::{FailureGroup, NondeterministicRun};
 use squall_sweep::text::format_reproduce_command;
 use squall_sweep::workers::protocol::TraceRequest;
 use squall_sweep::{ChunkRecord, RecordSet, RunId, SweepPlan, SweepSummary};
-use squall_trace::{Signature, Status};
+use squall_trace::{Signature, Status, TestOutcome};
 
 use crate::printing::format;
 use crate::storage::saved_runs;
@@ -30,6 +30,7 @@ enum Subject {
     Signature(String),
     KnownFailure(String),
     BasicTest(String),
+    SetupError(String),
 }
 
 /// Chooses the runs whose traces a sweep saves, and remembers those that differed when repeated.
@@ -59,7 +60,7 @@ impl<'a> Traces<'a> {
         }
     }
 
-    /// Returns whether any run so far has had a failure that needs a trace.
+    /// Returns whether any run so far has had a failure or a setup error that needs a trace.
     pub(super) fn has_failure(&self) -> bool {
         !self.subjects.is_empty()
     }
@@ -74,6 +75,12 @@ impl<'a> Traces<'a> {
         let mut requests = Vec::new();
         for run in &results.runs {
             let Some(hash) = &run.hash else { continue };
+            if run.outcome == TestOutcome::Invalid
+                && self.subjects.insert(Subject::SetupError(run.reason.clone().unwrap_or_default()))
+            {
+                requests.extend(self.of_setup_error(run.run_id(), hash));
+            }
+
             for (position, finding) in run.findings.iter().enumerate() {
                 let mut subjects = match &finding.status {
                     Status::New => vec![Subject::Signature(finding.label())],
@@ -108,7 +115,27 @@ impl<'a> Traces<'a> {
             let hash = hash.as_deref().unwrap_or_default();
             self.add_request(&mut requests, (earliest.clone(), hash), sig, *position);
         }
+        for group in &summary.setup_errors {
+            let hash = group.hash.as_deref().unwrap_or_default();
+            requests.extend(self.of_setup_error(group.runs[0].clone(), hash));
+        }
         requests
+    }
+
+    /// Returns the request for a run with a setup error, unless its trace exists or can't be kept.
+    fn of_setup_error(&self, run: RunId, hash: &str) -> Option<TraceRequest> {
+        let directory = self.directory?;
+        if directory.join(trace_name(&run)).is_file() {
+            return None;
+        }
+
+        Some(TraceRequest {
+            run,
+            hash: u64::from_str_radix(hash, 16).ok()?,
+            signature: None,
+            positions: Vec::new(),
+            directory: Some(directory.into()),
+        })
     }
 
     /// Adds the finding at `position` of a run to the `requests`, unless its files exist.
@@ -132,7 +159,7 @@ impl<'a> Traces<'a> {
         if let Some(request) = requests.iter_mut().find(|request| request.run == run) {
             request.positions.push(position);
         } else if let Ok(hash) = u64::from_str_radix(hash, 16) {
-            let signature = signature.clone();
+            let signature = Some(signature.clone());
             let directory = self.directory.map(|directory| directory.into());
             requests.push(TraceRequest {
                 run,
@@ -224,6 +251,10 @@ pub(super) fn attach(directories: &[PathBuf], summary: &mut SweepSummary) {
             group.trace = Some(trace);
             group.report = directories[0].join(&page).is_file().then_some(page);
         }
+    }
+
+    for group in &mut summary.setup_errors {
+        group.trace = find(directories, &group.runs[0]);
     }
 
     for test in summary.scenarios.iter_mut().filter(|test| test.basic && test.fail > 0) {

@@ -331,13 +331,56 @@ fn health_check_is_only_mentioned_if_it_was_skipped() {
 }
 
 #[test]
-fn sweep_is_vacuous_if_known_failures_end_every_run_before_its_final_checks() {
+fn sweep_is_vacuous_if_known_failures_end_every_run_of_one_scenario_before_its_final_checks() {
     for (outcome, verdict) in [("met", TestOutcome::Pass), ("ended-early", TestOutcome::Untested)] {
         let mut summary = with_contents(outcome);
-        summary.known = summary.run;
+        summary.scenarios[0].known = summary.scenarios[0].run;
         assert_eq!(summary.conclude(), verdict);
 
         let is_reported = render_junit(&summary, &CHECKS).contains("known/every-run");
         assert_eq!(is_reported, verdict == TestOutcome::Untested);
+    }
+}
+
+/// Returns a summary whose first scenario has had `runs` runs, which a known failure has ended early.
+fn ended_early(runs: u64) -> SweepSummary {
+    let mut summary = with_contents("ended-early");
+    summary.scenarios[0].run = runs;
+    summary.scenarios[0].known = runs;
+    summary
+}
+
+#[test]
+fn known_failure_in_every_run_is_only_a_note_if_further_seeds_might_pass() {
+    let mut complete = ended_early(1);
+    complete.seeds = squall_sweep::Seeds::Range { first: 0, end: 1 };
+    let mut shard = ended_early(100);
+    shard.chunks.is_shard = true;
+
+    for (summary, outcome) in [
+        (ended_early(3), TestOutcome::Untested),
+        (complete, TestOutcome::Untested),
+        (ended_early(2), TestOutcome::Pass),
+        (shard, TestOutcome::Pass),
+    ] {
+        assert_eq!(summary.conclude(), outcome);
+        for report in reports(&summary) {
+            assert!(report.contains("every run ended at a known failure in chaos"), "{report}");
+        }
+        let has_failure = render_junit(&summary, &CHECKS).contains("<failure");
+        assert_eq!(has_failure, outcome == TestOutcome::Untested);
+    }
+}
+
+#[test]
+fn successful_writes_of_one_scenario_do_not_count_for_another() {
+    let count = |sum| squall_sweep::CounterDistribution { sum, least: 0, most: 1, bits: [].into() };
+    for (successes, outcome) in [(0, TestOutcome::Untested), (1, TestOutcome::Pass)] {
+        let mut summary = passing();
+        for (scenario, successes) in summary.scenarios.iter_mut().zip([9, successes]) {
+            scenario.counters.insert("writes".to_owned(), count(9));
+            scenario.counters.insert("writes-ok".to_owned(), count(successes));
+        }
+        assert_eq!(summary.conclude(), outcome);
     }
 }
