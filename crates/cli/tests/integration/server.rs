@@ -681,13 +681,31 @@ fn command_for_a_longer_deadline_lets_a_slow_server_pass() {
         for command in ["sweep --seeds 0", "run trial-start --seed 1"] {
             let result = crate::sweep::run(&tmp, &format!("{command} --sut server:kv.toml"));
             let output = result.stderr + &result.stdout;
-            assert!(output.contains("set `settle = \"36s\"` in the description"), "{output}");
+            assert!(output.contains("may be a bug too; see `squall explain settle`"), "{output}");
 
             let retry = output.lines().rfind(|line| line.ends_with(" --set limits.settle=36s"));
             let line = retry.expect("there is a command").trim_start();
             let retried = tmp.shell(line.trim_start_matches("if slow")).output().unwrap();
             assert!(retried.status.success(), "{retry:?}: {retried:?}");
         }
+    }
+}
+
+#[test]
+fn exit_leads_to_its_explanation_and_not_to_a_line_that_would_hide_it() {
+    let script = "[ -e once ] && { echo FATAL the log has gaps; exit 1; }; : > once; sync";
+    let tmp = directory("server-exit-advice", |text| {
+        let wrapper = format!("command = ['sh', '-c', '{script}; exec \"$@\"', 'sh', ");
+        format!("single-node = true\n{}", text.replacen("command = [", &wrapper, 1))
+    });
+
+    for command in ["sweep trial-start --seeds 1..2", "run trial-start --seed 1"] {
+        let output = crate::sweep::run(&tmp, &format!("{command} --sut server:kv.toml")).stdout;
+        assert!(!output.contains("expected-exits"), "{output}");
+
+        let start = output.find("squall explain").expect(&output);
+        let explained = tmp.shell(output[start..].lines().next().unwrap()).output().unwrap();
+        assert!(String::from_utf8_lossy(&explained.stdout).contains("`expected-exits`"));
     }
 }
 

@@ -304,9 +304,8 @@ impl Checker {
                 self.replicas[*node].stop();
                 sut::report_panic(seq, *node, panic, &mut self.violation_log);
             }
-            EventKind::ThreadPanic { node, summary, detail, declaration, excused: false } => {
-                let findings = &mut self.violation_log;
-                sut::report_thread_panic(seq, *node, summary, detail, declaration, findings);
+            EventKind::ThreadPanic { node, summary, detail, excused: false } => {
+                sut::report_thread_panic(seq, *node, summary, detail, &mut self.violation_log);
             }
             EventKind::AssertionFailed { node, name, message } => {
                 sut::report_assertion(seq, *node, name, message, &mut self.violation_log);

@@ -792,9 +792,6 @@ struct ViolationWire {
     key: Option<String>,
     /// A one-sentence description of the violation.
     msg: String,
-    /// The line of a server's description that would allow this behavior, if it may be by design.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    declaration: Option<String>,
     /// The recovery deadline in nanoseconds, if the violation is that the cluster has missed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deadline: Option<u64>,
@@ -819,7 +816,6 @@ impl ViolationWire {
             status: found.status.clone(),
             key: found.key.clone(),
             msg: found.message.clone(),
-            declaration: found.declaration.clone(),
             deadline: found.deadline,
             at: found.at,
             ops: map(&found.ops, |op| OpText(*op)),
@@ -842,7 +838,6 @@ impl ViolationWire {
             status: self.status,
             key: self.key,
             message: self.msg,
-            declaration: self.declaration,
             deadline: self.deadline,
             at: self.at,
             ops: map(self.ops, |op| op.0),

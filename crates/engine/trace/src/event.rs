@@ -271,8 +271,6 @@ events! {
             summary: CowStr = NonEmptyText,
             /// The exit status and the output that explains it, or the response.
             detail: Box<str> = ErrorText,
-            /// The line of the description that would allow this, if it may be by design.
-            declaration: CowStr = NonEmptyText,
         },
         /// An attempt of an operation is passed to a server, as an HTTP request or as a line for the
         /// client program.
@@ -482,8 +480,6 @@ events! {
             summary: CowStr = Text,
             /// The runtime's message.
             detail: Box<str> = ErrorText,
-            /// The line of the description that would allow this, if it may be by design.
-            declaration: CowStr = NonEmptyText,
             /// Whether the preceding `check.exempt` event excuses it.
             excused: bool = DeclaredFlag,
         },

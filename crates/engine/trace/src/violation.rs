@@ -171,8 +171,6 @@ pub struct Violation {
     pub key: Option<String>,
     /// A one-sentence description of what happened.
     pub message: String,
-    /// The line of a server's description that would allow this behavior, if it may be by design.
-    pub declaration: Option<String>,
     /// The recovery deadline (`limits.settle`) in nanoseconds, if the violation is that the cluster
     /// has missed it.
     pub deadline: Option<Nanos>,
@@ -197,7 +195,6 @@ impl Violation {
             status: Status::New,
             key: None,
             message: message.into(),
-            declaration: None,
             deadline: None,
             at: 0,
             ops: Vec::new(),
@@ -205,15 +202,6 @@ impl Violation {
             indexes: Vec::new(),
             core: Vec::new(),
         }
-    }
-
-    /// Sets the line that would allow the behavior. Does nothing if the line is empty.
-    #[must_use]
-    pub fn with_declaration(mut self, line: &str) -> Violation {
-        if !line.is_empty() {
-            self.declaration = Some(line.to_owned());
-        }
-        self
     }
 
     /// Appends `#` and a source location to the signature. Does nothing if the location is empty.

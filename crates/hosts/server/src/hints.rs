@@ -3,7 +3,7 @@
 //! The trial only starts the usual cluster, so a basic test is the first to use much of a
 //! description. A hint names the key that may be wrong or missing, and must follow from an
 //! observation. For example, `min-nodes` is suggested if a cluster of one never accepts a write, but
-//! not if it loses one.
+//! not if it loses one. Declaring a limit would hide a bug, so a hint always gives both readings.
 
 use std::collections::BTreeMap;
 
@@ -21,18 +21,6 @@ use crate::operations::{ChangeKind, Meaning};
 const REJECTIONS: [&str; 8] = ["400", "401", "403", "404", "405", "415", "422", "501"];
 
 const MAX_RESPONSE_BYTES: usize = 120;
-
-/// An observation about a run, and the line that would declare it as a limit of the server.
-struct Hint {
-    text: String,
-    declaration: Option<String>,
-}
-
-impl From<String> for Hint {
-    fn from(text: String) -> Self {
-        Hint { text, declaration: None }
-    }
-}
 
 /// The facts about a run, up to its final power failure, from which the hints follow.
 #[derive(Default)]
@@ -100,26 +88,21 @@ impl Observations {
                 report.verdict = Verdict::unknown(UnknownCause::Unsupported, reason);
                 return;
             }
-            Some(hint.into())
+            Some(hint)
         } else if theme == "large-values" {
             describe_large_values(description, report)
         } else if has_worked || self.has_faults {
-            self.describe_unready_node(theme).map(Hint::from)
+            self.describe_unready_node(theme)
         } else {
             describe_failed_start(description, scenario, theme)
         };
 
-        let Some(Hint { text, declaration }) = hint else { return };
+        let Some(hint) = hint else { return };
         match &mut report.verdict {
-            Verdict::Fail(found) => {
-                found[0].message = format!("{text}. {}", found[0].message);
-                found[0].declaration = declaration.or(found[0].declaration.take());
-            }
+            Verdict::Fail(found) => found[0].message = format!("{hint}. {}", found[0].message),
             // The usual cluster has passed its trial, so this must not stop the other runs of a sweep.
             Verdict::Unknown(why) => {
-                let advice =
-                    declaration.map(|line| format!("; if that is by design, set `{line}`"));
-                why.reason = format!("{text}{}. {}", advice.unwrap_or_default(), why.reason);
+                why.reason = format!("{hint}. {}", why.reason);
                 why.cause = UnknownCause::UnsuitableScenario;
             }
             _ => {}
@@ -176,7 +159,7 @@ impl Observations {
 }
 
 /// Points to `max-value-bytes`, if the server has cut a large value off, or has accepted only small ones.
-fn describe_large_values(description: &Description, report: &RunReport) -> Option<Hint> {
+fn describe_large_values(description: &Description, report: &RunReport) -> Option<String> {
     let operations = &report.history.operations;
     let is_large = |value: &&Value| value.len() > 2 * USUAL_VALUE_BYTES as usize;
     let large = Vec::from_iter(operations.iter().filter_map(|o| o.op.value().filter(is_large)));
@@ -188,10 +171,9 @@ fn describe_large_values(description: &Description, report: &RunReport) -> Optio
             && is_large(&read)
             && large.iter().any(|value| value.len() > read.len() && value.starts_with(read))
         {
-            return Some(Hint {
-                text: format!("a value of {bytes} bytes was cut off after {}", read.len()),
-                declaration: Some(format!("max-value-bytes = {}", read.len())),
-            });
+            let limit = read.len();
+            let readings = bug_or_limit(&format!("max-value-bytes = {limit}"));
+            return Some(format!("a value of {bytes} bytes was cut off after {limit}, {readings}"));
         }
     }
 
@@ -204,10 +186,15 @@ fn describe_large_values(description: &Description, report: &RunReport) -> Optio
     }
 
     let remark = match description.max_value_bytes {
-        Some(limit) => &format!(", although `max-value-bytes` is {limit}"),
-        None => "; if the server limits the size of values, declare its limit as `max-value-bytes`",
+        Some(limit) => format!("although `max-value-bytes` is {limit}"),
+        None => bug_or_limit("max-value-bytes"),
     };
-    Some(format!("no write of {bytes} bytes has succeeded{remark}").into())
+    Some(format!("no write of {bytes} bytes has succeeded, {remark}"))
+}
+
+/// Returns a clause with both readings of a failure that a `declaration` of a limit would avoid.
+fn bug_or_limit(declaration: &str) -> String {
+    format!("which is either a bug or a limit (`{declaration}`)")
 }
 
 /// Describes how a cluster that has never worked differs from that of the trial.
@@ -215,17 +202,15 @@ fn describe_failed_start(
     description: &Description,
     scenario: &Scenario,
     theme: &str,
-) -> Option<Hint> {
+) -> Option<String> {
     let nodes = scenario.cluster.nodes;
     if nodes != description.usual_nodes() {
         let key = if nodes < description.usual_nodes() { "min-nodes" } else { "max-nodes" };
-        return Some(Hint {
-            text: format!("three nodes work, but not a cluster of {nodes}"),
-            declaration: Some(format!("{key} = 3")),
-        });
+        let readings = bug_or_limit(&format!("{key} = 3"));
+        return Some(format!("three nodes work, but not a cluster of {nodes}, {readings}"));
     }
     if theme == "upgrade" {
-        return Some("the server works, but not with `previous-command`".to_owned().into());
+        return Some("the server works, but not with `previous-command`".to_owned());
     }
     if !theme.starts_with("settings-") {
         return None;
@@ -235,5 +220,5 @@ fn describe_failed_start(
         let alternative = setting.alternative(scenario.system_options.get(&setting.name))?;
         Some(format!("{} = `{alternative}`", setting.name))
     });
-    Some(format!("the server works, but not with {}", Vec::from_iter(chosen).join(" and ")).into())
+    Some(format!("the server works, but not with {}", Vec::from_iter(chosen).join(" and ")))
 }

@@ -10,10 +10,6 @@ pub const COLUMNS: usize = 80;
 /// The column where text starts after a status label.
 pub const TEXT_COLUMN: usize = 10;
 
-/// The sentence that introduces the line with which a description can allow a failure.
-pub const DECLARATION_HINT: &str =
-    "If the server does this by design, declare it in its description:";
-
 /// Formats a number with thousands separators, such as `41,377`.
 #[must_use]
 pub fn format_thousands(number: u64) -> String {

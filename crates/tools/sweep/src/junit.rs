@@ -287,6 +287,7 @@ fn failure_description(
     if let Some(own) = scenario.trace.as_ref().filter(|own| group.trace.as_ref() != Some(own)) {
         lines.push(format!("this test's own run: {}", summary.inspect_command(own)));
     }
+    lines.extend(group.explain.clone());
     lines.extend_from_slice(&group.longer_deadline);
     lines.join("\n")
 }

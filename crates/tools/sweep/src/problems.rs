@@ -3,7 +3,7 @@
 use squall_trace::TestOutcome;
 use squall_trace::text::{format_time, shell_quote};
 
-use crate::format::{DECLARATION_HINT, format_count};
+use crate::format::format_count;
 use crate::run_record::RunId;
 use crate::summary::{
     FailureGroup, MAX_EXAMPLE_RUNS, NondeterministicRun, SetupErrorGroup, SweepSummary,
@@ -37,12 +37,10 @@ impl Problem {
         Problem { title, scenario, message: message.to_owned(), ..Problem::default() }
     }
 
-    /// Drops all of a signature's details except its message, its first command and its declaration.
+    /// Drops all of a signature's details except its message and its first command.
     pub(crate) fn shorten(&mut self) {
         if self.is_failure {
-            let declaration = self.lines.iter().position(|line| line == DECLARATION_HINT);
-            let end = declaration.unwrap_or(self.lines.len());
-            self.lines.drain(end.min(1)..end);
+            self.lines.truncate(1);
         }
     }
 
@@ -130,10 +128,8 @@ fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
     let order = group.after.as_ref().map_or(String::new(), |head| format!(", only after {head}"));
 
     let mut lines = group.commands(&summary.program);
+    lines.extend(group.explain.clone());
     lines.extend_from_slice(&group.longer_deadline);
-    if let Some(declaration) = &group.declaration {
-        lines.extend([DECLARATION_HINT.to_owned(), format!("  {declaration}")]);
-    }
 
     Problem {
         title: format!("{} in {runs} of {scenarios}{order}", group.label()),

@@ -86,9 +86,6 @@ pub struct Finding {
     pub subject: String,
     /// A description of what happened.
     pub message: String,
-    /// The line of a server's description that would allow this behavior, if it may be by design.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub declaration: Option<String>,
     /// The recovery deadline in nanoseconds, if the finding is that the cluster has missed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<u64>,
@@ -194,7 +191,6 @@ impl From<&Violation> for Finding {
             status: violation.status.clone(),
             subject: violation.subject().to_string(),
             message: violation.message.clone(),
-            declaration: violation.declaration.clone(),
             deadline: violation.deadline,
             t: (violation.at > 0).then_some(violation.at),
             ops: violation.ops.iter().map(ToString::to_string).collect(),

@@ -216,9 +216,9 @@ pub struct FailureGroup {
     pub selector: String,
     /// The finding's message.
     pub message: String,
-    /// The line of a server's description that would allow this behavior, if it may be by design.
+    /// For the exit of a server, the command that says when it is a bug and when it isn't.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub declaration: Option<String>,
+    pub explain: Option<String>,
     /// For a stall, the lines that say how to repeat the run with a longer deadline.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub longer_deadline: Vec<String>,

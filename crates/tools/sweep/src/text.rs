@@ -2,8 +2,8 @@
 
 use crate::caveats::{self, Caveat, render_caveats, render_excuses};
 use squall_system::Nanos;
-use squall_trace::TestOutcome;
 use squall_trace::text::shell_quote;
+use squall_trace::{Signature, TestOutcome};
 
 use crate::format::{TEXT_COLUMN, format_thousands, wrap_text};
 use crate::plan::SweepPlan;
@@ -48,21 +48,30 @@ pub fn format_known_failures_flag(path: Option<&str>) -> String {
     path.map_or(String::new(), |path| format!(" --known-failures {}", shell_quote(path)))
 }
 
-/// Returns the lines that say how to repeat a stalled run with a much longer `deadline` than the one
-/// that it has missed, and how to keep that. `reproduce` is the command that repeats the run as it was.
+/// Returns the command that explains a server's failure, if that is an exit or the death of a thread.
+/// Only the user knows whether those are intended, and the explanation gives both readings.
 #[must_use]
-pub fn advise_longer_deadline(reproduce: &str, deadline: Nanos, is_server: bool) -> [String; 3] {
+pub fn format_explain_command(program: &str, signature: &Signature) -> Option<String> {
+    is_exit(signature).then(|| format!("{program} explain {}", shell_quote(signature)))
+}
+
+/// Returns whether a failure is an exit or the death of a thread, which a description can declare.
+#[must_use]
+pub fn is_exit(signature: &Signature) -> bool {
+    matches!(&*signature.without_details(), "sut/halt" | "sut/panic")
+}
+
+/// Returns the lines that say how to repeat a stalled run with a much longer `deadline` than the one
+/// that it has missed. `reproduce` is the command that repeats the run as it was.
+#[must_use]
+pub fn advise_longer_deadline(reproduce: &str, deadline: Nanos) -> [String; 3] {
     const FACTOR: u64 = 10;
 
     let longer = squall_scenario::format_duration(deadline.saturating_mul(FACTOR));
-    let key = match is_server {
-        true => format!("`settle = \"{longer}\"` in the description"),
-        false => format!("`limits.settle = \"{longer}\"` in the scenario"),
-    };
     [
         "To see whether the cluster is only slow, wait longer:".to_owned(),
         format!("  {reproduce} --set limits.settle={longer}"),
-        format!("If that passes, set {key}."),
+        "A slow recovery may be a bug too; see `squall explain settle`.".to_owned(),
     ]
 }
 

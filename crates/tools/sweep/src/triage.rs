@@ -17,7 +17,7 @@ use squall_trace::{CheckCategory, Circumstance, Signature, Status};
 use crate::plan::SweepPlan;
 use crate::run_record::{Finding, RunId, RunRecord};
 use crate::summary::{FailureGroup, MAX_EXAMPLE_RUNS, SweepSummary, groups_to_trace};
-use crate::text::{advise_longer_deadline, format_reproduce_command};
+use crate::text::{advise_longer_deadline, format_explain_command, format_reproduce_command};
 
 /// The most characters in the suggested name of an entry.
 const MAX_NAME_CHARS: usize = 44;
@@ -141,7 +141,7 @@ fn group(
 
     let reproduce = format_reproduce_command(plan, &earliest.scenario, earliest.seed);
     let longer_deadline = match finding.deadline {
-        Some(missed) => advise_longer_deadline(&reproduce, missed, plan.tests_server()).to_vec(),
+        Some(missed) => advise_longer_deadline(&reproduce, missed).to_vec(),
         None => Vec::new(),
     };
 
@@ -157,7 +157,8 @@ fn group(
         position: *position,
         selector,
         message: finding.message.replace(char::is_control, " "),
-        declaration: finding.declaration.clone(),
+        explain: format_explain_command(&plan.program, &finding.sig)
+            .filter(|_| plan.tests_server()),
         explanation: finding.explanation.clone(),
         longer_deadline,
         reproduce,

@@ -49,12 +49,10 @@ pub(crate) fn report_thread_panic(
     node: NodeId,
     summary: &str,
     detail: &str,
-    declaration: &str,
     findings: &mut ViolationLog,
 ) {
     let found = Violation::new(Kind::Panic, format!("a thread of n{node} died: {detail}"));
-    let found = found.with_location(summary).with_declaration(declaration);
-    findings.add(found.with_events(&[(node, seq)]));
+    findings.add(found.with_location(summary).with_events(&[(node, seq)]));
 }
 
 /// Reports a failed `always!` in application code.
@@ -96,7 +94,6 @@ pub(crate) struct HaltCheck {
 struct Exit {
     summary: String,
     detail: String,
-    declaration: String,
 }
 
 impl HaltCheck {
@@ -122,12 +119,8 @@ impl HaltCheck {
                 self.declared.remove(*node);
                 self.rejoining.remove(*node);
             }
-            EventKind::ProgramExit { node: node @ 1.., summary, detail, declaration, .. } => {
-                let exit = Exit {
-                    summary: summary.to_string(),
-                    detail: detail.to_string(),
-                    declaration: declaration.to_string(),
-                };
+            EventKind::ProgramExit { node: node @ 1.., summary, detail, .. } => {
+                let exit = Exit { summary: summary.to_string(), detail: detail.to_string() };
                 self.exits.insert(*node, exit);
             }
             _ => {}
@@ -168,7 +161,7 @@ impl HaltCheck {
 
     /// Returns the violation for a server that never becomes ready.
     pub(crate) fn not_ready(&self, node: NodeId) -> Violation {
-        let Some(Exit { summary, detail, .. }) = self.exits.get(&node) else {
+        let Some(Exit { summary, detail }) = self.exits.get(&node) else {
             return Violation::new(Liveness::NotReady, format!("n{node} has not become ready"));
         };
         let message = format!("n{node} exits whenever it tries to join ({detail})");
@@ -233,8 +226,7 @@ impl HaltCheck {
         };
 
         let message = format!("n{node} halted ({}){objection}: {detail}", reason.name());
-        let declaration = self.exits.get(&node).map_or("", |exit| &exit.declaration);
-        let found = Violation::new(Kind::Halt, message).with_declaration(declaration);
+        let found = Violation::new(Kind::Halt, message);
         findings.add(found.with_location(summary.unwrap_or(reason.name())).with_events(&events));
     }
 }

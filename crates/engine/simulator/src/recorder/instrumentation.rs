@@ -24,8 +24,6 @@ pub struct ThreadPanic {
     pub summary: String,
     /// The runtime's message.
     pub detail: String,
-    /// The line of a server's description that would allow this behavior, if it may be by design.
-    pub declaration: Option<String>,
 }
 
 /// The probability that an enabled `buggify!` fault point fires, in parts per million. FoundationDB

@@ -35,7 +35,6 @@ any_fields!(Violation {
     status,
     key,
     message,
-    declaration,
     deadline,
     at,
     ops,

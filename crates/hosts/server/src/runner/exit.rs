@@ -11,7 +11,7 @@ use squall_system::{DiskError, HaltReason};
 
 use super::log_lines::{
     Level, first_record, has_exception, has_fatal_level, is_failure, is_goroutine_heading,
-    is_panic, is_runtime_error, matches_any, may_be_reason, python_causes, suggest_pattern,
+    is_panic, is_runtime_error, matches_any, may_be_reason, python_causes,
 };
 use crate::description::ExpectedExits;
 
@@ -27,8 +27,6 @@ pub(super) struct LastWords {
     pub(super) fatal_message: Vec<String>,
     /// Whether the server has kept working after that line, which may therefore be a routine one.
     pub(super) has_worked_since: bool,
-    /// Whether that line is known to announce the failure, as one that matches `log.fatal` does.
-    pub(super) is_announced: bool,
 }
 
 impl LastWords {
@@ -98,36 +96,6 @@ impl LastWords {
             && !self.has_exception()
             && !self.has(has_fatal_level)
             && (self.has_worked_since || !ends_with_error)
-    }
-
-    /// Returns the line with which a description could allow this exit, and no unrelated one.
-    pub(super) fn declaration(&self, exit: &Exit, is_stopping: bool) -> Option<String> {
-        if self.is_fatal_line_certain(is_stopping)
-            && !self.is_silent_abort(exit)
-            && let Some(pattern) = suggest_pattern(&self.fatal_message)
-        {
-            return Some(format!("expected-exits = [\"{pattern}\"]"));
-        }
-
-        // Some servers end every stop with a status other than 0.
-        if is_stopping && self.is_orderly(exit) {
-            return Some(format!("stop-status = {}", shell_status(exit)));
-        }
-        None
-    }
-
-    /// Returns whether the fatal line is more than a guess. A declaration that quotes any other line
-    /// would excuse unrelated exits.
-    fn is_fatal_line_certain(&self, is_stopping: bool) -> bool {
-        let Some(first) = self.fatal_message.first() else { return false };
-        if is_panic(first) || has_fatal_level(first) || self.is_announced {
-            return true;
-        }
-
-        // Otherwise, it must be the log's last record. Even that proves nothing during a stop, which
-        // has a reason of its own, and makes connections fail.
-        let is_last = first_record(&self.fatal_message).len() == self.fatal_message.len();
-        is_last && may_be_reason(first) && !self.has_worked_since && !is_stopping
     }
 
     /// Returns whether the process has aborted without a message. Its last line may then be any.

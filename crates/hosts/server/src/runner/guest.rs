@@ -54,7 +54,6 @@ impl Deployment {
             program: EXEC_PROGRAM.into(),
             succeeded: matches!(exit, Exit::Status(0)),
             summary: "".into(),
-            declaration: "".into(),
             detail: detail.as_str().into(),
         });
         exec.output.borrow_mut().has_succeeded = matches!(exit, Exit::Status(0));

@@ -16,9 +16,6 @@ pub(super) const EXPLANATION_WINDOW: Nanos = 100 * MILLISECOND;
 
 pub(super) const MAX_EXPLANATION_BYTES: usize = 600;
 
-/// The length at which a suggested pattern is specific enough.
-const MAX_PATTERN_BYTES: usize = 120;
-
 /// The phrases that mark an error of a language's runtime, such as a nil dereference. Rust and
 /// Python need none, because their panics and tracebacks always give the place.
 const RUNTIME_ERRORS: &[&str] = &[
@@ -307,52 +304,6 @@ pub(super) fn signature(lines: &[&str], position: usize) -> String {
     summary
 }
 
-/// Returns a pattern that matches a fatal `message` in any run, or `None` if it is too generic.
-///
-/// For example, `00:02 FATAL cannot sync /data/7.wal at 96` becomes `FATAL cannot sync * at`.
-pub(super) fn suggest_pattern(message: &[String]) -> Option<String> {
-    // Rust and C++ print their message below the banner. Many C++ exceptions only have a class.
-    let line = match message {
-        [banner, next, ..] if next.ends_with(" std::exception") => banner,
-        [banner, next, ..] if banner.contains(" panicked at ") => next,
-        [banner, next, ..] if banner.starts_with(CPP_BANNER) && next.contains("what():") => next,
-        // A handler logs the same line above every exception.
-        [_, exception, _, ..] if has_exception(&message[1..3]) => exception,
-        [line, ..] => message_of(without_thread(line)),
-        [] => return None,
-    };
-
-    // Leave gaps for the words that vary, and for the characters that would need escaping.
-    let is_special = |c: char| "{}*|\"\\".contains(c) || !c.is_ascii() || c.is_control();
-    let mut text = String::new();
-    for word in line.replace(is_special, "*").replace("  ", "*").split_inclusive([' ', '*']) {
-        if text.len() > MAX_PATTERN_BYTES {
-            break;
-        }
-        if word.starts_with('/') {
-            text += if word.ends_with(' ') { "* " } else { "*" };
-            continue;
-        }
-        for part in word.split_inclusive(|c: char| !c.is_alphanumeric()) {
-            if part.contains(char::is_numeric) {
-                text.extend(["*", part.trim_start_matches(char::is_alphanumeric)]);
-            } else {
-                text += part;
-            }
-        }
-    }
-
-    // Merge the gaps that have no word between them.
-    let pieces: Vec<&str> =
-        text.split('*').filter(|piece| piece.contains(char::is_alphabetic)).collect();
-    let pattern = pieces.join("*").trim().to_owned();
-
-    // A level or a single word, such as `AssertionError`, would match unrelated failures.
-    let words = pattern.split(|c: char| !c.is_alphabetic());
-    let count = words.filter(|word| word.len() > 1 && Level::parse(word).is_none()).count();
-    (count > 1).then_some(pattern)
-}
-
 /// Removes the thread's name from Java's banner, because any thread of a pool may meet the same bug.
 fn without_thread(line: &str) -> &str {
     let rest = line.strip_prefix("Exception in thread \"").and_then(|rest| rest.split_once('"'));
@@ -485,26 +436,6 @@ mod tests {
                    File \"kv.py\", line 4, in undo\n    del self.log[7]\nKeyError: 7";
         assert_eq!(guess_fatal_line(log.lines()), Some(5));
         assert_eq!(signature(&log.lines().collect::<Vec<_>>(), 5), "keyerror-in-undo");
-    }
-
-    #[test]
-    fn suggested_pattern_has_only_the_constant_text() {
-        for (message, expected) in [
-            ("00:02 FATAL cannot sync /data/wal at 96", Some("FATAL cannot sync * at")),
-            ("2027-01-01|00003|raft|EMER|bad term 12", Some("raft*EMER*bad term")),
-            (r#"{"level":"fatal","ts":"2027","msg":"cannot save"}"#, Some("cannot save")),
-            ("thread 'a' panicked at src/log.rs:7:5:\nlost \"{x}\" disk", Some("lost *x* disk")),
-            ("Exception in thread \"a\" kv.LogError: closed", Some("kv.LogError: closed")),
-            ("java.io.EOFException", Some("java.io.EOFException")),
-            ("a.c:7: Assertion `n==0' failed.", Some("a.c:*: Assertion `n==*' failed.")),
-            ("an instance of 'Full'\n  what():  std::exception", Some("an instance of 'Full'")),
-            ("FATAL loop died\nkv.LogError: offline\n\tat kv.A.b()", Some("kv.LogError: offline")),
-            ("AssertionError", None),
-            ("00:02 FATAL 17", None),
-        ] {
-            let lines: Vec<String> = message.lines().map(str::to_owned).collect();
-            assert_eq!(suggest_pattern(&lines).as_deref(), expected);
-        }
     }
 
     #[test]

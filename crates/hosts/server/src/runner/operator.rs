@@ -543,7 +543,6 @@ impl OperatorMachine {
             program: name.clone().into(),
             succeeded: result.is_ok(),
             summary: "".into(),
-            declaration: "".into(),
             detail: detail.clone().into(),
         });
 

@@ -132,8 +132,6 @@ impl PanicOutput {
             lines: [&self.lines[..self.fatal_line()], &fatal_message].concat(),
             fatal_message,
             has_worked_since: false,
-            // The runtime has announced the panic, so its line is no guess.
-            is_announced: true,
         }
     }
 }

@@ -19,10 +19,7 @@ pub(super) fn run_basic(server: &Server, name: &str) -> RunReport {
 #[track_caller]
 pub(super) fn assert_basic_fails(server: &Server, name: &str, expected: &str) {
     let verdict = run_basic(server, name).verdict;
-    let message = verdict
-        .violations()
-        .first()
-        .map(|found| format!("{} {:?}", found.message, found.declaration));
+    let message = verdict.violations().first().map(|found| &found.message);
     assert!(message.is_some_and(|text| text.contains(expected)), "{name}: {verdict:?}");
 }
 
@@ -98,7 +95,7 @@ fn limit_on_the_size_of_a_cluster_must_be_declared() {
             swarm_plans(server, &[], 300).iter().any(|plan| plan.scenario.cluster.nodes == nodes)
         };
         let undeclared = cluster(script, "");
-        assert_basic_fails(&undeclared, name, line);
+        assert_basic_fails(&undeclared, name, &format!("either a bug or a limit (`{line}`)"));
         assert!(has_seed(&undeclared));
 
         let declared = cluster(script, line);
@@ -146,7 +143,7 @@ fn rejected_request_is_a_mistake_but_an_endless_refusal_is_a_failure() {
 fn refusal_of_a_large_value_fails_unless_the_limit_is_declared() {
     // The fixture refuses a request of more than 64 KiB.
     let with = |keys: &str| scripted("exec FIXTURE rename", &format!("single-node = true\n{keys}"));
-    assert_basic_fails(&with(""), "large-values", "declare its limit as `max-value-bytes`");
+    assert_basic_fails(&with(""), "large-values", "a bug or a limit (`max-value-bytes`)");
     let too_high = with("max-value-bytes = 70_000");
     assert_basic_fails(&too_high, "large-values", "although `max-value-bytes` is 70000. ");
 
@@ -161,10 +158,10 @@ fn refusal_of_a_large_value_fails_unless_the_limit_is_declared() {
 fn limit_is_only_suggested_if_the_run_shows_it() {
     let deadlocking = load(&single_node_with("large-value-deadlocks")).unwrap();
     let verdict = run_basic(&deadlocking, "large-values").verdict;
-    assert_eq!(verdict.violations()[0].declaration, None);
+    assert!(!verdict.violations()[0].message.contains("max-value-bytes ="), "{verdict:?}");
 
     let truncating = load(&single_node_with("truncates-values")).unwrap();
-    assert_basic_fails(&truncating, "large-values", "max-value-bytes = 4096");
+    assert_basic_fails(&truncating, "large-values", "a bug or a limit (`max-value-bytes = 4096`)");
 
     let declared = load(&single_node_with("truncates-values").replace("70_000", "4096")).unwrap();
     assert_eq!(run_basic(&declared, "large-values").verdict, Verdict::Pass);

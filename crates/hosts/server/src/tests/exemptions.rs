@@ -90,41 +90,14 @@ fn fault_that_the_process_has_survived_is_no_crash() {
 }
 
 #[test]
-fn suggested_declaration_allows_only_its_own_exit() {
-    let suggested = |run: Run| run.report.verdict.violations()[0].declaration.clone();
-    let exception =
-        |text| format!("echo kv.StorageException: {text}; echo '  at kv.A.b(A.java:7)'; exit 1");
-
-    let line = suggested(after_disk_error(&exception("cannot write entry 7 out"), "")).unwrap();
-    after_disk_error(&exception("cannot write entry 12 out"), &line)
-        .assert_excused(Exemption::DeclaredExit);
-    after_disk_error(&exception("entry 7 is missing"), &line)
-        .assert_fails("sut/halt#entry-is-missing (disk-error)");
-
-    // These exits have no message that would tell them from a bug.
-    for reaction in ["echo INFO stopped; exit 1", "echo busy; kill -ABRT $$"] {
-        assert_eq!(suggested(after_disk_error(reaction, "")), None, "{reaction}");
-    }
-}
-
-#[test]
-fn declaration_is_not_suggested_for_a_line_that_may_be_unrelated() {
-    let suggested = |run: Run| run.report.verdict.violations()[0].declaration.clone();
-    let exiting = |pattern: &str, first: &str| {
-        let steps = format!("sleep 0.11; echo {first} the peer is gone; echo INFO bye; exit 1");
-        suggested(with_log_pattern(pattern, &steps, ""))
+fn declared_message_allows_only_its_own_exit() {
+    let exiting = |text| {
+        let reaction =
+            format!("echo kv.StorageException: {text}; echo '  at kv.A.b(A.java:7)'; exit 1");
+        after_disk_error(&reaction, "expected-exits = ['cannot write entry * out']")
     };
-    assert_eq!(exiting("fatal = 'halting'", "ERROR"), None);
-    assert!(exiting("fatal = 'halting'", "FATAL").unwrap().contains("the peer is gone"));
-    assert!(exiting("fatal = 'is gone'", "ERROR").unwrap().contains("the peer is gone"));
-
-    let stopping = |ending: &str| {
-        let steps =
-            format!("stop() {{ echo ERROR the peer is gone; {ending}; }}; trap stop TERM; wait");
-        suggested(run(&scripted(&first_start(&steps), ""), 1, STOP, &[]))
-    };
-    assert_eq!(stopping("exit 1"), None);
-    assert_eq!(stopping("echo INFO bye; exit 1").as_deref(), Some("stop-status = 1"));
+    exiting("cannot write entry 12 out").assert_excused(Exemption::DeclaredExit);
+    exiting("entry 7 is missing").assert_fails("sut/halt#entry-is-missing (disk-error)");
 }
 
 #[test]
@@ -385,8 +358,7 @@ fn graceful_stop_may_only_end_with_the_declared_status() {
     };
     let declared = "stop-status = 1";
 
-    let undeclared = with("echo INFO bye; exit 1", "").report.verdict;
-    assert_eq!(undeclared.violations()[0].declaration.as_deref(), Some(declared));
+    assert!(with("echo INFO bye; exit 1", "").signature().starts_with("sut/halt"));
     with("echo INFO bye; exit 1", declared).assert_excused(Exemption::DeclaredExit);
 
     with("echo giving up; exit 2", declared).assert_fails("sut/halt#giving-up");

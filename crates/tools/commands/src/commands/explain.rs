@@ -17,6 +17,15 @@ use crate::input::{find, signatures};
 use crate::printing::output::{self, CommandError};
 use crate::printing::{format, invocation, keys};
 
+/// The two readings of a server's exit, or of the death of one of its threads.
+const EXIT_READINGS: &str = "\nFor a server, this is usually a bug, even after a fault or during a stop. A failed \
+    assertion is one, and so is an exit after which the node can't start again. To keep testing \
+    until it is fixed, make it a known failure, which stays visible.\n\n\
+    A server may also exit by design, for its supervisor to restart it. If the code that logs the \
+    message shows that, list the message in the description's `expected-exits`. That excuses every \
+    exit with this message, whatever its cause. If every graceful stop ends with the same unusual \
+    status, set `stop-status` instead.\n";
+
 /// Runs `squall explain`.
 pub(crate) fn explain(word: &str, context: &Context) -> Result<u8, CommandError> {
     output::print_result(&format::wrap_lines(&explanation(word, context)?))?;
@@ -205,6 +214,8 @@ fn check(word: &str) -> Option<String> {
 }
 
 fn signature(word: &str) -> Option<String> {
+    // A result prints the circumstances after the signature, as in `sut/halt#bad-page (damage)`.
+    let word = word.split_once(" (").map_or(word, |(signature, _)| signature);
     let plain = word.parse::<Signature>().ok()?.without_details();
     let (signature, about) = signatures::all().into_iter().find(|(known, _)| *known == plain)?;
     let check = signature.check_name();
@@ -218,9 +229,10 @@ fn signature(word: &str) -> Option<String> {
         .collect();
 
     let program = invocation::command_name();
+    let readings = if squall_sweep::text::is_exit(&signature) { EXIT_READINGS } else { "" };
     Some(format!(
         "{signature}: {about}\n  check  {check}: {check_about}\n{}{}{}  next   use `{program} \
-             inspect TRACE --why` to find the cause\n",
+             inspect TRACE --why` to find the cause\n{readings}",
         prerequisites_line(check),
         reads_line(&events),
         variations_line(&signature)
@@ -356,6 +368,20 @@ fn event(kind: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn signature_is_explained_as_a_result_prints_it() {
+        let context = Context::for_test();
+        let explain = |word| explanation(word, &context).expect(word);
+
+        for word in ["sut/halt", "sut/halt#bad-page (damage)", "sut/panic#src/log.rs:7"] {
+            let text = explain(word);
+            assert!(text.contains("usually a bug") && text.contains("`expected-exits`"), "{text}");
+        }
+        for word in ["sut/assertion#storage", "liveness/no-write (first-start, damage)"] {
+            assert!(!explain(word).contains("`expected-exits`"), "{word}");
+        }
+    }
 
     #[test]
     fn every_term_has_an_explanation_that_fits_80_columns() {

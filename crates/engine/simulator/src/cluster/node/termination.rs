@@ -318,8 +318,7 @@ impl SimNode {
     /// an exit.
     pub(super) fn judge_thread_panics(&mut self, world: &mut World<'_>) {
         let node = self.id;
-        for ThreadPanic { facts, summary, detail, declaration } in
-            world.instrumentation.take_thread_panics(node)
+        for ThreadPanic { facts, summary, detail } in world.instrumentation.take_thread_panics(node)
         {
             let judgment = judge(facts, self.exit_context(world));
             if let Judgment::Excused(exemption) = judgment {
@@ -333,7 +332,6 @@ impl SimNode {
                 node,
                 summary: summary.into(),
                 detail: detail.into(),
-                declaration: declaration.unwrap_or_default().into(),
                 excused: matches!(judgment, Judgment::Excused(_)),
             };
             world.record(self.cause, event);

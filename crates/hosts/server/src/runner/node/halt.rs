@@ -8,7 +8,7 @@ use squall_system::{Halt, HaltReason, Nanos};
 use squall_trace::{EventKind, Excuse, Exemption};
 
 use super::machine::{NodeMachine, Phase};
-use crate::runner::exit::{LastWords, is_success, shell_status};
+use crate::runner::exit::{is_success, shell_status};
 use crate::runner::log_lines::MAX_EXPLANATION_BYTES;
 use crate::runner::readiness::Milestone;
 
@@ -44,34 +44,9 @@ pub(super) fn halt_for(machine: &mut NodeMachine, exit: Exit) -> Halt {
     }
 
     // Leave the judgment to the simulator, which knows the faults that may justify the exit.
-    let declaration = suggest_declaration(machine, facts, &words, &exit);
-    let event = exit_event(machine, &exit, &detail, declaration);
+    let event = exit_event(machine, &exit, &detail);
     machine.deployment.reporter.explain_halt(machine.id, facts, event);
     Halt { reason: facts.reason, detail }
-}
-
-/// Returns the line of a description that would allow an exit, unless the exit is plainly a bug.
-fn suggest_declaration(
-    machine: &NodeMachine,
-    facts: ExitFacts,
-    words: &LastWords,
-    exit: &Exit,
-) -> Option<String> {
-    // Some servers panic on purpose if their disk fails, during a stop, or if they can't join.
-    let is_stopping = machine.phase == Phase::Stopping;
-    let has_disk_error = machine.log.borrow().has_disk_error;
-    let may_be_by_design = match facts.reason {
-        HaltReason::Exited => true,
-        HaltReason::Aborted => has_disk_error || is_stopping || !machine.has(Milestone::BeenReady),
-        _ => false,
-    };
-
-    let is_declared = facts.process.is_some_and(|process| process.is_declared);
-    if may_be_by_design && !is_declared {
-        words.declaration(exit, is_stopping && !has_disk_error)
-    } else {
-        None
-    }
 }
 
 /// Returns the halt for a process that Squall cannot run.
@@ -176,8 +151,7 @@ pub(super) fn report_thread_panics(machine: &NodeMachine, now: Nanos) {
             }),
         };
 
-        let declaration = suggest_declaration(machine, facts, &words, &exit);
-        let panic = ThreadPanic { facts, summary, detail, declaration };
+        let panic = ThreadPanic { facts, summary, detail };
         machine.deployment.reporter.report_thread_panic(machine.id, panic);
     }
 }
@@ -199,7 +173,7 @@ pub(super) fn excuse_failed_join(machine: &mut NodeMachine, exit: &Exit) -> bool
     }
 
     let detail = machine.kernel.explain(exit.clone());
-    machine.deployment.report(exit_event(machine, exit, &detail, None));
+    machine.deployment.report(exit_event(machine, exit, &detail));
     excuse(machine, Exemption::JoinRetry, &detail);
     true
 }
@@ -240,12 +214,7 @@ fn exit_facts(
 }
 
 /// Returns the event that names an unexpected exit.
-fn exit_event(
-    machine: &NodeMachine,
-    exit: &Exit,
-    detail: &str,
-    declaration: Option<String>,
-) -> EventKind {
+fn exit_event(machine: &NodeMachine, exit: &Exit, detail: &str) -> EventKind {
     let words = machine.log.borrow_mut().signature(machine.kernel.now());
     let summary = match (exit, machine.kernel.fatal_fault(), words) {
         (Exit::Endless(_), ..) => "endless-loop".to_owned(),
@@ -265,6 +234,5 @@ fn exit_event(
         succeeded: false,
         summary: summary.into(),
         detail: detail.into(),
-        declaration: declaration.unwrap_or_default().into(),
     }
 }

@@ -16,7 +16,7 @@ use squall_simulator::{
     Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
 use squall_sweep::caveats::{Caveat, WORKAROUNDS, render_caveats, render_excuses, render_health};
-use squall_sweep::text::advise_longer_deadline;
+use squall_sweep::text::{advise_longer_deadline, format_explain_command};
 use squall_sweep::{Divergence, RunRecord};
 use squall_system::{RaftEventKind, ReadMode};
 use squall_trace::{
@@ -400,6 +400,7 @@ impl RunResult<'_> {
         }
         tail += &format!("\n{}{}", self.format_other_findings(first), self.format_caveats());
         tail += &self.format_failure_details(first);
+        tail += &self.format_explain_step(first);
         tail += &self.format_next_steps();
         tail += &self.format_longer_deadline(first);
 
@@ -434,14 +435,8 @@ impl RunResult<'_> {
             head += &format!("          {}\n", wrap_text(&injected, TEXT_COLUMN, TEXT_COLUMN + 2));
         }
 
-        // Describe the violation, and how to allow it if it may be intended.
         let message = format::truncate(&format::one_line(&first.message), MAX_MESSAGE_CHARS);
-        head += &format!("\n  {}\n", wrap_text(&message, 2, 2));
-        if let (Some(declaration), Status::New) = (&first.declaration, &first.status) {
-            let hint = squall_sweep::format::DECLARATION_HINT;
-            head += &format!("\n  {hint}\n    {}\n", format::one_line(declaration));
-        }
-        head
+        head + &format!("\n  {}\n", wrap_text(&message, 2, 2))
     }
 
     /// Lists the signatures other than that of the `first` violation, except known failures. Unlike
@@ -501,13 +496,21 @@ impl RunResult<'_> {
         text + &detail("reproduce", &self.reproduce)
     }
 
+    /// Formats the command that gives both readings of `first`, if that is a new exit of a server.
+    fn format_explain_step(&self, first: &Violation) -> String {
+        if self.run.sut.host().is_none() || first.status != Status::New {
+            return String::new();
+        }
+        let command = format_explain_command(&invocation::command_name(), &first.signature);
+        command.map_or(String::new(), |command| detail("explain", &command))
+    }
+
     /// Formats the command that shows whether the cluster is only slow, if `first` is a missed deadline.
     fn format_longer_deadline(&self, first: &Violation) -> String {
         let (Some(missed), Status::New) = (first.deadline, &first.status) else {
             return String::new();
         };
-        let is_server = self.run.sut.host().is_some();
-        let [_, command, advice] = advise_longer_deadline(&self.reproduce, missed, is_server);
+        let [_, command, advice] = advise_longer_deadline(&self.reproduce, missed);
         detail("if slow", command.trim_start()) + &detail("", &advice)
     }
 

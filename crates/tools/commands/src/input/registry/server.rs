@@ -216,7 +216,7 @@ fn advise_on_stall(path: &Path, run: &TrialRun) -> Vec<String> {
     let Some(missed) = missed_deadline(run) else { return Vec::new() };
     let sut = [("sut".to_owned(), format!("{SERVER_PREFIX}{}", path.display()))];
     let reproduce = invocation::reproduce_command(&run.plan.scenario.name, run.plan.seed, &sut);
-    advise_longer_deadline(&reproduce, missed, true).to_vec()
+    advise_longer_deadline(&reproduce, missed).to_vec()
 }
 
 /// Returns a copy of `server` whose slow or interrupted runs print their status.
