@@ -403,15 +403,32 @@ fn refusal_of_a_declared_operation_fails() {
 
 #[test]
 fn refusal_of_a_size_that_the_contract_allows_fails() {
-    let words = "n3: too-large, although the contract's `max_value_bytes` allows that size";
-    let report = run("", |call| match call.op.key() == "k1" && !call.op.is_read() {
+    let behavior = |call: &Call<'_>| match call.op.key() == "k1" && !call.op.is_read() {
         true => Refuse(Refusal::TooLarge),
         false => Serve,
-    });
-    assert_fails(&report, "liveness/no-write", words);
+    };
+    let words = "n3: too-large, which is either a bug or a limit that the contract lacks";
+    assert_fails(&run("", behavior), "liveness/no-write", words);
+
+    let limited = Config { max_value_bytes: Some(1000), ..Config::new(behavior) };
+    let words = "n3: too-large, although the contract's `max_value_bytes` allows that size";
+    assert_fails(&run_configured(1, "", &limited), "liveness/no-write", words);
+
     let report =
         run("", |call| if call.op.key() == "k1" { Refuse(Refusal::TooLarge) } else { Serve });
-    assert_fails(&report, "liveness/no-read", words);
+    assert_fails(&report, "liveness/no-read", "n3: too-large, although the request has no value");
+}
+
+#[test]
+fn refusal_of_a_long_key_names_its_size_and_the_setting() {
+    let limited =
+        |call: &Call<'_>| if call.op.key().len() > 250 { Refuse(Refusal::TooLarge) } else { Serve };
+
+    let report = run("key-bytes = 300", limited);
+    for words in ["get the 300-byte key k", "a bug or a limit that `--set workload.key-bytes=0`"] {
+        assert_fails(&report, "liveness/no-read", words);
+    }
+    assert_eq!(run("key-bytes = 250", limited).verdict, Verdict::Pass);
 }
 
 #[test]

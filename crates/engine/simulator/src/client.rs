@@ -30,7 +30,7 @@ use crate::plan::contract::OPERATION;
 use crate::plan::initial_voters;
 use crate::recorder::conditions::Action;
 use crate::recorder::missed::MissReason;
-use crate::workload::{WorkloadGenerator, large_size, read_of};
+use crate::workload::{WorkloadGenerator, has_long_key, large_size, read_of};
 use crate::world::{ScheduledEvent, World, request_id, split_request_id};
 
 /// The pause after an operation that took no time, if the workload has none. Without it, a client
@@ -124,11 +124,13 @@ struct SteadyWrites {
 struct Failure {
     id: OpId,
     op: Op,
+    /// Whether the workload has padded the key.
+    has_long_key: bool,
     /// The length of the value, if it is larger than usual.
     large_size: Option<usize>,
     /// Each node's latest reply to this operation, or to the failed ones like it just before.
     replies: Replies,
-    /// The reason why the refusal was false, if it was a permanent one.
+    /// A clause with the evidence against the refusal, if it was a permanent one.
     contradiction: Option<String>,
     /// Whether the operation was a read whose value was not current.
     is_stale: bool,
@@ -139,14 +141,18 @@ type Replies = BTreeMap<NodeId, &'static str>;
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.op.name(), format_bytes(self.op.key()))?;
+        write!(f, "{} ", self.op.name())?;
+        if self.has_long_key {
+            write!(f, "the {}-byte key ", self.op.key().len())?;
+        }
+        write!(f, "{}", format_bytes(self.op.key()))?;
         if let Some(size) = self.large_size {
             write!(f, " with {size} bytes")?;
         }
         for (position, (node, reply)) in self.replies.iter().enumerate() {
             write!(f, "{} n{node}: {reply}", if position == 0 { ";" } else { "," })?;
         }
-        self.contradiction.iter().try_for_each(|reason| write!(f, ", although {reason}"))
+        self.contradiction.iter().try_for_each(|reason| write!(f, ", {reason}"))
     }
 }
 
@@ -783,14 +789,23 @@ impl Client {
                 Some(node) => self.end_replica_op(id, ReplicaOp { node, op }, &outcome),
                 None if self.is_done(&outcome) => self.complete_required(world, &op),
                 None => {
-                    let contradiction = describe_contradiction(&op, &outcome);
+                    let contradiction = describe_contradiction(world, &op, &outcome);
                     if contradiction.is_some() {
                         // Another node may accept the operation.
                         self.choose_next_node(world, 0);
                     }
+                    let has_long_key = has_long_key(&world.scenario().workload, &op);
                     let large_size = large_size(&world.scenario().workload, &op);
                     let is_stale = matches!(outcome, Outcome::Ok { .. });
-                    let failure = Failure { id, op, large_size, replies, contradiction, is_stale };
+                    let failure = Failure {
+                        id,
+                        op,
+                        has_long_key,
+                        large_size,
+                        replies,
+                        contradiction,
+                        is_stale,
+                    };
                     self.fail_required(failure);
                 }
             }
@@ -1070,15 +1085,26 @@ fn node_after(nodes: NodeSet, current: NodeId) -> NodeId {
 
 /// Describes the evidence against a permanent refusal. Returns `None` for any other kind
 /// of failure.
-fn describe_contradiction(op: &Op, outcome: &Outcome) -> Option<String> {
+fn describe_contradiction(world: &World<'_>, op: &Op, outcome: &Outcome) -> Option<String> {
     let Outcome::Failed(reason) = outcome else { return None };
     if !is_permanent_refusal(reason) {
-        None
-    } else if *reason == Refusal::TooLarge.name() {
-        Some("the contract's `max_value_bytes` allows that size".to_owned())
-    } else {
-        Some(format!("the contract declares `{}`", op.name()))
+        return None;
     }
+    if *reason != Refusal::TooLarge.name() {
+        return Some(format!("although the contract declares `{}`", op.name()));
+    }
+
+    // A contract can limit values but not keys, so only the scenario can avoid a long key.
+    let clause = if has_long_key(&world.scenario().workload, op) {
+        "which is either a bug or a limit that `--set workload.key-bytes=0` avoids"
+    } else if op.value().is_none() {
+        "although the request has no value"
+    } else if world.contract().max_value_bytes.is_some() {
+        "although the contract's `max_value_bytes` allows that size"
+    } else {
+        "which is either a bug or a limit that the contract lacks (`max_value_bytes`)"
+    };
+    Some(clause.to_owned())
 }
 
 /// The timeouts of a client, in nanoseconds.

@@ -338,6 +338,11 @@ pub(crate) fn large_size(workload: &Workload, op: &Op) -> Option<usize> {
     if size > usual && op.kind() != OpKind::Call { Some(size) } else { None }
 }
 
+/// Returns whether the key of `op` has the length to which the workload pads its keys, if it does.
+pub(crate) fn has_long_key(workload: &Workload, op: &Op) -> bool {
+    workload.key_bytes > 0 && op.key().len() >= workload.key_bytes as usize
+}
+
 /// Returns whether the workload has operations of this kind.
 pub(crate) fn has_kind(workload: &Workload, kind: OpKind) -> bool {
     match &workload.script[..] {
