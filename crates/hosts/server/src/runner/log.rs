@@ -9,7 +9,7 @@ use squall_linux::volumes::DATA;
 use squall_linux::{Exit, Observer, PathUse, ReportDevice, StallPlace, Stream};
 use squall_simulator::exit::MAX_SHUTDOWN_TIME;
 use squall_system::diagnostics::format_truncated;
-use squall_system::{DiskError, Nanos, NodeId, NodeStatus};
+use squall_system::{DiskError, Nanos, NodeId, NodeStatus, Role};
 use squall_trace::{Event, EventKind};
 
 use super::assertions;
@@ -65,6 +65,8 @@ pub(super) struct Log {
     /// The names of the forbidden lines that have been reported.
     forbidden: BTreeSet<String>,
     pub(super) status: NodeStatus,
+    /// Whether the server has ever logged that it is the leader.
+    pub(super) has_led: bool,
     /// Whether the simulated disk has returned an error.
     pub(super) has_disk_error: bool,
     /// Whether the latest output may trigger a thread stall.
@@ -95,6 +97,7 @@ impl Log {
             working_at: 0,
             forbidden: BTreeSet::new(),
             status: NodeStatus::default(),
+            has_led: false,
             has_disk_error: false,
             has_stall_trigger: false,
             thread_panics: ThreadPanics::default(),
@@ -188,6 +191,7 @@ impl Log {
             let term = digits.and_then(|digits| digits.parse::<u32>().ok());
             self.status.role = Some(role);
             self.status.term = term.map(u64::from);
+            self.has_led |= role == Role::Leader;
         }
 
         if matches_any(config.ready_lines(self.node), line) {

@@ -434,6 +434,22 @@ fn joining_server_is_started_again_unless_it_has_panicked_or_crashed() {
 }
 
 #[test]
+fn line_of_a_leader_proves_a_join_but_that_of_a_follower_does_not() {
+    let exiting_after = |lines: &str| {
+        let script = format!(
+            "[ {{id}} = 1 -o -e once ] || {{ : > once; sync; {lines}; echo no peer; exit 1; }}
+             exec {} proxy {{id}}",
+            fixture_path()
+        );
+        let text = format!("command = ['sh', '-c', '''{script}''']{INTERFACE}first = []");
+        let server = load(&text.replace("log = {", "log = { follower = 'following',")).unwrap();
+        run(&server, 1, "", &[("cluster.nodes", "2"), ("limits.settle", "2s")])
+    };
+    exiting_after("echo following").assert_excused(Exemption::JoinRetry);
+    exiting_after("echo leading in term 9; echo following").assert_fails("sut/halt#no-peer");
+}
+
+#[test]
 fn member_that_has_joined_may_not_give_up_after_a_restart() {
     let script =
         "[ {id} = 2 -a -e joined -a ! -e once ] && { : > once; sync; echo no peer; exit 1; }

@@ -50,9 +50,9 @@ pub(super) fn advance(machine: &mut NodeMachine, service: &mut Service) -> Resul
         && attempts.retry_at.is_none()
         && machine.kernel.is_disk_idle()
     {
-        // Let the node halt, unless the server has merely failed to join.
-        let has_joined =
-            machine.log.borrow().status.role.is_some() || machine.has(Milestone::Served);
+        // Let the node halt, unless the server has merely failed to join. Being a follower proves
+        // nothing, because hashicorp/raft, for example, logs that in every start.
+        let has_joined = machine.log.borrow().has_led || machine.has(Milestone::Served);
         if has_joined
             || machine.phase != Phase::Running
             || !halt::excuse_failed_join(machine, &exit)
