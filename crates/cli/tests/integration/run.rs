@@ -78,7 +78,7 @@ fn ineffective_scripted_fault_makes_run_inconclusive() {
     assert_eq!(result.code, 5, "{result:?}");
     let message = "fault leap (jump at 1.000s) had no effect: n6 was not a cluster member";
     assert!(result.stdout.starts_with(&format!(" UNKNOWN  {message}")), "{result:?}");
-    assert!(result.stdout.contains("  hint       set `optional = true` on a step"), "{result:?}");
+    assert!(!result.stdout.contains("optional"), "{result:?}");
     let result = tmp.run(&["run", "missed.toml", "--seed", "1", "--format", "json"]);
     let missed = &result.json()["details"]["missed"][0];
     assert_eq!((&missed["id"], &missed["kind"]), (&"leap".into(), &"jump".into()), "{missed}");

@@ -16,15 +16,21 @@ use squall_trace::{CheckId, Event, EventKind};
 pub(crate) const REPORTABLE: Kinds =
     Kinds::ALL.difference(Kinds::of(&[Read, Proposed, LeaseRefused]));
 
-/// The order in which to add events to a server. The kinds of one step are most useful together.
-const STEPS: [Kinds; 6] = [
-    Kinds::of(&[Role, Vote]),
-    Kinds::of(&[Recovered, Persisted]),
-    Kinds::of(&[Append, Truncate, SnapshotInstalled, Commit]),
-    Kinds::of(&[Conf]),
-    Kinds::of(&[Apply]),
-    Kinds::of(&[SnapshotTaken, Compact]),
-];
+/// The kinds that enable every check in full.
+const COMPLETE: Kinds = Kinds::of(&[
+    Role,
+    Vote,
+    Recovered,
+    Persisted,
+    Append,
+    Truncate,
+    Commit,
+    Conf,
+    Apply,
+    SnapshotInstalled,
+    SnapshotTaken,
+    Compact,
+]);
 
 /// The fields that a server may leave out or fill with a constant, as the trial has seen them.
 #[derive(Default)]
@@ -127,15 +133,15 @@ impl DeclaredEvents {
         if self.supplies_conf() { self.listed.union(Kinds::of(&[Conf])) } else { self.listed }
     }
 
-    /// Returns notes on the checks that the events enable, the events to add next, and the `fields` that
-    /// are missing. A server without events gets none.
+    /// Returns notes on the checks that the events enable, and on the `fields` that are missing. A
+    /// server without events gets none.
     pub(crate) fn advice(self, fields: &ReportedFields) -> Vec<String> {
         if self.listed.is_empty() {
             return Vec::new();
         }
 
         let mut notes: Vec<String> = fields.gaps().into_iter().map(str::to_owned).collect();
-        notes.extend(self.describe_next_step());
+        notes.extend(self.describe_enabled_checks());
         if notes.is_empty() {
             // The trial is short, so it has rarely seen a snapshot.
             let has_seen_all = fields.has_snapshot_digest && fields.has_installed_digest;
@@ -145,11 +151,12 @@ impl DeclaredEvents {
         notes
     }
 
-    /// Names the checks that the listed kinds enable, and the kinds to add next, if there are any.
-    fn describe_next_step(self) -> Option<String> {
+    /// Names the checks that the listed kinds enable, unless no kind is missing.
+    fn describe_enabled_checks(self) -> Option<String> {
         let available = self.available();
-        let mut missing = STEPS.iter().map(|step| step.difference(available));
-        let next = missing.find(|kinds| !kinds.is_empty())?;
+        if COMPLETE.difference(available).is_empty() {
+            return None;
+        }
 
         // Name the enabled checks or the disabled checks, whichever are fewer. Fixed members need no check.
         let mut enabled = checks_enabled_by(available);
@@ -167,7 +174,7 @@ impl DeclaredEvents {
         } else {
             format!("all checks but {}", disabled.join(", "))
         };
-        Some(format!("the events enable {checks}; next, add {}", quoted_names(next)))
+        Some(format!("the events enable {checks}"))
     }
 
     /// Checks that the `events` of a cluster's start include each listed kind that must have occurred.
@@ -224,8 +231,9 @@ impl DeclaredEvents {
 
 fn describe_unreported(missing: Kinds) -> String {
     format!(
-        "`raft-events` lists {}, which no node has reported. Write each event as one unbuffered \
-         line to the file that $SQUALL_RAFT_EVENTS names, or remove it from the list. If a setting \
+        "`raft-events` lists {}, which no node has reported. Either the server skips that step, \
+         or it doesn't write the event as one unbuffered line to the file that \
+         $SQUALL_RAFT_EVENTS names. If a setting \
          selects one of several Raft groups, check that this group exists",
         quoted_names(missing)
     )

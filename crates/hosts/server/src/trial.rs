@@ -597,19 +597,16 @@ impl Trial<'_> {
 
         if script.reads_locally(&run) {
             let text = "a node that is cut off from the others still serves reads, which can then be \
-                        stale. Use the server's linearizable read, or set `stale-reads = true` if it \
-                        has none. If this read should be linearizable, set `stale-reads = false`, \
-                        and a sweep will report the bug";
+                        stale. If this read should be linearizable, set `stale-reads = false`, and \
+                        a sweep will report the bug. Otherwise, use the server's linearizable read, \
+                        or set `stale-reads = true` if it documents that it has none";
             let exchange = script.isolated_exchange(&run);
             return Err(Problem::new(text, run).with_exchange(exchange));
         }
 
         for name in self.description.actions.tasks.keys() {
             if let Some(failure) = run.persistent_failure(name) {
-                let text = format!(
-                    "the task `{name}` did not succeed at any node, so it can't be tested; correct \
-                     or remove [tasks.{name}]: {failure}"
-                );
+                let text = format!("[tasks.{name}] did not succeed at any node: {failure}");
                 return Err(Problem::new(text, run));
             }
         }

@@ -189,7 +189,7 @@ fn missed_coverage(summary: &SweepSummary) -> Vec<Problem> {
     let missed = summary.scenarios.iter().filter(|scenario| !scenario.unreached.is_empty());
     let scenarios = missed.map(|scenario| {
         let message = format!(
-            "{} didn't reach {}; run more seeds, or pass `--no-require-coverage`",
+            "{} didn't reach {}; run more seeds",
             format_count(scenario.run, "run", "runs"),
             scenario.unreached.join(", "),
         );

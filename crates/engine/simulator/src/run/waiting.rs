@@ -337,20 +337,18 @@ impl Simulator<'_> {
         true
     }
 
-    /// Describes the conditions of a stall, and the settings that might account for it.
+    /// Describes the conditions of a stall, and any disk errors that have preceded it.
     fn describe_wait(&self, waited: Nanos, healthy: NodeSet) -> String {
-        let (deadline, restart) = match self.world.is_supervised() {
-            true => ("`settle`", "the description lacks `restart-after-disk-error = true`"),
-            false => ("`limits.settle`", "the contract lacks `needs_restart_after_disk_error`"),
-        };
-
+        let deadline = if self.world.is_supervised() { "`settle`" } else { "`limits.settle`" };
         let waited = format_time(waited);
         let mut text =
             format!(", after {waited} (the {deadline} deadline) of ideal conditions for {healthy}");
         let troubled = self.nodes_with_disk_errors();
         if !troubled.is_empty() {
-            text +=
-                &format!("; {troubled} has had a disk error, but was not restarted, as {restart}");
+            text += &format!(
+                "; {troubled} has had a disk error, and was not restarted \
+                 (see `squall explain disk-error-restart`)"
+            );
         }
         text
     }

@@ -304,13 +304,13 @@ fn trial_names_the_listed_kinds_that_are_never_reported() {
 }
 
 #[test]
-fn advice_names_the_enabled_checks_and_the_next_events() {
+fn advice_names_the_enabled_checks() {
     let fields = ReportedFields::default();
     let advice = |keys: &str| reporting("", keys).description.raft_events.advice(&fields);
     assert_eq!(advice(""), [""; 0]);
     assert_eq!(
         advice("raft-events = ['role']"),
-        ["the events enable election-safety, term-monotonic; next, add `vote`"]
+        ["the events enable election-safety, term-monotonic"]
     );
 }
 

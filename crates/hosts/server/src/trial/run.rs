@@ -167,7 +167,8 @@ impl TrialRun {
             && !self.server.description.is_volatile
         {
             let text = "the cluster works, but not after all nodes have restarted with their files \
-                        intact; unless that is a bug, see `restart`, [on-start] and `volatile`";
+                        intact. That is a bug, unless a restart needs another step (`restart`, \
+                        [on-start]), or the server keeps nothing on disk by design (`volatile`)";
             return Some(text.to_owned());
         }
 
@@ -323,8 +324,8 @@ impl TrialRun {
             None => {
                 let first = first.expect("a run without an obstacle has failed a check");
                 if first.is_from(CheckId::Convergence) {
-                    let text = "unless that is a bug, [digest] must capture only what all replicas \
-                                share";
+                    let text = "either the replicas differ, or [digest] captures something local, \
+                                such as a node's ID";
                     context = Some(text.to_owned());
                 } else if !first.is_from(CheckId::Durability) {
                     context = None;

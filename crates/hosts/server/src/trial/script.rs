@@ -468,7 +468,7 @@ impl<'a> Script<'a> {
                     // A node that is a cluster of its own would have accepted writes.
                     let cause = if run.server.calibration.serves_everywhere(OpKind::Put) {
                         "every node accepts writes, so either the nodes did not form one cluster, \
-                         or their reads are stale (see `single-node` and `stale-reads`)"
+                         or their reads are stale (see `squall explain stale-reads`)"
                     } else {
                         "not every node accepts writes, so `absent` in [get] may also match a \
                          follower's refusal"
@@ -486,7 +486,7 @@ impl<'a> Script<'a> {
 
         if self.reuses_version(&run) {
             let text = "a key that is deleted and written again gets an earlier {version}, so the \
-                        version doesn't identify a value; remove either [delete] or [cas]";
+                        version doesn't identify a value, as [cas] needs if there is a [delete]";
             return Err(Problem::new(text, run));
         }
         Ok(run)

@@ -365,8 +365,7 @@ impl RunResult<'_> {
         self.run.sut.active_workarounds(&self.run.plan.scenario)
     }
 
-    /// Lists the required faults and operations that had no effect, with a hint on how to mark them
-    /// as optional.
+    /// Lists the required faults and operations that had no effect.
     fn format_missed_faults(&self) -> String {
         let faults = self.report.missed.iter().filter(|fault| !fault.optional);
         let operations = self.report.missed_operations.iter().filter(|op| !op.optional);
@@ -378,15 +377,10 @@ impl RunResult<'_> {
         // Don't repeat the first step if the verdict already names it.
         let is_named = self.report.verdict.unknown_cause() == Some(UnknownCause::MissedStep);
         let others = sentences.iter().skip(usize::from(is_named));
-        let mut text: String = others
+        others
             .take(if self.is_verbose { usize::MAX } else { MAX_MISSED_STEPS })
             .map(|message| detail("missed", &format::wrap_detail(message)))
-            .collect();
-
-        if !sentences.is_empty() {
-            text += &detail("hint", "set `optional = true` on a step that may have no effect");
-        }
-        text
+            .collect()
     }
 
     /// Formats a failure: the signature, the message, as much of the explanation as fits, and the
