@@ -12,6 +12,8 @@ use squall_system::options::SECOND;
 use squall_system::{Key, Nanos, NodeSet, OpKind, Value};
 
 use crate::description::Description;
+use crate::inputs::{Inputs, has_contents, is_path};
+use crate::layout::Layout;
 use crate::monitor::Clues;
 
 /// The wall-clock time at which a run normally starts: midnight UTC on 1 January 2027. The time of
@@ -155,9 +157,9 @@ pub(crate) type Survey = Rc<RefCell<Usage>>;
 /// The host's files that the programs of a trial have used, and their other noteworthy acts.
 #[derive(Default)]
 pub(crate) struct Usage {
-    /// The names that were looked up in `PATH`.
-    pub(crate) searched: BTreeSet<String>,
-    pub(crate) opened: BTreeSet<String>,
+    /// The inputs of all runs so far, as their traces would list them.
+    pub(crate) inputs: Inputs,
+    /// The host's paths of the programs that were executed.
     pub(crate) executed: BTreeSet<String>,
     /// The programs that a node has executed, and the libraries that it has opened.
     pub(crate) binaries: BTreeSet<PathBuf>,
@@ -193,13 +195,30 @@ pub(crate) enum Protocol {
 }
 
 impl Usage {
+    /// Adds the inputs of another run. A file that any run has read keeps its checksum.
+    pub(crate) fn add_inputs(&mut self, inputs: &Inputs) {
+        for (name, facts) in inputs {
+            if !self.inputs.get(name).is_some_and(|known| has_contents(known)) {
+                self.inputs.insert(name.clone(), facts.clone());
+            }
+        }
+    }
+
+    /// Returns the host's paths of the files and directories that the programs have read.
+    pub(crate) fn read_paths(&self, layout: &Layout) -> Vec<PathBuf> {
+        let read = self.inputs.iter().filter(|(path, facts)| is_path(path) && has_contents(facts));
+        read.filter_map(|(path, _)| layout.host_path(path)).collect()
+    }
+
     /// Returns a checksum of the executed programs, and of the other files that don't belong to the
     /// host's system. It doesn't depend on their paths.
     pub(crate) fn checksum(&self, description: &Description) -> u32 {
-        let is_own = |path: &&String| {
+        let is_own = |path: &PathBuf| {
+            let path = path.to_string_lossy();
             !SYSTEM_DIRECTORIES.iter().any(|directory| path.starts_with(directory))
         };
-        let used = self.executed.iter().chain(self.opened.iter().filter(is_own)).map(PathBuf::from);
+        let own = self.read_paths(&description.layout).into_iter().filter(is_own);
+        let used = self.executed.iter().map(PathBuf::from).chain(own);
         let named = description.programs.values().filter_map(|path| path.canonicalize().ok());
         let paths: BTreeSet<PathBuf> = used.chain(named).collect();
 

@@ -14,9 +14,22 @@ pub(crate) type Inputs = BTreeMap<String, Vec<String>>;
 pub(crate) const ENTRIES: &str = "entries";
 pub(crate) const MODIFIED: &str = "modified at";
 
+/// The word that begins the fact about the contents of a file.
+pub(crate) const CHECKSUM: &str = "checksum";
+
 /// The names of the inputs that differ between most hosts.
 pub(crate) const KERNEL: &str = "the kernel";
 pub(crate) const PROCESSOR: &str = "the processor";
+
+/// Returns whether the input with this `name` is a path, and not something like the kernel.
+pub(crate) fn is_path(name: &str) -> bool {
+    name.starts_with('/')
+}
+
+/// Returns whether these `facts` cover the contents of a file or a directory, because it was read.
+pub(crate) fn has_contents(facts: &[String]) -> bool {
+    facts.last().is_some_and(|fact| fact.starts_with(CHECKSUM) || fact.starts_with(ENTRIES))
+}
 
 /// Returns the inputs that differ, starting with the likeliest causes of a divergence.
 ///
@@ -34,7 +47,7 @@ pub(crate) fn compare(layout: &Layout, recorded: &Inputs, now: &Inputs) -> Vec<C
             || fact.starts_with(ENTRIES)
             || old[0] == facts[0] && fact.starts_with(MODIFIED)
             || [old_fact, fact].iter().any(|fact| *fact == "directory");
-        let rank = (is_minor, fact.starts_with(MODIFIED), !fact.starts_with("checksum"));
+        let rank = (is_minor, fact.starts_with(MODIFIED), !fact.starts_with(CHECKSUM));
         let name = layout.host_path(name).map_or(name.clone(), |path| path.display().to_string());
         changes.push((
             rank,

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use squall_history::Outcome;
 use squall_scenario::{Scenario, format_duration, parse_scenario};
 use squall_simulator::{RunReport, build_plan};
+use squall_system::diagnostics::DiagnosticsContext;
 use squall_system::options::{MILLISECOND, SECOND};
 use squall_system::{Nanos, Op, OpKind};
 use squall_trace::{Event, EventKind, Phase};
@@ -150,7 +151,7 @@ impl Server {
         trial.conduct().map_err(|problem| problem.into_error(description, &trial.survey))?;
         if let Some(cache) = cache {
             // The only cost of a cache that cannot be written is another trial.
-            let _ = cache.store(&trial.calibration, &trial.survey.borrow());
+            let _ = cache.store(&trial.calibration, &trial.survey.borrow().inputs);
         }
 
         let server = Server { calibration: Arc::new(trial.calibration), ..self.clone() };
@@ -273,15 +274,19 @@ impl Trial<'_> {
         self.survey.borrow_mut().protocols.clear();
         self.survey.borrow_mut().has_seen_enough = false;
 
+        // Run as for a trace, which also lists the run's inputs, and takes the stacks after a stall.
         let mut events = Vec::new();
         let survey = Some(Survey::clone(&self.survey));
-        let (report, cost) = server.run_with(&plan, None, survey, &mut |event| {
-            (self.progress)(TrialProgress::Event(event));
-            events.push(event.clone());
-            if has_seen_enough(&events) {
-                self.survey.borrow_mut().has_seen_enough = true;
-            }
+        let (report, cost) = DiagnosticsContext::current().with_message_contents().scope(|| {
+            server.run_with(&plan, None, survey, &mut |event| {
+                (self.progress)(TrialProgress::Event(event));
+                events.push(event.clone());
+                if has_seen_enough(&events) {
+                    self.survey.borrow_mut().has_seen_enough = true;
+                }
+            })
         });
+        self.survey.borrow_mut().add_inputs(&report.host);
         (self.progress)(TrialProgress::Run(&report, &cost));
 
         // If a loop has stopped a node, start over with a breakpoint in that loop.
@@ -334,18 +339,21 @@ impl Trial<'_> {
         self.calibration.notes.insert(remark);
     }
 
+    /// Returns a date that suits the certificates which the runs so far have read.
+    fn start_date(&self) -> Nanos {
+        let files = self.survey.borrow().read_paths(&self.description.layout);
+        certificates::start_date(&self.description.text, &files)
+    }
+
     /// Runs the cluster at a date that suits it.
     fn first_run(&mut self) -> TrialRun {
         let scenario = self.scenario("start", MILLISECOND, "");
-        self.calibration.epoch =
-            certificates::start_date(&self.description.text, &self.survey.borrow());
+        self.calibration.epoch = self.start_date();
         let mut run = self.run(&scenario);
 
         // Each run can reveal more certificates, which the next one takes into account.
         for _ in 0..MAX_ADJUSTMENTS {
-            let usage = self.survey.borrow();
-            let epoch = certificates::start_date(&self.description.text, &usage);
-            drop(usage);
+            let epoch = self.start_date();
             if epoch == self.calibration.epoch {
                 break;
             }

@@ -10,7 +10,7 @@ use squall_linux::{Mounts, Source, can_fix_addresses, shown_permissions, shows_m
 
 use crate::calibration::checksum_of;
 use crate::description::Description;
-use crate::inputs::{ENTRIES, Inputs, KERNEL, MODIFIED, PROCESSOR};
+use crate::inputs::{CHECKSUM, ENTRIES, Inputs, KERNEL, MODIFIED, PROCESSOR};
 use crate::layout::{HERE, LINKS, PREFIX, TREES, below};
 
 impl Mounts for Description {
@@ -101,7 +101,9 @@ fn describe_file(path: &str, was_read: bool) -> io::Result<Vec<String>> {
         facts.push(format!("{MODIFIED} {}", metadata.mtime()));
     }
     if was_read && metadata.is_file() {
-        facts.push(format!("checksum {:08x}", checksum_of(Path::new(path))?));
+        // A forged cache may name a file in `/proc`. Those claim to be empty, and some never end.
+        let checksum = if metadata.len() == 0 { 0 } else { checksum_of(Path::new(path))? };
+        facts.push(format!("{CHECKSUM} {checksum:08x}"));
     }
     Ok(facts)
 }

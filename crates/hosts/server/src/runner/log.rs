@@ -26,7 +26,6 @@ use super::repeats::{MAX_REPEATS, Repeats};
 use super::thread_panics::{EXCEPTION_BANNER, ThreadPanics};
 use crate::NOTE_PROGRAM;
 use crate::calibration::wording;
-use crate::layout::{LINKS, below};
 use crate::template::{Pattern, Placeholder};
 
 /// The length at which a line is split.
@@ -456,15 +455,14 @@ impl Observer for Log {
         }
 
         deployment.survey(|usage| {
-            usage.searched.extend(below(path, LINKS).map(str::to_owned));
-            let files = match kind {
-                PathUse::Opened => &mut usage.opened,
-                PathUse::Executed => &mut usage.executed,
-                PathUse::Probed | PathUse::Listed | PathUse::Refused => return,
-            };
+            if !matches!(kind, PathUse::Opened | PathUse::Executed) {
+                return;
+            }
 
             let Some(host) = deployment.config.description.layout.host_path(path) else { return };
-            files.insert(host.display().to_string());
+            if kind == PathUse::Executed {
+                usage.executed.insert(host.display().to_string());
+            }
             if self.program.is_none() && (kind == PathUse::Executed || path.contains(".so")) {
                 usage.binaries.insert(host);
             }

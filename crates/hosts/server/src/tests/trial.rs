@@ -320,6 +320,43 @@ fn result_is_cached_until_a_script_changes_and_the_version_covers_it() {
 }
 
 #[test]
+fn cache_covers_the_files_that_were_only_looked_up_or_listed() {
+    let directory = Directory::new();
+    let script = "[ -e {here}/flag ]; [ -s {here}/module.py ]; echo {here}/* {here}/conf.d/*
+                  exec FIXTURE rename";
+    let path = directory.write("cached.toml", &single_node(script));
+    directory.write("module.py", "a = 1");
+    std::fs::create_dir(directory.path().join("conf.d")).unwrap();
+
+    let outdated = || {
+        let mut reason = String::new();
+        let cache = directory.path().join("cache");
+        let result =
+            Server::load(&path).unwrap().try_out_with_progress(Some(&cache), &mut |news| {
+                if let TrialProgress::Outdated(text) = news {
+                    reason = text.to_owned();
+                }
+            });
+        assert!(result.is_ok(), "{result:?}");
+        reason
+    };
+    assert_eq!(outdated(), "");
+
+    directory.write("trace.jsonl", "");
+    assert_eq!(outdated(), "");
+
+    // An edit that keeps the size only shows in the modification time.
+    let module = std::fs::File::open(directory.write("module.py", "a = 2")).unwrap();
+    module.set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert!(outdated().ends_with("/module.py has changed"));
+
+    directory.write("flag", "");
+    assert!(outdated().ends_with("/flag has changed"));
+    directory.write("conf.d/second", "");
+    assert!(outdated().ends_with("/conf.d has changed"));
+}
+
+#[test]
 fn each_equivalent_request_is_checked_and_then_drawn() {
     let with_second = |request: &str| {
         let list = format!(

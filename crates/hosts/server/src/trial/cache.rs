@@ -1,17 +1,20 @@
 //! The cache of successful trials.
 //!
 //! A trial can take minutes, so it is only repeated for a change that could affect it: to the value
-//! of a key, to the contents of a file that it has read, or to the program that a name stands for.
+//! of a key, or to one of the inputs that the traces of its runs would list. Those include the files
+//! that were only looked up. For example, Python doesn't open a module whose cached bytecode has the
+//! module's size and modification time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use crate::calibration::{Calibration, Usage, checksum_of};
+use crate::calibration::{Calibration, checksum_of, program_checksums};
 use crate::description::Description;
+use crate::inputs::{ENTRIES, Inputs, compare, has_contents, is_path};
+use crate::runner::describe_inputs;
 
 /// The running executable, even if a newer build has replaced its file.
 const SQUALL: &str = "/proc/self/exe";
@@ -20,50 +23,16 @@ const SQUALL: &str = "/proc/self/exe";
 const LIMITS: [&str; 3] = ["min-nodes", "max-nodes", "max-value-bytes"];
 
 /// The stored result of a successful trial, with everything that it depends on.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Entry {
     calibration: Calibration,
     has_fixed_addresses: bool,
-    squall: Option<FileState>,
+    /// The checksum of Squall's executable.
+    squall: Option<u32>,
     /// A checksum of the value of each top-level key of the description.
     keys: BTreeMap<String, u32>,
-    /// The programs that the description names.
-    programs: Vec<PathBuf>,
-    /// The location of each program for which a script has searched.
-    searches: BTreeMap<String, Option<PathBuf>>,
-    files: BTreeMap<PathBuf, Option<FileState>>,
-}
-
-/// The contents of a file, with the metadata that saves reading it again.
-#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
-struct FileState {
-    len: u64,
-    modified: Duration,
-    checksum: u32,
-}
-
-impl FileState {
-    /// Returns the state of a readable regular file. It is only read if its metadata is not `known`.
-    fn of(path: &Path, known: Option<FileState>) -> Option<Self> {
-        let metadata = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
-        let len = metadata.len();
-        let modified = metadata.modified().ok()?.duration_since(UNIX_EPOCH).unwrap_or_default();
-
-        let checksum = match known {
-            Some(known) if known.len == len && known.modified == modified => known.checksum,
-            // The files in `/proc` claim to be empty, and some of them never end.
-            _ if len == 0 => 0,
-            _ => checksum_of(path).ok()?,
-        };
-        Some(FileState { len, modified, checksum })
-    }
-}
-
-/// Brings the state of a file up to date, and returns whether its contents have changed.
-fn refresh(path: &Path, state: &mut Option<FileState>) -> bool {
-    let old = *state;
-    *state = FileState::of(path, old);
-    old.map(|file| (file.len, file.checksum)) != state.map(|file| (file.len, file.checksum))
+    /// The files and directories that the trial's programs have used.
+    inputs: Inputs,
 }
 
 /// The result of looking for an earlier trial.
@@ -95,25 +64,20 @@ impl<'a> Cache<'a> {
 
     pub(super) fn load(&self) -> Lookup {
         let Ok(bytes) = fs::read(&self.path) else { return Lookup::Missing };
-        let Ok(stored) = serde_json::from_slice::<Entry>(&bytes) else {
+        let Ok(mut entry) = serde_json::from_slice::<Entry>(&bytes) else {
             return Lookup::Outdated(format!("{} has another format", self.path.display()));
         };
 
-        let mut entry = stored.clone();
-        if let Some(reason) = self.find_change(&mut entry) {
+        if let Some(reason) = self.find_change(&entry) {
             return Lookup::Outdated(reason);
         }
 
-        // With the new modification times, the next command need not read the files again.
-        if entry != stored {
-            let _ = self.write(&entry);
-        }
         entry.calibration.description = Some(self.description.checksum());
         Lookup::Valid(Box::new(entry.calibration))
     }
 
-    /// Describes the first change that invalidates an entry, and updates the states of its files.
-    fn find_change(&self, entry: &mut Entry) -> Option<String> {
+    /// Describes the first change that invalidates an entry.
+    fn find_change(&self, entry: &Entry) -> Option<String> {
         let keys = self.keys();
         let mut names = keys.keys().chain(entry.keys.keys());
         if let Some(key) = names.find(|key| keys.get(*key) != entry.keys.get(*key)) {
@@ -122,33 +86,26 @@ impl<'a> Cache<'a> {
         if entry.has_fixed_addresses != self.has_fixed_addresses {
             return Some("the permission to turn off address randomization has changed".to_owned());
         }
-        if refresh(Path::new(SQUALL), &mut entry.squall) {
+        if entry.squall != checksum_of(Path::new(SQUALL)).ok() {
             return Some("this is another build of Squall".to_owned());
         }
 
-        // Each name must stand for the same program as before.
-        let mut programs = self.description.programs.values();
-        if let Some(program) = programs.find(|program| !entry.programs.contains(program)) {
-            return Some(format!("the description now runs {}", program.display()));
-        }
-        for (name, program) in &entry.searches {
-            if self.locate(name) != *program {
-                return Some(format!("PATH has changed for `{name}`"));
-            }
+        let paths = entry.inputs.iter().map(|(path, facts)| (path.clone(), has_contents(facts)));
+        let now = describe_inputs(self.description, &paths.collect());
+        let layout = &self.description.layout;
+        if let Some(change) = compare(layout, &entry.inputs, &now).first() {
+            return Some(format!("{} has changed", change.name));
         }
 
-        for (file, state) in &mut entry.files {
-            if refresh(file, state) {
-                return Some(format!("{} has changed", file.display()));
-            }
+        // The trial doesn't run every program of the description, such as the previous release.
+        if entry.calibration.programs != program_checksums(self.description) {
+            return Some("a program of the description has changed".to_owned());
         }
-        None
-    }
 
-    /// Returns the path of a program in its real directory. A link in another directory may behave
-    /// differently, as that to Python does in a virtual environment.
-    fn locate(&self, name: &str) -> Option<PathBuf> {
-        Some(self.description.layout.search(name)?.parent()?.canonicalize().ok()?.join(name))
+        // The inputs don't reveal where a program is installed, but the calibration refers to that.
+        let installed: BTreeSet<_> = now.keys().filter_map(|path| layout.host_path(path)).collect();
+        let moved = entry.calibration.binaries.iter().find(|path| !installed.contains(*path));
+        moved.map(|path| format!("the server no longer uses {}", path.display()))
     }
 
     /// Returns checksums of the description's values, which ignore its comments and its layout.
@@ -161,21 +118,33 @@ impl<'a> Cache<'a> {
         sums.collect()
     }
 
-    pub(super) fn store(&self, calibration: &Calibration, usage: &Usage) -> io::Result<()> {
-        let programs = Vec::from_iter(self.description.programs.values().cloned());
-        let used = usage.opened.union(&usage.executed).map(Path::new);
-        let files = used.chain(programs.iter().map(PathBuf::as_path));
+    pub(super) fn store(&self, calibration: &Calibration, inputs: &Inputs) -> io::Result<()> {
+        // The shards of a sweep may share a cache, although their kernels and processors differ.
+        let mut inputs = inputs.clone();
+        inputs.retain(|name, _| is_path(name));
 
-        let searches = usage.searched.iter();
+        for (path, facts) in &mut inputs {
+            if self.is_workspace(path) {
+                facts.retain(|fact| !fact.starts_with(ENTRIES));
+            }
+        }
+
         self.write(&Entry {
             calibration: calibration.clone(),
             has_fixed_addresses: self.has_fixed_addresses,
-            squall: FileState::of(Path::new(SQUALL), None),
+            squall: checksum_of(Path::new(SQUALL)).ok(),
             keys: self.keys(),
-            programs: programs.clone(),
-            searches: searches.map(|name| (name.to_owned(), self.locate(name))).collect(),
-            files: files.map(|file| (file.to_owned(), FileState::of(file, None))).collect(),
+            inputs,
         })
+    }
+
+    /// Returns whether a `path` of the simulation is the description's directory or the working
+    /// directory. Python lists the directory of its script, and no new trace or report in there should
+    /// repeat the trial.
+    fn is_workspace(&self, path: &str) -> bool {
+        let layout = &self.description.layout;
+        let Some(host) = layout.host_path(path) else { return false };
+        host == layout.here || std::env::current_dir().is_ok_and(|current| host == current)
     }
 
     /// Replaces the stored entry atomically, because other processes may be reading it.

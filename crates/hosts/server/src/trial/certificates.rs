@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use base64::Engine as _;
@@ -14,7 +14,7 @@ use der::{Decode as _, SliceReader, Tag, Tagged as _};
 use squall_system::Nanos;
 use squall_system::options::SECOND;
 
-use crate::calibration::{DEFAULT_EPOCH, Usage};
+use crate::calibration::DEFAULT_EPOCH;
 
 const MINUTE: u64 = 60;
 const HOUR: u64 = 60 * MINUTE;
@@ -31,13 +31,12 @@ const MAX_CHAIN: usize = 8;
 /// The extensions of encrypted key stores, which are assumed to be valid since they were written.
 const KEY_STORES: [&str; 5] = ["p12", "pfx", "jks", "keystore", "truststore"];
 
-/// Returns the start date for a server that has the text `description` and has read the files in
-/// `usage`. That is the default date, unless it suits fewer of the certificates than another.
-pub(super) fn start_date(description: &str, usage: &Usage) -> Nanos {
-    let is_authority = |path: &&String| path.starts_with("/usr/share/ca-certificates/");
-    let files = usage.opened.iter().filter(|path| !is_authority(path));
+/// Returns the start date for a server that has the text `description` and has read these `files`.
+/// That is the default date, unless it suits fewer of the certificates than another.
+pub(super) fn start_date(description: &str, files: &[PathBuf]) -> Nanos {
+    let files = files.iter().filter(|path| !path.starts_with("/usr/share/ca-certificates"));
     let mut periods = validities(description.as_bytes());
-    periods.extend(files.flat_map(|path| file_validities(Path::new(path)).unwrap_or_default()));
+    periods.extend(files.flat_map(|path| file_validities(path).unwrap_or_default()));
 
     let newest = periods.iter().map(|period| period.start).max().unwrap_or(0);
     let candidates =
@@ -112,7 +111,7 @@ mod tests {
 
     #[test]
     fn run_starts_while_the_certificates_are_valid() {
-        let date = |text: &str| start_date(text, &Usage::default()) / SECOND;
+        let date = |text: &str| start_date(text, &[]) / SECOND;
         assert_eq!(date(""), DEFAULT_EPOCH / SECOND);
         assert_eq!(date(&pem("260101000000Z", "360101000000Z")), DEFAULT_EPOCH / SECOND);
         // These are 2028-03-02T00:00:00Z and 2026-06-01T10:21:00Z.
