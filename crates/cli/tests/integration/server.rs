@@ -153,6 +153,38 @@ fn failed_trial_prints_its_log_and_saves_a_trace() {
 }
 
 #[test]
+fn stall_in_the_trial_shows_the_states_of_the_nodes_and_blames_nobody() {
+    // Each node commits two entries, but applies only the first, and never becomes ready.
+    let tmp = TestDir::empty("server-trial-stall");
+    tmp.write(
+        "server.sh",
+        r#"report() { echo "{\"raft\":{$1}}" >> $SQUALL_RAFT_EVENTS; }
+        report '"role":{"role":"candidate","term":7,"leader":0}'
+        report '"commit":{"index":2}'
+        report '"apply":{"index":1}'
+        sleep 999"#,
+    );
+    tmp.write(
+        "sh.toml",
+        "command = ['sh', '{here}/server.sh']\nelection-timeout = '100ms'\nsettle = '2s'
+         log.ready = 'ready'\nraft-events = ['role', 'commit', 'apply']",
+    );
+
+    let result = tmp.run(&["run", "steady", "--sut=server:sh.toml"]);
+    assert_eq!(result.code, 2, "{result:?}");
+    let words = result.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
+    for part in [
+        "either the description or the server may be at fault",
+        "Timeline",
+        "n1 candidate 7 2 1",
+        "n3 candidate 7 2 1",
+    ] {
+        assert!(words.contains(part), "{part}: {}", result.stderr);
+    }
+    assert!(!words.contains("wait longer"), "{}", result.stderr);
+}
+
+#[test]
 #[expect(clippy::disallowed_methods, reason = "the test signals a real process")]
 fn stuck_trial_logs_at_once_and_shows_its_status_when_interrupted() {
     use std::io::{BufRead, BufReader};
@@ -313,6 +345,7 @@ fn stall_shows_the_stacks_without_changing_the_run() {
     // The run is verified by another one, which takes no stacks.
     let result = tmp.run(&["run", "s.toml", "--sut=server:sh.toml", "--seed=1", "--trace=t.jsonl"]);
     assert!(result.code == 100 && result.stdout.contains("liveness/not-ready"), "{result:?}");
+    assert!(result.stderr.contains("kv.Log.open"), "the trial has stalled too: {result:?}");
     assert!(!result.stdout.contains("sut/halt"), "{result:?}");
 
     let why = tmp.run(&["inspect", "t.jsonl", "--why"]).stdout;

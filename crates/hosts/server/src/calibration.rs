@@ -15,6 +15,7 @@ use crate::description::Description;
 use crate::inputs::{Inputs, has_contents, is_path};
 use crate::layout::Layout;
 use crate::monitor::Clues;
+use crate::stacks::Stacks;
 
 /// The wall-clock time at which a run normally starts: midnight UTC on 1 January 2027. The time of
 /// day in a server's log is thus the virtual time.
@@ -169,6 +170,8 @@ pub(crate) struct Usage {
     pub(crate) spins: BTreeSet<String>,
     /// The clues of the latest run.
     pub(crate) clues: Clues,
+    /// The stacks of the latest run, if it has stalled.
+    pub(crate) stacks: Stacks,
     /// The protocol of each port that has ended a request.
     pub(crate) protocols: BTreeMap<u16, Protocol>,
     /// The files that a server left in its temporary directory, with the start of their contents.

@@ -87,12 +87,12 @@ pub enum Error {
     /// The description has mistakes.
     #[error("{}", .0.render(false))]
     Invalid(Box<squall_scenario::Diagnostics>),
-    /// The server doesn't work even without faults.
-    #[error("{name} does not work as described: {problem}")]
+    /// The server and its description don't work together, even without faults.
+    #[error("the trial of {name} has failed: {problem}")]
     Trial {
         /// The server's name.
         name: String,
-        /// The problem, and what to check.
+        /// The problem, and its evidence.
         problem: String,
         /// The run that has shown the problem.
         run: Box<TrialRun>,

@@ -5,6 +5,7 @@
 //! restarts the cluster, tries each request, and times one failover. The result is a [`Calibration`].
 //!
 //! The trial only rejects a server if it has never worked, or if an observation points to a mistake.
+//! Even then, a wrong address looks just like a broken `Ready` loop, so the error blames nobody.
 //! Any other violation may be a bug, and must not keep the user from finding more. The trial
 //! then carries on, and the failed run becomes one of the [basic tests](Server::basic_tests).
 
@@ -97,7 +98,7 @@ impl Server {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Trial`] if the server doesn't work as described.
+    /// Returns [`Error::Trial`] if the trial fails.
     pub fn try_out_with_progress(
         &self,
         cache: Option<&Path>,
@@ -111,7 +112,7 @@ impl Server {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Trial`] if the server doesn't work as described.
+    /// Returns [`Error::Trial`] if the trial fails.
     pub fn try_out_with_deadline(
         &self,
         deadline: Nanos,
@@ -299,8 +300,9 @@ impl Trial<'_> {
 
         // Learn how a healthy server behaves.
         let clues = std::mem::take(&mut self.survey.borrow_mut().clues);
+        let stacks = std::mem::take(&mut self.survey.borrow_mut().stacks);
         let is_cut_short = self.survey.borrow().has_seen_enough;
-        let run = TrialRun { plan, events, report, clues, server, is_cut_short };
+        let run = TrialRun { plan, events, report, clues, stacks, server, is_cut_short };
         self.calibration.notes.extend(run.kernel_notes().map(str::to_owned));
         if run.violations().is_empty() {
             self.survey.borrow_mut().lines.extend(run.server_lines().map(wording));
@@ -615,7 +617,7 @@ impl Trial<'_> {
         for name in self.description.actions.tasks.keys() {
             if let Some(failure) = run.persistent_failure(name) {
                 let text = format!("[tasks.{name}] did not succeed at any node: {failure}");
-                return Err(Problem::new(text, run));
+                return Err(Problem::new(text, run).with_either_at_fault());
             }
         }
         Ok(run)

@@ -56,7 +56,11 @@ fn assert_found(description: &str, name: &str, expected: &[&str]) {
 
 #[test]
 fn failed_failover_and_crash_in_a_task_are_ordinary_failures() {
-    assert_found(&cluster(), "trial-failover", &["the server may be at fault"]);
+    assert_found(
+        &cluster(),
+        "trial-failover",
+        &["the server may be at fault", "the loss of the leader"],
+    );
 
     let script = "FIXTURE rename & until [ -e store ] && grep -q boom store; do sleep 0.3; done";
     let text = single_node(script) + "tasks.kill.request = 'PUT /boom/1'\nsettle = '2s'";

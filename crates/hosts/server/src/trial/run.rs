@@ -14,6 +14,7 @@ use crate::calibration::{Protocol, Survey};
 use crate::description::{Description, Interface};
 use crate::monitor::{Clues, machine_name};
 use crate::operations::{Meaning, table_name};
+use crate::stacks::Stacks;
 use crate::{ENDED_EARLY, Error, NOTE_PROGRAM, Server};
 
 /// The number of lines of a log that an error shows.
@@ -31,6 +32,7 @@ pub struct TrialRun {
     /// The result of the run.
     pub report: RunReport,
     pub(super) clues: Clues,
+    pub(super) stacks: Stacks,
     /// The server with the calibration that the run has had.
     pub(super) server: Server,
     pub(super) is_cut_short: bool,
@@ -60,6 +62,13 @@ pub(super) enum Obstacle {
 }
 
 impl TrialRun {
+    /// Passes the recorded events to `observer` and logs any stacks, as the run itself has done.
+    pub fn play_back(&self, observer: &mut dyn FnMut(&Event)) -> RunReport {
+        self.events.iter().for_each(observer);
+        self.stacks.log();
+        self.report.clone()
+    }
+
     pub(super) fn violations(&self) -> &[Violation] {
         self.report.verdict.violations()
     }
@@ -187,7 +196,7 @@ impl TrialRun {
             return None;
         }
         let faults = faults.join(" and ");
-        Some(format!("a node did not recover from {faults}, so the server may be at fault"))
+        Some(format!("a node did not recover from {faults}"))
     }
 
     /// Returns the last digest of the run, unless it is so long that its event may omit a part.
@@ -312,15 +321,19 @@ impl TrialRun {
             Some(Obstacle::Exit(node, detail)) => {
                 let tier = self.plan.scenario.cluster.tier_of(node);
                 let tier = tier.map(|tier| format!(" ({tier})")).unwrap_or_default();
-                Problem::new(format!("on n{node}{tier}, {detail}"), self).with_log_of(node)
+                // A halt without a violation is a limit of Squall, such as a missing system call.
+                let problem = Problem::new(format!("on n{node}{tier}, {detail}"), self);
+                Problem { may_be_bug: first.is_some(), ..problem }.with_log_of(node)
             }
             Some(Obstacle::Setup(reason)) => {
                 let is_stuck =
                     self.report.verdict.unknown_cause() == Some(UnknownCause::UnfinishedProgram);
                 let problem = Problem::new(reason, self).with_log_of(OPERATOR).with_log_of(1);
-                Problem { is_stuck, ..problem }
+                Problem { is_stuck, may_be_bug: is_stuck, ..problem }
             }
-            Some(Obstacle::Stall(violation)) => explain_stall(description, &violation, self),
+            Some(Obstacle::Stall(violation)) => {
+                explain_stall(description, &violation, self).with_either_at_fault()
+            }
             None => {
                 let first = first.expect("a run without an obstacle has failed a check");
                 if first.is_from(CheckId::Convergence) {
@@ -363,7 +376,7 @@ pub(super) fn failover_time(events: &[Event]) -> Option<Nanos> {
 }
 
 fn explain_stall(description: &Description, violation: &Violation, run: TrialRun) -> Problem {
-    let reason = violation.message.split(", after ").next().unwrap_or_default();
+    let reason = &violation.message;
     if run.persistent_failure("digest").is_some() {
         return Problem::new(format!("{reason}; [digest] has not succeeded at any node"), run);
     }
@@ -424,6 +437,8 @@ pub(super) struct Problem {
     logs: Vec<NodeId>,
     /// Whether the run has timed out, so that its addresses and processes are shown.
     is_stuck: bool,
+    /// Whether the server is as likely to be at fault as its description.
+    may_be_bug: bool,
     pub(super) run: Box<TrialRun>,
 }
 
@@ -435,6 +450,7 @@ impl Problem {
             notes: Vec::new(),
             logs: Vec::new(),
             is_stuck: false,
+            may_be_bug: false,
             run: Box::new(run),
         }
     }
@@ -442,6 +458,12 @@ impl Problem {
     /// Returns whether the run has failed before any write had succeeded.
     pub(super) fn precedes_first_write(&self) -> bool {
         writes(&self.run.events).is_empty()
+    }
+
+    /// Says that the evidence fits a bug in the server as well as a mistake in the description.
+    pub(super) fn with_either_at_fault(mut self) -> Self {
+        self.may_be_bug = true;
+        self
     }
 
     pub(super) fn with_note(mut self, note: &str) -> Self {
@@ -480,8 +502,11 @@ impl Problem {
 
     /// Formats the problem, its evidence and its notes.
     pub(super) fn describe(&self) -> String {
-        let Problem { text, details, notes, logs, is_stuck, run } = self;
+        let Problem { text, details, notes, logs, is_stuck, may_be_bug, run } = self;
         let mut lines = vec![text.clone()];
+        if *may_be_bug {
+            lines.push("either the description or the server may be at fault".to_owned());
+        }
         lines.extend_from_slice(details);
 
         if *is_stuck {

@@ -451,7 +451,7 @@ impl<'a> Script<'a> {
                 }
                 let text = "the server was too slow to complete the trial's operations; check \
                             `election-timeout`";
-                return Err(Problem::new(text, run));
+                return Err(Problem::new(text, run).with_either_at_fault());
             };
 
             if !step.is_wrong(outcome) {
@@ -481,13 +481,13 @@ impl<'a> Script<'a> {
                 Outcome::Failed(_) | Outcome::Unknown(_) => self.describe_failure(step, expected),
             };
             let exchange = run.last_exchange(|other| other == id);
-            return Err(Problem::new(text, run).with_exchange(exchange));
+            return Err(Problem::new(text, run).with_either_at_fault().with_exchange(exchange));
         }
 
         if self.reuses_version(&run) {
             let text = "a key that is deleted and written again gets an earlier {version}, so the \
                         version doesn't identify a value, as [cas] needs if there is a [delete]";
-            return Err(Problem::new(text, run));
+            return Err(Problem::new(text, run).with_either_at_fault());
         }
         Ok(run)
     }

@@ -8,14 +8,15 @@ use std::time::{Duration, Instant};
 
 use squall::Sut;
 use squall::internal::Host;
-use squall::internal::recording::{self, Recording};
+use squall::internal::recording::{self, FailureSummary, Recording};
+use squall_report::StateTable;
 use squall_scenario::{Plan, Scenario};
 use squall_server::{Error, Server, TrialProgress, TrialRun};
 use squall_simulator::RunReport;
 use squall_sweep::RunRecord;
-use squall_sweep::text::advise_longer_deadline;
+use squall_sweep::text::{advise_longer_deadline, format_explain_command};
 use squall_system::Nanos;
-use squall_trace::Event;
+use squall_trace::{CheckId, Event, EventKind, Violation};
 
 use super::{Systems, supervised};
 use crate::execution::{logs, status};
@@ -199,11 +200,44 @@ fn try_out(
         let why = if run.report.verdict.violations().is_empty() { "" } else { " --why" };
         let program = invocation::command_name();
         let mut lines = vec![error.to_string()];
-        lines.extend(advise_on_stall(path, run));
-        lines.push(format!("see more with: {program} inspect {}{why}", trace.display()));
+        lines.extend(describe_stall(run, &trace.explanation));
+        lines.extend(format_states(run));
+
+        // More time only helps a server that is still starting, and a node with a role is past that.
+        if StateTable::after(&run.events).nodes().all(|(_, state)| state.role.is_none()) {
+            lines.extend(advise_on_stall(path, run));
+        }
+        lines.push(format!("see more with: {program} inspect {}{why}", trace.path.display()));
         return Err(CommandError::bad_input(lines.join("\n")));
     }
     Err(CommandError::bad_input(error))
+}
+
+/// Returns the violation with which a run of a trial has stalled, if it has.
+fn stall_of(run: &TrialRun) -> Option<&Violation> {
+    run.report.verdict.violations().iter().find(|found| found.is_from(CheckId::Liveness))
+}
+
+/// Returns the lines that `squall run` would show for a stalled run, or none for any other.
+fn describe_stall(run: &TrialRun, explanation: &FailureSummary) -> Vec<String> {
+    let Some(stall) = stall_of(run) else { return Vec::new() };
+
+    // The explanation is that of the first violation, which may have caused the stall.
+    let mut lines = vec![String::new()];
+    let first = &run.report.verdict.violations()[0];
+    if first != stall {
+        lines.push(format!("the run has also failed with {}: {}", first.label(), first.message));
+    }
+    lines.extend(explanation.lines());
+    lines
+}
+
+/// Formats each node's role, term and indexes at the end of a run, if the server reports Raft events.
+fn format_states(run: &TrialRun) -> Option<String> {
+    if !run.events.iter().any(|event| matches!(event.kind, EventKind::Raft { .. })) {
+        return None;
+    }
+    Some(format!("\n{}", StateTable::after(&run.events).render(run.report.end_time)))
 }
 
 /// Returns the recovery deadline that a run of a trial has missed, if it has stalled.
@@ -255,7 +289,7 @@ fn trial_printer(
                 let trace = save_trace(server, path, &format!("{}-{name}", server.name()), run);
                 let trace = trace.map_err(|error| error.warn()).ok();
                 if signatures.insert(run.report.verdict.violations()[0].signature.clone()) {
-                    report_failure(path, run, evidence, trace.as_deref(), color);
+                    report_failure(path, run, evidence, trace.as_ref(), color);
                 }
                 return;
             }
@@ -290,7 +324,13 @@ fn describe_run(report: &RunReport) -> String {
 
 /// Prints a violation that the trial of the description at `path` has seen, and the command that
 /// explains its `trace`.
-fn report_failure(path: &Path, run: &TrialRun, evidence: &str, trace: Option<&Path>, color: Color) {
+fn report_failure(
+    path: &Path,
+    run: &TrialRun,
+    evidence: &str,
+    trace: Option<&SavedTrace>,
+    color: Color,
+) {
     let name = &run.plan.scenario.name;
     let signature = &run.report.verdict.violations()[0].signature;
     let label = output::label("found", Style::Failure, color.on_stderr());
@@ -298,14 +338,21 @@ fn report_failure(path: &Path, run: &TrialRun, evidence: &str, trace: Option<&Pa
     for line in evidence.lines() {
         output::eprint_line(&format!("          {}", format::wrap_after_label(line)));
     }
-    for line in advise_on_stall(path, run) {
-        output::eprint_line(&format!("          {line}"));
-    }
 
+    // The remaining lines are tables and commands, which must not be wrapped.
+    let squall = invocation::command_name();
+    let mut lines = Vec::new();
+    if let Some(trace) = trace.filter(|_| stall_of(run).is_some()) {
+        lines.extend(describe_stall(run, &trace.explanation));
+        lines.extend(format_states(run));
+    }
+    lines.extend(advise_on_stall(path, run));
+    lines.extend(format_explain_command(&squall, signature));
     if let Some(trace) = trace {
-        let squall = invocation::command_name();
-        let trace = format::quote_path(trace);
-        output::eprint_line(&format!("          {squall} inspect {trace} --why"));
+        lines.push(format!("{squall} inspect {} --why", format::quote_path(&trace.path)));
+    }
+    for line in lines.join("\n").lines() {
+        output::eprint_line(format!("          {line}").trim_end());
     }
 }
 
@@ -316,22 +363,25 @@ pub(crate) fn recall_failures(server: &Server) -> impl Iterator<Item = String> {
     })
 }
 
+/// The trace of one of a trial's runs.
+struct SavedTrace {
+    path: PathBuf,
+    explanation: FailureSummary,
+}
+
 fn save_trace(
     server: &Server,
     description: &Path,
     stem: &str,
     run: &TrialRun,
-) -> Result<PathBuf, CommandError> {
+) -> Result<SavedTrace, CommandError> {
     let mut plan = run.plan.clone();
     plan.scenario.sut = Some(format!("{SERVER_PREFIX}{}", description.display()));
 
     let path = Path::new(TRIALS_DIRECTORY).join(format!("{stem}.jsonl"));
     let header = recording::trace_header(&sut(server, None), &plan, &[]);
-    saved_runs::write_atomically(&path, |out| {
-        Recording::new(&header, None, out, &|observer| {
-            run.events.iter().for_each(observer);
-            run.report.clone()
-        })
+    let recording = saved_runs::write_atomically(&path, |out| {
+        Recording::new(&header, None, out, &|observer| run.play_back(observer))
     })?;
-    Ok(path)
+    Ok(SavedTrace { path, explanation: recording.explanation() })
 }
