@@ -5,7 +5,6 @@
 
 mod check;
 mod completions;
-#[cfg(feature = "hosts")]
 mod conformance;
 mod corpus;
 mod explain;
@@ -38,7 +37,6 @@ use crate::printing::output::{self, Color, CommandError, Format};
 use crate::printing::progress;
 use crate::storage::destination;
 use check::CheckArgs;
-#[cfg(feature = "hosts")]
 use conformance::ConformanceArgs;
 use corpus::CorpusArgs;
 use export::ExportArgs;
@@ -202,7 +200,6 @@ enum Command {
     Init(InitArgs),
     /// Check that a program follows the subprocess protocol
     #[command(args = [color(), hang_limit()])]
-    #[cfg(feature = "hosts")]
     Conformance(ConformanceArgs),
     /// Check a recorded history for linearizability
     #[command(args = [color(), hang_limit(), trust()])]
@@ -270,15 +267,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Debug a failure", &["replay", "inspect", "report", "shrink"]),
     ("Check and keep results", &["check", "export", "corpus"]),
     ("Look things up", &["list", "explain", "schema"]),
-    (
-        "Set up",
-        &[
-            "init",
-            #[cfg(feature = "hosts")]
-            "conformance",
-            "completions",
-        ],
-    ),
+    ("Set up", &["init", "conformance", "completions"]),
 ];
 
 /// Builds the top-level help by hand, because clap can't group subcommands under headings.
@@ -341,7 +330,6 @@ pub(crate) fn dispatch(args: Args, systems: Systems) -> ExitCode {
         error.code
     });
     if code == TestOutcome::Nondeterministic.exit_code() {
-        #[cfg(feature = "hosts")]
         context.systems.explain_nondeterminism();
     }
 
@@ -358,7 +346,6 @@ fn perform(command: Command, context: &Context) -> Result<u8, CommandError> {
         Command::Report(args) => report::report(&args, context),
         Command::Corpus(args) => corpus::corpus(&args, context),
         Command::Init(args) => init::init(args, context),
-        #[cfg(feature = "hosts")]
         Command::Conformance(args) => conformance::conformance(&args, context),
         Command::Check(args) => check::check(&args, context),
         Command::Export(args) => export::export(&args, context),

@@ -11,16 +11,9 @@
 //!
 //! Results go to stdout, and everything else goes to stderr. The book's page on stability says
 //! which commands and formats a script can rely on.
-//!
-//! # Feature flags
-//!
-//! * `hosts`: the binary can also test other programs, with `--sut exec:COMMAND` and
-//!   `--sut server:FILE`. This is off by default, because the stock `squall` binary does that too.
 
 // This crate runs outside the simulation, so it may use files, the environment and the real clock.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, clippy::float_arithmetic)]
-// Some shared code only has callers among the hosts.
-#![cfg_attr(not(feature = "hosts"), allow(unused))]
 
 mod args;
 mod commands;

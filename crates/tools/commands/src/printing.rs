@@ -1,6 +1,5 @@
 //! Terminal output: results, diagnostics and progress.
 
-#[cfg(feature = "hosts")]
 pub(crate) mod cost;
 pub(crate) mod dry_run;
 pub(crate) mod format;

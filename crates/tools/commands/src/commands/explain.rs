@@ -77,9 +77,7 @@ fn bare_name(word: &str, context: &Context) -> Option<String> {
         keys::scenario_key(&format!("node.{word}"), context.systems.declared_options()),
         model.map(|model| format!("{word}: {}\n", model.description())),
         built_in_scenario(word, context),
-        #[cfg(feature = "hosts")]
         basic_test(word),
-        #[cfg(feature = "hosts")]
         description_key(word),
     ];
 
@@ -116,7 +114,6 @@ fn built_in_scenario(word: &str, context: &Context) -> Option<String> {
     Some(format!("{word}: a built-in scenario. {}\n", format::one_line(&about)))
 }
 
-#[cfg(feature = "hosts")]
 fn basic_test(word: &str) -> Option<String> {
     // Numbered tests, such as `settings-2`, share one entry.
     let listed = match word.rsplit_once('-') {
@@ -128,7 +125,6 @@ fn basic_test(word: &str) -> Option<String> {
 }
 
 /// Explains a key of a server description, such as `add` or `log.events`.
-#[cfg(feature = "hosts")]
 fn description_key(path: &str) -> Option<String> {
     let schema = squall_server::description_schema();
     let mut key = &schema;
@@ -399,12 +395,9 @@ mod tests {
         words.extend(CoveragePoint::ALL.iter().map(|point| format!("coverage/{}", point.name())));
         words.extend(exit::EXIT_CODES.iter().map(|exit| exit.code.to_string()));
         words.extend(["S001", "health", "trial"].map(String::from));
-        #[cfg(feature = "hosts")]
-        {
-            words.extend(["previous-command", "log.events", "add.request"].map(String::from));
-            words.extend(["contents", "settings-2"].map(String::from));
-            words.extend(squall_server::BASIC_TESTS.map(|(name, _)| name.to_owned()));
-        }
+        words.extend(["previous-command", "log.events", "add.request"].map(String::from));
+        words.extend(["contents", "settings-2"].map(String::from));
+        words.extend(squall_server::BASIC_TESTS.map(|(name, _)| name.to_owned()));
         assert!(words.len() > 200, "{words:?}");
         for word in words {
             let text =

@@ -221,10 +221,7 @@ fn template_files(
         Template::RaftRsObserver => Ok(vec![file(OBSERVER, include_str!("init/observer.rs"))]),
         Template::Hashicorp => go_files(directory, squall, options),
         Template::Python => python_files(squall, options),
-        #[cfg(feature = "hosts")]
         Template::Server => server_files(squall),
-        #[cfg(not(feature = "hosts"))]
-        Template::Server => Err(crate::input::registry::needs_hosts("--server")),
         Template::Histories => history_check_files(squall),
         Template::Reference => {
             let revision = squall.map(Revision::head_of).transpose()?;
@@ -390,7 +387,6 @@ fn python_files(squall: Option<&str>, options: &[OptionSpec]) -> Result<Files, C
 }
 
 /// Returns the files for `--server`.
-#[cfg(feature = "hosts")]
 fn server_files(squall: Option<&str>) -> Result<Files, CommandError> {
     let schema = format!("{:#}\n", squall_server::description_schema());
     let mut files = vec![

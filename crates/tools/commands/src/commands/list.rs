@@ -53,10 +53,8 @@ pub(crate) enum SchemaFormat {
     /// The JSON summary of a sweep.
     Summary,
     /// One line of the subprocess protocol.
-    #[cfg(feature = "hosts")]
     Protocol,
     /// A server description.
-    #[cfg(feature = "hosts")]
     Server,
 }
 
@@ -223,7 +221,6 @@ fn scenarios(context: &Context) -> String {
     };
     let others = built_in::ALL.iter().map(|(name, _)| *name).filter(|name| !has_topic(name));
     sections.push(("Other", others.map(built_in_row).collect()));
-    #[cfg(feature = "hosts")]
     sections.push((
         "Basic tests of a server binary",
         squall_server::BASIC_TESTS.map(|(name, about)| row(name, about)).concat(),
@@ -255,9 +252,7 @@ pub(crate) fn schema(what: SchemaFormat, context: &Context) -> Result<u8, Comman
         SchemaFormat::Trace => squall_trace::trace_schema(),
         SchemaFormat::Result => squall_sweep::run_record_schema(),
         SchemaFormat::Summary => squall_sweep::summary_schema(),
-        #[cfg(feature = "hosts")]
         SchemaFormat::Protocol => squall_subprocess::protocol_schema(),
-        #[cfg(feature = "hosts")]
         SchemaFormat::Server => squall_server::description_schema(),
     };
 

@@ -12,7 +12,6 @@
 //! A case is run and compared only with its expected verdict. If its own seed doesn't have its bug,
 //! other seeds run too.
 
-#[cfg(feature = "hosts")]
 mod server;
 
 use std::path::{Path, PathBuf};
@@ -30,7 +29,6 @@ use squall_sweep::workers::protocol::Job;
 use squall_system::NodeId;
 use squall_trace::{Event, Question, Status, Tally, TestOutcome, TraceHeader, Verdict};
 
-#[cfg(feature = "hosts")]
 use self::server::Stop;
 use crate::args::OutputArgs;
 use crate::context::Context;
@@ -40,7 +38,6 @@ use crate::execution::logs::{self, LogArgs};
 use crate::execution::{record, rerun};
 use crate::input::find;
 use crate::input::known_failures::{KnownFailureArgs, add_other_bugs};
-#[cfg(feature = "hosts")]
 use crate::input::registry::server::{keeping_data, server_of};
 use crate::input::traces::{self, RecordedRun, ReplayResult};
 use crate::printing::output::{self, Color, CommandError, Format, Style, detail};
@@ -94,7 +91,6 @@ fn parse_machine(text: &str) -> Result<NodeId, &'static str> {
 
 impl ReplayArgs {
     /// Returns the place at which to examine a server whose `run` has these `events`, if there is one.
-    #[cfg(feature = "hosts")]
     fn stop<'a>(
         &self,
         run: &'a PlannedRun,
@@ -110,7 +106,6 @@ impl ReplayArgs {
     fn keep_data(&self, run: &mut PlannedRun) -> Result<(), CommandError> {
         let Some(directory) = &self.keep_data else { return Ok(()) };
 
-        #[cfg(feature = "hosts")]
         if let Some(server) = server_of(&run.sut) {
             run.sut = keeping_data(server, directory)?;
             return Ok(());
@@ -163,7 +158,6 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
 
     let known_failures = args.known_failures.read(context)?;
     let mut recorded = traces::read(&path, context)?;
-    #[cfg(feature = "hosts")]
     if recorded.events.iter().any(server::is_command_start) {
         return Err(CommandError::bad_input(
             "a trace doesn't record the command of --exec; replay the original trace instead",
@@ -175,9 +169,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     // Other seeds must not overwrite the data of the recorded one.
     let sut = recorded.run.sut.clone();
     args.keep_data(&mut recorded.run)?;
-    #[cfg(feature = "hosts")]
     let stop = args.stop(&recorded.run, &recorded.events)?;
-    #[cfg(feature = "hosts")]
     if let (Some(stop), Some(script)) = (&stop, &args.exec)
         && let Some(code) = stop.exec(script)?
     {
@@ -186,7 +178,6 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
 
     let mut result = args.debug(&recorded.run, context, || traces::compare(&recorded, context))?;
     logs::print_backtrace(&result.report);
-    #[cfg(feature = "hosts")]
     match stop {
         Some(stop) if result.difference.is_none() && args.exec.is_none() => stop.write_cores()?,
         Some(_) => {
@@ -390,7 +381,6 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
             );
         }
     }
-    #[cfg(feature = "hosts")]
     match (args.stop(&run, &events)?, &args.exec) {
         (Some(stop), Some(script)) => {
             let code = stop.exec(script)?;

@@ -26,7 +26,6 @@ use crate::execution::logs::{self, LogArgs};
 use crate::execution::signals::Signals;
 use crate::execution::{record, rerun, shrinking};
 use crate::input::known_failures::{KnownFailureArgs, add_other_bugs};
-#[cfg(feature = "hosts")]
 use crate::input::registry::server::{recall_failures, server_of};
 use crate::input::{find, project, trust};
 use crate::printing::output::{self, Color, CommandError, Format, Style};
@@ -122,7 +121,6 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     add_other_bugs(&mut loaded.scenario, args.known_failures.read(context)?);
     let seed = loaded.choose_seed(args.seed.seed);
     let mut run = loaded.plan(seed.value, &overrides);
-    #[cfg(feature = "hosts")]
     if let Some(server) = server_of(&run.sut) {
         for note in server.notes().map(str::to_owned).chain(recall_failures(server)) {
             output::eprint_line(&format!("note: trial: {note}"));
@@ -142,7 +140,6 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
 
     // If the system is a server, measure the real cost of running it.
     let cost = Arc::new(OnceLock::new());
-    #[cfg(feature = "hosts")]
     if let Some(sut) = context.systems.measured_server(&run.plan.scenario, Arc::clone(&cost))? {
         run.sut = sut;
     }

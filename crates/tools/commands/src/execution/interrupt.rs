@@ -71,7 +71,6 @@ fn exit_on_signal(signal: i32) {
         " stopped  by {name}{}; partial files were removed",
         progress::describe()
     ));
-    #[cfg(feature = "hosts")]
     status::server::report_interruption();
     std::process::exit(SIGNAL_EXIT_BASE + signal);
 }

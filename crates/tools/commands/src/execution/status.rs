@@ -1,6 +1,5 @@
 //! The choice of the runs whose status a command shows. Only servers have a status.
 
-#[cfg(feature = "hosts")]
 pub(crate) mod server;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,17 +17,12 @@ pub(crate) enum Scope {
 struct Watched {
     scope: Scope,
     is_in_trial: bool,
-    #[cfg(feature = "hosts")]
     servers: Vec<(squall_server::Monitor, squall::Sut)>,
 }
 
 fn watched() -> MutexGuard<'static, Watched> {
-    static WATCHED: Mutex<Watched> = Mutex::new(Watched {
-        scope: Scope::Nothing,
-        is_in_trial: false,
-        #[cfg(feature = "hosts")]
-        servers: Vec::new(),
-    });
+    static WATCHED: Mutex<Watched> =
+        Mutex::new(Watched { scope: Scope::Nothing, is_in_trial: false, servers: Vec::new() });
     WATCHED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

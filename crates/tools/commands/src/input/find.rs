@@ -8,14 +8,12 @@ use squall::internal::lookup::{self, ScenarioFile};
 use squall::internal::planned_run::PlannedRun;
 use squall::internal::seed::Seed;
 use squall_scenario::{Case, Plan, Scenario};
-#[cfg(feature = "hosts")]
 use squall_server::Server;
 use squall_sweep::{PlannedScenario, SweepPlan};
 use squall_trace::TraceHeader;
 
 use crate::context::Context;
 use crate::input::description_path::{description_path, locate_description};
-#[cfg(feature = "hosts")]
 use crate::input::registry::server::server_of;
 use crate::input::{signatures, trust};
 use crate::printing::invocation;
@@ -70,7 +68,6 @@ pub(crate) fn load_scenario(
     let ScenarioFile { file, bytes, is_built_in } = match ScenarioFile::find(name) {
         Ok(found) => found,
         Err(error) => {
-            #[cfg(feature = "hosts")]
             if let Some(test) = basic_test(name, overrides, context)? {
                 return Ok(test);
             }
@@ -90,7 +87,6 @@ pub(crate) fn load_scenario(
         });
     }
 
-    #[cfg(feature = "hosts")]
     if squall_server::is_description(&bytes) {
         let program = invocation::command_name();
         return Err(CommandError::bad_input(format!(
@@ -121,7 +117,6 @@ fn adapt_to_system(
     overrides: &[(String, String)],
     context: &Context,
 ) -> Result<Option<Vec<u8>>, CommandError> {
-    #[cfg(feature = "hosts")]
     if let Some(server) = selected_server(overrides, context)? {
         let stem = lookup::stem(Path::new(file));
         let adapted = server.adapt_scenario(&stem, &String::from_utf8_lossy(bytes));
@@ -149,7 +144,6 @@ pub(crate) fn is_general_override(key: &str) -> bool {
 }
 
 /// Returns the server that `overrides` select, if they select one.
-#[cfg(feature = "hosts")]
 pub(crate) fn selected_server(
     overrides: &[(String, String)],
     context: &Context,
@@ -165,7 +159,6 @@ pub(crate) fn selected_server(
 
 /// Loads a basic test of the server that `overrides` select, or one of the runs of its trial. Returns
 /// `None` if no server has a test with this name.
-#[cfg(feature = "hosts")]
 pub(crate) fn basic_test(
     name: &str,
     overrides: &[(String, String)],
@@ -242,7 +235,6 @@ pub(crate) fn parse(
         .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
     let sut = select_system(file, bytes, overrides, &mut scenario, context)?;
     validate_check_names(file, bytes, &scenario)?;
-    #[cfg(feature = "hosts")]
     if let Some(server) = server_of(&sut) {
         server.add_themes(&mut scenario, overrides).map_err(CommandError::bad_input)?;
     }
@@ -312,11 +304,8 @@ pub(crate) fn recorded_run(
 
     locate_description(&mut plan.scenario, file);
     context.systems.name_recorded_system(&mut plan.scenario, &header.build.system).map_err(bad)?;
-    #[cfg(feature = "hosts")]
     let sut =
         context.systems.select_recorded(&plan.scenario, header.trial.as_ref(), context.color)?;
-    #[cfg(not(feature = "hosts"))]
-    let sut = context.systems.select(&plan.scenario, context.color)?;
     Ok(PlannedRun { sut, plan, overrides: header.overrides.clone() })
 }
 
@@ -327,7 +316,6 @@ pub(crate) fn planned_scenario(
     context: &Context,
 ) -> Result<LoadedScenario, CommandError> {
     let mut scenario = planned.parse().map_err(CommandError::bad_input)?;
-    #[cfg(feature = "hosts")]
     if let Some(server) = context.systems.server(&scenario, context.color)? {
         server.add_themes(&mut scenario, &plan.set).map_err(CommandError::bad_input)?;
     }
@@ -345,7 +333,6 @@ fn select_system(
     context: &Context,
 ) -> Result<Sut, CommandError> {
     trust::choose_if_tracked(Path::new(file), bytes);
-    #[cfg(feature = "hosts")]
     if let Some(server) = context.systems.server(scenario, context.color)? {
         server.check_scenario(scenario).map_err(CommandError::bad_input)?;
         server.add_tiers(scenario);

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use squall::{InjectedBug, Sut, demo};
 use squall_scenario::Scenario;
-#[cfg(feature = "hosts")]
 use squall_server::Server;
 use squall_sweep::RunRecord;
 use squall_system::{Model, OptionSpec};
@@ -21,9 +20,7 @@ use crate::input::trust::{EXEC_PREFIX, SERVER_PREFIX};
 use crate::printing::output::{Color, CommandError};
 use crate::printing::progress;
 
-#[cfg(feature = "hosts")]
 pub(crate) mod server;
-#[cfg(feature = "hosts")]
 pub(crate) mod subprocess;
 
 /// The systems that the binary includes, and the external ones that a command has loaded.
@@ -36,7 +33,6 @@ pub(crate) struct Systems {
     /// The subprocess adapters, by their command line.
     subprocesses: RefCell<BTreeMap<String, Sut>>,
     /// The servers that have passed their trial, by the path of their description.
-    #[cfg(feature = "hosts")]
     servers: RefCell<BTreeMap<String, Server>>,
     /// The records of the failed runs that this command's trials have printed.
     trial_failures: RefCell<Vec<RunRecord>>,
@@ -59,7 +55,6 @@ impl Systems {
             included: included.into_iter().map(supervised).collect(),
             demo: supervised(demo::sut()),
             subprocesses: RefCell::default(),
-            #[cfg(feature = "hosts")]
             servers: RefCell::default(),
             trial_failures: RefCell::default(),
             has_recorded_server: Cell::new(false),
@@ -134,7 +129,6 @@ impl Systems {
     }
 
     /// Returns the server or the subprocess that the scenario's `sut` key, `name`, selects.
-    #[cfg(feature = "hosts")]
     fn resolve_program(
         &self,
         name: &str,
@@ -152,11 +146,6 @@ impl Systems {
             ));
         }
         self.subprocess(command)?.map_err(CommandError::bad_input)
-    }
-
-    #[cfg(not(feature = "hosts"))]
-    fn resolve_program(&self, name: &str, _: &Scenario, _: Color) -> Result<Sut, CommandError> {
-        Err(needs_hosts(&format!("`{name}`")))
     }
 
     /// Returns the included system with this name, or an error with a suggestion.
@@ -195,15 +184,6 @@ impl Systems {
         }
         Ok(())
     }
-}
-
-/// Returns the error for a `request` that this binary can't serve without the `hosts` feature.
-#[cfg(not(feature = "hosts"))]
-pub(crate) fn needs_hosts(request: &str) -> CommandError {
-    CommandError::bad_input(format!(
-        "{request} needs support for servers and subprocesses, which this binary doesn't include; \
-         use the stock `squall` binary, or enable the `hosts` feature of squall-commands"
-    ))
 }
 
 /// Makes a system report its runs to the supervisor, the progress display and the log printer.

@@ -17,7 +17,6 @@ use crate::context::Context;
 use crate::execution::record;
 use crate::execution::{case, rerun};
 use crate::input::find;
-#[cfg(feature = "hosts")]
 use crate::input::registry::server::server_of;
 use crate::printing::output::{self, CommandError};
 
@@ -72,7 +71,6 @@ impl RecordedRun {
 
     /// Returns the host's inputs that differ in a new run of a server.
     pub(crate) fn changed_inputs(&self, report: &RunReport) -> Vec<ChangedInput> {
-        #[cfg(feature = "hosts")]
         if let Some(server) = server_of(&self.run.sut) {
             return server.changed_inputs(&self.footer, report);
         }

@@ -19,7 +19,6 @@ use crate::exit;
 use crate::input::find::{self, LoadedScenario};
 use crate::input::known_failures::add_other_bugs;
 use crate::input::project;
-#[cfg(feature = "hosts")]
 use crate::input::registry::server::server_of;
 use crate::input::trust::open_regular;
 use crate::printing::output::{self, CommandError};
@@ -122,7 +121,6 @@ pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan,
         entry.program = program_hashes(&scenario);
         entry.basic = planned.len() < basic_count;
 
-        #[cfg(feature = "hosts")]
         if let Some(server) = server_of(&sut).filter(|_| !entry.basic) {
             server.check_previous_release().map_err(CommandError::bad_input)?;
             entry.functions = server.measured_functions(&scenario);
@@ -168,7 +166,6 @@ pub(super) fn outline(what: &PlanContentArgs) -> Result<SweepPlan, CommandError>
 
 /// Loads the basic tests with their names, if this is the default sweep of a server. Any other sweep
 /// only repeats the runs that have failed in the trial, so that it can't pass despite them.
-#[cfg(feature = "hosts")]
 fn basic_tests(
     what: &PlanContentArgs,
     set: &[(String, String)],
@@ -192,15 +189,6 @@ fn basic_tests(
         tests.extend(find::basic_test(&name, set, context)?.map(|test| (name, test)));
     }
     Ok(tests)
-}
-
-#[cfg(not(feature = "hosts"))]
-fn basic_tests(
-    _: &PlanContentArgs,
-    _: &[(String, String)],
-    _: &Context,
-) -> Result<Vec<(String, LoadedScenario)>, CommandError> {
-    Ok(Vec::new())
 }
 
 fn canary(what: &PlanContentArgs, context: &Context) -> Result<PlannedScenario, CommandError> {

@@ -159,7 +159,6 @@ fn publish(
 /// Reports a sweep that has been stopped while it was still being planned, and returns its exit code.
 /// Nothing has run, but the report files of an earlier sweep must not remain.
 pub(super) fn report_without_plan(args: &SweepArgs, stop: &Stop, color: Color) -> u8 {
-    #[cfg(feature = "hosts")]
     status::server::report_interruption();
 
     let plan = match &args.plan {
