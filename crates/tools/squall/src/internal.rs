@@ -12,7 +12,7 @@ pub mod seed;
 pub mod verification;
 
 pub use crate::error::check_setup;
-pub use crate::sut::{Host, Runner};
+pub use crate::sut::Runner;
 
 /// The version and source revision of this crate, such as `0.1.0+2f0c5e1a9d77`.
 pub const VERSION: &str = env!("SQUALL_VERSION");

@@ -23,6 +23,7 @@ use squall::internal::recording;
 use squall::internal::verification::{self, CaseResult};
 use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Case, KnownFailure};
+use squall_server::Server;
 use squall_simulator::operator::{Moment, OPERATOR};
 use squall_sweep::RunRecord;
 use squall_sweep::workers::protocol::Job;
@@ -38,7 +39,7 @@ use crate::execution::logs::{self, LogArgs};
 use crate::execution::{record, rerun};
 use crate::input::find;
 use crate::input::known_failures::{KnownFailureArgs, add_other_bugs};
-use crate::input::registry::server::{keeping_data, server_of};
+use crate::input::registry::server::keeping_data;
 use crate::input::traces::{self, RecordedRun, ReplayResult};
 use crate::printing::output::{self, Color, CommandError, Format, Style, detail};
 use crate::printing::{format, invocation};
@@ -94,19 +95,20 @@ impl ReplayArgs {
     fn stop<'a>(
         &self,
         run: &'a PlannedRun,
+        server: Option<&'a Server>,
         events: &'a [Event],
     ) -> Result<Option<Stop<'a>>, CommandError> {
-        let (Some(moment), Some(server)) = (self.break_at, server_of(&run.sut)) else {
+        let (Some(moment), Some(server)) = (self.break_at, server) else {
             return Ok(None);
         };
         Stop::find(run, server, events, moment, self.on).map(Some)
     }
 
     /// Makes the nodes of `run` keep their data, if that was requested.
-    fn keep_data(&self, run: &mut PlannedRun) -> Result<(), CommandError> {
+    fn keep_data(&self, run: &mut PlannedRun, server: Option<&Server>) -> Result<(), CommandError> {
         let Some(directory) = &self.keep_data else { return Ok(()) };
 
-        if let Some(server) = server_of(&run.sut) {
+        if let Some(server) = server {
             run.sut = keeping_data(server, directory)?;
             return Ok(());
         }
@@ -119,10 +121,11 @@ impl ReplayArgs {
     fn debug<T>(
         &self,
         run: &PlannedRun,
+        server: Option<&Server>,
         context: &Context,
         replay: impl FnOnce() -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
-        let seq = match self.break_at.filter(|_| run.sut.host().is_none()) {
+        let seq = match self.break_at.filter(|_| server.is_none()) {
             None => return logs::printing(replay),
             Some(Moment::Event(seq)) if self.exec.is_none() && self.on.is_none() => seq,
             Some(_) => {
@@ -168,15 +171,17 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
 
     // Other seeds must not overwrite the data of the recorded one.
     let sut = recorded.run.sut.clone();
-    args.keep_data(&mut recorded.run)?;
-    let stop = args.stop(&recorded.run, &recorded.events)?;
+    let server = recorded.server.as_ref();
+    args.keep_data(&mut recorded.run, server)?;
+    let stop = args.stop(&recorded.run, server, &recorded.events)?;
     if let (Some(stop), Some(script)) = (&stop, &args.exec)
         && let Some(code) = stop.exec(script)?
     {
         return Ok(code);
     }
 
-    let mut result = args.debug(&recorded.run, context, || traces::compare(&recorded, context))?;
+    let mut result =
+        args.debug(&recorded.run, server, context, || traces::compare(&recorded, context))?;
     logs::print_backtrace(&result.report);
     match stop {
         Some(stop) if result.difference.is_none() && args.exec.is_none() => stop.write_cores()?,
@@ -364,12 +369,13 @@ fn describe_build_change(recorded: &RecordedRun) -> Option<String> {
 /// Runs a case and prints the result. A failure produces exit code 100 even if it is known or expected.
 fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, CommandError> {
     let (case, mut run) = args.known_failures.load_case(path, context)?;
+    let server = context.systems.server(&case.scenario, context.color)?;
     args.announce(&run, &case.title, context.color);
 
     // A case has no events, so the moment refers to a run on this host, as in `inspect`.
     let saved = run.clone();
     let mut events = Vec::new();
-    if args.break_at.is_some() && run.sut.host().is_some() {
+    if args.break_at.is_some() && server.is_some() {
         let (report, ()) = run.examine_with(|run| {
             events.clear();
             Ok::<_, CommandError>((run.observe(&mut |event| events.push(event.clone())), ()))
@@ -381,7 +387,7 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
             );
         }
     }
-    match (args.stop(&run, &events)?, &args.exec) {
+    match (args.stop(&run, server.as_ref(), &events)?, &args.exec) {
         (Some(stop), Some(script)) => {
             let code = stop.exec(script)?;
             return code.ok_or_else(|| {
@@ -397,10 +403,10 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
 
     // Neither the probes nor the other seeds may overwrite the data of the saved one.
     let mut debugged = run.clone();
-    args.keep_data(&mut debugged)?;
+    args.keep_data(&mut debugged, server.as_ref())?;
     let (report, ()) = run.examine_with(|run| {
         debugged.plan.clone_from(&run.plan);
-        args.debug(&debugged, context, || Ok((debugged.simulate(), ())))
+        args.debug(&debugged, server.as_ref(), context, || Ok((debugged.simulate(), ())))
     })?;
     let mut result = case::judge(&case, &run, report, context)?;
     logs::print_backtrace(&result.report);

@@ -26,7 +26,7 @@ use crate::execution::logs::{self, LogArgs};
 use crate::execution::signals::Signals;
 use crate::execution::{record, rerun, shrinking};
 use crate::input::known_failures::{KnownFailureArgs, add_other_bugs};
-use crate::input::registry::server::{recall_failures, server_of};
+use crate::input::registry::server::recall_failures;
 use crate::input::{find, project, trust};
 use crate::printing::output::{self, Color, CommandError, Format, Style};
 use crate::printing::{dry_run, format, invocation};
@@ -121,8 +121,8 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     add_other_bugs(&mut loaded.scenario, args.known_failures.read(context)?);
     let seed = loaded.choose_seed(args.seed.seed);
     let mut run = loaded.plan(seed.value, &overrides);
-    if let Some(server) = server_of(&run.sut) {
-        for note in server.notes().map(str::to_owned).chain(recall_failures(server)) {
+    if let Some(server) = context.systems.server(&loaded.scenario, context.color)? {
+        for note in server.notes().map(str::to_owned).chain(recall_failures(&server)) {
             output::eprint_line(&format!("note: trial: {note}"));
         }
     }

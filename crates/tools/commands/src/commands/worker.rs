@@ -72,7 +72,7 @@ pub(crate) fn worker(context: &Context) -> Result<u8, CommandError> {
 fn rerun(header: &str, job: Job, context: &Context) -> Result<Reply, CommandError> {
     let line = format!("{header}\n");
     let reader = TraceReader::new(line.as_bytes()).map_err(CommandError::bad_input)?;
-    let run = find::recorded_run(Path::new("stdin"), reader.header(), context)?;
+    let (run, _) = find::recorded_run(Path::new("stdin"), reader.header(), context)?;
     Ok(Reply::Answer(rerun::perform(job, &run, &send)))
 }
 

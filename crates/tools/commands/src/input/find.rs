@@ -14,7 +14,6 @@ use squall_trace::TraceHeader;
 
 use crate::context::Context;
 use crate::input::description_path::{description_path, locate_description};
-use crate::input::registry::server::server_of;
 use crate::input::{signatures, trust};
 use crate::printing::invocation;
 use crate::printing::output::{self, CommandError};
@@ -235,7 +234,7 @@ pub(crate) fn parse(
         .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
     let sut = select_system(file, bytes, overrides, &mut scenario, context)?;
     validate_check_names(file, bytes, &scenario)?;
-    if let Some(server) = server_of(&sut) {
+    if let Some(server) = context.systems.server(&scenario, context.color)? {
         server.add_themes(&mut scenario, overrides).map_err(CommandError::bad_input)?;
     }
 
@@ -291,22 +290,23 @@ pub(crate) fn parse_case(
     Ok((case, run))
 }
 
-/// Reconstructs a run from the header of its trace. `file` is the name to use in error messages.
+/// Reconstructs a run from the header of its trace, and returns it with its server, if it has one.
+/// `file` is the name to use in error messages.
 ///
 /// Fails if this build can't parse the scenario or doesn't include its system under test.
 pub(crate) fn recorded_run(
     file: &Path,
     header: &TraceHeader,
     context: &Context,
-) -> Result<PlannedRun, CommandError> {
+) -> Result<(PlannedRun, Option<Server>), CommandError> {
     let bad = |problem| CommandError::bad_input(format!("{}: line 1: {problem}", file.display()));
     let mut plan = Plan::from_trace_header(header).map_err(|error| bad(error.to_string()))?;
 
     locate_description(&mut plan.scenario, file);
     context.systems.name_recorded_system(&mut plan.scenario, &header.build.system).map_err(bad)?;
-    let sut =
+    let (sut, server) =
         context.systems.select_recorded(&plan.scenario, header.trial.as_ref(), context.color)?;
-    Ok(PlannedRun { sut, plan, overrides: header.overrides.clone() })
+    Ok((PlannedRun { sut, plan, overrides: header.overrides.clone() }, server))
 }
 
 /// Returns a scenario of a sweep plan with its system.

@@ -17,11 +17,11 @@ use crate::context::Context;
 use crate::execution::record;
 use crate::execution::{case, rerun};
 use crate::input::find;
-use crate::input::registry::server::server_of;
 use crate::printing::output::{self, CommandError};
 
 use squall::internal::logging;
 use squall::internal::planned_run::PlannedRun;
+use squall_server::Server;
 use squall_system::diagnostics::{DiagnosticsContext, LogFilter, LogRecord};
 use squall_trace::{Event, Query};
 
@@ -29,6 +29,8 @@ use squall_trace::{Event, Query};
 pub(crate) struct RecordedRun {
     pub(crate) header: TraceHeader,
     pub(crate) run: PlannedRun,
+    /// The server that the run tests, if it tests one.
+    pub(crate) server: Option<Server>,
     pub(crate) footer: TraceFooter,
     /// The event lines, without the header, footer and checkpoints.
     pub(crate) events: Vec<Event>,
@@ -71,7 +73,7 @@ impl RecordedRun {
 
     /// Returns the host's inputs that differ in a new run of a server.
     pub(crate) fn changed_inputs(&self, report: &RunReport) -> Vec<ChangedInput> {
-        if let Some(server) = server_of(&self.run.sut) {
+        if let Some(server) = &self.server {
             return server.changed_inputs(&self.footer, report);
         }
         Vec::new()
@@ -150,7 +152,7 @@ pub(crate) fn record_again(path: &Path, context: &Context) -> Result<bool, Comma
 /// Reads a trace for replay. Fails if it is corrupt or truncated.
 pub(crate) fn read(path: &Path, context: &Context) -> Result<RecordedRun, CommandError> {
     let (LoadedTrace { header, events, footer, .. }, lines) = load(open(path)?, path)?;
-    let run = find::recorded_run(path, &header, context)?;
+    let (run, server) = find::recorded_run(path, &header, context)?;
 
     let footer = footer.ok_or_else(|| {
         let name = path.display();
@@ -159,7 +161,7 @@ pub(crate) fn read(path: &Path, context: &Context) -> Result<RecordedRun, Comman
             "{name}: line {line}: the trace is truncated (its footer is missing)"
         ))
     })?;
-    Ok(RecordedRun { header, run, footer, events })
+    Ok(RecordedRun { header, run, server, footer, events })
 }
 
 fn open(path: &Path) -> Result<File, CommandError> {
@@ -189,7 +191,7 @@ pub(crate) fn compare<'a>(
 ) -> Result<ReplayResult<'a>, CommandError> {
     let mut lines = recorded.events.iter().cloned();
     let mut session = DiagnosticsContext::current();
-    if recorded.run.sut.host().is_some() {
+    if recorded.server.is_some() {
         session = session.with_message_contents();
     }
     let (report, difference) = session.scope(|| recorded.run.compare(&mut lines));
@@ -355,7 +357,7 @@ pub(crate) fn select_logs(
 
     let (session, records) = logging::collecting(Some(filter));
     let run = find::recorded_run(path, &trace.header, context).inspect_err(CommandError::warn).ok();
-    let hash = run.map(|run| session.scope(|| run.simulate()).hash);
+    let hash = run.map(|(run, _)| session.scope(|| run.simulate()).hash);
 
     if hash.is_some() && hash == trace.footer.as_ref().map(|footer| footer.hash) {
         trace.logs = records.try_iter().collect();

@@ -51,7 +51,7 @@ pub fn build_info(sut: &Sut) -> BuildInfo {
 pub fn trace_header(sut: &Sut, plan: &Plan, overrides: &[(String, String)]) -> TraceHeader {
     // A reader of the trace may not have this system, so record the effective cluster size.
     TraceHeader {
-        trial: sut.host().map(|host| host.recorded_trial()),
+        trial: sut.recorded_trial(),
         ..sut.with_minimum_voters(plan).to_trace_header(overrides, build_info(sut))
     }
 }

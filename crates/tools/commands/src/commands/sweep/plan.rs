@@ -19,7 +19,6 @@ use crate::exit;
 use crate::input::find::{self, LoadedScenario};
 use crate::input::known_failures::add_other_bugs;
 use crate::input::project;
-use crate::input::registry::server::server_of;
 use crate::input::trust::open_regular;
 use crate::printing::output::{self, CommandError};
 use crate::printing::{format, invocation};
@@ -121,7 +120,9 @@ pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan,
         entry.program = program_hashes(&scenario);
         entry.basic = planned.len() < basic_count;
 
-        if let Some(server) = server_of(&sut).filter(|_| !entry.basic) {
+        if !entry.basic
+            && let Some(server) = context.systems.server(&scenario, context.color)?
+        {
             server.check_previous_release().map_err(CommandError::bad_input)?;
             entry.functions = server.measured_functions(&scenario);
             entry.trial_notes = server.notes().map(str::to_owned).collect();

@@ -1,13 +1,15 @@
 //! Support for `--sut server:FILE`, which tests an unmodified server binary.
+//!
+//! A [`Sut`] can only run plans. A command that needs more of a server, such as its description or a
+//! core file, gets the [`Server`] for a scenario from [`Systems::server`]. A trace may bring its own
+//! trial, so its server is loaded with it, by [`Systems::select_recorded`].
 
-use std::any::Any;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use squall::Sut;
-use squall::internal::Host;
 use squall::internal::recording::{self, FailureSummary, Recording};
 use squall_report::StateTable;
 use squall_scenario::{Plan, Scenario};
@@ -53,25 +55,29 @@ impl Systems {
         Ok(Some(server))
     }
 
-    /// Returns the system of a trace. A server gets the recorded `trial`, if that still applies.
+    /// Returns the system of a trace, and its server if it has one. A server gets the recorded `trial`,
+    /// if that still applies.
     pub(crate) fn select_recorded(
         &self,
         scenario: &Scenario,
         trial: Option<&serde_json::Value>,
         color: Color,
-    ) -> Result<Sut, CommandError> {
-        let (Some(path), Some(trial)) = (description_path(scenario), trial) else {
-            return self.select(scenario, color);
+    ) -> Result<(Sut, Option<Server>), CommandError> {
+        let mut recorded = None;
+        if let (Some(path), Some(trial)) = (description_path(scenario), trial) {
+            let described = load(path, color)?;
+            recorded = described.with_recorded_trial(trial).map_err(CommandError::bad_input)?;
+        }
+        let Some(server) = recorded else {
+            return Ok((self.select(scenario, color)?, self.server(scenario, color)?));
         };
-        let recorded =
-            load(path, color)?.with_recorded_trial(trial).map_err(CommandError::bad_input)?;
-        let Some(server) = recorded else { return self.select(scenario, color) };
 
         // The record may be forged, so no other file that names the description gets this server.
         self.has_recorded_server.set(true);
-        let sut = sut(&watched(&server), None);
+        let server = watched(&server);
+        let sut = sut(&server, None);
         sut.validate(scenario)?;
-        Ok(sut)
+        Ok((sut, Some(server)))
     }
 
     /// Returns the server that `scenario` selects, as a system that describes the cost of its first run
@@ -131,28 +137,14 @@ fn sut_with(
 ) -> Sut {
     let for_contract = server.clone();
     let for_runs = server.clone();
+    let for_traces = server.clone();
     let sut = Sut::with_runner(
         server.name(),
         &server.version(),
         move |scenario| for_contract.contract(scenario),
         move |plan, observer| run(&for_runs, plan, observer),
     );
-    supervised(sut.with_host(ServerHost(server.clone())))
-}
-
-/// The server behind a [`Sut`].
-struct ServerHost(Server);
-
-impl Host for ServerHost {
-    fn recorded_trial(&self) -> serde_json::Value {
-        self.0.recorded_trial()
-    }
-}
-
-/// Returns the server that `sut` runs, if it is one.
-pub(crate) fn server_of(sut: &Sut) -> Option<&Server> {
-    let host: &dyn Any = sut.host()?;
-    host.downcast_ref().map(|ServerHost(server)| server)
+    supervised(sut.with_recorded_trial(move || for_traces.recorded_trial()))
 }
 
 /// Reads a description, if the user has chosen it.
