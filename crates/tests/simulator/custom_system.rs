@@ -31,7 +31,7 @@ fn double_run_finds_first_nondeterministic_event() {
     simulate::<Keeper>(&plan, &options, &mut |event| events.push(event.clone()));
 
     let (_, divergence) = first_divergence(&mut events.into_iter(), |observer| {
-        simulate::<Keeper>(&plan, &options, observer)
+        simulate::<Keeper>(&plan, &options, observer).into()
     });
     let divergence = divergence.expect("the runs differ");
     let (first, second) = (divergence.first.unwrap(), divergence.second.unwrap());

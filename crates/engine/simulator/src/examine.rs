@@ -20,8 +20,8 @@ use std::borrow::Cow;
 use squall_scenario::Plan;
 use squall_trace::{CheckId, Excuse, Status, UnknownCause, Verdict};
 
-use crate::RunReport;
 use crate::suspect::{Suspect, SuspectKind};
+use crate::{Provisional, RunReport};
 
 const NOT_DETERMINISTIC: &str =
     "the run had to be repeated, which produced different events: the system is not deterministic";
@@ -41,8 +41,11 @@ pub struct Examination<'a> {
 /// A known failure doesn't end the examination, because a later suspect may reveal a new one. Nor does
 /// a new stall at the end of `plan`, because a suspect shows it sooner and closer to its cause. If all
 /// probes pass, the report is that of `plan`, together with the exemptions that they have needed.
-pub fn examine(plan: &Plan, mut simulate: impl FnMut(&Plan) -> RunReport) -> Examination<'_> {
-    let mut simulate = |plan: &Plan| confirm_setup_error(|| simulate(plan));
+pub fn examine<R: Into<Provisional>>(
+    plan: &Plan,
+    mut simulate: impl FnMut(&Plan) -> R,
+) -> Examination<'_> {
+    let mut simulate = |plan: &Plan| confirm_setup_error(|| simulate(plan).into()).into_unchecked();
 
     let mut result = Examination { plan: Cow::Borrowed(plan), report: simulate(plan) };
     if Severity::of(&result.report.verdict) == Severity::Failure {
@@ -87,9 +90,9 @@ pub fn examine(plan: &Plan, mut simulate: impl FnMut(&Plan) -> RunReport) -> Exa
 /// Most setup errors are as repeatable as any other event. But the host can also cause one, for example
 /// by killing a node's process for lack of memory. That says nothing about the seed, so the error only
 /// counts if it happens again.
-pub fn confirm_setup_error(mut simulate: impl FnMut() -> RunReport) -> RunReport {
-    let report = simulate();
-    if report.setup_error.is_some() { simulate() } else { report }
+pub fn confirm_setup_error(mut simulate: impl FnMut() -> Provisional) -> Provisional {
+    let first = simulate();
+    if first.has_setup_error() { simulate() } else { first }
 }
 
 /// The precedence of a verdict over those of the other simulations, from lowest to highest.

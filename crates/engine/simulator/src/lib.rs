@@ -33,6 +33,7 @@ mod nemesis;
 pub mod operator;
 mod plan;
 mod protocol;
+mod provisional;
 mod recorder;
 mod run;
 pub mod shrink;
@@ -47,6 +48,7 @@ pub use nemesis::{UNRECOGNIZED_ERROR, describe_admin_request, resolve_target, un
 pub use plan::contract::{EffectivePlan, UnsupportedFeature};
 pub use plan::{PlannedOp, build_plan, planned_operations};
 pub use protocol::check_raft_event;
+pub use provisional::Provisional;
 pub use recorder::checks::{all_checks, all_signatures, check_events};
 pub use recorder::counters::Counters;
 pub use recorder::missed::{MissedFault, MissedOperation};

@@ -44,10 +44,10 @@ use crate::cluster::Cluster;
 use crate::erased::{erase, erase_operator};
 use crate::nemesis::{Injector, Nemesis, backup_times};
 use crate::operator::{OPERATOR, Operator, OperatorContext, Reporter};
-use crate::plan;
 use crate::plan::contract::EffectivePlan;
 use crate::world::phase::Phase;
 use crate::world::{RunReport, ScheduledEvent, World, split_request_id};
+use crate::{Provisional, plan};
 
 /// The interval between liveness checks during the fault phase.
 const LIVENESS_CHECK_INTERVAL: Nanos = 50_000_000;
@@ -390,11 +390,11 @@ pub struct RunDivergence {
 /// Like the run hash, the comparison ignores text that may contain addresses or process IDs.
 pub fn first_divergence(
     earlier: &mut dyn Iterator<Item = Event>,
-    run: impl FnOnce(&mut dyn FnMut(&Event)) -> RunReport,
-) -> (RunReport, Option<RunDivergence>) {
+    run: impl FnOnce(&mut dyn FnMut(&Event)) -> Provisional,
+) -> (Provisional, Option<RunDivergence>) {
     // Compare the runs event by event, until they first differ.
     let mut divergence = None;
-    let report = run(&mut |event| {
+    let simulated = run(&mut |event| {
         if divergence.is_none() {
             divergence = compare_events(event.seq, event.at, earlier.next(), Some(event));
         }
@@ -402,9 +402,10 @@ pub fn first_divergence(
 
     // The earlier run may have had more events.
     if divergence.is_none() {
-        divergence = compare_events(report.events, report.end_time, earlier.next(), None);
+        divergence =
+            compare_events(simulated.event_count(), simulated.end_time(), earlier.next(), None);
     }
-    (report, divergence)
+    (simulated, divergence)
 }
 
 /// Returns a divergence if two runs differ at the event `seq`. A run that has ended has no event.

@@ -5,12 +5,12 @@ use std::io::{self, Write};
 use std::sync::OnceLock;
 
 use squall_report::{ReportInput, SuggestedCommands};
-use squall_simulator::{LivenessNote, RunDivergence, RunReport};
+use squall_simulator::{LivenessNote, RunDivergence, RunReport, first_divergence};
 use squall_system::diagnostics::{LogFilter, LogRecord};
 
 use crate::internal::logging;
 use crate::internal::planned_run::PlannedRun;
-use crate::internal::recording::Recording;
+use crate::internal::recording::{self, Recording};
 use crate::trace::{Assessment, Counters, CoveragePoint, Event, Excuse, History};
 use crate::{Scenario, Verdict, Violation};
 
@@ -28,7 +28,7 @@ pub struct SimulationReport {
 
 impl SimulationReport {
     pub(crate) fn new(mut run: PlannedRun) -> Self {
-        let report = run.examine();
+        let report = run.run_to_verdict();
         SimulationReport::from_parts(run, report)
     }
 
@@ -177,7 +177,7 @@ impl SimulationReport {
     /// Runs the seed again and passes each event to `observer`. Returns false if the events differ
     /// from those of the original run, which means that the system is nondeterministic.
     pub fn replay(&self, mut observer: impl FnMut(&Event)) -> bool {
-        self.run.observe(&mut observer).hash == self.report.hash
+        self.run.simulate_once(&mut observer).hash() == self.report.hash
     }
 
     /// Runs the seed again and returns the system's `log`, `tracing` and `slog` records that match
@@ -202,8 +202,9 @@ impl SimulationReport {
     pub fn explain(&self) -> Option<String> {
         self.violations().first()?;
 
-        let (rerun, lines) = self.run.explain();
-        let is_same = rerun.hash == self.report.hash;
+        let (rerun, lines) =
+            recording::run_and_explain(|observer| self.run.simulate_once(observer), &|_| {});
+        let is_same = rerun.hash() == self.report.hash;
         Some(if is_same { lines.lines().join("\n") } else { self.nondeterminism_message() })
     }
 
@@ -211,7 +212,7 @@ impl SimulationReport {
     pub(crate) fn divergence(&self) -> Option<RunDivergence> {
         let mut events = Vec::new();
         self.replay(|event| events.push(event.clone()));
-        self.run.compare(&mut events.into_iter()).1
+        first_divergence(&mut events.into_iter(), |observer| self.run.simulate_once(observer)).1
     }
 
     fn nondeterminism_message(&self) -> String {
@@ -227,8 +228,10 @@ impl SimulationReport {
     /// which case the trace that was written is of a different run and should be discarded.
     pub fn write_trace(&self, out: impl Write) -> io::Result<()> {
         let logs = logging::filter_from_env().ok().flatten();
-        let rerun = self.run.record(logs.as_ref(), out)?;
-        match rerun.report.hash == self.report.hash {
+        let rerun = Recording::new(&self.run.header(), logs.as_ref(), out, &|observer| {
+            self.run.simulate_once(observer)
+        })?;
+        match rerun.result.hash() == self.report.hash {
             true => Ok(()),
             false => Err(io::Error::other(self.nondeterminism_message())),
         }

@@ -126,7 +126,9 @@ fn check(run: &PlannedRun) -> Result<RunReport, String> {
     });
 
     let mut events = Vec::new();
-    let report = session.scope(|| run.observe(&mut |event| events.push(event.clone())));
+    let result = session.scope(|| run.simulate_once(&mut |event| events.push(event.clone())));
+    // Only the adapter is tested here, so it doesn't matter whether its Raft was stuck.
+    let report = result.into_unchecked();
 
     if let Verdict::Fail(violations) = &report.verdict
         && let Some(violation) = violations.iter().find(|found| is_adapter_bug(found))
@@ -142,7 +144,10 @@ fn check(run: &PlannedRun) -> Result<RunReport, String> {
         return Err(text);
     }
 
-    if let (_, Some(divergence)) = run.compare(&mut events.into_iter()) {
+    let (_, divergence) = squall_simulator::first_divergence(&mut events.into_iter(), |observer| {
+        run.simulate_once(observer)
+    });
+    if let Some(divergence) = divergence {
         return Err(format!(
             "the program is nondeterministic; it must use `now` as its only clock and \
                  `seed` as its only source of randomness\n{}",

@@ -302,7 +302,7 @@ fn case_from_trace(
         None => reason,
     };
 
-    let report = run.report();
+    let report = run.clone().run_to_verdict();
     let recorded = case::recording(&run.sut, report.hash, report.events);
     let mut case =
         Case::from_run(title, expect, &plan.scenario, (plan.seed, &plan.faults), recorded);
@@ -321,7 +321,8 @@ fn relax_deadline(case: &mut Case, run: &PlannedRun) {
     }
 
     let stalls = |run: &PlannedRun| {
-        run.report().verdict.signature().map(SignaturePattern::from).as_ref() == signature
+        run.clone().run_to_verdict().verdict.signature().map(SignaturePattern::from).as_ref()
+            == signature
     };
     let mut patient = run.clone();
     if shrink::reset_short_deadline(&mut patient.plan.scenario)
@@ -355,7 +356,7 @@ fn case_from_case(
         case.title.clone_from(title);
     }
 
-    let report = PlannedRun::new(&run.sut, &case.scenario, case.seed, &[]).report();
+    let report = PlannedRun::new(&run.sut, &case.scenario, case.seed, &[]).run_to_verdict();
     case::list_other_failures(&mut case, &run.sut, report);
     Ok((case, run.sut))
 }
@@ -659,7 +660,7 @@ fn verify_trace(
     context: &Context,
 ) -> Result<VerifiedFile, CommandError> {
     let recorded = traces::read(path, context)?;
-    let result = traces::compare(&recorded, context)?;
+    let result = traces::judge(&recorded, &recorded.run.sut, traces::replay(&recorded), context)?;
 
     // A reference trace must keep its events, so it isn't enough that it still fails.
     let has_moved =

@@ -26,7 +26,7 @@ fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
 pub(crate) fn print_hashes(args: &HashArgs, context: &Context) -> Result<u8, CommandError> {
     let loaded = find::load_scenario(&args.scenario, &[], context)?;
     for seed in args.seeds.0..args.seeds.1 {
-        let report = loaded.plan(seed, &[]).report();
+        let report = loaded.plan(seed, &[]).run_to_verdict();
         output::print_result(&format!("{seed} {:016x}\n", report.hash))?;
     }
     Ok(exit::PASS)

@@ -169,7 +169,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     let events = format::format_count(recorded.footer.events, "event", "events");
     args.announce(&recorded.run, &events, context.color);
 
-    // Other seeds must not overwrite the data of the recorded one.
+    // Further simulations must not overwrite the data of the recorded one.
     let sut = recorded.run.sut.clone();
     let server = recorded.server.as_ref();
     args.keep_data(&mut recorded.run, server)?;
@@ -180,8 +180,8 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
         return Ok(code);
     }
 
-    let mut result =
-        args.debug(&recorded.run, server, context, || traces::compare(&recorded, context))?;
+    let replayed = args.debug(&recorded.run, server, context, || Ok(traces::replay(&recorded)))?;
+    let mut result = traces::judge(&recorded, &sut, replayed, context)?;
     logs::print_backtrace(&result.report);
     match stop {
         Some(stop) if result.difference.is_none() && args.exec.is_none() => stop.write_cores()?,
@@ -219,7 +219,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     if result.difference.is_some() {
         let run = match &verified {
             Some(CaseResult { failed: Some(failed), .. }) => &failed.run,
-            _ => &recorded.run,
+            _ => &result.run,
         };
         match record::run_traced_to_file(Path::new(DIVERGED_TRACE), run) {
             Ok(_) => text += &detail("new trace", DIVERGED_TRACE),
@@ -249,7 +249,7 @@ fn verify_failure(
     let mut saved = PlannedRun::new(sut, &case.scenario, case.seed, &[]);
     add_other_bugs(&mut saved.plan.scenario, known_failures);
 
-    case::verify(case, &saved, CaseResult::new(case, saved.report()), context)
+    case::verify(case, &saved, CaseResult::new(case, saved.clone().run_to_verdict()), context)
 }
 
 /// Describes the search of other seeds for the failure that a trace `was` recorded with.
@@ -274,7 +274,7 @@ fn next_command(result: &CaseResult) -> Option<String> {
 
 impl ReplayResult<'_> {
     fn to_text(&self, verified: Option<&CaseResult>, color: bool) -> String {
-        let ReplayResult { tally, recorded, report, difference } = self;
+        let ReplayResult { tally, recorded, report, difference, .. } = self;
         let outcome = self.outcome();
         let label = output::outcome(outcome, color);
         let was = recorded.footer.signature.as_deref().unwrap_or(&recorded.footer.verdict);
@@ -376,9 +376,9 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
     let saved = run.clone();
     let mut events = Vec::new();
     if args.break_at.is_some() && server.is_some() {
-        let (report, ()) = run.examine_with(|run| {
+        let (report, ()) = run.run_to_verdict_with(|run| {
             events.clear();
-            Ok::<_, CommandError>((run.observe(&mut |event| events.push(event.clone())), ()))
+            Ok::<_, CommandError>((run.simulate_once(&mut |event| events.push(event.clone())), ()))
         })?;
         squall::internal::check_setup(&report)?;
         if !case::hash_change_note(&case, &run.sut, &report).is_empty() {
@@ -404,9 +404,11 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
     // Neither the probes nor the other seeds may overwrite the data of the saved one.
     let mut debugged = run.clone();
     args.keep_data(&mut debugged, server.as_ref())?;
-    let (report, ()) = run.examine_with(|run| {
+    let (report, ()) = run.run_to_verdict_with(|run| {
         debugged.plan.clone_from(&run.plan);
-        args.debug(&debugged, server.as_ref(), context, || Ok((debugged.simulate(), ())))
+        args.debug(&debugged, server.as_ref(), context, || {
+            Ok((debugged.simulate_once(&mut |_| {}), ()))
+        })
     })?;
     let mut result = case::judge(&case, &run, report, context)?;
     logs::print_backtrace(&result.report);

@@ -6,6 +6,7 @@
 
 mod result;
 
+use std::io;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -247,10 +248,12 @@ fn gather_evidence(
         (TraceOutput::SavedRuns, _) | (_, None) => {
             SavedFailure { is_same: true, ..SavedFailure::default() }
         }
-        (TraceOutput::Nowhere, Some(_)) => {
-            let (rerun, explanation) = run.explain();
-            let is_same = rerun.hash == report.hash;
-            SavedFailure { is_same, explanation, trace: None, page: None }
+        (TraceOutput::Nowhere, Some(signature)) => {
+            let rerun =
+                run.record_failure(None, (report.hash, Some(&signature)), || Ok(io::sink()));
+            let Ok(Some((recording, _))) = rerun else { return SavedFailure::default() };
+            let explanation = recording.explanation();
+            SavedFailure { is_same: !recording.has_diverged, explanation, trace: None, page: None }
         }
     }
 }
@@ -291,17 +294,17 @@ fn execute(
 ) -> Result<(RunReport, FailureSummary), CommandError> {
     let simulate = |run: &PlannedRun| {
         let Some(path) = trace else {
-            return Ok((logs::printing(|| run.simulate()), FailureSummary::Empty));
+            return Ok((logs::printing(|| run.simulate_once(&mut |_| {})), FailureSummary::Empty));
         };
         let recording = logs::printing(|| record::run_traced_to_file(path, run))?;
-        Ok((recording.report.clone(), recording.explanation()))
+        Ok((recording.result.clone(), recording.explanation()))
     };
 
     // A trace in a file can be replaced by that of a derived plan, but one in a pipe is final.
     if trace.is_none_or(destination::is_replaceable) {
-        return run.examine_with(simulate);
+        return run.run_to_verdict_with(simulate);
     }
-    let report = run.examine();
+    let report = run.run_to_verdict();
     let (_, explanation) = simulate(run)?;
     Ok((report, explanation))
 }

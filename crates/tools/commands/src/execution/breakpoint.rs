@@ -36,15 +36,15 @@ impl Breakpoint {
         });
 
         let mut found = None;
-        let report = session.scope(|| {
-            run.observe(&mut |event| {
+        let result = session.scope(|| {
+            run.simulate_once(&mut |event| {
                 if event.seq == seq {
                     found = Some(event.clone());
                 }
             })
         });
         let Some(event) = found else {
-            let last = report.events.saturating_sub(1);
+            let last = result.event_count().saturating_sub(1);
             return Err(format!("there is no event {seq}; the last event in this run is {last}"));
         };
 

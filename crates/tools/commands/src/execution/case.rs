@@ -30,7 +30,7 @@ pub(crate) fn run(
     context: &Context,
 ) -> Result<CaseResult, CommandError> {
     let mut run = run.clone();
-    let report = run.examine();
+    let report = run.run_to_verdict();
     judge(case, &run, report, context)
 }
 
@@ -213,7 +213,7 @@ pub(crate) fn list_other_failures(case: &mut Case, sut: &Sut, mut report: RunRep
             break;
         }
         // A run that stops at a violation goes on after a known one, and may then find more.
-        report = PlannedRun::new(sut, &case.scenario, case.seed, &[]).report();
+        report = PlannedRun::new(sut, &case.scenario, case.seed, &[]).run_to_verdict();
     }
 
     case.recorded = Some(recording(sut, report.hash, report.events));
@@ -282,7 +282,7 @@ mod tests {
     fn verdict_is_compared_with_expectation() {
         let text = "about = 'x'\nlimits.duration = '200ms'";
         let scenario = squall_scenario::parse_scenario("x.toml", text, &[]).unwrap();
-        let report = PlannedRun::new(&squall::demo::sut(), &scenario, 0, &[]).report();
+        let report = PlannedRun::new(&squall::demo::sut(), &scenario, 0, &[]).run_to_verdict();
         let compare = |expect: &String, mut verdict| {
             let text = format!(
                 "squall-case = '1.2'\ntitle = 'x'\nseed = 0\nexpect = {{ {expect} }}\n\

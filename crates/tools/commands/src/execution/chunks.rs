@@ -146,7 +146,7 @@ impl<'a> ChunkRunner<'a> {
                 }
                 ChunkSpec::Canary => {
                     let planned = self.canary.plan(seed, &[]);
-                    totals(&planned, &planned.report(), Vec::new())
+                    totals(&planned, &planned.clone().run_to_verdict(), Vec::new())
                 }
             };
             record.push_run(run);
@@ -173,7 +173,7 @@ impl<'a> ChunkRunner<'a> {
             })?;
         let planned = loaded.plan(run.seed, &self.plan.set);
         let Some(directory) = directory.as_ref().map(Path::new) else {
-            return Ok(planned.report().hash == *hash);
+            return Ok(planned.clone().run_to_verdict().hash == *hash);
         };
 
         let page = |&position: &usize| {
@@ -239,17 +239,19 @@ impl<'a> ChunkRunner<'a> {
 
             // The runs of a separate program are slow and may not be repeated, so their events are
             // kept to explain a failure. Keeping those of any other system would slow down every seed.
-            let (report, explanation) = if self.plan.tests_external_program() {
-                let (report, summary) =
-                    recording::run_and_explain(|observer| planned.sut.run(plan, observer), &watch);
-                (report, summary.lines())
+            let (result, explanation) = if self.plan.tests_external_program() {
+                let (result, summary) = recording::run_and_explain(
+                    |observer| planned.sut.simulate_once(plan, observer),
+                    &watch,
+                );
+                (result, summary.lines())
             } else {
-                (planned.sut.run(plan, &mut |_| watch(&[])), Vec::new())
+                (planned.sut.simulate_once(plan, &mut |_| watch(&[])), Vec::new())
             };
 
-            found.extend_from_slice(report.verdict.violations());
-            explanations.insert(report.hash, explanation);
-            report
+            found.extend_from_slice(result.violations());
+            explanations.insert(result.hash(), explanation);
+            result
         });
 
         let explanation = explanations.remove(&examination.report.hash).unwrap_or_default();
@@ -450,11 +452,11 @@ mod tests {
         let scenario = squall_scenario::parse_scenario("x.toml", &text, &[]).unwrap();
         let run = PlannedRun::new(&squall::demo::sut(), &scenario, 1, &[]);
         let mut events = Vec::new();
-        let report = run.observe(&mut |event| events.push(event.clone()));
+        let result = run.simulate_once(&mut |event| events.push(event.clone()));
 
         let prefixes = (0..events.len()).step_by(7).map(|length| &events[..length]);
         let early = prefixes.flat_map(|prefix| check_prefix(&run.sut, &run.plan, prefix));
-        [report.verdict.violations().to_vec(), early.collect()].map(|found| {
+        [result.violations().to_vec(), early.collect()].map(|found| {
             found.iter().map(|found| found.signature.check_name().to_owned()).collect()
         })
     }

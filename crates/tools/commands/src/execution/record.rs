@@ -32,7 +32,7 @@ pub(crate) fn set_log_filter(filter: Option<&LogFilter>) {
 
 /// Simulates `run` and writes its trace to `out`.
 pub(crate) fn run_traced(run: &PlannedRun, out: impl Write) -> std::io::Result<Recording> {
-    run.record(log_filter(), out)
+    Recording::new(&run.header(), log_filter(), out, &|observer| run.simulate_once(observer))
 }
 
 /// Simulates `run` and writes its trace to `path`, which is compressed if its name ends in `.zst`.

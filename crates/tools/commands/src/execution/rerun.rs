@@ -3,9 +3,13 @@
 //! Process-wide state, such as the seeds of hash maps, is the same for all runs in one process, so
 //! only another process can reveal a dependency on it. That process is a worker, as in a sweep.
 
+use std::convert::Infallible;
+
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use squall::internal::planned_run::PlannedRun;
+use squall::internal::recording;
+use squall_simulator::{confirm_setup_error, first_divergence};
 use squall_sweep::Divergence;
 use squall_sweep::workers::Death;
 use squall_sweep::workers::protocol::{Job, Reply, Request};
@@ -20,13 +24,20 @@ use crate::printing::output::CommandError;
 /// passed to `send`.
 pub(crate) fn perform(job: Job, run: &PlannedRun, send: &dyn Fn(Reply)) -> Value {
     match job {
-        Job::Hash => json!(squall_simulator::confirm_setup_error(|| run.simulate()).hash),
+        Job::Hash => json!(confirm_setup_error(|| run.simulate_once(&mut |_| {})).hash()),
         Job::Locate(seq) => json!(Breakpoint::locate(run, seq)),
         Job::Explain => {
-            let (report, explanation) = run.explain();
+            let Ok((report, explanation)) = run.clone().run_to_verdict_with(|run| {
+                let explained =
+                    recording::run_and_explain(|observer| run.simulate_once(observer), &|_| {});
+                Ok::<_, Infallible>(explained)
+            });
             json!(record::of_run(run, &report).with_explanation(explanation.lines()))
         }
-        Job::Events => json!(run.observe(&mut |event| send(Reply::Event(event.to_json()))).hash),
+        Job::Events => {
+            let result = run.simulate_once(&mut |event| send(Reply::Event(event.to_json())));
+            json!(result.hash())
+        }
     }
 }
 
@@ -86,7 +97,9 @@ pub(crate) fn first_difference_from_child(
         Ok(Ok(Reply::Event(line))) => squall_trace::parse_line(&line).ok()?,
         _ => None,
     });
-    Ok(run.compare(&mut events.fuse()).1.map(record::divergence))
+    let (_, divergence) =
+        first_divergence(&mut events.fuse(), |observer| run.simulate_once(observer));
+    Ok(divergence.map(record::divergence))
 }
 
 fn child_error(error: impl std::fmt::Display) -> CommandError {

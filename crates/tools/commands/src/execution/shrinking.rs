@@ -333,7 +333,8 @@ fn run_shrink_candidate(
     plan: &Plan,
     observer: &mut dyn FnMut(&Event),
 ) -> squall_simulator::RunReport {
-    let mut report = failure.sut.run(plan, observer);
+    // A false pass only discards a candidate, so one simulation is enough.
+    let mut report = failure.sut.simulate_once(plan, observer).into_unchecked();
 
     if plan.scenario.cluster.nodes < failure.sut.contract(&plan.scenario).min_voters {
         report.verdict = Verdict::unknown(
@@ -384,7 +385,7 @@ fn failure_of_case(source: &Path, context: &Context) -> Result<FailingRun, Comma
     };
 
     // Shrink a new violation if the case has gained one, and otherwise the one that it expects.
-    let report = run.examine();
+    let report = run.run_to_verdict();
     let violation =
         report.verdict.violations().first().filter(|_| verification::has_bug(&case, &report));
     let Some(signature) = violation.map(|found| found.signature.clone()) else {
@@ -516,7 +517,7 @@ fn save_other_failures(
         let title = format!("{signature}, found while shrinking {}", failure.signature);
         let mut case = candidate_case(failure, &title, signature, candidate);
         let run = PlannedRun::new(&failure.sut, &case.scenario, case.seed, &[]);
-        let report = case::list_other_failures(&mut case, &run.sut, run.report());
+        let report = case::list_other_failures(&mut case, &run.sut, run.clone().run_to_verdict());
         case::drop_unused_known_failures(&mut case, &report);
 
         write(&to, &case, &[])?;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::json;
 use squall_scenario::{Case, Expectation};
-use squall_simulator::RunReport;
+use squall_simulator::{Provisional, RunReport, first_divergence};
 use squall_sweep::{Divergence, RunRecord};
 use squall_trace::text::escape_controls;
 use squall_trace::{
@@ -19,6 +19,7 @@ use crate::execution::{case, rerun};
 use crate::input::find;
 use crate::printing::output::{self, CommandError};
 
+use squall::Sut;
 use squall::internal::logging;
 use squall::internal::planned_run::PlannedRun;
 use squall_server::Server;
@@ -109,6 +110,8 @@ impl RecordedRun {
 pub(crate) struct ReplayResult<'a> {
     pub(crate) tally: Tally,
     pub(crate) recorded: &'a RecordedRun,
+    /// The run that has produced the report.
+    pub(crate) run: PlannedRun,
     pub(crate) report: RunReport,
     pub(crate) difference: Option<Divergence>,
 }
@@ -137,8 +140,8 @@ impl ReplayResult<'_> {
 /// The file is only overwritten if the new run is deterministic, and has the same verdict and
 /// signature as the old one.
 pub(crate) fn record_again(path: &Path, context: &Context) -> Result<bool, CommandError> {
-    let RecordedRun { run, footer, .. } = read(path, context)?;
-    let report = run.simulate();
+    let RecordedRun { mut run, footer, .. } = read(path, context)?;
+    let report = run.run_to_verdict();
     let is_equivalent = footer.verdict == report.verdict.name()
         && footer.signature == report.verdict.signature()
         && rerun::hash_in_child(&run, context)? == report.hash;
@@ -184,18 +187,37 @@ pub(crate) fn load(
     Ok((trace, 1 + events + events / squall_trace::CHECKPOINT_INTERVAL + logs))
 }
 
-/// Reruns the recorded plan and compares the events.
-pub(crate) fn compare<'a>(
-    recorded: &'a RecordedRun,
-    context: &Context,
-) -> Result<ReplayResult<'a>, CommandError> {
-    let mut lines = recorded.events.iter().cloned();
+/// Simulates the recorded plan, and returns the result with its first difference from the trace.
+pub(crate) fn replay(recorded: &RecordedRun) -> (Provisional, Option<Divergence>) {
+    let mut events = recorded.events.iter().cloned();
     let mut session = DiagnosticsContext::current();
     if recorded.server.is_some() {
         session = session.with_message_contents();
     }
-    let (report, difference) = session.scope(|| recorded.run.compare(&mut lines));
-    let difference = difference.map(record::divergence);
+
+    let (result, difference) = session
+        .scope(|| first_divergence(&mut events, |observer| recorded.run.simulate_once(observer)));
+    (result, difference.map(record::divergence))
+}
+
+/// Returns the verdict of a [`replay`], and how it relates to the recorded one. Any further
+/// simulations run on `sut`.
+pub(crate) fn judge<'a>(
+    recorded: &'a RecordedRun,
+    sut: &Sut,
+    (replayed, difference): (Provisional, Option<Divergence>),
+    context: &Context,
+) -> Result<ReplayResult<'a>, CommandError> {
+    // A run with the recorded events has the recorded verdict. Any other run is a new one, in which
+    // the cluster may have been stuck without a violation to show for it.
+    let mut run = recorded.run.clone();
+    let replayed_hash = replayed.hash();
+    let report = if difference.is_some() && replayed.violations().is_empty() {
+        run.sut = sut.clone();
+        run.run_to_verdict()
+    } else {
+        replayed.into_unchecked()
+    };
     if let Err(error) = squall::internal::check_setup(&report) {
         let message = format!("{error}\n{}", recorded.describe_changed_inputs(&report));
         return Err(CommandError::bad_input(message.trim_end()));
@@ -214,11 +236,11 @@ pub(crate) fn compare<'a>(
     // version reveals. Only two fresh runs that differ show nondeterminism.
     let mut tally = Tally::of(&report.verdict);
     if difference.is_some() {
-        let is_repeatable = rerun::hash_in_child(&recorded.run, context)? == report.hash;
+        let is_repeatable = rerun::hash_in_child(&recorded.run, context)? == replayed_hash;
         tally.nondeterministic = u64::from(!is_repeatable);
         tally.not_reproduced = u64::from(!is_same_failure && !recorded.has_panic_moved(&report));
     }
-    Ok(ReplayResult { tally, recorded, report, difference })
+    Ok(ReplayResult { tally, recorded, run, report, difference })
 }
 
 /// Returns whether a run matches its recording except that its panic is on a different source line,
@@ -253,12 +275,13 @@ pub(crate) fn read_with_logs(
     let name = path.display();
     if find::is_case(path)? {
         let (_, mut run) = find::load_case(path, context)?;
-        let examined = run.examine_with(|run| {
+        let examined = run.run_to_verdict_with(|run| {
             let mut events = Vec::new();
             let (session, records) = squall::internal::logging::collecting(filter);
             let session = session.with_message_contents();
-            let report = session.scope(|| run.observe(&mut |event| events.push(event.clone())));
-            Ok((report, (events, records.try_iter().collect())))
+            let result =
+                session.scope(|| run.simulate_once(&mut |event| events.push(event.clone())));
+            Ok((result, (events, records.try_iter().collect())))
         });
         return examined.map(|(_, recorded)| recorded);
     }
@@ -316,9 +339,9 @@ pub(crate) fn record_case(
 ) -> Result<Vec<u8>, CommandError> {
     let (_, mut run) = find::parse_case(name, bytes, &[], context)?;
 
-    let examined = run.examine_with(|run| {
+    let examined = run.run_to_verdict_with(|run| {
         let mut trace = Vec::new();
-        record::run_traced(run, &mut trace).map(|recording| (recording.report, trace))
+        record::run_traced(run, &mut trace).map(|recording| (recording.result, trace))
     });
     let (_, trace) = examined
         .map_err(|error| CommandError::environment(format!("cannot record the trace: {error}")))?;
@@ -357,7 +380,7 @@ pub(crate) fn select_logs(
 
     let (session, records) = logging::collecting(Some(filter));
     let run = find::recorded_run(path, &trace.header, context).inspect_err(CommandError::warn).ok();
-    let hash = run.map(|(run, _)| session.scope(|| run.simulate()).hash);
+    let hash = run.map(|(run, _)| session.scope(|| run.simulate_once(&mut |_| {})).hash());
 
     if hash.is_some() && hash == trace.footer.as_ref().map(|footer| footer.hash) {
         trace.logs = records.try_iter().collect();

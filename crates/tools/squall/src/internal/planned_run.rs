@@ -1,11 +1,10 @@
 //! One seed of a scenario, together with the system that runs it.
 
 use std::borrow::Cow;
-use std::convert::Infallible;
 use std::io::{self, Write};
 
 use squall_scenario::{Plan, Scenario};
-use squall_simulator::{Examination, RunDivergence, RunReport};
+use squall_simulator::{Examination, Provisional, RunReport};
 use squall_system::diagnostics::LogFilter;
 use squall_trace::{Event, Signature, TraceHeader};
 
@@ -15,9 +14,9 @@ use crate::internal::recording::{self, Recording};
 /// Everything that determines a run. Each of the methods that simulate it starts from scratch, so
 /// they all see the same events as long as the system is deterministic.
 ///
-/// A verdict may take [several simulations](squall_simulator::examine()), and come from one with a
-/// derived plan. The methods that examine a run replace its plan with that one, so that a single
-/// simulation repeats the result.
+/// [`run_to_verdict`](Self::run_to_verdict) decides whether the run passes, which may take
+/// [several simulations](squall_simulator::examine()). [`simulate_once`](Self::simulate_once) only
+/// produces the events, so its result is [`Provisional`].
 #[derive(Clone)]
 pub struct PlannedRun {
     /// The system, for which the plan's scenario has passed [`Sut::validate`].
@@ -33,40 +32,40 @@ impl PlannedRun {
         PlannedRun { sut: sut.clone(), plan, overrides: overrides.to_vec() }
     }
 
-    /// Examines the run, and returns its report without the plan that has produced it.
-    pub fn report(&self) -> RunReport {
-        self.clone().examine()
+    /// Simulates the run as often as its verdict needs, and returns the final report.
+    ///
+    /// The verdict may come from a variation of the plan, such as one that stops injecting faults
+    /// during an outage. That then replaces `self.plan`, so that a single simulation repeats the result.
+    pub fn run_to_verdict(&mut self) -> RunReport {
+        let first = self.simulate_once(&mut |_| {});
+        self.reach_verdict(first)
     }
 
-    /// Examines the run, and returns its report.
-    pub fn examine(&mut self) -> RunReport {
-        self.test_suspects(self.simulate())
-    }
-
-    /// Examines the run, and also returns some output of the simulation that has produced the report.
+    /// Like [`run_to_verdict`](Self::run_to_verdict), but also returns some output of the simulation
+    /// that has produced the report, such as its trace.
     ///
     /// `simulate` must simulate the run that it is given. It is called for this run, and a second time
-    /// if the result comes from another simulation, such as that of a derived plan.
-    pub fn examine_with<T, E>(
+    /// if the verdict comes from another simulation.
+    pub fn run_to_verdict_with<T, E>(
         &mut self,
-        mut simulate: impl FnMut(&PlannedRun) -> Result<(RunReport, T), E>,
+        mut simulate: impl FnMut(&PlannedRun) -> Result<(Provisional, T), E>,
     ) -> Result<(RunReport, T), E> {
         let (first, output) = simulate(self)?;
-        let first_hash = first.hash;
+        let first_hash = first.hash();
         let first_plan = self.plan.clone();
 
-        let report = self.test_suspects(first);
+        let report = self.reach_verdict(first);
         if report.hash == first_hash && self.plan == first_plan {
             return Ok((report, output));
         }
         Ok((report, simulate(self)?.1))
     }
 
-    /// Completes the examination of the run, given the report of its `first` simulation.
-    fn test_suspects(&mut self, first: RunReport) -> RunReport {
+    /// Performs the simulations that the verdict needs after the `first` one.
+    fn reach_verdict(&mut self, first: Provisional) -> RunReport {
         let mut first = Some(first);
         let Examination { plan, report } = squall_simulator::examine(&self.plan, |plan| {
-            first.take().unwrap_or_else(|| self.sut.run(plan, &mut |_| {}))
+            first.take().unwrap_or_else(|| self.sut.simulate_once(plan, &mut |_| {}))
         });
 
         if let Cow::Owned(derived) = plan {
@@ -75,43 +74,14 @@ impl PlannedRun {
         report
     }
 
-    /// Simulates the run once, without testing its suspects.
-    pub fn simulate(&self) -> RunReport {
-        self.observe(&mut |_| {})
-    }
-
     /// Simulates the run once, and passes each event to `observer`.
-    pub fn observe(&self, observer: &mut dyn FnMut(&Event)) -> RunReport {
-        self.sut.run(&self.plan, observer)
-    }
-
-    /// Examines the run, and also returns the explanation of its first violation.
-    pub fn explain(&self) -> (RunReport, recording::FailureSummary) {
-        let Ok(result) = self.clone().examine_with(|run| {
-            Ok::<_, Infallible>(recording::run_and_explain(
-                |observer| run.observe(observer),
-                &|_| {},
-            ))
-        });
-        result
-    }
-
-    /// Simulates the run, and also returns its first difference from the `earlier` events.
-    pub fn compare(
-        &self,
-        earlier: &mut dyn Iterator<Item = Event>,
-    ) -> (RunReport, Option<RunDivergence>) {
-        squall_simulator::first_divergence(earlier, |observer| self.observe(observer))
+    pub fn simulate_once(&self, observer: &mut dyn FnMut(&Event)) -> Provisional {
+        self.sut.simulate_once(&self.plan, observer)
     }
 
     /// Returns the header of the run's trace, which is large for a long run.
     pub fn header(&self) -> TraceHeader {
         recording::trace_header(&self.sut, &self.plan, &self.overrides)
-    }
-
-    /// Simulates the run and writes its trace to `out`, with the log records that match `logs`.
-    pub fn record(&self, logs: Option<&LogFilter>, out: impl Write) -> io::Result<Recording> {
-        Recording::new(&self.header(), logs, out, &|observer| self.observe(observer))
     }
 
     /// Reruns a failure to record it, and returns the recording with the writer of its trace.
@@ -129,14 +99,16 @@ impl PlannedRun {
 
         let attempts = if signature.is_some() { MAX_ATTEMPTS } else { 1 };
         for attempt in 0..attempts {
-            let (_, (mut recording, out)) = self.clone().examine_with(|run| {
+            let (_, (mut recording, out)) = self.clone().run_to_verdict_with(|run| {
                 let mut out = create()?;
-                let recording = run.record(logs, &mut out)?;
-                io::Result::Ok((recording.report.clone(), (recording, out)))
+                let recording = Recording::new(&run.header(), logs, &mut out, &|observer| {
+                    run.simulate_once(observer)
+                })?;
+                io::Result::Ok((recording.result.clone(), (recording, out)))
             })?;
 
-            let is_same = recording.report.hash == hash;
-            let violations = recording.report.verdict.violations();
+            let is_same = recording.result.hash() == hash;
+            let violations = recording.result.violations();
             if is_same || violations.iter().any(|found| Some(&found.signature) == signature) {
                 recording.has_diverged = attempt > 0 || !is_same;
                 return Ok(Some((recording, out)));

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use squall_report::why::{ExplainTarget, Explanation, explain_failure};
 use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::Plan;
-use squall_simulator::RunReport;
+use squall_simulator::Provisional;
 use squall_system::diagnostics::{LogFilter, LogRecord};
 use squall_trace::{BuildInfo, Event, LoadedTrace, TraceFooter, TraceHeader, TraceWriter, Verdict};
 
@@ -57,13 +57,13 @@ pub fn trace_header(sut: &Sut, plan: &Plan, overrides: &[(String, String)]) -> T
 }
 
 /// A function that simulates one plan, and passes every event to its argument.
-pub type Simulate<'a> = &'a dyn Fn(&mut dyn FnMut(&Event)) -> RunReport;
+pub type Simulate<'a> = &'a dyn Fn(&mut dyn FnMut(&Event)) -> Provisional;
 
 /// A run whose trace has been written.
 pub struct Recording {
     /// Whether a rerun of a failure had different events.
     pub has_diverged: bool,
-    pub report: RunReport,
+    pub result: Provisional,
     /// The trace, without its events and log records beyond [`MAX_BUFFERED_EVENTS`].
     trace: LoadedTrace,
 }
@@ -104,7 +104,7 @@ impl Recording {
         // An observer can't stop the run, so the first error is kept until the run has ended.
         let mut written = Ok(());
         let mut counts = BTreeMap::new();
-        let report = session.with_message_contents().scope(|| {
+        let result = session.with_message_contents().scope(|| {
             run(&mut |event| {
                 squall_trace::increment_event_count(&mut counts, event);
                 if written.is_ok() {
@@ -115,6 +115,8 @@ impl Recording {
         written?;
         write(None)?;
 
+        // A trace describes a single simulation, and so does the verdict in its footer.
+        let report = result.into_unchecked();
         let reason = match &report.verdict {
             Verdict::Pass => String::new(),
             Verdict::Fail(violations) => violations.first().map_or("", |v| &v.message).to_owned(),
@@ -134,30 +136,30 @@ impl Recording {
         writer.finish(&footer)?;
         trace.footer = Some(footer);
 
-        Ok(Recording { has_diverged: false, report, trace })
+        Ok(Recording { has_diverged: false, result: report.into(), trace })
     }
 
     /// Returns the explanation of the run's first violation.
     pub fn explanation(&self) -> FailureSummary {
-        FailureSummary::new(&self.trace.events, &self.trace.logs, &self.report)
+        FailureSummary::new(&self.trace.events, &self.trace.logs, &self.result)
     }
 
     /// Returns the input for an HTML report, or `None` if the run has too many events.
     pub fn into_report(self, commands: SuggestedCommands) -> Option<ReportInput> {
-        (self.report.events <= MAX_BUFFERED_EVENTS)
+        (self.result.event_count() <= MAX_BUFFERED_EVENTS)
             .then(|| ReportInput::from_trace(self.trace, commands))
     }
 }
 
-/// Performs `run`, and returns its report and the explanation of its first violation.
+/// Performs `run`, and returns its result and the explanation of its first violation.
 /// `watch` is given the events so far after each one.
 pub fn run_and_explain(
-    run: impl FnOnce(&mut dyn FnMut(&Event)) -> RunReport,
+    run: impl FnOnce(&mut dyn FnMut(&Event)) -> Provisional,
     watch: &dyn Fn(&[Event]),
-) -> (RunReport, FailureSummary) {
+) -> (Provisional, FailureSummary) {
     let mut events = Vec::new();
     let (session, records) = logging::collecting(None);
-    let report = session.with_message_contents().scope(|| {
+    let result = session.with_message_contents().scope(|| {
         run(&mut |event| {
             if event.seq < MAX_BUFFERED_EVENTS {
                 events.push(event.clone());
@@ -166,8 +168,8 @@ pub fn run_and_explain(
         })
     });
 
-    let summary = FailureSummary::new(&events, &Vec::from_iter(records.try_iter()), &report);
-    (report, summary)
+    let summary = FailureSummary::new(&events, &Vec::from_iter(records.try_iter()), &result);
+    (result, summary)
 }
 
 /// The explanation of a run's first violation, which can be shortened to fit on a screen.
@@ -185,8 +187,8 @@ impl FailureSummary {
     /// The number of lines in a record or a test's output, which have no screen to fit on.
     const USUAL_LINES: usize = 20;
 
-    fn new(events: &[Event], logs: &[LogRecord], report: &RunReport) -> Self {
-        let Some(signature) = report.verdict.signature() else { return FailureSummary::Empty };
+    fn new(events: &[Event], logs: &[LogRecord], result: &Provisional) -> Self {
+        let Some(signature) = result.signature() else { return FailureSummary::Empty };
         match explain_failure(events, &ExplainTarget::Violation(Some(signature.into()))) {
             Ok(why) => FailureSummary::Explained(Box::new(why.with_logs(logs))),
             Err(_) => FailureSummary::TooLong,

@@ -543,7 +543,7 @@ pub fn measure(
     // Some exemptions apply to the final checks, which a run that stops at its violation skips.
     let mut complete = saved.clone();
     complete.plan.scenario.limits.stop_on_violation = false;
-    failures.extend(Some(complete.report()).filter(|report| has_bug(case, report)));
+    failures.extend(Some(complete.run_to_verdict()).filter(|report| has_bug(case, report)));
 
     // Record the conditions of the failures, so that a later pass can be compared with them.
     rate.actions = failures.iter().map(|report| actions(case, report)).min()?;
@@ -578,7 +578,7 @@ fn sample(
         let seed = saved.plan.seed.wrapping_add(offset);
         let mut run = PlannedRun::new(&saved.sut, scenario, seed, overrides);
         run.plan.scenario.add_known_failures(saved.plan.scenario.known_failures.clone());
-        let report = run.examine();
+        let report = run.run_to_verdict();
         events += report.events;
         Some((run, report))
     })
@@ -603,7 +603,7 @@ mod tests {
             (Verdict::unknown(UnknownCause::RunLimit, ""), TestOutcome::Pass),
             (crash, TestOutcome::Fail),
         ] {
-            let report = RunReport { verdict, ..saved.report() };
+            let report = RunReport { verdict, ..saved.clone().run_to_verdict() };
             let result = CaseResult::new(&case, report);
             assert_eq!(result.verify(&case, &saved, &|_| Err(String::new())).outcome(), expected);
         }
@@ -619,7 +619,11 @@ mod tests {
         let case = squall_scenario::parse_case("x.case.toml", text, &[]).unwrap();
         let saved = PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]);
 
-        let report = RunReport { verdict: Verdict::Pass, missed: Vec::new(), ..saved.report() };
+        let report = RunReport {
+            verdict: Verdict::Pass,
+            missed: Vec::new(),
+            ..saved.clone().run_to_verdict()
+        };
         let result = CaseResult::new(&case, report);
         let result = result.verify(&case, &saved, &|_| Err(String::new()));
         assert_eq!(result.outcome(), TestOutcome::Unknown);
@@ -631,7 +635,8 @@ mod tests {
         let text = "squall-case = '1.2'\ntitle = 'x'\nseed = 1\nlimits.duration = '100ms'\n\
             expect = { verdict = 'fail', signatures = ['sut/panic'] }";
         let case = squall_scenario::parse_case("x.case.toml", text, &[]).unwrap();
-        let mut report = PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]).report();
+        let mut report =
+            PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]).run_to_verdict();
 
         for (kind, health, counts) in [
             ("halt", HealthOutcome::Met, true),
@@ -652,7 +657,8 @@ mod tests {
             cluster = { nodes = 1, clients = 1 }\nexpect = { verdict = 'fail', signatures = ['sut/*'] }\n\
             failure-rate = { failed = 1, seeds = 1, exemptions = ['slow-stop', 'failed-task'] }";
         let case = squall_scenario::parse_case("x.case.toml", text, &[]).unwrap();
-        let mut report = PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]).report();
+        let mut report =
+            PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]).run_to_verdict();
 
         for (exemption, counts) in [
             (Exemption::SlowStop, true),

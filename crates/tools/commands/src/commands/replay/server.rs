@@ -189,7 +189,7 @@ impl<'a> Stop<'a> {
         saved_runs::write_atomically(Path::new(EXEC_TRACE), |out| {
             Recording::new(&self.run.header(), None, out, &|observer| {
                 events.iter().for_each(observer);
-                report.clone()
+                report.clone().into()
             })
         })?;
         print_detail(

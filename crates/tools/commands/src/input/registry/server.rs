@@ -373,7 +373,7 @@ fn save_trace(
     let path = Path::new(TRIALS_DIRECTORY).join(format!("{stem}.jsonl"));
     let header = recording::trace_header(&sut(server, None), &plan, &[]);
     let recording = saved_runs::write_atomically(&path, |out| {
-        Recording::new(&header, None, out, &|observer| run.play_back(observer))
+        Recording::new(&header, None, out, &|observer| run.play_back(observer).into())
     })?;
     Ok(SavedTrace { path, explanation: recording.explanation() })
 }
