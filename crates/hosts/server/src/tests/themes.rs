@@ -1,7 +1,8 @@
 //! Tests of the plans that the default sweep draws.
 
-use squall_scenario::{Fault, JoinAs, Plan, parse_scenario};
+use squall_scenario::{DiskFaultKind, Fault, JoinAs, Plan, parse_scenario};
 use squall_simulator::EffectivePlan;
+use squall_trace::FaultKind;
 
 use super::procedures::{CHANGES, LEARNERS, RECOVERY};
 use super::*;
@@ -42,6 +43,49 @@ fn short_sweep_has_every_theme_that_the_description_allows() {
     let mut scenario = parse_scenario("s", &plain.adapt_scenario("swarm", ""), &flags).unwrap();
     let error = plain.add_themes(&mut scenario, &flags).unwrap_err().to_string();
     assert!(error.contains("no theme `damage`; expected one of mixed, races"), "{error}");
+}
+
+/// The faults that no theme injects, each with the reason.
+const OMITTED_FAULTS: &[(&str, &str)] = &[
+    ("reconfigure", "`membership` makes the same changes, and chooses the nodes during the run"),
+    ("transfer", "a description has no request for it, other than a task"),
+    ("hold", "it delays one packet, which TCP sends again"),
+    ("flap", "TCP turns short cuts into the delays that `links` and `clog` cause"),
+    ("load", "a seed chooses its own load, to limit the number of operations"),
+    ("tick-stall", "Squall can't tell a server's Raft timers from its other timeouts"),
+    ("disk/sync-drops", "a seed spends its few failed syncs on `sync-keeps`"),
+    ("disk/lying-sync", "it breaks Raft's assumption that synced data is durable"),
+    ("disk/misdirect", "`bit-rot` already tests whether a server notices damaged files"),
+    ("disk/unreadable", "`io-error` already fails reads"),
+    ("disk/restore", "Raft doesn't allow a member to return with an older state"),
+    ("admin", "it only occurs in traces"),
+    ("unhealed", "it only occurs in traces"),
+    ("external", "it only occurs in imported histories"),
+];
+
+#[test]
+fn every_fault_is_in_a_theme_or_omitted_for_a_reason() {
+    // Collect the faults of a server with every procedure, and of one that can't restart.
+    let procedures = ["previous-command = ['sh']\n", CHANGES, LEARNERS, RECOVERY].concat();
+    let mut injected = BTreeSet::new();
+    for server in [cluster(&procedures), cluster("volatile = true")] {
+        for planned in swarm_plans(&server, &[], 200).iter().flat_map(|plan| &plan.faults) {
+            injected.insert(planned.fault.kind().name().to_owned());
+            if let Fault::Disk(disk) = &planned.fault {
+                injected.insert(format!("disk/{}", disk.fault.kind.name()));
+            }
+        }
+    }
+
+    let mut missing = BTreeSet::from(FaultKind::ALL.map(|kind| kind.name().to_owned()));
+    missing.extend(DiskFaultKind::ALL.map(|kind| format!("disk/{}", kind.name())));
+    missing.retain(|name| !injected.contains(name));
+
+    let omitted = BTreeSet::from_iter(OMITTED_FAULTS.iter().map(|(name, _)| name.to_string()));
+    assert_eq!(
+        missing, omitted,
+        "each fault must be either in a theme (scenarios/swarm) or in OMITTED_FAULTS"
+    );
 }
 
 #[test]
