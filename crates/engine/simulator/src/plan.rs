@@ -1,5 +1,9 @@
 //! Planning: resolves a scenario's random choices for one seed, before the run starts.
 //!
+//! A scenario file leaves two things to the seed. Each `[[draw]]` entry lists values for some settings,
+//! such as 3 or 5 nodes, of which the seed picks one. Each `[[swarm]]` entry describes a kind of random
+//! fault. The file may also have *scripted* faults and operations, which are the same for every seed.
+//!
 //! # Swarm testing
 //!
 //! Enabling every fault in every run explores surprisingly little, because faults suppress each
@@ -10,13 +14,15 @@
 //! 1. enables the entry with probability `on`,
 //! 2. samples its *knobs*, such as the mean gap between faults or the loss rate, once for the whole
 //!    run, and
-//! 3. samples individual occurrences with those knobs until the fault phase is filled.
+//! 3. samples individual occurrences with those knobs until the time for faults, `limits.duration`,
+//!    is filled.
 //!
 //! With `links = { on = 0.5, every = ["100ms", "4s"], loss = [0.1, 0.3], for = "1s" }`, half of the
 //! seeds have no link faults at all. One of the others might lose 12% of messages every few
 //! seconds, and another 28% almost constantly.
 //!
-//! An entry with `aimed` makes some of its occurrences wait for a protocol event; see [`Aim`].
+//! An entry with `aimed` makes some of its occurrences wait for a critical moment, such as an election,
+//! instead of striking at a random time; see [`Aim`].
 //!
 //! Every entry has its own random streams, keyed by its position, so disabling one entry doesn't
 //! change the faults that the others generate.
@@ -34,17 +40,19 @@ use squall_environment::{KeyedRng, RngStream, StreamKey};
 use squall_history::OpId;
 use squall_scenario::{
     Aim, Crash, CrashMode, CrashPoint, Fault, FaultDistribution, KnobValues, Plan,
-    RandomFaultGenerator, Scenario, ScriptedFault,
+    RandomFaultGenerator, Sampler, Scenario, ScriptedFault,
 };
 use squall_system::{Nanos, NodeSet, Op, ValueAlphabet};
 
 use crate::workload::WorkloadGenerator;
 
-/// The numbers of operations among which a crash inside a storage call chooses. The length of a call is
-/// not known in advance, and most calls are short.
+/// Guesses at the number of disk operations that one call to a node's storage layer performs. A crash
+/// that should interrupt such a call needs one, because the real number is not known in advance. Most
+/// calls are short.
 const CALL_LENGTHS: [u64; 4] = [1, 2, 4, 16];
 
-/// The stream that decides whether a seed is harsh. No scenario has that many `[[draw]]` entries.
+/// The random stream that decides whether a seed takes only the most demanding settings. The streams
+/// of `[[draw]]` entries count up from 0, and never get this far.
 const HARSHNESS: StreamKey = StreamKey::Swarm(u16::MAX as u64 - 1);
 
 /// Creates the plan for one seed: resolves the scenario's `[[draw]]` entries, samples its
@@ -54,16 +62,15 @@ const HARSHNESS: StreamKey = StreamKey::Swarm(u16::MAX as u64 - 1);
 /// others generate.
 #[must_use]
 pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
-    // If the scenario has a sampler, let that complete it for this seed, and plan the result.
     if let Some(sampler) = &scenario.sampler {
-        let mut plan = build_plan(&sampler.complete(scenario, seed), seed);
-        plan.knobs.extend(plan.scenario.theme.iter().map(|theme| (format!("theme={theme}"), 1)));
-        plan.knobs.sort();
-        return plan;
+        return build_plan_with_sampler(scenario, sampler, seed);
     }
 
-    // Choose a value for each option that the scenario leaves to the seed. A harsh seed takes a
-    // hard one wherever it can, because independent draws would hardly ever combine them.
+    // Choose a value for each setting that the scenario leaves to the seed.
+    //
+    // Some bugs need several demanding settings at once, such as tiny messages and frequent snapshots,
+    // which independent choices would hardly ever combine. An entry can therefore mark its last few
+    // values as `harsh`, and half of all seeds choose only among those.
     let rng = KeyedRng::new(seed);
     let is_harsh = rng.stream(HARSHNESS).uniform_below(2) == 0;
     let (scenario, sampled) = scenario.resolve_sampled_options(|entry, choices| {
@@ -73,8 +80,8 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
         first + stream.uniform_below((choices - first) as u64) as usize
     });
 
-    // Take the scripted faults, and add those of each generator that this seed enables. The knobs
-    // record the choices.
+    // Take the scripted faults, and add those of each `[[swarm]]` entry that this seed enables. `knobs`
+    // records the choices, so that a report can show them.
     let mut faults: Vec<ScriptedFault> =
         scenario.faults.iter().flat_map(expand_repetitions).collect();
     let mut knobs: Vec<(String, u64)> = sampled.into_iter().map(|message| (message, 1)).collect();
@@ -92,11 +99,22 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
     knobs.sort();
     faults.sort_by_cached_key(|fault| fault.at);
     for fault in faults.iter_mut().filter(|fault| fault.until.is_some()) {
-        // Without `for`, the fault may last for the whole fault phase.
+        // Without `for`, the fault may last until the time for faults is up.
         fault.duration = fault.duration.min(scenario.limits.duration);
     }
     assign_unique_ids(&mut faults);
     Plan { scenario, seed, faults, knobs }
+}
+
+/// Creates the plan for a scenario whose settings and `[[swarm]]` entries are chosen by code, the
+/// `sampler`. Server binaries have one, because their runs are too slow to leave everything to chance.
+fn build_plan_with_sampler(scenario: &Scenario, sampler: &Sampler, seed: u64) -> Plan {
+    let mut plan = build_plan(&sampler.complete(scenario, seed), seed);
+
+    // The sampler chooses a named group of related faults. Record it with the seed's other choices.
+    plan.knobs.extend(plan.scenario.theme.iter().map(|theme| (format!("theme={theme}"), 1)));
+    plan.knobs.sort();
+    plan
 }
 
 /// Assigns a unique ID to every fault whose ID is missing or duplicates an earlier one.
@@ -121,8 +139,9 @@ pub(crate) fn assign_unique_ids(faults: &mut [ScriptedFault]) {
     }
 }
 
-/// Expands a triggered fault that repeats into one fault per repetition, with the IDs `f1`, `f1-2`
-/// and so on. The repetitions of a fault without an ID have none either.
+/// Expands a fault that follows an event several times, such as "after each of the first three
+/// elections", into one fault per repetition. These get the IDs `f1`, `f1-2` and so on, unless the fault
+/// has no ID.
 fn expand_repetitions(fault: &ScriptedFault) -> Vec<ScriptedFault> {
     let Some(when) = &fault.when else { return vec![fault.clone()] };
 
@@ -204,7 +223,7 @@ pub(crate) fn sample_swarm(
     rng: &KeyedRng,
     scenario: &Scenario,
 ) -> Option<(KnobValues, Vec<ScriptedFault>)> {
-    // Decide whether this seed uses the generator at all.
+    // Decide whether this seed uses the entry at all.
     let mut stream = rng.stream(StreamKey::Nemesis(kind));
     let scaled =
         u64::from(swarm.probability) * u64::from(scenario.budget.swarm_share) / u64::from(MILLION);
@@ -232,8 +251,8 @@ pub(crate) fn sample_swarm(
     let mut faults = Vec::new();
     let mut aim = None;
     loop {
-        // Draw the next occurrence's time and duration. Stop at the end of the fault phase, or at
-        // the generator's limit.
+        // Draw the next occurrence's time and duration. Stop when the time for faults is up, or at
+        // the entry's limit.
         at = match every {
             Some(every) => at + stream.uniform_between(every / 2, every + every / 2).max(1),
             None => 0,
@@ -243,7 +262,7 @@ pub(crate) fn sample_swarm(
             return Some((values, faults));
         }
 
-        // Draw its own parameters, and one of the triggers if there are any.
+        // Draw its own parameters. If it is to wait for an event, draw which one.
         let fault = sample_occurrence(&fault, &mut stream);
         let when = (!swarm.when.is_empty()).then(|| stream.choose(&swarm.when).clone());
         let id = String::new();
@@ -258,14 +277,14 @@ pub(crate) fn sample_swarm(
             fault,
         };
 
-        // Aim some of the occurrences. This uses the knobs' random stream, so that setting `aimed`
-        // doesn't change the others.
+        // Make some of the occurrences wait for a critical moment. This uses another random stream, so
+        // that setting `aimed` doesn't change the other occurrences.
         if knobs.with_probability(swarm.aimed) {
             let aim = aim.get_or_insert_with(|| Aim::sample(&planned.fault, &mut knobs));
             aim.apply(&mut planned, &mut knobs);
         }
 
-        // For a crash inside a storage call, choose the operation at which it strikes.
+        // If a crash is to interrupt a call to the node's storage layer, choose the disk operation.
         if planned.is_inside_call()
             && let Fault::Crash(Crash { point: CrashPoint::Effect { n, .. }, .. }) =
                 &mut planned.fault
@@ -282,7 +301,7 @@ pub(crate) fn sample_swarm(
 
 fn sample_occurrence(fault: &FaultDistribution, stream: &mut RngStream) -> Fault {
     let mut fault = fault.draw(stream);
-    // A graceful stop cannot interrupt an effect.
+    // Unlike a crash, a graceful stop can't strike in the middle of a write or a send.
     if let Fault::Crash(Crash { how: CrashMode::Stop, point, .. }) = &mut fault {
         *point = CrashPoint::Now;
     }

@@ -1,7 +1,8 @@
 //! The main loop of a simulation, and the phases of a run.
 //!
-//! The loop pops the next scheduled event and dispatches it. Each component owns its state and may
-//! only use the components to its right:
+//! The loop takes the next scheduled event from a queue, and hands it to a node, a client or the fault
+//! injector, which is called the *nemesis*, as in Jepsen. Each component owns its state and may only use
+//! the components to its right:
 //!
 //! ```text
 //! simulation -> nemesis -> cluster, clients -> world (event queue, transport, recorder)
@@ -12,17 +13,23 @@
 //! A cluster under attack is allowed to be slow, and lost data may go unnoticed until someone reads
 //! it. A run therefore has two parts:
 //!
-//! 1. In the **fault phase**, clients run the workload while the nemesis injects faults. It may end
-//!    with a [`probe`], in which a quorum must make progress while the other nodes stay faulty.
-//! 2. The [**ending**](ending) heals the faults, and goes through a list of steps that turn latent
-//!    problems into violations.
+//! 1. In the **fault phase**, clients run the workload while faults are injected.
+//! 2. The [**ending**](ending) heals the faults, waits for the cluster to recover, and looks for hidden
+//!    damage, for example by reading every key.
 //!
 //! With `heal = "quorum"`, only a random quorum is healed for that, and the other nodes stay down
 //! or isolated. A membership change left over from the fault phase may later require additional
-//! nodes. These are then healed too, and the deadline restarts.
+//! nodes. These are then healed too, and the cluster gets more time.
 //!
-//! A simulation runs once, forward. If an outage looks like a stall, it only notes a suspect, which
-//! [`examine`](crate::examine()) tests with another simulation.
+//! # Stuck or only slow?
+//!
+//! Healing everything could rescue a cluster that is stuck, and so hide the bug. Between the two parts,
+//! a run may therefore have an experiment, the [**probe**](probe). It gives just a quorum a fast and
+//! reliable network and disks, and leaves the other nodes faulty. That quorum must make progress.
+//!
+//! A later fault, such as a restart, could rescue a stuck cluster too. The simulation therefore notes
+//! the time of each long outage. [`examine`](crate::examine()) then repeats the run up to that time, and
+//! performs the experiment there.
 
 mod ending;
 mod goals;
@@ -34,20 +41,20 @@ mod replicas;
 mod waiting;
 
 use squall_checker::liveness::{Liveness, Outage};
-use squall_environment::StreamKey;
 use squall_scenario::Plan;
 use squall_system::{ClientId, Contract, MemoryLimit, MemoryUsage, Nanos, NodeSet, System};
 use squall_trace::{Event, HealthOutcome, RunHash, Violation};
 
 use crate::client::Client;
 use crate::cluster::Cluster;
-use crate::erased::{erase, erase_operator};
+use crate::erased::erase;
 use crate::nemesis::{Injector, Nemesis, backup_times};
-use crate::operator::{OPERATOR, Operator, OperatorContext, Reporter};
 use crate::plan::contract::EffectivePlan;
 use crate::world::phase::Phase;
 use crate::world::{RunReport, ScheduledEvent, World, split_request_id};
 use crate::{Provisional, plan};
+
+pub use operating::simulate_with_operator;
 
 /// The interval between liveness checks during the fault phase.
 const LIVENESS_CHECK_INTERVAL: Nanos = 50_000_000;
@@ -57,9 +64,11 @@ const PHASE_CHECK_INTERVAL: Nanos = 20_000_000;
 
 /// Simulates a plan on the system `S`, and passes every event to `observer`.
 ///
-/// Faults and settings that the system's contract excludes are skipped and listed in the report. The
-/// report also lists the suspicious outages, so a pass is only final once they have been
-/// [examined](crate::examine()).
+/// Faults and settings that the system doesn't support are skipped and listed in the report.
+///
+/// A pass is [not final](Provisional), because the cluster may have been stuck during an outage that a
+/// later fault ended. To get a verdict, pass this function to [`examine`](crate::examine()), which
+/// repeats the run to find out.
 pub fn simulate<S: System + 'static>(
     plan: &Plan,
     config: &S::Config,
@@ -83,7 +92,7 @@ fn simulate_cluster(
     let mut run = Simulator::new(world, cluster);
     run_event_loop(&mut run);
 
-    // Run the final checks, and reach a verdict.
+    // Run the final checks, such as that of linearizability.
     drop(run.cluster);
     run.world.finish()
 }
@@ -93,6 +102,8 @@ fn run_event_loop(run: &mut Simulator<'_>) {
     // Direct the system's assertion macros to this run.
     squall_assert::AssertionContext::new(run.world.instrumentation.clone()).scope(|| {
         run.begin();
+
+        // With `squall replay --exec`, the user runs a shell command in the middle of the simulation.
         let has_command = run.pending_command().is_some();
 
         // Handle the events in order of time, until the run finishes or exceeds a limit.
@@ -110,31 +121,14 @@ fn run_event_loop(run: &mut Simulator<'_>) {
             }
         }
 
-        // Keep the machines going until any command of `replay --exec` is over.
+        // Keep the machines going until that command is over.
         run.finish_command();
     });
 
-    // Record the last failures of read-only methods, and any obligations that were left unchecked.
+    // Report any panics that the nodes had when asked for their status. If the run was cut short, also
+    // record which of its final checks it didn't get to.
     run.cluster.report_query_failures(&mut run.world);
     run.record_health(HealthOutcome::EndedEarly);
-}
-
-/// Like [`simulate`], for servers that have an [operator](crate::operator).
-///
-/// `deploy` returns the operator, and the configuration of the nodes that it looks after.
-pub fn simulate_with_operator<S: System + 'static>(
-    plan: &Plan,
-    contract: Contract,
-    deploy: impl Fn(OperatorContext) -> (S::Config, Box<dyn Operator<S::Message>>),
-    observer: &mut dyn FnMut(&Event),
-) -> RunReport {
-    let create_cluster = |world: &World<'_>| {
-        let random = Box::new(world.rng.stream(StreamKey::Node { id: OPERATOR, incarnation: 0 }));
-        let reporter = Reporter(world.instrumentation.clone());
-        let (config, operator) = deploy(OperatorContext { random, reporter });
-        Cluster::new(world, erase::<S>(&config), Some(erase_operator::<S>(operator)))
-    };
-    simulate_cluster(plan, contract, &create_cluster, observer)
 }
 
 /// The complete state of a running simulation.
@@ -142,16 +136,26 @@ struct Simulator<'a> {
     world: World<'a>,
     cluster: Cluster,
     clients: Vec<Client>,
+    /// The fault injector.
     nemesis: Nemesis,
+    /// The experiment that tells a stuck cluster from a slow one.
     probe: probe::Probe,
+    /// The progress of repairing the faults.
     healing: healing::Healing,
+    /// The progress of the checks that follow the faults.
     ending: ending::Ending,
+    /// The check that a new member can join an idle cluster.
     joining: joining::Joining,
+    /// The progress of setting up and maintaining a cluster of server binaries. Other systems don't
+    /// need it.
     operating: operating::Operating,
+    /// The check that each replica can serve requests.
     tours: replicas::Tours,
-    /// The outage that made the conditions ideal, until the cluster meets its goal.
+    /// An outage that lasted so long that we made the network and the disks fast and reliable, to see
+    /// whether the cluster recovers then. If it does, this is cleared and reported as a slow recovery.
     eased_outage: Option<Outage>,
-    /// The number of writes that the current wait has sent to let a leader commit its log.
+    /// The number of writes that we have added while waiting for the cluster to catch up. A new leader
+    /// may need one before it can commit the entries of earlier terms (Raft §5.4.2).
     extra_writes: u32,
 }
 
@@ -184,16 +188,13 @@ impl<'a> Simulator<'a> {
         world.begin(self.cluster.operator.is_some());
         world.update_availability(NodeSet::EMPTY);
 
-        // Start the initial members, the operator if there is one, and the clients.
+        // Start the initial members and the clients. Server binaries also need a machine that sets up
+        // the cluster, as a human operator would.
         let options = &world.scenario().cluster;
         for id in 1..=options.nodes + options.learners {
             self.cluster.start(world, id, Event::NO_CAUSE);
         }
-        if self.cluster.operator.is_some() {
-            world.schedule(0, ScheduledEvent::Operator);
-            self.start_tiers();
-            self.update_availability();
-        }
+        self.start_operator();
         self.begin_clients();
 
         // Schedule the rest of the plan. The first phase check is due when the fault phase is over.
@@ -222,7 +223,8 @@ impl<'a> Simulator<'a> {
                 cluster[to].handle_request(world, id, *request, cause)
             }
 
-            // The clients run the workload. Client 0 is the nemesis, with its admin requests.
+            // The clients run the workload. Client 0 is the fault injector, which requests membership
+            // changes and leadership transfers.
             ScheduledEvent::Reply { id, from, reply, cause } => match split_request_id(id) {
                 (0, number, _) => self.injector().handle_admin_reply(number, *reply, cause),
                 (client, ..) => {
@@ -236,7 +238,8 @@ impl<'a> Simulator<'a> {
                 clients[client_index(client)].release_operation(world, operation);
             }
 
-            // The nemesis injects and removes faults, which may change the nodes' connectivity.
+            // Faults start and end, which may change the nodes' connectivity. None starts while we test
+            // whether the workload alone keeps the cluster stuck.
             ScheduledEvent::Admin { index } => self.injector().wake_admin(index),
             ScheduledEvent::Backup(fault) => self.injector().back_up(fault),
             ScheduledEvent::FaultStart(_) if self.probe.loaded.is_some() => {}
@@ -269,7 +272,7 @@ impl<'a> Simulator<'a> {
                 cluster.restart_if_member(world, node, incarnation)
             }
 
-            // The operator looks after a cluster of servers.
+            // Only for server binaries: the machine that sets up and maintains the cluster does its work.
             ScheduledEvent::Operator => self.wake_operator(),
             ScheduledEvent::OperatorMessage { from, to, message } => {
                 self.deliver_operator_message(from, to, message);
@@ -285,7 +288,7 @@ impl<'a> Simulator<'a> {
         self.nemesis.on(&mut self.world, &mut self.cluster, &mut self.clients)
     }
 
-    /// Ends the fault phase, or moves the probe or the ending along. Schedules the next check.
+    /// Moves the run on to its next step if the current one is complete, and schedules the next check.
     fn check_phase(&mut self) {
         self.world.check_recovery_time();
         self.cluster.report_query_failures(&mut self.world);
@@ -316,16 +319,20 @@ impl<'a> Simulator<'a> {
             return;
         }
 
-        // Report slow recoveries, failed queries and tables that have outgrown their limits.
+        // Report a recovery that is overdue, a node that panicked when asked for its status, or one that
+        // uses too much memory.
         self.world.check_recovery_time();
         self.cluster.report_query_failures(&mut self.world);
         if let Some(failure) = self.memory_limit_failure() {
             return self.world.fail_liveness(failure);
         }
 
-        // Schedule the next check. A plan that says when to probe needs no suspects.
+        // Schedule the next check.
         let now = self.world.now();
         self.world.schedule(now + LIVENESS_CHECK_INTERVAL, ScheduledEvent::LivenessCheck);
+
+        // An ordinary run only notes its long outages. Each is then tested by a repetition of the run,
+        // in which `probe_at` says when to stop the faults and see whether the cluster is stuck.
         let limits = &self.world.scenario().limits;
         if limits.probe_at == 0 && limits.available_within > 0 {
             self.update_suspects();
@@ -335,7 +342,8 @@ impl<'a> Simulator<'a> {
         }
     }
 
-    /// Reports the effects of the active faults to the availability meter.
+    /// Works out whether the active faults leave a working quorum. An outage only counts against the
+    /// system while they do.
     fn update_availability(&mut self) {
         let now = self.world.now();
         let suspended = self.cluster.ids(|node| node.is_suspended(now));
@@ -387,7 +395,7 @@ pub struct RunDivergence {
 /// Performs `run`, and compares each event that it passes to its argument with the next one of an
 /// earlier run. Returns the report of `run` and the first difference, if any.
 ///
-/// Like the run hash, the comparison ignores text that may contain addresses or process IDs.
+/// The comparison ignores text that may contain addresses or process IDs.
 pub fn first_divergence(
     earlier: &mut dyn Iterator<Item = Event>,
     run: impl FnOnce(&mut dyn FnMut(&Event)) -> Provisional,

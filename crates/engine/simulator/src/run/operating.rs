@@ -3,18 +3,39 @@
 use std::cmp::Reverse;
 
 use squall_checker::liveness::Liveness;
-use squall_scenario::TierName;
-use squall_system::{Nanos, NodeId, NodeSet};
+use squall_environment::StreamKey;
+use squall_scenario::{Plan, TierName};
+use squall_system::{Contract, Nanos, NodeId, NodeSet, System};
 use squall_trace::{Event, EventKind, FaultId, FaultKind, Violation};
 
-use super::Simulator;
-use crate::cluster::NodeLifecycle;
-use crate::erased::Message;
-use crate::operator::{Job, Moment, OPERATOR, Obstacle, Progress};
+use super::{Simulator, simulate_cluster};
+use crate::cluster::{Cluster, NodeLifecycle};
+use crate::erased::{Message, erase, erase_operator};
+use crate::operator::{
+    Job, Moment, OPERATOR, Obstacle, Operator, OperatorContext, Progress, Reporter,
+};
 use crate::plan;
 use crate::plan::initial_voters;
-use crate::world::ScheduledEvent;
 use crate::world::phase::Phase;
+use crate::world::{RunReport, ScheduledEvent, World};
+
+/// Like [`simulate`](super::simulate), for servers that have an [operator](crate::operator).
+///
+/// `deploy` returns the operator, and the configuration of the nodes that it looks after.
+pub fn simulate_with_operator<S: System + 'static>(
+    plan: &Plan,
+    contract: Contract,
+    deploy: impl Fn(OperatorContext) -> (S::Config, Box<dyn Operator<S::Message>>),
+    observer: &mut dyn FnMut(&Event),
+) -> RunReport {
+    let create_cluster = |world: &World<'_>| {
+        let random = Box::new(world.rng.stream(StreamKey::Node { id: OPERATOR, incarnation: 0 }));
+        let reporter = Reporter(world.instrumentation.clone());
+        let (config, operator) = deploy(OperatorContext { random, reporter });
+        Cluster::new(world, erase::<S>(&config), Some(erase_operator::<S>(operator)))
+    };
+    simulate_cluster(plan, contract, &create_cluster, observer)
+}
 
 /// The progress of a run with an operator.
 #[derive(Default)]
@@ -28,8 +49,17 @@ pub(super) struct Operating {
 }
 
 impl Simulator<'_> {
+    /// Starts the operator and the nodes of the tiers, if the run has an operator.
+    pub(super) fn start_operator(&mut self) {
+        if self.cluster.operator.is_some() {
+            self.world.schedule(0, ScheduledEvent::Operator);
+            self.start_tiers();
+            self.update_availability();
+        }
+    }
+
     /// Starts the nodes of the tiers, and directs the clients to the serving one.
-    pub(super) fn start_tiers(&mut self) {
+    fn start_tiers(&mut self) {
         for id in self.world.tier_nodes().iter() {
             self.cluster.start(&mut self.world, id, Event::NO_CAUSE);
         }

@@ -1,6 +1,10 @@
 //! The `squall run` command, which runs one seed of one scenario.
 //!
-//! A passing seed is run once and saves no trace. A failing seed is rerun twice: to record and
+//! A *scenario* describes a cluster, a workload and the faults to inject, and the seed decides
+//! everything that it leaves to chance. The command also accepts a *case*, which is a saved scenario
+//! with a fixed seed and an expected verdict.
+//!
+//! A passing seed saves nothing. A failing seed is rerun twice: to save its events as a *trace* and
 //! explain the failure, and then to verify it in a fresh process. If either rerun differs from
 //! the first run, the command reports nondeterminism, and tries to save a rerun that fails alike.
 
@@ -26,6 +30,7 @@ use crate::context::Context;
 use crate::execution::logs::{self, LogArgs};
 use crate::execution::signals::Signals;
 use crate::execution::{record, rerun, shrinking};
+use crate::input::find::LoadedScenario;
 use crate::input::known_failures::{KnownFailureArgs, add_other_bugs};
 use crate::input::registry::server::recall_failures;
 use crate::input::{find, project, trust};
@@ -112,24 +117,14 @@ enum TraceOutput<'a> {
 pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError> {
     args.log.activate()?;
     if args.dry_run {
-        trust::begin_dry_run();
+        return print_plan(args, context);
     }
 
-    // Load the scenario, and plan the run for one seed. A dry run only prints the plan.
+    // Load the scenario, and plan the run for one seed.
     let overrides = args.overrides();
-    let mut loaded = find::load_scenario(&args.scenario, &overrides, context)?;
-    project::check_system(&loaded.scenario, context.systems.default_sut())?;
-    add_other_bugs(&mut loaded.scenario, args.known_failures.read(context)?);
+    let loaded = load_scenario(args, context)?;
     let seed = loaded.choose_seed(args.seed.seed);
     let mut run = loaded.plan(seed.value, &overrides);
-    if let Some(server) = context.systems.server(&loaded.scenario, context.color)? {
-        for note in server.notes().map(str::to_owned).chain(recall_failures(&server)) {
-            output::eprint_line(&format!("note: trial: {note}"));
-        }
-    }
-    if args.dry_run {
-        return dry_run::print_dry_run(args.output.result.format, &run);
-    }
 
     // Make sure that the trace won't overwrite the scenario, and announce the run.
     let input = lookup::path_of(&args.scenario);
@@ -139,13 +134,13 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
         output::eprint_line(&text);
     }
 
-    // If the system is a server, measure the real cost of running it.
+    // If the system is a server binary, measure what it costs to run, for `--verbose`.
     let cost = Arc::new(OnceLock::new());
     if let Some(sut) = context.systems.measured_server(&run.plan.scenario, Arc::clone(&cost))? {
         run.sut = sut;
     }
 
-    // A case's expectations only apply to its own run, without overrides or another seed.
+    // A case's expected verdict only applies to its own seed and settings.
     let is_unchanged = overrides.is_empty() && args.known_failures.path().is_none();
     let case = loaded.case.filter(|case| is_unchanged && case.seed == seed.value);
 
@@ -156,7 +151,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
         Format::Json => result.to_record().to_line(),
     })?;
 
-    // Shrink a failure on request, starting from its saved trace. The verdict stands even if that fails.
+    // On request, reduce a failure to a minimal case. The verdict stands even if that fails.
     if args.shrink
         && result.outcome() == TestOutcome::Fail
         && let Some(trace) = &result.trace
@@ -166,6 +161,31 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     }
 
     Ok(result.outcome().exit_code())
+}
+
+/// Prints the faults and operations of the seed, without running it.
+fn print_plan(args: &RunArgs, context: &Context) -> Result<u8, CommandError> {
+    // A scenario can name a program to test. Looking at an unfamiliar file must not start that.
+    trust::begin_dry_run();
+
+    let loaded = load_scenario(args, context)?;
+    let seed = loaded.choose_seed(args.seed.seed);
+    dry_run::print_dry_run(args.output.result.format, &loaded.plan(seed.value, &args.overrides()))
+}
+
+/// Loads the scenario that the command line names, together with the system that it tests.
+fn load_scenario(args: &RunArgs, context: &Context) -> Result<LoadedScenario, CommandError> {
+    let mut loaded = find::load_scenario(&args.scenario, &args.overrides(), context)?;
+    project::check_system(&loaded.scenario, context.systems.default_sut())?;
+    add_other_bugs(&mut loaded.scenario, args.known_failures.read(context)?);
+
+    // Squall tries out a server binary before its first use. Remind the user of any problems it saw.
+    if let Some(server) = context.systems.server(&loaded.scenario, context.color)? {
+        for note in server.notes().map(str::to_owned).chain(recall_failures(&server)) {
+            output::eprint_line(&format!("note: trial: {note}"));
+        }
+    }
+    Ok(loaded)
 }
 
 /// Simulates `run`, and reruns a failure to record and verify it. `case` is the case that the run
@@ -185,7 +205,7 @@ fn run_and_verify<'a>(
     let wall = started.elapsed();
     logs::print_backtrace(&report);
 
-    // Collect the trace of a failure or a setup error, and the explanation of a failure.
+    // Save the trace of a run that went wrong, and explain any failure.
     let reproduce = invocation::reproduce_command(&args.scenario, run.plan.seed, &run.overrides)
         + &squall_sweep::text::format_known_failures_flag(args.known_failures.path());
     let saved = gather_evidence(args.trace_output(), run, &report, explanation, &reproduce);
@@ -197,8 +217,8 @@ fn run_and_verify<'a>(
         _ => Verification::Skipped,
     };
 
-    // A case has requirements for its own run. Those of a scenario are for a whole sweep, apart from
-    // the few that `unmet_expectation` knows.
+    // Compare the result with what the file expects. A case's expectations are about this run. Most of
+    // a scenario's, such as "some seed installs a snapshot", can only be judged over many seeds.
     let mut tally = match case {
         Some(case) => verification::tally(case, &report),
         None => Tally::of(&report.verdict),
@@ -227,7 +247,8 @@ fn run_and_verify<'a>(
 /// Returns the saved files of a run and the explanation of its failure, if any.
 ///
 /// If the run has written its trace to a path, it has also produced the `explanation`. Any other
-/// failure is rerun, and so is a setup error whose trace should be saved.
+/// failure is rerun to record it. So is a run in which the system did something that Squall can't
+/// simulate, if its trace should be saved.
 fn gather_evidence(
     destination: TraceOutput<'_>,
     run: &PlannedRun,
@@ -273,7 +294,7 @@ fn divergence(run: &PlannedRun, context: &Context) -> Result<Verification, Comma
     Ok(Verification::Diverged(difference.unwrap_or_default()))
 }
 
-/// Shrinks the failure in `trace`, and prints the result.
+/// Reduces the failure in `trace` to a minimal case, and prints the result.
 fn shrink(trace: &Path, args: OutputArgs, context: &Context) -> Result<(), CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let shrunk = shrinking::shrink_saved_trace(trace, None, None, &signals, args.quiet, context)?;
@@ -286,7 +307,7 @@ fn shrink(trace: &Path, args: OutputArgs, context: &Context) -> Result<(), Comma
     Ok(())
 }
 
-/// Examines the run, and returns its report. With a `trace` to write, it also returns the
+/// Runs the seed to its verdict, and returns the report. With a `trace` to write, it also returns the
 /// explanation of a failure.
 fn execute(
     run: &mut PlannedRun,
@@ -300,7 +321,8 @@ fn execute(
         Ok((recording.result.clone(), recording.explanation()))
     };
 
-    // A trace in a file can be replaced by that of a derived plan, but one in a pipe is final.
+    // A verdict may take several simulations, and the trace must show the one that decided it. A file
+    // can be overwritten if that isn't the first one. A pipe can't, so it has to wait for the verdict.
     if trace.is_none_or(destination::is_replaceable) {
         return run.run_to_verdict_with(simulate);
     }
@@ -316,14 +338,15 @@ fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Op
         return None;
     }
 
-    // A case only guards against its bug while it still reaches the same situations.
+    // A case lists the situations that led to its bug, such as a leader change. If the run no longer
+    // gets into them, its pass doesn't show that the bug is fixed.
     let unreached =
         case.map(|case| verification::unreached_guards(case, report)).unwrap_or_default();
     if !unreached.is_empty() {
         return Some(format!("the case no longer reaches {}", unreached.join(", ")));
     }
 
-    // A bound on the recovery time is only checked if a recovery was timed.
+    // A limit on the time to recover from a fault means nothing if the run measured no such time.
     let unmet = plan.scenario.unmet_requirements(&report.evidence());
     if unmet.contains(&Requirement::TimedRecovery) {
         let message = "`expect.recovery.max` was not checked, because a recovery was not timed";
