@@ -72,6 +72,34 @@ fn changed_run_that_repeats_is_not_nondeterministic() {
 }
 
 #[test]
+fn changed_run_does_not_pass_if_a_fault_has_rescued_the_cluster() {
+    let tmp = TestDir::empty("replay-rescued");
+    let scenario = r#"
+        about = "If n1 stops too early when it is removed, n2 is stuck until it is told to go on alone."
+        cluster = { nodes = 2, clients = 1 }
+        limits = { duration = "8s", settle = "4s" }
+        budget = { data-loss = 2, silent-loss = 2 }
+        workload.pace = { closed = { think = "50ms" } }
+        fault = [
+          { transfer = { at = "1s", for = "1s", to = "n1" }, optional = true },
+          { reconfigure = { at = "2s", for = "1s", remove = ["n1"] } },
+          { restart = { at = "7s", for = "10ms", node = "n2", setup = { members = ["n2"] } } },
+        ]"#;
+    tmp.write("rescued.toml", scenario);
+    let recorded = tmp.run(&["run", "rescued.toml", "--seed", "1", "--trace", "t.jsonl"]);
+    assert_eq!(recorded.code, 0, "{recorded:?}");
+
+    // Simulate a change that introduces the bug. A single simulation still passes.
+    let with_bug = r#""inject-bug":"removed-node-stops-early","limits":"#;
+    forge(&tmp, "t.jsonl", r#""limits":"#, with_bug);
+    let result = tmp.run(&["replay", "forged.jsonl"]);
+    assert!(result.code == 100 && result.stdout.contains("liveness/no-leader"), "{result:?}");
+
+    let stalled = tmp.run(&["replay", ".squall/diverged.jsonl.zst"]);
+    assert!(stalled.stdout.contains("liveness/no-leader  same signature"), "{stalled:?}");
+}
+
+#[test]
 fn fixed_failure_exits_with_7() {
     let tmp = TestDir::with_scenarios("replay-gone");
     let (seed, _) = failing(&tmp);

@@ -212,7 +212,8 @@ pub(crate) fn judge<'a>(
     // the cluster may have been stuck without a violation to show for it.
     let mut run = recorded.run.clone();
     let replayed_hash = replayed.hash();
-    let report = if difference.is_some() && replayed.violations().is_empty() {
+    let has_failed = replayed.violations().iter().any(|found| found.status.known_as().is_none());
+    let report = if difference.is_some() && !has_failed {
         run.sut = sut.clone();
         run.run_to_verdict()
     } else {
