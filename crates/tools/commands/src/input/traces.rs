@@ -190,14 +190,16 @@ pub(crate) fn load(
 /// Simulates the recorded plan, and returns the result with its first difference from the trace.
 pub(crate) fn replay(recorded: &RecordedRun) -> (Provisional, Option<Divergence>) {
     let mut events = recorded.events.iter().cloned();
-    let mut session = DiagnosticsContext::current();
-    if recorded.server.is_some() {
-        session = session.with_message_contents();
-    }
-
-    let (result, difference) = session
+    let (result, difference) = replay_session(recorded)
         .scope(|| first_divergence(&mut events, |observer| recorded.run.simulate_once(observer)));
     (result, difference.map(record::divergence))
+}
+
+/// Returns the session in which a replay reports as much as the recording did. For a server, that
+/// includes the host's files that it has used.
+fn replay_session(recorded: &RecordedRun) -> DiagnosticsContext {
+    let session = DiagnosticsContext::current();
+    if recorded.server.is_some() { session.with_message_contents() } else { session }
 }
 
 /// Returns the verdict of a [`replay`], and how it relates to the recorded one. Any further
@@ -215,7 +217,7 @@ pub(crate) fn judge<'a>(
     let has_failed = replayed.violations().iter().any(|found| found.status.known_as().is_none());
     let report = if difference.is_some() && !has_failed {
         run.sut = sut.clone();
-        run.run_to_verdict()
+        replay_session(recorded).scope(|| run.run_to_verdict())
     } else {
         replayed.into_unchecked()
     };
