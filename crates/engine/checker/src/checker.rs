@@ -59,6 +59,7 @@ use crate::membership::{Membership, MembershipTracker};
 use crate::pending_configs::PendingConfigs;
 use crate::per_node::PerNode;
 use crate::prerequisite::Prerequisite;
+use crate::refusals::Refusals;
 use crate::replica::{LogEntry, Replica};
 use crate::replicated::Replicated;
 use crate::requests::Requests;
@@ -112,6 +113,7 @@ pub struct Checker {
     stale_reads: StaleReads,
     formation: Option<Formation>,
     replicated: Replicated,
+    refusals: Refusals,
     /// Each ID that a server has stated as its own, with the time and its node.
     own_ids: Vec<(Nanos, NodeId, String)>,
     /// The nodes that have exited because they were removed from the cluster, and not restarted.
@@ -333,6 +335,7 @@ impl Checker {
         if let Some(formation) = &mut self.formation {
             formation.observe(event);
             self.replicated.observe(event);
+            self.refusals.observe(event);
             if matches!(event.kind, EventKind::Formed {}) && self.membership().voters.len() > 1 {
                 self.election_safety.reveal_leaders();
             }
@@ -509,6 +512,7 @@ impl Checker {
         if let Some(formation) = &self.formation {
             for violation in &mut found {
                 formation.qualify(violation);
+                self.refusals.quote(violation, history);
                 self.add_own_ids(violation);
             }
         }

@@ -58,6 +58,7 @@ mod membership;
 mod pending_configs;
 mod per_node;
 mod prerequisite;
+mod refusals;
 mod replica;
 mod replicated;
 mod requests;

@@ -207,7 +207,7 @@ impl ClientProgram {
         }
 
         self.wire.response(id, line);
-        Ok(Some(Answer { id, reply: result.reply(op)?, response: line.to_owned() }))
+        Ok(Some(Answer { id, reply: result.reply(op)? }))
     }
 }
 

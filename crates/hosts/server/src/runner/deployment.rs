@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use squall_linux::{Exit, Meter, Program, Spin, StoppedProcess};
 use squall_posix::fs::FileSystem;
 use squall_simulator::operator::Reporter;
-use squall_system::{Key, NodeId, NodeSet, Value};
+use squall_system::{NodeId, NodeSet};
 use squall_trace::{EventKind, Excuse};
 
 use super::files;
@@ -33,7 +33,6 @@ pub(super) struct Deployment {
     nodes: RefCell<BTreeMap<NodeId, NodeRecord>>,
     membership: RefCell<Membership>,
     pub(super) own_ids: RefCell<OwnIds>,
-    pub(super) writes: RefCell<BTreeMap<(Key, Value), WriteRecord>>,
     /// The assertions that have been reported, each with its result.
     pub(super) assertions: RefCell<BTreeSet<(String, bool)>>,
     /// The excuses that [`excuse_once`](Self::excuse_once) has reported.
@@ -84,15 +83,6 @@ impl NodeRecord {
     }
 }
 
-/// The attempts to write one value to one key.
-#[derive(Default)]
-pub(super) struct WriteRecord {
-    /// The number of attempts that may have taken effect.
-    pub(super) unrefused: u64,
-    /// The latest response that counted as a refusal.
-    pub(super) refusal: String,
-}
-
 impl Deployment {
     pub(super) fn new(config: Config, reporter: Reporter, meter: Meter, seed: u64) -> Self {
         Deployment {
@@ -103,7 +93,6 @@ impl Deployment {
             meter,
             nodes: RefCell::default(),
             own_ids: RefCell::default(),
-            writes: RefCell::default(),
             assertions: RefCell::default(),
             excuses: RefCell::default(),
             logged_bytes: Cell::new(0),

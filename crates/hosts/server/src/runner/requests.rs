@@ -33,11 +33,10 @@ const MAX_WIRE_BYTES: usize = 2048;
 /// The number of times that a compare-and-swap reads a key's version, if that keeps changing.
 const MAX_VERSION_READS: u32 = 3;
 
-/// A reply to a request of the simulator, with the response that it is based on.
+/// A reply to a request of the simulator.
 pub(super) struct Answer {
     pub(super) id: RequestId,
     pub(super) reply: Reply,
-    pub(super) response: String,
 }
 
 /// Records the requests to one node's server, and their responses.
@@ -131,7 +130,7 @@ impl Requests {
         {
             Some(true) => Step::VersionRead { op, version_reads: 1 },
             Some(false) => Step::Operation { op, version_reads: 0 },
-            None => return self.answer(id, Reply::Failed(Refusal::Unsupported), ""),
+            None => return self.answer(id, Reply::Failed(Refusal::Unsupported)),
         };
         self.send(net, id, step, "", deadline);
     }
@@ -148,7 +147,7 @@ impl Requests {
         let step = match (operations.change_endpoint(change.kind), &operations.members) {
             // With `auto-join`, only the list tells whether a node has been added.
             (None, Some(_)) if change.kind == ChangeKind::Add => Step::Lookup(change),
-            (None, _) => return self.answer(id, Reply::Failed(Refusal::Unsupported), ""),
+            (None, _) => return self.answer(id, Reply::Failed(Refusal::Unsupported)),
             (_, Some(_)) => Step::Lookup(change),
             (_, None) => Step::Change(change),
         };
@@ -211,13 +210,13 @@ impl Requests {
             }
             Err(missing) => {
                 self.wire.response(id, format_args!("({missing})"));
-                self.answer(id, Reply::Failed(Refusal::Stopping), "");
+                self.answer(id, Reply::Failed(Refusal::Stopping));
             }
         }
     }
 
-    fn answer(&mut self, id: RequestId, reply: Reply, response: &str) {
-        self.answers.push(Answer { id, reply, response: response.to_owned() });
+    fn answer(&mut self, id: RequestId, reply: Reply) {
+        self.answers.push(Answer { id, reply });
     }
 
     /// Returns the answers for the requests that have ended.
@@ -245,7 +244,7 @@ impl Requests {
             (NoResponse::NotListening(_), _) => Reply::Failed(Refusal::Stopping),
             (NoResponse::Closed, step) => step.unknown("connection closed"),
         };
-        self.answer(id, reply, "");
+        self.answer(id, reply);
     }
 
     fn interpret<'a>(
@@ -319,8 +318,8 @@ impl Requests {
 
         match next {
             Some(Next::Step(step, known)) => self.send(net, id, step, &known, deadline),
-            Some(Next::Reply(reply)) => self.answer(id, reply, response),
-            None => self.answer(id, step.unrecognized(operations), response),
+            Some(Next::Reply(reply)) => self.answer(id, reply),
+            None => self.answer(id, step.unrecognized(operations)),
         }
     }
 

@@ -273,11 +273,14 @@ fn stuck_replica_is_named_even_if_the_last_writes_were_concurrent() {
 }
 
 #[test]
-fn refusal_that_has_an_effect_is_a_mistake_in_the_description() {
+fn refusal_that_has_an_effect_is_a_dirty_read_that_quotes_the_response() {
     let text = format!("command = [{:?}, 'rename']{INTERFACE}", fixture_path());
     let server = load(&text.replace("ok = \"204\"", "ok = \"200\", refused = \"204\"")).unwrap();
-    let Verdict::Unknown(why) = run(&server, 1, "", &[]).report.verdict else { panic!() };
-    assert!(why.reason.contains("Remove this response from `refused`"), "{}", why.reason);
+    let run = run(&server, 1, "", &[]);
+    run.assert_fails("linearizable/dirty-read");
+
+    let quotation = "was answered with `204`, which the description counts as a refusal";
+    assert!(run.message().contains(quotation), "{}", run.message());
 }
 
 #[test]

@@ -6,26 +6,18 @@ use std::rc::Rc;
 
 use squall_linux::{Exit, Kernel};
 use squall_posix::net::Network;
-use squall_system::diagnostics::format_truncated;
-use squall_system::{
-    AdminRequest, Nanos, NodeId, Op, Output, Refusal, Reply, Request, RequestId, Response,
-};
+use squall_system::{AdminRequest, Nanos, NodeId, Op, Refusal, Reply, Request, RequestId};
 use squall_trace::{Excuse, Exemption};
 
 use super::machine::NodeMachine;
 use crate::description::Interface;
-use crate::operations::{ChangeKind, MemberChange, escape, table_name};
+use crate::operations::{ChangeKind, MemberChange};
 use crate::runner::client_program::ClientProgram;
-use crate::runner::deployment::Deployment;
 use crate::runner::readiness::Milestone;
 use crate::runner::requests::{Answer, READINESS_READ, Requests, Wire, as_stale};
 
 /// The key whose read shows that a node has joined. It is never written.
 const READINESS_KEY: &str = "ready";
-
-/// The lengths at which an error message truncates a response and a value.
-const MAX_SHOWN_RESPONSE_BYTES: usize = 300;
-const MAX_SHOWN_VALUE_BYTES: usize = 40;
 
 /// The client programs of the nodes that are down, each with the network in which it has sockets.
 pub(super) type ParkedClients = Rc<RefCell<BTreeMap<NodeId, (Box<ClientProgram>, Network)>>>;
@@ -182,12 +174,6 @@ impl Service {
 
     /// Passes an operation to the client, or refuses it at once.
     fn perform(&mut self, machine: &mut NodeMachine, id: RequestId, op: Op) {
-        // Remember the attempt. Until a write is refused, it may take effect.
-        if let Some(value) = op.value() {
-            let mut writes = machine.deployment.writes.borrow_mut();
-            let record = writes.entry((op.key().clone(), value.clone())).or_default();
-            record.unrefused += 1;
-        }
         machine.deployment.requests.update(|count| count + 1);
         self.operations.insert(id, (op.clone(), machine.kernel.now()));
 
@@ -258,11 +244,11 @@ impl Service {
     }
 
     fn answer_at_once(&mut self, machine: &mut NodeMachine, id: RequestId, reply: Reply) {
-        self.answer(machine, Answer { id, reply, response: String::new() });
+        self.answer(machine, Answer { id, reply });
     }
 
     /// Records the outcome of a request, and queues its reply.
-    fn answer(&mut self, machine: &mut NodeMachine, Answer { id, mut reply, response }: Answer) {
+    fn answer(&mut self, machine: &mut NodeMachine, Answer { id, mut reply }: Answer) {
         let deployment = &machine.deployment;
         let has_succeeded = matches!(reply, Reply::Ok { .. });
 
@@ -283,11 +269,6 @@ impl Service {
                 }
             }
 
-            // Stop before a mistake in the description can look like a violation.
-            if let Err(problem) = self.audit(deployment, &op, &reply, &response) {
-                return machine.give_up(Exit::Unsupported(problem));
-            }
-
             // Mark a read that the description allows to be stale.
             if op.is_read() && deployment.config.description.has_stale_reads() {
                 reply = as_stale(reply);
@@ -300,47 +281,5 @@ impl Service {
         if id != READINESS_READ {
             machine.outbox.add_reply(id, reply);
         }
-    }
-
-    /// Fails if a read has returned a value that every attempt to write was refused. It is the
-    /// description, and not the server, that has promised that such a write has no effect.
-    fn audit(
-        &self,
-        deployment: &Deployment,
-        op: &Op,
-        reply: &Reply,
-        response: &str,
-    ) -> Result<(), String> {
-        // Record the refusal of a write.
-        let mut writes = deployment.writes.borrow_mut();
-        if let (Some(value), Reply::Failed(_)) = (op.value(), reply) {
-            let record = writes.entry((op.key().clone(), value.clone())).or_default();
-            record.unrefused = record.unrefused.saturating_sub(1);
-            if !response.is_empty() {
-                let response = format_truncated(response.trim_end(), MAX_SHOWN_RESPONSE_BYTES);
-                record.refusal = format!("{} was answered with `{response}`", table_name(op));
-            }
-        }
-
-        // Look up the attempts to write a value that has been read.
-        let Reply::Ok { response: Response::Output(Output::Value(Some(value))), .. } = reply else {
-            return Ok(());
-        };
-        let Some(record) = writes.get(&(op.key().clone(), value.clone())) else { return Ok(()) };
-        if record.unrefused > 0 || record.refusal.is_empty() {
-            return Ok(());
-        }
-
-        // All of them were refused, so report which response was misread.
-        let remedy = match self.client {
-            Client::Program(_) => "The client program must report this as `info`",
-            Client::None | Client::Http(_) => "Remove this response from `refused`",
-        };
-        let value = format_truncated(escape(value), MAX_SHOWN_VALUE_BYTES);
-        let refusal = &record.refusal;
-        Err(format!(
-            "a {refusal}, which counts as a refusal, but its value `{value}` has been read. \
-             {remedy}, because it does not guarantee that a write has no effect"
-        ))
     }
 }
