@@ -77,8 +77,6 @@ pub struct ExitContext {
     pub has_untracked_damage: bool,
     /// Whether the node may have read damage since it last worked.
     pub is_exposed_to_damage: bool,
-    /// Whether the run has had no fault and the node no restart.
-    pub is_undisturbed: bool,
 }
 
 /// The decision about an exit.
@@ -111,11 +109,7 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
     let ExitContext { stops_on_disk_error, is_exposed_to_damage, .. } = context;
 
     match (exit.reason, process.stage) {
-        // A server that runs away unprovoked would do so in every run.
         (HaltReason::Unsupported, _) => Unsupported,
-        (HaltReason::Hung | HaltReason::OutOfMemory, _) if is_process && context.is_undisturbed => {
-            Unsupported
-        }
 
         // Until a server first listens, its children may be probes that are expected to crash.
         (Exited, Stage::EarlyChild) => Finished,
@@ -176,9 +170,9 @@ mod tests {
     /// Each row has a reason, the facts that hold, and the judgment.
     const TABLE: &[(HaltReason, &str, Judgment)] = &[
         (Unsupported, "", Judgment::Unsupported),
-        (Hung, "process undisturbed", Judgment::Unsupported),
-        (OutOfMemory, "process undisturbed", Judgment::Unsupported),
-        (Hung, "undisturbed", Failed),
+        (Hung, "process", Failed),
+        (OutOfMemory, "process", Failed),
+        (Hung, "", Failed),
         (Hung, "process exposed declared recent-error named", Failed),
         (ProtocolError, "stops recent-error named exposed", Failed),
         // Children
@@ -270,7 +264,6 @@ mod tests {
                 "old-error" => context.disk_error_age = Some(MAX_SHUTDOWN_TIME + 1),
                 "untracked" => context.has_untracked_damage = true,
                 "exposed" => context.is_exposed_to_damage = true,
-                "undisturbed" => context.is_undisturbed = true,
                 status => process.status = status.parse().unwrap(),
             }
         }

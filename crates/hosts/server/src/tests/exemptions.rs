@@ -546,13 +546,8 @@ fn endless_loop_after_a_fault_is_a_failure_unless_something_could_end_it() {
     // Another thread could have set the flag.
     assert_eq!(after_restart("spin").report.verdict.unknown_cause(), Some(UnknownCause::RunLimit));
 
-    // A fault makes it a finding even in the first start.
-    let script = "FIXTURE rename & sleep 0.2; exec FIXTURE hoard";
-    let pause = "[[fault]]\npause = { at = '50ms', for = '1ms', node = 'n1' }";
-    run(&scripted(script, ""), 1, pause, &[]).assert_fails("sut/halt#out-of-memory");
-
-    let unprovoked = run(&scripted("exec FIXTURE loop", ""), 1, "", &[]);
-    assert_eq!(unprovoked.report.verdict.unknown_cause(), Some(UnknownCause::Unsupported));
+    // No fault is needed.
+    run(&scripted("exec FIXTURE loop", ""), 1, "", &[]).assert_fails("sut/hung#endless-loop");
 }
 
 #[test]

@@ -343,8 +343,6 @@ impl SimNode {
         self.storage.notice_errors(world.now());
         ExitContext {
             stops_on_disk_error: world.contract().stops_on_disk_error,
-            // The power failure at the end of a run is not counted among the faults.
-            is_undisturbed: world.counters_mut().faults == 0 && self.incarnation <= 1,
             ..self.storage.troubles.add_to(world.checker().exit_context(self.id), world.now())
         }
     }
