@@ -1,6 +1,6 @@
 //! The configuration of a server for one run.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -52,8 +52,6 @@ pub(crate) struct Config {
     pub(crate) used_paths: Option<Rc<RefCell<BTreeMap<String, bool>>>>,
     /// The IDs of the functions that the nodes have entered, if the run measures that.
     pub(crate) reached_functions: Option<Rc<RefCell<BTreeSet<u64>>>>,
-    /// Whether a node has written a malformed Raft event.
-    pub(crate) has_malformed_event: Rc<Cell<bool>>,
     /// The record of what the programs do, if this is a trial.
     pub(crate) survey: Option<Survey>,
 }

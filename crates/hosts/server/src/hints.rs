@@ -11,21 +11,17 @@ use squall_history::Outcome;
 use squall_scenario::Scenario;
 use squall_simulator::{Liveness, RunReport};
 use squall_system::diagnostics::format_truncated;
-use squall_system::{NodeSet, Output, RaftEventKinds, Refusal, Value};
+use squall_system::{NodeSet, Output, RaftEventKinds, Value};
 use squall_trace::{Event, EventKind, Phase, UnknownCause, Verdict};
 
-use crate::description::{Description, Interface, USUAL_VALUE_BYTES};
-use crate::operations::{ChangeKind, Meaning};
-
-/// The HTTP statuses which mean that a request itself is wrong, whatever the state of the cluster.
-const REJECTIONS: [&str; 8] = ["400", "401", "403", "404", "405", "415", "422", "501"];
+use crate::description::{Description, USUAL_VALUE_BYTES};
 
 const MAX_RESPONSE_BYTES: usize = 120;
 
 /// The facts about a run, up to its final power failure, from which the hints follow.
 #[derive(Default)]
 pub(crate) struct Observations {
-    pub(crate) has_faults: bool,
+    has_faults: bool,
     pub(crate) is_formed: bool,
     /// The kinds of Raft event that have occurred.
     pub(crate) raft_events: RaftEventKinds,
@@ -34,8 +30,6 @@ pub(crate) struct Observations {
     unready: NodeSet,
     /// The responses to each membership request since the last one that succeeded, by its number.
     responses: BTreeMap<u64, Vec<String>>,
-    /// Whether a client program has called one of these requests unsupported.
-    is_unsupported: bool,
 }
 
 impl Observations {
@@ -52,9 +46,6 @@ impl Observations {
             EventKind::Ready { node } => self.unready.remove(*node),
             EventKind::AdminInvoke { id, .. } => _ = self.responses.insert(id.number, Vec::new()),
             EventKind::AdminDone { .. } => self.responses.clear(),
-            EventKind::AdminFailed { error, .. } => {
-                self.is_unsupported |= *error == Refusal::Unsupported.name();
-            }
             EventKind::WireResponse { id, text, .. } if id.client == 0 => {
                 if let Some(responses) = self.responses.get_mut(&id.number) {
                     responses.push(text.trim_end().to_owned());
@@ -72,7 +63,10 @@ impl Observations {
         report: &mut RunReport,
     ) {
         let Some(theme) = &scenario.theme else { return };
-        if report.verdict == Verdict::Pass {
+
+        // A setup error names its own cause.
+        let is_setup_error = report.verdict.unknown_cause() == Some(UnknownCause::Unsupported);
+        if report.verdict == Verdict::Pass || is_setup_error {
             return;
         }
 
@@ -83,11 +77,6 @@ impl Observations {
         let has_worked = self.is_formed && (has_written || !description.has_clients());
 
         let hint = if let Some(hint) = self.describe_change(theme) {
-            if self.is_change_rejected(description) {
-                let reason = format!("{} does not work as described: {hint}", description.name);
-                report.verdict = Verdict::unknown(UnknownCause::Unsupported, reason);
-                return;
-            }
             Some(hint)
         } else if theme == "large-values" {
             describe_large_values(description, report)
@@ -123,26 +112,6 @@ impl Observations {
         let response = responses.iter().max_by_key(|response| !response.starts_with('2'))?;
         let response = format_truncated(response, MAX_RESPONSE_BYTES);
         Some(format!("the request of {tables} never succeeded, and got the response `{response}`"))
-    }
-
-    /// Returns whether the leader has called each attempt of a membership request malformed.
-    fn is_change_rejected(&self, description: &Description) -> bool {
-        let Interface::Http(operations) = &description.interface else {
-            return self.is_unsupported;
-        };
-        let Some(responses) = self.responses.values().next() else { return false };
-
-        // The description may declare such a status as a temporary refusal.
-        let mut errors = responses.iter().filter(|response| !response.starts_with('2')).peekable();
-        errors.peek().is_some()
-            && errors.all(|response| {
-                let kinds = ChangeKind::ALL.into_iter();
-                let mut endpoints = kinds.filter_map(|kind| operations.change_endpoint(kind));
-                REJECTIONS.iter().any(|status| response.starts_with(status))
-                    && endpoints.all(|endpoint| {
-                        !matches!(endpoint.interpret(response), Some((Meaning::Refused, _)))
-                    })
-            })
     }
 
     /// Names the keys with which a procedure has started a node that never became ready.

@@ -125,17 +125,14 @@ fn failed_procedure_names_its_keys() {
 }
 
 #[test]
-fn rejected_request_is_a_mistake_but_an_endless_refusal_is_a_failure() {
+fn request_that_never_succeeds_is_a_failure_that_quotes_the_response() {
     let with = |patterns: &str| {
         let request = format!("{{id}}', {patterns}");
         cluster("", &[CHANGES, LEARNERS].concat().replace("promote-n{id}', ok = '404'", &request))
     };
     let evidence = "[promote] never succeeded, and got the response `404`";
 
-    let verdict = run_basic(&with("ok = '200'"), "promote-learner").verdict;
-    assert_eq!(verdict.unknown_cause(), Some(UnknownCause::Unsupported), "{verdict:?}");
-    assert!(format!("{verdict:?}").contains(evidence), "{verdict:?}");
-
+    assert_basic_fails(&with("ok = '200'"), "promote-learner", evidence);
     assert_basic_fails(&with("ok = '200', refused = '404'"), "promote-learner", evidence);
 }
 

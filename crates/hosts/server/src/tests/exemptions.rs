@@ -544,7 +544,10 @@ fn endless_loop_after_a_fault_is_a_failure_unless_something_could_end_it() {
     after_restart("hoard").assert_fails("sut/halt#out-of-memory");
 
     // Another thread could have set the flag.
-    assert_eq!(after_restart("spin").report.verdict.unknown_cause(), Some(UnknownCause::RunLimit));
+    assert_eq!(
+        after_restart("spin").report.verdict.unknown_cause(),
+        Some(UnknownCause::Unsupported)
+    );
 
     // No fault is needed.
     run(&scripted("exec FIXTURE loop", ""), 1, "", &[]).assert_fails("sut/hung#endless-loop");

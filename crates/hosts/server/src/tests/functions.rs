@@ -148,7 +148,7 @@ fn goroutine_is_parked_only_where_that_is_safe() {
     assert!(stalls(&pinned).is_empty() && pinned.report.verdict.violations().is_empty());
 
     let broken = run(&server, 1, &stall("function = 'main.breakRuntime'"), &[]);
-    assert_eq!(broken.report.verdict.unknown_cause(), Some(UnknownCause::RunLimit));
+    assert_eq!(broken.report.verdict.unknown_cause(), Some(UnknownCause::Unsupported));
 
     let functions = server.measured_functions(&scenario("node.function-coverage = true"));
     let names: Vec<&str> = functions.iter().map(|(_, name, _)| name.as_str()).collect();

@@ -246,7 +246,6 @@ impl NodeMachine {
                 Ok(())
             }
             Err(problem) => {
-                self.deployment.config.has_malformed_event.set(true);
                 Err(Exit::Unsupported(format!("its Raft events can't be used: {problem}")))
             }
         }
