@@ -16,7 +16,8 @@
 //! A server's events are checked like a library's, but less is known about their circumstances:
 //!
 //! * It recovers through the page cache, so a recovered term or vote need not be durable yet.
-//! * Its process may start again while its machine stays up, as after a failed attempt to join.
+//! * Its process may start again while its machine stays up, as after a failed attempt to join. A
+//!   process may also create its Raft node again.
 //! * It may be restarted on a wiped or damaged disk, where a library must refuse to start.
 
 use squall_history::linearizability::{SearchLimits, explain_each_key};
@@ -25,6 +26,7 @@ use squall_system::{
     DiskFault, EntryFingerprint, HaltReason, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
     RaftEvent, RaftEventKinds, RaftStatus, RaftVariation,
 };
+use squall_trace::text::format_time;
 use squall_trace::{
     CheckId, CrashKind, Event, EventKind, FaultKind, Inconclusive, Phase, SystemContract,
     UnknownCause, Verdict, Violation,
@@ -116,6 +118,10 @@ pub struct Checker {
     refusals: Refusals,
     /// Each ID that a server has stated as its own, with the time and its node.
     own_ids: Vec<(Nanos, NodeId, String)>,
+    /// The nodes that have reported `recovered` since their server's latest launch.
+    recovered: NodeSet,
+    /// The first time that a server has reported `recovered` again without a launch, and its node.
+    raft_restart: Option<(Nanos, NodeId)>,
     /// The nodes that have exited because they were removed from the cluster, and not restarted.
     removed: NodeSet,
     /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
@@ -164,9 +170,18 @@ impl Checker {
         self.formation.as_ref()
     }
 
-    /// Adds the servers' own IDs to the message of a violation, so that it can be compared with
-    /// their logs.
-    pub fn add_own_ids(&self, violation: &mut Violation) {
+    /// Adds the facts about servers that a reader needs to the message of a violation.
+    pub fn add_server_context(&self, violation: &mut Violation) {
+        // The events of a second group that starts late look like those of a restarted node.
+        if let Some((at, node)) = self.raft_restart.filter(|(at, _)| *at <= violation.at) {
+            violation.message += &format!(
+                "; n{node} reported `recovered` again at {}, which counts as a restart of its Raft \
+                 node (if that was a second group, see guide/several-groups.md in the book)",
+                format_time(at)
+            );
+        }
+
+        // The servers' logs use their own IDs.
         let mut names = Vec::new();
         for node in &violation.nodes {
             let mut stated = self.own_ids.iter().rev();
@@ -341,13 +356,26 @@ impl Checker {
             }
         }
 
-        // A second recovery shows that a server's process has been started again.
-        if self.is_server
-            && let EventKind::Raft { node, raft_event: RaftEvent::Recovered { .. } } = event.kind
-            && self.replicas[node].recovered
-        {
+        match event.kind {
+            EventKind::Launch { node, .. } => self.recovered.remove(node),
+            EventKind::Raft { node, raft_event: RaftEvent::Recovered { .. } } if self.is_server => {
+                self.observe_server_recovery(event, node);
+            }
+            _ => {}
+        }
+    }
+
+    /// Treats a second recovery as a restart, whether or not the server has a new process.
+    fn observe_server_recovery(&mut self, event: &Event, node: NodeId) {
+        if self.replicas[node].recovered {
+            self.spec.restart(node, event);
             self.start_process(event.seq, node);
         }
+
+        if self.recovered.contains(node) {
+            self.raft_restart.get_or_insert((event.at, node));
+        }
+        self.recovered.insert(node);
     }
 
     #[inline]
@@ -513,7 +541,7 @@ impl Checker {
             for violation in &mut found {
                 formation.qualify(violation);
                 self.refusals.quote(violation, history);
-                self.add_own_ids(violation);
+                self.add_server_context(violation);
             }
         }
 

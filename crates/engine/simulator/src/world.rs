@@ -931,7 +931,7 @@ impl<'a> World<'a> {
         // Add the context of the stall: the cluster's formation, and the first node's tier.
         if let Some(formation) = self.checker().formation() {
             formation.qualify(&mut violation);
-            self.checker().add_own_ids(&mut violation);
+            self.checker().add_server_context(&mut violation);
         }
         if let Some(node) = violation.nodes.first()
             && let Some(tier) = self.scenario().cluster.tier_of(*node)

@@ -14,6 +14,12 @@
 //! The stream therefore holds a recovery's events back, and delivers them together. It does so at the
 //! node's next event of another kind, or once the node sends data to a peer, which may acknowledge
 //! the recovered entries.
+//!
+//! # Invalid lines
+//!
+//! The first invalid line halts the node. A line that is *malformed* is a mistake in the way that the
+//! server reports its events, and so a setup error. A well-formed event that is *impossible*, such as
+//! the commit of entry -1, shows the server's state, and is a finding as on every other route.
 
 use std::rc::Rc;
 
@@ -21,16 +27,21 @@ use serde::Deserialize;
 use serde_json::Value;
 use squall_subprocess::parse_raft_event;
 use squall_system::RaftEventKind::{Append, Apply, Commit};
-use squall_system::{NodeId, NodeSet, RaftEvent};
+use squall_system::{Halt, HaltReason, NodeId, NodeSet, RaftEvent};
 use squall_trace::EventKind;
 
+use self::InvalidLine::{Impossible, Malformed};
 use super::assertions;
 use super::deployment::Deployment;
 use super::lifecycle::Lifecycle;
 use super::own_ids::{Translation, text_of};
+use super::readiness::ReadinessStage;
 
-/// The length of the longest valid line. A real event has at most a few hundred bytes.
-const MAX_LINE_BYTES: usize = 4096;
+/// The length of the longest valid event. A real one has at most a few hundred bytes.
+const MAX_EVENT_BYTES: usize = 4096;
+
+/// The length of the longest line with an assertion, whose message may include a whole stack dump.
+const MAX_ASSERTION_BYTES: usize = 64 << 20;
 
 /// The limit on the events that wait for delivery, which is below the simulator's on a node's effects.
 const MAX_PENDING_EVENTS: usize = 1 << 19;
@@ -51,8 +62,28 @@ pub(super) struct EventStream {
     pending: Vec<RaftEvent>,
     /// The start of an unfinished recovery in `pending`.
     recovery_start: Option<usize>,
-    /// The description of the first invalid line.
-    error: Option<String>,
+    /// The problem with the first invalid line.
+    error: Option<InvalidLine>,
+}
+
+/// The reason why a line can't be passed on to the checks.
+pub(super) enum InvalidLine {
+    Malformed(String),
+    Impossible(String),
+}
+
+impl From<&InvalidLine> for Halt {
+    fn from(invalid: &InvalidLine) -> Halt {
+        match invalid {
+            Malformed(problem) => Halt {
+                reason: HaltReason::Unsupported,
+                detail: format!("its Raft events can't be used: {problem}"),
+            },
+            Impossible(problem) => {
+                Halt { reason: HaltReason::ProtocolError, detail: problem.clone() }
+            }
+        }
+    }
 }
 
 struct PartialConf {
@@ -98,17 +129,21 @@ impl EventStream {
         &self.pending[known..]
     }
 
-    fn extend_line(&mut self, process: i32, piece: &[u8]) -> Result<(), String> {
+    fn extend_line(&mut self, process: i32, piece: &[u8]) -> Result<(), InvalidLine> {
         if self.unfinished_line.ends_with(b"}") && piece.starts_with(b"{") {
-            return Err("two events are on one line; end each with a newline".to_owned());
+            let problem = "two events are on one line; end each with a newline";
+            return Err(Malformed(problem.to_owned()));
         }
 
         self.unfinished_line.extend_from_slice(piece);
-        if self.unfinished_line.len() > MAX_LINE_BYTES {
-            return Err(format!("a line exceeds {MAX_LINE_BYTES} bytes; end each with a newline"));
+        let key = self.unfinished_line.split(|byte| *byte == b'"').nth(1);
+        let limit = if key == Some(b"assertion") { MAX_ASSERTION_BYTES } else { MAX_EVENT_BYTES };
+        if self.unfinished_line.len() > limit {
+            let problem = format!("a line exceeds {limit} bytes; end each with a newline");
+            return Err(Malformed(problem));
         }
         if self.pending.len() >= MAX_PENDING_EVENTS {
-            return Err(format!("there are over {MAX_PENDING_EVENTS} events at once"));
+            return Err(Malformed(format!("there are over {MAX_PENDING_EVENTS} events at once")));
         }
         if !piece.ends_with(b"\n") {
             return Ok(());
@@ -118,7 +153,7 @@ impl EventStream {
         self.read_line(process, line.trim_ascii())
     }
 
-    fn read_line(&mut self, process: i32, text: &[u8]) -> Result<(), String> {
+    fn read_line(&mut self, process: i32, text: &[u8]) -> Result<(), InvalidLine> {
         // Most events name no node, and need no second look.
         let plain = parse_raft_event(text);
         if let Ok(event) = plain
@@ -127,14 +162,18 @@ impl EventStream {
             return self.accept(event);
         }
 
-        let Ok(mut line) = serde_json::from_slice::<Value>(text) else { return plain.map(drop) };
+        let Ok(mut line) = serde_json::from_slice::<Value>(text) else {
+            return plain.map(drop).map_err(Malformed);
+        };
         if line.get("assertion").or(line.get("error")).is_some() {
-            match Problem::deserialize(line).map_err(|error| error.to_string())? {
+            match Problem::deserialize(line).map_err(|error| Malformed(error.to_string()))? {
                 Problem::Assertion { name, message } => {
                     assertions::report_failure(&self.deployment, self.node, &name, &message);
                     return Ok(());
                 }
-                Problem::Error { message } => return Err(message.replace(char::is_control, " ")),
+                Problem::Error { message } => {
+                    return Err(Malformed(message.replace(char::is_control, " ")));
+                }
             }
         }
 
@@ -142,7 +181,7 @@ impl EventStream {
             self.begin_recovery(process, fields.remove("id"))?;
         }
         if !self.has_own_id {
-            return self.accept(plain?);
+            return self.accept(plain.map_err(|problem| classify(&line, problem))?);
         }
 
         match self.translate(line.clone())? {
@@ -157,13 +196,18 @@ impl EventStream {
     }
 
     /// Handles the start of a recovery, in which the node may state its own `id`.
-    fn begin_recovery(&mut self, process: i32, id: Option<Value>) -> Result<(), String> {
-        // A supervisor may start the server again, but that creates another process.
-        if self.recovered_by.replace(process) == Some(process) {
+    fn begin_recovery(&mut self, process: i32, id: Option<Value>) -> Result<(), InvalidLine> {
+        // A process may create its Raft node again, for example after an error, and the checks treat
+        // that as a restart. But the trial has no faults, so if it happens there while the server is
+        // still starting, the process has several groups.
+        let is_repeated = self.recovered_by.replace(process) == Some(process);
+        let is_trial = self.deployment.config.survey.is_some();
+        let is_ready = self.deployment.node(self.node).readiness.stage() == ReadinessStage::Ready;
+        if is_repeated && is_trial && !is_ready {
             let problem = "one start reported `recovered` twice, but only one Raft group can report \
                            events; see \"Test several Raft groups\" in the book \
                            (guide/several-groups.md)";
-            return Err(problem.to_owned());
+            return Err(Malformed(problem.to_owned()));
         }
 
         self.has_conf = false;
@@ -193,7 +237,7 @@ impl EventStream {
     }
 
     /// Parses a line that uses the servers' own IDs. Returns `None` if the event is irrelevant.
-    fn translate(&self, mut line: Value) -> Result<Option<(RaftEvent, Translation)>, String> {
+    fn translate(&self, mut line: Value) -> Result<Option<(RaftEvent, Translation)>, InvalidLine> {
         let event = line.get_mut("raft").and_then(Value::as_object_mut);
         let translation = match event.and_then(|event| event.values_mut().next()) {
             Some(Value::Object(fields)) => self.deployment.own_ids.borrow().translate(fields)?,
@@ -202,11 +246,14 @@ impl EventStream {
         if translation == Translation::Irrelevant {
             return Ok(None);
         }
-        Ok(Some((parse_raft_event(line.to_string().as_bytes())?, translation)))
+
+        let parsed = parse_raft_event(line.to_string().as_bytes());
+        let event = parsed.map_err(|problem| classify(&line, problem))?;
+        Ok(Some((event, translation)))
     }
 
     /// Passes on a configuration that lacks some members, as far as the checks need it.
-    fn accept_partial_conf(&mut self, mut conf: RaftEvent) -> Result<(), String> {
+    fn accept_partial_conf(&mut self, mut conf: RaftEvent) -> Result<(), InvalidLine> {
         // The members of a new cluster name each other before all have started, so the node's first
         // configuration can wait. A later one can't, because the checks would count the old voters.
         if !self.has_conf {
@@ -222,7 +269,7 @@ impl EventStream {
     }
 
     /// Passes on the node's configuration again, if more of its members have become known.
-    fn update_partial_conf(&mut self) -> Result<(), String> {
+    fn update_partial_conf(&mut self) -> Result<(), InvalidLine> {
         let Some(PartialConf { line, event: old }) = self.partial_conf.take() else {
             return Ok(());
         };
@@ -238,7 +285,7 @@ impl EventStream {
     }
 
     /// Passes on a complete event, after the configuration in which it has occurred.
-    fn accept(&mut self, event: RaftEvent) -> Result<(), String> {
+    fn accept(&mut self, event: RaftEvent) -> Result<(), InvalidLine> {
         self.update_partial_conf()?;
         if matches!(event, RaftEvent::Conf { .. }) {
             self.partial_conf = None;
@@ -246,13 +293,13 @@ impl EventStream {
         self.push(event)
     }
 
-    fn push(&mut self, event: RaftEvent) -> Result<(), String> {
+    fn push(&mut self, event: RaftEvent) -> Result<(), InvalidLine> {
         let config = &self.deployment.config;
         let declared = config.description.raft_events;
         if !declared.listed.contains(event.kind()) {
             return Ok(());
         }
-        squall_simulator::check_raft_event(&event, config.nodes)?;
+        squall_simulator::check_raft_event(&event, config.nodes).map_err(Impossible)?;
 
         match event {
             RaftEvent::Recovered { .. } => self.recovery_start = Some(self.pending.len()),
@@ -290,21 +337,41 @@ impl EventStream {
     }
 
     /// Takes the events that are due at the end of a turn, in which the node may have `sent_data` to
-    /// a peer. Fails if a line was malformed.
-    pub(super) fn take_due(&mut self, sent_data: bool) -> Result<Vec<RaftEvent>, String> {
-        if let Some(error) = &self.error {
-            return Err(error.clone());
-        }
-
+    /// a peer.
+    pub(super) fn take_due(&mut self, sent_data: bool) -> Vec<RaftEvent> {
         match self.recovery_start {
             Some(start) if !sent_data => {
                 self.recovery_start = Some(0);
-                Ok(self.pending.drain(..start).collect())
+                self.pending.drain(..start).collect()
             }
             _ => {
                 self.recovery_start = None;
-                Ok(std::mem::take(&mut self.pending))
+                std::mem::take(&mut self.pending)
             }
         }
     }
+
+    /// Returns the halt for the first invalid line, if there was one.
+    pub(super) fn halt(&self) -> Option<Halt> {
+        self.error.as_ref().map(Halt::from)
+    }
+}
+
+/// Decides whether a `line` of JSON that has failed to parse as an event is malformed, or only has an
+/// index, a term or a node ID that is out of range. A digest means nothing, so it can't be impossible.
+fn classify(line: &Value, problem: String) -> InvalidLine {
+    let event = line.get("raft").and_then(Value::as_object);
+    let Some(Value::Object(fields)) = event.and_then(|event| event.values().next()) else {
+        return Malformed(problem);
+    };
+
+    let is_out_of_range = fields.iter().any(|(name, value)| match value {
+        Value::Number(number) => !number.is_u64() && !name.ends_with("digest"),
+        Value::Array(members) => members
+            .iter()
+            .filter(|member| member.is_number())
+            .any(|member| !member.as_u64().is_some_and(|id| (1..=NodeSet::MAX).contains(&id))),
+        _ => false,
+    });
+    if is_out_of_range { Impossible(problem) } else { Malformed(problem) }
 }

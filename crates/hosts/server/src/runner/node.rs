@@ -158,8 +158,8 @@ impl System for ServerNode {
         machine.start_pending_guest();
         self.service.test_readiness(machine);
         self.service.run(machine);
-        if let Err(exit) = machine.report_raft_events(effects) {
-            return effects.halt(runner_error(exit));
+        if let Err(halt) = machine.report_raft_events(effects) {
+            return effects.halt(halt);
         }
 
         // Deal with the failures that don't end the main process.

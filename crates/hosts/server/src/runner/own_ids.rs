@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 use squall_system::NodeId;
 
+use super::event_stream::InvalidLine;
+
 /// The IDs that the nodes of a run have stated.
 ///
 /// A node that replaces a member may state a new ID. The old one still refers to that node, because
@@ -47,7 +49,10 @@ impl OwnIds {
     }
 
     /// Replaces the servers' IDs in the fields of an event with Squall's.
-    pub(super) fn translate(&self, fields: &mut Map<String, Value>) -> Result<Translation, String> {
+    pub(super) fn translate(
+        &self,
+        fields: &mut Map<String, Value>,
+    ) -> Result<Translation, InvalidLine> {
         let mut translation = Translation::Complete;
         for (name, value) in fields {
             match (name.as_str(), &mut *value) {
@@ -63,7 +68,8 @@ impl OwnIds {
                 }
                 ("vote" | "candidate", id) => {
                     let Some(node) = self.node_or_nobody(id)? else {
-                        return Err(format!("no node has stated {id} as its `id` in `recovered`"));
+                        let problem = format!("it has voted for {id}, but no node has that `id`");
+                        return Err(InvalidLine::Impossible(problem));
                     };
                     *value = node.into();
                 }
@@ -80,7 +86,7 @@ impl OwnIds {
     }
 
     /// Returns the node with this ID, 0 if it stands for nobody, or `None` if it is unknown.
-    fn node_or_nobody(&self, id: &Value) -> Result<Option<NodeId>, String> {
+    fn node_or_nobody(&self, id: &Value) -> Result<Option<NodeId>, InvalidLine> {
         if id.is_null() {
             return Ok(Some(0));
         }
@@ -92,10 +98,13 @@ impl OwnIds {
 }
 
 /// Returns an ID as text, so that `7` and `"7"` are the same.
-pub(super) fn text_of(id: &Value) -> Result<String, String> {
+pub(super) fn text_of(id: &Value) -> Result<String, InvalidLine> {
     match id {
         Value::String(text) if !text.contains(char::is_control) => Ok(text.clone()),
         Value::Number(number) if !number.is_f64() => Ok(number.to_string()),
-        _ => Err(format!("the ID {id} is neither a 64-bit integer nor a printable string")),
+        _ => {
+            let problem = format!("the ID {id} is neither a 64-bit integer nor a printable string");
+            Err(InvalidLine::Malformed(problem))
+        }
     }
 }

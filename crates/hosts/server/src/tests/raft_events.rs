@@ -66,10 +66,8 @@ fn malformed_line_is_a_setup_error_even_after_a_fault() {
         ("echo hello > $SQUALL_RAFT_EVENTS", "in `hello`"),
         ("printf %5000s > $SQUALL_RAFT_EVENTS", "end each with a newline"),
         ("for _ in 1 2; do printf '\\173\\175'; done > $SQUALL_RAFT_EVENTS", "on one line"),
-        ("persisted 1 9 0", "refers to node 9"),
-        ("state 5; persisted 1 1 0", "no node has stated 1 as its `id`"),
+        (r#"report apply '"index":1,"digest":-1'"#, "expected u64"),
         ("state 1.5", "neither a 64-bit integer nor"),
-        ("recovered 0 0; recovered 0 0", "guide/several-groups.md"),
         (r#"echo '{"error":{"message":"add a call"}}' > $SQUALL_RAFT_EVENTS"#, "used: add a call"),
         (r#"echo '{"assertion":{"name":"a"}}' > $SQUALL_RAFT_EVENTS"#, "missing field `message`"),
     ] {
@@ -79,6 +77,29 @@ fn malformed_line_is_a_setup_error_even_after_a_fault() {
         assert_eq!(run.report.verdict.unknown_cause(), Some(UnknownCause::Unsupported), "{script}");
         assert!(run.signature().replace('\\', "").contains(expected), "{}", run.signature());
     }
+}
+
+#[test]
+fn event_that_cannot_be_true_is_a_finding() {
+    for (script, expected) in [
+        (r#"report commit '"index":18446744073709551615'"#, "more than the run can have produced"),
+        (r#"report commit '"index":-1'"#, "`-1`"),
+        (r#"state 5; report commit '"index":-1'"#, "`-1`"),
+        (r#"report conf '"voters":[99]'"#, "invalid node ID 99"),
+        ("persisted 1 9 0", "refers to node 9"),
+        ("state 5; persisted 1 1 0", "voted for 1, but no node has that `id`"),
+    ] {
+        let run = run(&reporting(script, LOG_EVENTS), 1, "", &[]);
+        run.assert_fails("sut/protocol-error");
+        assert!(run.message().contains(expected), "{}", run.message());
+    }
+}
+
+#[test]
+fn malformed_line_does_not_hide_the_events_before_it() {
+    let script = r#"(role follower 2; role follower 1; echo hello >> $SQUALL_RAFT_EVENTS) &"#;
+    let server = reporting(script, "raft-events = ['role']");
+    run(&server, 1, "", &[]).assert_fails("term-monotonic/decreased");
 }
 
 #[test]
@@ -167,6 +188,48 @@ fn wiped_member_may_forget_its_term_and_vote() {
 fn process_may_start_again_while_its_machine_stays_up() {
     let script = "(recovered 0 0; role follower 3); recovered 0 0; role leader 1";
     assert_eq!(run(&reporting(script, LOG_EVENTS), 1, "", &[]).report.verdict, Verdict::Pass);
+}
+
+#[test]
+fn second_recovery_of_a_process_is_checked_as_a_restart() {
+    let with_vote = |vote: u64| {
+        let script = format!(
+            "if first_start; then
+                recovered 0 0; persisted 5 1 0; role follower 6; sleep 0.01; recovered 5 {vote}
+            else
+                recovered 5 1
+            fi
+            role leader 7"
+        );
+        run(&reporting(&script, &LOG_EVENTS.replace("'role', ", "")), 1, "", &[])
+    };
+    assert_eq!(with_vote(1).signature(), "Pass");
+
+    let forgetful = with_vote(0);
+    forgetful.assert_fails("vote-persistence/forgotten");
+    for expected in ["n1 reported `recovered` again", "guide/several-groups.md"] {
+        assert!(forgetful.message().contains(expected), "{}", forgetful.message());
+    }
+}
+
+#[test]
+fn finding_after_an_ordinary_restart_does_not_mention_groups() {
+    let script = "recovered 0 0; first_start && persisted 5 1 0; role leader 6";
+    let run = run(&reporting(script, LOG_EVENTS), 1, "", &[]);
+    run.assert_fails("vote-persistence/forgotten");
+    assert!(!run.message().contains("several-groups"), "{}", run.message());
+}
+
+#[test]
+fn trial_only_rejects_a_second_recovery_before_the_server_is_ready() {
+    let try_out = |seconds: &str| {
+        let script = format!("(recovered 0 0; sleep {seconds}; recovered 0 0; role leader 1) &");
+        let script = format!("{script}\n(sleep 0.01; role leader 1) & sleep 0.02");
+        reporting(&script, "raft-events = ['recovered']\nsingle-node = true").try_out(None)
+    };
+    let error = try_out("0").unwrap_err().to_string();
+    assert!(error.contains("guide/several-groups.md"), "{error}");
+    try_out("0.15").unwrap();
 }
 
 #[test]
@@ -270,6 +333,15 @@ fn failed_assertion_is_a_finding() {
     let run = run(&reporting(script, "raft-events = ['role']"), 1, "", &[]);
     assert_eq!(run.signature(), "sut/assertion#storage-contract");
     assert!(run.report.verdict.violations()[0].message.contains("lost 7"));
+}
+
+#[test]
+fn long_assertion_is_shortened() {
+    let line = r#"{"assertion":{"message":"lost 7%100000s.","name":"storage"}}"#;
+    let script = format!("printf '{line}\\n' > $SQUALL_RAFT_EVENTS");
+    let run = run(&reporting(&script, "raft-events = ['role']"), 1, "", &[]);
+    run.assert_fails("sut/assertion#storage");
+    assert!(run.message().contains("lost 7") && run.message().len() < 1000, "{}", run.message());
 }
 
 #[test]

@@ -98,7 +98,8 @@ fn mistakes_in_the_loop_and_the_storage_are_found() {
 fn one_of_several_groups_can_be_observed() {
     let run_with =
         |keys: &str| run(&server("two-groups", keys), 1, "", &[("limits.duration", "1s")]);
-    assert!(run_with("").signature().contains("guide/several-groups.md"));
+    let error = server("two-groups", "").try_out(None).unwrap_err().to_string();
+    assert!(error.contains("guide/several-groups.md"), "{error}");
 
     for (group, has_entries) in [("values", true), ("idle", false)] {
         let run = run_with(&format!("env.SQUALL_RAFT_GROUP = '{group}'"));

@@ -538,6 +538,11 @@ impl Specification {
         write.as_mut().filter(|write| write.id == id)
     }
 
+    /// Discards the volatile state of a node that has restarted in `event`, without its machine.
+    pub(crate) fn restart(&mut self, node: NodeId, event: &Event) {
+        self.start_node(node, Moment::of(event));
+    }
+
     fn start_node(&mut self, node: NodeId, now: Moment) {
         self.knowledge[node].restart(now);
         self.settings[node] = Settings::new(&self.contract, &self.overrides[node]);

@@ -9,7 +9,7 @@ use squall_linux::{Exit, Kernel, Machine};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::{Network, Packet};
 use squall_system::{
-    BootContext, ConfigOverrides, Effect, Effects, Nanos, NodeId, NodeSet, Random, StartMode,
+    BootContext, ConfigOverrides, Effect, Effects, Halt, Nanos, NodeId, NodeSet, Random, StartMode,
 };
 use squall_trace::EventKind;
 
@@ -238,17 +238,18 @@ impl NodeMachine {
         }
     }
 
-    /// Passes the server's new Raft events to the simulator. Fails if one was malformed.
-    pub(super) fn report_raft_events(&self, effects: &Effects<Packet>) -> Result<(), Exit> {
-        match self.log.borrow_mut().raft_events.take_due(self.outbox.has_data_for_peer()) {
-            Ok(events) => {
-                events.into_iter().for_each(|event| effects.push(Effect::RaftEvent(event)));
-                Ok(())
-            }
-            Err(problem) => {
-                Err(Exit::Unsupported(format!("its Raft events can't be used: {problem}")))
-            }
+    /// Passes the server's new Raft events to the simulator. Fails if a line was invalid, but the
+    /// events before that line are still checked.
+    pub(super) fn report_raft_events(&self, effects: &Effects<Packet>) -> Result<(), Halt> {
+        let stream = &mut self.log.borrow_mut().raft_events;
+        let halt = stream.halt();
+
+        // After an invalid line, no packet leaves the node, and its recovery may be incomplete.
+        let sent_data = halt.is_none() && self.outbox.has_data_for_peer();
+        for event in stream.take_due(sent_data) {
+            effects.push(Effect::RaftEvent(event));
         }
+        halt.map_or(Ok(()), Err)
     }
 
     /// Stops the machine with `exit`, without another attempt to join.
