@@ -118,6 +118,8 @@ pub struct Checker {
     refusals: Refusals,
     /// Each ID that a server has stated as its own, with the time and its node.
     own_ids: Vec<(Nanos, NodeId, String)>,
+    /// The members of every configuration that has been reported.
+    named_members: NodeSet,
     /// The nodes that have reported `recovered` since their server's latest launch.
     recovered: NodeSet,
     /// The first time that a server has reported `recovered` again without a launch, and its node.
@@ -189,9 +191,23 @@ impl Checker {
                 names.push(format!("n{node} has the ID {id}"));
             }
         }
+        for node in self.unstarted_nodes().iter() {
+            let name = format!("n{node}");
+            if violation.message.split(|c: char| !c.is_alphanumeric()).any(|word| word == name)
+                && self.named_members.contains(node)
+            {
+                names.push(format!("{name} stands for a member that had not started"));
+            }
+        }
         if !names.is_empty() {
             violation.message += &format!(" [{}]", names.join(", "));
         }
+    }
+
+    /// Returns the IDs under which no node has ever started.
+    fn unstarted_nodes(&self) -> NodeSet {
+        let all = NodeSet::first_n(NodeSet::MAX).iter();
+        all.filter(|node| self.replicas[*node].since.durable.is_none()).collect()
     }
 
     /// Returns the violation to report if the server on `node` never becomes ready.
@@ -358,6 +374,13 @@ impl Checker {
 
         match event.kind {
             EventKind::Launch { node, .. } => self.recovered.remove(node),
+            EventKind::Raft {
+                raft_event: RaftEvent::Conf { voters, outgoing, learners, .. },
+                ..
+            } => {
+                self.named_members =
+                    self.named_members.union(voters).union(outgoing).union(learners);
+            }
             EventKind::Raft { node, raft_event: RaftEvent::Recovered { .. } } if self.is_server => {
                 self.observe_server_recovery(event, node);
             }

@@ -664,7 +664,12 @@ impl SimNode {
 
     /// Records a Raft event that the node has reported, or halts the node if the event is invalid.
     fn record_raft_event(&mut self, world: &mut World<'_>, raft_event: RaftEvent) {
-        if self.enforce(world, world.bounds().raft_event(&raft_event)).is_break() {
+        // A server's configuration may have members without a node, which its host has numbered.
+        let mut bounds = world.bounds();
+        if matches!(raft_event, RaftEvent::Conf { .. }) && world.is_supervised() {
+            bounds.nodes = squall_system::NodeSet::MAX;
+        }
+        if self.enforce(world, bounds.raft_event(&raft_event)).is_break() {
             return;
         }
 

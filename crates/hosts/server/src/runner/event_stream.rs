@@ -27,7 +27,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use squall_subprocess::parse_raft_event;
 use squall_system::RaftEventKind::{Append, Apply, Commit};
-use squall_system::{Halt, HaltReason, NodeId, NodeSet, RaftEvent};
+use squall_system::{Halt, HaltReason, NodeId, NodeSet, RaftEvent, Role};
 use squall_trace::EventKind;
 
 use self::InvalidLine::{Impossible, Malformed};
@@ -240,7 +240,9 @@ impl EventStream {
     fn translate(&self, mut line: Value) -> Result<Option<(RaftEvent, Translation)>, InvalidLine> {
         let event = line.get_mut("raft").and_then(Value::as_object_mut);
         let translation = match event.and_then(|event| event.values_mut().next()) {
-            Some(Value::Object(fields)) => self.deployment.own_ids.borrow().translate(fields)?,
+            Some(Value::Object(fields)) => {
+                self.deployment.own_ids.borrow().translate(fields, self.deployment.config.nodes)?
+            }
             _ => Translation::Complete,
         };
         if translation == Translation::Irrelevant {
@@ -252,12 +254,20 @@ impl EventStream {
         Ok(Some((event, translation)))
     }
 
-    /// Passes on a configuration that lacks some members, as far as the checks need it.
-    fn accept_partial_conf(&mut self, mut conf: RaftEvent) -> Result<(), InvalidLine> {
-        // The members of a new cluster name each other before all have started, so the node's first
-        // configuration can wait. A later one can't, because the checks would count the old voters.
+    /// Passes on a configuration with unknown members, unless it can wait for them.
+    fn accept_partial_conf(&mut self, conf: RaftEvent) -> Result<(), InvalidLine> {
+        // The members of a new cluster name each other a moment before all have started. The node's
+        // first configuration keeps its index if it waits for them, so it does until a check needs
+        // it. A later one can't wait, because the checks would count the old voters.
         if !self.has_conf {
             self.recovery_start = None;
+            return Ok(());
+        }
+        self.push_partial_conf(conf)
+    }
+
+    fn push_partial_conf(&mut self, mut conf: RaftEvent) -> Result<(), InvalidLine> {
+        if self.is_hint(&conf) {
             return Ok(());
         }
 
@@ -287,8 +297,19 @@ impl EventStream {
     /// Passes on a complete event, after the configuration in which it has occurred.
     fn accept(&mut self, event: RaftEvent) -> Result<(), InvalidLine> {
         self.update_partial_conf()?;
-        if matches!(event, RaftEvent::Conf { .. }) {
-            self.partial_conf = None;
+        match event {
+            RaftEvent::Conf { .. } => self.partial_conf = None,
+            // These events are checked against the members, and one of those may never start.
+            RaftEvent::Role { role: Role::Leader, .. }
+            | RaftEvent::Commit { .. }
+            | RaftEvent::Apply { .. } => {
+                if !self.has_conf
+                    && let Some(partial) = &self.partial_conf
+                {
+                    self.push_partial_conf(partial.event)?;
+                }
+            }
+            _ => {}
         }
         self.push(event)
     }
@@ -299,13 +320,15 @@ impl EventStream {
         if !declared.listed.contains(event.kind()) {
             return Ok(());
         }
-        squall_simulator::check_raft_event(&event, config.nodes).map_err(Impossible)?;
+
+        // A translated event only names nodes and placeholders.
+        let highest_id = if self.has_own_id { NodeSet::MAX } else { config.nodes };
+        squall_simulator::check_raft_event(&event, highest_id).map_err(Impossible)?;
 
         match event {
             RaftEvent::Recovered { .. } => self.recovery_start = Some(self.pending.len()),
             RaftEvent::Append { .. } | RaftEvent::TornTail { .. } => {}
-            // A node that joins is often started with a list of peers, which no log has ever held.
-            RaftEvent::Conf { index: Some(0), .. } if self.has_joined() => return Ok(()),
+            RaftEvent::Conf { .. } if self.is_hint(&event) => return Ok(()),
             RaftEvent::Conf { .. } => {
                 self.recovery_start = None;
                 self.has_conf = true;
@@ -326,6 +349,12 @@ impl EventStream {
         }
         self.pending.push(event);
         Ok(())
+    }
+
+    /// Returns whether `conf` is the list of peers with which a joining node was started. No log has
+    /// ever held that list.
+    fn is_hint(&self, conf: &RaftEvent) -> bool {
+        matches!(conf, RaftEvent::Conf { index: Some(0), .. }) && self.has_joined()
     }
 
     /// Returns whether the node has entered a cluster that others had founded.

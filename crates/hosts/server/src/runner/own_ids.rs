@@ -4,14 +4,14 @@
 //! only know Squall's, so each event is translated before it is parsed.
 //!
 //! An ID is unknown until its node has started. For example, a leader may add the member 81 to the
-//! voters 17 and 52, and only then is n3 started as 81. Meanwhile, the configuration is translated
-//! without that member. This can't cause a false alarm: a node that has never run has neither voted
-//! nor stored an entry, so a majority of all three voters is also a majority of the other two.
+//! voters 17 and 52, and only then is n3 started as 81. Meanwhile, 81 is translated to a
+//! *placeholder*, which is a node ID that the cluster doesn't have. The checks thus count it as a
+//! member that has stored nothing and has never voted, which is true.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
-use squall_system::NodeId;
+use squall_system::{NodeId, NodeSet};
 
 use super::event_stream::InvalidLine;
 
@@ -29,7 +29,7 @@ pub(super) struct OwnIds {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Translation {
     Complete,
-    /// The event is a configuration, and lacks some of its members.
+    /// The event is a configuration, and some of its members have no node of their own.
     Partial,
     /// The event concerns a node that has never run.
     Irrelevant,
@@ -48,19 +48,35 @@ impl OwnIds {
         (previous != node && self.current(previous) == Some(id)).then_some(previous)
     }
 
-    /// Replaces the servers' IDs in the fields of an event with Squall's.
+    /// Replaces the servers' IDs in the fields of an event with Squall's, in a cluster of `size` nodes.
     pub(super) fn translate(
         &self,
         fields: &mut Map<String, Value>,
+        size: NodeId,
     ) -> Result<Translation, InvalidLine> {
         let mut translation = Translation::Complete;
+        let mut placeholders = BTreeMap::new();
         for (name, value) in fields {
             match (name.as_str(), &mut *value) {
                 ("voters" | "outgoing" | "learners", Value::Array(members)) => {
                     let mut nodes = BTreeSet::new();
                     for member in &*members {
-                        nodes.extend(self.nodes.get(&text_of(member)?).copied());
+                        let id = text_of(member)?;
+                        if let Some(&node) = self.nodes.get(&id) {
+                            nodes.insert(node);
+                            continue;
+                        }
+
+                        // If the placeholders run out, the quorums are counted among the others.
+                        translation = Translation::Partial;
+                        let next = NodeSet::MAX.saturating_sub(placeholders.len() as u64);
+                        let placeholder = *placeholders.entry(id).or_insert(next);
+                        if placeholder > size {
+                            nodes.insert(placeholder);
+                        }
                     }
+
+                    // A replaced member may be listed under both its old and its new ID.
                     if nodes.len() < members.len() {
                         translation = Translation::Partial;
                     }

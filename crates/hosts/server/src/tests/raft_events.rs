@@ -297,8 +297,30 @@ fn member_may_be_named_before_it_states_its_id() {
     assert_eq!(run.signature(), "Pass");
     assert_eq!(
         configurations_of_n1(&run),
-        [(Some(0), vec![1, 2]), (None, vec![1, 2]), (Some(4), vec![1, 2, 3])]
+        [(Some(0), vec![1, 2]), (None, vec![1, 2, 63]), (Some(4), vec![1, 2, 3])]
     );
+}
+
+#[test]
+fn member_that_never_starts_has_stored_nothing() {
+    let with = |members: &str| {
+        let script = format!(
+            r#"first_start || exec FIXTURE proxy {{id}}
+            state 10; report conf '"index":0,{members}'
+            append 1; persisted 1 0 1; report commit '"index":1'"#
+        );
+        let keys = LOG_EVENTS.replace("'role'", "'conf'");
+        run(&reporting(&script, &keys), 1, "", &[("limits.final-power-failure", "false")])
+    };
+
+    let alone = with(r#""voters":[10,20,30]"#);
+    alone.assert_fails("commit-quorum/not-durable");
+    let note = "n63 stands for a member that had not started";
+    assert!(alone.message().contains(note), "{}", alone.message());
+
+    let standby = with(r#""voters":[10],"learners":[20]"#);
+    assert_eq!(standby.signature(), "Pass");
+    assert_eq!(configurations_of_n1(&standby), [(None, vec![1])]);
 }
 
 #[test]
