@@ -48,6 +48,7 @@ use crate::invariants::event_order::EventOrder;
 use crate::invariants::leader_completeness::LeaderCompleteness;
 use crate::invariants::log_durability::LogKept;
 use crate::invariants::log_matching::LogMatching;
+use crate::invariants::member_agreement::{self, MemberComparison};
 use crate::invariants::spec::Specification;
 use crate::invariants::stale_reads::StaleReads;
 use crate::invariants::sut::HaltCheck;
@@ -254,6 +255,15 @@ impl Checker {
     #[must_use]
     pub fn has_compared_replicas(&self) -> bool {
         self.has_compared_replicas && self.has_changing_digests()
+    }
+
+    /// Compares the current configurations of those `nodes` that have applied the log up to `index`.
+    #[must_use]
+    pub fn compare_members(&self, nodes: NodeSet, index: u64) -> MemberComparison {
+        if !self.violation_log.is_enabled(member_agreement::Kind::Diverged) {
+            return MemberComparison::Impossible;
+        }
+        member_agreement::compare(nodes, index, &self.replicas, self.unstarted_nodes())
     }
 
     /// Returns `true` if the nodes' recovered logs are enough to verify that every acknowledged

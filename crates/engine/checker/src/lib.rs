@@ -78,6 +78,7 @@ pub use exercised::{ExercisedChecks, checks_by_raft_event, checks_enabled_by};
 pub use formation::Formation;
 pub use invariants::convergence::diverged;
 pub use invariants::event_order::RAFT_EVENT_ORDER;
+pub use invariants::member_agreement::MemberComparison;
 pub use invariants::spec::{is_ignored_request, rules_turned_off_by};
 pub use invariants::sut::endless_spin;
 pub use membership::Membership;

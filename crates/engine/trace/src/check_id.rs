@@ -61,6 +61,7 @@ check_ids! {
     StateMachineSafety = "state-machine-safety" in Divergence,
     SnapshotPrefix = "snapshot-prefix" in Divergence,
     Convergence = "convergence" in Divergence,
+    MemberAgreement = "member-agreement" in Divergence,
 
     Spec = "spec" in Protocol,
     ElectionSafety = "election-safety" in Protocol,

@@ -293,8 +293,13 @@ impl Violation {
     /// the scenario's assertions follow the other violations, which usually caused them.
     #[must_use]
     pub fn precedence(&self) -> impl Ord + use<> {
-        let consequences =
-            [CheckId::Convergence, CheckId::Liveness, CheckId::Recovery, CheckId::Assertion];
+        let consequences = [
+            CheckId::Convergence,
+            CheckId::MemberAgreement,
+            CheckId::Liveness,
+            CheckId::Recovery,
+            CheckId::Assertion,
+        ];
         let position = consequences.iter().position(|check| self.is_from(*check));
         (self.status != Status::New, self.status.known_as().is_some(), position)
     }

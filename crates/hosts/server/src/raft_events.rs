@@ -128,6 +128,11 @@ impl DeclaredEvents {
         self.has_fixed_members && !self.listed.is_empty() && !self.listed.contains(Conf)
     }
 
+    /// Returns whether the server reports any events, and its members can change.
+    pub(crate) fn expects_changing_members(self) -> bool {
+        !self.has_fixed_members && !self.listed.is_empty()
+    }
+
     /// Returns the kinds that the checks receive.
     pub(crate) fn available(self) -> Kinds {
         if self.supplies_conf() { self.listed.union(Kinds::of(&[Conf])) } else { self.listed }
@@ -163,7 +168,8 @@ impl DeclaredEvents {
         let mut disabled = checks_enabled_by(REPORTABLE);
         disabled.retain(|check| !enabled.contains(check));
         if self.supplies_conf() {
-            enabled.retain(|check| *check != CheckId::ConfigSafety.name());
+            let on_members = [CheckId::ConfigSafety, CheckId::MemberAgreement].map(CheckId::name);
+            enabled.retain(|check| !on_members.contains(check));
         }
         let checks = if enabled.is_empty() {
             "no check yet".to_owned()

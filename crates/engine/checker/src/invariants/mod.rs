@@ -52,6 +52,7 @@ pub(crate) mod lease;
 pub(crate) mod log_durability;
 pub(crate) mod log_matching;
 pub(crate) mod lost_writes;
+pub(crate) mod member_agreement;
 pub(crate) mod read_freshness;
 pub(crate) mod snapshot_prefix;
 pub(crate) mod spec;
@@ -129,6 +130,7 @@ pub(crate) const CHECKS: &[(Check, &[Prerequisite], &[Inputs])] = checks![
     admin_responses,
     durability,
     convergence,
+    member_agreement,
     sut,
     event_order,
 ];

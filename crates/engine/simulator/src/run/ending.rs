@@ -11,6 +11,7 @@
 
 use std::collections::VecDeque;
 
+use squall_checker::MemberComparison;
 use squall_checker::liveness::Liveness;
 use squall_checker::resources::IDLE_TIMEOUTS;
 use squall_scenario::{CrashMode, JoinAs};
@@ -76,6 +77,8 @@ enum Step {
     CatchUp,
     /// The digests of the servers must agree.
     CompareReplicas,
+    /// The replicas that have applied the log must agree on the members.
+    CompareMembers,
     /// The outcome of each obligation of the health check is recorded.
     RecordHealth,
     /// All nodes lose power and restart. The clients read every key again, and one of them writes.
@@ -136,6 +139,7 @@ fn list_steps(world: &World<'_>) -> Vec<(Phase, Step)> {
         steps.push((FinalWrites, Step::CatchUp));
         steps.push((FinalWrites, Step::CompareReplicas));
     }
+    steps.push((FinalWrites, Step::CompareMembers));
     steps.push((FinalWrites, Step::RecordHealth));
 
     // A restart cures many stalls, so the power only fails once the cluster's health is on record.
@@ -145,6 +149,9 @@ fn list_steps(world: &World<'_>) -> Vec<(Phase, Step)> {
     }
     if is_server {
         steps.push((DurabilityCheck, Step::CompareReplicas));
+    }
+    steps.push((DurabilityCheck, Step::CompareMembers));
+    if is_server {
         steps.push((DurabilityCheck, Step::RunCheck));
     }
     if is_durable {
@@ -183,6 +190,9 @@ pub(super) struct Ending {
     /// The index that the members must apply in the current step, once that has been fixed. They need
     /// not reach the end of the log, because a leader may keep appending.
     target_index: Option<u64>,
+    /// The highest index that a voter had applied before the last writes. The log up to it has every
+    /// membership change that the run has requested.
+    converged_index: Option<u64>,
 }
 
 impl Ending {
@@ -345,7 +355,7 @@ impl Simulator<'_> {
 
         let obligation = if self.joining.is_in_progress() {
             Obligation::Join
-        } else if stall.is(Liveness::NoMemberChange) {
+        } else if stall.is(Liveness::NoMemberChange) || stall.is_from(CheckId::MemberAgreement) {
             Obligation::Membership
         } else if self.is_comparing() && !stall.is(Liveness::NotReady) {
             Obligation::Contents
@@ -446,6 +456,7 @@ impl Step {
             Step::AwaitWorkload => "await the workload",
             Step::CatchUp => "apply the log",
             Step::CompareReplicas => "compare the replicas",
+            Step::CompareMembers => "compare the members",
             Step::RecordHealth => "record the health",
             Step::CutPower => "cut the power and read back",
             Step::RunCheck => "run the final check",
@@ -483,6 +494,10 @@ impl Step {
             Step::CompareReplicas => {
                 run.begin_job(Job::Compare(run.required_voters()), "there is no `digest`")
             }
+            Step::CompareMembers => match compare_members(run) {
+                Some(_) => Progress::UnderWay,
+                None => Progress::Done,
+            },
             Step::RecordHealth => {
                 run.assess_service();
                 run.assess_contents();
@@ -508,6 +523,11 @@ impl Step {
                 failure.message += " since a node joined the idle cluster";
             }
             return Progress::Waiting(Box::new(failure));
+        }
+        if self == Step::CompareMembers
+            && let Some(disagreement) = compare_members(run)
+        {
+            return Progress::Waiting(disagreement);
         }
         run.end_wait();
 
@@ -575,6 +595,21 @@ fn idle_target(run: &Simulator<'_>) -> Option<u64> {
 /// Returns a violation if the current step has an index, and a voter has yet to apply it.
 fn lagging_server(run: &Simulator<'_>) -> Option<Violation> {
     goals::unapplied(run.world.checker(), run.required_voters(), run.ending.target_index?)
+}
+
+/// Returns a violation if two members that have converged disagree about the members.
+fn compare_members(run: &mut Simulator<'_>) -> Option<Box<Violation>> {
+    let checker = run.world.checker();
+    let members = run.members().difference(checker.membership().uncertain);
+    let intact = run.cluster.ids(SimNode::is_intact).intersection(run.world.phases.healed);
+
+    let comparison =
+        checker.compare_members(members.intersection(intact), run.ending.converged_index?);
+    run.world.findings.has_compared_members |= comparison != MemberComparison::Impossible;
+    match comparison {
+        MemberComparison::Impossible | MemberComparison::Equal => None,
+        MemberComparison::Different(violation) => Some(violation),
+    }
 }
 
 fn is_server_stopping(run: &Simulator<'_>) -> bool {
@@ -691,6 +726,7 @@ fn begin_idle_period(run: &mut Simulator<'_>) -> Progress {
 }
 
 fn write_new_keys(run: &mut Simulator<'_>) -> Progress {
+    run.ending.converged_index = highest_applied_index(run);
     for client in &mut run.clients {
         client.require(&mut run.world, true, Vec::new());
     }

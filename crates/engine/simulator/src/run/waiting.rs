@@ -13,7 +13,9 @@ use squall_checker::liveness::{Liveness, Outage};
 use squall_scenario::CrashMode;
 use squall_system::{Nanos, NodeSet};
 use squall_trace::text::format_time;
-use squall_trace::{Excuse, Exemption, HealthOutcome, Inconclusive, UnknownCause, Violation};
+use squall_trace::{
+    CheckId, Excuse, Exemption, HealthOutcome, Inconclusive, UnknownCause, Violation,
+};
 
 use super::{Simulator, goals};
 use crate::client::StaleReads;
@@ -275,8 +277,12 @@ impl Simulator<'_> {
 
         let healthy: NodeSet = self.cluster.ids(SimNode::is_up).intersection(healed);
         failure.message += &self.describe_wait(waited, healthy);
-        failure.core = vec![self.world.phases.start_event];
         failure.deadline = Some(self.patience());
+
+        // A disagreement cites the configurations, whereas a stall has no event of its own.
+        if !failure.is_from(CheckId::MemberAgreement) {
+            failure.core = vec![self.world.phases.start_event];
+        }
 
         // Fail the run, unless there is another experiment to try first.
         if self.isolate_suspects(&failure) || self.recall_retired_nodes(&failure) {

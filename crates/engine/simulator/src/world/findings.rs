@@ -20,6 +20,8 @@ pub(crate) struct Findings {
     /// Whether the final durability check was unable to verify some acknowledged writes, either on
     /// the disks or by reading them back.
     pub(super) is_durability_unverified: bool,
+    /// Whether the configurations of two replicas have been compared after they converged.
+    pub(crate) has_compared_members: bool,
     /// The outcome so far of each obligation of the health check.
     assessments: [Option<Assessment>; Obligation::ALL.len()],
     /// Why a node can't be simulated, if one has said so. This ends the run.

@@ -158,6 +158,8 @@ impl World<'_> {
         for (check, was_exercised) in &mut checks {
             *was_exercised &=
                 !(self.findings.is_durability_unverified && *check == CheckId::Durability.name());
+            *was_exercised &=
+                self.findings.has_compared_members || *check != CheckId::MemberAgreement.name();
         }
 
         checks.push((

@@ -534,3 +534,25 @@ fn settling_under_load_is_only_skipped_without_apply_events_and_never_silently()
     let mut skipped = blind.report.unsupported.keys();
     assert!(skipped.any(|feature| feature.item == "limits.settle-under-load"));
 }
+
+#[test]
+fn replicas_must_agree_on_the_members_by_the_deadline() {
+    let with = |seconds: u64, events: &str| {
+        let script = format!(
+            r#"conf() {{ report conf '"voters":['$1']'; }}
+            report apply '"index":1'
+            case {{id}} in 3) conf 1,3; (sleep {seconds}; conf 1,2,3) & ;; *) conf 1,2,3 ;; esac"#
+        );
+        let server = reporting(&script, &format!("raft-events = [{events}]\nfirst = []"));
+        run(&server, 1, "", &[THREE_NODES, ("limits.settle", "3s")])
+    };
+
+    let slow = with(2, "'apply', 'conf'");
+    assert_eq!(slow.signature(), "Pass");
+    assert!(slow.report.exercised.contains(&("member-agreement", true)));
+    with(1000, "'apply', 'conf'").assert_fails("member-agreement/diverged");
+
+    let blind = with(1000, "'conf'");
+    assert_eq!(blind.signature(), "Pass");
+    assert!(blind.report.exercised.contains(&("member-agreement", false)));
+}

@@ -10,6 +10,7 @@ mod elections;
 mod event_order;
 mod evidence;
 mod halts;
+mod members;
 mod reads;
 mod retries;
 mod states;
