@@ -67,6 +67,7 @@ mod linux {
             "race" => (0..2).for_each(|_| drop(thread::spawn(count))),
             "reread" => reread(other),
             "handled-fault" => exit_from_fault_handler(other == "unblocked"),
+            "crash" => crash(other),
             "survived-fault" => exit_after_fault_handler(),
             "map" => return map(other),
             "rename" => *ODD_RESPONSE.lock().unwrap() = other.to_owned(),
@@ -262,6 +263,7 @@ mod linux {
         thread::sleep(Duration::from_secs(3600));
     }
 
+    #[inline(never)]
     fn exit_from_fault_handler(is_unblocked: bool) {
         extern "C" fn give_up(_: i32) {
             // SAFETY: The call has no preconditions.
@@ -276,6 +278,22 @@ mod linux {
             libc::sigaction(libc::SIGILL, &raw const action, std::ptr::null_mut());
             std::arch::asm!("ud2");
         }
+    }
+
+    /// Crashes outside of its own code, in the way that `how` names.
+    #[inline(never)]
+    fn crash(how: &str) {
+        let invalid = std::hint::black_box(8_usize);
+
+        // SAFETY: This is unsound on purpose, and the process doesn't survive it.
+        unsafe {
+            match how {
+                "strlen" => println!("{}", libc::strlen(invalid as *const _)),
+                "call" => std::mem::transmute::<usize, fn()>(invalid)(),
+                _ => libc::abort(),
+            }
+        }
+        println!("survived");
     }
 
     /// Survives a fault, and then exits with its signal blocked, as it would be in the handler.

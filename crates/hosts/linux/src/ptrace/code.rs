@@ -139,14 +139,29 @@ impl Code {
         Some(self.module_at(address)?.name_at(address))
     }
 
-    /// Names the application's innermost function from `frame` on. Unlike
+    /// Names the application's innermost function from `frame` on, such as the caller of `memcpy` or
+    /// `abort`. If that can't be found, names the innermost function of any kind. Unlike
     /// [`name_caller`](Self::name_caller), this is slow, and never guesses.
     pub(crate) fn top_frame(&self, memory: Memory, mut frame: Frame) -> Option<String> {
+        // A call through an invalid pointer leaves only its return address behind.
+        let region = memory.region_at(frame.instruction);
+        if region.is_none_or(|region| !region.permissions.contains('x')) {
+            frame.instruction = memory.read_word(frame.stack)?.wrapping_sub(1);
+            frame.stack = frame.stack.wrapping_add(8);
+        }
+
+        let address = self.application_frame(memory, frame).unwrap_or(frame.instruction);
+        let module = self.module_at(address)?;
+        Some(module.image.describe(module.to_image(address)))
+    }
+
+    /// Returns the instruction of the application's innermost frame, from `frame` on.
+    fn application_frame(&self, memory: Memory, mut frame: Frame) -> Option<Address> {
         for _ in 0..MAX_FRAMES {
             let module = self.module_at(frame.instruction)?;
             let address = module.to_image(frame.instruction);
             if module.image.is_application_code(address) {
-                return Some(module.name_at(frame.instruction));
+                return Some(frame.instruction);
             }
             frame = module.image.caller(address, frame, memory)?;
         }

@@ -188,13 +188,20 @@ impl Image {
     /// Names the function that contains `address`. One without a symbol is named after its entry, as in
     /// `server+0x1a40`, so that accepting its spin doesn't accept those in the rest of the file.
     pub(crate) fn name_at(&self, address: Address) -> String {
+        self.function_name(address).unwrap_or_else(|| self.name.clone())
+    }
+
+    /// Like [`name_at`](Self::name_at), but falls back on the offset of `address` itself.
+    pub(crate) fn describe(&self, address: Address) -> String {
+        self.function_name(address).unwrap_or_else(|| format!("{}+{address:#x}", self.name))
+    }
+
+    fn function_name(&self, address: Address) -> Option<String> {
         if let Some(function) = self.function_at(address) {
-            return function.name();
+            return Some(function.name());
         }
-        match native::unwinding_entry(&self.elf(), address) {
-            Some(entry) => format!("{}+{entry:#x}", self.name),
-            None => self.name.clone(),
-        }
+        let entry = native::unwinding_entry(&self.elf(), address)?;
+        Some(format!("{}+{entry:#x}", self.name))
     }
 
     /// Returns the functions of the server and of its dependencies, each with its index.

@@ -105,6 +105,14 @@ impl LastWords {
             && !lines.any(|line| is_panic(line) || is_failure(line) && may_be_reason(line))
     }
 
+    /// Returns whether the process has called `abort` without a message of its own. The C library does
+    /// so if it finds the heap or the stack corrupt, and its messages are the same for any such bug.
+    pub(super) fn is_unexplained_abort(&self, exit: &Exit) -> bool {
+        shell_status(exit) == SIGNAL_BASE + libc::SIGABRT
+            && (self.is_silent_abort(exit)
+                || self.has(|line| line.starts_with("Fatal glibc error")))
+    }
+
     /// Returns whether an exit is one of the `expected` ones. `fault` is the signal of a hardware fault.
     pub(super) fn is_among(
         &self,

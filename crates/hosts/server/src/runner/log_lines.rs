@@ -344,7 +344,7 @@ pub(super) fn top_frame<'a>(lines: impl Iterator<Item = &'a str>) -> Option<&'a 
 }
 
 /// Converts a name such as `main.(*fsm).Apply` to `main-fsm-apply`.
-fn words_of(name: &str) -> String {
+pub(super) fn words_of(name: &str) -> String {
     let words = name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     words.collect::<Vec<_>>().join("-").to_ascii_lowercase()
 }

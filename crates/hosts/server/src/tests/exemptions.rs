@@ -68,14 +68,23 @@ fn exit_after_a_disk_error_must_name_the_error() {
 }
 
 #[test]
+fn crash_is_named_after_the_innermost_function_of_the_server() {
+    for (how, signal) in [("strlen", 11), ("call", 11), ("abort", 6)] {
+        let run = run(&scripted(&format!("exec FIXTURE crash {how}"), ""), 1, "", &[]);
+        run.assert_fails(&format!("sut/halt#signal-{signal}-in-server-fixture-linux-crash"));
+    }
+}
+
+#[test]
 fn disk_error_excuses_no_memory_fault_or_runtime_error() {
     let named = "echo 'fatal: No space left on device'";
+    let in_handler = "signal-4-in-server-fixture-linux-exit-from-fault-handler";
     for (reaction, summary) in [
         (format!("{named}; kill -SEGV $$"), "signal-11"),
         // Neither a launch script nor a signal handler can hide the fault.
         (format!("sh -c 'kill -SEGV $$'; {named}; exit 1"), "signal-11"),
-        (format!("{named}; exec FIXTURE handled-fault"), "signal-4"),
-        (format!("{named}; exec FIXTURE handled-fault unblocked"), "signal-4"),
+        (format!("{named}; exec FIXTURE handled-fault"), in_handler),
+        (format!("{named}; exec FIXTURE handled-fault unblocked"), in_handler),
         (format!("{NIL_DEREFERENCE}; {named}; exit 2"), "runtime-nil-dereference"),
     ] {
         after_disk_error(&reaction, "").assert_fails(&format!("sut/halt#{summary} (disk-error)"));
@@ -195,7 +204,10 @@ fn declared_fatal_line_only_explains_the_exit_that_it_announces() {
     for (ending, summary) in [
         ("sleep 0.11; echo bad index; exit 1", "bad-index"),
         ("kill -KILL $!; sleep 5.1; echo bad index; exit 1", "bad-index"),
-        ("kill -KILL $!; sleep 0.15; echo bad index; kill -ABRT $$", "bad-index"),
+        (
+            "kill -KILL $!; sleep 0.15; echo bad index; exec FIXTURE crash abort",
+            "bad-index-in-server-fixture-linux-crash",
+        ),
         ("echo 'put: Assertion `ok` failed.'; kill -ABRT $$", "put-assertion-ok-failed"),
     ] {
         with(ending).assert_fails(&format!("sut/halt#{summary} (disk-error)"));
@@ -344,7 +356,8 @@ fn only_declared_exits_are_restarted() {
     with("echo the clock went back; echo FATAL bad index; kill -ABRT $$")
         .assert_fails("sut/halt#bad-index");
     with("echo FATAL the clock went back; kill -ABRT $$").assert_excused(Exemption::DeclaredExit);
-    with("echo the clock went back; kill -ABRT $$").assert_fails("sut/halt#the-clock-went-back");
+    with("echo the clock went back; exec FIXTURE crash abort")
+        .assert_fails("sut/halt#the-clock-went-back-in-server-fixture-linux-crash");
     with("exit 76").assert_fails("sut/halt#exit");
     with("echo the clock went back; sleep 0.15; exit 1").assert_fails("sut/halt#exit");
     with(&format!("{NIL_DEREFERENCE}; exit 75")).assert_fails("sut/halt#runtime-nil-dereference");

@@ -27,7 +27,8 @@ pub(super) enum Origin {
     Application,
     /// The language's standard library or its compiler.
     Runtime,
-    /// The file is stripped, so the few names that remain only serve to describe an address.
+    /// The name only serves to describe an address, because the file is stripped, or because this
+    /// is the part of a function that the compiler has moved away as unlikely to run.
     Unknown,
 }
 

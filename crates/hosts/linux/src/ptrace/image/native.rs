@@ -42,9 +42,9 @@ pub(super) fn functions(elf: &Elf<'_>) -> Vec<Function> {
         let path = name.trim_start_matches('<');
         let is_runtime = RUNTIME_PREFIXES.iter().any(|prefix| path.starts_with(prefix));
 
-        let origin = if is_runtime || mangled.ends_with(".cold") {
+        let origin = if is_runtime {
             Origin::Runtime
-        } else if is_stripped {
+        } else if is_stripped || mangled.ends_with(".cold") {
             Origin::Unknown
         } else {
             Origin::Application

@@ -9,7 +9,7 @@ use squall_trace::{EventKind, Excuse, Exemption};
 
 use super::machine::{NodeMachine, Phase};
 use crate::runner::exit::{is_success, shell_status};
-use crate::runner::log_lines::MAX_EXPLANATION_BYTES;
+use crate::runner::log_lines::{MAX_EXPLANATION_BYTES, words_of};
 use crate::runner::readiness::Milestone;
 
 /// Returns the halt for a server's end, and gives the simulator the evidence to judge it.
@@ -213,16 +213,30 @@ fn exit_facts(
     }
 }
 
+/// Adds the function in which a process has crashed to the `summary` of its exit, if that is known.
+fn with_crash_site(machine: &NodeMachine, summary: String) -> String {
+    match machine.kernel.crash_site() {
+        Some(function) => format!("{summary}-in-{}", words_of(function)),
+        None => summary,
+    }
+}
+
 /// Returns the event that names an unexpected exit.
 fn exit_event(machine: &NodeMachine, exit: &Exit, detail: &str) -> EventKind {
     let words = machine.log.borrow_mut().signature(machine.kernel.now());
+    let last_words = machine.log.borrow_mut().last_words(exit, 0, machine.kernel.now());
+    let is_unexplained_abort = last_words.is_unexplained_abort(exit);
     let summary = match (exit, machine.kernel.fatal_fault(), words) {
         (Exit::Endless(_), ..) => "endless-loop".to_owned(),
         (Exit::OutOfMemory(_), ..) => "out-of-memory".to_owned(),
         // Nothing announces a hardware fault, so the last lines don't explain it.
-        (_, Some(signal), _) => format!("signal-{signal}"),
+        (_, Some(signal), _) => with_crash_site(machine, format!("signal-{signal}")),
         // The same goes for a write to a closed connection, or an alarm without a handler.
         (Exit::Signal(signal @ (libc::SIGPIPE | libc::SIGALRM)), ..) => format!("signal-{signal}"),
+        // Unrelated bugs have the same words if the server has given no reason of its own.
+        (_, None, words) if is_unexplained_abort => {
+            with_crash_site(machine, words.unwrap_or_else(|| format!("signal-{}", libc::SIGABRT)))
+        }
         (_, None, Some(words)) => words,
         (Exit::Signal(signal), None, None) => format!("signal-{signal}"),
         (Exit::Status(_) | Exit::Unsupported(_), None, None) => "exit".to_owned(),
