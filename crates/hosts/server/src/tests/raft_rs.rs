@@ -47,6 +47,7 @@ fn run_cluster(option: &str, seed: u64, faults: &str) -> Run {
         ("workload.pace.closed.think", "20ms"),
         ("workload.attempt-timeout", "150ms"),
         ("disk.survive", "0"),
+        ("limits.settle", "5s"),
     ];
     run(&server(option, ""), seed, faults, &settings)
 }
@@ -71,6 +72,18 @@ fn correct_loops_raise_no_alarm() {
         let changes =
             changed.events.iter().filter(|event| matches!(event, EventKind::AdminDone { .. }));
         assert!(changes.count() >= 2, "{option}");
+    }
+}
+
+#[test]
+fn correct_loop_survives_the_removal_of_any_member() {
+    let removals = (1..=3).map(|node| {
+        format!(
+            "fault = [{{ reconfigure = {{ at = '500ms', for = '60m', remove = ['n{node}'] }} }}]"
+        )
+    });
+    for removal in removals {
+        assert_eq!(run_cluster("plain", 1, &removal).report.verdict, Verdict::Pass, "{removal}");
     }
 }
 
@@ -105,5 +118,13 @@ fn one_of_several_groups_can_be_observed() {
         let run = run_with(&format!("env.SQUALL_RAFT_GROUP = '{group}'"));
         assert!(has_reported(&run, RaftEventKind::Recovered), "{group}");
         assert_eq!(has_reported(&run, RaftEventKind::Append), has_entries, "{group}");
+    }
+}
+
+#[test]
+fn followers_that_miss_a_membership_change_are_found() {
+    let addition = "fault = [{ reconfigure = { at = '500ms', for = '60m', add = ['n4'] } }]";
+    for option in ["skip-change", "stale-members"] {
+        run_cluster(option, 1, addition).assert_fails("member-agreement/diverged");
     }
 }
