@@ -330,7 +330,7 @@ fn visible_terms(state: &NodeState, focus: Option<u64>) -> Vec<[u64; 3]> {
     let runs = state.terms.iter().zip(ends).map(|(&(first, term), end)| [first, end, term]);
 
     let is_near = |[first, end, _]: &[u64; 3], index: u64| {
-        *first <= index + LOG_WINDOW && index <= end + LOG_WINDOW
+        *first <= index.saturating_add(LOG_WINDOW) && index <= end.saturating_add(LOG_WINDOW)
     };
     runs.filter(|run| is_near(run, last) || focus.is_some_and(|index| is_near(run, index)))
         .collect()
