@@ -276,7 +276,7 @@ fn stuck_replica_is_named_even_if_the_last_writes_were_concurrent() {
 fn refusal_that_has_an_effect_is_a_dirty_read_that_quotes_the_response() {
     let text = format!("command = [{:?}, 'rename']{INTERFACE}", fixture_path());
     let server = load(&text.replace("ok = \"204\"", "ok = \"200\", refused = \"204\"")).unwrap();
-    let run = run(&server, 1, "", &[]);
+    let run = run(&server, 1, "", &[("workload.retry-refused", "false")]);
     run.assert_fails("linearizable/dirty-read");
 
     let quotation = "was answered with `204`, which the description counts as a refusal";

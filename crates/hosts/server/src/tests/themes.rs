@@ -24,6 +24,14 @@ fn has(plan: &Plan, text: &str) -> bool {
 }
 
 #[test]
+fn some_seeds_do_not_retry_refused_writes() {
+    let plans = swarm_plans(&cluster(""), &[], 17);
+    for retries in [true, false] {
+        assert!(plans.iter().any(|plan| plan.scenario.workload.retry_refused == retries));
+    }
+}
+
+#[test]
 fn short_sweep_has_every_theme_that_the_description_allows() {
     let all = swarm_plans(&cluster(""), &[], 50);
     for plans in all.windows(17).chain([&all[..8]]) {

@@ -274,6 +274,11 @@ impl<'a> Seed<'a> {
             self.set(&format!("node.{}", setting.name), position);
         }
         self.draw_ending();
+
+        // A retry hides a refused write that takes effect, but without retries, few writes reach a
+        // leader that is hard to find.
+        let retries = self.chance(50);
+        self.set("workload.retry-refused", retries);
     }
 
     /// Chooses the optional steps of the health check. A load hides some stalls, and causes others.
