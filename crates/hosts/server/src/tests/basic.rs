@@ -1,7 +1,5 @@
 //! Tests of the basic tests, and of the hints for their failures.
 
-use squall_trace::UnknownCause;
-
 use super::defects::single_node_with;
 use super::operator::scripted;
 use super::procedures::{CHANGES, LEARNERS, RECOVERY};

@@ -195,11 +195,11 @@ fn second_recovery_of_a_process_is_checked_as_a_restart() {
     let with_vote = |vote: u64| {
         let script = format!(
             "if first_start; then
-                recovered 0 0; persisted 5 1 0; role follower 6; sleep 0.01; recovered 5 {vote}
+                recovered 0 0; persisted 5 1 0; sleep 0.01; recovered 5 {vote}
             else
                 recovered 5 1
             fi
-            role leader 7"
+            report commit '\"index\":0'"
         );
         run(&reporting(&script, &LOG_EVENTS.replace("'role', ", "")), 1, "", &[])
     };
@@ -223,9 +223,9 @@ fn finding_after_an_ordinary_restart_does_not_mention_groups() {
 #[test]
 fn trial_only_rejects_a_second_recovery_before_the_server_is_ready() {
     let try_out = |seconds: &str| {
-        let script = format!("(recovered 0 0; sleep {seconds}; recovered 0 0; role leader 1) &");
-        let script = format!("{script}\n(sleep 0.01; role leader 1) & sleep 0.02");
-        reporting(&script, "raft-events = ['recovered']\nsingle-node = true").try_out(None)
+        let start = r#"recovered 0 0; report vote '"term":1,"candidate":1'"#;
+        let script = format!("({start}; sleep {seconds}; {start}) & sleep 0.02");
+        reporting(&script, "raft-events = ['recovered', 'vote']\nsingle-node = true").try_out(None)
     };
     let error = try_out("0").unwrap_err().to_string();
     assert!(error.contains("guide/several-groups.md"), "{error}");
