@@ -26,6 +26,7 @@ use squall_trace::{
 
 use crate::execution::case;
 use crate::execution::record;
+use crate::input::description_path::description_path;
 use crate::printing::format::{
     self, TEXT_COLUMN, format_count, format_thousands, wrap_after_label, wrap_text,
 };
@@ -492,7 +493,7 @@ impl RunResult<'_> {
 
     /// Formats the command that gives both readings of `first`, if that is a new exit of a server.
     fn format_explain_step(&self, first: &Violation) -> String {
-        if self.run.sut.host().is_none() || first.status != Status::New {
+        if description_path(&self.run.plan.scenario).is_none() || first.status != Status::New {
             return String::new();
         }
         let command = format_explain_command(&invocation::command_name(), &first.signature);
