@@ -361,8 +361,7 @@ fn sweep(
 
     let Some(finding) = &search.finding else {
         let is_chunk = |path: &&PathBuf| path.extension().is_some_and(|end| end == "jsonl");
-        // One chunk is the sweep's self-test.
-        let seeds = sh.read_dir(out)?.iter().filter(is_chunk).count().saturating_sub(1) as u64;
+        let seeds = sh.read_dir(out)?.iter().filter(is_chunk).count() as u64;
         return Ok(Search { seeds, ..search });
     };
     search.seeds = finding["chunk"].as_u64().context("a finding has no chunk")? + 1;

@@ -193,7 +193,7 @@ fn unknown_signature_cannot_be_expected() {
         ("vote-persistence/forgoten", "s.toml:4: `vote-persistence/forgoten`"),
         ("vote-persistence/forgoten", "did you mean `vote-persistence/forgotten`?"),
         ("vote-persistance/*", "did you mean the check `vote-persistence`?"),
-        ("canary/not-caught", "applies to a whole sweep"),
+        ("coverage/not-reached", "applies to a whole sweep"),
     ] {
         let text =
             format!("about = 'x'\n[expect]\nverdict = 'fail'\nsignatures = ['{signature}']\n");

@@ -99,14 +99,13 @@ fn expected_failures_pass_the_sweep() {
 }
 
 #[test]
-fn passing_sweep_catches_canary_and_reuses_results() {
+fn passing_sweep_reuses_results() {
     let tmp = sweep_dir("pass");
     let result = run(&tmp, "sweep short.toml --seeds 0..20 --chunk 5 --format json");
     assert_eq!(result.code, 0, "{result:?}");
     let first = summary(&result);
     assert_eq!(first["run"], 20);
     assert_eq!(first["outcome"], "pass");
-    assert_eq!(first["canary"]["caught"], true);
     assert_eq!(first["repeated"], 1, "the first seed of every hundred is rerun");
     let kept =
         fs::read_dir(tmp.path(".squall/sweeps")).expect("cannot read the sweeps directory").count();
@@ -154,7 +153,7 @@ fn results_are_independent_of_jobs_and_shards() {
     shared.sort();
     shared.dedup();
     assert_eq!(shared, results[0].1);
-    assert_eq!(whole, 17);
+    assert_eq!(whole, 16);
     let partial = run(&tmp, "sweep merge --plan plan.json s1 s2 --format json");
     assert_eq!(partial.code, 100, "a failure takes precedence over missing chunks: {partial:?}");
     assert!(summary(&partial)["chunks"]["missing"][0].is_array(), "{partial:?}");
@@ -378,14 +377,6 @@ fn conflicting_chunk_records_are_nondeterminism() {
 }
 
 #[test]
-fn passing_canary_exits_with_6() {
-    let tmp = sweep_dir("canary");
-    let result = run(&tmp, "sweep short.toml --seeds 0..3 --canary short.toml");
-    assert_eq!(result.code, 6, "{result:?}");
-    assert!(result.stdout.contains("short has a known bug, but passed all 50 seeds"), "{result:?}");
-}
-
-#[test]
 fn max_fail_cutoff_is_independent_of_jobs() {
     let tmp = sweep_dir("max-fail");
     let results: Vec<String> = [1, 4]
@@ -464,14 +455,14 @@ fn shard_is_detected_from_environment() {
     let output = auto(&kubernetes, &format!("{line}/3"));
     assert_eq!(output.code, 0, "{output:?}");
     assert!(output.stderr.contains("shard 3/3 (Kubernetes Indexed Job"), "{output:?}");
-    // Of chunks 0 to 4, this shard owns only chunk 2. The canary is chunk 4.
+    // Of chunks 0 to 3, this shard owns only chunk 2.
     let names: Vec<String> = chunks(&tmp, "auto").into_iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["chunk-000002.jsonl"]);
     assert_eq!(auto(&[], line).code, 2, "no CI variables are set");
     let gitlab = [("GITLAB_CI", "true"), ("CI_NODE_INDEX", "1"), ("CI_NODE_TOTAL", "2")];
     let unasked = auto(&gitlab, "sweep short.toml --seeds 0..4 --chunk 1 --out all");
     assert!(unasked.stderr.contains("warning: this looks like one of several"), "{unasked:?}");
-    assert_eq!(chunks(&tmp, "all").len(), 5, "without --shard, every chunk should run");
+    assert_eq!(chunks(&tmp, "all").len(), 4, "without --shard, every chunk should run");
 }
 
 #[test]

@@ -46,7 +46,7 @@ fn no_command_starts_a_system_that_only_a_file_names() {
     for sut in [ADAPTER, "server:server.toml"] {
         let tmp = naming(sut);
         let commands = "inspect,report,check,replay,shrink,run,run --dry-run,sweep,sweep plan,\
-                        sweep steady --canary,corpus add,run --trust exec:touch";
+                        corpus add,run --trust exec:touch";
         for command in commands.split(',') {
             assert_refused(&tmp, &format!("squall {command} a.case.toml"));
         }
@@ -107,14 +107,13 @@ fn traces_and_plans_from_another_user_start_nothing() {
                     workload.mix = { put = 1, get = 1 }";
     shell(&tmp, "mkdir scenarios");
     tmp.write("scenarios/s.toml", scenario);
-    tmp.write("canary.toml", format!("sut = 'exec:sh node.sh'\n{scenario}"));
+    tmp.write("named.toml", format!("sut = 'exec:sh node.sh'\n{scenario}"));
     assert_starts(&tmp, "squall run s --sut 'exec:sh node.sh' --trace t.jsonl");
-    assert_starts(&tmp, "squall sweep plan canary.toml --seeds 1 >plan.json");
-    assert_starts(&tmp, "squall sweep plan s --canary canary.toml --seeds 1 >canary.json");
+    assert_starts(&tmp, "squall sweep plan named.toml --seeds 1 >plan.json");
 
     // The overrides in the trace must not pass for a part of the tracked scenario.
     shell(&tmp, "rm -r state; git init -q; git add scenarios");
-    for command in ["replay t.jsonl", "sweep --plan plan.json", "sweep --plan canary.json"] {
+    for command in ["replay t.jsonl", "sweep --plan plan.json"] {
         assert_refused(&tmp, &format!("squall {command}"));
     }
     for command in ["report t.jsonl", "inspect t.jsonl --log debug", "check t.jsonl"] {

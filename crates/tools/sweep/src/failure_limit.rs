@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use squall_trace::SignaturePattern;
 
-use crate::{ChunkSpec, EarlyEnd, RecordSet};
+use crate::{EarlyEnd, RecordSet};
 
 /// Counts the distinct signatures in the completed chunks of a shard.
 #[derive(Debug)]
@@ -41,9 +41,6 @@ impl<'a> FailureLimit<'a> {
         while (self.signatures.len() as u64) < self.signatures_max || self.is_within_round(set) {
             let chunk = self.order.get(self.examined).filter(|chunk| set.is_complete(**chunk))?;
             self.examined += 1;
-            if set.plan().is_canary(*chunk) {
-                continue;
-            }
 
             // One bug often has many signatures, which must not use up the limit. So a run counts
             // only with its first finding, and all anomalies of data count as one.
@@ -61,9 +58,9 @@ impl<'a> FailureLimit<'a> {
     /// scenarios run side by side, so they should all stop after the same number of chunks.
     fn is_within_round(&self, set: &RecordSet<'_>) -> bool {
         let plan = set.plan();
-        let scenario = |position: usize| match plan.chunk_spec(*self.order.get(position)?)? {
-            ChunkSpec::Seeds { scenario, .. } if !plan.scenarios[scenario].basic => Some(scenario),
-            _ => None,
+        let scenario = |position: usize| {
+            let scenario = plan.chunk_spec(*self.order.get(position)?)?.scenario;
+            (!plan.scenarios[scenario].basic).then_some(scenario)
         };
         scenario(self.examined - 1).is_some_and(|last| Some(last) < scenario(self.examined))
     }

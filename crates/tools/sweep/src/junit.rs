@@ -9,7 +9,7 @@ use squall_trace::CheckId;
 
 use crate::format::format_count;
 use crate::problems::{Problem, missing_work, setup_error};
-use crate::summary::{self, CanaryResult, FailureGroup, ScenarioSummary, SweepSummary};
+use crate::summary::{self, FailureGroup, ScenarioSummary, SweepSummary};
 
 /// Renders the summary as JUnit XML, with one suite per scenario and one for the sweep itself.
 ///
@@ -199,7 +199,7 @@ const RECOVERY: &str = CheckId::Recovery.name();
 const DETERMINISM: &str = CheckId::Determinism.name();
 
 /// Builds the JUnit suite for the sweep itself. It reports whether all planned seeds ran, and
-/// whether the known bug in the self-test (canary) scenario was detected.
+/// whether they have tested enough.
 fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     let mut suite = TestSuite::new("sweep");
     for line in crate::health::describe(summary, true) {
@@ -214,16 +214,6 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
             false => skipped_case(&name, "sweep", &message),
         });
     }
-
-    suite.add_test_case(match &summary.canary {
-        None => skipped_case("canary", "sweep", "the self-test has not run"),
-        Some(CanaryResult { caught: true, .. }) => test_case("canary", "sweep", "", &[]),
-        Some(CanaryResult { scenario, seeds, .. }) => {
-            let message =
-                format!("scenario {scenario} has a known bug, but passed all {seeds} seeds");
-            test_case("canary", "sweep", summary::CANARY, &[message])
-        }
-    });
 
     let mut missing = Vec::from_iter(summary.system_error.clone());
     if let Some(Problem { title, message, lines, .. }) = missing_work(summary) {

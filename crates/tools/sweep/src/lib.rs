@@ -18,9 +18,6 @@
 //! 5. The summary is rendered as [`text`], or with [`render_markdown`], [`render_html`], [`render_junit`] or
 //!    [`github::render_annotations`].
 //!
-//! Every plan also includes a *canary*: a scenario with a known bug. If the canary doesn't fail,
-//! the sweep's passes can't be trusted.
-//!
 //! # Reproducibility
 //!
 //! Records contain no host names, timestamps or process IDs, so the same chunk always serializes to

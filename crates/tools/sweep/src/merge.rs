@@ -10,15 +10,15 @@ use squall_trace::{CoveragePoint, Histogram, Question, Status, Tally, TestOutcom
 
 use crate::caveats;
 use crate::format::format_count;
-use crate::plan::{ChunkSpec, PlannedScenario, SweepPlan};
+use crate::plan::{PlannedScenario, SweepPlan};
 use crate::record::{ChunkFooter, ChunkRecord, add_digests};
 use crate::record_set::RecordSet;
 use crate::recovery;
 use crate::recovery::RecoveryStats;
 use crate::run_record::{RESULT_FORMAT_VERSION, RunId, RunRecord};
 use crate::summary::{
-    CanaryResult, ChunkStatus, InconclusiveGroup, KnownFailureCount, MAX_EXAMPLE_RUNS,
-    NondeterministicRun, ScenarioSummary, SetupErrorGroup, SweepSummary,
+    ChunkStatus, InconclusiveGroup, KnownFailureCount, MAX_EXAMPLE_RUNS, NondeterministicRun,
+    ScenarioSummary, SetupErrorGroup, SweepSummary,
 };
 use crate::text::format_reproduce_command;
 use crate::triage::group_findings;
@@ -90,10 +90,8 @@ fn scenarios_without_result(
 ) -> Vec<String> {
     let mut names = Vec::new();
     for work in missing.iter().filter_map(|chunk| plan.chunk_spec(*chunk)) {
-        match work {
-            ChunkSpec::Seeds { scenario, .. } if summary.scenarios[scenario].run > 0 => {}
-            ChunkSpec::Seeds { scenario, .. } => names.push(plan.scenarios[scenario].name.clone()),
-            ChunkSpec::Canary => names.push("the self-test (canary)".to_owned()),
+        if summary.scenarios[work.scenario].run == 0 {
+            names.push(plan.scenarios[work.scenario].name.clone());
         }
     }
     names.dedup();
@@ -108,16 +106,10 @@ fn summarize(
 ) -> SweepSummary {
     let plan = set.plan();
 
-    let mut canary = None;
     let mut sums = vec![ChunkRecord::default(); plan.scenarios.len()];
     for record in requested.iter().filter_map(|chunk| set.get(*chunk)) {
-        match plan.chunk_spec(record.footer.chunk).expect("the chunk is in the plan") {
-            ChunkSpec::Canary if plan.is_partial(&record) => {}
-            ChunkSpec::Canary => canary = Some(summarize_canary(&record)),
-            ChunkSpec::Seeds { scenario, .. } => {
-                sums[scenario].append(record);
-            }
-        }
+        let work = plan.chunk_spec(record.footer.chunk).expect("the chunk is in the plan");
+        sums[work.scenario].append(record);
     }
 
     let records: Vec<&RunRecord> = sums.iter().flat_map(|sum| &sum.runs).collect();
@@ -161,7 +153,6 @@ fn summarize(
         repeated: sums.iter().map(|sum| sum.footer.repeated).sum(),
         differed: sums.iter().map(|sum| sum.footer.differed).sum(),
         digest: scenarios.iter().fold("0".repeat(16), |sum, one| add_digests(&sum, &one.digest)),
-        canary,
         signatures: group_findings(plan, &records, has_trace),
         unknowns: group_inconclusive(plan, &records),
         setup_errors: group_setup_errors(plan, &records, has_trace),
@@ -200,7 +191,6 @@ impl SweepSummary {
         if self.failures().next().is_some() {
             tally.failed = tally.failed.max(1);
         }
-        tally.unmet += u64::from(self.canary.as_ref().is_some_and(|canary| !canary.caught));
         tally.unmet +=
             crate::health::gaps(self).iter().filter(|gap| gap.is_conclusive).count() as u64;
 
@@ -348,17 +338,6 @@ fn unreachable_coverage(scenario: &Scenario, footer: &ChunkFooter) -> BTreeMap<S
         needs.insert(point.name().to_owned(), need);
     }
     needs
-}
-
-fn summarize_canary(record: &ChunkRecord) -> CanaryResult {
-    let caught = record.first_failure();
-    CanaryResult {
-        scenario: record.footer.scenario.clone(),
-        seeds: record.footer.run,
-        caught: caught.is_some(),
-        sig: caught.map(|run| run.findings[0].sig.to_string()).unwrap_or_default(),
-        seed: caught.and_then(|run| run.seed),
-    }
 }
 
 /// Collects the evidence of nondeterminism: runs that differed when repeated in a fresh process,

@@ -4,10 +4,9 @@
 //! contains. A plan's ID is a hash of its contents. Each record carries that ID, so results from
 //! different plans can't be mixed.
 //!
-//! Chunks are numbered scenario by scenario, and the canary is last. With scenarios `a` and `b`,
-//! seeds `0..10` and a chunk size of 5, chunks 0 and 1 run `a`, chunks 2 and 3 run `b`, and chunk 4
-//! is the canary. They are executed in the order 4, 0, 2, 1, 3, so that a sweep that stops early
-//! has covered every scenario.
+//! Chunks are numbered scenario by scenario. With scenarios `a` and `b`, seeds `0..10` and a chunk
+//! size of 5, chunks 0 and 1 run `a`, and chunks 2 and 3 run `b`. They are executed in the order 0,
+//! 2, 1, 3, so that a sweep that stops early has covered every scenario.
 //!
 //! A server's basic tests come before the other scenarios. Each is a chunk with a single run, so it
 //! is saved, resumed and assigned to a shard like any other.
@@ -70,9 +69,6 @@ pub struct SweepPlan {
     pub chunk: u64,
     /// Selects the seeds that are rerun to check determinism.
     pub verify: VerifyPolicy,
-    /// A scenario with a known bug, run to verify that the checks work. If the sweep doesn't detect
-    /// the bug, its passing results can't be trusted.
-    pub canary: PlannedScenario,
     /// The path of the list of known failures, whose entries have been added to the scenarios.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known_failures: Option<String>,
@@ -142,9 +138,6 @@ impl PlannedScenario {
     }
 }
 
-/// The number of seeds within which the canary (a scenario with a known bug) must fail.
-const CANARY_SEEDS: u64 = 50;
-
 /// The seed of every basic test. A server's trial uses it too.
 pub const BASIC_SEED: u64 = 1;
 
@@ -155,7 +148,7 @@ impl SweepPlan {
     /// # Errors
     ///
     /// Fails if the seed range is reversed, a seed or scenario is listed twice, the chunk size is
-    /// 0, there would be too many chunks, or the canary is invalid.
+    /// 0, or there would be too many chunks.
     pub fn new(
         program: &BinaryInfo,
         scenarios: Vec<PlannedScenario>,
@@ -163,7 +156,6 @@ impl SweepPlan {
         seeds: Seeds,
         chunk: Option<u64>,
         verify: VerifyPolicy,
-        canary: PlannedScenario,
     ) -> Result<SweepPlan, SweepPlanError> {
         let is_slow = scenarios.iter().any(|scenario| scenario.program.is_some());
         let chunk = chunk.unwrap_or_else(|| seeds.default_chunk_size(is_slow));
@@ -182,7 +174,6 @@ impl SweepPlan {
             seeds,
             chunk,
             verify,
-            canary,
             known_failures: None,
             worker_fault: None,
         };
@@ -286,7 +277,7 @@ impl SweepPlan {
         }
 
         // Files are named after the scenarios, whose parser only accepts harmless names.
-        for planned in self.scenarios.iter().chain([&self.canary]) {
+        for planned in &self.scenarios {
             let name = planned.parse()?.name;
             if name != planned.name {
                 return problem(format!("scenario `{name}` is listed as `{}`", planned.name));
@@ -330,35 +321,22 @@ impl SweepPlan {
         self.seeds.count().div_ceil(self.chunk)
     }
 
-    /// Returns the number of chunks (batches of seeds), excluding the self-test chunk.
-    fn seed_chunk_count(&self) -> u64 {
+    /// Returns the number of chunks (batches of seeds).
+    #[must_use]
+    pub fn chunk_count(&self) -> u64 {
         self.basic_tests() + self.chunks_per_scenario() * self.seeded_scenarios()
     }
 
-    /// Returns the number of chunks (batches of seeds), including the self-test chunk. Returns 0 if
-    /// there are no seeds to run.
-    #[must_use]
-    pub fn chunk_count(&self) -> u64 {
-        match self.seed_chunk_count() {
-            0 => 0,
-            chunks => chunks + 1,
-        }
-    }
-
-    /// Returns the total number of planned runs, excluding runs of the self-test (canary) scenario.
+    /// Returns the total number of planned runs.
     #[must_use]
     pub fn run_count(&self) -> u64 {
         self.basic_tests() + self.seeds.count() * self.seeded_scenarios()
     }
 
-    /// Returns the number of runs in `chunks`, excluding those of the self-test (canary).
+    /// Returns the number of runs in `chunks`.
     #[must_use]
     pub fn run_count_of(&self, chunks: &[u64]) -> u64 {
-        let runs = chunks.iter().map(|chunk| match self.chunk_spec(*chunk) {
-            Some(ChunkSpec::Seeds { from, to, .. }) => to - from,
-            Some(ChunkSpec::Canary) | None => 0,
-        });
-        runs.sum()
+        chunks.iter().filter_map(|chunk| self.chunk_spec(*chunk)).map(ChunkSpec::seed_count).sum()
     }
 
     /// Returns the scenario and seeds that a chunk runs, or `None` if the chunk number is out of
@@ -368,11 +346,8 @@ impl SweepPlan {
         if chunk >= self.chunk_count() {
             return None;
         }
-        if chunk == self.seed_chunk_count() {
-            return Some(ChunkSpec::Canary);
-        }
         let Some(chunk) = chunk.checked_sub(self.basic_tests()) else {
-            return Some(ChunkSpec::Seeds { scenario: chunk as usize, from: 0, to: 1 });
+            return Some(ChunkSpec { scenario: chunk as usize, from: 0, to: 1 });
         };
 
         let block = chunk % self.chunks_per_scenario();
@@ -380,26 +355,7 @@ impl SweepPlan {
         let to = self.seeds.count().min(from + self.chunk);
         let scenario = usize::try_from(self.basic_tests() + chunk / self.chunks_per_scenario())
             .expect("the scenario index fits in usize");
-        Some(ChunkSpec::Seeds { scenario, from, to })
-    }
-
-    /// Returns whether `chunk` is the self-test (canary).
-    #[must_use]
-    pub fn is_canary(&self, chunk: u64) -> bool {
-        self.chunk_spec(chunk) == Some(ChunkSpec::Canary)
-    }
-
-    /// Returns a chunk's scenario and its maximum number of seeds.
-    ///
-    /// # Panics
-    ///
-    /// Panics if `work` doesn't belong to this plan.
-    #[must_use]
-    pub fn scenario_of_chunk(&self, work: ChunkSpec) -> (&PlannedScenario, u64) {
-        match work {
-            ChunkSpec::Seeds { scenario, from, to } => (&self.scenarios[scenario], to - from),
-            ChunkSpec::Canary => (&self.canary, CANARY_SEEDS),
-        }
+        Some(ChunkSpec { scenario, from, to })
     }
 
     /// Returns the chunk that runs `seed` for `scenario`, or `None` if the plan doesn't include
@@ -419,32 +375,14 @@ impl SweepPlan {
         Some(self.basic_tests() + scenario * self.chunks_per_scenario() + index / self.chunk)
     }
 
-    /// Returns the half-open range of indexes that a chunk covers in the plan's list of seeds.
-    ///
-    /// # Panics
-    ///
-    /// Panics if `work` doesn't belong to this plan.
-    #[must_use]
-    pub fn seed_index_range(&self, work: ChunkSpec) -> (u64, u64) {
-        match work {
-            ChunkSpec::Seeds { from, to, .. } => (from, to),
-            ChunkSpec::Canary => (0, self.scenario_of_chunk(work).1),
-        }
-    }
-
-    /// Returns the seed at `index` in the plan's list of seeds. For the self-test (canary) chunk,
-    /// the seed is the index itself.
+    /// Returns the seed at `index` in the plan's list of seeds. A basic test has a fixed seed.
     ///
     /// # Panics
     ///
     /// Panics if the index is past the end of an explicit seed list.
     #[must_use]
     pub fn seed_at(&self, work: ChunkSpec, index: u64) -> u64 {
-        match work {
-            ChunkSpec::Seeds { scenario, .. } if self.scenarios[scenario].basic => BASIC_SEED,
-            ChunkSpec::Seeds { .. } => self.seeds.seed_at(index),
-            ChunkSpec::Canary => index,
-        }
+        if self.scenarios[work.scenario].basic { BASIC_SEED } else { self.seeds.seed_at(index) }
     }
 
     /// Creates an empty record for the part of a chunk that starts at seed index `from`.
@@ -455,30 +393,27 @@ impl SweepPlan {
     #[must_use]
     pub fn empty_record(&self, chunk: u64, from: u64) -> ChunkRecord {
         let work = self.chunk_spec(chunk).expect("the chunk is in the plan");
-        let (planned, _) = self.scenario_of_chunk(work);
+        let planned = &self.scenarios[work.scenario];
         ChunkRecord::new(&self.plan, chunk, &planned.name, self.seed_at(work, from))
     }
 
-    /// Returns whether a record covers only the first seeds of its chunk. The self-test (canary) is
-    /// complete at its first failure.
+    /// Returns whether a record covers only the first seeds of its chunk.
     #[must_use]
     pub fn is_partial(&self, record: &ChunkRecord) -> bool {
         let Some(work) = self.chunk_spec(record.footer.chunk) else { return false };
-        let is_caught = work == ChunkSpec::Canary && record.first_failure().is_some();
-        !is_caught && record.footer.run < self.scenario_of_chunk(work).1
+        record.footer.run < work.seed_count()
     }
 
-    /// Returns all chunk numbers in execution order. The self-test (canary) chunk comes first, and
-    /// then any basic tests. The remaining chunks alternate between scenarios, so that a sweep that
-    /// stops early still covers every scenario.
+    /// Returns all chunk numbers in execution order. Any basic tests come first. The remaining
+    /// chunks alternate between scenarios, so that a sweep that stops early still covers every
+    /// scenario.
     #[must_use]
     pub fn execution_order(&self) -> Vec<u64> {
-        let Some(canary) = self.chunk_count().checked_sub(1) else { return Vec::new() };
         let blocks = self.chunks_per_scenario();
         let scenarios = self.seeded_scenarios();
         let basic = self.basic_tests();
         let rest = (0..blocks).flat_map(|block| (0..scenarios).map(move |s| s * blocks + block));
-        std::iter::once(canary).chain(0..basic).chain(rest.map(|chunk| basic + chunk)).collect()
+        (0..basic).chain(rest.map(|chunk| basic + chunk)).collect()
     }
 }
 
@@ -488,21 +423,24 @@ fn smallest_duplicate<T: Copy + Ord>(mut items: Vec<T>) -> Option<T> {
     items.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| pair[0])
 }
 
-/// The runs that make up one chunk, the unit of work in a sweep.
+/// The runs that make up one chunk, the unit of work in a sweep: a consecutive slice of the plan's
+/// seeds, for one scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChunkSpec {
-    /// A consecutive slice of the plan's seeds, for one scenario.
-    Seeds {
-        /// The index of the scenario in the plan.
-        scenario: usize,
-        /// The index of the first seed within the plan's seeds.
-        from: u64,
-        /// The end of the range of seed indexes (exclusive).
-        to: u64,
-    },
-    /// The canary: a scenario with a known bug, which is run with seeds 0, 1, 2 and so on until one
-    /// fails.
-    Canary,
+pub struct ChunkSpec {
+    /// The index of the scenario in the plan.
+    pub scenario: usize,
+    /// The index of the first seed within the plan's seeds.
+    pub from: u64,
+    /// The end of the range of seed indexes (exclusive).
+    pub to: u64,
+}
+
+impl ChunkSpec {
+    /// Returns the number of seeds in the chunk.
+    #[must_use]
+    pub fn seed_count(self) -> u64 {
+        self.to - self.from
+    }
 }
 
 /// The seeds that a sweep runs for each scenario.

@@ -79,13 +79,6 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
         ..Problem::default()
     }));
 
-    if let Some(canary) = summary.canary.as_ref().filter(|canary| !canary.caught) {
-        let message = format!(
-            "{} has a known bug, but passed all {} seeds, so the other passes can't be trusted",
-            canary.scenario, canary.seeds
-        );
-        found.push(Problem::new("canary not caught", &canary.scenario, &message));
-    }
     for scenario in summary.scenarios.iter().filter(|scenario| scenario.skipped_every_fault()) {
         let message = "the system supports none of the faults";
         found.push(Problem::new("all faults skipped", &scenario.name, message));

@@ -167,12 +167,6 @@ impl ChunkRecord {
         ChunkRecord { runs: Vec::new(), footer }
     }
 
-    /// Returns the details of the first seed that failed, if any.
-    #[must_use]
-    pub fn first_failure(&self) -> Option<&RunRecord> {
-        self.runs.iter().find(|run| !run.findings.is_empty())
-    }
-
     /// Adds the result of one run.
     pub fn push_run(&mut self, run: RunTotals) {
         let outcome = run.record.as_ref().map_or(TestOutcome::Pass, |record| record.outcome);

@@ -116,7 +116,8 @@ impl<'a> RecordSet<'a> {
         let chunk = record.footer.chunk;
         let work =
             self.plan.chunk_spec(chunk).ok_or(format!("the sweep plan has no chunk {chunk}"))?;
-        let (planned, seeds) = self.plan.scenario_of_chunk(work);
+        let planned = &self.plan.scenarios[work.scenario];
+        let seeds = work.seed_count();
 
         let run = record.footer.run;
         if run <= seeds && record.footer.scenario == planned.name {

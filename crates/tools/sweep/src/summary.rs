@@ -24,10 +24,6 @@ pub(crate) const MISSED: &str = "expected/missed";
 /// The failure signature reported when no seed reached a required coverage point.
 pub(crate) const NOT_REACHED: &str = "coverage/not-reached";
 
-/// The failure signature reported when the sweep doesn't detect the known bug in its canary
-/// scenario.
-pub(crate) const CANARY: &str = "canary/not-caught";
-
 /// The failure signature reported when the system supports none of a scenario's faults.
 pub(crate) const ALL_FAULTS_SKIPPED: &str = "faults/all-skipped";
 
@@ -45,11 +41,6 @@ pub const WORKER_FAILURE_SIGNATURES: &[(&str, &str)] = &[
     (ALL_KNOWN, "every run of a scenario ended at a known failure, before its final checks"),
     (NO_WRITE, "the clients sent writes, but none succeeded in any run of a scenario"),
     (ALL_FAULTS_SKIPPED, "the system supports none of the scenario's faults, so none was injected"),
-    (
-        CANARY,
-        "the sweep missed the known bug in its self-test (canary) scenario, so passing \
-             results can't be trusted",
-    ),
 ];
 
 /// The merged results of a sweep.
@@ -84,8 +75,7 @@ pub struct SweepSummary {
     /// The system error that has ended the sweep, such as a full disk, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub system_error: Option<String>,
-    /// The scenarios and basic tests that the sweep should have run, but has no result for. This
-    /// includes the self-test (canary).
+    /// The scenarios and basic tests that the sweep should have run, but has no result for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_run: Vec<String>,
     /// The seeds that were running when the sweep stopped. They have neither passed nor failed, but
@@ -96,7 +86,7 @@ pub struct SweepSummary {
     pub chunks: ChunkStatus,
     /// The number of runs in the plan.
     pub planned: u64,
-    /// The number of completed runs, excluding runs of the self-test (canary) scenario.
+    /// The number of completed runs.
     pub run: u64,
     /// The number of runs that passed.
     pub pass: u64,
@@ -117,9 +107,6 @@ pub struct SweepSummary {
     /// An order-independent hash of all runs. Two sweeps with the same digest produced the same
     /// traces.
     pub digest: String,
-    /// The result of the canary, a scenario with a known bug that the sweep must detect. `None` if
-    /// that result is missing or belongs to another shard.
-    pub canary: Option<CanaryResult>,
     /// The findings, grouped by signature and status. New ones come first, starting with the most
     /// serious.
     pub signatures: Vec<FailureGroup>,
@@ -278,21 +265,6 @@ pub struct NondeterministicRun {
     pub diverged: Option<Divergence>,
     /// The command line that repeats the run.
     pub reproduce: String,
-}
-
-/// The result of the canary, a scenario with a known bug that every sweep must detect.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct CanaryResult {
-    /// The name of the canary scenario.
-    pub scenario: String,
-    /// The number of seeds that were tried.
-    pub seeds: u64,
-    /// Whether the known bug was detected, meaning that one of the seeds failed.
-    pub caught: bool,
-    /// The signature of the failure, or empty if no seed failed.
-    pub sig: String,
-    /// The seed that failed, if any.
-    pub seed: Option<u64>,
 }
 
 /// The merged results of one scenario in a sweep.

@@ -11,7 +11,7 @@ use squall_trace::text::format_time;
 use crate::format::{format_count, format_thousands};
 use crate::recovery::{AvailabilityStats, SlowestRun};
 use crate::run_record::RunId;
-use crate::summary::{CanaryResult, ScenarioSummary, SweepSummary};
+use crate::summary::{ScenarioSummary, SweepSummary};
 
 /// The totals for one coverage point across all scenarios of a sweep.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -115,7 +115,7 @@ pub fn format_percent(share: (u64, u64)) -> String {
     }
 }
 
-/// Returns labeled lines about the sweep as a whole: its self-tests, recovery times and outages.
+/// Returns labeled lines about the sweep as a whole: its seeds, reruns, recovery times and outages.
 pub(crate) fn statistics(summary: &SweepSummary) -> Vec<(&'static str, String)> {
     let set = summary.set.iter().map(|(key, value)| format!(" with {key}={value}"));
     let SweepSummary { seeds, plan, digest, .. } = summary;
@@ -126,9 +126,6 @@ pub(crate) fn statistics(summary: &SweepSummary) -> Vec<(&'static str, String)> 
         format!("{repeated} repeated to check determinism, and {} differed", summary.differed);
     let mut lines = vec![("seeds", seeds), ("rerun", repeated)];
 
-    if let Some(CanaryResult { seed: Some(_), .. }) = &summary.canary {
-        lines.push(("canary", "Squall's self-test caught its planted bug".to_owned()));
-    }
     if let Some(all) = summary.recovery_stats() {
         let [p50, p99, max] = [all.p50, all.p99, all.max].map(format_time);
         let count = format_count(all.count, "recovery", "recoveries");

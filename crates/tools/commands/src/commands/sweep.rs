@@ -109,7 +109,7 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
 /// Runs the seeds of `chunks` and saves the traces of their failures. Returns the summary.
 fn run(mut driver: Driver<'_>, chunks: &[u64], context: &Context) -> SweepSummary {
     let plan = driver.set.plan();
-    for chunk in chunks.iter().filter(|chunk| !plan.is_canary(**chunk)) {
+    for chunk in chunks {
         if let Some(record) = driver.set.get(*chunk) {
             driver.resume(&record);
         }
@@ -223,7 +223,6 @@ fn check_same_build(plan: &SweepPlan, context: &Context) -> Result<(), CommandEr
     for planned in &plan.scenarios {
         chunks::check_same_options(planned, &find::planned_scenario(planned, plan, context)?)?;
     }
-    find::planned_scenario(&plan.canary, plan, context)?;
     Ok(())
 }
 

@@ -22,9 +22,7 @@ use squall_sweep::caveats::WORKAROUNDS;
 use squall_sweep::record::{RunTotals, SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER};
 use squall_sweep::text::format_reproduce_command;
 use squall_sweep::workers::protocol::{Job, Reply, SeedsRequest, TraceRequest};
-use squall_sweep::{
-    ChunkRecord, ChunkSpec, PlannedScenario, RunId, RunRecord, SweepPlan, VerifyPolicy,
-};
+use squall_sweep::{ChunkRecord, PlannedScenario, RunId, RunRecord, SweepPlan, VerifyPolicy};
 use squall_trace::client_history::add_to_history;
 use squall_trace::{Event, EventKind, Phase, Signature, TestOutcome, Verdict, Violation};
 
@@ -84,7 +82,6 @@ pub(crate) struct ChunkRunner<'a> {
     context: &'a Context,
     plan: SweepPlan,
     scenarios: Vec<LoadedScenario>,
-    canary: LoadedScenario,
     fault: WorkerFault,
 }
 
@@ -100,7 +97,6 @@ impl<'a> ChunkRunner<'a> {
         Ok(ChunkRunner {
             context,
             scenarios: plan.scenarios.iter().map(load).collect::<Result<_, _>>()?,
-            canary: find::planned_scenario(&plan.canary, &plan, context)?,
             fault: WorkerFault::parse(plan.worker_fault.as_deref())
                 .map_err(CommandError::bad_input)?,
             plan,
@@ -108,7 +104,7 @@ impl<'a> ChunkRunner<'a> {
     }
 
     /// Runs the requested seeds until their time is up or one has a new failure, and announces each
-    /// to the `parent`. The self-test stops at its first failure, although that is expected.
+    /// to the `parent`.
     pub(crate) fn run_seeds(
         &self,
         seeds: SeedsRequest,
@@ -126,35 +122,21 @@ impl<'a> ChunkRunner<'a> {
             let scenario = record.footer.scenario.clone();
             (parent.send)(Reply::Started(RunId { scenario, seed }));
 
-            let run = match work {
-                ChunkSpec::Seeds { scenario, .. } => {
-                    let planned = self.scenarios[scenario].plan(seed, &self.plan.set);
-                    let mut run = self.run(&planned, &record, parent);
-                    if self.needs_rerun(&run, chunk, index) {
-                        // The rerun can take minutes. If the sweep stops meanwhile, it must still
-                        // have the findings of the first run.
-                        let mut sent =
-                            std::mem::replace(&mut record, self.plan.empty_record(chunk, index));
-                        sent.push_unfinished(
-                            seed,
-                            run.record.clone().expect("the run has completed"),
-                        );
-                        (parent.send)(Reply::Record(sent.to_json_lines()));
-                        self.verify(&planned, &mut run)?;
-                    }
-                    run
-                }
-                ChunkSpec::Canary => {
-                    let planned = self.canary.plan(seed, &[]);
-                    totals(&planned, &planned.clone().run_to_verdict(), Vec::new())
-                }
-            };
+            let planned = self.scenarios[work.scenario].plan(seed, &self.plan.set);
+            let mut run = self.run(&planned, &record, parent);
+            if self.needs_rerun(&run, chunk, index) {
+                // The rerun can take minutes. If the sweep stops meanwhile, it must still
+                // have the findings of the first run.
+                let mut sent = std::mem::replace(&mut record, self.plan.empty_record(chunk, index));
+                sent.push_unfinished(seed, run.record.clone().expect("the run has completed"));
+                (parent.send)(Reply::Record(sent.to_json_lines()));
+                self.verify(&planned, &mut run)?;
+            }
             record.push_run(run);
 
-            let is_caught = work == ChunkSpec::Canary && record.first_failure().is_some();
             let has_failed =
                 record.runs.last().is_some_and(|run| run.new_findings().next().is_some());
-            if is_caught || has_failed || started.elapsed() >= time_limit {
+            if has_failed || started.elapsed() >= time_limit {
                 break;
             }
         }

@@ -27,8 +27,7 @@ pub(crate) mod subprocess;
 pub(crate) struct Systems {
     /// The binary's own systems, starting with the default.
     included: Vec<Sut>,
-    /// The demo system, which every binary includes. By default, a sweep runs it with an injected
-    /// bug as a self-test (the canary), to confirm that failures are detected.
+    /// The demo system, which every binary includes.
     demo: Sut,
     /// The subprocess adapters, by their command line.
     subprocesses: RefCell<BTreeMap<String, Sut>>,

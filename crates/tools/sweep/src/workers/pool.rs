@@ -136,7 +136,7 @@ impl<'a> WorkerPool<'a> {
         for &number in chunks.iter().filter(|chunk| !set.is_complete(**chunk)) {
             let spec = plan.chunk_spec(number).expect("the chunk is in the plan");
             let completed = set.get(number).map_or(0, |record| record.footer.run);
-            let next = plan.seed_index_range(spec).0 + completed;
+            let next = spec.from + completed;
             let chunk = OpenChunk {
                 number,
                 spec,
@@ -304,13 +304,10 @@ impl<'a> WorkerPool<'a> {
             return Ok(());
         }
 
-        let is_first_turn = match chunk.spec {
-            ChunkSpec::Seeds { scenario, .. } => self.started_scenarios.insert(scenario),
-            ChunkSpec::Canary => false,
-        };
+        let is_first_turn = self.started_scenarios.insert(chunk.spec.scenario);
         let to = match is_first_turn || chunk.is_isolated {
             true => chunk.next + 1,
-            false => self.plan.seed_index_range(chunk.spec).1,
+            false => chunk.spec.to,
         };
         let seeds = SeedsRequest { chunk: chunk.number, from: chunk.next, to, time_limit: TURN };
 
@@ -406,11 +403,9 @@ impl<'a> WorkerPool<'a> {
         chunk.next += record.footer.run;
         chunk.deaths = 0;
 
-        let is_caught = chunk.spec == ChunkSpec::Canary && record.first_failure().is_some();
-        let is_complete = is_caught || chunk.next >= self.plan.seed_index_range(chunk.spec).1;
         self.events.push_back(PoolEvent::Results(Box::new(record)));
 
-        if is_complete {
+        if chunk.next >= chunk.spec.to {
             return self.journal.end_chunk(chunk.number);
         }
         if self.is_abandoning {
@@ -418,10 +413,7 @@ impl<'a> WorkerPool<'a> {
         }
 
         // The queue alternates between the scenarios, so each other one now has a turn first.
-        let position = match chunk.spec {
-            ChunkSpec::Seeds { .. } => self.plan.seeded_scenarios().saturating_sub(1) as usize,
-            ChunkSpec::Canary => 0,
-        };
+        let position = self.plan.seeded_scenarios().saturating_sub(1) as usize;
         self.chunks.insert(position.min(self.chunks.len()), chunk);
     }
 
@@ -463,7 +455,7 @@ impl<'a> WorkerPool<'a> {
         let Some(signature) = signature else {
             return Verdict::unknown(UnknownCause::RunLimit, cause);
         };
-        let (planned, _) = self.plan.scenario_of_chunk(chunk.spec);
+        let planned = &self.plan.scenarios[chunk.spec.scenario];
         let scenario = planned.parse().expect("the plan was validated");
         Verdict::Fail(Judge::new(&scenario).judge(vec![Violation::new(signature, cause)]))
     }

@@ -57,16 +57,8 @@ fn plan() -> SweepPlan {
     let version = BuildInfo { squall: word(), system: word(), ..BuildInfo::default() };
     let program = squall_sweep::BinaryInfo { command: word(), version, build: word() };
     let seeds = Seeds::Range { first: 0, end: 3 };
-    SweepPlan::new(
-        &program,
-        vec![planned.clone()],
-        &[],
-        seeds,
-        Some(3),
-        VerifyPolicy::None,
-        planned,
-    )
-    .expect("the plan is valid")
+    SweepPlan::new(&program, vec![planned], &[], seeds, Some(3), VerifyPolicy::None)
+        .expect("the plan is valid")
 }
 
 /// Runs a chunk in which the worker for seed 1 dies `deaths` times. Returns the chunk's record, and

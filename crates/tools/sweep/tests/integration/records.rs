@@ -31,9 +31,7 @@ fn plan(scenarios: &[&str], seeds: Seeds, chunk: u64) -> SweepPlan {
         build: "0123456789abcdef".to_owned(),
     };
     let scenarios = scenarios.iter().map(|name| planned(name, Expectation::default())).collect();
-    let signatures = vec!["linearizable/*".parse().unwrap()];
-    let canary = planned("canary", Expectation { must_fail: true, signatures });
-    SweepPlan::new(&program, scenarios, &[], seeds, Some(chunk), VerifyPolicy::Sample, canary)
+    SweepPlan::new(&program, scenarios, &[], seeds, Some(chunk), VerifyPolicy::Sample)
         .expect("the plan is valid")
 }
 
@@ -90,19 +88,16 @@ fn run(plan: &SweepPlan, scenario: &str, seed: u64) -> RunTotals {
 /// `cut` is 0, builds the record in one piece.
 fn record_split(plan: &SweepPlan, chunk: u64, cut: u64) -> ChunkRecord {
     let work = plan.chunk_spec(chunk).expect("the chunk is in the plan");
-    let name = plan.scenario_of_chunk(work).0.name.clone();
-    let (from, to) = plan.seed_index_range(work);
+    let name = plan.scenarios[work.scenario].name.clone();
+    let ChunkSpec { from, to, .. } = work;
     let part = |from: u64, to: u64| {
         let mut record = ChunkRecord::new(&plan.plan, chunk, &name, plan.seed_at(work, from));
         for index in from..to {
             record.push_run(run(plan, &name, plan.seed_at(work, index)));
-            if work == ChunkSpec::Canary && index == 3 {
-                break;
-            }
         }
         record
     };
-    if work == ChunkSpec::Canary || cut == 0 {
+    if cut == 0 {
         return part(from, to);
     }
     let mut whole = part(from, to.min(from + cut));
@@ -171,20 +166,16 @@ proptest! {
         }
         owned.sort_unstable();
         prop_assert_eq!(&owned, &(0..plan.chunk_count()).collect::<Vec<_>>());
-        // Apart from the canary, the chunks cover each seed of each scenario exactly once.
+        // The chunks cover each seed of each scenario exactly once.
         let mut runs: Vec<(usize, u64)> = Vec::new();
         for chunk in owned {
-            match plan.chunk_spec(chunk).expect("the chunk is in the plan") {
-                ChunkSpec::Seeds { scenario, from, to } => {
-                    runs.extend((from..to).map(|place| (scenario, plan.seeds.seed_at(place))));
-                }
-                ChunkSpec::Canary => {}
-            }
+            let work = plan.chunk_spec(chunk).expect("the chunk is in the plan");
+            runs.extend((work.from..work.to).map(|place| (work.scenario, plan.seeds.seed_at(place))));
         }
         runs.sort_unstable();
         let name = plan.scenarios[scenarios - 1].name.clone();
         let last = plan.chunk_containing(&name, first + count - 1);
-        prop_assert_eq!(last, plan.chunk_count().checked_sub(2));
+        prop_assert_eq!(last, plan.chunk_count().checked_sub(1));
         let all = (0..scenarios).flat_map(|s| (first..first + count).map(move |seed| (s, seed)));
         prop_assert_eq!(runs, all.collect::<Vec<_>>());
     }
@@ -285,8 +276,6 @@ fn failures_are_grouped_by_signature() {
     assert!(within(recovery.max, 109), "{recovery:?}");
     let seen = summary.scenarios[0].coverage["two-leaders"];
     assert_eq!((seen.seeds, seen.first), (37, 0));
-    let canary = summary.canary.as_ref().expect("the canary was run");
-    assert_eq!((canary.caught, canary.seed, canary.seeds), (true, Some(3), 4));
     let text = render_summary(&summary, "", false);
     assert!(text.contains("\n    squall run b --seed 7\n"), "{text}");
 }
@@ -308,7 +297,6 @@ fn summarize_expecting(expected: &str) -> SweepSummary {
         whole.seeds.clone(),
         Some(5),
         VerifyPolicy::Sample,
-        whole.canary.clone(),
     );
     let plan = plan.expect("the plan is valid");
 
@@ -352,14 +340,14 @@ fn missing_expected_failure_is_reported() {
 #[test]
 fn missing_chunks_are_listed_with_resume_command() {
     let plan = plan(&["a"], Seeds::Range { first: 0, end: 3 }, 1);
-    let texts = [record(&plan, 1).to_json_lines(), record(&plan, 3).to_json_lines()];
+    let texts = [record(&plan, 1).to_json_lines()];
     let summary = summarize(&plan, &texts);
     assert_eq!(summary.outcome, TestOutcome::Incomplete);
     assert_eq!(summary.chunks.missing, [(0, 0), (2, 2)]);
     assert_eq!(summary.chunks.resume.as_deref(), Some("RESUME"));
     let text = render_summary(&summary, "", false);
     let expected =
-        "2 of 4 chunks missing\n    unfinished chunks: 0 2; resume the sweep with:\n    RESUME";
+        "2 of 3 chunks missing\n    unfinished chunks: 0 2; resume the sweep with:\n    RESUME";
     assert!(text.contains(expected), "{text}");
 }
 
@@ -373,25 +361,12 @@ fn conflicting_records_are_nondeterminism_in_any_order() {
     }
     let one = record(&plan, 0).to_json_lines();
     let other = other.to_json_lines();
-    let canary = record(&plan, 1).to_json_lines();
-    let there = summarize(&plan, &[one.clone(), other.clone(), canary.clone()]);
-    let back = summarize(&plan, &[canary, other, one.clone(), one]);
+    let there = summarize(&plan, &[one.clone(), other.clone()]);
+    let back = summarize(&plan, &[other, one.clone(), one]);
     assert_eq!(there, back);
     assert_eq!(there.outcome, TestOutcome::Nondeterministic);
     assert_eq!(there.nondeterminism.len(), 1);
     assert!(there.nondeterminism[0].message.contains("2 conflicting records for chunk 0"));
-}
-
-#[test]
-fn passing_canary_makes_the_sweep_vacuous() {
-    let plan = plan(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
-    let mut alive = ChunkRecord::new(&plan.plan, 1, "canary", 0);
-    for seed in 0..50 {
-        alive.push_run(RunTotals { record: None, ..run(&plan, "canary", seed) });
-    }
-    let summary = summarize(&plan, &[record(&plan, 0).to_json_lines(), alive.to_json_lines()]);
-    assert_eq!(summary.outcome, TestOutcome::Untested);
-    assert!(summary.canary.is_some_and(|canary| !canary.caught && canary.seeds == 50));
 }
 
 #[test]
@@ -473,9 +448,7 @@ fn modified_or_invalid_plan_is_rejected() {
             build: String::new(),
         };
         let a = planned("a", Expectation::default());
-        let canary = planned("c", Expectation::default());
-        let made =
-            SweepPlan::new(&program, vec![a], &[], seeds, Some(chunk), VerifyPolicy::All, canary);
+        let made = SweepPlan::new(&program, vec![a], &[], seeds, Some(chunk), VerifyPolicy::All);
         assert!(made.as_ref().is_err_and(|found| found.0.contains(problem)), "{made:?}");
     }
 }
@@ -490,8 +463,7 @@ fn seeds_of_a_separate_program_are_saved_one_by_one() {
             version: BuildInfo::default(),
             build: model.build,
         };
-        let plan =
-            SweepPlan::new(&binary, scenarios, &[], model.seeds, None, model.verify, model.canary);
+        let plan = SweepPlan::new(&binary, scenarios, &[], model.seeds, None, model.verify);
         plan.expect("the plan is valid").chunk
     };
     assert_eq!(chunk_size(None, 4000), 20);
@@ -587,8 +559,8 @@ fn early_end_is_no_pass_until_every_scenario_has_a_run() {
     let plan = plan(&["a", "b"], Seeds::Range { first: 0, end: 2 }, 1);
     let mut set = RecordSet::new(&plan);
 
-    // Chunks 0 and 1 run `a`, chunks 2 and 3 run `b`, and chunk 4 is the canary.
-    for (chunk, not_run) in [(0, &["b", "the self-test (canary)"][..]), (4, &["b"]), (2, &[])] {
+    // Chunks 0 and 1 run `a`, and chunks 2 and 3 run `b`.
+    for (chunk, not_run) in [(0, &["b"][..]), (1, &["b"]), (2, &[])] {
         set.insert(record(&plan, chunk));
         let summary = merge(&set, Some("time is up"), &|_| true);
         assert_eq!(summary.not_run, not_run);
@@ -654,7 +626,7 @@ fn summarize_counters(runs: &[&[(&'static str, u64)]]) -> SweepSummary {
     for (seed, counters) in (0..).zip(runs) {
         chunk.push_run(RunTotals { seed, counters: counters.to_vec(), ..RunTotals::default() });
     }
-    summarize(&plan, &[chunk.to_json_lines(), record(&plan, 1).to_json_lines()])
+    summarize(&plan, &[chunk.to_json_lines()])
 }
 
 #[test]

@@ -39,10 +39,6 @@ pub(crate) struct PlanContentArgs {
     /// none. Each new failure is rerun in any case.
     #[arg(long, value_name = "WHICH", default_value = "sample", hide_possible_values = true)]
     pub(crate) verify: VerifyArg,
-    /// A scenario with a known bug, run to confirm that the checks work. The sweep can't pass
-    /// unless this scenario fails.
-    #[arg(long, value_name = "SCENARIO", hide = true)]
-    pub(crate) canary: Option<String>,
     /// Make the workers misbehave on one seed, to test the sweep itself. HOW is abort, kill, hang,
     /// panic or differ.
     #[arg(long, value_name = "HOW:SEED", hide = true)]
@@ -102,7 +98,7 @@ pub(crate) struct SweepArgs {
     pub(crate) what: PlanContentArgs,
     /// Run a plan written by `squall sweep plan`.
     #[arg(long, value_name = "FILE")]
-    #[arg(conflicts_with_all = ["scenarios", "seeds", "set", "inject_bug", "sut", "known_failures", "chunk", "canary", "worker_fault"])]
+    #[arg(conflicts_with_all = ["scenarios", "seeds", "set", "inject_bug", "sut", "known_failures", "chunk", "worker_fault"])]
     pub(crate) plan: Option<PathBuf>,
     /// The results directory, or `-` for stdout. Rerunning with the same directory resumes the
     /// sweep; see also --resume.

@@ -191,9 +191,6 @@ impl Driver<'_> {
             self.open_records.insert(chunk, record);
         }
 
-        if plan.is_canary(chunk) {
-            return;
-        }
         self.progress.on_results(results, chunk < plan.basic_tests());
         if let Err(error) = result::print_runs_as_json(self.args, results) {
             self.stop_seeds(error);

@@ -27,20 +27,6 @@ use crate::storage::{destination, saved_runs};
 /// The default number of seeds.
 const DEFAULT_SEED_COUNT: u64 = 1000;
 
-/// The built-in scenario that a sweep runs as a self-test (the canary). It has a known bug, so if
-/// it passes, the checks are not working.
-const CANARY: &str = "raftexample";
-
-/// A self-test (canary) scenario that runs the demo system with an injected bug. It is used when no
-/// built-in scenario is known to fail on the binary's default system.
-const DEMO_CANARY: &str = r#"
-about = "The demo system loses acknowledged writes."
-sut = "squall-demo"
-inject-bug = "lost-writes"
-limits.duration = "200ms"
-expect = { verdict = "fail", signatures = ["linearizable/*"] }
-"#;
-
 /// The read buffer size for hashing a file.
 const BUILD_BLOCK: usize = 1 << 16;
 
@@ -131,12 +117,11 @@ pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan,
     }
 
     let (seeds, description) = seeds(what)?;
-    let canary = canary(what, context)?;
     WorkerFault::parse(what.worker_fault.as_deref()).map_err(CommandError::bad_input)?;
 
     let program = BinaryInfo { command: invocation::command_name(), version, build: build_id()? };
     let verify = what.verify.into();
-    let plan = SweepPlan::new(&program, planned, &set, seeds, what.chunk, verify, canary);
+    let plan = SweepPlan::new(&program, planned, &set, seeds, what.chunk, verify);
     let plan = plan.map_err(CommandError::bad_input)?.with_worker_fault(what.worker_fault.clone());
     let plan = plan.with_known_failures(what.known_failures.path().map(str::to_owned));
     Ok(NewPlan { plan, seeds: description })
@@ -161,7 +146,7 @@ pub(super) fn outline(what: &PlanContentArgs) -> Result<SweepPlan, CommandError>
     let program = BinaryInfo { command: invocation::command_name(), version, build: String::new() };
 
     let (seeds, _) = seeds(what)?;
-    SweepPlan::new(&program, scenarios, &set, seeds, what.chunk, what.verify.into(), named(CANARY))
+    SweepPlan::new(&program, scenarios, &set, seeds, what.chunk, what.verify.into())
         .map_err(CommandError::bad_input)
 }
 
@@ -190,17 +175,6 @@ fn basic_tests(
         tests.extend(find::basic_test(&name, set, context)?.map(|test| (name, test)));
     }
     Ok(tests)
-}
-
-fn canary(what: &PlanContentArgs, context: &Context) -> Result<PlannedScenario, CommandError> {
-    let LoadedScenario { scenario, .. } = match &what.canary {
-        Some(argument) => find::load_scenario(argument, &[], context)?,
-        None if context.systems.default_sut().meets_built_in_expectations() => {
-            find::built_in(CANARY, &[], context)?
-        }
-        None => find::parse("lost-writes.toml", DEMO_CANARY.as_bytes(), &[], context)?,
-    };
-    Ok(PlannedScenario::new(&scenario.name.clone(), &scenario))
 }
 
 /// Returns the seeds that the command-line flags select, along with a human-readable description.

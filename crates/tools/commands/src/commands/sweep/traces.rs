@@ -68,10 +68,6 @@ impl<'a> Traces<'a> {
     /// Returns a request for each run in `results` that is the first with one of its subjects.
     pub(super) fn of_first_failures(&mut self, results: &ChunkRecord) -> Vec<TraceRequest> {
         let chunk = results.footer.chunk;
-        if self.plan.is_canary(chunk) {
-            return Vec::new();
-        }
-
         let mut requests = Vec::new();
         for run in &results.runs {
             let Some(hash) = &run.hash else { continue };

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<testsuites name="squall" tests="19" skipped="4" failures="4" errors="0">
+<testsuites name="squall" tests="18" skipped="4" failures="4" errors="0">
     <testsuite name="chaos (raft-rs)" tests="8" skipped="2" errors="0" failures="2">
         <properties>
             <property name="seeds" value="0..10000"/>
@@ -60,7 +60,7 @@ squall run lease-read --seed 2417739004</failure>
         <testcase name="decided" classname="lease-read"/>
         <testcase name="determinism" classname="lease-read"/>
     </testsuite>
-    <testsuite name="sweep" tests="2" skipped="0" errors="0" failures="0">
+    <testsuite name="sweep" tests="1" skipped="0" errors="0" failures="0">
         <properties>
             <property name="squall" value="0.1.0"/>
             <property name="build" value="fedcba9876543210"/>
@@ -69,7 +69,6 @@ squall run lease-read --seed 2417739004</failure>
             <property name="plan" value="0123456789abcdef"/>
             <property name="digest" value="00000000000000bb"/>
         </properties>
-        <testcase name="canary" classname="sweep"/>
         <testcase name="complete" classname="sweep"/>
     </testsuite>
 </testsuites>

@@ -48,10 +48,6 @@ fn sweep(scenarios: &[serde_json::Value]) -> serde_json::Value {
         "chunks": { "planned": 201, "found": 201, "missing": [] },
         "planned": run, "run": run, "pass": sum("pass"), "fail": sum("fail"),
         "unknown": sum("unknown"), "repeated": 200, "differed": 0, "digest": "00000000000000bb",
-        "canary": {
-            "scenario": "raftexample", "seeds": 1, "caught": true,
-            "sig": "linearizable/stale-read", "seed": 0,
-        },
         "signatures": [], "unknowns": [], "nondeterminism": [], "expected": 0, "known": 0,
         "known_failures": [], "program": "squall",
         "scenarios": scenarios,
