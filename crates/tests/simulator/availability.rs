@@ -77,7 +77,7 @@ fn failover_is_an_outage_and_a_recovery() {
     assert_eq!(report.verdict, Verdict::Pass);
     let longest = outages(&report).into_iter().max();
     assert!((Some(2 * SECOND)..Some(5 * SECOND)).contains(&longest), "{:?}", report.availability);
-    assert!(report.availability.recoveries.quantile_lower_bound(1_000) > Some(1_500 * MILLISECOND));
+    assert!(report.availability.recoveries.max() > Some(1_500 * MILLISECOND));
 }
 
 #[test]

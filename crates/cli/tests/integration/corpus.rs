@@ -302,14 +302,10 @@ fn nightly_regression_workflow_works_for_every_injected_bug() {
     let broken = |bug: &&squall::InjectedBug<_>| {
         let workflow = std::panic::catch_unwind(|| {
             let tmp = TestDir::empty(&format!("workflow-{}", bug.id));
-            // A bug that only slows recovery needs the bound that its sweep would suggest.
-            let bound =
-                if bug.only_slows_recovery() { " --set expect.recovery.max=1s" } else { "" };
             let mut runs = (0..bug.max_seeds.max(100))
                 .flat_map(|seed| [bug.scenario, "swarm"].map(|name| (name, seed)));
             let found = runs.any(|(name, seed)| {
-                let run =
-                    format!("run {name} --seed {seed} --inject-bug {}{bound} --no-verify", bug.id);
+                let run = format!("run {name} --seed {seed} --inject-bug {} --no-verify", bug.id);
                 let arguments: Vec<&str> = run.split(' ').collect();
                 tmp.run(&arguments).code == 100
                     && tmp.run(&[&arguments[..], &["--trace", "failure.jsonl"]].concat()).code

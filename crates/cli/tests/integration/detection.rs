@@ -10,7 +10,7 @@ use squall_history::HistoryBuilder;
 use squall_history::linearizability::SearchLimits;
 use squall_report::why::{ExplainTarget, explain_failure};
 use squall_scenario::{Plan, Scenario};
-use squall_trace::{Event, EventKind, Histogram, Verdict};
+use squall_trace::{Event, EventKind, Verdict};
 use squall_verifier as explanations;
 
 fn scenario(name: &str) -> Scenario {
@@ -206,34 +206,16 @@ fn explanations_name_the_faulty_step_and_stay_true_with_fewer_raft_events() {
     }
 }
 
-/// Returns the first seed at which the recovery times of all runs so far exceed the scenario's
-/// limits. Panics if a run fails for any other reason.
-fn first_seed_over_bounds(scenario: &Scenario, seeds: u64) -> Option<u64> {
-    let mut all = Histogram::default();
-    (0..seeds).find(|&seed| {
-        let report = squall_bugs::examine(&squall_simulator::build_plan(scenario, seed));
-        if report.verdict.signature().as_deref() == Some("recovery/slow") {
-            return true;
-        }
-        assert_eq!(report.verdict, Verdict::Pass, "{:?} seed {seed}", scenario.injected_bug);
-        all.merge(&report.availability.recoveries);
-        !squall_sweep::recovery::check_recovery_bounds(scenario.recovery, &all).0.is_empty()
-    })
-}
-
 #[test]
-fn slow_recovery_bugs_exceed_only_the_recovery_bounds() {
+fn slow_recovery_bugs_have_a_seed_that_only_exceeds_the_recovery_bound() {
     for bug in squall_bugs::all().filter(|bug| bug.only_slows_recovery()) {
         let without_bug = scenario(bug.scenario);
         let with_bug = Scenario { injected_bug: Some(bug.id.to_owned()), ..without_bug.clone() };
-        let seeds = first_seed_over_bounds(&with_bug, bug.max_seeds);
-        assert!(seeds.is_some(), "{} was not detected within {} seeds", bug.id, bug.max_seeds);
-        assert_eq!(
-            first_seed_over_bounds(&without_bug, seeds.unwrap() + 1),
-            None,
-            "the bounds should hold without {}",
-            bug.id
-        );
+
+        let mut runs = (0..bug.max_seeds).map(|seed| (seed, signatures(&with_bug, seed)));
+        let (seed, found) = runs.find(|(_, found)| !found.is_empty()).expect(bug.id);
+        assert_eq!(found, ["recovery/slow"], "{}, seed {seed}", bug.id);
+        assert_eq!(signatures(&without_bug, seed), [""; 0], "seed {seed} without {}", bug.id);
     }
 }
 

@@ -264,7 +264,7 @@ fn repeatedly_killed_seed_is_inconclusive() {
 }
 
 #[test]
-fn recovery_bounds_are_enforced() {
+fn recovery_bound_is_enforced() {
     let tmp = sweep_dir("slow");
     let short = fs::read_to_string(tmp.path("short.toml")).expect("cannot read the scenario");
     let bounded = |bounds: &str| {
@@ -272,30 +272,22 @@ fn recovery_bounds_are_enforced() {
         tmp.write("bounded.toml", &text);
         run(&tmp, "sweep bounded.toml --seeds 30 --seed 1 --junit j.xml -v")
     };
-    let result = bounded("p50 = \"1ms\"");
-    assert_eq!(result.code, 100, "{result:?}");
-    assert!(result.stdout.contains("too slow in bounded\n    p50 of "), "{result:?}");
-    assert!(result.stdout.contains(", above the limit of 0.001s"), "{result:?}");
-    assert!(result.stdout.contains("\n    squall run bounded.toml --seed "), "{result:?}");
+    let result = bounded("max = \"1ms\"");
+    assert!(result.code == 100 && result.stdout.contains("30 failed"), "{result:?}");
     let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     assert!(junit.contains("type=\"recovery/slow\""), "{junit}");
-    // The suggested command makes the slowest seed fail on its own.
-    let rerun = result.stdout.lines().find_map(|line| line.trim().strip_prefix("squall "));
+
+    // The suggested seed fails on its own.
+    let mut commands = result.stdout.lines().filter_map(|line| line.trim().strip_prefix("squall "));
+    let rerun = commands.find(|command| command.starts_with("run "));
     let alone = run(&tmp, rerun.expect("the summary suggests a command"));
     assert!(alone.code == 100 && alone.stdout.contains("FAIL  recovery/slow"), "{alone:?}");
-    let result = bounded("max = \"1ms\"");
-    assert!(result.code == 100 && result.stdout.contains("recovery/slow"), "{result:?}");
-    let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
-    assert!(junit.contains("type=\"recovery/slow\""), "{junit}");
+
     let result = bounded("max = \"30s\"");
     assert!(result.stdout.contains("  outage  longest for reads: 0."), "{result:?}");
     assert_eq!(result.code, 0, "{result:?}");
     let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     assert!(junit.contains("<testcase name=\"recovery\" classname=\"bounded\"/>"), "{junit}");
-    tmp.write("few.toml", format!("{short}\n[expect]\nrecovery = {{ p99 = \"1ms\" }}\n"));
-    let result = run(&tmp, "sweep few.toml --seeds 2 --seed 1");
-    assert_eq!(result.code, 6, "{result:?}");
-    assert!(result.stdout.contains("in few\n    p99 was not checked: "), "{result:?}");
 }
 
 #[test]

@@ -71,7 +71,7 @@ check! {
 }
 
 check! {
-    /// the cluster recovers within the bounds in `[expect] recovery`
+    /// the cluster recovers within `expect.recovery.max`
     pub enum Recovery: Recovery {
         /// a recovery took longer than `[expect] recovery` allows
         Slow = "slow",

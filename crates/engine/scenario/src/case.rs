@@ -149,7 +149,6 @@ impl Case {
             faults: (1..).zip(faults).map(readable).collect(),
             required_coverage: Vec::new(),
             expect,
-            recovery: scenario.recovery.for_single_run(),
             ..scenario.clone()
         };
 

@@ -1,4 +1,4 @@
-//! The `[expect]` section: the expected verdict and the bounds on recovery time.
+//! The `[expect]` section: the expected verdict and the bound on recovery time.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use crate::syntax::reader::{Reader, Table};
 use crate::syntax::schema::{
     self, described, one_of, one_or_more, properties, reference, table as table_of,
 };
-use crate::syntax::source::{Node, Value};
+use crate::syntax::source::Node;
 
 /// The result that a scenario or a case expects. By default, every run must pass.
 ///
@@ -68,37 +68,20 @@ impl fmt::Display for Expectation {
     }
 }
 
-/// Upper bounds on the distribution of recovery times, in nanoseconds of virtual time.
+/// The upper bound on recovery times, in nanoseconds of virtual time.
 ///
 /// A recovery starts when a quorum becomes available again, or when a healthy quorum stops
 /// responding, as it does in a failover. It ends with the next client response that requires a
-/// quorum. The maximum applies to each run, and the percentiles apply to a whole sweep.
+/// quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryBounds {
-    /// The bound on the median recovery time.
-    pub p50: Option<Nanos>,
-    /// The bound on the 99th percentile of recovery times.
-    pub p99: Option<Nanos>,
     /// The bound on every recovery time. A run that exceeds it fails.
     pub max: Option<Nanos>,
 }
 
 impl RecoveryBounds {
-    /// The failure signature that is reported when a run or a sweep exceeds a bound.
+    /// The failure signature that is reported when a run exceeds the bound.
     pub const FAILURE_SIGNATURE: &'static str = "recovery/slow";
-
-    /// Returns the bounds that apply to a single run.
-    #[must_use]
-    pub fn for_single_run(self) -> Self {
-        RecoveryBounds { max: self.max, ..RecoveryBounds::default() }
-    }
-
-    /// Iterates over the bounds that are set. Each item holds the bound's name, its quantile in
-    /// thousandths (990 for `p99`) and its limit in nanoseconds.
-    pub fn iter(self) -> impl Iterator<Item = (&'static str, u64, Nanos)> {
-        let all = [("p50", 500, self.p50), ("p99", 990, self.p99), ("max", 1_000, self.max)];
-        all.into_iter().filter_map(|(name, part, bound)| Some((name, part, bound?)))
-    }
 }
 
 /// Parses the `[expect]` section.
@@ -127,22 +110,11 @@ pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (Expectation, Recov
     (Expectation { must_fail, signatures }, bounds.unwrap_or_default())
 }
 
-/// Parses `expect.recovery`, which must set at least one bound.
+/// Parses `expect.recovery`.
 fn recovery(reader: &mut Reader, node: &Node) -> Option<RecoveryBounds> {
-    let keys = ["p50", "p99", "max"];
-    let table = reader.table(node, "`recovery`", &keys);
-    if keys.iter().all(|key| table.get(key).is_none()) && matches!(node.value, Value::Table(_)) {
-        let message = "`recovery` sets no bounds";
-        reader.error(
-            "S024",
-            message,
-            node.span,
-            "set at least one of the keys `p50`, `p99` and `max`",
-        );
-    }
-
-    let mut bound = |key| reader.optional(table, key, |r, n| r.duration_at_least(n, MILLISECOND));
-    Some(RecoveryBounds { p50: bound("p50"), p99: bound("p99"), max: bound("max") })
+    let table = reader.table(node, "`recovery`", &["max"]);
+    let max = reader.required(table, "max", |r, n| r.duration_at_least(n, MILLISECOND));
+    Some(RecoveryBounds { max })
 }
 
 /// Parses a signature pattern, such as `check/kind` or `check/*`.
@@ -163,8 +135,8 @@ pub(crate) fn expect_document(expect: &Expectation, recovery: RecoveryBounds) ->
         document["signatures"] = json!(expect.signatures);
     }
 
-    for (name, _, bound) in recovery.iter() {
-        document["recovery"][name] = format_duration(bound).into();
+    if let Some(max) = recovery.max {
+        document["recovery"]["max"] = format_duration(max).into();
     }
     document
 }
@@ -172,19 +144,15 @@ pub(crate) fn expect_document(expect: &Expectation, recovery: RecoveryBounds) ->
 /// Returns the JSON schema of the `[expect]` section.
 pub(crate) fn expect_schema() -> Json {
     let recovery = properties! {
-        /// Upper bound on the median recovery time of a sweep.
-        "p50": reference("duration"),
-        /// Upper bound on the 99th percentile of a sweep's recovery times.
-        "p99": reference("duration"),
         /// Upper bound on every recovery time. A run that exceeds it fails.
         "max": reference("duration"),
     };
     let fields = properties! {
         /// `pass` if every seed must pass, or `fail` if the `signatures` must occur.
         "verdict": one_of(&["pass", "fail"]),
-        /// Limits on the recovery time: how long a healthy quorum leaves clients waiting after a
+        /// A limit on the recovery time: how long a healthy quorum leaves clients waiting after a
         /// failover or after a lost quorum is restored.
-        "recovery": table_of(&[], recovery),
+        "recovery": table_of(&["max"], recovery),
         /// The failures that must occur, each as check/kind or check/*. With the verdict `pass`, the
         /// failures that occurred before the bug was fixed.
         "signatures": one_or_more(schema::signature()),

@@ -83,7 +83,7 @@ pub struct Scenario {
     pub expect: Expectation,
     /// The bugs that are tolerated, from the `[[failure]]` tables.
     pub known_failures: Vec<KnownFailure>,
-    /// Bounds on recovery times.
+    /// The bound on recovery times.
     pub recovery: RecoveryBounds,
     /// Reserves room for new fields. Unlike `#[non_exhaustive]`, it allows the `..base` syntax.
     #[doc(hidden)]

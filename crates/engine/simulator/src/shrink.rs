@@ -350,7 +350,6 @@ impl ShrinkCandidate {
             sample_options: false,
             swarm: Vec::new(),
             required_coverage: Vec::new(),
-            recovery: plan.scenario.recovery.for_single_run(),
             faults: plan.faults.clone(),
             ..plan.scenario.clone()
         };

@@ -61,21 +61,6 @@ impl Histogram {
         self.buckets.values().sum()
     }
 
-    /// Returns a lower bound for a quantile, or `None` if the histogram is empty.
-    ///
-    /// `per_mille` selects the quantile: 500 is the median, and 990 is the 99th percentile.
-    ///
-    /// # Panics
-    ///
-    /// Panics if `per_mille` is greater than 1000.
-    #[must_use]
-    pub fn quantile_lower_bound(&self, per_mille: u64) -> Option<Nanos> {
-        match self.bucket_at(per_mille)? {
-            0 => Some(0),
-            bucket => Some(bucket_max(bucket - 1) + 1),
-        }
-    }
-
     /// Returns an upper bound for a quantile, or `None` if the histogram is empty.
     ///
     /// `per_mille` selects the quantile: 500 is the median, and 990 is the 99th percentile.
@@ -155,18 +140,6 @@ mod tests {
             let found = all.quantile_upper_bound(per_mille).expect("the histogram is not empty");
             (exact..=exact + exact / 8).contains(&found)
         };
-        for per_mille in [0, 10, 500, 990, 1_000] {
-            let exact = (per_mille.max(1)) * 1_000_000;
-            assert!(
-                all.quantile_lower_bound(per_mille).is_some_and(|least| least <= exact),
-                "{per_mille}"
-            );
-            assert!(
-                all.quantile_lower_bound(per_mille)
-                    .zip(all.quantile_upper_bound(per_mille))
-                    .is_some_and(|(a, b)| a < b)
-            );
-        }
         assert_eq!(all.count(), 1_000);
         assert!(within(0, 1_000_000) && within(500, 500_000_000) && within(990, 990_000_000));
         assert_eq!(Histogram::from_buckets(all.buckets(), 1_000_000_000), all);

@@ -1,5 +1,5 @@
 //! Bugs that slow down recovery without violating safety (*Raft §5.2, §5.3 and §9.3*). They are
-//! detected by bounds on recovery times, often only across many seeds.
+//! detected by a bound on recovery times.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         trigger: "a majority of the nodes start at the same time",
         expected: &[RecoveryBounds::FAILURE_SIGNATURE],
         scenario: "recovery-times",
-        max_seeds: 40,
+        max_seeds: 60,
         injection: InjectionPoint::Boot(use_fixed_seed),
     },
     InjectedBug {
@@ -43,7 +43,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         trigger: "a node that is needed for a quorum comes back after a long outage",
         expected: &[RecoveryBounds::FAILURE_SIGNATURE],
         scenario: "recovery-times",
-        max_seeds: 40,
+        max_seeds: 100,
         injection: InjectionPoint::Filter(|| Box::<ReconnectBackoff>::default()),
     },
 ];

@@ -49,8 +49,7 @@ impl<I> InjectedBug<I> {
     }
 
     /// Returns true if the bug's only effect is to make the cluster recover from faults more
-    /// slowly. Such a bug is detected only by a scenario's `[expect] recovery` bounds, often from
-    /// the percentiles across many seeds.
+    /// slowly. Such a bug is detected only by a scenario's `expect.recovery.max`.
     #[must_use]
     pub fn only_slows_recovery(&self) -> bool {
         self.expected == [RecoveryBounds::FAILURE_SIGNATURE]

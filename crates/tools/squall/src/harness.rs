@@ -272,7 +272,7 @@ impl Untested {
 
     /// Prints a warning for each untested part. Returns an error if every fault was skipped.
     fn report(mut self, scenario: &Scenario, system: &str) -> Result<(), String> {
-        let Scenario { name: scenario, known_failures, recovery, .. } = scenario;
+        let Scenario { name: scenario, known_failures, .. } = scenario;
         if self.has_skipped_fault && self.fault_kinds.is_empty() {
             let skipped: Vec<String> = self.skipped.into_iter().collect();
             return Err(format!(
@@ -285,13 +285,6 @@ impl Untested {
 
         for entry in known_failures.iter().filter(|entry| entry.is_broad()) {
             self.skipped.insert(format!("the known failure `{}` allows wrong data", entry.name));
-        }
-
-        if *recovery != recovery.for_single_run() {
-            return Err(format!(
-                "only `squall sweep` can check the percentiles in `expect.recovery` of scenario \
-                 `{scenario}`; in a test, override `expect.recovery` with only a `max` bound"
-            ));
         }
 
         let idle = self.fault_kinds.iter().filter(|(_, had_effect)| !**had_effect);

@@ -29,7 +29,7 @@ pub fn render_junit(summary: &SweepSummary, checks: &[&str]) -> String {
     report.to_string().expect("serializing to a string cannot fail")
 }
 
-/// Builds the suite for one scenario: its checks, recovery bounds, required coverage points and
+/// Builds the suite for one scenario: its checks, recovery bound, required coverage points and
 /// determinism.
 fn scenario_suite(
     summary: &SweepSummary,
@@ -176,22 +176,19 @@ fn check_names<'a>(
         }
     }
 
-    // The recovery bounds have a test case of their own.
+    // The recovery bound has a test case of its own.
     names.retain(|name| *name != RECOVERY);
     names
 }
 
-/// Returns a message for each recovery time limit that was exceeded.
+/// Returns a message for each group of runs that exceeded the bound on recovery times.
 fn slow_recoveries(
     summary: &SweepSummary,
     scenario: &ScenarioSummary,
     failures: &[&FailureGroup],
 ) -> Vec<String> {
-    let rerun = scenario.rerun.clone().unwrap_or_default();
-    let found = scenario.slow.iter().map(|message| format!("{message}\n{rerun}"));
     let runs = failures.iter().filter(|failure| failure.sig.check_name() == RECOVERY);
-    let runs = runs.map(|failure| failure_description(summary, failure, scenario));
-    found.chain(runs).collect()
+    runs.map(|failure| failure_description(summary, failure, scenario)).collect()
 }
 
 const RECOVERY: &str = CheckId::Recovery.name();

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_scenario::{Evidence, RecoveryBounds, Requirement, Scenario};
+use squall_scenario::{Evidence, Requirement, Scenario};
 use squall_trace::{CoveragePoint, Histogram, Question, Status, Tally, TestOutcome};
 
 use crate::caveats;
@@ -13,7 +13,6 @@ use crate::format::format_count;
 use crate::plan::{PlannedScenario, SweepPlan};
 use crate::record::{ChunkFooter, ChunkRecord, add_digests};
 use crate::record_set::RecordSet;
-use crate::recovery;
 use crate::recovery::RecoveryStats;
 use crate::run_record::{RESULT_FORMAT_VERSION, RunId, RunRecord};
 use crate::summary::{
@@ -117,7 +116,7 @@ fn summarize(
         .scenarios
         .iter()
         .zip(&sums)
-        .map(|(planned, sum)| summarize_scenario(plan, planned, sum))
+        .map(|(planned, sum)| summarize_scenario(planned, sum))
         .collect();
 
     let reached = sums.iter().flat_map(|sum| &sum.footer.functions).copied().collect();
@@ -195,9 +194,9 @@ impl SweepSummary {
             crate::health::gaps(self).iter().filter(|gap| gap.is_conclusive).count() as u64;
 
         for scenario in &self.scenarios {
-            tally.failed += scenario.slow.len() as u64;
             tally.not_reproduced += u64::from(scenario.missed.is_some());
-            tally.unmet += (scenario.unreached.len() + scenario.unchecked.len()) as u64;
+            tally.unmet += scenario.unreached.len() as u64;
+            tally.unmet += u64::from(scenario.untimed);
             tally.unmet += u64::from(scenario.skipped_every_fault());
         }
         tally.outcome(Question::AsDeclared)
@@ -205,11 +204,7 @@ impl SweepSummary {
 }
 
 /// Builds a scenario's summary from the combined results of all its chunks.
-fn summarize_scenario(
-    plan: &SweepPlan,
-    planned: &PlannedScenario,
-    sum: &ChunkRecord,
-) -> ScenarioSummary {
+fn summarize_scenario(planned: &PlannedScenario, sum: &ChunkRecord) -> ScenarioSummary {
     let scenario = planned.parse().expect("the plan's scenarios were validated");
     let footer = &sum.footer;
 
@@ -221,23 +216,6 @@ fn summarize_scenario(
 
     let recoveries =
         Histogram::from_buckets(footer.recoveries.clone(), footer.slowest.map_or(0, |run| run.t));
-    let (slow, mut unchecked) = match footer.run {
-        0 => (Vec::new(), Vec::new()),
-        _ => recovery::check_recovery_bounds(scenario.recovery, &recoveries),
-    };
-    if unmet.contains(&Requirement::TimedRecovery) {
-        unchecked.push("max was not checked: no run timed all of its recoveries".to_owned());
-    }
-
-    // A single run checks only the maximum, so the command sets that to the exceeded limit.
-    let rerun = footer.slowest.zip(recovery::exceeded_bound(scenario.recovery, &recoveries));
-    let rerun = rerun.map(|(slowest, bound)| {
-        let bound = squall_scenario::format_duration(bound);
-        format!(
-            "{} --set expect.recovery.max={bound}",
-            format_reproduce_command(plan, &planned.name, slowest.seed)
-        )
-    });
 
     ScenarioSummary {
         name: planned.name.clone(),
@@ -264,11 +242,9 @@ fn summarize_scenario(
         faults: footer.faults.clone(),
         recovery: RecoveryStats::from_histogram(&recoveries),
         slowest: footer.slowest,
-        bounded: scenario.recovery != RecoveryBounds::default(),
+        bounded: scenario.recovery.max.is_some(),
+        untimed: unmet.contains(&Requirement::TimedRecovery),
         availability: footer.availability.clone(),
-        rerun,
-        slow,
-        unchecked,
     }
 }
 

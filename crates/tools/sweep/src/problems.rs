@@ -15,7 +15,7 @@ const MAX_MESSAGE_CHARS: usize = 300;
 /// One reason why a sweep didn't pass.
 #[derive(Default)]
 pub(crate) struct Problem {
-    /// The kind of problem and where it occurred, such as `recovery too slow in chaos`.
+    /// The kind of problem and where it occurred, such as `all faults skipped in chaos`.
     pub(crate) title: String,
     /// The scenario that the problem belongs to, if any.
     pub(crate) scenario: String,
@@ -64,11 +64,13 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
     found.extend(summary.setup_errors.iter().map(|group| setup_error(summary, group)));
 
     for scenario in &summary.scenarios {
-        let new = |kind, message: &String| Problem::new(kind, &scenario.name, message);
-        let slow = scenario.slow.iter().map(|message| new("recovery too slow", message));
-        found.extend(slow.map(|problem| problem.with_lines(scenario.rerun.clone())));
-        found.extend(scenario.missed.iter().map(|text| new("expected failure not found", text)));
-        found.extend(scenario.unchecked.iter().map(|text| new("recovery bound not checked", text)));
+        if let Some(message) = &scenario.missed {
+            found.push(Problem::new("expected failure not found", &scenario.name, message));
+        }
+        if scenario.untimed {
+            let message = "no run timed all of its recoveries";
+            found.push(Problem::new("recovery bound not checked", &scenario.name, message));
+        }
     }
 
     found.extend(missing_work(summary));

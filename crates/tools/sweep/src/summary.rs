@@ -330,19 +330,11 @@ pub struct ScenarioSummary {
     /// The longest client-visible outages, and the reasons why the liveness check was sometimes
     /// suspended.
     pub availability: AvailabilityStats,
-    /// Whether the scenario sets any `[expect] recovery` bounds.
+    /// Whether the scenario sets `expect.recovery.max`.
     pub bounded: bool,
-    /// A message for each recovery time limit that was exceeded.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub slow: Vec<String>,
-    /// A message for each recovery time limit that couldn't be checked because there were too few
-    /// samples.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub unchecked: Vec<String>,
-    /// A command line that reproduces the slowest recovery as a failing run. `None` unless a
-    /// recovery time limit was exceeded.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rerun: Option<String>,
+    /// Whether that bound could not be checked, because no run timed all of its recoveries.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub untimed: bool,
 }
 
 impl ScenarioSummary {
@@ -350,7 +342,7 @@ impl ScenarioSummary {
     #[must_use]
     pub fn undetected_bug_message(&self) -> Option<String> {
         let bug = self.injected_bug.as_ref()?;
-        let is_detected = self.fail + self.expected + self.known > 0 || !self.slow.is_empty();
+        let is_detected = self.fail + self.expected + self.known > 0;
         if self.run == 0 || is_detected {
             return None;
         }

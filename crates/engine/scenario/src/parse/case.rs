@@ -163,12 +163,8 @@ fn version(reader: &mut Reader, node: &Node) -> Option<()> {
     Some(())
 }
 
-/// Parses `expect.checks`, which only a case has, and rejects the keys of `expect` that only make
-/// sense for a sweep.
+/// Parses `expect.checks`, which only a case has.
 fn required_checks(reader: &mut Reader, expect: &Node) -> Option<Vec<String>> {
-    if let Some(recovery) = expect.get("recovery") {
-        reader.table(recovery, "a case's `recovery`", &["max"]);
-    }
     reader.nonempty_list(expect.get("checks")?, Reader::nonempty)
 }
 

@@ -305,11 +305,11 @@ fn fault_on_crashed_node_is_rejected() {
 
 #[test]
 fn recovery_requires_a_bound() {
-    assert_error("[expect]\nrecovery = {}", "S024", "{}", &["sets no bounds", "p99"]);
-    assert_error("[expect]\nrecovery = { p99 = \"fast\" }", "S015", "\"fast\"", &[]);
+    assert_error("[expect]\nrecovery = {}", "S011", "{}", &["`max`"]);
+    assert_error("[expect]\nrecovery = { max = \"fast\" }", "S015", "\"fast\"", &[]);
     let read = |text: &str| parse_scenario("test.toml", text, &[]).expect("valid scenario");
-    let text = "about = \"A test.\"\n[expect]\nrecovery = { p99 = \"600ms\" }";
-    assert_eq!(read(text).recovery.iter().collect::<Vec<_>>(), [("p99", 990, 600_000_000)]);
+    let text = "about = \"A test.\"\n[expect]\nrecovery = { max = \"600ms\" }";
+    assert_eq!(read(text).recovery.max, Some(600_000_000));
 }
 
 #[test]

@@ -166,7 +166,7 @@ impl World<'_> {
             CheckId::Liveness.name(),
             self.phases.has_settled || self.findings.liveness.is_some(),
         ));
-        if self.scenario().recovery.iter().next().is_some() {
+        if self.scenario().recovery.max.is_some() {
             checks.push((CheckId::Recovery.name(), availability.recoveries.count() > 0));
         }
         if self.scenario().limits.idle {

@@ -167,7 +167,7 @@ fn prerequisites_line(check: &str) -> String {
     let needs = match CheckId::named(check) {
         Some(CheckId::Liveness) => Some("a quorum that survives the faults".to_owned()),
         Some(CheckId::Recovery) => Some(
-            "a scenario with `[expect] recovery` bounds, and a run that recovers from a fault"
+            "a scenario with `expect.recovery.max`, and a run that recovers from a fault"
                 .to_owned(),
         ),
         _ => squall_checker::exercised::describe_prerequisites(check),
@@ -262,7 +262,7 @@ fn variation(word: &str) -> Option<String> {
     Some(text)
 }
 
-/// Explains a signature that applies to a whole sweep rather than to one run.
+/// Explains a signature that compares the results with the scenario's expectations.
 fn sweep_signature(word: &str) -> Option<String> {
     let (signature, about) =
         squall_sweep::WORKER_FAILURE_SIGNATURES.iter().find(|(known, _)| *known == word)?;
@@ -273,10 +273,8 @@ fn sweep_signature(word: &str) -> Option<String> {
     }
 
     Some(format!(
-        "{signature}: {about}\n  check  `max` applies to every run, and `p50` and `p99` to a whole \
-         sweep\n  next   run the command from the sweep's summary, and shrink the failure\nTo set \
-         the bounds, add this to the scenario:\n\n[expect]\nrecovery = {{ p50 = \"300ms\", p99 = \
-         \"600ms\", max = \"2s\" }}\n"
+        "{signature}: {about}\n  check  applies to every run\nTo set the limit, add this to the \
+         scenario:\n\n[expect]\nrecovery = {{ max = \"2s\" }}\n"
     ))
 }
 

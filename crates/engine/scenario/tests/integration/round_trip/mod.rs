@@ -276,12 +276,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                 let (draws, swarm, faults, assertions) = drawn;
                 let (end, budget) = end;
                 let recovery = RecoveryBounds {
-                    p50: description
-                        .len()
-                        .is_multiple_of(3)
-                        .then_some(1_000_000 + description.len() as u64),
-                    p99: description.len().is_multiple_of(2).then_some(5_000_000_000),
-                    max: None,
+                    max: description.len().is_multiple_of(2).then_some(5_000_000_000),
                 };
                 // Arbitrary faults may be ineffective, which the parser only accepts if they are
                 // optional.

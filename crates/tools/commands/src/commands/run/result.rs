@@ -299,16 +299,13 @@ impl RunResult<'_> {
     /// Unless the output is verbose, only the keys that the user has set are included.
     fn unevaluated_keys(&self) -> BTreeSet<&'static str> {
         let scenario = &self.run.plan.scenario;
-        let unmet = self.run.plan.scenario.unmet_requirements(&self.report.evidence());
+        let unmet = scenario.unmet_requirements(&self.report.evidence());
         let keys = unmet.into_iter().filter_map(|requirement| match requirement {
             Requirement::Failure(_) => Some("expect.signatures"),
             Requirement::Coverage(_) | Requirement::Check(_) => Some("require.coverage"),
             // This one applies to every run.
             Requirement::TimedRecovery => None,
         });
-
-        let has_percentiles = scenario.recovery != scenario.recovery.for_single_run();
-        let keys = keys.chain(has_percentiles.then_some("expect.recovery"));
 
         // An override can name the key, its table or one of its items.
         let is_overridden = |key: &str| {

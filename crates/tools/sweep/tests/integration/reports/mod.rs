@@ -197,23 +197,16 @@ fn github_annotations_are_limited_to_ten() {
 }
 
 #[test]
-fn slow_recovery_appears_in_every_report() {
+fn unchecked_recovery_bound_prevents_a_pass() {
     let mut summary = passing();
-    let message = "p99 of 500 recoveries is 0.9s";
-    let rerun = "squall run chaos --seed 7";
     summary.scenarios[0].bounded = true;
-    summary.scenarios[0].slow = vec![message.to_owned()];
-    summary.scenarios[0].rerun = Some(rerun.to_owned());
-    summary.scenarios[0].recovery = failing().scenarios[1].recovery.clone();
+    assert_eq!(summary.conclude(), TestOutcome::Pass);
+
+    summary.scenarios[0].untimed = true;
     summary.outcome = summary.conclude();
-    assert_eq!(summary.outcome, TestOutcome::Fail);
-    let [annotation] = &annotations(&summary)[..] else {
-        panic!("expected exactly one annotation")
-    };
-    assert!(annotation.starts_with("::error title=recovery too slow in chaos,"), "{annotation}");
-    for text in [annotation, &render_junit(&summary, &CHECKS), &render_markdown(&summary)] {
-        assert!(text.contains(message) && text.contains(rerun), "{text}");
-    }
+    assert_eq!(summary.outcome, TestOutcome::Untested);
+    let text = render_markdown(&summary);
+    assert!(text.contains("recovery bound not checked in chaos"), "{text}");
 }
 
 #[test]
