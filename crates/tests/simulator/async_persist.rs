@@ -155,8 +155,17 @@ impl System for PipelinedWriter {
 fn writes_are_rejected_until_the_node_learns_of_a_failed_submission() {
     let sut = Sut::new::<PipelinedWriter>("pipelined", "1", |_| ());
     let simulation = Simulation::new(sut, "steady").set("limits.duration", "100ms");
-    let report = simulation.set("disk.io-error", "1.0").run(1).unwrap();
-    let written = report.events().iter().filter_map(|event| match &event.kind {
+
+    // The first boot comes before any fault, so restart the node once its disk is failing.
+    let faults = "[
+        { disk = { at = '5ms', for = '90ms', node = 'n1', what = 'io-error', chance = 1 } },
+        { crash = { at = '10ms', for = '1ms', node = 'n1', how = 'kill' } },
+    ]";
+    let report = simulation.set("fault", faults).run(1).unwrap();
+    let events = report.events().iter();
+    let events = events.skip_while(|event| !matches!(event.kind, EventKind::Crash { .. }));
+
+    let written = events.filter_map(|event| match &event.kind {
         EventKind::Disk { node: 1, path, .. } => Some(&**path),
         _ => None,
     });

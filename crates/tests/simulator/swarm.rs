@@ -22,14 +22,8 @@ const EXCLUDED: &[(&str, &str)] = &[
     ("net.checksum", "Raft does not tolerate undetected corruption"),
     ("net.message-bytes-max", "a snapshot above the limit can never be delivered"),
     ("net.link", "`links` faults vary the conditions of individual links"),
-    ("disk.capacity", DISK_FAULT),
     ("disk.stall", DISK_FAULT),
     ("disk.stall-for", DISK_FAULT),
-    ("disk.io-error", DISK_FAULT),
-    ("disk.sync-drops", DISK_FAULT),
-    ("disk.sync-keeps", DISK_FAULT),
-    ("disk.lying-sync", DISK_FAULT),
-    ("disk.misdirect", DISK_FAULT),
 ];
 
 const DISK_FAULT: &str = "it would never heal, so a `disk` fault injects it instead";

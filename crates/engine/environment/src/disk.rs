@@ -141,11 +141,8 @@ pub struct Disk {
     free: Vec<InodeId>,
     /// The space that all files take, in bytes.
     used: u64,
-    /// The baseline fault rates from `options`.
-    base_rates: DiskFaultRates,
     faults: Vec<ActiveFault>,
-    /// The effective fault rates: for each kind of fault, the highest of the baseline rate and the
-    /// rates of all active faults.
+    /// The effective fault rates: for each kind of fault, the highest rate of any active fault.
     rates: DiskFaultRates,
     /// The current capacity, in bytes.
     limit: u64,
@@ -184,7 +181,6 @@ impl Disk {
             "a stall probability of {} ppm exceeds one million",
             options.stall
         );
-        options.rates().assert_valid();
 
         // Outcomes, latencies and read errors use distant parts of one random stream, so that they
         // don't shift each other.
@@ -204,9 +200,8 @@ impl Disk {
             undo_bytes: 0,
             used: 0,
             faults: Vec::new(),
-            base_rates: options.rates(),
-            rates: options.rates(),
-            limit: options.capacity.unwrap_or(u64::MAX),
+            rates: DiskFaultRates::default(),
+            limit: u64::MAX,
             injected: Vec::new(),
             damage_reads: BTreeMap::new(),
             lost_silently: false,
@@ -833,17 +828,12 @@ impl Disk {
     /// Replaces the baseline options. The active faults stay in place.
     pub fn set_baseline(&mut self, options: DiskOptions) {
         self.options = options;
-        self.base_rates = options.rates();
-        self.update_effective_faults();
     }
 
-    /// Deactivates all faults, including the fault rates, stalls and capacity limit from the disk's
-    /// options.
+    /// Deactivates all faults, including the stalls from the disk's options.
     pub fn clear_all_faults(&mut self) {
         self.faults.clear();
-        self.base_rates = DiskFaultRates::default();
         self.options.stall = 0;
-        self.options.capacity = None;
         self.update_effective_faults();
 
         let is_healthy = self.rates == DiskFaultRates::default() && self.limit == u64::MAX;
@@ -902,19 +892,20 @@ impl Disk {
         self.used
     }
 
-    /// Recomputes the fault rates and the capacity from the baseline and the active faults.
+    /// Recomputes the fault rates and the capacity from the active faults.
     fn update_effective_faults(&mut self) {
         let rates = self.faults.iter().map(|fault| fault.spec.rates);
-        self.rates = rates.fold(self.base_rates, DiskFaultRates::elementwise_max);
+        self.rates = rates.fold(DiskFaultRates::default(), DiskFaultRates::elementwise_max);
         let limits = self.faults.iter().filter_map(|fault| fault.limit);
-        self.limit = limits.chain(self.options.capacity).min().unwrap_or(u64::MAX);
+        self.limit = limits.min().unwrap_or(u64::MAX);
         self.rates.assert_valid();
     }
 
     /// Returns the effective fault rates for the file at `path`.
     fn rates_on(&self, path: &str) -> DiskFaultRates {
         let here = self.faults.iter().filter(|fault| fault.applies_to(path));
-        here.map(|fault| fault.spec.rates).fold(self.base_rates, DiskFaultRates::elementwise_max)
+        here.map(|fault| fault.spec.rates)
+            .fold(DiskFaultRates::default(), DiskFaultRates::elementwise_max)
     }
 
     /// Returns an operation's latency after applying the most severe active slowdown. `usual` is

@@ -47,14 +47,7 @@ fn satisfies(scenario: &Scenario, precondition: Precondition) -> bool {
                 || net.reorder > 0
                 || has_fault_kind(scenario, &[FaultKind::Links, FaultKind::Clog, FaultKind::Hold])
         }
-        Precondition::Disk => {
-            let disk = &scenario.disk;
-            let fails = disk.io_error > 0 || disk.sync_drops > 0 || disk.sync_keeps > 0;
-            fails
-                || disk.misdirect > 0
-                || disk.capacity.is_some()
-                || has_fault_kind(scenario, &[FaultKind::Disk])
-        }
+        Precondition::Disk => has_fault_kind(scenario, &[FaultKind::Disk]),
         Precondition::Pause => has_fault_kind(scenario, &[FaultKind::Pause]),
         Precondition::Clock => has_fault_kind(scenario, &FaultKind::CLOCK),
         Precondition::Corruption => {

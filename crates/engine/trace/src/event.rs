@@ -743,7 +743,7 @@ fields! {
         tick: Nanos = Number,
         /// The number of bytes that a node can process per second, if that is limited.
         cpu_bandwidth: Option<u64> = MaybeNumber,
-        /// Whether disks can fail outside of `disk` faults. No check depends on it.
+        /// Whether `[disk]` sets stalls or a bandwidth. No check depends on it.
         disk_errors: bool = Flag,
         /// Whether an operator's machine forms the cluster, and decides when a node is ready.
         is_supervised: bool = DeclaredFlag("operator"),

@@ -118,7 +118,7 @@ fn override_that_the_run_would_ignore_is_an_error() {
         &[("net.loss", "0.1")][..],
         &[("net.reorder", "0.1")],
         &[("net", "{ duplicate = 0.1 }")],
-        &[("disk.io-error", "0.1")],
+        &[("disk.stall", "0.1")],
         &[("cluster.learners", "1")],
         &[("op", script), ("workload.keys", "2")],
     ] {

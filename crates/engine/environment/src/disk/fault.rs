@@ -77,7 +77,7 @@ pub struct InjectedDiskFault {
     /// The kind of fault.
     pub kind: DiskFault,
     /// The ID that the responsible fault was given in [`Disk::set_fault`](super::Disk::set_fault),
-    /// or `None` if there was another cause, such as the disk's baseline options.
+    /// or `None` if there was another cause.
     pub fault: Option<u32>,
     /// The affected file or directory. Empty if the fault affected the whole disk.
     pub path: FilePath,

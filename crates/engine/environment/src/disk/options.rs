@@ -3,8 +3,6 @@
 use squall_system::options;
 use squall_system::options::{Delay, MICROSECOND, MILLISECOND, OptionKind, Ppm};
 
-use super::DiskFaultRates;
-
 options! {
     /// Baseline behavior of every node's disk, when no fault is active.
     pub struct DiskOptions {
@@ -27,20 +25,6 @@ options! {
         pub stall: Ppm = 0, OptionKind::Probability;
         /// Extra latency of a stalled operation.
         pub stall_for: Delay = Delay::Uniform { min: 50 * MILLISECOND, max: 500 * MILLISECOND }, OptionKind::Delay;
-        /// Maximum total size of a node's files, in bytes. Unlimited by default.
-        pub capacity: Option<u64> = None, OptionKind::Limit(4_096, 1 << 40);
-        /// Probability that a file operation or read fails with EIO.
-        pub io_error: Ppm = 0, OptionKind::Probability;
-        /// Probability that a file sync fails and marks the unsynced data clean, so that a retry
-        /// doesn't make it durable.
-        pub sync_drops: Ppm = 0, OptionKind::Probability;
-        /// Probability that a sync fails and leaves the unsynced data dirty, so that a retry can
-        /// succeed.
-        pub sync_keeps: Ppm = 0, OptionKind::Probability;
-        /// Probability that a sync reports success without making anything durable.
-        pub lying_sync: Ppm = 0, OptionKind::Probability;
-        /// Probability that a write goes to the wrong location.
-        pub misdirect: Ppm = 0, OptionKind::Probability;
     }
 }
 
@@ -56,12 +40,6 @@ impl DiskOptions {
         tear: Ppm,
     ) -> Self {
         DiskOptions { write, sync, sector_bytes, survive, tear, ..DiskOptions::default() }
-    }
-
-    /// Returns the baseline fault rates.
-    pub(super) fn rates(&self) -> DiskFaultRates {
-        let &DiskOptions { io_error, sync_drops, sync_keeps, lying_sync, misdirect, .. } = self;
-        DiskFaultRates { io_error, sync_drops, sync_keeps, lying_sync, misdirect }
     }
 }
 

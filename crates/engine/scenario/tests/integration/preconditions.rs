@@ -18,7 +18,8 @@ fn requirements_follow_scenario_settings() {
     assert!(unmet(damage, &links("loss = 0.1")).is_some());
     assert_eq!(unmet(damage, &links("corrupt = 0.1")), None);
     assert!(unmet(CoveragePoint::DiskFull, "").is_some());
-    assert_eq!(unmet(CoveragePoint::HaltedByDisk, "[disk]\nio-error = 0.1"), None);
+    let errors = "[[fault]]\ndisk = { at = '1s', for = '1s', target = 'all', what = 'io-error' }";
+    assert_eq!(unmet(CoveragePoint::HaltedByDisk, errors), None);
     assert!(unmet(CoveragePoint::LeaseRead, "").is_some());
     assert_eq!(unmet(CoveragePoint::LeaseRead, "[workload]\nread = \"lease\""), None);
     assert!(

@@ -176,10 +176,10 @@ fn world() -> impl Strategy<Value = (NetworkOptions, DiskOptions)> {
             message_bytes_max: more.3.map(|bytes| 1_000 + bytes % 1_000_000),
         },
     );
-    let rates = [(); 8].map(|()| ppm());
-    let capacity = option::of(4_096..=1_u64 << 40);
-    let disk = ([delay(), delay(), delay()], 512..=1_u32 << 20, rates, capacity).prop_map(
-        |([write, sync, stall_for], sector_bytes, rates, capacity)| DiskOptions {
+    let rates = [(); 3].map(|()| ppm());
+    let bandwidth = option::of(4_096..=1_u64 << 40);
+    let disk = ([delay(), delay(), delay()], 512..=1_u32 << 20, rates, bandwidth).prop_map(
+        |([write, sync, stall_for], sector_bytes, rates, bandwidth)| DiskOptions {
             write,
             sync,
             sector_bytes,
@@ -187,13 +187,7 @@ fn world() -> impl Strategy<Value = (NetworkOptions, DiskOptions)> {
             tear: rates[1],
             stall: rates[2],
             stall_for,
-            capacity,
-            bandwidth: capacity,
-            io_error: rates[3],
-            sync_drops: rates[4],
-            sync_keeps: rates[5],
-            lying_sync: rates[6],
-            misdirect: rates[7],
+            bandwidth,
         },
     );
     (net, disk).boxed()
