@@ -131,7 +131,6 @@ pub(crate) fn templates(sh: &Shell) -> Result<()> {
         .run()?;
 
     for (file, validator, valid, invalid) in [
-        ("src/commands/init/workflow/check.yml", GITHUB, "permissions", "permission"),
         ("src/commands/init/workflow/sweep.yml", GITHUB, "runs-on", "runs-at"),
         ("engines/github.yml", GITHUB, "fail-fast", "fail-fst"),
         ("engines/gitlab.yml", GITLAB, "parallel: 8", "parallel: many"),

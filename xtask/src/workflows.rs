@@ -17,41 +17,23 @@ type Bug = (&'static str, &'static str, &'static str);
 
 const NO_SYNC: Bug = ("src/disk.rs", "self.0.sync_data()", "Ok(())");
 
-/// The generated projects: a name, the arguments of `squall init`, the job to run, and a bug.
-const PROJECTS: [(&str, &[&str], &str, Bug); 8] = [
-    (
-        "reference",
-        &[],
-        "sweep",
-        ("scenarios/basic.toml", "\nabout", "\ninject-bug = 'no-fsync'\nabout"),
-    ),
-    (
-        "histories",
-        &["--histories"],
-        "check",
-        ("histories/example.jsonl", r#""out":"7""#, r#""out":"9""#),
-    ),
-    (
-        "server",
-        &["--server"],
-        "sweep",
-        ("server.toml", r#""etcd","#, r#""etcd", "--unsafe-no-fsync","#),
-    ),
-    ("python", &["--python"], "sweep", ("adapter.py", r#"self.emit("sync", path="wal")"#, "1 / 0")),
+/// The generated projects: a name, the arguments of `squall init`, and a bug.
+const PROJECTS: [(&str, &[&str], Bug); 7] = [
+    ("reference", &[], ("scenarios/basic.toml", "\nabout", "\ninject-bug = 'no-fsync'\nabout")),
+    ("server", &["--server"], ("server.toml", r#""etcd","#, r#""etcd", "--unsafe-no-fsync","#)),
+    ("python", &["--python"], ("adapter.py", r#"self.emit("sync", path="wal")"#, "1 / 0")),
     (
         "hashicorp",
         &["--hashicorp"],
-        "sweep",
         ("fsm.go", "f.data[key] = command.Value", "delete(f.data, key)"),
     ),
     (
         "system",
         &["--system", "my-system"],
-        "sweep",
         ("src/lib.rs", "state.term) + 1", "state.term - 1) + 1"),
     ),
-    ("openraft", &["--openraft"], "sweep", NO_SYNC),
-    ("raft-rs", &["--raft-rs"], "sweep", NO_SYNC),
+    ("openraft", &["--openraft"], NO_SYNC),
+    ("raft-rs", &["--raft-rs"], NO_SYNC),
 ];
 
 /// The exit code of a command that has found a failure.
@@ -85,7 +67,7 @@ pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
         cmd!(sh, "{clone}/unpacked/bin/squall run steady --seed 1").run()?;
         ensure!(sh.path_exists("unpacked/share/man/man1/squall-run.1"), "a man page is missing");
     }
-    for (name, arguments, job, (file, from, to)) in
+    for (name, arguments, (file, from, to)) in
         PROJECTS.into_iter().filter(|project| project.0.contains(filter))
     {
         // The project must be outside this workspace, and must install its own `squall`.
@@ -118,13 +100,13 @@ pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
         cmd!(sh, "git add .").run()?;
         cmd!(sh, "git -c user.name=a -c user.email=a@b commit -q --allow-empty -m first").run()?;
         let workflow = Path::new(".github/workflows/squall.yml");
-        run_job(sh, workflow, job)
+        run_job(sh, workflow, "sweep")
             .with_context(|| format!("the workflow of the `{name}` project failed"))?;
 
         let correct = sh.read_file(file)?;
         ensure!(correct.contains(from), "{file} of the `{name}` project has no `{from}`");
         sh.write_file(file, correct.replacen(from, to, 1))?;
-        run_failing_job(sh, workflow, job)
+        run_failing_job(sh, workflow, "sweep")
             .with_context(|| format!("the workflow of the `{name}` project missed its bug"))?;
     }
     Ok(())
@@ -164,7 +146,7 @@ fn run_job(sh: &Shell, file: &Path, job: &str) -> Result<()> {
     Ok(())
 }
 
-/// Runs all commands of a job on a system with a bug. Each sweep or check must find it, and the
+/// Runs all commands of a job on a system with a bug. Each sweep must find it, and the
 /// commands in the comment on a pull request must reproduce it.
 fn run_failing_job(sh: &Shell, file: &Path, job: &str) -> Result<()> {
     let workflow = load(sh, file)?;
@@ -173,7 +155,7 @@ fn run_failing_job(sh: &Shell, file: &Path, job: &str) -> Result<()> {
 
         // The project's own tests may notice the bug too, which is no reason to stop here.
         let code = run_script(sh, &workflow, script)?;
-        let must_fail = script.contains(" --budget ") || script.contains("squall check ");
+        let must_fail = script.contains(" --budget ");
         ensure!(!must_fail || code == FAILED, "this step exited with {code:?}: {script}");
     }
 

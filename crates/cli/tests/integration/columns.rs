@@ -33,7 +33,7 @@ const LINES: &[&str] = &[
     "squall conformance --color never",
     "squall init --system Raft",
     "squall init --system raft",
-    "squall init --histories --squall nosuch",
+    "squall init --squall nosuch",
     "squall init new",
     "squall schema nosuch",
     "squall completions nosuch",

@@ -108,19 +108,6 @@ fn workflow_comments_with_reproduce_commands() {
     assert_eq!(comment_commands(&tmp, &workflow), [""; 0]);
 }
 
-#[test]
-fn history_workflow_fails_for_any_violation() {
-    let tmp = TestDir::empty("init-history-workflow");
-    let workflow = generate_workflow(&tmp, &["--histories"]);
-    let script = step_script(&workflow["jobs"]["check"], "Check the histories");
-    assert_eq!(run_step(&tmp, script).code, 0);
-
-    // A history that passes comes later, and must not hide the failure.
-    let example = fs::read_to_string(tmp.path("histories/example.jsonl")).expect("the example");
-    tmp.write("histories/broken.jsonl", example.replace(r#""out":"7""#, r#""out":"9""#));
-    assert_eq!(run_step(&tmp, script).code, 100);
-}
-
 /// Runs `squall init` with `flags` and a repository, and returns the workflow.
 pub(crate) fn generate_workflow(tmp: &TestDir, flags: &[&str]) -> Yaml {
     let address = repository(tmp);
@@ -271,7 +258,7 @@ fn application_templates_have_every_file_of_the_tested_example() {
         for path in ["crates/tools/squall\"", "crates/sdk/assert\""] {
             assert!(manifest.contains(path), "{manifest}");
         }
-        assert_eq!(tmp.run(&["init", flag, "--histories"]).code, 2);
+        assert_eq!(tmp.run(&["init", flag, "--server"]).code, 2);
     }
 }
 
@@ -342,35 +329,6 @@ fn system_workflow_extracts_reproduce_command() {
     let expected = "cargo run --profile test -F cli -- run partitions --seed 1 --set limits.duration=1s \
                     --inject-bug read-local\n";
     assert_eq!(result.stdout, expected, "{result:?}");
-}
-
-/// Runs the generated workflow's check step on a valid history and then on an invalid one.
-#[test]
-fn history_workflow_checks_every_history() {
-    let tmp = TestDir::empty("init-histories");
-    let address = repository(&tmp);
-    let result = tmp.run(&["init", "--histories"]);
-    assert!(result.code == 2 && result.stderr.contains("missing --squall"), "{result:?}");
-    let result = tmp.run(&["init", "--histories", "--squall", &address]);
-    assert_eq!(result.code, 0, "{result:?}");
-    assert!(!tmp.path("scenarios").exists(), "--histories should not write a scenario");
-    let text = fs::read_to_string(tmp.path(WORKFLOW)).expect("cannot read the workflow");
-    let workflow = YamlLoader::load_from_str(&text).expect("YAML").remove(0);
-    assert_eq!(workflow["env"]["SQUALL_GIT"].as_str(), Some(&*address));
-    let steps = workflow["jobs"]["check"]["steps"].as_vec().expect("steps");
-    let check_step = steps
-        .iter()
-        .filter_map(|step| step["run"].as_str())
-        .next_back()
-        .expect("the workflow has a script step");
-    let checked = || CompletedProcess::from_output(tmp.shell(check_step).output().expect("sh"));
-    let result = checked();
-    assert!(result.code == 0 && result.stdout.contains("PASS"), "{result:?}");
-    let example = fs::read_to_string(tmp.path("histories/example.jsonl"))
-        .expect("cannot read the example history");
-    tmp.write("histories/bad.jsonl", example.replace("\"out\":\"7\"", "\"out\":\"9\""));
-    let result = checked();
-    assert!(result.code == 100 && result.stdout.contains("value-never-written"), "{result:?}");
 }
 
 #[cfg(target_os = "linux")]

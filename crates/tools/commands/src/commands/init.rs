@@ -3,8 +3,8 @@
 //! By default it writes a scenario, the scenario schema and a `.gitignore` entry. `--openraft`,
 //! `--raft-rs` and `--hashicorp` add an example application with simulation tests, and `--system`
 //! adds a crate with an adapter template. `--python` adds a complete Raft with a subprocess adapter
-//! and a server. `--server` writes a server description instead, and `--histories` an example
-//! history. `--raft-rs-observer` adds one source file to an existing server. Given a git URL of Squall, every project also gets a GitHub workflow.
+//! and a server. `--server` writes a server description instead, and `--raft-rs-observer` adds one
+//! source file to an existing server. Given a git URL of Squall, every project also gets a GitHub workflow.
 //! On a terminal, the command asks interactively if none of these flags is given.
 //!
 //! Existing files are never overwritten. If any of them differs from its template, nothing is
@@ -26,16 +26,15 @@ use crate::printing::{format, invocation};
 use crate::storage::saved_runs;
 use workflow::Revision;
 
-/// The opening question of interactive `squall init`, which offers eight numbered choices.
+/// The opening question of interactive `squall init`, which offers seven numbered choices.
 const FIRST_PROMPT: &str = "What do you want to test?\n  1  Squall's reference Raft node\n  2  your own Raft \
-     implementation, in Rust\n  3  histories recorded by your own tests, in any language\n  4  an \
-     application on openraft\n  5  an application on raft-rs\n  6  an application on \
-     hashicorp/raft, in Go\n  7  a server binary\n  8  an example Raft in Python, as a model for \
-     any language";
+     implementation, in Rust\n  3  an application on openraft\n  4  an application on raft-rs\n  \
+     5  an application on hashicorp/raft, in Go\n  6  a server binary\n  7  an example Raft in \
+     Python, as a model for any language";
 
 /// Arguments of `squall init`.
 #[derive(Clone, Debug, Default, Args)]
-#[command(group = ArgGroup::new("template").args(["openraft", "raft_rs", "raft_rs_observer", "hashicorp", "system", "python", "server", "histories"]))]
+#[command(group = ArgGroup::new("template").args(["openraft", "raft_rs", "raft_rs_observer", "hashicorp", "system", "python", "server"]))]
 pub(crate) struct InitArgs {
     /// The project directory. Defaults to the current directory. With --system, defaults to a new
     /// directory named after the crate.
@@ -67,10 +66,6 @@ pub(crate) struct InitArgs {
     /// Create a commented description of a server binary, for `--sut server:server.toml`.
     #[arg(long)]
     server: bool,
-    /// Create a workflow that checks the histories recorded by your own tests, and an example
-    /// history.
-    #[arg(long)]
-    histories: bool,
     /// The source of squall: a git URL, which CI installs it from. A generated crate also accepts a
     /// local path or a version, and a Go module a local path. Their default is the source
     /// directory that this binary was built from.
@@ -91,7 +86,6 @@ enum Template<'a> {
     Hashicorp,
     Python,
     Server,
-    Histories,
 }
 
 impl InitArgs {
@@ -104,7 +98,6 @@ impl InitArgs {
             None if self.hashicorp => Template::Hashicorp,
             None if self.python => Template::Python,
             None if self.server => Template::Server,
-            None if self.histories => Template::Histories,
             None => Template::Reference,
         }
     }
@@ -115,8 +108,6 @@ const SCENARIO: &str = "scenarios/basic.toml";
 const WORKFLOW: &str = ".github/workflows/squall.yml";
 
 const OBSERVER: &str = "src/squall_observer.rs";
-
-const EXAMPLE: &str = "histories/example.jsonl";
 
 /// The `.gitignore` entry for saved runs and sweeps.
 const IGNORED: &str = "/.squall";
@@ -222,7 +213,6 @@ fn template_files(
         Template::Hashicorp => go_files(directory, squall, options),
         Template::Python => python_files(squall, options),
         Template::Server => server_files(squall),
-        Template::Histories => history_check_files(squall),
         Template::Reference => {
             let revision = squall.map(Revision::head_of).transpose()?;
             Ok(repository_files(
@@ -288,7 +278,6 @@ fn next_steps(template: Template<'_>, directory: &Path, squall: Option<&str>) ->
             "    next  replace etcd with your server in server.toml, then run\n          \
              {here}squall sweep --sut server:server.toml --seeds 20\n"
         ),
-        Template::Histories => format!("    next  {here}squall check {EXAMPLE}\n"),
         Template::Reference if squall.is_some() => format!(
             "    note  the workflow tests Squall's reference node, not your own code\n    \
              next  {here}squall run basic\n"
@@ -398,17 +387,6 @@ fn server_files(squall: Option<&str>) -> Result<Files, CommandError> {
         files.push(file(WORKFLOW, workflow::for_server(&Revision::head_of(url)?)));
     }
     Ok(files)
-}
-
-/// Returns the files for `--histories`. Fails if `--squall` is missing or invalid.
-fn history_check_files(squall: Option<&str>) -> Result<Files, CommandError> {
-    let address = squall.ok_or_else(|| {
-        CommandError::bad_input(
-            "missing --squall <SOURCE>: the git URL that the workflow installs squall from",
-        )
-    })?;
-    let workflow = workflow::for_histories(&Revision::head_of(address)?);
-    Ok(vec![file(EXAMPLE, include_str!("init/example.jsonl")), file(WORKFLOW, workflow)])
 }
 
 /// Returns the files for `--system`: the default ones, plus a crate named `name`.
@@ -685,15 +663,15 @@ fn prompt(
     };
 
     let message_of = |error: CommandError| error.message;
-    let is_subject = |text: &str| match ["1", "2", "3", "4", "5", "6", "7", "8"].contains(&text) {
+    let is_subject = |text: &str| match ["1", "2", "3", "4", "5", "6", "7"].contains(&text) {
         true => Ok(()),
-        false => Err("Enter a number from 1 to 8.".to_owned()),
+        false => Err("Enter a number from 1 to 7.".to_owned()),
     };
     let is_repository = |text: &str| Revision::head_of(text).map(drop).map_err(message_of);
     let is_source = |text: &str| dependency_source(Some(text), "kit").map(drop).map_err(message_of);
     let source_question = "Source of the squall dependency (local path, git URL or version)";
 
-    match &*ask(&format!("{FIRST_PROMPT}\n1 to 8"), &is_subject)? {
+    match &*ask(&format!("{FIRST_PROMPT}\n1 to 7"), &is_subject)? {
         "2" => {
             let is_name = |text: &str| match text {
                 "" => Ok(()),
@@ -703,25 +681,21 @@ fn prompt(
             args.system = Some(if name.is_empty() { NAME.to_owned() } else { name });
             args.squall = Some(ask(source_question, &is_source)?);
         }
-        choice @ ("4" | "5") => {
-            args.openraft = choice == "4";
-            args.raft_rs = choice == "5";
+        choice @ ("3" | "4") => {
+            args.openraft = choice == "3";
+            args.raft_rs = choice == "4";
             args.squall = Some(ask(source_question, &is_source)?);
         }
-        "6" => {
+        "5" => {
             args.hashicorp = true;
             let is_checkout = |text: &str| {
                 go_files(Path::new("."), Some(text), &[]).map(drop).map_err(message_of)
             };
             args.squall = Some(ask("Source of the Go SDK (git URL or local path)", &is_checkout)?);
         }
-        "3" => {
-            args.histories = true;
-            args.squall = Some(ask("Git URL that CI installs squall from", &is_repository)?);
-        }
         choice => {
-            args.server = choice == "7";
-            args.python = choice == "8";
+            args.server = choice == "6";
+            args.python = choice == "7";
             let question = "Git URL that CI installs squall from [leave empty for no CI]";
             let address = ask(question, &|text| match text {
                 "" => Ok(()),
@@ -745,7 +719,6 @@ fn flags(args: &InitArgs) -> String {
         Template::Hashicorp => " --hashicorp".to_owned(),
         Template::Python => " --python".to_owned(),
         Template::Server => " --server".to_owned(),
-        Template::Histories => " --histories".to_owned(),
     };
 
     if let Some(source) = &args.squall {
@@ -779,6 +752,6 @@ mod tests {
         assert_eq!(flags(&asked("5\n1.2\n").0.expect("answered")), " --raft-rs --squall 1.2");
         let (args, printed) = asked("9\n3\nnowhere\n");
         assert!(args.is_err_and(|error| error.message.contains("nothing was written")));
-        assert!(printed.contains("from 1 to 8") && printed.contains("not a URL"), "{printed}");
+        assert!(printed.contains("from 1 to 7") && printed.contains("not a URL"), "{printed}");
     }
 }

@@ -112,23 +112,20 @@ impl Sweep<'_> {
         let sut = self.subject.split_once("--sut ");
         let trust = sut.map(|(_, sut)| format!("--trust {sut} ")).unwrap_or_default();
 
-        let text = include_str!("workflow/sweep.yml")
+        let install = if self.squall.is_some() { INSTALL_SQUALL } else { "" };
+        let variables = self.squall.map(Revision::variables).unwrap_or_default();
+
+        include_str!("workflow/sweep.yml")
             .replace("TRUST", &trust)
             .replace("COMMAND ", &format!("{} ", self.command))
             .replace("PRINTED", self.printed)
             .replace("SUBJECT", self.subject)
             .replace("      # PACK\n", self.pack)
             .replace("ARTIFACT", self.artifact)
-            .replace("# HEADER\n", self.header);
-        with_setup(&text, self.squall, self.setup)
+            .replace("# HEADER\n", self.header)
+            .replace("      # SETUP\n", &format!("{install}{}", self.setup))
+            .replace("# ENV\n", &variables)
     }
-}
-
-fn with_setup(template: &str, squall: Option<&Revision>, steps: &str) -> String {
-    let install = if squall.is_some() { INSTALL_SQUALL } else { "" };
-    template
-        .replace("      # SETUP\n", &format!("{install}{steps}"))
-        .replace("# ENV\n", &squall.map(Revision::variables).unwrap_or_default())
 }
 
 pub(super) fn for_reference_node(squall: &Revision) -> String {
@@ -198,8 +195,4 @@ pub(super) fn for_server(squall: &Revision) -> String {
         ..Sweep::DEFAULT
     };
     sweep.render()
-}
-
-pub(super) fn for_histories(squall: &Revision) -> String {
-    with_setup(include_str!("workflow/check.yml"), Some(squall), "")
 }
