@@ -28,7 +28,7 @@ jobs:
           - { task: long-tests, free-disk: true }
           - { task: package }
           - { task: workflows, go: true, free-disk: true }
-          - task: cross
+          - task: determinism i686 aarch64
             apt: >-
               gcc-i686-linux-gnu libc6-dev-i386-cross gcc-aarch64-linux-gnu libc6-dev-arm64-cross
               qemu-user-static
@@ -39,7 +39,7 @@ jobs:
           - { task: findings nats, go: true, modules: github.com/nats-io/nats-server/v2@v2.15.3 }
           - { task: findings vault, conda: vault=2.0.1 }
           - { task: findings zookeeper, apt: openjdk-17-jdk-headless maven }
-          - { task: adapters }
+          - { task: soak raft-0.7 openraft-0.9 omnipaxos-0.2 noraft-0.7 }
 
           # A mutant that survives takes two minutes, so all of them could exceed the time limit of
           # one job.

@@ -1,23 +1,61 @@
 //! Suites that run many seeds of the built-in scenarios.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 use xshell::{Shell, cmd};
 
 use crate::{fixture, repo};
 
-/// The third-party libraries.
-pub(crate) const ADAPTERS: [&str; 4] = ["raft-0.7", "openraft-0.9", "omnipaxos-0.2", "noraft-0.7"];
+/// The name by which `soak` selects the reference node.
+pub(crate) const REFERENCE: &str = "reference";
 
-pub(crate) fn soak(sh: &Shell, seeds: u64) -> Result<()> {
-    let squall = repo::squall(sh)?;
-    let scenarios = repo::passing_scenarios(sh)?;
-    let out = repo::scratch(sh, "soak")?;
-    let seeds = format!("0..{seeds}");
-    let sweep = cmd!(sh, "{squall} sweep {scenarios...} --seeds {seeds} --out {out}");
-    Ok(sweep.args(["--max-fail=0", "--no-require-coverage"]).run()?)
+/// Sweeps the passing scenarios on each system. The reference node must pass. A third-party library
+/// may fail with the signatures that its page in the book mentions, if their explanations are true.
+pub(crate) fn soak(sh: &Shell, systems: &[String], seeds: Option<u64>) -> Result<()> {
+    let scenarios = &repo::passing_scenarios(sh)?;
+    let mut new = Vec::new();
+    let mut results = Vec::new();
+    for sut in systems {
+        let out = repo::scratch(sh, &format!("soak/{sut}"))?;
+        let seeds = seeds.unwrap_or(if sut == REFERENCE { 1000 } else { 56 });
+        let range = format!("--seeds=0..{seeds}");
+        let flags = &[&range, "--no-require-coverage", "--max-fail=0"];
+
+        if sut == REFERENCE {
+            let squall = repo::squall(sh)?;
+            cmd!(sh, "{squall} sweep {scenarios...} {flags...} --out {out}").run()?;
+            continue;
+        }
+
+        cmd!(sh, "cargo build --release --package squall-adapters").run()?;
+        let binary = repo::target_dir().join("release/squall-adapters");
+        let sweep = cmd!(sh, "{binary} sweep {scenarios...} {flags...} --out {out} --sut {sut}");
+        let failures = first_failures(&repo::summary(sweep)?);
+        println!("{sut}: {} runs, failures: {failures:?}", seeds * scenarios.len() as u64);
+        results.push(out);
+
+        let page = sh.read_file(format!("crates/book/src/libraries/{}.md", library(sut)))?;
+        let unknown = failures.keys().filter(|sig| !page.contains(&format!("`{sig}`")));
+        new.extend(unknown.map(|signature| format!("{sut}: {signature}")));
+    }
+
+    ensure!(new.is_empty(), "undocumented failures:\n{}", new.join("\n"));
+    if results.is_empty() { Ok(()) } else { repo::verify_explanations(sh, &results) }
+}
+
+/// Counts the runs in a sweep's summary by their first signature. The later ones are often only
+/// consequences, which a library's page doesn't list.
+fn first_failures(summary: &Value) -> BTreeMap<String, u64> {
+    let groups = summary["signatures"].as_array().into_iter().flatten();
+    let mut failures = BTreeMap::new();
+    for group in groups.filter(|group| group["position"] == 0) {
+        let signature = group["sig"].as_str().unwrap_or_default().to_owned();
+        *failures.entry(signature).or_default() += group["seeds"].as_u64().unwrap_or(0);
+    }
+    failures
 }
 
 /// Checks that a sweep detects each injected bug, with other seeds than `cargo test` uses. Detection
@@ -52,104 +90,87 @@ pub(crate) fn detection(sh: &Shell) -> Result<()> {
     Ok(())
 }
 
+/// A build of `squall` whose trace hashes must match those of the release build.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub(crate) enum Build {
+    Debug,
+    I686,
+    Aarch64,
+}
+
+impl Build {
+    /// Builds the binary, and returns the command that runs it.
+    fn compile(self, sh: &Shell) -> Result<Vec<PathBuf>> {
+        match self {
+            Build::Debug => {
+                cmd!(sh, "cargo build --package squall-cli --bin squall").run()?;
+                Ok(vec![repo::target_dir().join("debug/squall")])
+            }
+            Build::I686 => Ok(vec![cross_compile(sh, "i686")?]),
+            Build::Aarch64 => {
+                let emulator = repo::require(sh, "qemu-aarch64-static")?;
+                Ok(vec![emulator, cross_compile(sh, "aarch64")?])
+            }
+        }
+    }
+
+    /// Returns how many of the release build's `seeds` this slower build repeats.
+    fn share_of(self, seeds: u64) -> u64 {
+        match self {
+            Build::Debug => seeds.div_ceil(20),
+            Build::I686 | Build::Aarch64 => seeds.div_ceil(5),
+        }
+    }
+}
+
+/// Builds a static release binary for another architecture, and returns its path.
+fn cross_compile(sh: &Shell, arch: &str) -> Result<PathBuf> {
+    let target = format!("{arch}-unknown-linux-gnu");
+    let linker = repo::require(sh, &format!("{arch}-linux-gnu-gcc"))?;
+    repo::require_target(sh, &target)?;
+
+    let prefix = format!("CARGO_TARGET_{}", target.replace('-', "_").to_uppercase());
+    cmd!(sh, "cargo build --release --package squall-cli --bin squall --target {target}")
+        .env(format!("{prefix}_LINKER"), linker)
+        .env(format!("{prefix}_RUSTFLAGS"), "-Ctarget-feature=+crt-static")
+        .run()?;
+    Ok(repo::target_dir().join(&target).join("release/squall"))
+}
+
 /// Checks that trace hashes are the same whether a seed runs after other seeds in one process,
-/// alone in a fresh process, or in a debug build.
-pub(crate) fn determinism(sh: &Shell, seeds: u64) -> Result<()> {
+/// alone in a fresh process, or in one of the other `builds`.
+pub(crate) fn determinism(sh: &Shell, builds: &[Build], seeds: u64) -> Result<()> {
     ensure!(seeds > 0, "--seeds must be at least 1");
-    let release = repo::squall(sh)?;
-    cmd!(sh, "cargo build --package squall-cli --bin squall").run()?;
-    let debug = repo::target_dir().join("debug/squall");
+    let commands = builds.iter().map(|build| build.compile(sh)).collect::<Result<Vec<_>>>()?;
+    let release = [repo::squall(sh)?];
 
     for (scenario, _) in repo::scenarios(sh)? {
-        let expected = hashes(sh, &[&release], &scenario, 0, seeds)?;
-        let fresh = hashes(sh, &[&release], &scenario, seeds - 1, seeds)?;
+        let expected = hashes(sh, &release, &scenario, 0, seeds)?;
+        let fresh = hashes(sh, &release, &scenario, seeds - 1, seeds)?;
         ensure!(
             expected.ends_with(&fresh),
             "{scenario}: the trace hash differs in a fresh process: {fresh}"
         );
 
-        // The debug build is about 20 times slower.
-        let slow = hashes(sh, &[&debug], &scenario, 0, seeds.div_ceil(20))?;
-        ensure!(
-            expected.starts_with(&slow),
-            "{scenario}: the trace hashes differ in the debug build:\n{slow}"
-        );
-        println!("{scenario}: trace hashes match");
-    }
-    Ok(())
-}
-
-/// Checks that i686 and aarch64 builds produce the same trace hashes as the native build.
-pub(crate) fn cross(sh: &Shell, seeds: u64) -> Result<()> {
-    for (arch, emulator) in [("i686", None), ("aarch64", Some("qemu-aarch64-static"))] {
-        let target = format!("{arch}-unknown-linux-gnu");
-        let linker = repo::require(sh, &format!("{arch}-linux-gnu-gcc"))?;
-        let emulator = emulator.map(|name| repo::require(sh, name)).transpose()?;
-        repo::require_target(sh, &target)?;
-
-        let prefix = format!("CARGO_TARGET_{}", target.replace('-', "_").to_uppercase());
-        cmd!(sh, "cargo build --release --package squall-cli --bin squall --target {target}")
-            .env(format!("{prefix}_LINKER"), linker)
-            .env(format!("{prefix}_RUSTFLAGS"), "-Ctarget-feature=+crt-static")
-            .run()?;
-
-        let binary = repo::target_dir().join(&target).join("release/squall");
-        let command: Vec<&Path> = emulator.as_deref().into_iter().chain([&*binary]).collect();
-        let native = repo::squall(sh)?;
-        for (scenario, _) in repo::scenarios(sh)? {
-            let expected = hashes(sh, &[&native], &scenario, 0, seeds)?;
-            let actual = hashes(sh, &command, &scenario, 0, seeds)?;
-            ensure!(actual == expected, "{scenario} on {arch}:\n{actual}\nexpected:\n{expected}");
+        for (build, command) in builds.iter().zip(&commands) {
+            let actual = hashes(sh, command, &scenario, 0, build.share_of(seeds))?;
+            ensure!(
+                actual.lines().eq(expected.lines().take(build.share_of(seeds) as usize)),
+                "{scenario}: the trace hashes differ in the {build:?} build:\n{actual}"
+            );
         }
-        println!("{arch}: trace hashes match");
+        println!("{scenario}: trace hashes match");
     }
     Ok(())
 }
 
 /// Returns a `SEED HASH` line for each seed in `start..end`. `squall` is the command to run: the
 /// binary, optionally preceded by an emulator.
-fn hashes(sh: &Shell, squall: &[&Path], scenario: &str, start: u64, end: u64) -> Result<String> {
-    let program = squall[0];
+fn hashes(sh: &Shell, squall: &[PathBuf], scenario: &str, start: u64, end: u64) -> Result<String> {
+    let program = &squall[0];
     let args = &squall[1..];
     let seeds = format!("{start}..{end}");
     Ok(cmd!(sh, "{program} {args...} __hash {scenario} --seeds {seeds}").read()?)
-}
-
-/// Runs many seeds against each third-party library. Fails if it sees a failure signature that the
-/// library's page in the book doesn't mention, or if the explanation of a failure is false.
-pub(crate) fn adapters(sh: &Shell, systems: &[String], seeds: u64) -> Result<()> {
-    cmd!(sh, "cargo build --release --package squall-adapters").run()?;
-    let binary = repo::target_dir().join("release/squall-adapters");
-    let scenarios = &repo::passing_scenarios(sh)?;
-    let mut new = Vec::new();
-    let mut results = Vec::new();
-    for sut in systems {
-        let out = repo::scratch(sh, &format!("adapters/{sut}"))?;
-        let range = format!("0..{seeds}");
-        let sweep = cmd!(sh, "{binary} sweep {scenarios...} --sut {sut} --seeds {range}")
-            .args(["--no-require-coverage", "--max-fail=0", "--out"])
-            .arg(&out);
-
-        let mut failures = BTreeMap::<String, u64>::new();
-        for group in repo::summary(sweep)?["signatures"].as_array().into_iter().flatten() {
-            // A library's page lists the signatures with which runs fail, not their consequences.
-            if group["position"] != 0 {
-                continue;
-            }
-            let signature = group["sig"].as_str().unwrap_or_default().to_owned();
-            *failures.entry(signature).or_default() += group["seeds"].as_u64().unwrap_or(0);
-        }
-
-        results.push(out);
-        println!("{sut}: {} runs, failures: {failures:?}", seeds * scenarios.len() as u64);
-
-        let page = sh.read_file(format!("crates/book/src/libraries/{}.md", library(sut)))?;
-        let unknown = failures.keys().filter(|sig| !page.contains(&format!("`{sig}`")));
-        new.extend(unknown.map(|signature| format!("{sut}: {signature}")));
-    }
-
-    ensure!(new.is_empty(), "undocumented failures:\n{}", new.join("\n"));
-    repo::verify_explanations(sh, &results)
 }
 
 /// Strips the version from a system's name.
@@ -193,8 +214,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_adapter_has_a_page_in_the_book() {
-        for sut in ADAPTERS {
+    fn every_nightly_library_has_a_page_in_the_book() {
+        let libraries = crate::NIGHTLY.iter().find_map(|task| task.strip_prefix("soak "));
+        for sut in libraries.expect("the nightly suite tests the libraries").split(' ') {
             let page = format!("crates/book/src/libraries/{}.md", library(sut));
             assert!(repo::root().join(&page).is_file(), "{page} is missing");
         }

@@ -239,7 +239,7 @@ mod tests {
                 "findings" => continue,
                 "mutants" => mutants::PACKAGES.iter().map(|package| package.0).collect(),
                 _ => {
-                    assert!(tasks.contains(&vec![suite]), "no job runs `{suite}`");
+                    assert!(tasks.contains(&suite.split(' ').collect()), "no job runs `{suite}`");
                     continue;
                 }
             };
