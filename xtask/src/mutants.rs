@@ -3,7 +3,7 @@
 //! Each entry in `xtask/mutants/PACKAGE.toml` replaces a snippet of `raft`, `squall-node`,
 //! `squall-kit` or an example application with a subtly wrong version behind a runtime switch.
 //! The mutants are applied to a copy of the sources and compiled once; an environment variable then
-//! enables one at a time. A mutant is killed if a sweep fails within a CPU budget, on a seed that
+//! enables one at a time. A mutant is killed if a sweep fails within its CPU time, on a seed that
 //! passes without the mutant. The task fails if it misses a mutant, unless that one is a known
 //! survivor, with a reason in its `survives` field.
 //!
@@ -61,7 +61,7 @@ pub(crate) struct Mutants {
     /// The CPU time for each mutant, in seconds. If `swarm` misses a mutant, the other scenarios
     /// share the same time again
     #[arg(long, default_value_t = 60)]
-    budget: u32,
+    cpu_seconds: u32,
     /// The first seed of each sweep
     #[arg(long, default_value_t = 7_000_000)]
     seed: u64,
@@ -264,7 +264,7 @@ impl Mutants {
 
     /// Sweeps the scenarios that apply to `mutant`, and leaves the last sweep's results in `out`.
     fn search(&self, sh: &Shell, squall: &Path, mutant: &Mutant, out: &Path) -> Result<Search> {
-        // The scenarios of each stage share one budget.
+        // The scenarios of each stage share the CPU time.
         let stages = if mutant.is_in_application() {
             vec![APPLICATION_SCENARIOS.map(str::to_owned).to_vec()]
         } else {
@@ -275,10 +275,10 @@ impl Mutants {
 
         let mut total = Search::default();
         for stage in stages {
-            let budget = f64::from(self.budget) / stage.len() as f64;
+            let cpu_limit = f64::from(self.cpu_seconds) / stage.len() as f64;
             for scenario in &stage {
                 let mut seed = self.seed;
-                let deadline = total.cpu_seconds + budget;
+                let deadline = total.cpu_seconds + cpu_limit;
                 while total.cpu_seconds < deadline {
                     sh.remove_path(out)?;
                     let remaining = deadline - total.cpu_seconds;
@@ -303,7 +303,7 @@ impl Mutants {
     }
 }
 
-/// Runs a sweep until a seed fails or the CPU budget is spent.
+/// Runs a sweep until a seed fails or its CPU time is spent.
 ///
 /// `--budget` would measure wall-clock time, which depends on the machine's load. The time to
 /// write the report after a failure is not counted.
@@ -311,12 +311,12 @@ fn sweep(
     sh: &Shell,
     squall: &Path,
     mutant: &Mutant,
-    (scenario, seed, budget): (&str, u64, f64),
+    (scenario, seed, cpu_limit): (&str, u64, f64),
     out: &Path,
 ) -> Result<Search> {
-    // Request more seeds than any machine can run within the budget.
+    // Request more seeds than any machine can run in that time.
     let seed = seed.to_string();
-    let count = (budget as u64 * 200 + 200).to_string();
+    let count = (cpu_limit as u64 * 200 + 200).to_string();
 
     let sweep =
         cmd!(sh, "{squall} sweep {scenario} --seed {seed} --seeds {count} --chunk 1 --max-fail 1")
@@ -346,7 +346,7 @@ fn sweep(
 
         let ticks = repo::process_tree_cpu_ticks(child.id())?;
         search.cpu_seconds = ticks as f64 / repo::TICKS_PER_SECOND as f64;
-        is_spent = search.cpu_seconds > budget;
+        is_spent = search.cpu_seconds > cpu_limit;
         if is_spent {
             let pid = child.id().to_string();
             cmd!(sh, "sh -c 'kill $0' {pid}").quiet().run()?;

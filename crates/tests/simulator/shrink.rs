@@ -2,7 +2,7 @@
 //! operations.
 
 use squall_scenario::{Plan, Scenario, Trigger, parse_scenario};
-use squall_simulator::shrink::{DEFAULT_BUDGET, ShrinkResult, shrink};
+use squall_simulator::shrink::{DEFAULT_MAX_EVENTS, ShrinkResult, shrink};
 use squall_trace::{Event, EventKind, Signature, Verdict};
 
 /// Returns the built-in `swarm` scenario with the given bug injected.
@@ -24,8 +24,8 @@ fn failing(scenario: &Scenario) -> (Plan, Signature) {
     (0..50).find_map(fails).expect("one of 50 seeds fails")
 }
 
-fn shrunk(plan: &Plan, signature: &str, budget: u64) -> ShrinkResult {
-    shrink(plan, &signature.parse().unwrap(), budget, &mut squall_bugs::run, &mut |_| true)
+fn shrunk(plan: &Plan, signature: &str, max_events: u64) -> ShrinkResult {
+    shrink(plan, &signature.parse().unwrap(), max_events, &mut squall_bugs::run, &mut |_| true)
         .expect("the run fails")
 }
 
@@ -39,7 +39,7 @@ fn shrinks_failures_to_few_entries() {
     ];
     for (bug, [faults, operations, nodes, events]) in cases {
         let (plan, signature) = failing(&swarm(bug));
-        let small = shrunk(&plan, &signature, DEFAULT_BUDGET);
+        let small = shrunk(&plan, &signature, DEFAULT_MAX_EVENTS);
         let size = small.size[1];
         assert!(size.faults <= faults && size.operations <= operations, "{bug}: {size:?}");
         assert!(size.nodes <= nodes && size.events <= events, "{bug}: {size:?}");
@@ -133,7 +133,7 @@ fn crash_at_a_count_gets_a_trigger_that_names_a_file() {
         fault = [{ crash = { at = '500ms', for = '1ms', node = 'n1', how = 'power', effect = 3, of = 'write', place = 'after' } }]";
     let (plan, signature) = failing(&parse_scenario("s.toml", text, &[]).expect("valid scenario"));
 
-    let faults = shrunk(&plan, &signature, DEFAULT_BUDGET).best.scenario.faults;
+    let faults = shrunk(&plan, &signature, DEFAULT_MAX_EVENTS).best.scenario.faults;
     let trigger = faults[0].when.as_ref().map(|when| &when.trigger);
     assert!(
         matches!(trigger, Some(Trigger::Event(query)) if query.as_str().contains("wal/")),
@@ -171,14 +171,14 @@ fn cancellation_returns_best_so_far() {
 }
 
 #[test]
-fn exhausted_budget_stops_the_search_at_the_same_point() {
-    const BUDGET: u64 = 5_000;
+fn event_limit_stops_the_search_at_the_same_point() {
+    const MAX_EVENTS: u64 = 5_000;
     let (plan, signature) = failing(&swarm("send-before-persist"));
     let once = || {
-        let small = shrunk(&plan, &signature, BUDGET);
-        // The run that exhausts the budget is allowed to finish, and may have 2,000 more events
+        let small = shrunk(&plan, &signature, MAX_EVENTS);
+        // The run that reaches the limit is allowed to finish, and may have 2,000 more events
         // than the best one. Naming the triggers gets a little extra.
-        let expected = BUDGET..BUDGET + BUDGET / 32 + small.size[0].events + 2_000;
+        let expected = MAX_EVENTS..MAX_EVENTS + MAX_EVENTS / 32 + small.size[0].events + 2_000;
         assert!(!small.is_minimal && expected.contains(&small.events), "{}", small.events);
         (small.best, small.runs, small.size)
     };

@@ -19,7 +19,7 @@ const LINES: &[&str] = &[
     "squall inspect latest --at 2s",
     "squall inspect latest --lanes",
     "squall inspect latest --why n99",
-    "squall shrink latest --budget 100k",
+    "squall shrink latest --max-events 100k",
     "squall report latest",
     "squall check latest",
     "squall check nosuch",

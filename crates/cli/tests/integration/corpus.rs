@@ -238,8 +238,12 @@ fn replace_line(tmp: &TestDir, path: &str, prefix: &str, new: &str) {
 /// Tests both ways of turning a failure into a regression test: adding a case before the bug is
 /// fixed, and converting a known-bug case afterwards. The case comes from shrinking
 /// `failure.jsonl`, the trace of a run with an injected bug.
-fn check_regression_workflow(tmp: &TestDir, budget: &str) {
-    expect(tmp, 0, &format!("shrink failure.jsonl -q -o small.case.toml --budget {budget}"));
+fn check_regression_workflow(tmp: &TestDir, max_events: &str) {
+    expect(
+        tmp,
+        0,
+        &format!("shrink failure.jsonl -q -o small.case.toml --max-events {max_events}"),
+    );
     let early = add(tmp, "small.case.toml --expect pass --dir early");
     expect(tmp, 100, "corpus verify --dir early");
     replace_line(tmp, &early, "inject-bug", "");
@@ -456,7 +460,7 @@ fn regression_test_that_no_longer_runs_as_recorded_runs_its_origin() {
     tmp.write("s.toml", scenario);
     let flags = "--set workload.keys=1 --inject-bug lost-writes --sut squall-demo";
     expect(&tmp, 100, &format!("run s.toml --seed 0 {flags}"));
-    expect(&tmp, 0, "shrink latest --budget 1k");
+    expect(&tmp, 0, "shrink latest --max-events 1k");
     let path = add(&tmp, "latest --expect pass");
 
     // Without clients, the case misses its check, and can't fail.
@@ -503,6 +507,6 @@ fn shrinking_and_replay_accept_another_anomaly() {
     let tmp = TestDir::empty("other-anomaly");
     tmp.write("own.case.toml", UNRELIABLE.replace("seed = 0", "seed = 2"));
     assert!(words(&tmp, 100, "replay own.case.toml").contains("FAIL durability/"));
-    let shrunk = words(&tmp, 0, "shrink own.case.toml --budget 20k");
+    let shrunk = words(&tmp, 0, "shrink own.case.toml --max-events 20k");
     assert!(!shrunk.contains("other-linearizable") && !shrunk.contains("other-dur"), "{shrunk}");
 }

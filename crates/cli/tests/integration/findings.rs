@@ -87,7 +87,7 @@ fn each_of_three_defects_is_reported_and_tolerated_by_itself() {
     }
 
     // A later finding can be shrunk, and the case is then about that one.
-    let case = run(&tmp, "shrink latest --finding sut/halt --budget 1 -o -");
+    let case = run(&tmp, "shrink latest --finding sut/halt --max-events 1 -o -");
     let expectation = case.stdout.lines().find(|line| line.contains("signatures")).unwrap();
     assert!(case.code == 0 && expectation.contains(SIGNATURES[2]), "{case:?}");
 

@@ -95,7 +95,7 @@ fn every_command_leads_with_the_new_finding_that_follows_a_known_one() {
     assert!(run(&tmp, known.unwrap()).stdout.contains("read old"), "{sweep:?}");
 
     // The case needs neither the known failure nor its entry.
-    let case = run(&tmp, "shrink latest -o - --budget 20k");
+    let case = run(&tmp, "shrink latest -o - --max-events 20k");
     assert!(case.code == 0 && !case.stdout.contains("old"), "{case:?}");
 }
 

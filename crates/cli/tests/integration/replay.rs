@@ -239,7 +239,7 @@ fn every_command_prints_the_same_record_of_a_run() {
         assert_eq!((&again.hash, again.seed), (&first.hash, Some(17)), "{line}");
         assert_eq!(again.findings[0].message, first.findings[0].message, "{line}");
     }
-    for line in ["check latest", "shrink latest --budget 1"] {
+    for line in ["check latest", "shrink latest --max-events 1"] {
         assert_eq!(record(line).findings[0].sig.check_name(), "linearizable", "{line}");
     }
 }

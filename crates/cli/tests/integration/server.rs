@@ -467,7 +467,7 @@ fn failure_shrinks_to_a_slice_that_fails_for_most_seeds() {
         "run lagging.toml --sut server:kv.toml --seed 1 --no-verify --set node.reset-after=0s";
     assert_eq!(crate::sweep::run(&tmp, run).code, 100);
 
-    let shrink = "shrink latest --budget 50k -o small.case.toml --format json";
+    let shrink = "shrink latest --max-events 50k -o small.case.toml --format json";
     let result = crate::sweep::run(&tmp, shrink).json();
     let count = |table: &str, key: &str| result["details"][table][key].as_u64().expect(key);
     assert!(count("before", "faults") > 5 && count("before", "operations") > 50, "{result}");

@@ -16,7 +16,7 @@ fn shrink_produces_a_short_reproducible_case() {
     let result = tmp.run(&["shrink", "latest"]);
     assert_eq!(result.code, 0, "{result:?}");
     for word in
-        ["    done  ", "a larger --budget won't help", "timing  ", " other seeds", "reproduce  "]
+        ["    done  ", "a longer search won't help", "timing  ", " other seeds", "reproduce  "]
     {
         assert!(result.stdout.contains(word), "{word}: {result:?}");
     }
@@ -52,14 +52,14 @@ fn option_given_on_the_command_line_is_kept() {
 fn stopped_search_omits_untested_ranges() {
     let tmp = TestDir::with_scenarios("shrink-stopped");
     assert_eq!(tmp.run(&FAILING_RUN).code, 100);
-    let result = tmp.run(&["shrink", "latest", "--budget", "1k"]);
-    assert!(result.code == 0 && result.stdout.contains("--budget may remove"), "{result:?}");
+    let result = tmp.run(&["shrink", "latest", "--max-events", "1k"]);
+    assert!(result.code == 0 && result.stdout.contains("a longer search may remove"), "{result:?}");
     assert!(result.stdout.contains(" stopped  "), "{result:?}");
-    assert!(result.stdout.contains("shrunk.case.toml --budget 2000\n"), "{result:?}");
+    assert!(result.stdout.contains("shrunk.case.toml --max-events 2000\n"), "{result:?}");
     assert!(!result.stdout.contains("timing"), "{result:?}");
 
     assert!(result.stdout.contains("other seeds"), "{result:?}");
-    let case = tmp.run(&["shrink", "latest", "--budget", "1k", "-o", "-"]).stdout;
+    let case = tmp.run(&["shrink", "latest", "--max-events", "1k", "-o", "-"]).stdout;
     let rate = case.lines().find(|line| line.starts_with("failure-rate = "));
     assert!(rate.is_some_and(|rate| rate.contains("seeds = 1 }")), "{case}");
 }

@@ -34,8 +34,8 @@
 //! A candidate with a different failure may have found a different bug. It is never adopted, but is
 //! returned in [`ShrinkResult::other_failures`].
 //!
-//! The shrinker is deterministic and reads no clock. Its budget only determines where it stops, so
-//! a larger budget continues the same search.
+//! The shrinker is deterministic and reads no clock. Its event limit only determines where it stops, so
+//! a higher limit continues the same search.
 
 mod certain;
 mod cluster;
@@ -68,8 +68,8 @@ use random::RandomSearch;
 use slice::{FailedRun, ReliabilityTest};
 pub use triggers::TRIGGER_PASS;
 
-/// The default budget of [`shrink`], in simulated events.
-pub const DEFAULT_BUDGET: u64 = 8_000_000;
+/// The default limit on the number of events that [`shrink`] simulates.
+pub const DEFAULT_MAX_EVENTS: u64 = 8_000_000;
 
 /// The number of events that each candidate is charged for its setup, in addition to its own.
 const SETUP_EVENTS: u64 = 100;
@@ -121,9 +121,9 @@ pub struct ShrinkResult {
     pub other_failures: Vec<(Signature, ShrinkCandidate)>,
     /// The number of runs performed.
     pub runs: u64,
-    /// The number of simulated events that counted against the budget.
+    /// The number of simulated events that counted against the event limit.
     pub events: u64,
-    /// Whether shrinking ran to completion. If `false`, the budget ran out or the progress callback
+    /// Whether shrinking ran to completion. If `false`, the event limit was reached or the progress callback
     /// stopped it, so the run may be reducible further.
     pub is_minimal: bool,
 }
@@ -143,7 +143,7 @@ pub enum NotReproduced {
 /// Minimizes a plan that fails with `signature`. The plan's known failures never count as that
 /// failure, even if they have the same signature.
 ///
-/// The search stops early once it has simulated `budget` events (see [`DEFAULT_BUDGET`]). The
+/// The search stops early once it has simulated `max_events` events (see [`DEFAULT_MAX_EVENTS`]). The
 /// progress callback is called after each candidate, and can stop it too by returning `false`. The
 /// result is then the smallest run found so far.
 ///
@@ -153,13 +153,13 @@ pub enum NotReproduced {
 pub fn shrink(
     plan: &Plan,
     signature: &Signature,
-    budget: u64,
+    max_events: u64,
     run: &mut RunFn<'_>,
     on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
 ) -> Result<ShrinkResult, NotReproduced> {
     // Reproduce the failure, which gives the first best run.
     let plan = relaxed(plan, signature);
-    let mut search = Search::new(&plan, signature, budget, run, on_progress)?;
+    let mut search = Search::new(&plan, signature, max_events, run, on_progress)?;
     let before = search.best.size;
 
     let restriction = search.constraints.restriction_message();
@@ -184,7 +184,7 @@ pub fn shrink(
     }
 
     // The sensitivity analysis only tests one seed, which says little about a slice. It may exhaust
-    // the budget, as may naming the triggers, but neither makes the run smaller.
+    // the event limit, as may naming the triggers, but neither makes the run smaller.
     let is_minimal = !search.is_stopped;
     let mut timing_notes = Vec::new();
     if restriction.is_none() && !is_sliced {
@@ -401,7 +401,7 @@ pub struct ShrinkProgress<'a> {
     pub pass: &'static str,
     /// The number of runs performed so far.
     pub runs: u64,
-    /// The number of events that have counted against the budget so far.
+    /// The number of events that have counted against the event limit so far.
     pub events: u64,
     /// The size of the best candidate.
     pub size: RunSize,
@@ -553,7 +553,7 @@ impl InitialRuns {
     }
 }
 
-/// The state that the shrinking passes share: the best run so far, and the budget.
+/// The state that the shrinking passes share: the best run so far, and the event limit.
 struct Search<'a> {
     run: &'a mut RunFn<'a>,
     on_progress: &'a mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
@@ -575,14 +575,14 @@ struct Search<'a> {
     runs: u64,
     /// The number of events simulated so far, and the number at which the search stops.
     events: u64,
-    budget: u64,
+    max_events: u64,
     /// The value of `events` and the weight of the best run when it last shrank significantly.
     progress_at: u64,
     progress_weight: u64,
     other_failures: BTreeMap<Signature, ShrinkCandidate>,
     /// The fingerprints of the candidates that the systematic passes have tried.
     tried: BTreeSet<u64>,
-    /// Whether the budget has run out or the progress callback has cancelled the search.
+    /// Whether the event limit is reached or the progress callback has cancelled the search.
     is_stopped: bool,
 }
 
@@ -592,7 +592,7 @@ impl<'a> Search<'a> {
     fn new(
         plan: &Plan,
         signature: &Signature,
-        budget: u64,
+        max_events: u64,
         run: &'a mut RunFn<'_>,
         on_progress: &'a mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
     ) -> Result<Self, NotReproduced> {
@@ -624,7 +624,7 @@ impl<'a> Search<'a> {
             pass: "initial run",
             runs,
             events,
-            budget,
+            max_events,
             progress_at: events,
             progress_weight: best.size.weight(),
             input_size: best.size,
@@ -632,7 +632,7 @@ impl<'a> Search<'a> {
             best,
             other_failures: BTreeMap::new(),
             tried: BTreeSet::new(),
-            is_stopped: events >= budget,
+            is_stopped: events >= max_events,
         })
     }
 
@@ -748,7 +748,7 @@ impl<'a> Search<'a> {
             self.progress_weight = weight;
         }
 
-        // Report the progress, and stop if the caller cancels or the budget is spent.
+        // Report the progress, and stop if the caller cancels or the limit is reached.
         let progress = ShrinkProgress {
             pass: self.pass,
             runs: self.runs,
@@ -759,7 +759,7 @@ impl<'a> Search<'a> {
             is_new_best,
         };
         self.is_stopped =
-            self.is_stopped || !(self.on_progress)(&progress) || self.events >= self.budget;
+            self.is_stopped || !(self.on_progress)(&progress) || self.events >= self.max_events;
         is_new_best
     }
 
@@ -771,7 +771,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Runs a plan, with the short wait if there is one, and charges its events to the budget.
+    /// Runs a plan, with the short wait if there is one, and counts its events.
     fn simulate(&mut self, plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
         let mut plan = Cow::Borrowed(plan);
         if let Some(settle) = self.short_wait {

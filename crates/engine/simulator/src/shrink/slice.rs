@@ -166,7 +166,7 @@ fn guess(search: &mut Search<'_>, failed: &FailedRun, rng: &mut RngStream) -> Op
         number += 1;
         let Some(failure) = run(search, candidate.clone()) else { continue };
 
-        // The budget may run out during the sample.
+        // The search may reach its limit during the sample.
         if best.is_none() {
             limit = number + MAX_IMPROVEMENTS;
             search.conclude(Some(failure.clone()));

@@ -18,8 +18,8 @@ use super::{Search, ShrinkCandidate};
 /// stopped, unless the callback stops it too.
 pub const TRIGGER_PASS: &str = "triggers";
 
-/// The ratio of the search's budget to the extra budget for this pass.
-const EXTRA_BUDGET_DIVISOR: u64 = 32;
+/// The ratio of the search's event limit to the extra events for this pass.
+const EXTRA_EVENTS_DIVISOR: u64 = 32;
 
 /// The number of disk operations before a crash that are tried as its trigger.
 const DISK_OPERATIONS: usize = 3;
@@ -29,9 +29,9 @@ const OTHER_SEEDS: u64 = 8;
 
 /// Gives each fault a trigger that names a file or an event, unless the failure becomes rarer.
 pub(super) fn name_events(search: &mut Search<'_>) {
-    // A search that has stopped gets a little more budget, unless the progress callback objects.
+    // A search that has stopped gets a few more events, unless the progress callback objects.
     let was_stopped = std::mem::take(&mut search.is_stopped);
-    search.budget = search.budget.saturating_add(search.budget / EXTRA_BUDGET_DIVISOR);
+    search.max_events = search.max_events.saturating_add(search.max_events / EXTRA_EVENTS_DIVISOR);
     search.pass = TRIGGER_PASS;
     search.conclude(None);
 

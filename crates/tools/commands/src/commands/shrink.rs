@@ -1,12 +1,13 @@
 //! The `squall shrink` command, which minimizes a failing run to a small, readable case.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args as ClapArgs;
 
-use crate::args::{FindingArgs, OutputArgs};
+use crate::args::{FindingArgs, OutputArgs, parse_duration};
 use crate::context::Context;
-use crate::execution::shrinking::{self, Budget};
+use crate::execution::shrinking::{self, ShrinkLimits};
 use crate::execution::signals::Signals;
 use crate::exit;
 use crate::printing::output::{self, CommandError, Format};
@@ -25,11 +26,13 @@ pub(crate) struct ShrinkArgs {
     #[arg(short, long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
     /// Stop after simulating this many events, such as 500k or 100M, and keep the smallest case
-    /// found. A duration such as 30s limits the wall-clock time instead, which makes the result
-    /// depend on the machine. About six runs are always needed.
-    /// [default: 8M, for at most 5 minutes]
-    #[arg(long, value_name = "EVENTS", value_parser = shrinking::parse_budget)]
-    pub(crate) budget: Option<Budget>,
+    /// found. About six runs are always needed. [default: 8M, unless --budget is given]
+    #[arg(long, value_name = "N", value_parser = shrinking::parse_event_count)]
+    pub(crate) max_events: Option<u64>,
+    /// Stop after this much wall-clock time, such as 30s, which makes the result depend on the
+    /// machine. [default: 5m, unless --max-events is given]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    pub(crate) budget: Option<Duration>,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
 }
@@ -47,7 +50,7 @@ pub(crate) fn shrink(args: &ShrinkArgs, context: &Context) -> Result<u8, Command
         &source,
         finding,
         path,
-        args.budget.unwrap_or_default(),
+        ShrinkLimits::new(args.max_events, args.budget),
         &signals,
         quiet,
         context,

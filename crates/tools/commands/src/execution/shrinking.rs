@@ -17,7 +17,7 @@ use squall::internal::verification::{self, CaseResult};
 use squall_report::why::{ExplainTarget, find_violation};
 use squall_scenario::{Case, CaseOrigin, Expectation, KnownFailure, Plan, Scenario, fault_to_json};
 use squall_simulator::shrink::{
-    DEFAULT_BUDGET, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult, TRIGGER_PASS,
+    DEFAULT_MAX_EVENTS, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult, TRIGGER_PASS,
 };
 use squall_sweep::RunRecord;
 use squall_system::OptionValues;
@@ -25,7 +25,6 @@ use squall_trace::{
     CheckId, Event, Question, Signature, Tally, TestOutcome, UnknownCause, Verdict,
 };
 
-use crate::args::parse_duration;
 use crate::context::Context;
 use crate::execution::signals::Signals;
 use crate::execution::{case, record, status};
@@ -43,55 +42,62 @@ const MAX_LISTED: usize = 8;
 
 /// The limits on a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Budget {
+pub(crate) struct ShrinkLimits {
     events: u64,
     wall: Duration,
 }
 
-impl Default for Budget {
+impl Default for ShrinkLimits {
     /// The time limit only matters for slow systems, such as those that run as subprocesses.
     fn default() -> Self {
-        Budget { events: DEFAULT_BUDGET, wall: Duration::from_secs(300) }
+        ShrinkLimits { events: DEFAULT_MAX_EVENTS, wall: Duration::from_secs(300) }
     }
 }
 
-impl Budget {
-    /// Returns the value of `--budget` for twice this budget.
-    fn doubled(self) -> String {
-        if self.wall == Duration::MAX {
-            self.events.saturating_mul(2).to_string()
-        } else {
-            format!("{}s", self.wall.as_secs().max(1).saturating_mul(2))
+impl ShrinkLimits {
+    /// Creates the limits that `--max-events` and `--budget` select. Either flag replaces both
+    /// defaults.
+    pub(crate) fn new(events: Option<u64>, wall: Option<Duration>) -> Self {
+        if events.is_none() && wall.is_none() {
+            return ShrinkLimits::default();
         }
+        ShrinkLimits { events: events.unwrap_or(u64::MAX), wall: wall.unwrap_or(Duration::MAX) }
+    }
+
+    /// Returns the flags that allow a search twice as long.
+    fn doubled(self) -> String {
+        let mut flags = Vec::new();
+        if self.events != u64::MAX {
+            flags.push(format!("--max-events {}", self.events.saturating_mul(2)));
+        }
+        if self.wall != Duration::MAX {
+            flags.push(format!("--budget {}s", self.wall.as_secs().max(1).saturating_mul(2)));
+        }
+        flags.join(" ")
     }
 
     /// Returns the time at which a pass must end: after `percent` of the budget, or early enough for the
-    /// closing runs, each of which takes `run_time`. The default budget has no such reserve, because
+    /// closing runs, each of which takes `run_time`. The default limits have no such reserve, because
     /// a slow system would then not be shrunk at all.
     fn time_limit(self, percent: u32, run_time: Duration) -> Duration {
         /// The runs that finish the current attempt, and confirm, verify and report the result.
         const CLOSING_RUNS: u32 = 7;
 
         let limit = self.wall / 100 * percent;
-        if self == Budget::default() {
+        if self == ShrinkLimits::default() {
             return limit;
         }
         limit.min(self.wall.saturating_sub(run_time * CLOSING_RUNS))
     }
 }
 
-pub(crate) fn parse_budget(text: &str) -> Result<Budget, String> {
+/// Parses a number of events, with an optional suffix for thousands or millions.
+pub(crate) fn parse_event_count(text: &str) -> Result<u64, String> {
     let scaled = |(suffix, scale): (&str, u64)| {
         text.strip_suffix(suffix)?.parse::<u64>().ok()?.checked_mul(scale)
     };
-    if let Some(events) = [("", 1), ("k", 1_000), ("M", 1_000_000)].into_iter().find_map(scaled) {
-        return Ok(Budget { events, wall: Duration::MAX });
-    }
-
-    let wall = parse_duration(text).map_err(
-        |_| "expected a number of events, such as 500k or 100M, or a duration, such as 30s",
-    )?;
-    Ok(Budget { events: u64::MAX, wall })
+    let count = [("", 1), ("k", 1_000), ("M", 1_000_000)].into_iter().find_map(scaled);
+    count.ok_or_else(|| "expected a number of events, such as 500k or 100M".to_owned())
 }
 
 /// The percentage of the time budget after which the search ends.
@@ -171,7 +177,7 @@ pub(crate) struct ShrinkOutput {
     other_failures: Vec<(Signature, PathBuf)>,
     /// The path of the HTML report.
     html_report: Option<PathBuf>,
-    budget: Budget,
+    limits: ShrinkLimits,
     wall: Duration,
 }
 
@@ -182,7 +188,7 @@ impl ShrinkOutput {
     }
 }
 
-/// Shrinks a newly saved trace with the default budget, or within a shorter `time_limit`. This
+/// Shrinks a newly saved trace with the default limits, or within a shorter `time_limit`. This
 /// implements `--shrink` for `run` and `sweep`.
 pub(crate) fn shrink_saved_trace(
     trace: &Path,
@@ -192,22 +198,22 @@ pub(crate) fn shrink_saved_trace(
     quiet: bool,
     context: &Context,
 ) -> Result<ShrinkOutput, CommandError> {
-    let mut budget = Budget::default();
-    budget.wall = budget.wall.min(time_limit.unwrap_or(Duration::MAX));
+    let mut limits = ShrinkLimits::default();
+    limits.wall = limits.wall.min(time_limit.unwrap_or(Duration::MAX));
 
     // The search has a progress line of its own.
     status::set_scope(status::Scope::Trials);
     let path = default_output_path(trace, finding);
-    shrink_and_save(trace, finding, path, budget, signals, quiet, context)
+    shrink_and_save(trace, finding, path, limits, signals, quiet, context)
 }
 
-/// Shrinks until the case is minimal, the budget is used up or a signal arrives, then verifies and
+/// Shrinks until the case is minimal, a limit is reached or a signal arrives, then verifies and
 /// saves the result.
 pub(crate) fn shrink_and_save(
     source: &Path,
     finding: Option<&ExplainTarget>,
     path: PathBuf,
-    budget: Budget,
+    limits: ShrinkLimits,
     signals: &Signals,
     quiet: bool,
     context: &Context,
@@ -228,7 +234,7 @@ pub(crate) fn shrink_and_save(
         output::eprint_line(&format!("{label}  {}", format::header(&about, &failure.sut)));
     }
 
-    let mut shrunk = search(&failure, is_file.then_some(&path), budget, signals, quiet)?;
+    let mut shrunk = search(&failure, is_file.then_some(&path), limits, signals, quiet)?;
     let is_subprocess =
         failure.plan.scenario.sut.as_ref().is_some_and(|name| name.starts_with(EXEC_PREFIX));
     if is_subprocess && signals.received() {
@@ -240,8 +246,8 @@ pub(crate) fn shrink_and_save(
     let (mut case, run, record) = verified_case(&failure, &shrunk, context)?;
 
     // The search may have used up its events, so the measurement gets at least a quarter more.
-    let deadline = budget.wall / 100 * MEASUREMENT_END_PERCENT;
-    let spare_events = budget.events.saturating_sub(shrunk.events).max(budget.events / 4);
+    let deadline = limits.wall / 100 * MEASUREMENT_END_PERCENT;
+    let spare_events = limits.events.saturating_sub(shrunk.events).max(limits.events / 4);
     let keep_going =
         |events| events <= spare_events && !signals.received() && started.elapsed() < deadline;
     case.failure_rate = verification::measure(&case, &run, &keep_going);
@@ -262,7 +268,7 @@ pub(crate) fn shrink_and_save(
         case,
         path,
         html_report: page,
-        budget,
+        limits,
         other_failures,
         wall: started.elapsed(),
     })
@@ -273,7 +279,7 @@ pub(crate) fn shrink_and_save(
 fn search(
     failure: &FailingRun,
     checkpoint: Option<&Path>,
-    budget: Budget,
+    limits: ShrinkLimits,
     signals: &Signals,
     quiet: bool,
 ) -> Result<ShrinkResult, CommandError> {
@@ -287,13 +293,13 @@ fn search(
             if progress.pass == TRIGGER_PASS { TRIGGERS_END_PERCENT } else { SEARCH_END_PERCENT };
         let run_time =
             started.elapsed().mul_f64(progress.size.events as f64 / progress.events.max(1) as f64);
-        let time_limit = budget.time_limit(end, run_time);
+        let time_limit = limits.time_limit(end, run_time);
         if !quiet {
-            let left = Budget {
-                events: budget.events.saturating_sub(progress.events),
+            let left = ShrinkLimits {
+                events: limits.events.saturating_sub(progress.events),
                 wall: time_limit.saturating_sub(started.elapsed()),
             };
-            show_progress(progress_line(progress.size, progress.runs, left, budget), &mut shown);
+            show_progress(progress_line(progress.size, progress.runs, left, limits), &mut shown);
         }
 
         if let Some(path) = checkpoint
@@ -311,7 +317,7 @@ fn search(
     let shrunk = squall_simulator::shrink::shrink(
         &failure.plan,
         &failure.signature,
-        budget.events,
+        limits.events,
         &mut |plan, observer| run_shrink_candidate(failure, plan, observer),
         &mut keep_going,
     );
@@ -539,9 +545,9 @@ fn show_progress(line: String, shown: &mut Instant) {
     }
 }
 
-/// Describes the smallest run so far, and the part of the `total` budget that is `left`. Of the two
-/// limits, it shows the one that is closer to running out.
-fn progress_line(size: RunSize, runs: u64, left: Budget, total: Budget) -> String {
+/// Describes the smallest run so far, and the part of the `total` limits that is `left`. Of the
+/// two, it shows the one that is closer to running out.
+fn progress_line(size: RunSize, runs: u64, left: ShrinkLimits, total: ShrinkLimits) -> String {
     let percent = |part: u128, whole: u128| 100 * part / whole.max(1);
     let events_left = percent(left.events.into(), total.events.into());
     let time_left = percent(left.wall.as_millis(), total.wall.as_millis());
@@ -549,7 +555,7 @@ fn progress_line(size: RunSize, runs: u64, left: Budget, total: Budget) -> Strin
         total.wall != Duration::MAX && (total.events == u64::MAX || time_left <= events_left);
     let left = match is_timed {
         true => format!("{}s", left.wall.as_secs()),
-        false => format!("{events_left}% of budget"),
+        false => format!("{events_left}% of events"),
     };
 
     let faults = format::format_count(size.faults, "fault", "faults");
@@ -603,11 +609,8 @@ pub(crate) fn render_text(result: &ShrinkOutput, color: bool) -> String {
     }
 
     if !result.shrunk.is_minimal {
-        let budget = result.budget.doubled();
-        text.push_str(&format!(
-            "{}  {program} shrink {quoted} --budget {budget}\n",
-            label("continue")
-        ));
+        let flags = result.limits.doubled();
+        text.push_str(&format!("{}  {program} shrink {quoted} {flags}\n", label("continue")));
     }
     text.push_str(&format!("{}  {program} inspect {quoted} --why\n", label("inspect")));
     text.push_str(&format!("{}  {program} corpus add {quoted}\n", label("keep")));
@@ -619,8 +622,8 @@ pub(crate) fn render_text(result: &ShrinkOutput, color: bool) -> String {
 fn format_summary(result: &ShrinkOutput, color: bool) -> String {
     let [before, after] = &result.shrunk.size;
     let (word, style, end) = match result.shrunk.is_minimal {
-        true => ("done", Style::Success, "a larger --budget won't help"),
-        false => ("stopped", Style::Plain, "a larger --budget may remove more"),
+        true => ("done", Style::Success, "a longer search won't help"),
+        false => ("stopped", Style::Plain, "a longer search may remove more"),
     };
     let runs = format::format_count(result.shrunk.runs, "run", "runs");
     let effort = format!("{runs} in {}; {end}", format::format_wall_time(result.wall));
@@ -694,37 +697,43 @@ mod tests {
     use super::*;
 
     #[test]
-    fn budget_is_a_number_of_events_or_a_duration() {
-        assert_eq!(parse_budget("8M").map(|budget| budget.events), Ok(DEFAULT_BUDGET));
-        assert_eq!(parse_budget("5k"), Ok(Budget { events: 5_000, wall: Duration::MAX }));
-        assert_eq!(parse_budget("20m").map(|budget| budget.wall.as_secs()), Ok(1_200));
-        for text in ["", "M", "1.5M", "-1", "99999999999999999M"] {
-            assert!(parse_budget(text).is_err_and(|error| error.contains("500k")), "{text}");
+    fn event_count_may_have_a_suffix() {
+        assert_eq!(parse_event_count("8M"), Ok(DEFAULT_MAX_EVENTS));
+        assert_eq!(parse_event_count("5k"), Ok(5_000));
+        for text in ["", "M", "20m", "1.5M", "-1", "99999999999999999M"] {
+            assert!(parse_event_count(text).is_err_and(|error| error.contains("500k")), "{text}");
         }
     }
 
     #[test]
+    fn continued_search_doubles_each_limit_that_is_set() {
+        let minute = Some(Duration::from_secs(60));
+        assert_eq!(ShrinkLimits::new(Some(5), None).doubled(), "--max-events 10");
+        assert_eq!(ShrinkLimits::new(None, minute).doubled(), "--budget 120s");
+        assert_eq!(ShrinkLimits::new(None, None).doubled(), "--max-events 16000000 --budget 600s");
+    }
+
+    #[test]
     fn search_leaves_time_for_slow_closing_runs() {
-        let budget = parse_budget("100s").unwrap();
-        let limits =
-            [1, 10, 20].map(|run| budget.time_limit(70, Duration::from_secs(run)).as_secs());
-        assert_eq!(limits, [70, 30, 0]);
+        let limits = ShrinkLimits::new(None, Some(Duration::from_secs(100)));
+        let ends = [1, 10, 20].map(|run| limits.time_limit(70, Duration::from_secs(run)).as_secs());
+        assert_eq!(ends, [70, 30, 0]);
     }
 
     #[test]
     fn progress_fits_the_status_line_and_shows_the_closer_limit() {
         let size = RunSize { faults: 1_000, operations: 100_000, nodes: 5, events: 9_000_000 };
-        let total = Budget { events: 1_000, wall: Duration::from_secs(300) };
+        let total = ShrinkLimits { events: 1_000, wall: Duration::from_secs(300) };
         let line = |events, seconds| {
             progress_line(
                 size,
                 100_000,
-                Budget { events, wall: Duration::from_secs(seconds) },
+                ShrinkLimits { events, wall: Duration::from_secs(seconds) },
                 total,
             )
         };
         assert!(line(900, 30).ends_with("; 30s left"), "{}", line(900, 30));
-        assert!(line(990, 300).ends_with("; 99% of budget left"), "{}", line(990, 300));
+        assert!(line(990, 300).ends_with("; 99% of events left"), "{}", line(990, 300));
         assert!(line(990, 300).len() <= 66, "{}", line(990, 300));
     }
 }
