@@ -37,7 +37,7 @@ const EARLY_CHECK_INTERVAL: u64 = 64;
 
 /// The search limit for a linearizability check made while the run is in progress. Histories that
 /// exceed it are left to the check at the end of the run.
-const EARLY_CHECK_BUDGET: u64 = 20_000;
+const EARLY_CHECK_STATES: u64 = 20_000;
 
 /// Passes each event to everything that observes the run.
 pub(crate) struct Recorder<'a> {
@@ -285,11 +285,11 @@ impl<'a> Recorder<'a> {
             return false;
         }
 
-        // Check the history of that response's key, on a small budget.
+        // Check the history of that response's key, with a short search.
         let key = operation.op.key();
-        let budget = check_max.min(EARLY_CHECK_BUDGET);
+        let states_max = check_max.min(EARLY_CHECK_STATES);
         let operations: Vec<_> = self.history.operations_on_key(key).collect();
-        if self.known_keys.contains(key) || !has_violation(&operations, budget) {
+        if self.known_keys.contains(key) || !has_violation(&operations, states_max) {
             return false;
         }
 
@@ -297,7 +297,7 @@ impl<'a> Recorder<'a> {
         if self.judge.has_known_failures() {
             let operations = operations.into_iter().cloned().collect();
             if let DetailedVerdict::No(proof) =
-                linearizable(&History { initial: None, operations }, budget)
+                linearizable(&History { initial: None, operations }, states_max)
                 && self.is_known(Violation::from(&*proof))
             {
                 self.known_keys.insert(key.clone());

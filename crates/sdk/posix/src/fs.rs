@@ -392,7 +392,7 @@ impl FileSystem {
             if inode.is_held() {
                 self.orphans.push(id);
             } else {
-                // Emptying the file first returns its memory to the volume's budget.
+                // Emptying the file first returns its memory to the volume.
                 self.modify_contents(id, |contents| *contents = FileContents::default());
                 self.inodes.remove(&id);
                 self.watched.remove(&id);

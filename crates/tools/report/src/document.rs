@@ -24,7 +24,7 @@ use crate::why::explain_failure;
 
 /// The work limit for the linearizability search that finds a counterexample to draw. The verdict
 /// is already known, so if the search reaches this limit, the report only loses the drawing.
-const SEARCH_BUDGET: u64 = 2_000_000;
+const SEARCH_STATES_MAX: u64 = 2_000_000;
 
 /// The number of log entries whose terms are shown in the report, both on each side of the
 /// violation's index and at the end of the log.
@@ -204,7 +204,7 @@ fn index_in_message(message: &str) -> Option<u64> {
 /// Returns the JSON data for drawing linearization points and, if there is one, the counterexample.
 ///
 /// For a simulated run, the data only covers the key on which linearizability was violated. The
-/// result is null if the violation is of another kind, or if the search exceeds its budget.
+/// result is null if the violation is of another kind, or if the search exceeds its limit.
 fn linearizability(input: &ReportInput) -> Value {
     if let Some(history) = &input.history {
         return orders_to_json(&history.linearizations, history.counterexample.as_deref());
@@ -217,7 +217,7 @@ fn linearizability(input: &ReportInput) -> Value {
     };
 
     let history = key_history(&input.events, &violation.ops);
-    let limits = SearchLimits::new(SEARCH_BUDGET);
+    let limits = SearchLimits::new(SEARCH_STATES_MAX);
     let DetailedVerdict::No(proof) = explain(&history, limits, &mut |_, _| true) else {
         return Value::Null;
     };

@@ -45,7 +45,7 @@ pub struct Counterexample {
     pub vocabulary: OperationTerminology,
     /// The operations that prove the violation, in invocation order.
     ///
-    /// For a key-value history, this set is minimized as far as the shrinking budget allows.
+    /// For a key-value history, this set is minimized as far as the shrinking quota allows.
     /// Removing any operation would either make the rest linearizable or remove a write that a
     /// remaining operation may have observed.
     ///

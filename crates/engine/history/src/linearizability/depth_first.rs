@@ -41,7 +41,7 @@ use super::limits::{Bounds, Progress, SearchResult, allocated};
 use super::model::{Action, KeyModel, State, Step, UNOBSERVED};
 use visited::Visited;
 
-/// The fixed cost of visiting a search state, in units of the search budget. Each operation
+/// The fixed cost of visiting a search state, in units of the search quota. Each operation
 /// examined costs one more unit.
 const SEARCH_STATE_COST: u64 = 16;
 
@@ -113,7 +113,7 @@ pub(super) struct DepthFirstSearch<'a> {
     visited: Visited,
     /// A scratch buffer for the usage counts that are passed to `visited`.
     counts: Vec<u16>,
-    /// The budget spent since the current call to [`DepthFirstSearch::run`] began.
+    /// The quota spent since the current call to [`DepthFirstSearch::run`] began.
     cost: u64,
     has_started: bool,
 }

@@ -127,7 +127,7 @@ pub(super) struct FrontierSearch<'a> {
     is_incomplete: bool,
     /// The position of the next invocation or return to process.
     next: usize,
-    /// The budget spent since the current call to [`FrontierSearch::run`] began.
+    /// The quota spent since the current call to [`FrontierSearch::run`] began.
     cost: u64,
 }
 
@@ -200,7 +200,7 @@ impl<'a> FrontierSearch<'a> {
             };
             match explained {
                 Ok(()) => {}
-                Err(SearchResult::OutOfBudget) => return None,
+                Err(SearchResult::OutOfStates) => return None,
                 Err(result) => return Some(result),
             }
             if self.frontier.list().is_empty() {
@@ -448,7 +448,7 @@ impl FrontierSearch<'_> {
             let cost = reached.cost + next.cost;
             if cost > bounds.cost {
                 next.cost = cost;
-                return Err(SearchResult::OutOfBudget);
+                return Err(SearchResult::OutOfStates);
             }
             if cost - reported > REPORT_EVERY {
                 reported = cost;

@@ -68,9 +68,9 @@ impl SearchLimits {
         }
     }
 
-    pub(super) fn budget(self) -> Budget {
+    pub(super) fn quota(self) -> Quota {
         let bytes = self.bytes_max.saturating_sub(self.bytes_reserved);
-        Budget { search_states: self.search_states_max, bytes }
+        Quota { search_states: self.search_states_max, bytes }
     }
 }
 
@@ -82,7 +82,7 @@ pub(super) enum SearchResult {
     /// No linearization exists.
     No,
     /// The search explored the maximum number of search states.
-    OutOfBudget,
+    OutOfStates,
     /// The memory limit was reached.
     OutOfMemory,
     /// More operations were in flight at once than the frontier search can track.
@@ -97,14 +97,14 @@ pub(super) type Progress<'a> = dyn FnMut(u64, u64) -> bool + 'a;
 
 /// The resources that remain for checking a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Budget {
+pub(super) struct Quota {
     /// The number of search states that may still be explored.
     pub(super) search_states: u64,
     /// The memory limit, in bytes.
     pub(super) bytes: u64,
 }
 
-impl Budget {
+impl Quota {
     pub(super) fn spend(&mut self, search_states: u64) {
         self.search_states = self.search_states.saturating_sub(search_states);
     }

@@ -13,7 +13,7 @@
 //!
 //! [`check_linearizable`] returns only the verdict. [`linearizable`] adds a [`Counterexample`] that
 //! names the anomaly, and [`explain`] does the same with more control over the search. The problem is
-//! NP-complete, so all three take a budget, and report an unknown result if it runs out. The [crate
+//! NP-complete, so all three take a quota, and report an unknown result if it runs out. The [crate
 //! documentation](crate) has an example.
 //!
 //! # Implementation
@@ -23,7 +23,7 @@
 //!
 //! | Layer | Module | Purpose |
 //! |---|---|---|
-//! | Basics | `limits`, `intern`, `effects` | Budgets; value IDs; what one operation reads and writes |
+//! | Basics | `limits`, `intern`, `effects` | Quotas; value IDs; what one operation reads and writes |
 //! | | `model` | Reduces a key's operations to integer states and actions |
 //! | Algorithms | `zones` | Decides in O(n log n) if each observed value has one writer |
 //! | | `frontier` | Tracks all viable partial linearizations in one pass |
@@ -63,7 +63,7 @@ mod zones;
 use std::collections::BTreeMap;
 
 use crate::{History, Operation};
-use limits::{Budget, Progress, SearchResult};
+use limits::{Progress, Quota, SearchResult};
 use model::KeyModel;
 use zones::KeyDecision;
 
@@ -98,7 +98,7 @@ pub fn linearizable(history: &History, search_states_max: u64) -> DetailedVerdic
 /// During a search, `progress` is called periodically with the number of events processed on the
 /// current key and that key's total. If it returns `false`, the check stops, and the result is
 /// unknown unless a violation has already been found. Minimizing the counterexample has its own
-/// fixed budget and can't be cancelled.
+/// fixed quota and can't be cancelled.
 #[must_use]
 pub fn explain(
     history: &History,
@@ -131,7 +131,7 @@ pub fn explain_each_key(
         let proof = match longest {
             Some(longest) => counterexample::from_object_order(initial, operations, longest),
             None => {
-                let reduced = shrink::counterexample(initial, operations, limits.budget().bytes);
+                let reduced = shrink::counterexample(initial, operations, limits.quota().bytes);
                 counterexample::from_subhistory(&reduced, operations)
             }
         };
@@ -157,12 +157,12 @@ pub fn check_linearizable(history: &History, limits: SearchLimits) -> BriefVerdi
 /// `search_states_max` search states.
 #[must_use]
 pub fn has_violation(operations: &[&Operation], search_states_max: u64) -> bool {
-    let mut budget = Budget { search_states: search_states_max, bytes: DEFAULT_MEMORY_LIMIT };
+    let mut quota = Quota { search_states: search_states_max, bytes: DEFAULT_MEMORY_LIMIT };
     if objects::is_object(operations) {
-        let decision = objects::decide(None, operations, &mut budget, &mut |_, _| true);
+        let decision = objects::decide(None, operations, &mut quota, &mut |_, _| true);
         return decision.result == SearchResult::No;
     }
-    solver::has_violation(None, operations, u64::MAX, budget)
+    solver::has_violation(None, operations, u64::MAX, quota)
 }
 
 /// A key whose operations are not linearizable.
@@ -190,9 +190,9 @@ fn check_keys<'a>(
         return (Vec::new(), None);
     }
 
-    // Check the remaining keys one by one, on a shared budget.
+    // Check the remaining keys one by one, on a shared quota.
     let initial = history.initial.as_deref();
-    let mut budget = limits.budget();
+    let mut quota = limits.quota();
     let mut failed_keys = Vec::new();
     let mut unknown = None;
     for (number, operations) in by_key(history, decisions.as_deref()) {
@@ -205,7 +205,7 @@ fn check_keys<'a>(
         let mut longest = None;
         let result = match decision {
             _ if objects::is_object(&operations) => {
-                let decision = objects::decide(initial, &operations, &mut budget, progress);
+                let decision = objects::decide(initial, &operations, &mut quota, progress);
                 longest.insert(decision).result
             }
             KeyDecision::Yes => continue,
@@ -217,18 +217,18 @@ fn check_keys<'a>(
             }
             KeyDecision::Undecided => {
                 let model = KeyModel::new(initial, &operations, u64::MAX);
-                solver::decide_model(&model, &mut budget, limits.method, progress)
+                solver::decide_model(&model, &mut quota, limits.method, progress)
             }
         };
 
-        // Note the result. Running out of budget doesn't end the loop, because a later key may
+        // Note the result. Running out of quota doesn't end the loop, because a later key may
         // still have a violation.
         match result {
             SearchResult::Yes => {}
             SearchResult::No => {
                 failed_keys.push(FailedKey { operations, longest });
             }
-            SearchResult::OutOfBudget => {
+            SearchResult::OutOfStates => {
                 let spent = limits.search_states_max;
                 let why = format!("gave up after exploring {spent} states");
                 unknown = Some(undecided_reason(&operations, &why));
@@ -258,7 +258,7 @@ fn undecided_reason(operations: &[&Operation], why: &str) -> String {
 /// Groups operations by key, skipping keys that the zone test has already proved linearizable. Each
 /// group is sorted by invocation and paired with its index in `decisions`.
 ///
-/// Groups are ordered by first use. All keys share one budget, so sorting by name would let the
+/// Groups are ordered by first use. All keys share one quota, so sorting by name would let the
 /// names decide which keys get checked.
 fn by_key<'a>(
     history: &'a History,

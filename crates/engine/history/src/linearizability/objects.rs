@@ -22,7 +22,7 @@ use squall_system::{OpKind, Value};
 
 use super::depth_first::mix;
 use super::depth_first::visited::Visited;
-use super::limits::{Budget, Progress, SearchResult, allocated};
+use super::limits::{Progress, Quota, SearchResult, allocated};
 use crate::{Operation, Outcome};
 
 pub(super) use set::GrowingSet;
@@ -50,7 +50,7 @@ pub(super) struct Decision {
 pub(super) fn decide(
     initial: Option<&[u8]>,
     operations: &[&Operation],
-    budget: &mut Budget,
+    quota: &mut Quota,
     progress: &mut Progress<'_>,
 ) -> Decision {
     if let Some(set) = GrowingSet::new(initial, operations) {
@@ -66,7 +66,7 @@ pub(super) fn decide(
         longest: Decision { result: SearchResult::No, order: Vec::new(), blocked_at: 0 },
         shared: 0,
     };
-    let result = search.run(budget, progress);
+    let result = search.run(quota, progress);
     Decision { result, ..search.longest }
 }
 
@@ -107,7 +107,7 @@ struct SearchFrame {
 }
 
 impl ObjectSearch<'_> {
-    fn run(&mut self, budget: &mut Budget, progress: &mut Progress<'_>) -> SearchResult {
+    fn run(&mut self, quota: &mut Quota, progress: &mut Progress<'_>) -> SearchResult {
         let Some(choices) = self.choices() else { return SearchResult::Yes };
         let mut frames = vec![SearchFrame { choices, ..SearchFrame::default() }];
         let mut visited = Visited::new(0);
@@ -125,17 +125,17 @@ impl ObjectSearch<'_> {
             let linearized = frame.linearized ^ mix(next as u64);
             let below = frame.bytes;
 
-            // Charge the step to the budget.
-            if budget.search_states == 0 {
-                return SearchResult::OutOfBudget;
+            // Charge the step to the quota.
+            if quota.search_states == 0 {
+                return SearchResult::OutOfStates;
             }
-            budget.spend(1);
-            if budget.search_states.is_multiple_of(REPORT_EVERY)
+            quota.spend(1);
+            if quota.search_states.is_multiple_of(REPORT_EVERY)
                 && !progress(self.order.len() as u64, self.operations.len() as u64)
             {
                 return SearchResult::Cancelled;
             }
-            if visited.bytes() + allocated(&frames) + below > budget.bytes {
+            if visited.bytes() + allocated(&frames) + below > quota.bytes {
                 return SearchResult::OutOfMemory;
             }
 

@@ -3,7 +3,7 @@
 use squall_system::{Key, Value};
 
 use super::depth_first::DepthFirstSearch;
-use super::limits::{Bounds, Budget, Progress, SearchLimits, SearchResult};
+use super::limits::{Bounds, Progress, Quota, SearchLimits, SearchResult};
 use super::model::KeyModel;
 use super::subhistory::Subhistory;
 use super::{by_key, objects, shrink};
@@ -38,15 +38,15 @@ pub fn linearizations(
     progress: &mut dyn FnMut(u64, u64) -> bool,
 ) -> Vec<Linearization> {
     let initial = history.initial.as_deref();
-    let mut budget = limits.budget();
+    let mut quota = limits.quota();
     let mut found = Vec::new();
     for (_, operations) in by_key(history, None) {
         let order = if objects::is_object(&operations) {
-            let decision = objects::decide(initial, &operations, &mut budget, progress);
+            let decision = objects::decide(initial, &operations, &mut quota, progress);
             matches!(decision.result, SearchResult::Yes | SearchResult::No)
                 .then_some(decision.order)
         } else {
-            register_order(initial, &operations, &mut budget, progress)
+            register_order(initial, &operations, &mut quota, progress)
         };
         let Some(order) = order else { continue };
 
@@ -64,18 +64,18 @@ pub fn linearizations(
 }
 
 /// Returns a linearization of a register's longest linearizable prefix, as indexes into
-/// `operations`. Returns `None` if the search runs out of budget or is cancelled.
+/// `operations`. Returns `None` if the search runs out of quota or is cancelled.
 fn register_order(
     initial: Option<&[u8]>,
     operations: &[&Operation],
-    budget: &mut Budget,
+    quota: &mut Quota,
     progress: &mut Progress<'_>,
 ) -> Option<Vec<usize>> {
-    if budget.search_states == 0 || !progress(0, operations.len() as u64) {
+    if quota.search_states == 0 || !progress(0, operations.len() as u64) {
         return None;
     }
 
-    let mut part = Subhistory::whole(initial, operations, budget.bytes);
+    let mut part = Subhistory::whole(initial, operations, quota.bytes);
     if part.has_violation() {
         shrink::truncate_to_first_failure(&mut part);
         part.horizon = part.horizon.saturating_sub(1);
@@ -83,8 +83,8 @@ fn register_order(
 
     let model = KeyModel::new(initial, operations, part.horizon);
     let mut search = DepthFirstSearch::new(&model);
-    let result = search.run(Bounds { cost: budget.search_states, bytes: budget.bytes }, progress);
-    budget.spend(search.cost());
+    let result = search.run(Bounds { cost: quota.search_states, bytes: quota.bytes }, progress);
+    quota.spend(search.cost());
     if result != Some(SearchResult::Yes) {
         return None;
     }

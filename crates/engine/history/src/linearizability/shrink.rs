@@ -38,7 +38,7 @@ use crate::{Operation, Outcome};
 
 /// The maximum work that shrinking may do, measured as the total number of operations in the
 /// candidates that it checks.
-const SHRINK_BUDGET: usize = 2_000_000;
+const SHRINK_QUOTA: usize = 2_000_000;
 
 /// The maximum number of operations in the candidate counterexamples that are tried before delta
 /// debugging starts.
@@ -121,15 +121,15 @@ fn with_witnesses<'a>(
     (is_same && holds_all(&other)).then_some(other)
 }
 
-/// Removes operations by delta debugging, until no single one can be removed or the budget runs
+/// Removes operations by delta debugging, until no single one can be removed or the quota runs
 /// out.
 fn minimize(part: &mut Subhistory<'_>) {
     let mut work_done = 0;
     let mut chunk = part.operations.len().div_ceil(2);
-    while chunk > 0 && work_done < SHRINK_BUDGET {
+    while chunk > 0 && work_done < SHRINK_QUOTA {
         let mut shrunk = false;
         let mut end = part.operations.len();
-        while end > 0 && work_done < SHRINK_BUDGET {
+        while end > 0 && work_done < SHRINK_QUOTA {
             let start = end.saturating_sub(chunk);
             work_done += part.operations.len();
             let positions: Vec<usize> = (start..end).collect();
@@ -156,7 +156,7 @@ fn minimize(part: &mut Subhistory<'_>) {
 fn guess<'a>(part: &Subhistory<'a>) -> Option<Subhistory<'a>> {
     let last = part.operations.iter().find(|o| o.returned_seq == part.horizon)?;
     let suspects = part.operations.iter().rev().filter(|o| o.id != last.id);
-    let suspects_max = SHRINK_BUDGET * 4 / part.operations.len();
+    let suspects_max = SHRINK_QUOTA * 4 / part.operations.len();
 
     for suspect in suspects.take(suspects_max) {
         let seed = vec![*last, *suspect];

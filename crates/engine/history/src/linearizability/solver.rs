@@ -13,21 +13,21 @@
 
 use super::depth_first::DepthFirstSearch;
 use super::frontier::FrontierSearch;
-use super::limits::{Bounds, Budget, Progress, SearchMethod, SearchResult};
+use super::limits::{Bounds, Progress, Quota, SearchMethod, SearchResult};
 use super::model::KeyModel;
 use super::zones::{self, KeyDecision};
 use crate::Operation;
 
-/// The budget for a search's first turn, in search states. `FIRST_TURN_PER_ENDPOINT` is added for
+/// The quota for a search's first turn, in search states. `FIRST_TURN_PER_ENDPOINT` is added for
 /// each invocation and return.
 const FIRST_TURN: u64 = 50_000;
 const FIRST_TURN_PER_ENDPOINT: u64 = 128;
 
 /// Alternates between the frontier and depth-first searches, as far as `method` enables them, and
-/// charges their work to `budget`.
+/// charges their work to `quota`.
 fn search(
     model: &KeyModel,
-    budget: &mut Budget,
+    quota: &mut Quota,
     method: SearchMethod,
     progress: &mut Progress<'_>,
 ) -> SearchResult {
@@ -39,13 +39,13 @@ fn search(
     let mut depth: Option<DepthFirstSearch<'_>> = None;
     let mut depth_enabled = method.has_depth();
     let mut turn = FIRST_TURN + FIRST_TURN_PER_ENDPOINT * model.endpoints.len() as u64;
-    while budget.search_states > 0 {
+    while quota.search_states > 0 {
         // Give the frontier search a turn, with the memory that the other search leaves it.
         let mut is_steady = false;
         if let Some(search) = &mut frontier {
             let bytes =
-                budget.bytes.saturating_sub(depth.as_ref().map_or(0, DepthFirstSearch::bytes));
-            match take_turn(search, Bounds { cost: turn, bytes }, budget, progress) {
+                quota.bytes.saturating_sub(depth.as_ref().map_or(0, DepthFirstSearch::bytes));
+            match take_turn(search, Bounds { cost: turn, bytes }, quota, progress) {
                 Ok(steady) => is_steady = steady,
                 Err(SearchResult::OutOfSlots | SearchResult::OutOfMemory) => frontier = None,
                 Err(result) => return result,
@@ -56,10 +56,10 @@ fn search(
         if depth_enabled && !is_steady {
             let frontier_bytes = frontier.as_ref().map_or(0, FrontierSearch::bytes);
             let search = depth.get_or_insert_with(|| DepthFirstSearch::new(model));
-            let bytes = budget.bytes.saturating_sub(frontier_bytes);
-            let bounds = Bounds { cost: turn.min(budget.search_states), bytes };
+            let bytes = quota.bytes.saturating_sub(frontier_bytes);
+            let bounds = Bounds { cost: turn.min(quota.search_states), bytes };
             let result = search.run(bounds, progress);
-            budget.spend(search.cost());
+            quota.spend(search.cost());
             match result {
                 Some(SearchResult::OutOfMemory) => {
                     depth = None;
@@ -76,7 +76,7 @@ fn search(
         }
         turn = turn.saturating_mul(2);
     }
-    SearchResult::OutOfBudget
+    SearchResult::OutOfStates
 }
 
 /// Runs the frontier search for one turn. Returns whether its progress was steady, meaning that the
@@ -88,15 +88,15 @@ fn search(
 fn take_turn(
     search: &mut FrontierSearch<'_>,
     turn: Bounds,
-    budget: &mut Budget,
+    quota: &mut Quota,
     progress: &mut Progress<'_>,
 ) -> Result<bool, SearchResult> {
     let mut processed = [0; 2];
     for processed in &mut processed {
         let before = search.processed_count();
-        let bounds = Bounds { cost: (turn.cost / 2).min(budget.search_states), ..turn };
+        let bounds = Bounds { cost: (turn.cost / 2).min(quota.search_states), ..turn };
         let result = search.run(bounds, progress);
-        budget.spend(search.cost());
+        quota.spend(search.cost());
         if let Some(result) = result {
             return Err(result);
         }
@@ -109,7 +109,7 @@ fn take_turn(
 /// frontier and depth-first searches.
 pub(super) fn decide_model(
     model: &KeyModel,
-    budget: &mut Budget,
+    quota: &mut Quota,
     method: SearchMethod,
     progress: &mut Progress<'_>,
 ) -> SearchResult {
@@ -117,24 +117,24 @@ pub(super) fn decide_model(
     match by_zones {
         KeyDecision::Yes => SearchResult::Yes,
         KeyDecision::No(..) => SearchResult::No,
-        KeyDecision::Undecided => search(model, budget, method, progress),
+        KeyDecision::Undecided => search(model, quota, method, progress),
     }
 }
 
 /// Returns whether the operations on one key, cut off at `horizon`, can be proved non-linearizable
-/// within `budget`.
+/// within `quota`.
 pub(super) fn has_violation(
     initial: Option<&[u8]>,
     operations: &[&Operation],
     horizon: u64,
-    mut budget: Budget,
+    mut quota: Quota,
 ) -> bool {
     match zones::of_key(initial, operations, horizon) {
         KeyDecision::Yes => false,
         KeyDecision::No(..) => true,
         KeyDecision::Undecided => {
             let model = KeyModel::new(initial, operations, horizon);
-            decide_model(&model, &mut budget, SearchMethod::All, &mut |_, _| true)
+            decide_model(&model, &mut quota, SearchMethod::All, &mut |_, _| true)
                 == SearchResult::No
         }
     }

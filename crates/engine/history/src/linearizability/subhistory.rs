@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 
 use squall_system::{Output, Value, ValueChange};
 
-use super::limits::Budget;
+use super::limits::Quota;
 use super::solver::has_violation;
 use crate::{Operation, Outcome};
 
@@ -32,9 +32,9 @@ const MAX_RETURNS: usize = 400;
 /// history.
 const MAX_INITIAL_VALUES: usize = 40;
 
-/// The budget for checking one subhistory, in search states. An undecided subhistory counts as
+/// The quota for checking one subhistory, in search states. An undecided subhistory counts as
 /// linearizable, so shrinking keeps the operations that it tried to remove.
-const CHECK_BUDGET: u64 = 4_000_000;
+const CHECK_QUOTA: u64 = 4_000_000;
 
 /// A subset of the operations on one key, limited to an interval of the history.
 #[derive(Clone, Debug)]
@@ -86,16 +86,16 @@ impl<'a> Subhistory<'a> {
     /// Returns whether the subhistory is provably not linearizable. If it omits the start of the
     /// history, it must fail for every possible initial value.
     pub(super) fn has_violation(&self) -> bool {
-        let budget = Budget { search_states: CHECK_BUDGET, bytes: self.bytes_max };
+        let quota = Quota { search_states: CHECK_QUOTA, bytes: self.bytes_max };
         if self.start == 0 {
-            return has_violation(self.initial, &self.operations, self.horizon, budget);
+            return has_violation(self.initial, &self.operations, self.horizon, quota);
         }
 
         let operations = operations(self);
         let Some(initial_values) = initial_values(&operations) else { return false };
         let operations: Vec<&Operation> = operations.iter().collect();
         let fails_from = |initial: &Option<Value>| {
-            has_violation(initial.as_deref(), &operations, self.horizon, budget)
+            has_violation(initial.as_deref(), &operations, self.horizon, quota)
         };
         initial_values.iter().all(fails_from)
     }

@@ -361,7 +361,7 @@ fn duplicate_application() {
 }
 
 #[test]
-fn exhausted_budget_gives_unknown() {
+fn exhausted_quota_gives_unknown() {
     let lines = [
         (1, "put 1", 10, 20),
         (2, "put 2", 30, 40),

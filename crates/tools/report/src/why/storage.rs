@@ -604,10 +604,10 @@ pub(super) fn appended_after_error(trace: Trace<'_>, stop: &Event) -> Option<Fac
 /// Returns the events before `end` that changed a node's storage or stopped the node, oldest first.
 /// Includes only the last two appends or syncs, because they are routine.
 pub(super) fn storage_events<'a>(trace: Trace<'a>, node: NodeId, end: u64) -> Vec<&'a Event> {
-    let mut routine_budget = 0..MAX_ROUTINE_EVENTS;
+    let mut routine_slots = 0..MAX_ROUTINE_EVENTS;
     let is_shown = |event: &&Event| match (&event.kind, disk_operation(event)) {
         _ if node_of(event) != Some(node) => false,
-        (_, Some((EffectKind::Append | EffectKind::Sync, _))) => routine_budget.next().is_some(),
+        (_, Some((EffectKind::Append | EffectKind::Sync, _))) => routine_slots.next().is_some(),
         (EventKind::Disk { .. } | EventKind::DiskFault { .. }, _) => true,
         (kind, _) => kind.terminates_node() || is_storage_milestone(event),
     };
