@@ -121,7 +121,7 @@ fn final_power_failure_counts_on_damaged_nodes_that_are_still_running() {
     };
     let text = format!(
         "profile = 'raftexample'\nworkload.sessions = false\nworkload.mix = {{ put = 1 }}\n\
-         limits.duration = '2s'\nbudget = {{ data-loss = 2, silent-loss = 2 }}\nfault = [{}, {}]",
+         limits.duration = '2s'\nallow = {{ data-loss = 2, silent-loss = 2 }}\nfault = [{}, {}]",
         rot("n1"),
         rot("n2")
     );
@@ -239,7 +239,7 @@ fn losing_the_quorum_requires_no_progress() {
 
 #[test]
 fn partial_heal_requires_no_progress_if_the_quorum_needs_a_damaged_node() {
-    let text = "budget.data-loss = 1\n\
+    let text = "allow.data-loss = 1\n\
         limits = { duration = '2s', heal = 'quorum' }\nfault = [\n\
         { disk = { at = '500ms', for = '100ms', node = 'n2', what = 'unreadable' } },\n\
         { reconfigure = { at = '1s', for = '500ms', remove = ['n3'] } }]";

@@ -226,7 +226,7 @@ fn scenario(kind: DiskFaultKind) -> Scenario {
         cluster = {{ nodes = 1, clients = 4 }}
         workload = {{ keys = 4, value-bytes = 700, sessions = false }}
         limits = {{ duration = "5s" }}
-        budget = {{ data-loss = 1 }}
+        allow = {{ data-loss = 1 }}
         swarm = [
           {{ crash = {{ on = 1, every = "400ms", for = ["10ms", "100ms"], how = ["power", "kill"], at-effect = 0.9, of = ["write", "sync", "name", "send"] }} }},
           {{ disk = {{ on = 1, every = "1s", for = ["50ms", "500ms"], what = "{}" }} }},

@@ -24,7 +24,7 @@ fn with_fault(fault: &str) -> Scenario {
         about = "One fault of a disk."
         cluster = {{ nodes = 3 }}
         limits = {{ duration = "4s" }}
-        budget = {{ data-loss = 1 }}
+        allow = {{ data-loss = 1 }}
         fault = [
           {{ disk = {{ at = "1s", node = "n2", {fault} }} }},
           {{ optional = true, crash = {{ at = "2s", for = "100ms", node = "n2" }} }},
@@ -61,7 +61,7 @@ fn disk_can_be_damaged_while_node_is_down() {
         ("what = \"bit-rot\", count = 1000", vec!["start", "crash", "corrupt"]),
     ] {
         let mut one = with_fault(&format!("for = \"50ms\", {fault}"));
-        one.budget.silent_loss = 1;
+        one.allow.silent_loss = 1;
         // Inject the disk fault between the crash and the restart.
         one.faults[0].at = 2_050_000_000;
         let (_, events) = run(&one, 1);
@@ -138,9 +138,9 @@ fn logs_of_n2(events: &[Event]) -> (u64, u64) {
 
 #[test]
 fn restore_rolls_back_log() {
-    let restored = |budget, source: &str| {
+    let restored = |limit, source: &str| {
         let mut one = with_fault(&format!("for = \"100ms\", what = \"restore\", {source}"));
-        one.budget.silent_loss = budget;
+        one.allow.silent_loss = limit;
         one.faults.truncate(1);
         run(&one, 1)
     };
@@ -157,7 +157,7 @@ fn restore_rolls_back_log() {
 #[test]
 fn restore_copies_files_of_another_node() {
     let mut one = with_fault("for = \"100ms\", what = \"restore\", from = \"n1\"");
-    one.budget.silent_loss = 1;
+    one.allow.silent_loss = 1;
     let (_, events) = run(&one, 1);
     let vote_of = |id: u64, events: &[Event]| {
         let votes = events.iter().rev().find_map(|event| match event.kind {
@@ -225,7 +225,7 @@ fn every_disk_fault_takes_effect() {
 }
 
 #[test]
-fn no_more_nodes_lose_data_than_the_budget_allows() {
+fn no_more_nodes_lose_data_than_allowed() {
     let chaos = scenario("disk-storm.toml");
     let mut reached = 0;
     for seed in 0..crate::scaled(10) {
@@ -238,20 +238,20 @@ fn no_more_nodes_lose_data_than_the_budget_allows() {
                 losers.insert(node);
             }
         }
-        assert!(losers.len() as u64 <= chaos.budget.data_loss, "seed {seed}: {losers:?}");
+        assert!(losers.len() as u64 <= chaos.allow.data_loss, "seed {seed}: {losers:?}");
         reached = reached.max(losers.len());
     }
-    assert_eq!(reached as u64, chaos.budget.data_loss);
+    assert_eq!(reached as u64, chaos.allow.data_loss);
 }
 
 #[test]
-fn zero_budget_prevents_data_loss() {
+fn zero_limit_prevents_data_loss() {
     let mut one = with_fault("what = \"wipe\", for = \"100ms\"");
-    one.budget.data_loss = 0;
+    one.allow.data_loss = 0;
     one.faults[0].optional = true;
     let (report, _) = run(&one, 1);
     assert_eq!((report.verdict, report.counters.disks_wiped), (Verdict::Pass, 0));
-    assert_eq!(report.missed[0].reason, "it would have exceeded `budget.data-loss`");
+    assert_eq!(report.missed[0].reason, "it would have exceeded `allow.data-loss`");
 }
 
 #[test]
@@ -307,14 +307,14 @@ fn node_with_silent_loss_is_kept_down() {
 #[test]
 fn wipe_spares_last_quorum_of_shrunk_cluster() {
     // The membership change is requested either before or after the disk is wiped.
-    let wiped = |change_at: &str, budget: u64| {
+    let wiped = |change_at: &str, limit: u64| {
         let text = format!(
             r#"
             name = "shrunk"
             about = "A cluster of three becomes one of one, and its disk breaks."
             cluster = {{ nodes = 3 }}
             limits = {{ duration = "4s" }}
-            budget = {{ data-loss = {budget} }}
+            allow = {{ data-loss = {limit} }}
             fault = [
               {{ reconfigure = {{ at = "{change_at}", for = "1s", remove = ["n1", "n3"] }} }},
               {{ optional = true, disk = {{ at = "2s", for = "50ms", node = "n2", what = "wipe" }} }},
@@ -333,13 +333,13 @@ fn wipe_spares_last_quorum_of_shrunk_cluster() {
     assert_eq!(wiped("1999ms", 1), (true, 0));
     // A scripted change is always requested, even if it depends on a wiped node.
     assert_eq!(wiped("3s", 1), (false, 1));
-    // A budget that covers a majority disables the protection.
+    // A limit that covers a majority disables the protection.
     assert_eq!(wiped("500ms", 2), (false, 1));
 }
 
 #[test]
 fn removed_node_can_be_wiped_and_added_again() {
-    let text = "budget = { data-loss = 1, silent-loss = 1, unavailable = 1 }
+    let text = "allow = { data-loss = 1, silent-loss = 1, unavailable = 1 }
         fault = [
           { reconfigure = { at = '400ms', for = '500ms', remove = ['n4'] } },
           { crash = { at = '900ms', for = '200ms', target = 'follower' } },
@@ -364,7 +364,7 @@ fn wipe_is_noticed_by_node_that_has_a_durable_term_but_has_sent_nothing() {
     ];
     for (crash, trigger) in cases {
         let text = format!(
-            "budget = {{ data-loss = 1 }}
+            "allow = {{ data-loss = 1 }}
              fault = [
                {{ crash = {{ at = '90ms', {crash} }} }},
                {{ disk = {{ when = '{trigger}', for = '20ms', node = 'n1', what = 'wipe' }} }},

@@ -490,7 +490,7 @@ fn stall_that_ends_with_the_workload_is_found_under_any_conditions() {
 fn quorum_needs_a_snapshot(duration: &str) -> Scenario {
     scenario(&format!(
         "cluster.nodes = 3
-         budget.unavailable = 3
+         allow.unavailable = 3
          limits.duration = '{duration}'
          limits.settle = '3s'
          node = {{ snapshot-every = 20, catch-up-entries = 0, snapshot-chunk-bytes = 256 }}
@@ -663,7 +663,7 @@ fn lagging_node_is_named() {
 fn damage_only_excuses_a_node_that_has_it_and_stays_down() {
     let with = |damaged: &str, restarted: &str| {
         let text = format!(
-            "cluster.nodes = 5\nbudget.data-loss = 1\nlimits.duration = '2s'\nfault = [\n\
+            "cluster.nodes = 5\nallow.data-loss = 1\nlimits.duration = '2s'\nfault = [\n\
              {{ disk = {{ at = '1s', for = '100ms', node = '{damaged}', what = 'unreadable' }} }},\n\
              {{ crash = {{ at = '1500ms', for = '10ms', node = '{restarted}' }} }}]"
         );
@@ -804,7 +804,7 @@ fn detects_unbounded_backlog() {
 }
 
 /// A scenario that shrinks the cluster to two voters, one of which has already lost its disk.
-const STRANDED: &str = "[budget]\nunavailable = 5\ndata-loss = 1\n\
+const STRANDED: &str = "[allow]\nunavailable = 5\ndata-loss = 1\n\
                         [[fault]]\ndisk = { at = \"1s\", for = \"50ms\", node = \"n3\", what = \"wipe\" }\n\
                         [[fault]]\nreconfigure = { at = \"2s\", for = \"2s\", remove = [\"n1\"] }\n\
                         [[fault]]\nreconfigure = { at = \"4s\", for = \"2s\", remove = [\"n2\"] }\n\
@@ -825,7 +825,7 @@ fn no_progress_required_after_quorum_loss() {
 
 #[test]
 fn random_changes_keep_an_intact_majority() {
-    let text = "[cluster]\nspares = 1\n[budget]\ndata-loss = 1\n\
+    let text = "[cluster]\nspares = 1\n[allow]\ndata-loss = 1\n\
                 [[fault]]\noptional = true\ndisk = { at = \"500ms\", for = \"50ms\", node = \"n3\", what = \"wipe\" }\n\
                 [[swarm]]\nmembership = { on = 1, every = \"300ms\", for = \"300ms\", kind = [\"demote\", \"remove\", \"add\"], voters = [1, 6] }\n\
                 [limits]\nduration = \"6s\"";

@@ -42,7 +42,7 @@ fn fault_on_absent_node_is_missed() {
     let stop = "crash = { at = \"1s\", for = \"2s\", node = \"n1\", how = \"stop\" }";
     assert_eq!(why(&[stop, PAUSE_N1], ""), "n1 was down");
     let wipe = "disk = { at = \"1s\", for = \"100ms\", node = \"n1\", what = \"wipe\" }";
-    assert_eq!(why(&[wipe, PAUSE_N1], "[budget]\ndata-loss = 1"), "n1 had exited permanently");
+    assert_eq!(why(&[wipe, PAUSE_N1], "[allow]\ndata-loss = 1"), "n1 had exited permanently");
     let spare = "jump = { at = \"2s\", node = \"n6\", by = \"1s\" }";
     assert_eq!(why(&[spare], "[cluster]\nspares = 1"), "n6 was not a cluster member");
     let alone = "[cluster]\nnodes = 1";
@@ -78,23 +78,20 @@ fn immediately_replaced_drift_is_missed() {
 }
 
 #[test]
-fn fault_over_budget_is_missed() {
+fn fault_over_the_limit_is_missed() {
     let crash = |at: &str, node: &str| {
         format!("crash = {{ at = \"{at}\", for = \"1s\", node = \"{node}\" }}")
     };
     let faults = [&*crash("1s", "n1"), &crash("1500ms", "n2")];
-    let spent = "it would have exceeded `budget.unavailable`";
-    assert_eq!(why(&faults, "[budget]\nunavailable = 1"), spent);
+    let spent = "it would have exceeded `allow.unavailable`";
+    assert_eq!(why(&faults, "[allow]\nunavailable = 1"), spent);
     let cut = "partition = { at = \"1500ms\", for = \"1s\", shape = \"isolate-n2\" }";
-    assert_eq!(why(&[&*crash("1s", "n1"), cut], "[budget]\nunavailable = 1"), spent);
+    assert_eq!(why(&[&*crash("1s", "n1"), cut], "[allow]\nunavailable = 1"), spent);
     let disk = |node: &str, what: &str| {
         format!("disk = {{ at = \"1s\", for = \"1s\", node = \"{node}\", what = \"{what}\" }}")
     };
     let faults = [&*disk("n1", "bit-rot"), &disk("n2", "unreadable")];
-    assert_eq!(
-        why(&faults, "[budget]\ndata-loss = 1"),
-        "it would have exceeded `budget.data-loss`"
-    );
+    assert_eq!(why(&faults, "[allow]\ndata-loss = 1"), "it would have exceeded `allow.data-loss`");
 }
 
 #[test]
@@ -141,7 +138,7 @@ fn missed_optional_fault_passes() {
 
 #[test]
 fn missed_random_faults_are_counted() {
-    let swarm = "[cluster]\nnodes = 3\n[budget]\nunavailable = 1\n[[swarm]]\n\
+    let swarm = "[cluster]\nnodes = 3\n[allow]\nunavailable = 1\n[[swarm]]\n\
                  crash = { every = \"200ms\", for = \"1s\", target = \"all\" }";
     let report = run(&scenario(&[], swarm));
     assert_eq!(report.verdict, Verdict::Pass);
@@ -200,7 +197,7 @@ fn fault_that_affects_nothing_is_missed() {
     ] {
         let run = Run::new(
             &format!("[[fault]]\n{fault}"),
-            &[("budget.data-loss", "1"), ("cluster.spares", "1")],
+            &[("allow.data-loss", "1"), ("cluster.spares", "1")],
         );
         assert!(run.inconclusive_reason().contains(reason), "{fault}: {:?}", run.report.verdict);
         assert_eq!(run.report.fault_kinds.values().collect::<Vec<_>>(), [&false], "{fault}");

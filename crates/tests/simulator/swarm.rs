@@ -88,7 +88,7 @@ fn hard_settings_meet_in_about_half_of_the_seeds() {
         (2..=20).contains(&drawn.node.snapshot_every)
             && drawn.net.reorder >= 50_000
             && drawn.disk.sync.longest() >= 6 * MILLISECOND
-            && drawn.budget.swarm_share == 1_000_000
+            && drawn.allow.swarm_share == 1_000_000
     });
     assert!((80..=120).contains(&harsh.count()));
 
@@ -184,7 +184,7 @@ fn every_kind_of_fault_is_aimed_at_every_event() {
 fn swarm_share_scales_the_number_of_enabled_entries() {
     let enabled = |share| {
         let mut scenario = Scenario { draws: Vec::new(), ..swarm() };
-        scenario.budget.swarm_share = share;
+        scenario.allow.swarm_share = share;
         let knobs = (0..20).flat_map(|seed| squall_simulator::build_plan(&scenario, seed).knobs);
         knobs.filter(|(name, _)| name.ends_with(".every")).count()
     };
@@ -266,7 +266,7 @@ fn other_faults_do_not_excuse_a_stall() {
             "inject-bug = 'no-prevote-no-checkquorum'
              node.check-spec = false
              cluster.spares = 1
-             budget.clock-errors = false
+             allow.clock-errors = false
              [[fault]]
              optional = true
              {fault}
@@ -279,11 +279,11 @@ fn other_faults_do_not_excuse_a_stall() {
 }
 
 #[test]
-fn budget_rules_out_clock_errors() {
+fn allow_rules_out_clock_errors() {
     let text = "swarm = [{ jump = { every = '100ms', by = '1ms' } },
                          { drift = { every = '100ms', for = '10ms', rate = 0.1 } }]";
     for (allowed, is_injected) in [("true", true), ("false", false)] {
-        let run = Run::new(text, &[("budget.clock-errors", allowed), ("limits.duration", "400ms")]);
+        let run = Run::new(text, &[("allow.clock-errors", allowed), ("limits.duration", "400ms")]);
         assert_eq!(!run.all("k:fault.start").is_empty(), is_injected);
     }
 }

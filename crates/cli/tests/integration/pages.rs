@@ -213,7 +213,7 @@ fn scenario_files(block: &str) -> Vec<String> {
         vec![format!("about = 'A fragment.'\n{block}")]
     } else {
         let header = "about = 'One fault.'\ncluster = { nodes = 3, spares = 1 }\n\
-                      budget = { data-loss = 1, silent-loss = 1 }\n[[fault]]";
+                      allow = { data-loss = 1, silent-loss = 1 }\n[[fault]]";
         block.lines().map(|fault| format!("{header}\n{fault}")).collect()
     }
 }

@@ -507,7 +507,7 @@ fn case_is_inconclusive_if_its_faults_no_longer_take_place() {
             failure-rate = {{ failed = 10, seeds = 10, actions = 1 }}
             sut = 'server:kv.toml'
             cluster = {{ nodes = 1, clients = 1 }}
-            budget.first-start = false
+            allow.first-start = false
             limits.duration = '1500ms'
             fault = [{{ optional = true, pause = {{ at = '{fault_at}', for = '50ms', node = 'n1' }} }}]"
         );

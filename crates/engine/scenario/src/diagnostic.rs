@@ -135,7 +135,7 @@ pub const DIAGNOSTIC_CODES: &[(&str, &str)] = &[
     (
         "S032",
         "A scripted fault or operation can never take effect.\nIt starts after the fault phase, \
-             targets a node that another fault keeps down, exceeds the [budget], or has an \
+             targets a node that another fault keeps down, exceeds the [allow], or has an \
              invalid event filter. The run would then test less than the scenario describes. If \
              an entry may have no effect, add `optional = true` to it.",
     ),

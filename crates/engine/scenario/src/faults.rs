@@ -84,7 +84,7 @@ faults! { $
         kinds: Vec<MessageSelector> => Vec<MessageSelector>,
     }
 
-    /// Makes a node's disk fail, slow down or lose data, within the fault budget.
+    /// Makes a node's disk fail, slow down or lose data, within the limits of `[allow]`.
     Disk, DurationSemantics::Lasting, {
         /// The node whose disk is affected.
         target: Vec<FaultTarget> => FaultTarget,

@@ -211,7 +211,7 @@ impl Scenario {
             "op": self.workload.script.iter().map(op_document).collect::<Vec<_>>(),
             "net": self.net.document(),
             "disk": self.disk.document(),
-            "budget": self.budget.document(),
+            "allow": self.allow.document(),
             "swarm": self.swarm.iter().map(swarm_document).collect::<Vec<_>>(),
             "fault": self.faults.iter().map(fault_to_json).collect::<Vec<_>>(),
             "require": { "coverage": coverage },

@@ -59,7 +59,7 @@ pub struct Scenario {
     /// The disk behavior in the absence of faults.
     pub disk: DiskOptions,
     /// Limits on the combined damage that faults can cause.
-    pub budget: FaultBudget,
+    pub allow: FaultLimits,
     /// The scenario options that vary by seed, from the `[[draw]]` tables. A drawn value replaces
     /// the value of the corresponding field.
     pub draws: Vec<SampledOptions>,
@@ -208,7 +208,7 @@ impl ClusterOptions {
 options! {
     /// Limits on the combined damage that faults can cause. A fault that would exceed a limit is
     /// skipped.
-    pub struct FaultBudget {
+    pub struct FaultLimits {
         /// The maximum number of nodes that can be down, paused or cut off from a majority at the
         /// same time. Default: unlimited.
         pub unavailable: Option<u64> = None, OptionKind::Limit(0, NodeSet::MAX);

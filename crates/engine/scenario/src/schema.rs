@@ -13,7 +13,7 @@ use crate::expect::expect_schema;
 use crate::faults::{LinkOptions, endpoint_schemas, fault_schema, swarm_schema};
 use crate::known_failures::KnownFailure;
 use crate::parse::draw::DRAW_SECTIONS;
-use crate::scenario::{ClusterOptions, DiskOptions, FaultBudget, Limits};
+use crate::scenario::{ClusterOptions, DiskOptions, FaultLimits, Limits};
 use crate::syntax::codec::{Section as _, ValueCodec};
 use crate::syntax::schema::{
     any_of, described, flag, int, list, matching, object, one_of, one_or_more, one_or_range, pair,
@@ -55,7 +55,7 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
         "op": list(op_schema()),
         "net": LinkOptions::network_schema(),
         "disk": DiskOptions::schema(),
-        "budget": FaultBudget::schema(),
+        "allow": FaultLimits::schema(),
         /// Whether each seed also samples the options that the system under test declares, except
         /// those that the scenario sets or draws. A random `restart` then also samples new values
         /// for the node settings that it may change.

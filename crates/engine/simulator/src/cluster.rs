@@ -308,7 +308,7 @@ impl Cluster {
 
     /// Returns `true` if the node must be kept down because it has silently lost durable data.
     ///
-    /// Up to `budget.silent-loss` such nodes may rejoin the cluster. A node that is allowed to
+    /// Up to `allow.silent-loss` such nodes may rejoin the cluster. A node that is allowed to
     /// rejoin counts toward that limit.
     fn must_stay_down(&mut self, world: &World<'_>, id: NodeId) -> bool {
         if !self[id].disk().has_silent_data_loss() {
@@ -316,7 +316,7 @@ impl Cluster {
         }
 
         let spent = self.iter().filter(|node| node.durability.allows_silent_loss()).count() as u64;
-        if spent < world.scenario().budget.silent_loss {
+        if spent < world.scenario().allow.silent_loss {
             self[id].durability.allow_silent_loss();
         }
         !self[id].durability.allows_silent_loss()

@@ -226,7 +226,7 @@ pub(crate) fn sample_swarm(
     // Decide whether this seed uses the entry at all.
     let mut stream = rng.stream(StreamKey::Nemesis(kind));
     let scaled =
-        u64::from(swarm.probability) * u64::from(scenario.budget.swarm_share) / u64::from(MILLION);
+        u64::from(swarm.probability) * u64::from(scenario.allow.swarm_share) / u64::from(MILLION);
     if !stream.with_probability(scaled as u32) {
         return None;
     }
@@ -236,7 +236,7 @@ pub(crate) fn sample_swarm(
     let every = swarm.every.map(|(least, most)| knobs.uniform_between(least, most));
     let mut fault = swarm.fault.clone();
     match &mut fault {
-        _ if scenario.budget.duplicates => {}
+        _ if scenario.allow.duplicates => {}
         FaultDistribution::Links { quality, .. } if quality.duplicate.is_some() => {
             quality.duplicate = Some((0, 0))
         }

@@ -240,7 +240,7 @@ impl<'a> World<'a> {
     /// Returns the nodes that faults must spare, because they have never been ready.
     pub(crate) fn protected_nodes(&self) -> NodeSet {
         match self.checker().formation() {
-            Some(formation) if !self.scenario().budget.first_start => {
+            Some(formation) if !self.scenario().allow.first_start => {
                 NodeSet::first_n(self.nodes()).difference(formation.ever_ready())
             }
             _ => NodeSet::EMPTY,

@@ -242,7 +242,7 @@ impl Trial<'_> {
              theme = 'trial-{name}'
              cluster = {{ nodes = {nodes}, tiers = {tiers}, clients = 1 }}
              disk = {{ survive = 1, tear = 0 }}
-             budget = {{ data-loss = 1 }}
+             allow = {{ data-loss = 1 }}
              fault = [{faults}]
              [limits]
              duration = '{duration}'

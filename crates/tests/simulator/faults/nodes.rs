@@ -135,22 +135,22 @@ fn max_unavailable(events: &[Event]) -> usize {
 }
 
 #[test]
-fn budget_limits_unavailable_nodes() {
+fn allow_limits_unavailable_nodes() {
     let crashes = "[limits]\nduration = '4s'\n[[swarm]]\ncrash = { every = '50ms', \
                    for = ['100ms', '400ms'], target = ['any', 'all'] }\n";
     assert_eq!(
         max_unavailable(&run(&scenario(crashes))),
         5,
-        "without a budget, all nodes should go down"
+        "without a limit, all nodes should go down"
     );
-    let bound = |k| run(&scenario(&format!("[budget]\nunavailable = {k}\n{crashes}")));
+    let bound = |k| run(&scenario(&format!("[allow]\nunavailable = {k}\n{crashes}")));
     assert_eq!(max_unavailable(&bound(2)), 2);
     assert_eq!(max_unavailable(&bound(1)), 1);
     assert_eq!(max_unavailable(&bound(0)), 0);
-    let pauses = "[limits]\nduration = '4s'\n[budget]\nunavailable = 1\n[[swarm]]\npause = { \
+    let pauses = "[limits]\nduration = '4s'\n[allow]\nunavailable = 1\n[[swarm]]\npause = { \
                   every = '100ms', for = ['100ms', '400ms'], target = ['any', 'all'] }\n";
     assert_eq!(max_unavailable(&run(&scenario(pauses))), 1);
-    let cuts = "[limits]\nduration = '4s'\n[budget]\nunavailable = 1\n[[swarm]]\npartition = { \
+    let cuts = "[limits]\nduration = '4s'\n[allow]\nunavailable = 1\n[[swarm]]\npartition = { \
                 every = '100ms', for = ['100ms', '400ms'], shape = ['halves', 'bridge'] }\n";
     let small = run(&scenario(cuts)).into_iter().filter_map(|event| match event.kind {
         EventKind::FaultStart { detail, .. } if detail.how != "bridge" => {

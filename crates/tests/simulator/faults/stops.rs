@@ -199,15 +199,15 @@ fn a_restart_may_begin_with_a_stop() {
     assert_eq!(snapshots.into_iter().collect::<Vec<_>>(), [2]);
 }
 
-const FAULTY: &str = "[limits]\nduration = '6s'\n[budget]\nunavailable = 2\n\
+const FAULTY: &str = "[limits]\nduration = '6s'\n[allow]\nunavailable = 2\n\
     [[swarm]]\ncrash = { every = '300ms', for = ['50ms', '400ms'], target = ['leader', 'any'], \
     how = ['stop', 'kill', 'power'], at-effect = 0.5 }\n\
     [[swarm]]\npause = { every = '500ms', for = ['50ms', '600ms'], target = 'any' }\n";
 
 /// Randomly generated graceful stops must never be timed to interrupt a specific I/O operation.
-/// Nodes that are stopping must count toward `budget.unavailable`.
+/// Nodes that are stopping must count toward `allow.unavailable`.
 #[test]
-fn random_stops_respect_budget() {
+fn random_stops_respect_the_limit() {
     let plan = squall_simulator::build_plan(&scenario(FAULTY), 3);
     let points = plan.faults.iter().filter_map(|fault| match fault.fault {
         Fault::Crash(Crash { how: CrashMode::Stop, point, .. }) => Some(point),
@@ -256,8 +256,8 @@ fn stopping_node_counts_as_unavailable() {
     let stops = "[disk]\nsync = '80ms'\n[limits]\nduration = '6s'\n[[swarm]]\ncrash = { \
                  every = '20ms', for = '200ms', target = 'any', how = 'stop' }\n";
     let max = |lines: &str| max_unavailable(&events(&format!("{lines}{stops}"))).0;
-    assert!(max("") > 1, "without a budget, several nodes should be down at once");
-    assert_eq!(max("[budget]\nunavailable = 1\n"), 1);
+    assert!(max("") > 1, "without a limit, several nodes should be down at once");
+    assert_eq!(max("[allow]\nunavailable = 1\n"), 1);
 }
 
 /// The trace header must contain everything that is needed to replay graceful stops.

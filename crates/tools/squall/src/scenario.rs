@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 pub use squall_scenario::{
     Assertion, ClusterOptions, Delay, Diagnostic, Diagnostics, DiskOptions, Expectation,
-    FaultBudget, HealScope, JoinAs, KeyDistribution, KnownFailure, LargeValueOptions, Limits,
+    FaultLimits, HealScope, JoinAs, KeyDistribution, KnownFailure, LargeValueOptions, Limits,
     LinkOptions, ModelRef, NetworkOptions, OperationMix, Pacing, PathPrefix, RecoveryBounds,
     Requirement, SampledOptions, ScriptedOp, TierName, Workload,
 };

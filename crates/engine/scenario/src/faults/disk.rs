@@ -118,7 +118,7 @@ pub struct DiskFaultOptions {
     /// The number of damaged locations, at least 1. Used by `bit-rot` and `unreadable`.
     pub count: u32,
     /// For a `wipe` fault, whether the node restarts as if it were new, unaware that it lost data.
-    /// Raft is not safe under such a fault; see `budget.silent-loss`.
+    /// Raft is not safe under such a fault; see `allow.silent-loss`.
     pub unnoticed: bool,
     /// The factor by which disk operations slow down. Used by `slow`.
     pub times: u32,

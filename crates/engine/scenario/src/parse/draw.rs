@@ -22,7 +22,7 @@ use crate::syntax::source::{Field, Node, Span, Value};
 
 /// The scenario sections whose keys a `[[draw]]` table may randomize.
 pub(crate) const DRAW_SECTIONS: &[&str] =
-    &["cluster", "node", "workload", "net", "disk", "budget", "limits"];
+    &["cluster", "node", "workload", "net", "disk", "allow", "limits"];
 
 /// The key for the number of [harsh](SampledOptions::harsh) choices.
 const HARSH: &str = "harsh";
@@ -425,7 +425,7 @@ impl Scenario {
             ("workload", key) => set_key(&mut self.workload, key, value),
             ("net", key) => set_key(&mut self.net, key, value),
             ("disk", key) => set_key(&mut self.disk, key, value),
-            ("budget", key) => set_key(&mut self.budget, key, value),
+            ("allow", key) => set_key(&mut self.allow, key, value),
             ("limits", key) => set_key(&mut self.limits, key, value),
             (_, key) => set_key(&mut self.node, key, value).or_else(|| {
                 let value = read_option(&mut Reader::new(), &node(value))?;

@@ -10,7 +10,7 @@ use crate::faults::{
     FaultTarget, Flap, HOLD_WITHOUT_SEND, Jump, LinkSelector, Links, Load, PacingOverride,
     Partition, Pause, Restart, ScriptedFault, ThreadStall, TickStall,
 };
-use crate::scenario::{FaultBudget, LinkFault};
+use crate::scenario::{FaultLimits, LinkFault};
 use crate::syntax::quantity::format_duration;
 use crate::syntax::reader::{Reader, Table};
 use crate::syntax::source::{Node, Span, Value};
@@ -21,7 +21,7 @@ pub(crate) struct FaultContext<'a> {
     /// The total number of voters, learners and spares.
     pub(crate) nodes: u64,
     pub(crate) fault_phase: u64,
-    pub(crate) budget: &'a FaultBudget,
+    pub(crate) allow: &'a FaultLimits,
 }
 
 /// Reports every `[[fault]]` entry that cannot have an effect. All entries must have been parsed
@@ -72,7 +72,7 @@ type FaultError = (&'static str, String, &'static str);
 /// faults.
 fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<FaultError> {
     check_schedule(fault, context)
-        .or_else(|| check_budget(&fault.fault, context.budget))
+        .or_else(|| check_allowed(&fault.fault, context.allow))
         .or_else(|| check_parameters(fault))
         .or_else(|| check_links(fault, context))
 }
@@ -104,26 +104,26 @@ fn check_schedule(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<F
     None
 }
 
-/// Returns an error if the budget rules out every fault of this kind.
-fn check_budget(fault: &Fault, budget: &FaultBudget) -> Option<FaultError> {
-    const LABEL: &str = "the [budget] table does not allow this fault";
+/// Returns an error if `[allow]` rules out every fault of this kind.
+fn check_allowed(fault: &Fault, allow: &FaultLimits) -> Option<FaultError> {
+    const LABEL: &str = "the [allow] table does not allow this fault";
 
-    if matches!(fault, Fault::Drift(_) | Fault::Jump(_)) && !budget.clock_errors {
-        let message = "this fault changes a clock, but `budget.clock-errors` is false".to_owned();
+    if matches!(fault, Fault::Drift(_) | Fault::Jump(_)) && !allow.clock_errors {
+        let message = "this fault changes a clock, but `allow.clock-errors` is false".to_owned();
         return Some(("at", message, LABEL));
     }
 
     if let Fault::Disk(Disk { fault, .. }) = fault
         && fault.data_loss() != DataLoss::Nothing
-        && budget.data_loss == 0
+        && allow.data_loss == 0
     {
-        let message = format!("`{}` can lose data, but `budget.data-loss` is 0", fault.kind.name());
+        let message = format!("`{}` can lose data, but `allow.data-loss` is 0", fault.kind.name());
         return Some(("what", message, LABEL));
     }
 
-    if makes_unavailable(fault) && budget.unavailable == Some(0) {
+    if makes_unavailable(fault) && allow.unavailable == Some(0) {
         let message =
-            "this fault makes a node unavailable, but `budget.unavailable` is 0".to_owned();
+            "this fault makes a node unavailable, but `allow.unavailable` is 0".to_owned();
         return Some(("at", message, LABEL));
     }
     None
@@ -194,8 +194,8 @@ fn check_target_down(
     context: &FaultContext<'_>,
 ) -> Option<FaultError> {
     let node = required_node(&fault.fault)?;
-    // The budget might suppress the other fault, and a triggered fault has no known start time.
-    if context.budget.unavailable.is_some() || fault.when.is_some() {
+    // The limit might suppress the other fault, and a triggered fault has no known start time.
+    if context.allow.unavailable.is_some() || fault.when.is_some() {
         return None;
     }
 
@@ -247,7 +247,7 @@ fn keeps_node_down(fault: &Fault, node: u64) -> bool {
     *target == FaultTarget::Node(node) && *how != CrashMode::Stop
 }
 
-/// Returns `true` if the fault's targets count against `budget.unavailable`.
+/// Returns `true` if the fault's targets count against `allow.unavailable`.
 fn makes_unavailable(fault: &Fault) -> bool {
     matches!(
         fault,

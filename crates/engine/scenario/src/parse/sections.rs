@@ -32,7 +32,7 @@ pub(crate) const TOP_KEYS: &[&str] = &[
     "op",
     "net",
     "disk",
-    "budget",
+    "allow",
     "sample-options",
     "draw",
     "theme",
@@ -63,7 +63,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     workload.script = entries(reader, top, "op", |r, n, _| scripted_op(r, n));
     let (net, links) = network(reader, top);
     let (disk, _) = section(reader, top, "disk", "[disk]");
-    let (budget, _) = section(reader, top, "budget", "[budget]");
+    let (allow, _) = section(reader, top, "allow", "[allow]");
 
     let swarm = entries(reader, top, "swarm", |r, n, _| swarm(r, n));
     let faults = entries(reader, top, "fault", scripted);
@@ -79,7 +79,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     if reader.diagnostics.is_empty() {
         let nodes = cluster.total_nodes();
         let context =
-            ineffective::FaultContext { nodes, fault_phase: limits.duration, budget: &budget };
+            ineffective::FaultContext { nodes, fault_phase: limits.duration, allow: &allow };
         ineffective::check(reader, top, &faults, &context);
         ineffective::check_operations(reader, top, &workload.script, limits.duration);
     }
@@ -100,7 +100,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         net,
         links,
         disk,
-        budget,
+        allow,
         draws: Vec::new(),
         sampler: None,
         sample_options: reader.optional(top, "sample-options", Reader::flag).unwrap_or(false),

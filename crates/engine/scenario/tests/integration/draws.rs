@@ -5,11 +5,11 @@ use squall_system::SettingsSupport;
 
 const TEXT: &str = r#"
 about = "a test"
-[budget]
+[allow]
 unavailable = 2
 [[draw]]
 "cluster.nodes" = [5, 3]
-"budget.unavailable" = [2, 1]
+"allow.unavailable" = [2, 1]
 [[draw]]
 "workload.large-values" = [{ chance = 0.02, bytes = 100 }, { chance = 0, bytes = 1 }]
 [[draw]]
@@ -30,11 +30,11 @@ fn settled(picks: &[usize]) -> (Scenario, Vec<String>) {
 #[test]
 fn applies_one_choice_per_entry() {
     let (scenario, labels) = settled(&[1, 0, 1, 1]);
-    assert_eq!((scenario.cluster.nodes, scenario.budget.unavailable), (3, Some(1)));
+    assert_eq!((scenario.cluster.nodes, scenario.allow.unavailable), (3, Some(1)));
     assert_eq!(scenario.workload.large_values.unwrap().probability, 20_000);
     assert_eq!((scenario.node.election_ticks, scenario.node.heartbeat_ticks), (20, 10));
     assert!(scenario.draws.is_empty(), "all draws should be resolved");
-    let expected = ["budget.unavailable=1", "cluster.nodes=3"];
+    let expected = ["allow.unavailable=1", "cluster.nodes=3"];
     assert!(expected.iter().all(|word| labels.iter().any(|known| known == word)), "{labels:?}");
 }
 
@@ -70,7 +70,7 @@ fn override_disables_overlapping_draw() {
     let scenario = read(TEXT, &[("cluster.nodes", "7")]).unwrap();
     assert_eq!(scenario.draws.len(), 3);
     let (scenario, _) = scenario.resolve_sampled_options(|_, _| 1);
-    assert_eq!((scenario.cluster.nodes, scenario.budget.unavailable), (7, Some(2)));
+    assert_eq!((scenario.cluster.nodes, scenario.allow.unavailable), (7, Some(2)));
     assert!(read(TEXT, &[("draw", "[]")]).unwrap().draws.is_empty());
 }
 

@@ -93,7 +93,7 @@ fn unknown_keys_get_suggestions() {
         &["there is an operation named `get`"],
     );
     assert_error("[[swarm]]\nclock = { on = 1 }", "S012", "clock", &["unknown fault `clock`"]);
-    assert_error("[budget]\nunavailabel = 1", "S010", "unavailabel", &["named `unavailable`"]);
+    assert_error("[allow]\nunavailabel = 1", "S010", "unavailabel", &["named `unavailable`"]);
     let delay = "[net]\ndelay = { dist = \"fixed\", value = \"1ms\", max = \"2ms\" }";
     assert_error(delay, "S010", "max", &["does not apply to this distribution"]);
 }
@@ -263,16 +263,11 @@ fn ineffective_faults_are_rejected() {
     for what in ["bit-rot", "unreadable", "wipe", "lying-sync", "misdirect"] {
         let lost =
             format!("disk = {{ at = \"1s\", for = \"1s\", node = \"n2\", what = \"{what}\" }}");
-        let fragments = ["`budget.data-loss` is 0", &format!("`{what}` can lose data")];
+        let fragments = ["`allow.data-loss` is 0", &format!("`{what}` can lose data")];
         assert_ineffective(&fault(&lost), "", &format!("\"{what}\""), &fragments);
     }
     let crash = fault("crash = { at = \"1s\", for = \"1s\", target = \"any\" }");
-    assert_ineffective(
-        &crash,
-        "[budget]\nunavailable = 0",
-        "\"1s\"",
-        &["`budget.unavailable` is 0"],
-    );
+    assert_ineffective(&crash, "[allow]\nunavailable = 0", "\"1s\"", &["`allow.unavailable` is 0"]);
     let links = fault("links = { at = \"1s\", for = \"2s\" }");
     assert_ineffective(&links, "", "\"1s\"", &["`links` fault changes nothing"]);
     let all = "[[\"n1\", \"n2\"]]";
@@ -292,13 +287,13 @@ fn fault_on_crashed_node_is_rejected() {
     ] {
         let fragments = ["n1 is down at this time: fault f1 keeps it down from 1s to 3s"];
         assert_ineffective(&format!("{down}{fault}"), "", "\"1500ms\"", &fragments);
-        // The fault is valid at a later time, on another node, or if the budget might suppress the
+        // The fault is valid at a later time, on another node, or if a limit might suppress the
         // crash.
         for (old, new) in [("at = \"1500ms\"", "at = \"3s\""), ("node = \"n1\"", "node = \"n2\"")] {
             let text = format!("about = \"A test.\"\n{down}{}", fault.replace(old, new));
             assert!(parse_scenario("test.toml", &text, &[]).is_ok(), "{text}");
         }
-        let text = format!("about = \"A test.\"\n[budget]\nunavailable = 1\n{down}{fault}");
+        let text = format!("about = \"A test.\"\n[allow]\nunavailable = 1\n{down}{fault}");
         assert!(parse_scenario("test.toml", &text, &[]).is_ok(), "{text}");
     }
 }
@@ -504,7 +499,7 @@ fn every_code_is_explained() {
 /// Asserts that a single `[[fault]]` entry yields exactly the given diagnostic.
 #[track_caller]
 fn fault(entry: &str, code: &str, source_text: &str, fragments: &[&str]) {
-    let world = "cluster.nodes = 3\nbudget.data-loss = 1\n";
+    let world = "cluster.nodes = 3\nallow.data-loss = 1\n";
     assert_error(&format!("{world}[[fault]]\n{entry}"), code, source_text, fragments);
 }
 

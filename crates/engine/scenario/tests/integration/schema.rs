@@ -105,7 +105,7 @@ fn is_in_range(section: &str, key: &str, value: u64) -> bool {
 fn schema_maximums_match_parser() {
     let schema = scenario_schema(&[]);
     let mut count = 0;
-    for section in ["cluster", "node", "workload", "net", "disk", "budget", "limits"] {
+    for section in ["cluster", "node", "workload", "net", "disk", "allow", "limits"] {
         for (key, option) in schema["properties"][section]["properties"].as_object().unwrap() {
             let Some(max) = option["maximum"].as_u64() else { continue };
             assert!(is_in_range(section, key, max), "{section}.{key}: {max} should be accepted");

@@ -54,7 +54,7 @@ impl Durability {
         self.is_healed = true;
     }
 
-    /// Lets faults destroy the node's durable data. The node counts toward `budget.data-loss` from
+    /// Lets faults destroy the node's durable data. The node counts toward `allow.data-loss` from
     /// now on.
     pub(crate) fn allow_data_loss(&mut self) {
         self.may_have_lost_data = true;
@@ -66,7 +66,7 @@ impl Durability {
     }
 
     /// Lets the node rejoin the cluster after silently losing durable data. The node counts toward
-    /// `budget.silent-loss` from now on.
+    /// `allow.silent-loss` from now on.
     pub(super) fn allow_silent_loss(&mut self) {
         self.allows_silent_loss = true;
     }

@@ -9,7 +9,7 @@ use crate::recorder::missed::MissReason;
 /// Makes each targeted node's clock drift at its own random rate.
 impl Inject for Drift {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        if !injector.world.scenario().budget.clock_errors {
+        if !injector.world.scenario().allow.clock_errors {
             return Err(MissReason::ClockErrors);
         }
 
@@ -52,7 +52,7 @@ impl Inject for Drift {
 /// Each targeted clock jumps by its own random amount.
 impl Inject for Jump {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        if !injector.world.scenario().budget.clock_errors {
+        if !injector.world.scenario().allow.clock_errors {
             return Err(MissReason::ClockErrors);
         }
 

@@ -10,7 +10,7 @@
 //! | `wipe` | The node refuses to start on an empty disk, unless the fault is `unnoticed`. A server is [replaced](super::replacement). |
 //! | `restore`, `lying-sync`, `misdirect` | The node may lose data without noticing, so the simulator keeps it down. |
 //!
-//! At most `budget.data-loss` nodes can lose durable data, and at most `budget.silent-loss` of them
+//! At most `allow.data-loss` nodes can lose durable data, and at most `allow.silent-loss` of them
 //! can rejoin unaware of the loss.
 
 use std::collections::BTreeMap;
@@ -36,12 +36,13 @@ impl Inject for Disk {
         let targets = injector.targets(*target, &mut injection.stream);
         let targets = targets.union(injector.offline_target(*target, fault.kind));
 
-        // A removed node is not a member, so it doesn't count toward `budget.unavailable`.
+        // A removed node is not a member, so it doesn't count toward `allow.unavailable`.
         let removed = injector.cluster.ids(|node| node.lifecycle == NodeLifecycle::Removed);
-        let allowed = injector.within_budget(targets.difference(removed), &mut injection.stream);
+        let allowed =
+            injector.within_unavailable_limit(targets.difference(removed), &mut injection.stream);
         let allowed = allowed.union(targets.intersection(removed));
 
-        let victims = injector.within_data_loss_budget(
+        let victims = injector.within_data_loss_limit(
             allowed,
             *target,
             fault.data_loss(),
@@ -51,7 +52,7 @@ impl Inject for Disk {
             return Err(if targets.is_empty() {
                 injector.miss_reason(*target)
             } else if allowed.is_empty() {
-                MissReason::Budget
+                MissReason::TooManyUnavailable
             } else {
                 MissReason::DataLoss
             });
@@ -175,9 +176,9 @@ impl Injector<'_, '_> {
         }
     }
 
-    /// Returns the nodes that a fault may damage without exceeding `budget.data-loss`, and counts
+    /// Returns the nodes that a fault may damage without exceeding `allow.data-loss`, and counts
     /// them toward that limit.
-    fn within_data_loss_budget(
+    fn within_data_loss_limit(
         &mut self,
         wanted: NodeSet,
         target: FaultTarget,
@@ -190,7 +191,7 @@ impl Injector<'_, '_> {
 
         let mut victims: NodeSet = wanted.iter().filter(|&id| self.may_lose_data(id)).collect();
         if victims.is_empty() && !matches!(target, FaultTarget::Node(_)) {
-            // The budget is exhausted, so redirect the fault to a node that has already been
+            // The limit is reached, so redirect the fault to a node that has already been
             // charged.
             let up = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data());
             victims = pick_one(up, stream).into_iter().collect();
@@ -198,7 +199,7 @@ impl Injector<'_, '_> {
         victims
     }
 
-    /// Returns `true` if `budget.data-loss` allows this node to lose durable data. If so, the node
+    /// Returns `true` if `allow.data-loss` allows this node to lose durable data. If so, the node
     /// counts toward that limit from now on.
     fn may_lose_data(&mut self, id: NodeId) -> bool {
         // Nothing shows when a member that has restarted on an empty disk has its data back.
@@ -207,13 +208,13 @@ impl Injector<'_, '_> {
         });
         let spent = charged.len() as u64;
         let scenario = &self.world.scenario();
-        let budget = scenario.budget.data_loss;
+        let limit = scenario.allow.data_loss;
         let allows_majority_loss =
-            budget >= NodeSet::first_n(scenario.cluster.nodes).majority() as u64;
+            limit >= NodeSet::first_n(scenario.cluster.nodes).majority() as u64;
         let is_tolerated = allows_majority_loss || self.is_dispensable(id);
 
         let node = &mut self.cluster[id];
-        if spent < budget && is_tolerated {
+        if spent < limit && is_tolerated {
             node.durability.allow_data_loss();
         }
         node.may_have_lost_data()
@@ -227,7 +228,7 @@ impl Injector<'_, '_> {
     /// Returns `true` if a majority of voters would still have intact data after node `id` lost its
     /// data. This must hold in the current configuration and in every requested one.
     ///
-    /// The data-loss budget alone doesn't ensure this, because the cluster may have shrunk.
+    /// The limit on data loss alone doesn't ensure this, because the cluster may have shrunk.
     pub(super) fn is_dispensable(&self, id: NodeId) -> bool {
         let intact = self.intact_nodes_except(id);
         let Membership { voters, outgoing, .. } = self.world.checker().membership();

@@ -4,7 +4,7 @@
 //! implementing it here is a compile error.
 //!
 //! Targets such as "the leader" are resolved when the fault starts, from a random stream that
-//! belongs to that fault alone. The victims are then filtered by the scenario's budget, which
+//! belongs to that fault alone. The victims are then filtered by the scenario's `[allow]` table, which
 //! bounds how many nodes can be unavailable at once. A fault that is left without a victim is
 //! recorded as missed.
 
@@ -129,10 +129,10 @@ impl Injector<'_, '_> {
             return false;
         }
 
-        // Spare a cluster of servers until it has formed, unless the budget allows such faults.
+        // Spare a cluster of servers until it has formed, unless the scenario allows such faults.
         if let Some(formation) = self.world.checker().formation()
             && !formation.is_formed()
-            && !self.world.scenario().budget.first_start
+            && !self.world.scenario().allow.first_start
         {
             self.world.misses_mut().record(number, MissReason::FirstStart);
             return false;
@@ -396,34 +396,34 @@ impl Injector<'_, '_> {
     }
 
     /// Returns the nodes in `victims` that can be made unavailable without exceeding
-    /// `budget.unavailable`. If not all of them fit, a random subset is chosen.
-    fn within_budget(&self, victims: NodeSet, stream: &mut RngStream) -> NodeSet {
-        let Some(budget) = self.world.scenario().budget.unavailable else { return victims };
+    /// `allow.unavailable`. If not all of them fit, a random subset is chosen.
+    fn within_unavailable_limit(&self, victims: NodeSet, stream: &mut RngStream) -> NodeSet {
+        let Some(limit) = self.world.scenario().allow.unavailable else { return victims };
 
-        // Victims that are already unavailable are free. New ones must fit in the remaining budget.
+        // Victims that are already unavailable are free. New ones must fit within the limit.
         let unavailable_now = self.unavailable(&[]);
         let free = victims.intersection(unavailable_now);
-        let room = budget.saturating_sub(unavailable_now.len() as u64);
+        let room = limit.saturating_sub(unavailable_now.len() as u64);
         let taken = free.union(pick_many(victims.difference(unavailable_now), room, stream));
 
         // Taking a node down can also cut others off from a majority.
         let unavailable_after = self.unavailable_without(taken, &[]);
-        if unavailable_after.len() as u64 > budget.max(unavailable_now.len() as u64) {
+        if unavailable_after.len() as u64 > limit.max(unavailable_now.len() as u64) {
             return free;
         }
         taken
     }
 
     /// Returns `true` if the given links can be cut, in addition to the active faults, without
-    /// exceeding `budget.unavailable`.
-    fn budget_allows_cut(&self, pairs: &[DirectedLink]) -> bool {
-        let Some(budget) = self.world.scenario().budget.unavailable else { return true };
+    /// exceeding `allow.unavailable`.
+    fn is_cut_allowed(&self, pairs: &[DirectedLink]) -> bool {
+        let Some(limit) = self.world.scenario().allow.unavailable else { return true };
         let unavailable_now = self.unavailable(pairs).len() as u64;
-        unavailable_now <= budget || unavailable_now == self.unavailable(&[]).len() as u64
+        unavailable_now <= limit || unavailable_now == self.unavailable(&[]).len() as u64
     }
 
     /// Returns the members that would be unavailable if the links in `cut` were cut in addition to
-    /// the active faults. These members count toward `budget.unavailable`.
+    /// the active faults. These members count toward `allow.unavailable`.
     ///
     /// A member is unavailable if it is down, paused, about to stop, on a faulty disk, or unable to
     /// reach a majority.

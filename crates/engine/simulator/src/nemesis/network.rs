@@ -17,7 +17,7 @@ use crate::recorder::missed::MissReason;
 use crate::world::{MessageHold, ScheduledEvent};
 
 /// The network links that are currently blocked by faults. Nodes isolated by these links count
-/// toward `budget.unavailable`.
+/// toward `allow.unavailable`.
 #[derive(Default)]
 pub(super) struct Cuts {
     /// The directed links that each fault cuts, clogs or flaps.
@@ -174,7 +174,7 @@ impl Injector<'_, '_> {
     /// Starts a fault that blocks links, and returns the affected links.
     ///
     /// This resolves the partition shape, checks that blocking its links stays within
-    /// `budget.unavailable`, and records the start of the fault.
+    /// `allow.unavailable`, and records the start of the fault.
     fn start_link_fault(
         &mut self,
         injection: &mut Injection,
@@ -182,8 +182,8 @@ impl Injector<'_, '_> {
         every: Option<Nanos>,
     ) -> Result<Vec<DirectedLink>, MissReason> {
         let (pairs, mut detail) = self.links_of(shape, &mut injection.stream)?;
-        if !self.budget_allows_cut(&pairs) {
-            return Err(MissReason::Budget);
+        if !self.is_cut_allowed(&pairs) {
+            return Err(MissReason::TooManyUnavailable);
         }
         self.nemesis.cuts.blocked.push((injection.number, pairs.clone()));
 

@@ -186,7 +186,7 @@ impl Injector<'_, '_> {
         }
     }
 
-    /// Resolves a fault's target to the nodes that can be taken down within `budget.unavailable`.
+    /// Resolves a fault's target to the nodes that can be taken down within `allow.unavailable`.
     /// For a graceful stop, nodes that are already stopping are excluded.
     pub(super) fn victims(
         &self,
@@ -202,8 +202,8 @@ impl Injector<'_, '_> {
             }
         }
 
-        let allowed = self.within_budget(targets, stream);
-        if allowed.is_empty() { Err(MissReason::Budget) } else { Ok(allowed) }
+        let allowed = self.within_unavailable_limit(targets, stream);
+        if allowed.is_empty() { Err(MissReason::TooManyUnavailable) } else { Ok(allowed) }
     }
 }
 

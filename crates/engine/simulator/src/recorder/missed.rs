@@ -96,11 +96,11 @@ pub(crate) enum MissReason {
     NoRunningTarget,
     /// A graceful stop of the target was already in progress.
     Stopping,
-    /// The fault would have exceeded `budget.unavailable`.
-    Budget,
-    /// The fault would have exceeded `budget.data-loss`.
+    /// The fault would have exceeded `allow.unavailable`.
+    TooManyUnavailable,
+    /// The fault would have exceeded `allow.data-loss`.
     DataLoss,
-    /// `budget.clock-errors` rules out the fault.
+    /// `allow.clock-errors` rules out the fault.
     ClockErrors,
     /// The fault's partition shape matched no network links.
     NoLink,
@@ -116,7 +116,7 @@ pub(crate) enum MissReason {
     NoOperation,
     /// No process read the bytes that bit rot had changed.
     DamageNotRead,
-    /// `budget.first-start` rules out the fault.
+    /// `allow.first-start` rules out the fault.
     FirstStart,
     /// An earlier occurrence of the task was still running for the same node.
     TaskRunning,
@@ -161,9 +161,11 @@ impl MissReason {
             MissReason::NotMember(node) => format!("n{node} was not a cluster member"),
             MissReason::NoRunningTarget => "no running node matched the target".to_owned(),
             MissReason::Stopping => "the target was already shutting down".to_owned(),
-            MissReason::Budget => "it would have exceeded `budget.unavailable`".to_owned(),
-            MissReason::DataLoss => "it would have exceeded `budget.data-loss`".to_owned(),
-            MissReason::ClockErrors => "`budget.clock-errors` is false".to_owned(),
+            MissReason::TooManyUnavailable => {
+                "it would have exceeded `allow.unavailable`".to_owned()
+            }
+            MissReason::DataLoss => "it would have exceeded `allow.data-loss`".to_owned(),
+            MissReason::ClockErrors => "`allow.clock-errors` is false".to_owned(),
             MissReason::NoLink => "it matched no network links".to_owned(),
             MissReason::NoChange => {
                 "this membership change was not possible with the current members".to_owned()
@@ -180,7 +182,7 @@ impl MissReason {
             MissReason::NoFunctionEntry => "the node did not reach the function".to_owned(),
             MissReason::NoFileCall => "the node made too few file operations".to_owned(),
             MissReason::FirstStart => {
-                "`budget.first-start` is false, and the cluster or node was still starting"
+                "`allow.first-start` is false, and the cluster or node was still starting"
                     .to_owned()
             }
             MissReason::NotTriggered { seen: 0 } => "its `when` condition never matched".to_owned(),

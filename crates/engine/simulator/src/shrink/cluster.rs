@@ -46,8 +46,8 @@ pub(super) fn without_node(best: &ShrinkCandidate, gone: u64) -> Option<ShrinkCa
         smaller.cluster.nodes = cluster.nodes.checked_sub(1).filter(|nodes| *nodes > 0)?;
         // If only a minority could lose data, keep it that way. Otherwise even a correct system
         // could fail.
-        if smaller.budget.data_loss <= cluster.nodes / 2 {
-            smaller.budget.data_loss = smaller.budget.data_loss.min(smaller.cluster.nodes / 2);
+        if smaller.allow.data_loss <= cluster.nodes / 2 {
+            smaller.allow.data_loss = smaller.allow.data_loss.min(smaller.cluster.nodes / 2);
         }
     } else if gone <= cluster.nodes + cluster.learners {
         smaller.cluster.learners -= 1;
@@ -101,11 +101,11 @@ mod tests {
     #[test]
     fn removing_node_keeps_data_loss_a_minority() {
         for (nodes, before, after) in [(2, 1, 0), (4, 2, 1), (5, 1, 1), (3, 2, 2)] {
-            let text = format!("about = 'x'\ncluster.nodes = {nodes}\nbudget.data-loss = {before}");
+            let text = format!("about = 'x'\ncluster.nodes = {nodes}\nallow.data-loss = {before}");
             let scenario = parse_scenario("s.toml", &text, &[]).expect("valid scenario");
             let smaller =
                 without_node(&ShrinkCandidate { scenario, seed: 1 }, 1).expect("a voter remains");
-            assert_eq!(smaller.scenario.budget.data_loss, after);
+            assert_eq!(smaller.scenario.allow.data_loss, after);
         }
     }
 

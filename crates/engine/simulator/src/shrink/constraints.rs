@@ -72,8 +72,8 @@ impl ShrinkConstraints {
 
         let Some((original, kind)) = &self.assertion else { return true };
         let old = &original.scenario;
-        let has_same_environment = (new.node, new.net, new.disk, new.budget)
-            == (old.node, old.net, old.disk, old.budget)
+        let has_same_environment = (new.node, new.net, new.disk, new.allow)
+            == (old.node, old.net, old.disk, old.allow)
             && (&new.system_options, &new.links) == (&old.system_options, &old.links)
             && (&new.cluster, &new.workload) == (&old.cluster, &old.workload)
             && new.limits.duration == old.limits.duration;

@@ -7,7 +7,7 @@ use squall_system::options::{Delay, MICROSECOND, MILLISECOND};
 use super::{Search, ShrinkCandidate};
 
 /// The sections whose options are reset to their defaults.
-const SECTIONS: [&str; 5] = ["net", "disk", "node", "workload", "budget"];
+const SECTIONS: [&str; 5] = ["net", "disk", "node", "workload", "allow"];
 
 /// Tries to reset each section of the scenario to its defaults, falling back to one option at a
 /// time. Afterward, tries fixed latencies.
@@ -16,7 +16,7 @@ pub(super) fn simplify(search: &mut Search<'_>) {
 
     let mut defaults = Scenario::default();
     // Another seed may need this limit, even if the best run doesn't.
-    defaults.budget.first_start = search.best.candidate.scenario.budget.first_start;
+    defaults.allow.first_start = search.best.candidate.scenario.allow.first_start;
     let defaults = defaults.to_json_document();
     for section in SECTIONS {
         let whole = |document: &mut Value| document[section] = defaults[section].clone();
@@ -57,7 +57,7 @@ pub(super) fn reset_unused(scenario: &mut Scenario) {
     let defaults = Scenario::default();
 
     // The faults have already been drawn, and a server has its own timers and snapshots.
-    scenario.budget.swarm_share = defaults.budget.swarm_share;
+    scenario.allow.swarm_share = defaults.allow.swarm_share;
     scenario.node = defaults.node;
     scenario.limits.events_max = Limits::default_events_max(scenario.limits.duration);
     scenario.limits.steps_max = Limits::default_steps_max(scenario.limits.duration);

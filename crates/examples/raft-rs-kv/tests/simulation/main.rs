@@ -15,7 +15,7 @@ fn survives_faults_in_a_small_cluster() {
         .set("workload.pace.closed.think", "60ms")
         .set("node.snapshot-every", 5)
         .set("node.catch-up-entries", 0)
-        .set("budget.swarm-share", 0.3)
+        .set("allow.swarm-share", 0.3)
         .set("limits.duration", "5s")
         .check(0..20);
 }

@@ -123,7 +123,7 @@ impl Server {
              limits.probe = 0
              limits.available-within = '0s'
              limits.final-power-failure = {restarts}
-             budget.data-loss = 1
+             allow.data-loss = 1
              disk = {{ survive = {survive}, tear = 0 }}
              workload.keys = 2
              workload.sessions = false

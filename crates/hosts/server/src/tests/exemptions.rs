@@ -306,8 +306,8 @@ fn unreachable_assertion_must_report_the_disk_error() {
 fn damage_excuses_no_exit_of_a_process_that_still_has_the_file_cached() {
     let steps = "echo intact > data; sync; sleep 0.1; read x < data; exit 1";
     let fault = "[[fault]]\ndisk = { at = '80ms', for = '1ms', node = 'n1', what = 'bit-rot', files = 'data' }";
-    let budget = [("budget.data-loss", "1"), ("budget.silent-loss", "1")];
-    run(&scripted(&first_start(steps), ""), 1, fault, &budget).assert_fails("sut/halt#exit");
+    let data_loss = [("allow.data-loss", "1"), ("allow.silent-loss", "1")];
+    run(&scripted(&first_start(steps), ""), 1, fault, &data_loss).assert_fails("sut/halt#exit");
 }
 
 #[test]
@@ -320,8 +320,8 @@ fn damage_excuses_an_exit_only_until_the_server_has_recovered() {
         let faults = "fault = [\
             { disk = { at = '80ms', for = '1ms', node = 'n1', what = 'bit-rot', files = 'data' } },\
             { crash = { at = '81ms', for = '1ms', node = 'n1', how = 'kill' } }]";
-        let budget = [("budget.data-loss", "1"), ("budget.silent-loss", "1")];
-        run(&scripted(&script, ""), 1, faults, &budget)
+        let data_loss = [("allow.data-loss", "1"), ("allow.silent-loss", "1")];
+        run(&scripted(&script, ""), 1, faults, &data_loss)
     };
 
     let refused = with("read x < data; kill -SEGV $$");

@@ -17,13 +17,13 @@ fn forbidden_line_fails_unless_the_node_has_read_damage() {
     let faults = "fault = [\
         { disk = { at = '80ms', for = '1ms', node = 'n1', what = 'bit-rot', files = 'data' } },\
         { crash = { at = '81ms', for = '1ms', node = 'n1', how = 'kill' } }]";
-    let budget = [("budget.data-loss", "1"), ("budget.silent-loss", "1")];
+    let data_loss = [("allow.data-loss", "1"), ("allow.silent-loss", "1")];
     let script = "if [ -e data ]; then READ; echo it is corrupt; else echo intact > data; sync; fi";
 
-    let unread = run(&preceded_by(&script.replace("READ", ":")), 1, faults, &budget);
+    let unread = run(&preceded_by(&script.replace("READ", ":")), 1, faults, &data_loss);
     unread.assert_fails("sut/assertion#corrupt");
 
-    let read = run(&preceded_by(&script.replace("READ", "read x < data")), 1, faults, &budget);
+    let read = run(&preceded_by(&script.replace("READ", "read x < data")), 1, faults, &data_loss);
     read.assert_excused(Exemption::DamagedNode);
     assert!(read.report.excuses.iter().any(|excuse| excuse.detail.contains("logged `corrupt`")));
 }

@@ -135,7 +135,7 @@ fn interrupted_first_start_has_its_own_signature_and_can_be_ruled_out() {
                   : > a; sync; sleep 0.05; : > b; sync; exec FIXTURE rename";
     let crash = "[[fault]]\noptional = true\ncrash = { at = '40ms', for = '1ms', node = 'n1' }";
     let with =
-        |is_allowed| run(&scripted(script, ""), 1, crash, &[("budget.first-start", is_allowed)]);
+        |is_allowed| run(&scripted(script, ""), 1, crash, &[("allow.first-start", is_allowed)]);
     assert_eq!(with("true").signature(), "sut/halt#half-made (first-start)");
     assert_eq!(with("false").report.verdict, Verdict::Pass);
 }
@@ -158,8 +158,8 @@ fn damage_counts_only_once_it_is_read() {
              files = '{files}', count = 600 }} }},\n\
              {{ crash = {{ at = '280ms', for = '1ms', node = 'n1', how = 'kill' }} }}]"
         );
-        let budget = [("budget.data-loss", "1"), ("budget.silent-loss", "1")];
-        run(&scripted(script, ""), 1, &faults, &budget)
+        let data_loss = [("allow.data-loss", "1"), ("allow.silent-loss", "1")];
+        run(&scripted(script, ""), 1, &faults, &data_loss)
     };
     let is_read =
         |run: &Run| run.events.iter().any(|event| matches!(event, EventKind::DamageRead { .. }));

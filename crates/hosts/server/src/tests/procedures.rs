@@ -20,7 +20,7 @@ pub(super) const RECOVERY: &str = "replace = 'rejoin'\nrecover = ['recover']\n";
 const PROMOTE: &str = "fault = [{ reconfigure = { at = '50ms', learner = ['n4'] } },
                                 { reconfigure = { at = '150ms', add = ['n4'] } }]";
 
-const WIPE: &str = "budget.data-loss = 1
+const WIPE: &str = "allow.data-loss = 1
 fault = [{ disk = { at = '250ms', for = '100ms', node = 'n2', what = 'wipe' } }]";
 
 /// Returns a server that logs its arguments and runs `script` in each start. Only n1 stores data.
@@ -86,7 +86,7 @@ fn wiped_node_is_kept_down_without_a_way_to_replace_it() {
 #[test]
 fn wiped_node_is_kept_down_if_its_peers_are_no_quorum() {
     let server = cluster("", &format!("{CHANGES}replace = 'restart'"));
-    let settings = [("cluster.nodes", "2"), ("budget.data-loss", "2"), ("limits.settle", "2s")];
+    let settings = [("cluster.nodes", "2"), ("allow.data-loss", "2"), ("limits.settle", "2s")];
     let run = run(&server, 1, WIPE, &settings);
     run.assert_excused(Exemption::DamagedNode);
     assert_eq!(run.starts_of("n2"), [""]);
@@ -115,7 +115,7 @@ fn node_that_joins_after_an_upgrade_gets_the_new_release() {
     let old =
         format!("echo start n{{id}} old; [ {{id}} != 4 ] && exec {} proxy {{id}}", fixture_path());
     let keys = format!("{CHANGES}replace = 'rejoin'\nprevious-command = ['sh', '-c', '{old}']");
-    let faults = "budget.data-loss = 1
+    let faults = "allow.data-loss = 1
         node.release = 1
         fault = [{ reconfigure = { at = '50ms', add = ['n4'] } },
                  { restart = { at = '100ms', for = '1ms', node = 'n3', how = 'kill', setup = { release = 2 } } },

@@ -177,7 +177,7 @@ fn leader_needs_the_persisted_votes_of_other_servers() {
 fn wiped_member_may_forget_its_term_and_vote() {
     let script = "if first_start; then recovered 0 0; else recovered 5 1; fi; persisted 5 1 0";
     let server = reporting(script, "raft-events = ['recovered', 'persisted']\nreplace = 'restart'");
-    let wipe = "budget.data-loss = 1
+    let wipe = "allow.data-loss = 1
                 fault = [{ disk = { at = '100ms', for = '10ms', what = 'wipe', node = 'n2' } }]";
     let run = run(&server, 1, wipe, &[THREE_NODES]);
     assert_eq!(run.report.verdict, Verdict::Pass);

@@ -43,7 +43,7 @@ fn short_sweep_has_every_theme_that_the_description_allows() {
 
     let plain = cluster("min-nodes = 3\nfaults = { first-start = false, damage = false }");
     for plan in swarm_plans(&plain, &[], 50) {
-        assert!(plan.scenario.cluster.nodes >= 3 && !plan.scenario.budget.first_start);
+        assert!(plan.scenario.cluster.nodes >= 3 && !plan.scenario.allow.first_start);
         assert!(!has(&plan, "BitRot"));
     }
 

@@ -414,7 +414,7 @@ fn run_directory_is_writable_and_empty_after_a_restart() {
 fn volatile_server_is_checked_but_never_restarted() {
     let text = single_node("cd /tmp; exec FIXTURE rename") + "volatile = true\n";
     let server = tried(&text);
-    assert!(swarm_plans(&server, &[], 17).iter().all(|plan| !plan.scenario.budget.first_start));
+    assert!(swarm_plans(&server, &[], 17).iter().all(|plan| !plan.scenario.allow.first_start));
 
     let run = super::run(&server, 1, "", &[]);
     assert_eq!(run.signature(), "Pass");

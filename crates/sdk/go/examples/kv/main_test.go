@@ -23,7 +23,7 @@ func TestSimulation(t *testing.T) {
 			"--set=workload.pace.closed.think=60ms",
 			"--set=node.snapshot-every=5",
 			"--set=node.catch-up-entries=0",
-			"--set=budget.swarm-share=0.3",
+			"--set=allow.swarm-share=0.3",
 			"--set=limits.duration=5s")
 	})
 

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::json;
 use squall_scenario::{
-    Assertion, Case, CaseRecording, ClusterOptions, Delay, DiskOptions, Expectation, FaultBudget,
+    Assertion, Case, CaseRecording, ClusterOptions, Delay, DiskOptions, Expectation, FaultLimits,
     HealScope, JoinAs, KeyDistribution, LargeValueOptions, Limits, NetworkOptions, OperationMix,
     Pacing, RecoveryBounds, SampledOptions, Scenario, ScriptedFault, ScriptedOp, Workload,
     fault_to_json, parse_case, parse_fault, parse_scenario,
@@ -255,7 +255,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
     );
     let faults =
         (vec(draw(), 0..3), vec(swarm(), 0..4), vec(fault(), 0..6), vec(assertion(), 0..3));
-    let end = (end(), budget());
+    let end = (end(), allow());
     let world = (world(), vec(faults::link_options(), 0..3));
     (words, node(), workload(), world, faults, end)
         .prop_map(
@@ -268,7 +268,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                 end,
             )| {
                 let (draws, swarm, faults, assertions) = drawn;
-                let (end, budget) = end;
+                let (end, allow) = end;
                 let recovery = RecoveryBounds {
                     max: description.len().is_multiple_of(2).then_some(5_000_000_000),
                 };
@@ -303,7 +303,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                     net,
                     links,
                     disk,
-                    budget,
+                    allow,
                     sample_options: correct,
                     draws,
                     swarm,
@@ -369,9 +369,9 @@ proptest! {
     }
 }
 
-fn budget() -> impl Strategy<Value = FaultBudget> {
+fn allow() -> impl Strategy<Value = FaultLimits> {
     (option::of(0..=63_u64), 0..=63_u64, 0..=63_u64).prop_map(
-        |(unavailable, data_loss, silent_loss)| FaultBudget {
+        |(unavailable, data_loss, silent_loss)| FaultLimits {
             first_start: data_loss % 2 == 0,
             unavailable,
             data_loss,

@@ -130,7 +130,7 @@ impl Recipe {
         // A probe only looks for stalls, and finds them sooner than an outage does.
         scenario.limits.probe = if is_stall(&run.violation.signature) { MILLION } else { 0 };
         // With another seed, the cluster may form after the time of the first fault.
-        scenario.budget.first_start = false;
+        scenario.allow.first_start = false;
 
         let changes_members = |fault: &ScriptedFault| {
             [FaultKind::Membership, FaultKind::Reconfigure].contains(&fault.fault.kind())

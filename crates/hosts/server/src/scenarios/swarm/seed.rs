@@ -261,9 +261,9 @@ impl<'a> Seed<'a> {
         let (survive, tear) = self.survive_and_tear;
         self.set("disk.survive", format!("{survive}%"));
         self.set("disk.tear", format!("{tear}%"));
-        self.set("budget.first-start", self.hits_first_start);
-        self.set("budget.data-loss", u64::from(self.loses_data));
-        self.set("budget.silent-loss", u64::from(self.loses_data));
+        self.set("allow.first-start", self.hits_first_start);
+        self.set("allow.data-loss", u64::from(self.loses_data));
+        self.set("allow.silent-loss", u64::from(self.loses_data));
 
         if self.starts_on_previous {
             self.set("node.release", 1);
