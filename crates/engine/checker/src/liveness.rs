@@ -266,6 +266,8 @@ pub struct AvailabilityMeter {
     outsiders: NodeSet,
     /// Whether a probe is in progress. Its client is not timed, because it searches every node.
     is_probing: bool,
+    /// Whether the clients can't begin, because the cluster is not ready for them.
+    are_clients_held: bool,
     /// The virtual time at which the outage durations were last updated.
     now: Nanos,
     last_event: u64,
@@ -379,6 +381,24 @@ impl AvailabilityMeter {
         self.is_probing = is_probing;
         self.update_quorum(now);
         self.is_recovering = false;
+    }
+
+    /// Records whether the clients can't begin, because the cluster is not ready for them. They
+    /// have sent no request, but are waiting all the same.
+    pub fn hold_clients(&mut self, now: Nanos, are_held: bool) {
+        if are_held == self.are_clients_held {
+            return;
+        }
+        self.are_clients_held = are_held;
+        self.advance(now);
+
+        if are_held {
+            self.waits[ANY].pending += 1;
+        } else {
+            self.waits[ANY].pending -= 1;
+            self.end(ANY, false);
+        }
+        self.begin(ANY);
     }
 
     /// Records the committed membership as of `event`.

@@ -107,6 +107,10 @@ impl<S: System + 'static> Operator<Message> for TypedOperator<S> {
         self.0.is_initialized()
     }
 
+    fn time_to_form(&self) -> Nanos {
+        self.0.time_to_form()
+    }
+
     fn serving_tier(&self) -> Option<squall_scenario::TierName> {
         self.0.serving_tier()
     }

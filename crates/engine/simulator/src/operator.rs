@@ -34,6 +34,9 @@ pub trait Operator<M> {
     /// Returns whether the one-time initialization of the cluster has succeeded.
     fn is_initialized(&self) -> bool;
 
+    /// Returns how long the cluster may take to form without faults, in nanoseconds.
+    fn time_to_form(&self) -> Nanos;
+
     /// Returns the tier that serves the clients, or `None` if the voters do.
     fn serving_tier(&self) -> Option<TierName>;
 

@@ -327,6 +327,11 @@ impl<'a> Simulator<'a> {
             return self.world.fail_liveness(failure);
         }
 
+        // No event marks the moment at which a cluster should have formed.
+        if self.is_forming() {
+            self.update_availability();
+        }
+
         // Schedule the next check.
         let now = self.world.now();
         self.world.schedule(now + LIVENESS_CHECK_INTERVAL, ScheduledEvent::LivenessCheck);
@@ -345,6 +350,8 @@ impl<'a> Simulator<'a> {
     /// Works out whether the active faults leave a working quorum. An outage only counts against the
     /// system while they do.
     fn update_availability(&mut self) {
+        self.watch_formation();
+
         let now = self.world.now();
         let suspended = self.cluster.ids(|node| node.is_suspended(now));
         self.world.update_availability(suspended.union(self.unestablished_nodes()));

@@ -570,7 +570,7 @@ impl<'a> World<'a> {
     }
 
     /// Returns whether messages can currently pass between two endpoints in both directions.
-    fn is_connected(&self, a: u64, b: u64) -> bool {
+    pub(crate) fn is_connected(&self, a: u64, b: u64) -> bool {
         let network = self.network();
         !network.is_blocked(self.now(), a, b) && !network.is_blocked(self.now(), b, a)
     }

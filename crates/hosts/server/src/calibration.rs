@@ -104,6 +104,12 @@ impl Calibration {
         }
     }
 
+    /// Returns the time that a run allows the cluster to form. That may take longer than in the trial,
+    /// for example after a split vote.
+    pub(crate) fn time_to_form(&self) -> Nanos {
+        2 * self.formation + 3 * self.timescale
+    }
+
     /// Returns whether every serving node is known to perform this kind of operation.
     pub(crate) fn serves_everywhere(&self, kind: OpKind) -> bool {
         self.common_operations.as_ref().is_some_and(|names| names.contains(kind.name()))

@@ -46,6 +46,16 @@ pub(super) struct Operating {
     has_command_begun: bool,
     /// The nodes of the latest comparison of digests.
     compared: NodeSet,
+    /// The cluster's current chance to form, unless it has formed or an initial node is unavailable.
+    attempt: Option<FormationAttempt>,
+}
+
+/// A period in which all initial nodes are running and connected, so that the cluster can form.
+#[derive(Clone, Copy)]
+struct FormationAttempt {
+    since: Nanos,
+    /// The total number of times that those nodes had started. Another start begins a new attempt.
+    starts: u64,
 }
 
 impl Simulator<'_> {
@@ -204,10 +214,10 @@ impl Simulator<'_> {
 
     /// Records that the cluster has formed, and starts the user's workload, if that is due.
     fn check_formation(&mut self) {
+        let initial = self.initial_nodes();
         let Some(formation) = self.world.checker().formation() else { return };
         let Some(operator) = &mut self.cluster.operator else { return };
 
-        let initial = initial_voters(self.world.plan).union(self.world.tier_nodes());
         let is_complete = operator.is_initialized()
             && initial.difference(formation.ever_ready()).is_empty()
             && (formation.has_served() || self.clients.is_empty());
@@ -221,14 +231,68 @@ impl Simulator<'_> {
         self.world.checker().formation().map_or(NodeSet::EMPTY, |formation| formation.ready())
     }
 
-    /// Returns the nodes that don't count toward a quorum yet. While faults last, that is every node
-    /// until the cluster has formed, and then those that have never been ready.
+    /// Returns the nodes that a cluster of servers needs to form.
+    pub(super) fn initial_nodes(&self) -> NodeSet {
+        initial_voters(self.world.plan).union(self.world.tier_nodes())
+    }
+
+    /// Returns whether this is a cluster of servers that has yet to form.
+    pub(super) fn is_forming(&self) -> bool {
+        self.world.checker().formation().is_some_and(|formation| !formation.is_formed())
+    }
+
+    /// Notes since when the cluster has been able to form, and whether the clients are waiting for that.
+    pub(super) fn watch_formation(&mut self) {
+        let now = self.world.now();
+        let are_clients_held =
+            self.world.phases.is_fault_phase() && !self.operating.have_clients_begun;
+        self.world.availability_mut().hold_clients(now, are_clients_held);
+
+        if !self.is_forming() || !self.are_initial_nodes_available() {
+            self.operating.attempt = None;
+            return;
+        }
+
+        let starts = self.initial_nodes().iter().map(|id| self.cluster[id].incarnation).sum();
+        if self.operating.attempt.is_none_or(|attempt| attempt.starts != starts) {
+            self.operating.attempt = Some(FormationAttempt { since: now, starts });
+        }
+    }
+
+    /// Returns whether all initial nodes are running with their data, and are connected to each other.
+    fn are_initial_nodes_available(&self) -> bool {
+        let now = self.world.now();
+        let initial = self.initial_nodes();
+        initial.iter().all(|id| {
+            let node = &self.cluster[id];
+            let is_running = node.is_up() && node.is_intact() && !node.is_suspended(now);
+            is_running && initial.iter().all(|peer| self.world.is_connected(id, peer))
+        })
+    }
+
+    /// Returns whether the cluster has had all its initial nodes for as long as it may take to form.
+    fn is_formation_overdue(&self) -> bool {
+        match (self.operating.attempt, &self.cluster.operator) {
+            (Some(attempt), Some(operator)) => {
+                self.world.now() - attempt.since >= operator.time_to_form()
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the nodes that don't count toward a quorum yet.
+    ///
+    /// A server may need all of its peers to form a cluster, and its first start may be slow. So while
+    /// faults last, no node counts until the cluster has formed or is overdue. For example, two of three
+    /// nodes that wait for the third are not stuck, but three that never elect a leader are. In a
+    /// cluster that has formed, a node counts once it has been ready.
     pub(super) fn unestablished_nodes(&self) -> NodeSet {
         let all = NodeSet::first_n(self.cluster.len());
         match self.world.checker().formation() {
             _ if self.world.phases.phase() > Phase::Probe => NodeSet::EMPTY,
             None => NodeSet::EMPTY,
             Some(formation) if formation.is_formed() => all.difference(formation.ever_ready()),
+            Some(_) if self.is_formation_overdue() => all.difference(self.initial_nodes()),
             Some(_) => all,
         }
     }

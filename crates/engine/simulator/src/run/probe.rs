@@ -242,7 +242,9 @@ impl Simulator<'_> {
     }
 
     fn pick_probed_nodes(&self) -> NodeSet {
-        self.completed_to_quorum(self.fault_free_nodes())
+        // A quorum may not be enough for a cluster to form.
+        let founders = if self.is_forming() { self.initial_nodes() } else { NodeSet::EMPTY };
+        self.completed_to_quorum(self.fault_free_nodes().union(founders))
     }
 
     /// Heals the `probed` nodes, and makes the faults of all others permanent.
@@ -275,6 +277,13 @@ impl Simulator<'_> {
 
     /// Returns the violation for a probe that is still waiting for a stable leader or a response.
     fn unmet_probe_goal(&mut self) -> Option<Violation> {
+        // Servers must be initialized and ready before a client can expect anything of them.
+        if self.is_forming()
+            && let Some(unready) = self.unmet_operator_goal()
+        {
+            return Some(unready);
+        }
+
         let operation = self.clients.iter().find_map(Client::unfinished_operation);
         if self.world.is_supervised() {
             let stalled = operation.or_else(|| self.injector().unfinished_request())?;

@@ -870,6 +870,10 @@ impl Operator<Packet> for OperatorMachine {
         !has_init || self.has_begun_init && !self.duties.contains_key(&Purpose::Init)
     }
 
+    fn time_to_form(&self) -> Nanos {
+        self.deployment.config.calibration.time_to_form()
+    }
+
     fn serving_tier(&self) -> Option<TierName> {
         self.deployment.config.description.serving_tier()
     }

@@ -109,8 +109,7 @@ impl Server {
         let restarts =
             RESTARTING_TESTS.contains(&name) || reports_events && name.starts_with("settings-");
 
-        // The cluster may take longer to form than in the trial, for example after a split vote.
-        let lead = 2 * self.calibration.formation + 3 * timescale;
+        let lead = self.calibration.time_to_form();
         let duration = format_duration(test.duration.map_or(timescale, |faults| lead + faults));
 
         format!(
