@@ -93,6 +93,8 @@ pub struct Checker {
     /// Whether the nodes keep no state across restarts.
     is_volatile: bool,
     has_compared_replicas: bool,
+    /// Whether any read that a node has reported could be matched with its request.
+    has_matched_read: bool,
     pending_configs: PendingConfigs,
     config_safety: ConfigSafety,
     admin_responses: AdminAnswers,
@@ -479,7 +481,21 @@ impl Checker {
             }
         }
 
-        seen.iter().map(|(check, was_fed)| (check, was_fed && self.is_enabled(check))).collect()
+        let can_detect = |check| self.is_enabled(check) && !self.has_skipped_every_event(check);
+        seen.iter().map(|(check, was_fed)| (check, was_fed && can_detect(check))).collect()
+    }
+
+    /// Returns whether a check has never had the context that it needs to judge an event.
+    ///
+    /// Prerequisites don't show this, because they may occur on any node and in any order. For example,
+    /// a run may have a leader and a configuration, but no leader that had reported its configuration.
+    fn has_skipped_every_event(&self, name: &str) -> bool {
+        match CheckId::named(name) {
+            Some(CheckId::ElectionQuorum) => !self.election_quorum.has_checked(),
+            Some(CheckId::CommitQuorum) => !self.commit_quorum.has_checked(),
+            Some(CheckId::ReadFreshness | CheckId::Lease) => !self.has_matched_read,
+            _ => false,
+        }
     }
 
     fn is_enabled(&self, name: &str) -> bool {
@@ -741,6 +757,7 @@ impl Checker {
                 if let Some(request) =
                     self.requests.find(event.node, OpId::from_request_id(*request))
                 {
+                    self.has_matched_read = true;
                     lease::observe(event, request, replica, findings);
                     read_freshness::observe(event, request, findings);
                 }

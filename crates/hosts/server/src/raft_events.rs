@@ -138,6 +138,16 @@ impl DeclaredEvents {
         if self.supplies_conf() { self.listed.union(Kinds::of(&[Conf])) } else { self.listed }
     }
 
+    /// Returns the checks that the events enable. Fixed members need no check.
+    pub(crate) fn enabled_checks(self) -> Vec<&'static str> {
+        let mut enabled = checks_enabled_by(self.available());
+        if self.supplies_conf() {
+            let on_members = [CheckId::ConfigSafety, CheckId::MemberAgreement].map(CheckId::name);
+            enabled.retain(|check| !on_members.contains(check));
+        }
+        enabled
+    }
+
     /// Returns notes on the checks that the events enable, and on the `fields` that are missing. A
     /// server without events gets none.
     pub(crate) fn advice(self, fields: &ReportedFields) -> Vec<String> {
@@ -163,14 +173,11 @@ impl DeclaredEvents {
             return None;
         }
 
-        // Name the enabled checks or the disabled checks, whichever are fewer. Fixed members need no check.
-        let mut enabled = checks_enabled_by(available);
+        // Name the enabled checks or the disabled checks, whichever are fewer.
+        let enabled = self.enabled_checks();
+        let possible = checks_enabled_by(available);
         let mut disabled = checks_enabled_by(REPORTABLE);
-        disabled.retain(|check| !enabled.contains(check));
-        if self.supplies_conf() {
-            let on_members = [CheckId::ConfigSafety, CheckId::MemberAgreement].map(CheckId::name);
-            enabled.retain(|check| !on_members.contains(check));
-        }
+        disabled.retain(|check| !possible.contains(check));
         let checks = if enabled.is_empty() {
             "no check yet".to_owned()
         } else if disabled.is_empty() {

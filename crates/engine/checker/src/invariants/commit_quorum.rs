@@ -43,9 +43,16 @@ pub(crate) struct CommitQuorum {
     committed: u64,
     /// The highest commit index that each node has sent, if the system has late events.
     announced: PerNode<u64>,
+    /// Whether a node has committed an entry at a time when its voters were known.
+    has_checked: bool,
 }
 
 impl CommitQuorum {
+    /// Returns whether the replicas of any committed entry could be counted.
+    pub(crate) fn has_checked(&self) -> bool {
+        self.has_checked
+    }
+
     /// Records that `node` has sent a commit index that it may not have reported yet.
     pub(crate) fn announce(&mut self, node: NodeId, index: u64) {
         self.announced[node] = self.announced[node].max(index);
@@ -78,6 +85,7 @@ impl CommitQuorum {
         self.committed = index;
 
         if let Some(configuration) = reporter.configuration {
+            self.has_checked = true;
             check_earlier_term(event, index, configuration, replicas, findings);
             check_durable_on_quorum(event, index, configuration, replicas, findings);
         }

@@ -49,9 +49,16 @@ pub(crate) struct ElectionQuorum {
     unknown: NodeSet,
     /// Whether any node has reported a durable vote.
     reports_votes: bool,
+    /// Whether a node has become leader at a time when its voters were known.
+    has_checked: bool,
 }
 
 impl ElectionQuorum {
+    /// Returns whether the votes of any election could be counted.
+    pub(crate) fn has_checked(&self) -> bool {
+        self.has_checked
+    }
+
     /// Records that `node` has started, in the event `seq`.
     pub(crate) fn start(&mut self, node: NodeId, seq: u64) {
         match self.saved[node].seq {
@@ -77,6 +84,7 @@ impl ElectionQuorum {
             RaftEvent::Role { role: Role::Leader, term, .. }
                 if replica.role != Role::Leader || replica.term != term =>
             {
+                self.has_checked |= replica.configuration.is_some();
                 self.check_election(event, term, replica, findings);
             }
             _ => {}

@@ -357,3 +357,24 @@ fn start_of_a_task_triggers_a_fault_on_its_node() {
         assert_eq!(crash.unwrap().subject().node, Some(3));
     }
 }
+
+#[test]
+fn workload_that_never_starts_is_reported() {
+    let workload = shell("workload", "true");
+    let lose_node = |server: &Server, at: &str| {
+        let fault = format!("fault = [{{ destroy = {{ at = '{at}', node = 'n3' }} }}]");
+        run(server, 1, &fault, &[THREE_NODES, ("budget.data-loss", "1")]).report
+    };
+
+    let with_clients = store(&workload);
+    for (at, is_skipped) in [("0s", true), ("200ms", false)] {
+        let report = lose_node(&with_clients, at);
+        assert_eq!(report.verdict, Verdict::Pass);
+        assert_eq!(report.unsupported.keys().any(|feature| feature.item == "workload"), is_skipped);
+    }
+
+    let command = format!("command = ['{}', 'proxy', '{{id}}']", fixture_path());
+    let alone = load(&format!("{command}\nelection-timeout = '100ms'\n{workload}")).unwrap();
+    assert_eq!(lose_node(&alone, "0s").verdict.unknown_cause(), Some(UnknownCause::NothingTested));
+    assert_eq!(lose_node(&alone, "200ms").verdict, Verdict::Pass);
+}

@@ -46,6 +46,18 @@ fn events_reach_the_invariants_and_trigger_faults() {
 }
 
 #[test]
+fn check_that_the_events_enable_is_listed_if_it_is_not_exercised() {
+    let status = |script: &str, keys: &str| {
+        let checks = run(&reporting(script, keys), 1, "", &[]).report.exercised;
+        let check = checks.into_iter().find(|(check, _)| *check == "election-safety");
+        check.map(|(_, is_exercised)| is_exercised)
+    };
+    assert_eq!(status("role follower 1", "raft-events = ['role']"), Some(false));
+    assert_eq!(status("role leader 1", "raft-events = ['role']"), Some(true));
+    assert_eq!(status("", ""), None);
+}
+
+#[test]
 fn variable_is_unset_unless_events_are_listed() {
     let server = reporting("echo \"file: $SQUALL_RAFT_EVENTS.\"", "");
     run(&server, 1, "", &[]).assert_logged("file: .");

@@ -149,3 +149,18 @@ fn founder_is_only_forgotten_until_it_has_followers() {
         .lead(2, 2)
         .assert_violation(two_leaders);
 }
+
+#[test]
+fn quorums_are_only_exercised_by_a_leader_that_has_reported_its_voters() {
+    for (reporter, is_exercised) in [(1, true), (2, false)] {
+        let mut run = Run::declaring(KINDS);
+        run.conf(reporter, 0, &[1, 2, 3], &[]).persist(1, 2, 1).persist(2, 2, 1).lead(1, 2);
+        for node in [1, 2] {
+            run.append(node, 1, 2).save_vote(node, 2, 1, 1);
+        }
+        run.commit(1, 1).assert_ok();
+
+        assert_eq!(run.has_exercised("election-quorum"), is_exercised);
+        assert_eq!(run.has_exercised("commit-quorum"), is_exercised);
+    }
+}

@@ -88,3 +88,13 @@ fn lease_read_requires_no_newer_leader() {
     read(run.report(2, other));
     run.assert_ok();
 }
+
+#[test]
+fn read_of_an_unknown_request_exercises_nothing() {
+    for (number, is_exercised) in [(1, true), (7, false)] {
+        let mut run = committed();
+        run.request_read(1, 1).serve_read(1, number, ReadPath::Lease, 2);
+        assert_eq!(run.has_exercised("read-freshness"), is_exercised);
+        assert_eq!(run.has_exercised("lease"), is_exercised);
+    }
+}
