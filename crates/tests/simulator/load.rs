@@ -205,8 +205,33 @@ fn join_is_only_skipped_for_a_reason() {
     assert_eq!(join(10, former).0, HealthOutcome::Met);
 
     let spent = "reconfigure = { at = '500ms', for = '500ms', add = ['n4'] }";
-    assert_eq!(fault(spent), HealthOutcome::NoChange);
+    assert_eq!(fault(spent), HealthOutcome::NoSpare);
     assert_eq!(join(10, "workload.mix = { get = 1 }"), (HealthOutcome::NoWrites, 0));
+}
+
+#[test]
+fn random_changes_leave_one_spare_for_the_join() {
+    let run = |spares: u64, join: &str| {
+        let plan = plan(&format!(
+            "cluster = {{ nodes = 3, spares = {spares}, clients = 2 }}
+             node = {{ snapshot-every = 10, catch-up-entries = 0 }}
+             limits.duration = '3s'
+             limits.join = '{join}'
+             swarm = [{{ membership = {{ every = '200ms', for = '1s', kind = 'add' }} }}]"
+        ));
+        let mut started = 0;
+        let mut phase = Phase::Faults;
+        let report = squall_bugs::run(&plan, &mut |event| match &event.kind {
+            EventKind::Phase { name } => phase = *name,
+            EventKind::Start { node, .. } if phase == Phase::Faults => started = started.max(*node),
+            _ => {}
+        });
+        (started, join_outcome(&report))
+    };
+
+    assert_eq!(run(2, "voter"), (4, Some(HealthOutcome::Met)));
+    assert_eq!(run(2, "never"), (5, None));
+    assert_eq!(run(0, "voter"), (3, Some(HealthOutcome::NoSpare)));
 }
 
 #[test]

@@ -11,7 +11,9 @@ fn swarm(bug: &str) -> Scenario {
     let bug = ("inject-bug".to_owned(), bug.to_owned());
     // The specification would end most runs before any fault, leaving little to shrink.
     let late = ("node.check-spec".to_owned(), "false".to_owned());
-    parse_scenario("swarm.toml", text, &[bug, late]).expect("valid built-in scenario")
+    // A failure in the idle join needs the writes that prepare it, which are not the workload's.
+    let no_join = ("limits.join".to_owned(), "never".to_owned());
+    parse_scenario("swarm.toml", text, &[bug, late, no_join]).expect("valid built-in scenario")
 }
 
 /// Returns the plan and signature of the first failing seed.

@@ -45,7 +45,7 @@ squall_system::named! {
         LeaderOnly = "leader-only",
         /// The workload has no writes, and the leader needs one to commit its inherited entries.
         NoWrites = "no-writes",
-        /// No membership change was requested, or no spare was left for one.
+        /// No membership change was requested.
         NoChange = "no-change",
         /// The cluster may decline the change, because a member is lost or no voter might be left.
         LostMember = "lost-member",
@@ -61,6 +61,8 @@ squall_system::named! {
         ThreadDied = "thread-died",
         /// The new member has caught up, but the log was not seen to be compacted before it joined.
         NoSnapshot = "no-snapshot",
+        /// The scenario asks for a join, but has no unused spare.
+        NoSpare = "no-spare",
     }
 }
 
@@ -77,7 +79,7 @@ impl HealthOutcome {
         use HealthOutcome::*;
         match self {
             NoQuorum | NoClients | NoWrites | LeaderOnly | LostMember | Unconfirmed | NoDigest
-            | NoSnapshot | ThreadDied => true,
+            | NoSnapshot | NoSpare | ThreadDied => true,
             Met | Violated | EndedEarly | NoChange | OneReplica | OneRelease => false,
         }
     }

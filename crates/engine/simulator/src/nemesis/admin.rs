@@ -595,7 +595,14 @@ impl Inject for Membership {
             return Err(MissReason::NoChange);
         }
 
-        let members = injector.members();
+        // Leave an unused spare for the join at the end of the run.
+        let mut members = injector.members();
+        if injector.world.scenario().limits.join != JoinAs::Never {
+            let unused = injector.cluster.ids(|node| node.lifecycle == NodeLifecycle::New);
+            if let Some(reserved) = unused.intersection(members.non_members).iter().last() {
+                members.non_members.remove(reserved);
+            }
+        }
         let steps = members::admin_requests_for(&self.change, members);
 
         // A sensible operator doesn't request a configuration whose majority depends on nodes that

@@ -51,7 +51,7 @@ impl Simulator<'_> {
         let spare = unused.difference(self.members()).iter().next();
 
         let (outcome, reason) = match spare {
-            None => (HealthOutcome::NoChange, "no spare is left"),
+            None => (HealthOutcome::NoSpare, "no spare is left"),
             Some(_) if self.clients.is_empty() => (HealthOutcome::NoClients, "no client writes"),
             Some(_) if !self.can_write() => (HealthOutcome::NoWrites, "no client writes"),
             Some(spare)
