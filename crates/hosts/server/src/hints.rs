@@ -12,7 +12,7 @@ use squall_scenario::Scenario;
 use squall_simulator::{Liveness, RunReport};
 use squall_system::diagnostics::format_truncated;
 use squall_system::{NodeSet, Output, RaftEventKinds, Value};
-use squall_trace::{Event, EventKind, Phase, UnknownCause, Verdict};
+use squall_trace::{CheckId, Event, EventKind, Phase, UnknownCause, Verdict};
 
 use crate::description::{Description, USUAL_VALUE_BYTES};
 
@@ -76,11 +76,16 @@ impl Observations {
         });
         let has_worked = self.is_formed && (has_written || !description.has_clients());
 
+        // The faults of these tests come too late to explain a cluster that has never worked.
+        let is_size_test = theme == "one-voter" || theme == "five-voters";
+
         let hint = if let Some(hint) = self.describe_change(theme) {
             Some(hint)
         } else if theme == "large-values" {
             describe_large_values(description, report)
-        } else if has_worked || self.has_faults {
+        } else if theme == "five-voters" && has_worked {
+            self.describe_lost_quorum(report)
+        } else if has_worked || self.has_faults && !is_size_test {
             self.describe_unready_node(theme)
         } else {
             describe_failed_start(description, scenario, theme)
@@ -112,6 +117,18 @@ impl Observations {
         let response = responses.iter().max_by_key(|response| !response.starts_with('2'))?;
         let response = format_truncated(response, MAX_RESPONSE_BYTES);
         Some(format!("the request of {tables} never succeeded, and got the response `{response}`"))
+    }
+
+    /// Points to `max-nodes`, if a cluster of five has stalled after it lost two nodes.
+    fn describe_lost_quorum(&self, report: &RunReport) -> Option<String> {
+        let is_stalled = report.verdict.violations().first()?.is_from(CheckId::Liveness);
+        if !self.has_faults || !is_stalled {
+            return None;
+        }
+
+        let text = "a cluster of 5 works, but not after it has lost two nodes, which is either a \
+                    bug or a limit on the voters that `max-nodes = 3` declares";
+        Some(text.to_owned())
     }
 
     /// Names the keys with which a procedure has started a node that never became ready.

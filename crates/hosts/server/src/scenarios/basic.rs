@@ -6,7 +6,7 @@
 
 use squall_scenario::format_duration;
 use squall_system::Nanos;
-use squall_system::options::SECOND;
+use squall_system::options::{MILLISECOND, SECOND};
 
 use crate::Server;
 use crate::description::USUAL_VALUE_BYTES;
@@ -15,16 +15,19 @@ use crate::description::USUAL_VALUE_BYTES;
 /// been connected for five seconds. The health check completes a change that takes even longer.
 const CHANGE_TIME: Nanos = 5 * SECOND;
 
+/// The duration of a slow sync, unless the election timeout is too short for it.
+const SLOW_SYNC: Nanos = 40 * MILLISECOND;
+
 /// The name and the purpose of each basic test, from easy to hard.
 pub const BASIC_TESTS: [(&str, &str); 15] = [
     ("leader-crash", "The leader is killed, and another node must take over."),
     ("partition", "The leader is cut off from its peers for a while."),
     ("graceful-stop", "The leader stops gracefully, and starts again."),
-    ("power-failure", "All nodes lose power, and every write that wasn't synced."),
+    ("power-failure", "Syncs are slow. All nodes lose power, and every write that wasn't synced."),
     ("lost-node", "n1 is lost for good, and its peers restart without it."),
     ("large-values", "A client writes values of up to 1 MB."),
-    ("one-voter", "A cluster of one starts and restarts."),
-    ("five-voters", "A cluster of five starts and serves clients."),
+    ("one-voter", "A cluster of one starts and restarts, and takes in a second voter if it can."),
+    ("five-voters", "A cluster of five loses two nodes for good."),
     ("settings-N", "Each setting has its Nth alternative, from 2 on."),
     ("add-node", "A fourth voter joins the idle cluster, and must catch up."),
     ("remove-node", "A follower is removed."),
@@ -123,7 +126,8 @@ impl Server {
              limits.available-within = '0s'
              limits.final-power-failure = {restarts}
              allow.data-loss = 1
-             disk = {{ survive = {survive}, tear = 0 }}
+             disk.survive = {survive}
+             disk.tear = 0
              workload.keys = 2
              workload.sessions = false
              workload.external = false
@@ -165,7 +169,7 @@ impl Server {
             "leader-crash" if restarts => (outage, "crash", "target = 'leader', how = 'kill'"),
             "partition" if is_cluster => (outage, "partition", "shape = 'isolate-leader'"),
             "graceful-stop" if restarts => (outage / 4, "crash", "target = 'leader', how = 'stop'"),
-            "power-failure" if restarts => return Some(Test::lasting(0, String::new())),
+            "power-failure" if restarts => return Some(Test::lasting(0, self.slow_syncs())),
             "lost-node" if may_lose_node => {
                 return Some(Test::lasting(outage / 4, self.fault(1, "destroy", "target = 'n1'")));
             }
@@ -174,15 +178,53 @@ impl Server {
                 return Some(Test::lasting(0, keys));
             }
             "one-voter" if is_cluster && description.can_start_with(1) => {
-                return Some(Test { nodes: Some(1), ..Test::default() });
+                return Some(Test { nodes: Some(1), ..self.growth_test().unwrap_or_default() });
             }
             "five-voters" if description.can_start_with(5) => {
-                return Some(Test { nodes: Some(5), ..Test::default() });
+                // If a server limits the number of voters, the first nodes are among them.
+                let losses =
+                    ["target = 'n1'", "target = 'n2'"].map(|node| self.fault(1, "destroy", node));
+                return Some(Test { nodes: Some(5), ..Test::lasting(outage / 4, losses.concat()) });
             }
             _ => return None,
         };
         let keys = format!("for = '{}', {keys}", format_duration(duration));
         Some(Test::lasting(duration, self.fault(1, kind, &keys)))
+    }
+
+    /// Returns the keys that make a sync outlast several round trips.
+    ///
+    /// On a fast disk, a vote that is sent before it is saved is durable by the time that it arrives.
+    /// On this one, the candidate wins first. An election still has time for several syncs.
+    fn slow_syncs(&self) -> String {
+        let sync = SLOW_SYNC.min(self.description.election_timeout / 10);
+        let [sync, min, max] = [sync, sync / 40, sync / 10].map(format_duration);
+        format!(
+            "disk.sync = {{ dist = 'fixed', value = '{sync}' }}
+             net.delay = {{ dist = 'uniform', min = '{min}', max = '{max}' }}"
+        )
+    }
+
+    /// Returns a test in which a sole voter restarts and then adds a second one, as installers do.
+    /// Returns `None` if no node can join the idle cluster.
+    fn growth_test(&self) -> Option<Test> {
+        let description = &self.description;
+        if !description.can_change_members() || !description.has_clients() {
+            return None;
+        }
+
+        let joining = if description.capabilities().learners {
+            Test::joining("learner", 2)
+        } else {
+            Test::joining("voter", 1)
+        };
+        if description.is_volatile {
+            return Some(joining);
+        }
+
+        // The final power failure comes after the join, so it doesn't test a sole voter.
+        let restart = self.fault(1, "crash", "for = '1ms', node = 'n1', how = 'power'");
+        Some(Test::lasting(self.calibration.timescale, joining.keys + &restart))
     }
 
     /// Returns the test with this name, if it is that of a procedure which the description has.

@@ -62,8 +62,9 @@ fn missing_sync_only_fails_the_test_of_a_power_failure() {
 
 #[test]
 fn server_that_cannot_restart_passes_the_tests_that_need_no_restart() {
-    let server = cluster("mkdir first-start && sync || exit 1", "max-value-bytes = 60_000");
-    assert_eq!(run_basic(&server, "five-voters").verdict, Verdict::Pass);
+    let keys = "max-value-bytes = 60_000\nsettings.size = [1, 2]";
+    let server = cluster("mkdir first-start && sync || exit {size}", keys);
+    assert_eq!(run_basic(&server, "settings-2").verdict, Verdict::Pass);
     assert_basic_fails(&server, "power-failure", "exited with status 1");
 
     // The size of the values has nothing to do with it.
@@ -100,6 +101,24 @@ fn limit_on_the_size_of_a_cluster_must_be_declared() {
         assert!(declared.basic_test(name).is_none() && !has_seed(&declared));
     }
     assert!(load(&(description(&[]) + "max-nodes = 2")).is_err());
+}
+
+#[test]
+fn cluster_of_five_must_survive_the_loss_of_two_nodes() {
+    let server = cluster("", "");
+    assert_basic_fails(&server, "five-voters", "not after it has lost two nodes");
+    assert_basic_fails(&server, "five-voters", "max-nodes = 3");
+}
+
+#[test]
+fn sole_voter_must_restart_and_take_in_a_second_one() {
+    // The fixture with this defect can't change its members after a restart.
+    let stuck = load(&defects::description("change-never-completes")).unwrap();
+    assert_basic_fails(&stuck, "one-voter", "add voter n2");
+
+    let with_learners = cluster("", &[CHANGES, LEARNERS].concat());
+    assert!(with_learners.basic_test("one-voter").unwrap().contains("limits.join = 'learner'"));
+    assert_eq!(run_basic(&cluster("", ""), "one-voter").verdict, Verdict::Pass);
 }
 
 #[test]

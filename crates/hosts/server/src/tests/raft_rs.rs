@@ -3,6 +3,7 @@
 use squall_system::RaftEventKind;
 use squall_trace::{EventKind, Verdict};
 
+use super::basic::run_basic;
 use super::{Run, example_path, load, run};
 use crate::Server;
 
@@ -105,6 +106,13 @@ fn mistakes_in_the_loop_and_the_storage_are_found() {
         });
         assert!(is_found, "{option}: {found:?}");
     }
+}
+
+#[test]
+fn slow_syncs_of_a_basic_test_expose_a_vote_that_is_sent_early() {
+    let verdict = |option| run_basic(&server(option, ""), "power-failure").verdict;
+    assert_eq!(verdict("plain"), Verdict::Pass);
+    assert_eq!(verdict("early-send").signature().as_deref(), Some("election-quorum/not-durable"));
 }
 
 #[test]
