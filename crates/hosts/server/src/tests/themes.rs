@@ -126,6 +126,30 @@ fn some_seeds_settle_under_load_and_some_without_other_changes_add_a_member() {
 }
 
 #[test]
+fn clusters_of_one_grow() {
+    let all = swarm_plans(&cluster(&format!("{CHANGES}{LEARNERS}")), &[("theme", "mixed")], 100);
+    let single = all.iter().filter(|plan| plan.scenario.cluster.nodes == 1);
+    let joins: Vec<JoinAs> = single.map(|plan| plan.scenario.limits.join).collect();
+    assert!(joins.contains(&JoinAs::Voter) && joins.contains(&JoinAs::Learner));
+    assert!(!joins.contains(&JoinAs::Never));
+}
+
+#[test]
+fn seeds_with_lagging_nodes_often_delete_many_keys() {
+    let deletes_often = |plan: &&Plan| {
+        let workload = &plan.scenario.workload;
+        workload.keys == 40 && workload.mix.delete >= 30
+    };
+
+    let all = swarm_plans(&cluster("delete = { request = 'DELETE /{key}', ok = '204' }"), &[], 100);
+    assert!(all.windows(17).all(|plans| plans.iter().any(|plan| deletes_often(&plan))));
+    let themes: BTreeSet<&str> = all.iter().filter(deletes_often).map(theme).collect();
+    assert_eq!(Vec::from_iter(themes), ["aimed", "long-outages", "mixed"]);
+
+    assert_eq!(swarm_plans(&cluster(""), &[], 100).iter().filter(deletes_often).count(), 0);
+}
+
+#[test]
 fn every_seed_of_a_volatile_server_has_faults_and_all_of_them_apply() {
     for (keys, can_lose_node) in [("", true), (CHANGES, true), ("single-node = true", false)] {
         let server = cluster(&format!("volatile = true\n{keys}"));

@@ -57,6 +57,8 @@ pub(super) struct Seed<'a> {
     pub(super) patience: Nanos,
     /// Few keys expose stale reads. Many keep a lost write from being overwritten before it is read.
     pub(super) keys: u64,
+    /// Whether the clients delete keys about as often as they read them.
+    deletes_often: bool,
     /// The length of the values, or `None` for small ones.
     pub(super) value_bytes: Option<u32>,
     pub(super) runs_workload: bool,
@@ -101,6 +103,7 @@ impl<'a> Seed<'a> {
                 .min(Some(server.description.large_value_bytes()))
                 .filter(|bytes| *bytes > USUAL_VALUE_BYTES),
             runs_workload: random.uniform_below(2) == 0,
+            deletes_often: false,
             has_default_settings: false,
             survive_and_tear: *random.choose(&[(0, 30), (30, 30), (60, 100)]),
             hits_first_start: false,
@@ -192,6 +195,20 @@ impl<'a> Seed<'a> {
         }
     }
 
+    /// Suits the workload to a node that falls behind, in a theme's first turn and in any seed with
+    /// many keys.
+    ///
+    /// A node that catches up from a snapshot must drop the keys that were deleted in the meantime. One
+    /// that keeps them is repaired by the next write, so some keys must stay deleted for a long time.
+    pub(super) fn delete_while_nodes_lag(&mut self) {
+        let can_delete = self.description.capabilities().delete && self.value_bytes.is_none();
+        if can_delete && self.nodes > 1 && (self.turn == 0 || self.keys >= 12) {
+            self.deletes_often = true;
+            self.keys = 40;
+            self.operations = self.operations.min(250);
+        }
+    }
+
     /// Returns the election timeout, or a multiple of it if the server is slow.
     pub(super) fn timeout(&self) -> Nanos {
         self.calibration.timescale
@@ -255,8 +272,8 @@ impl<'a> Seed<'a> {
         self.set("workload.mix", mix);
 
         // The description's workload is written for the usual cluster.
-        let is_usual = self.nodes == self.description.usual_nodes();
-        self.set("workload.external", self.runs_workload && is_usual);
+        self.runs_workload &= self.nodes == self.description.usual_nodes();
+        self.set("workload.external", self.runs_workload);
 
         let (survive, tear) = self.survive_and_tear;
         self.set("disk.survive", format!("{survive}%"));
@@ -294,7 +311,10 @@ impl<'a> Seed<'a> {
             && !self.starts_on_previous
             && !has_other_writer;
         let may_join = self.description.can_change_members() && self.description.has_clients();
-        if may_join && is_plain && self.chance(40) {
+
+        // Few seeds have one voter, but that is how most installers start a cluster.
+        let percent = if self.nodes == 1 { 100 } else { 30 };
+        if may_join && is_plain && self.chance(percent) {
             let is_learner = self.description.capabilities().learners && self.chance(50);
             self.set("limits.join", if is_learner { "learner" } else { "voter" });
         }
@@ -326,6 +346,9 @@ impl<'a> Seed<'a> {
             1 => json!({ "get": 75, "put": 25 }),
             2..12 => {
                 json!({ "get": 50, "put": 30, "cas": cas, "append": append, "delete": delete })
+            }
+            _ if self.deletes_often => {
+                json!({ "get": 25, "put": 40, "cas": cas, "append": append, "delete": 30 + append / 2 })
             }
             _ => json!({ "get": 25, "put": 60, "cas": cas, "append": append }),
         }

@@ -63,6 +63,7 @@ pub(super) fn mixed(seed: &mut Seed<'_>) {
     }
 
     // Nodes lose contact with each other.
+    seed.delete_while_nodes_lag();
     let shapes = [Isolate(Leader), Isolate(Any), Mute(Leader), Deaf(Leader), Bridge, OneWay];
     seed.add(60, partition(&shapes).every(3 * t..=13 * t).lasting(t..=8 * t));
     let rate = Some((0, 20 * PERCENT));
@@ -130,6 +131,7 @@ pub(super) fn aimed(seed: &mut Seed<'_>) {
     let disk_error = [IoError, SyncKeeps].get(seed.turn).copied();
     add_routine(seed, disk_error.is_none());
     add_lagging_nodes(seed, 50, 70);
+    seed.delete_while_nodes_lag();
 
     // A node goes down around a rare file operation or an important line.
     let mut files = ["create", "rename", "rename", "truncate", "remove"]
@@ -406,6 +408,7 @@ pub(super) fn long_outages(seed: &mut Seed<'_>) {
 
     // Otherwise, a node is down until the others give up on it, and another follows when it returns.
     seed.duration = 32 * second;
+    seed.delete_while_nodes_lag();
     let first = crash(&[Follower, Any], &[Power, Kill, Stop]).once_at(3 * second);
     let next = crash(&[Leader, Any], &[Power, Kill, Stop]).on([event("k:fault.end crash")]);
     for outage in [first, next.at_most(1)] {
