@@ -78,7 +78,7 @@ fn changed_run_does_not_pass_if_a_fault_has_rescued_the_cluster() {
         about = "If n1 stops too early when it is removed, n2 is stuck until it is told to go on alone."
         cluster = { nodes = 2, clients = 1 }
         limits = { duration = "8s", settle = "4s" }
-        budget = { data-loss = 2, silent-loss = 2 }
+        allow = { data-loss = 2, silent-loss = 2 }
         workload.pace = { closed = { think = "50ms" } }
         fault = [
           { transfer = { at = "1s", for = "1s", to = "n1" }, optional = true },

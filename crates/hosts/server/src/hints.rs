@@ -12,7 +12,7 @@ use squall_scenario::Scenario;
 use squall_simulator::{Liveness, RunReport};
 use squall_system::diagnostics::format_truncated;
 use squall_system::{NodeSet, Output, RaftEventKinds, Value};
-use squall_trace::{CheckId, Event, EventKind, Phase, UnknownCause, Verdict};
+use squall_trace::{CheckId, Event, EventKind, Phase, Verdict};
 
 use crate::description::{Description, USUAL_VALUE_BYTES};
 
@@ -65,8 +65,7 @@ impl Observations {
         let Some(theme) = &scenario.theme else { return };
 
         // A setup error names its own cause.
-        let is_setup_error = report.verdict.unknown_cause() == Some(UnknownCause::Unsupported);
-        if report.verdict == Verdict::Pass || is_setup_error {
+        if report.verdict == Verdict::Pass || report.verdict.is_setup_error() {
             return;
         }
 
@@ -94,12 +93,8 @@ impl Observations {
         let Some(hint) = hint else { return };
         match &mut report.verdict {
             Verdict::Fail(found) => found[0].message = format!("{hint}. {}", found[0].message),
-            // The usual cluster has passed its trial, so this must not stop the other runs of a sweep.
-            Verdict::Unknown(why) => {
-                why.reason = format!("{hint}. {}", why.reason);
-                why.cause = UnknownCause::UnsuitableScenario;
-            }
-            _ => {}
+            Verdict::Unknown(why) => why.reason = format!("{hint}. {}", why.reason),
+            Verdict::Pass => {}
         }
     }
 
@@ -126,9 +121,8 @@ impl Observations {
             return None;
         }
 
-        let text = "a cluster of 5 works, but not after it has lost two nodes, which is either a \
-                    bug or a limit on the voters that `max-nodes = 3` declares";
-        Some(text.to_owned())
+        let readings = bug_or_limit("max-nodes = 3");
+        Some(format!("a cluster of 5 works, but not after it has lost two nodes, {readings}"))
     }
 
     /// Names the keys with which a procedure has started a node that never became ready.

@@ -363,7 +363,7 @@ fn workload_that_never_starts_is_reported() {
     let workload = shell("workload", "true");
     let lose_node = |server: &Server, at: &str| {
         let fault = format!("fault = [{{ destroy = {{ at = '{at}', node = 'n3' }} }}]");
-        run(server, 1, &fault, &[THREE_NODES, ("budget.data-loss", "1")]).report
+        run(server, 1, &fault, &[THREE_NODES, ("allow.data-loss", "1")]).report
     };
 
     let with_clients = store(&workload);
