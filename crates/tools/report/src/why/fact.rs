@@ -48,11 +48,6 @@ impl Fact {
                 | Claim::ReadDamage { .. }
                 | Claim::StoredBySome { .. }
                 | Claim::StoredInTime { .. }
-                | Claim::ReportedAfterCall { .. }
-                | Claim::StoppedAfterCall { .. }
-                | Claim::CrashedInside { .. }
-                | Claim::RecoveredWith { .. }
-                | Claim::CalledNext { .. }
         )
     }
 
@@ -229,15 +224,7 @@ claims! {
     // Storage calls.
     SucceededAfterError { methods: Methods, operation: &'static str, path: String }
         "returned success from {methods} after a failed {operation} `{path}`.",
-    CrashedInside { methods: Methods, at: DisplayTime }
-        "crashed inside {methods} at {at}.",
-    RecoveredWith { methods: Methods } "began its recovery with {methods}.",
-    StoppedAfterCall { methods: Methods, at: DisplayTime }
-        "stopped at {at}, when {methods} had failed.",
     ChangedInside { methods: Methods, path: String } "made that change to `{path}` inside {methods}.",
-    ReportedAfterCall { report: &'static str, methods: Methods }
-        "reported {report} right after {methods} had succeeded.",
-    CalledNext { methods: Methods } "called {methods} right after it had accepted that snapshot.",
 
     // Client operations.
     AnsweredBeforeCommit { op: OpId, index: u64 }

@@ -242,7 +242,7 @@ impl<'a> Builder<'a> {
             findings.extend(self.find_causes(violation, cited, ops, actors, last));
             findings.sort_by_key(|fact| !fact.is_cause());
             findings.truncate(MAX_FINDINGS);
-            findings.extend(calls::locate(trace, &findings, cited));
+            findings.extend(calls::blamed_call(trace, &findings));
         }
 
         let marked = deviation(trace, &findings).or(self_evident(trace, violation, cited, last));

@@ -532,16 +532,21 @@ fn call_that_ignores_an_error_breaks_the_tie_between_two_states() {
 }
 
 #[test]
-fn failed_recovery_names_the_interrupted_call() {
-    let mut trace = TraceBuilder::cluster(3);
-    trace.add(EventKind::StorageCall { node: 3, method: "save_vote".into() });
-    trace.disk(3, EffectKind::Truncate, "vote");
-    trace.crash(3, CrashKind::Kill);
-    trace.start(3, 1);
-    trace.add(EventKind::Halt { node: 3, reason: HaltReason::Corrupt, detail: "empty".into() });
+fn call_is_named_for_a_blamed_change_but_not_for_being_interrupted() {
+    for is_renamed in [true, false] {
+        let mut trace = TraceBuilder::cluster(3);
+        trace.add(EventKind::StorageCall { node: 3, method: "save_vote".into() });
+        trace.disk(3, EffectKind::Write, "vote.tmp");
+        if is_renamed {
+            trace.disk(3, EffectKind::Rename, "vote.tmp>vote");
+        }
+        trace.crash(3, CrashKind::Power);
+        trace.start(3, 1);
+        trace.add(EventKind::Halt { node: 3, reason: HaltReason::Corrupt, detail: "empty".into() });
 
-    let found = findings(&trace.explain(&[]));
-    assert!(found[0].starts_with("n3 crashed inside `save_vote`"), "{found:?}");
+        let found = findings(&trace.explain(&[])).concat();
+        assert_eq!(found.contains("`save_vote`"), is_renamed, "{found}");
+    }
 }
 
 #[test]

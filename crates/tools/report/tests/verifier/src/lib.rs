@@ -280,11 +280,11 @@ impl<'a> Check<'a> {
         open
     }
 
-    /// Returns `true` if the last of the `methods` returned with `result` at the time of the step.
-    fn has_returned(&self, methods: &[String], result: bool) -> bool {
+    /// Returns `true` if the last of the `methods` succeeded at the time of the step.
+    fn has_succeeded(&self, methods: &[String]) -> bool {
         self.evidence().any(|event| {
             matches!(&event.kind, EventKind::StorageReturn { node, method, succeeded }
-                if *node == self.node && *succeeded == result && event.at == self.step.at
+                if *node == self.node && *succeeded && event.at == self.step.at
                     && methods.last().is_some_and(|last| last == method))
         })
     }
@@ -299,24 +299,11 @@ impl<'a> Check<'a> {
                         EventKind::Disk { error: Some(_), .. } | EventKind::DiskFault { .. }
                     )
                 })?;
-                self.open_methods(failure.seq) == methods.0 && self.has_returned(&methods.0, true)
-            }
-            Claim::CrashedInside { methods, at } => {
-                matches!(step.kind, EventKind::Crash { .. })
-                    && step.at == at.0
-                    && self.open_methods(step.seq) == methods.0
+                self.open_methods(failure.seq) == methods.0 && self.has_succeeded(&methods.0)
             }
             Claim::ChangedInside { methods, path } => {
                 matches!(&step.kind, EventKind::Disk { path: file, .. } if **file == **path)
                     && self.open_methods(step.seq) == methods.0
-            }
-            Claim::StoppedAfterCall { methods, .. } => {
-                step.kind.terminates_node() && self.has_returned(&methods.0, false)
-            }
-            Claim::ReportedAfterCall { methods, .. } => self.has_returned(&methods.0, true),
-            Claim::CalledNext { methods } | Claim::RecoveredWith { methods } => {
-                self.open_methods(step.seq + 1).ends_with(&methods.0)
-                    && self.evidence().all(|event| event.at == step.at)
             }
             _ => return None,
         })
