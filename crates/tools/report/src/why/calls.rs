@@ -5,12 +5,12 @@
 //!
 //! Nested and concurrent calls look alike in a trace, so a fact names every call that was open.
 
-use squall_system::{DiskFault, EffectKind, NodeSet};
+use squall_system::{DiskFault, NodeSet};
 use squall_trace::{Event, EventKind};
 
 use super::fact::{Claim, Fact, Methods};
 use super::index::{Trace, is_process_event, node_of, node_set};
-use super::storage::disk_operation;
+use super::storage::{disk_operation, noun};
 
 /// Returns the calls that the node of `event` was inside at that moment, oldest first.
 fn open_calls<'a>(trace: Trace<'a>, event: &Event) -> Vec<&'a Event> {
@@ -68,15 +68,6 @@ pub(super) fn ignored_error(trace: Trace<'_>, nodes: NodeSet, end: u64) -> Optio
         let claim = Claim::SucceededAfterError { methods: methods(&calls)?, operation, path };
         Some(Fact::new(returns.last()?, claim).citing(calls).citing([failure]))
     })
-}
-
-/// Returns the words for a disk operation that precede its path.
-fn noun(act: EffectKind) -> &'static str {
-    match act {
-        EffectKind::Append | EffectKind::Write => "write to",
-        EffectKind::Sync | EffectKind::SyncDir => "sync of",
-        _ => "change to",
-    }
 }
 
 /// Returns a fact if the first cause among the `findings` blames a change to a file, and the node made

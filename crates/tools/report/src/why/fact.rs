@@ -56,6 +56,7 @@ impl Fact {
     pub(super) fn names_deviant(&self) -> bool {
         match self.claim {
             Claim::AnsweredDuringSync { writer, .. }
+            | Claim::AnsweredAfterFailedSync { writer, .. }
             | Claim::AnsweredWithoutSync { writer, .. } => self.node == Some(writer),
             Claim::StatesTied { .. }
             | Claim::DivergedAfterSnapshot { .. }
@@ -180,8 +181,8 @@ claims! {
         "reported {what} as durable before it had written and synced it.",
 
     // Storage.
-    PersistedAfterError { path: String }
-        "reported its state as persisted after an operation on `{path}` had failed.",
+    PersistedAfterError { operation: &'static str, path: String }
+        "reported its state as persisted after a failed {operation} `{path}`.",
     ReusedAfterFailedSync { path: String }
         "restarted and kept using `{path}` after a sync of it had failed. That sync left its data \
          only in the page cache, where it was readable until the power failed.",
@@ -233,8 +234,11 @@ claims! {
         "acknowledged op {op} in the step in which it received it, without waiting for another \
          node to store it.",
     AnsweredDuringSync { op: OpId, writer: NodeId, path: String }
-        "acknowledged op {op} while n{writer}'s sync of `{path}` was still in progress. The power \
-         failed before that sync completed.",
+        "acknowledged op {op} while n{writer}'s sync of `{path}` was still in progress. The write \
+         was still not synced when the power failed.",
+    AnsweredAfterFailedSync { op: OpId, writer: NodeId, path: String }
+        "acknowledged op {op} after n{writer}'s sync of `{path}` had failed. The write was still not \
+         durable when the power failed.",
     AnsweredWithoutSync { op: OpId, writer: NodeId, path: String }
         "acknowledged op {op} before n{writer} had started to sync its write to `{path}`. That \
          write was still not synced when the power failed.",

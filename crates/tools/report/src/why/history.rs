@@ -17,7 +17,7 @@ use squall_trace::{Event, EventKind, ReplyKind};
 use super::fact::{Claim, Fact};
 use super::index::{Trace, node_of, raft, sent};
 use super::operations::Completed;
-use super::storage::{disk_operation, names_file};
+use super::storage::{disk_operation, failed_operation, names_file, persisted_after_error};
 use super::timeline::group;
 use crate::state::StateTable;
 
@@ -140,8 +140,9 @@ impl<'a> Subject<'a> {
                 Some(Step::Retried)
             }
             EventKind::Raft { raft_event, .. } => self.entry_step(*raft_event, copies),
-            EventKind::Disk { values, error: Some(_), .. } => {
-                self.op.filter(|op| values.contains(op)).map(|_| Step::Lost)
+            EventKind::Disk { path, values, error: Some(_), .. } => {
+                let has_value = self.op.is_some_and(|op| values.contains(&op));
+                (has_value || copies.unsynced.contains(&**path)).then_some(Step::Lost)
             }
             EventKind::Disk { .. } => self.file_step(event, copies),
             EventKind::DamageRead { path, .. } | EventKind::DiskFault { path, .. } => {
@@ -446,7 +447,8 @@ pub(super) fn accepted_mismatch(trace: Trace<'_>, nodes: NodeSet, end: u64) -> O
 }
 
 /// Returns a fact if a node has lost a term, vote or entry that it reported as durable in `report`,
-/// and it had not written and synced anything since it got them.
+/// and it had not written and synced anything since it got them. If it had tried and failed, the fact
+/// is about that error.
 pub(super) fn persisted_early(trace: Trace<'_>, report: &Event, recovery: &Event) -> Option<Fact> {
     let Some(RaftEvent::Persisted { term, last_index, .. }) = raft(report) else { return None };
     let node = node_of(report).filter(|node| node_of(recovery) == Some(*node))?;
@@ -486,5 +488,18 @@ pub(super) fn persisted_early(trace: Trace<'_>, report: &Event, recovery: &Event
     if acts(0..since).next().is_none() || after_write.any(|act| act == EffectKind::Sync) {
         return None;
     }
-    Some(Fact::new(report, Claim::PersistedEarly { what }).citing([change]))
+
+    // An error on a file that the node never syncs, such as one with statistics, is unrelated.
+    let is_ever_synced = |path: &str| {
+        trace.at(node, 0..report.seq).any(|event| {
+            disk_operation(event).or(failed_operation(event)) == Some((EffectKind::Sync, path))
+        })
+    };
+    let ignored = trace
+        .at(node, since..report.seq)
+        .rfind(|event| failed_operation(event).is_some_and(|(_, path)| is_ever_synced(path)))
+        .and_then(|failed| persisted_after_error(trace, failed, report.seq.saturating_add(1)));
+
+    let fact = ignored.unwrap_or_else(|| Fact::new(report, Claim::PersistedEarly { what }));
+    Some(fact.citing([change]))
 }

@@ -14,13 +14,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_history::OpId;
-use squall_system::{EffectKind, NodeId, NodeSet};
+use squall_system::{DiskFault, EffectKind, NodeId, NodeSet};
 use squall_trace::{CrashKind, Event, EventKind};
 
 use super::fact::{Claim, Fact};
 use super::index::{Trace, node_of, node_set};
 use super::operations::Completed;
-use super::storage::{disk_operation, is_power_failure, unsynced_name};
+use super::storage::{disk_operation, failed_operation, is_power_failure, unsynced_name};
 
 /// The disk operations of one node between the invocation and the acknowledgment of a write.
 #[derive(Default)]
@@ -34,14 +34,17 @@ struct Window<'a> {
 impl<'a> Window<'a> {
     fn new(trace: Trace<'a>, node: NodeId, write: &Completed<'_>, plain: &PlainFiles<'_>) -> Self {
         let mut window = Window::default();
+        let mut dropped = BTreeSet::new();
         for event in trace.at(node, write.invoked.seq..write.replied.seq) {
+            dropped.extend(dropped_file(event));
             match disk_operation(event) {
                 Some((EffectKind::Append | EffectKind::Write, path))
                     if !plain.contains(path) || values(event).contains(&write.id) =>
                 {
                     window.unsynced.entry(path).or_insert(event);
+                    dropped.remove(path);
                 }
-                Some((EffectKind::Sync, path)) => {
+                Some((EffectKind::Sync, path)) if !dropped.contains(path) => {
                     if let Some(change) = window.unsynced.remove(path) {
                         window.synced.entry(path).or_insert((change, event));
                     }
@@ -72,6 +75,15 @@ fn values(event: &Event) -> &[OpId] {
     match &event.kind {
         EventKind::Disk { values, error: None, .. } => values,
         _ => &[],
+    }
+}
+
+/// Returns the file whose unsynced writes a failed sync has dropped in `event`. A later sync of that
+/// file succeeds without storing them.
+fn dropped_file(event: &Event) -> Option<&str> {
+    match &event.kind {
+        EventKind::DiskFault { what: DiskFault::SyncDrops, path, .. } => Some(path),
+        _ => None,
     }
 }
 
@@ -193,10 +205,12 @@ fn is_lost(trace: Trace<'_>, path: &str, change: &Event, crash: &Event) -> bool 
         }
         _ => false,
     };
-    !trace.at(node, change.seq..crash.seq).any(settles)
+    let later = trace.at(node, change.seq..crash.seq);
+    !later.take_while(|event| dropped_file(event) != Some(path)).any(settles)
 }
 
-/// Returns a fact that says whether the acknowledgment overtook a sync, or no sync had begun.
+/// Returns a fact that says whether a sync had failed before the acknowledgment, was still in progress,
+/// or had not begun.
 fn unsynced_write(
     trace: Trace<'_>,
     write: &Completed<'_>,
@@ -205,16 +219,21 @@ fn unsynced_write(
     crash: &Event,
 ) -> Fact {
     let writer = node_of(change).unwrap_or(0);
-    let sync = trace.at(writer, change.seq..write.replied.seq).find(
+    let mut syncs = trace.at(writer, change.seq..write.replied.seq);
+    let failed =
+        syncs.clone().find(|event| failed_operation(event) == Some((EffectKind::Sync, path)));
+    let started = syncs.find(
         |event| matches!(&event.kind, EventKind::SyncStart { path: file, .. } if &**file == path),
     );
+
     let op = write.id;
     let path = path.to_owned();
-    let claim = match sync {
-        Some(_) => Claim::AnsweredDuringSync { op, writer, path },
-        None => Claim::AnsweredWithoutSync { op, writer, path },
+    let claim = match (failed, started) {
+        (Some(_), _) => Claim::AnsweredAfterFailedSync { op, writer, path },
+        (None, Some(_)) => Claim::AnsweredDuringSync { op, writer, path },
+        (None, None) => Claim::AnsweredWithoutSync { op, writer, path },
     };
-    let fact = Fact::new(write.replied, claim).citing([change, crash]).citing(sync);
+    let fact = Fact::new(write.replied, claim).citing([change, crash]).citing(failed.or(started));
     if node_of(write.replied) == Some(writer) {
         return fact;
     }

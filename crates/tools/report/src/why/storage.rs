@@ -44,6 +44,21 @@ pub(super) fn disk_operation(event: &Event) -> Option<(EffectKind, &str)> {
     Some((*act, path))
 }
 
+/// Returns the kind and path of a disk operation that has failed.
+pub(super) fn failed_operation(event: &Event) -> Option<(EffectKind, &str)> {
+    let EventKind::Disk { act, path, error: Some(_), .. } = &event.kind else { return None };
+    Some((*act, path))
+}
+
+/// Returns the words for a disk operation that precede its path.
+pub(super) fn noun(act: EffectKind) -> &'static str {
+    match act {
+        EffectKind::Append | EffectKind::Write => "write to",
+        EffectKind::Sync | EffectKind::SyncDir => "sync of",
+        _ => "change to",
+    }
+}
+
 /// The changes to a node's files that a power failure could undo, each with the event that made it.
 #[derive(Default)]
 struct UnsyncedChanges<'a> {
@@ -463,9 +478,8 @@ impl<'a> DataLoss<'a> {
     /// Returns a fact if the node has ignored a failed disk operation.
     fn ignored_error(&self) -> Option<Fact> {
         let failures = self.failures().filter(|(path, failed)| !self.is_incidental(path, failed));
-        let mut ignored = failures.filter_map(|(path, failed)| {
-            persisted_after_error(self.trace, path, failed, self.stop.seq)
-        });
+        let mut ignored = failures
+            .filter_map(|(_, failed)| persisted_after_error(self.trace, failed, self.stop.seq));
 
         // Recovery stops at the first corrupt record, so if the error names a file, report the first
         // ignored failure on that file.
@@ -544,9 +558,10 @@ fn repeats_earlier_panic(trace: Trace<'_>, recovery: &Event) -> bool {
     })
 }
 
-/// Returns a fact if a disk operation on `path` failed, and the node then reported its state as
-/// persisted without rewriting that file.
-fn persisted_after_error(trace: Trace<'_>, path: &str, failed: &Event, stop: u64) -> Option<Fact> {
+/// Returns a fact if a node reported its state as persisted between the `failed` disk operation and the
+/// event `stop`, without rewriting that file first.
+pub(super) fn persisted_after_error(trace: Trace<'_>, failed: &Event, stop: u64) -> Option<Fact> {
+    let (act, path) = failed_operation(failed)?;
     let node = node_of(failed)?;
     let persisted = trace
         .at(node, failed.seq..stop)
@@ -563,14 +578,12 @@ fn persisted_after_error(trace: Trace<'_>, path: &str, failed: &Event, stop: u64
     // A node that has restarted only reports what it has read back. That can still be wrong after a
     // failed sync, whose data stays in the page cache.
     let restart = between.filter(|event| is_process_event(event)).take(2);
-    if restart.clone().next().is_some()
-        && !matches!(failed.kind, EventKind::Disk { act: EffectKind::Sync, .. })
-    {
+    if restart.clone().next().is_some() && act != EffectKind::Sync {
         return None;
     }
 
-    let fact = Fact::new(persisted, Claim::PersistedAfterError { path: path.to_owned() });
-    Some(fact.citing([failed]).citing(restart))
+    let claim = Claim::PersistedAfterError { operation: noun(act), path: path.to_owned() };
+    Some(Fact::new(persisted, claim).citing([failed]).citing(restart))
 }
 
 /// Returns a fact if the process that ended in `stop` failed to append to a file, and then appended

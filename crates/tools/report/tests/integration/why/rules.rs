@@ -172,6 +172,40 @@ fn forgotten_term_is_traced_to_a_report_that_no_write_preceded() {
 }
 
 #[test]
+fn forgotten_entry_is_traced_to_a_failed_sync_but_not_to_an_unrelated_error() {
+    for (act, path, expected) in [
+        (
+            EffectKind::Sync,
+            "wal",
+            "n1 reported its state as persisted after a failed sync of `wal`.",
+        ),
+        (
+            EffectKind::Write,
+            "statistics",
+            "n1 reported entry 1 as durable before it had written and synced it.",
+        ),
+    ] {
+        let mut trace = TraceBuilder::cluster(1);
+        trace.disk(1, EffectKind::Sync, "wal");
+        let cause = trace.persisted(1, 1, 0);
+        trace.because(cause);
+        trace.append(1, 1);
+        trace.disk(1, EffectKind::Append, "wal");
+        let failed = trace.failed(1, act, path);
+        let report = trace.persisted(1, 1, 1);
+        trace.crash(1, CrashKind::Power);
+        trace.start(1, 1);
+        let recovery = trace.recovered(1, 1, 0);
+        trace.violation("log-persistence", "forgotten", &[report, recovery], &[]);
+
+        let explanation = trace.verified();
+        assert_eq!(findings(&explanation), [expected]);
+        let is_shown = explanation.sections[0].facts.iter().any(|row| row.step == failed);
+        assert_eq!(is_shown, path == "wal");
+    }
+}
+
+#[test]
 fn harmless_or_unrelated_unsynced_changes_are_not_blamed() {
     for (script, complaint) in [
         ("append wal/1", "wal/1 is corrupt"),

@@ -56,6 +56,11 @@ pub(crate) fn lost_write(mut trace: TraceBuilder, script: &str) -> Explanation {
             "rename" => trace.disk(1, EffectKind::Rename, path),
             "begin-sync" => trace.add(EventKind::SyncStart { node: 1, path: path.into() }),
             "sync" => trace.disk(1, EffectKind::Sync, path),
+            "fail-sync" => trace.failed(1, EffectKind::Sync, path),
+            "drop" => {
+                trace.disk_fault(1, DiskFault::SyncDrops);
+                trace.failed(1, EffectKind::Sync, "wal/1.wal")
+            }
             "sync-dir" => trace.disk(1, EffectKind::SyncDir, path),
             "commit" => trace.raft_event(1, RaftEvent::Commit { index: 4 }),
             "rot" => trace.disk_fault(1, DiskFault::BitRot),
@@ -84,6 +89,9 @@ fn missing_sync_is_distinguished_from_a_reply_that_overtook_it() {
         ("put write:wal ok begin-sync:wal power", "AnsweredWithoutSync"),
         ("put write:wal begin-sync:wal ok power", "AnsweredDuringSync"),
         ("put write:wal begin-sync:wal ok kill power power", "AnsweredDuringSync"),
+        ("put write:wal begin-sync:wal fail-sync:wal ok power", "AnsweredAfterFailedSync"),
+        ("put write:wal begin-sync:wal ok fail-sync:wal power", "AnsweredDuringSync"),
+        ("put write:wal/1.wal drop sync:wal/1.wal ok power", "AnsweredAfterFailedSync"),
         ("put ok kill", "AnsweredBeforeWriting"),
         ("create:d/wal put write:d/wal sync:d/wal ok power", "UnsyncedName"),
     ] {
@@ -96,6 +104,7 @@ fn changes_that_the_write_did_not_depend_on_are_not_blamed() {
     for script in [
         "put write:wal ok kill",
         "put write:wal ok sync:wal power",
+        "put write:wal fail-sync:wal sync:wal ok power",
         "write:index put write:wal sync:wal ok power",
         "put write:index write:wal sync:wal ok power",
         "put write:wal sync:wal write:wal begin-sync:wal ok power",

@@ -534,7 +534,7 @@ impl<'a> Check<'a> {
         let since = || self.before(seq).skip(first.seq as usize).filter_map(disk);
         let is_persisted = self.step.kind.name() == "raft.persisted";
         Some(match &self.fact.claim {
-            Claim::PersistedAfterError { path } => {
+            Claim::PersistedAfterError { path, .. } => {
                 is_persisted && since().any(|(_, file, is_ok)| file == path && !is_ok)
             }
             Claim::ReusedAfterFailedSync { path } => {
@@ -625,6 +625,14 @@ impl<'a> Check<'a> {
         let crash = self.evidence().last()?;
         let since_first = |end: u64| self.before(end).skip(first.seq as usize);
         let is_write = |event: &Event| ["disk.append", "disk.write"].contains(&event.kind.name());
+        let is_failed_sync = |event: &Event, writer: NodeId, path: &str| {
+            matches!(&event.kind,
+                EventKind::Disk { node, act: EffectKind::Sync, path: file, error: Some(_), .. }
+                    if (*node, &**file) == (writer, path))
+        };
+        let has_sync_failed = |writer: NodeId, path: &str| {
+            since_first(self.step.seq).any(|event| is_failed_sync(event, writer, path))
+        };
         let is_sync_started = |writer: NodeId, path: &str| {
             let is_on_file = |name: &str, event: &Event| match &event.kind {
                 EventKind::Disk { node, path: file, error: None, .. }
@@ -636,7 +644,9 @@ impl<'a> Check<'a> {
             let is_lost = is_write(first)
                 && is_on_file(first.kind.name(), first)
                 && matches!(crash.kind, EventKind::Crash { node, how: CrashKind::Power, .. } if node == writer)
-                && !since_first(crash.seq).any(|event| is_on_file("disk.sync", event));
+                && !since_first(crash.seq)
+                    .take_while(|event| !is_failed_sync(event, writer, path))
+                    .any(|event| is_on_file("disk.sync", event));
             is_lost.then(|| {
                 since_first(self.step.seq).any(|event| is_on_file("disk.sync-start", event))
             })
@@ -650,7 +660,14 @@ impl<'a> Check<'a> {
         };
         Some(match &self.fact.claim {
             Claim::AnsweredDuringSync { op, writer, path } => {
-                *op == acknowledged && is_sync_started(*writer, path)?
+                *op == acknowledged
+                    && is_sync_started(*writer, path)?
+                    && !has_sync_failed(*writer, path)
+            }
+            Claim::AnsweredAfterFailedSync { op, writer, path } => {
+                *op == acknowledged
+                    && is_sync_started(*writer, path).is_some()
+                    && has_sync_failed(*writer, path)
             }
             Claim::AnsweredWithoutSync { op, writer, path } => {
                 *op == acknowledged && !is_sync_started(*writer, path)?
