@@ -38,7 +38,6 @@ impl Fact {
             self.claim,
             Claim::FinalPowerFailure { .. }
                 | Claim::EarlierViolation { .. }
-                | Claim::AppendedTwice { .. }
                 | Claim::AppliedOtherEntry { .. }
                 | Claim::SentBeforeStoring { .. }
                 | Claim::SentBeforeVoting { .. }
@@ -164,8 +163,6 @@ claims! {
          went on to later values.",
 
     // Log entries.
-    AppendedTwice { op: OpId, first: u64, second: u64 }
-        "Op {op} is in the log twice, as entries {first} and {second}.",
     AcknowledgedUnstored { to: NodeId, index: u64, term: u64 }
         "acknowledged entry {index} of term {term} to n{to} without having stored it.",
     SentBeforeStoring { to: NodeId, index: u64 }

@@ -209,24 +209,6 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// Returns a fact if the value is in two entries that have both been applied.
-    pub(super) fn appended_twice(&self, trace: Trace<'a>) -> Option<Fact> {
-        let mut applied = self.entries.iter().filter_map(|entry| {
-            let (index, term, _) = appended(entry)?;
-            let mut later = trace.between(entry.seq..u64::MAX).iter();
-            let is_applied = later.any(|event| {
-                matches!(raft(event), Some(RaftEvent::Apply { index: at, term: of, .. })
-                    if (at, of) == (index, Some(term)))
-            });
-            is_applied.then_some((index, *entry))
-        });
-        let (first, original) = applied.next()?;
-        let (second, copy) = applied.next()?;
-
-        let claim = Claim::AppendedTwice { op: self.op?, first, second };
-        Some(Fact { node: None, ..Fact::new(copy, claim).citing([original]) })
-    }
-
     /// Returns a fact if the node that acknowledged `write` had replaced its entry with another one.
     pub(super) fn answered_after_replacing(
         &self,

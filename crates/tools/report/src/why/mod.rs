@@ -67,6 +67,9 @@ const HISTORY_ROWS: usize = 16;
 /// The number of rows of a history that matter more than the context of the last step.
 const LEADING_HISTORY_ROWS: usize = 4;
 
+/// The number of cited writes whose history is shown.
+const FOLLOWED_WRITES: usize = 2;
+
 /// The number of operations whose retries are offered as context.
 const CONTEXT_OPERATIONS: usize = 3;
 
@@ -298,7 +301,6 @@ impl<'a> Builder<'a> {
         last: &'a Event,
     ) -> Vec<Fact> {
         let trace = self.trace;
-        let write_and_read = operations::write_and_read(trace, ops);
 
         // Only the first few causes are shown, so their order matters.
         let mut findings = Vec::from_iter(history::accepted_mismatch(trace, actors, last.seq));
@@ -329,27 +331,15 @@ impl<'a> Builder<'a> {
         findings.extend(operations::value_of_other_key(trace, ops));
         findings.extend(operations::examine(trace, ops));
         if (trace.has_servers() || !trace.reports_persistence())
-            && let Some((write, read)) = &write_and_read
+            && let Some((write, read)) = operations::write_and_read(trace, ops)
         {
-            findings.extend(lost_write::explain(trace, write, read));
+            findings.extend(lost_write::explain(trace, &write, &read));
         }
         findings.extend(self.explain_recovery(cited, violation));
         findings.extend(self.explain_exit(last));
         if ops.is_empty() {
             findings.extend(server::damage(trace, node_set(node_of(last)), last.seq));
         }
-
-        if findings.iter().any(Fact::is_cause) {
-            return findings;
-        }
-
-        // A second entry explains a value that came back or was repeated, but not one that is missing.
-        let missed = write_and_read
-            .map(|(write, _)| write.id)
-            .filter(|_| !violation.is_from(CheckId::ExactlyOnce));
-        let writes =
-            operations::suspect_writes(trace, ops).into_iter().filter(|op| Some(*op) != missed);
-        findings.extend(writes.filter_map(|op| Subject::value(trace, op).appended_twice(trace)));
         findings
     }
 
@@ -722,7 +712,8 @@ fn data_history<'a>(
     suspect: Option<NodeId>,
     last: &'a Event,
 ) -> Vec<&'a Event> {
-    let mut writes = operations::suspect_writes(trace, ops);
+    let mut writes = operations::cited_writes(trace, ops);
+    writes.truncate(FOLLOWED_WRITES);
     let mut index = violation.indexes.first().copied().filter(|_| ops.is_empty());
     if violation.is_from(CheckId::LogPersistence)
         && let Some(RaftEvent::Persisted { last_index, .. }) =
@@ -748,6 +739,11 @@ fn data_history<'a>(
     let subjects = index.map(Subject::entry).into_iter().chain(values);
     let mut histories =
         Vec::from_iter(subjects.map(|subject| subject.history(trace, suspects, last.seq)));
+
+    // The write that went wrong need not be a cited one, and the trace doesn't say which it was.
+    if violation.key.is_some() {
+        histories.push(operations::writes_between(trace, ops, last.seq));
+    }
 
     if last.kind.terminates_node() || matches!(last.kind, EventKind::DiskContents { .. }) {
         histories.push(history::file_history(trace, last));

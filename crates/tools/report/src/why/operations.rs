@@ -1,5 +1,7 @@
 //! Finds early responses and stale reads among the operations that a violation cites.
 
+use std::collections::BTreeMap;
+
 use squall_history::{OpId, Outcome};
 use squall_system::{Op, Output, RaftEvent, ReadPath, Role, Value};
 use squall_trace::{Event, EventKind, ReplyKind};
@@ -101,42 +103,53 @@ pub(super) fn write_and_read<'a>(
     let (reads, writes): (Vec<_>, Vec<_>) = done.partition(is_read);
     let read = reads.into_iter().max_by_key(|read| read.invoked.seq)?;
     let earlier = writes.into_iter().filter(|write| write.returned.seq < read.invoked.seq);
-    let is_missed = |write: &Completed<'_>| times_seen(&read, write.op) == 0;
+    let is_missed = |write: &Completed<'_>| !has_seen(&read, write.op);
     Some((earlier.max_by_key(|write| (is_missed(write), write.invoked.seq))?, read))
 }
 
-/// Returns the number of times that the value of `write` occurs in the result of `read`.
-fn times_seen(read: &Completed<'_>, write: &Op) -> usize {
-    let Some((seen, written)) = value_of(read.returned).zip(write.value()) else { return 0 };
-    let parts = seen.split_inclusive(|byte| *byte == b';');
-    parts.filter(|part| **part == **written).count().max(usize::from(seen == written))
+/// Returns `true` if the value of `write` is the result of `read`, or one of its appended parts.
+fn has_seen(read: &Completed<'_>, write: &Op) -> bool {
+    let Some((seen, written)) = value_of(read.returned).zip(write.value()) else { return false };
+    seen == written || seen.split_inclusive(|byte| *byte == b';').any(|part| *part == **written)
 }
 
-/// Returns the writes whose history explains the result of the last of `ops`: one that it has seen
-/// twice, or else the one that it has missed and the one that it has seen instead.
-pub(super) fn suspect_writes(trace: Trace<'_>, ops: &[OpId]) -> Vec<OpId> {
-    let Some(&culprit) = ops.last() else { return Vec::new() };
-    let mut seen = Vec::new();
-    if let Some(read) = completed(trace, culprit) {
-        for event in trace.between(0..read.replied.seq) {
-            if let EventKind::Invoke { id, op } = &event.kind
-                && op.key() == read.op.key()
-            {
-                match times_seen(&read, op) {
-                    0 => {}
-                    1 => seen = vec![*id],
-                    _ => return vec![*id],
+/// Returns the writes among `ops`, latest first, except that one which a read has missed comes first.
+pub(super) fn cited_writes(trace: Trace<'_>, ops: &[OpId]) -> Vec<OpId> {
+    let missed = write_and_read(trace, ops).map(|(write, _)| write.id);
+    let is_write = |op: &OpId| trace.operation(*op).is_some_and(|op| !op.is_read());
+    let mut writes = Vec::from_iter(ops.iter().rev().copied().filter(is_write));
+    writes.sort_by_key(|write| Some(*write) != missed);
+    writes
+}
+
+/// Returns the invocations of the other writes to the key of `ops` that may have taken effect between
+/// the start of the first of `ops` and the event `end`, latest first.
+pub(super) fn writes_between<'a>(trace: Trace<'a>, ops: &[OpId], end: u64) -> Vec<&'a Event> {
+    let Some(key) = ops.last().and_then(|op| trace.operation(*op)).map(Op::key) else {
+        return Vec::new();
+    };
+
+    let mut writes = BTreeMap::new();
+    let mut has_started = false;
+    for event in trace.between(0..end) {
+        match &event.kind {
+            EventKind::Invoke { id, .. } if ops.contains(id) => has_started = true,
+            EventKind::Invoke { id, op } if op.key() == key && !op.is_read() => {
+                writes.insert(*id, event);
+            }
+            EventKind::Return { id, outcome, .. } => {
+                let is_ineffective = matches!(
+                    **outcome,
+                    Outcome::Failed(_) | Outcome::Ok { output: Output::Swapped(false), .. }
+                );
+                if is_ineffective || !has_started {
+                    writes.remove(id);
                 }
             }
+            _ => {}
         }
     }
-
-    let is_write = |op: &&OpId| trace.operation(**op).is_some_and(|op| !op.is_read());
-    let missed = write_and_read(trace, ops).map(|(write, _)| write.id);
-    let mut writes = Vec::from_iter(missed.or(ops.iter().rfind(is_write).copied()));
-    writes.extend(seen);
-    writes.dedup();
-    writes
+    super::sorted(writes.into_values()).into_iter().rev().collect()
 }
 
 /// Returns `true` if the node may only have passed on another node's answer in the event `reply`.

@@ -354,19 +354,56 @@ fn acknowledgment_of_a_replaced_entry_is_marked_unless_the_command_is_the_same()
 fn value_in_two_applied_entries_is_shown_with_both() {
     let mut trace = TraceBuilder::cluster(1);
     trace.invoke(op(1), put("x"), 1);
-    entry(&mut trace, 1, (1, 1), 7);
+    let original = entry(&mut trace, 1, (1, 1), 7);
     let timer = trace.add(EventKind::Timer { node: 1, timer: "retry".into() });
     trace.because(timer);
     entry(&mut trace, 1, (2, 1), 8);
-    entry(&mut trace, 1, (3, 1), 7);
+    let copy = entry(&mut trace, 1, (3, 1), 7);
     for index in 1..=3 {
         trace.raft_event(1, RaftEvent::Apply { index, term: Some(1), digest: None });
     }
     trace.respond(op(1), 1, ReadPath::Log, 1);
-    assert_eq!(
-        findings(&trace.explain(&[op(1)])),
-        "Op c1.1 is in the log twice, as entries 1 and 3."
-    );
+
+    // An ordinary retry looks the same, so this is no finding.
+    let explanation = trace.explain(&[op(1)]);
+    assert_eq!(findings(&explanation), "");
+    assert!([original, copy].iter().all(|entry| steps(&explanation).contains(entry)));
+}
+
+#[test]
+fn writes_to_the_key_between_two_reads_are_listed_and_none_is_followed() {
+    let mut trace = TraceBuilder::cluster(1);
+    let write = |trace: &mut TraceBuilder, number, key| {
+        let invoked = trace.events.len() as u64;
+        trace.invoke(op(number), put(key), 1);
+        let appended = entry(trace, 1, (number, 1), number);
+        trace.respond(op(number), 1, ReadPath::Log, 0);
+        [invoked, appended]
+    };
+    let read = |trace: &mut TraceBuilder, number| {
+        trace.invoke(op(number), Op::Get { key: "x".into() }, 1);
+        let reply = trace.reply(op(number), 1, ReplyKind::Ok);
+        trace.because(reply);
+        let output = squall_system::Output::Value(Some("1.1_".into()));
+        let outcome = Box::new(Outcome::Ok { output, path: ReadPath::Log, index: 0 });
+        trace.add(EventKind::Return { node: 1, id: op(number), outcome })
+    };
+
+    let earlier = write(&mut trace, 1, "x");
+    let first = read(&mut trace, 2);
+    let between = write(&mut trace, 3, "x");
+    let other_key = write(&mut trace, 4, "y");
+    let second = read(&mut trace, 5);
+
+    trace.violation("linearizable", "non-monotonic-reads", &[first, second], &[op(2), op(5)]);
+    if let Some(EventKind::Violation { found }) = trace.events.last_mut().map(|last| &mut last.kind)
+    {
+        found.key = Some("x".into());
+    }
+
+    let shown = steps(&trace.verified());
+    let are_shown = [earlier, between, other_key].map(|seqs| seqs.map(|seq| shown.contains(&seq)));
+    assert_eq!(are_shown, [[false, false], [true, false], [false, false]]);
 }
 
 #[test]

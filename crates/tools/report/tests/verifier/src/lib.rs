@@ -85,7 +85,6 @@ pub fn fact_holds(events: &[Event], end: u64, fact: &Fact) -> bool {
         fact.claim,
         Claim::State { .. }
             | Claim::StoredBySome { .. }
-            | Claim::AppendedTwice { .. }
             | Claim::StoredInTime { .. }
             | Claim::EarlierViolation { .. }
     );
@@ -784,9 +783,6 @@ impl<'a> Check<'a> {
             })
         };
         Some(match self.fact.claim {
-            Claim::AppendedTwice { first, second, .. } => {
-                first != second && appends(first).count() == 1 && appends(second).count() == 1
-            }
             Claim::AcknowledgedUnstored { to, index, term } => {
                 let message = self.message(self.step)?;
                 (message.to, message.fields.reject) == (to, Some(false))
