@@ -164,7 +164,7 @@ pub(super) fn is_fault_of(event: &Event, nodes: NodeSet) -> bool {
             ..
         } => return false,
         EventKind::FaultStart { detail, .. } if !detail.links.is_empty() => {
-            node_set(detail.links.iter().flat_map(|(from, to)| [*from, *to]))
+            return separates(&detail.links, nodes);
         }
         EventKind::FaultStart { detail, .. } if detail.nodes.is_empty() => nodes,
         EventKind::FaultStart { detail, .. } => detail.nodes,
@@ -174,4 +174,22 @@ pub(super) fn is_fault_of(event: &Event, nodes: NodeSet) -> bool {
         _ => return false,
     };
     !victims.intersection(nodes).is_empty()
+}
+
+/// Returns `true` if a fault of the `links` comes between two of the `nodes`, or if one of them loses as
+/// many peers as any other node does.
+///
+/// For example, the isolation of n5 cuts a link of every node, but is only a fault of n5.
+fn separates(links: &[(NodeId, NodeId)], nodes: NodeSet) -> bool {
+    let mut lost_peers: BTreeMap<NodeId, NodeSet> = BTreeMap::new();
+    for (node, peer) in links.iter().flat_map(|&(from, to)| [(from, to), (to, from)]) {
+        let peers = lost_peers.entry(node).or_default();
+        *peers = peers.union(node_set([peer]));
+    }
+
+    let most = lost_peers.values().map(|peers| peers.len()).max();
+    nodes
+        .iter()
+        .filter_map(|node| lost_peers.get(&node))
+        .any(|peers| Some(peers.len()) == most || !peers.intersection(nodes).is_empty())
 }

@@ -8,7 +8,9 @@ use squall_system::{
     ReadPath, Role,
 };
 use squall_trace::text::STACKS_TARGET;
-use squall_trace::{CrashKind, EventKind, MessageId, ReplyKind, Signature, Violation};
+use squall_trace::{
+    CrashKind, EventKind, FaultDetail, FaultKind, MessageId, ReplyKind, Signature, Violation,
+};
 
 use crate::why::builder::TraceBuilder;
 use crate::why::servers::{lost_write, servers};
@@ -404,6 +406,25 @@ fn writes_to_the_key_between_two_reads_are_listed_and_none_is_followed() {
     let shown = steps(&trace.verified());
     let are_shown = [earlier, between, other_key].map(|seqs| seqs.map(|seq| shown.contains(&seq)));
     assert_eq!(are_shown, [[false, false], [true, false], [false, false]]);
+}
+
+#[test]
+fn partition_is_only_shown_for_a_node_that_it_cuts_off() {
+    for isolated in [1, 3] {
+        let mut trace = TraceBuilder::cluster(3);
+        let peers = (1..=3).filter(|peer| *peer != isolated);
+        let links = peers.flat_map(|peer| [(isolated, peer), (peer, isolated)]).collect();
+        let detail = Box::new(FaultDetail { links, ..FaultDetail::default() });
+
+        trace.invoke(op(1), put("x"), 1);
+        let fault =
+            trace.add(EventKind::FaultStart { fault: 1, kind: FaultKind::Partition, detail });
+        let timer = trace.add(EventKind::Timer { node: 1, timer: "tick".into() });
+        trace.because(timer);
+        trace.respond(op(1), 1, ReadPath::Log, 0);
+
+        assert_eq!(steps(&trace.explain(&[op(1)])).contains(&fault), isolated == 1);
+    }
 }
 
 #[test]
