@@ -559,9 +559,8 @@ impl<'a> Builder<'a> {
         suspects
             .retain(|fact| fact.node.is_some() && !matches!(fact.claim, Claim::TimedOut { .. }));
         timeline.show(marked.into_iter().chain(evidence(trace, &suspects)));
-        stall.fill(&mut timeline);
+        stall.fill(&mut timeline, states(self.trace, end));
         timeline.show(evidence(trace, &findings));
-        timeline.add(states(self.trace, end));
 
         self.section(
             "Repeating events",

@@ -1,8 +1,9 @@
 //! Shows where a stall began.
 //!
-//! A stall is reported at a deadline, long after its cause. This view starts at the last progress
-//! of the stuck log, kind of request or membership change. It shows the faults,
-//! requests and changes of role around that moment, and then the exchange that repeats, once.
+//! A stall is reported at a deadline, long after its cause. This view first shows both halves of the
+//! exchange that repeats, once, and the states of its two nodes. It then goes back to the last progress
+//! of the stuck log, kind of request or membership change, and shows the faults, requests and changes
+//! of role around that moment.
 //!
 //! Whatever repeats is taken from the second half of the stall, called the *window*, by which time
 //! the transient effects of the last fault are over. A node is only blamed if its input was ready
@@ -14,7 +15,9 @@ use squall_checker::Replica;
 use squall_checker::liveness::Liveness;
 use squall_history::{OpId, Outcome};
 use squall_system::options::{MILLISECOND, SECOND};
-use squall_system::{MessageKind, Nanos, NodeId, NodeSet, Op, RaftEvent, ReadPath, Role};
+use squall_system::{
+    AdminRequest, MessageKind, Nanos, NodeId, NodeSet, Op, RaftEvent, ReadPath, Role,
+};
 use squall_trace::{Event, EventKind, ReplyKind, Violation, text};
 
 use super::fact::{Claim, DisplayTime, Fact};
@@ -32,13 +35,17 @@ const VICINITY: Nanos = 2 * SECOND;
 /// The number of faults, of other changes, and of repeating events in a timeline.
 const MAX_ROWS_OF_A_KIND: usize = 4;
 
+/// The number of nodes whose states matter more than the onset.
+const LEADING_STATES: usize = 2;
+
 /// The reads that a node can serve on its own, which are no progress of the cluster.
 const LOCAL_READS: [ReadPath; 2] = [ReadPath::Local, ReadPath::Stale];
 
 /// The end of progress.
 #[derive(Clone, Copy, Default)]
 struct Onset<'a> {
-    /// The last step forward, if there ever was one.
+    /// The last step forward, if there ever was one. For a new member that has made none, this is the
+    /// request that added it.
     progress: Option<&'a Event>,
     /// The first work that was not done: a request, or an entry that another node has committed.
     undone: Option<&'a Event>,
@@ -77,7 +84,19 @@ impl<'a> Stall<'a> {
             .iter()
             .any(|kind| violation.is(*kind));
         let stuck = node_set(violation.nodes.first().copied()).iter().find(|_| is_about_node);
-        let onset = find_onset(trace, violation, stuck);
+        let mut onset = find_onset(trace, violation, stuck);
+
+        // A new member can't have been stuck before it was added.
+        if onset.progress.is_none()
+            && !violation.is(Liveness::NoAnswer)
+            && let Some(added) = stuck.and_then(|node| addition(trace, node))
+        {
+            onset.progress = Some(added);
+            if onset.undone.is_some_and(|undone| undone.seq < added.seq) {
+                onset.undone = None;
+                onset.failure = None;
+            }
+        }
 
         // The window excludes the time in which faults were still beginning, but covers at least a
         // quarter of the stall. It starts at a whole millisecond, so that the displayed time is exact.
@@ -128,13 +147,29 @@ impl<'a> Stall<'a> {
         Some((node.or(self.reachable.iter().next())?, undone.or(progress).or(self.trace.0.last())?))
     }
 
-    /// Adds the end of progress, the changes around it and the repeating exchange to `timeline`.
-    pub(super) fn fill(&self, timeline: &mut Timeline) {
+    /// Adds the repeating exchange, the end of progress and the changes around it to `timeline`, which
+    /// also gets the `states` of all nodes.
+    pub(super) fn fill(&self, timeline: &mut Timeline, mut states: Vec<Fact>) {
         let Onset { progress, undone, failure } = self.onset;
-        let mut kinds = [self.faults(), self.changes(), self.last_messages(), self.repeats()]
-            .map(|rows| rows.into_iter().take(MAX_ROWS_OF_A_KIND));
 
-        timeline.add(progress.map(|event| Fact::new(event, Claim::LastProgress {})));
+        // Begin with what goes on at the deadline, and with the two nodes that take part in it.
+        let exchange = self.exchange();
+        timeline.add(exchange.iter().filter_map(|events| last_of(events)));
+        let link = exchange.first().and_then(|events| events[0].kind.subject().message);
+        let pair = link.map_or(NodeSet::EMPTY, |id| node_set([id.from, id.to]));
+        states.sort_by_key(|state| state.node.map(|node| self.rank(node, pair)));
+        timeline.add(states.iter().take(LEADING_STATES).cloned());
+
+        // Then go back to the onset. A message that was lost may never have been sent again.
+        timeline.add(progress.map(|event| match event.kind {
+            EventKind::AdminInvoke { .. } => Fact::event(event),
+            _ => Fact::new(event, Claim::LastProgress {}),
+        }));
+        let (losses, messages): (Vec<_>, Vec<_>) =
+            self.last_messages().into_iter().partition(|row| {
+                self.trace.event(row.step).is_some_and(|event| event.kind.name() == "msg.drop")
+            });
+        timeline.add(losses.into_iter().take(1));
         if progress.is_none() {
             timeline.show(undone.into_iter().chain(self.furthest_step()));
         }
@@ -142,6 +177,8 @@ impl<'a> Stall<'a> {
         timeline.add(refusal.clone());
 
         // A short timeline needs the best row of each kind more than it needs a second one.
+        let mut kinds = [self.faults(), self.changes(), messages, self.repeats()]
+            .map(|rows| rows.into_iter().take(MAX_ROWS_OF_A_KIND));
         for round in 0..MAX_ROWS_OF_A_KIND {
             timeline.add(kinds.iter_mut().filter_map(Iterator::next));
             if round == 1 {
@@ -150,6 +187,15 @@ impl<'a> Stall<'a> {
             }
         }
         timeline.show(failure.filter(|_| refusal.is_none()));
+        timeline.add(states);
+    }
+
+    /// Returns a key that sorts the nodes by how much their state tells: first the `pair` whose exchange
+    /// repeats, then the stuck node and the leader, and then whichever node has the shortest log.
+    fn rank(&self, node: NodeId, pair: NodeSet) -> impl Ord + use<> {
+        let is_named = [self.stuck, self.leader].contains(&Some(node));
+        let last_entry = self.now.node(node).and_then(|state| state.last);
+        (!pair.contains(node), !is_named, !self.reachable.contains(node), last_entry)
     }
 
     /// Returns the nodes whose faults and changes matter.
@@ -313,9 +359,9 @@ impl<'a> Stall<'a> {
         rows
     }
 
-    /// Returns the events that repeat in the window, each followed by the message that it answers. A
-    /// healthy cluster also has heartbeats, so they are listed last.
-    pub(super) fn repeats(&self) -> Vec<Fact> {
+    /// Returns the groups of similar events that repeat in the window. A healthy cluster also has
+    /// heartbeats, so they come last.
+    fn repeating_groups(&self) -> Vec<Vec<&'a Event>> {
         let mut groups = group(self.window.iter().filter(|event| self.is_activity(event)));
         groups.retain(|events| {
             events.len() >= MIN_REPEATS && events[0].at < events[events.len() - 1].at
@@ -333,8 +379,28 @@ impl<'a> Stall<'a> {
                 kind_of(events[0]) != Some(MessageKind::Snapshot),
             )
         });
+        groups
+    }
 
+    /// Returns the first group of repeating messages that a healthy cluster would not send, and the first
+    /// group in the opposite direction.
+    fn exchange(&self) -> Vec<Vec<&'a Event>> {
+        let mut groups = self.repeating_groups();
+        groups.retain(|events| sent(events[0]).is_some());
+
+        let Some(first) = groups.first().filter(|events| !is_routine(events[0])) else {
+            return Vec::new();
+        };
+        let link = |events: &[&Event]| events[0].kind.subject().message.map(|id| (id.from, id.to));
+        let opposite = link(first).map(|(from, to)| (to, from));
+        let second = groups.iter().find(|events| link(events) == opposite);
+        [first].into_iter().chain(second).cloned().collect()
+    }
+
+    /// Returns the events that repeat in the window, each followed by the message that it answers.
+    pub(super) fn repeats(&self) -> Vec<Fact> {
         // A node often sends the same message to all its peers.
+        let mut groups = self.repeating_groups();
         let mut seen = BTreeSet::new();
         groups.retain(|events| {
             sent(events[0]).is_none_or(|(_, message)| {
@@ -630,6 +696,20 @@ fn find_onset<'a>(trace: Trace<'a>, violation: &Violation, stuck: Option<NodeId>
                 .is_some_and(|failure| failure.at.saturating_add(VICINITY) < progress.at)
     });
     if is_bypassed { of_key } else { general }
+}
+
+/// Returns the first request to add `node` to the cluster, or `None` if it is an initial member.
+fn addition(trace: Trace<'_>, node: NodeId) -> Option<&Event> {
+    // Until its addition, a spare node hears from no peer.
+    let first = trace.0.iter().find(|event| match &event.kind {
+        EventKind::AdminInvoke { admin, .. } => {
+            matches!(&**admin, AdminRequest::Reconfigure { changes, .. }
+                if changes.iter().any(|change| change.node() == node))
+        }
+        EventKind::Receive { message, .. } => message.to == node,
+        _ => false,
+    })?;
+    matches!(first.kind, EventKind::AdminInvoke { .. }).then_some(first)
 }
 
 /// Finds the last success of a wanted operation at `node`, or anywhere, and the first attempt after it.

@@ -4,8 +4,8 @@ use squall_history::{OpId, Outcome};
 use squall_report::why::{ExplainTarget, Explanation, explain_failure};
 use squall_system::diagnostics::{Level, LogRecord, Turn};
 use squall_system::{
-    EffectKind, EntryKind, HaltReason, MessageKind, MessageSummary, NodeId, Op, RaftEvent,
-    ReadPath, Role,
+    AdminRequest, ConfChange, ConfTransition, EffectKind, EntryKind, HaltReason, MessageKind,
+    MessageSummary, NodeId, Op, RaftEvent, ReadPath, Role,
 };
 use squall_trace::text::STACKS_TARGET;
 use squall_trace::{
@@ -112,6 +112,51 @@ fn stall_shows_the_end_of_progress_and_no_later_fault() {
     assert!(summary.contains("op c1.2: 503 read-only (first of 28)"), "{summary}");
     assert!(summary.contains("n1  logs: switching to read-only mode"), "{summary}");
     assert!(!explanation.render(None).contains("another node"));
+}
+
+#[test]
+fn stall_shows_both_halves_of_the_exchange_and_their_states_before_the_onset() {
+    let mut trace = TraceBuilder::cluster(3);
+    trace.role(1, Role::Leader, 1);
+    trace.raft_event(1, RaftEvent::Commit { index: 1 });
+    trace.crash(2, CrashKind::Kill);
+    for _ in 0..20 {
+        trace.deliver((1, 3), MessageKind::Snapshot, 1, 1);
+        trace.deliver((1, 3), MessageKind::Heartbeat, 1, 1);
+        handle(
+            &mut trace,
+            (3, 1),
+            MessageSummary::new(MessageKind::AppendResponse).with_reject(true),
+        );
+    }
+
+    let explanation = stuck(trace, "no-progress", 1, &[]);
+    let summary = explanation.summary(120, 5);
+    let rows = Vec::from_iter(summary.lines().skip(1));
+    let expected = ["n1  sends Snapshot to n3", "rejected (last of", "n1  leader", "n3  follower"];
+    assert_eq!(rows.len(), expected.len(), "{summary}");
+    assert!(rows.iter().zip(expected).all(|(row, text)| row.contains(text)), "{summary}");
+}
+
+#[test]
+fn stall_of_a_new_member_begins_where_it_was_added() {
+    for is_new in [true, false] {
+        let mut trace = TraceBuilder::cluster(2);
+        let elected = trace.role(1, Role::Leader, 1);
+        if !is_new {
+            trace.deliver((1, 2), MessageKind::Heartbeat, 1, 0);
+        }
+        for _ in 0..3000 {
+            trace.add(EventKind::Timer { node: 1, timer: "tick".into() });
+        }
+        let changes = vec![ConfChange::AddVoter(2)];
+        let admin =
+            Box::new(AdminRequest::Reconfigure { changes, transition: ConfTransition::Auto });
+        let added = trace.add(EventKind::AdminInvoke { id: OpId { client: 0, number: 1 }, admin });
+
+        let shown = steps(&stuck(trace, "not-converged", 2, &[]));
+        assert_eq!([added, elected].map(|seq| shown.contains(&seq)), [is_new, !is_new]);
+    }
 }
 
 #[test]
