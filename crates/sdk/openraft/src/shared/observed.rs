@@ -59,6 +59,22 @@ pub(super) async fn recover<A: Application>(
         machine: machine_state::<A::Types>(applied.as_ref(), &membership, digest),
     };
     recovered.validate()?;
+
+    // openraft would fail when it reads the purged entries, with an error that blames the log.
+    let purged = recovered.purged.index;
+    let applied = recovered.machine.applied.index;
+    if applied < purged {
+        let snapshot = machine.get_current_snapshot().await?;
+        let snapshot = snapshot.map_or(0, |snapshot| snapshot.meta.last_log_id.next_index());
+        if snapshot < purged {
+            return Err(format!(
+                "neither the state machine ({applied} entries) nor its snapshot ({snapshot} entries) \
+                 reaches the purged log ({purged} entries); one of them must be durable before \
+                 `build_snapshot` or `install_snapshot` returns"
+            )
+            .into());
+        }
+    }
     Ok(recovered)
 }
 
