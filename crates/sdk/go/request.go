@@ -126,6 +126,7 @@ const (
 	Local             ReadPath = "local"               // The node reads its own state, which may be stale.
 	FollowerReadIndex ReadPath = "follower-read-index" // A follower gets a read index from the leader.
 	SessionTable      ReadPath = "session"             // The result of an earlier attempt is returned.
+	Stale             ReadPath = "stale"               // The system documents that the read may be stale.
 )
 
 // A Refusal is the reason that a request definitely did not take effect. See also [Request.Redirect].

@@ -327,7 +327,9 @@ fn stale_reads_may_need_a_write_after_a_restart() {
     };
 
     // A write always follows the final power failure, so only the earlier crash needs an extra one.
-    for (fault, expected) in [("", vec![]), (LATE_CRASH, vec!["write-after-stale-read"])] {
+    for (fault, expected) in
+        [("", vec!["stale-reads"]), (LATE_CRASH, vec!["stale-reads", "write-after-stale-read"])]
+    {
         let report = run(fault, behavior);
         assert_eq!(report.verdict, Verdict::Pass, "{fault}");
         assert_eq!(crate::exemptions(&report), expected, "{fault}");
@@ -342,7 +344,7 @@ fn single_replica_that_lags_until_a_write_fails() {
         false => Serve,
     });
     assert_fails(&report, "liveness/not-converged", "n3 is running but does not catch up");
-    assert!(report.exemptions().is_empty(), "{:?}", report.excuses);
+    assert_eq!(crate::exemptions(&report), ["stale-reads"]);
 }
 
 #[test]

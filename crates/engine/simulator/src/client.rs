@@ -24,7 +24,7 @@ use squall_system::{
     RequestId, Response, SessionSeq, ValueAlphabet,
 };
 use squall_trace::text::format_bytes;
-use squall_trace::{Event, EventKind, FaultId, Violation};
+use squall_trace::{Event, EventKind, Excuse, Exemption, FaultId, Violation};
 
 use crate::plan::contract::OPERATION;
 use crate::plan::initial_voters;
@@ -634,6 +634,9 @@ impl Client {
                     self.generator.observe_result(key, &operation.op, &output);
                 }
                 self.preferred_node = from;
+                if path == ReadPath::Stale {
+                    excuse_stale_reads(world);
+                }
                 let path = judge_path(world, self.instructions, operation, &output, path);
                 if path == ReadPath::Stale && operation.is_required {
                     self.choose_next_node(world, 0);
@@ -1046,6 +1049,14 @@ impl Client {
     /// Restores the client's normal workload.
     pub(crate) fn clear_override(&mut self) {
         self.load_override = None;
+    }
+}
+
+/// Reports that the system has declared its reads to be stale, once in a run.
+fn excuse_stale_reads(world: &mut World<'_>) {
+    if !world.excuses().iter().any(|excuse| excuse.exemption == Exemption::StaleReads) {
+        let detail = "the system declares that its reads may be stale";
+        world.excuse(Excuse::new(Exemption::StaleReads, [], detail));
     }
 }
 

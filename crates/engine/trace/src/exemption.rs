@@ -51,7 +51,7 @@ exemptions! {
     JoinRetry = "join-retry",
     /// A server's response is too doubtful to count as a success.
     UnusualResponse = "unusual-response",
-    /// A server's description allows its reads to be stale.
+    /// A system declares that its reads may be stale.
     StaleReads = "stale-reads",
     /// A background task fails or is cancelled.
     FailedTask = "failed-task",

@@ -44,6 +44,9 @@ type App[F raft.FSM] struct {
 	Decode func(op squall.Op, response any) squall.Result
 	// Read serves a read directly from the state machine. If it is nil, all reads go through the log.
 	Read func(F, squall.Op) squall.Result
+	// StaleReads declares that reads may return old values, so that they need not be linearizable. Read is
+	// then called on any node, without a barrier. Writes are still checked.
+	StaleReads bool
 	// Digest hashes the whole state; see [squall.Digest]. It is optional, and lets Squall detect diverged
 	// replicas and wrong snapshots at once, before any client has noticed.
 	Digest func(F) uint64
@@ -270,10 +273,16 @@ func (s *server[F]) wait(future raft.Future) error {
 // execute, propose, read, reconfigure and transfer either reply to the request or return an error.
 func (s *server[F]) execute(request *squall.Request) error {
 	result, err := s.app.Execute(s.raft, s.fsm, request.Op)
-	if s.poll(); err == nil {
+	s.poll()
+	switch {
+	case err != nil:
+		return err
+	case request.Read != "" && s.app.StaleReads:
+		request.ReplyRead(result, s.applied, squall.Stale)
+	default:
 		request.Reply(result, 0)
 	}
-	return err
+	return nil
 }
 
 func (s *server[F]) propose(request *squall.Request) error {
@@ -297,6 +306,8 @@ func (s *server[F]) read(request *squall.Request) error {
 	var err error
 	path := request.Read
 	switch {
+	case s.app.StaleReads:
+		path = squall.Stale
 	case path == squall.Local:
 	case s.node.Bool("verify-leader") && !s.node.WorksAround(barrierReads.Key):
 		err = s.confirmLeadership()

@@ -41,7 +41,8 @@ pub trait Application: Sized + OptionalSend + OptionalSync + 'static {
     ) -> impl Future<Output = Result<(Self, Self::LogStore, Self::StateMachine), BoxError>>;
 
     /// Performs a linearizable read of `key`, usually after calling `Raft::ensure_linearizable`.
-    /// May be called on any node.
+    /// May be called on any node. If your reads may be stale, declare that in the
+    /// [`contract`](Self::contract).
     ///
     /// # Errors
     ///
@@ -88,7 +89,9 @@ pub trait Application: Sized + OptionalSend + OptionalSync + 'static {
     ///
     /// * `capabilities`, for more kinds of operation;
     /// * `restart`, for storage that is only in memory;
-    /// * `settings.read_mode`, if [`read`](Self::read) doesn't confirm each read with a quorum;
+    /// * `settings.read_mode`, if [`read`](Self::read) doesn't confirm each read with a quorum.
+    ///   `Support::Fixed(ReadMode::Local)` declares that reads may be stale, so that they need not be
+    ///   linearizable. Writes are still checked;
     /// * `files`, if the names of log and snapshot files don't start with `wal` and `snap`.
     fn contract(contract: &mut Contract) {
         let _ = contract;

@@ -55,7 +55,7 @@ impl<A: Application> Server<A> {
         let read_path = match contract.settings.read_mode {
             Support::Fixed(ReadMode::Lease) => ReadPath::Lease,
             Support::Fixed(ReadMode::Log) => ReadPath::Log,
-            Support::Fixed(ReadMode::Local) => ReadPath::Local,
+            Support::Fixed(ReadMode::Local) => ReadPath::Stale,
             _ => ReadPath::ReadIndex,
         };
         Server { application, raft, tracker, read_path, checks_leader, admin: Mutex::new(()) }

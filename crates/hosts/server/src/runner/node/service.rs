@@ -7,7 +7,6 @@ use std::rc::Rc;
 use squall_linux::{Exit, Kernel};
 use squall_posix::net::Network;
 use squall_system::{AdminRequest, Nanos, NodeId, Op, Refusal, Reply, Request, RequestId};
-use squall_trace::{Excuse, Exemption};
 
 use super::machine::NodeMachine;
 use crate::description::Interface;
@@ -272,8 +271,6 @@ impl Service {
             // Mark a read that the description allows to be stale.
             if op.is_read() && deployment.config.description.has_stale_reads() {
                 reply = as_stale(reply);
-                let detail = "the description says that reads may be stale";
-                deployment.excuse_once(Excuse::new(Exemption::StaleReads, [], detail));
             }
         }
 
