@@ -213,6 +213,7 @@ fn system_crate_uses_given_name_and_source() {
     assert!(read(WORKFLOW).contains("sweep swarm scenarios/*.toml --set cluster.nodes=1 --known"));
     for (name, source, expected) in [
         ("Raft", "1", "expected a crate name"),
+        ("gen", "1", "is not reserved"),
         ("raft", "no/where", "cannot find the squall crate"),
     ] {
         let result = tmp.run(&["init", "--system", name, "--squall", source]);
@@ -259,6 +260,17 @@ fn application_templates_have_every_file_of_the_tested_example() {
             assert!(manifest.contains(path), "{manifest}");
         }
         assert_eq!(tmp.run(&["init", flag, "--server"]).code, 2);
+    }
+}
+
+#[test]
+fn directory_that_is_named_like_a_keyword_does_not_name_the_crate() {
+    let tmp = TestDir::empty("init-keyword");
+    for (directory, name) in [("gen", "openraft_kv"), ("generator", "generator")] {
+        let result = tmp.run(&["init", "--openraft", directory]);
+        assert_eq!(result.code, 0, "{result:?}");
+        let sut = fs::read_to_string(tmp.path(directory).join("tests/simulation/sut.rs")).unwrap();
+        assert!(sut.contains(&format!("use {name}::")), "{sut}");
     }
 }
 

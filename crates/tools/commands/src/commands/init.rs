@@ -587,16 +587,24 @@ fn dependency_source(text: Option<&str>, directory: &str) -> Result<String, Comm
     Ok(format!("path = {:?}", crate_path(&package, directory)))
 }
 
+/// The names that generated code can't use for its own crate: Rust's keywords, its built-in crates, the
+/// directories in which Cargo can't put a binary, and Squall's crates.
+const RESERVED_NAMES: &str = "abstract as async await become box break const continue crate do dyn \
+    else enum extern false final fn for gen if impl in let loop macro match mod move mut override priv \
+    pub ref return self static struct super trait true try type typeof unsafe unsized use virtual \
+    where while yield alloc core proc_macro std test build deps examples incremental squall \
+    squall_assert squall_commands squall_kit";
+
 /// Validates the name of the new crate.
 fn parse_crate_name(text: &str) -> Result<String, String> {
     let is_word = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_".contains(c);
     let is_name = text.starts_with(|c: char| c.is_ascii_lowercase()) && text.chars().all(is_word);
-    let is_free = !["squall", "test", "core", "std", "alloc"].contains(&text);
+    let is_free = !RESERVED_NAMES.split(' ').any(|reserved| reserved == text.replace('-', "_"));
     match is_name && is_free {
         true => Ok(text.to_owned()),
         false => Err(
             "expected a crate name that starts with a lowercase letter, contains only a-z, 0-9, \
-             `-` and `_`, and is not reserved"
+             `-` and `_`, and is not reserved, like a keyword of Rust"
                 .to_owned(),
         ),
     }
