@@ -465,8 +465,9 @@ impl<'a> Builder<'a> {
         let notable = preceding.clone().filter(|event| is_notable(event));
         if !findings.iter().any(Fact::is_cause) {
             // Several cited events delimit the time that matters. A single one, such as a panic,
-            // doesn't.
+            // doesn't. The node's latest change matters in any case.
             let since = if let [first, _, ..] = cited { first.seq } else { 0 };
+            context.extend(notable.clone().take(1));
             context.extend(notable.clone().filter(|event| event.seq > since).take(CONTEXT_CHANGES));
         }
 

@@ -700,11 +700,13 @@ fn find_onset<'a>(trace: Trace<'a>, violation: &Violation, stuck: Option<NodeId>
 
 /// Returns the first request to add `node` to the cluster, or `None` if it is an initial member.
 fn addition(trace: Trace<'_>, node: NodeId) -> Option<&Event> {
+    use squall_system::ConfChange::{AddLearner, AddVoter};
+
     // Until its addition, a spare node hears from no peer.
     let first = trace.0.iter().find(|event| match &event.kind {
         EventKind::AdminInvoke { admin, .. } => {
             matches!(&**admin, AdminRequest::Reconfigure { changes, .. }
-                if changes.iter().any(|change| change.node() == node))
+                if changes.iter().any(|change| matches!(*change, AddVoter(id) | AddLearner(id) if id == node)))
         }
         EventKind::Receive { message, .. } => message.to == node,
         _ => false,
