@@ -91,12 +91,19 @@ impl<'a> Subject<'a> {
     pub(super) fn history(&self, trace: Trace<'a>, suspects: NodeSet, end: u64) -> Vec<&'a Event> {
         let mut nodes: BTreeMap<NodeId, Copies<'a>> = BTreeMap::new();
         let mut versions = BTreeSet::new();
+        let mut is_acknowledged = false;
         let mut steps = BTreeMap::new();
         for event in trace.between(0..end.saturating_add(1)) {
             let Some(node) = node_of(event) else { continue };
             let copies = nodes.entry(node).or_default();
             let Some(mut step) = self.step(event, copies) else { continue };
             copies.is_holder |= step == Step::Copied;
+
+            // A second acknowledgment answers a retry, and tells less than the entries do.
+            if step == Step::Acknowledged && is_acknowledged {
+                step = Step::Retried;
+            }
+            is_acknowledged |= step == Step::Acknowledged;
 
             // The first copy of each entry is the original. Without entries, that of the value is.
             let version = appended(event).map(|(index, term, _)| (index, term));

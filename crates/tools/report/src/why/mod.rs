@@ -67,9 +67,6 @@ const HISTORY_ROWS: usize = 16;
 /// The number of rows of a history that matter more than the context of the last step.
 const LEADING_HISTORY_ROWS: usize = 4;
 
-/// The number of cited writes whose history is shown.
-const FOLLOWED_WRITES: usize = 2;
-
 /// The number of operations whose retries are offered as context.
 const CONTEXT_OPERATIONS: usize = 3;
 
@@ -712,8 +709,7 @@ fn data_history<'a>(
     suspect: Option<NodeId>,
     last: &'a Event,
 ) -> Vec<&'a Event> {
-    let mut writes = operations::cited_writes(trace, ops);
-    writes.truncate(FOLLOWED_WRITES);
+    let mut writes = operations::named_writes(trace, violation, ops);
     let mut index = violation.indexes.first().copied().filter(|_| ops.is_empty());
     if violation.is_from(CheckId::LogPersistence)
         && let Some(RaftEvent::Persisted { last_index, .. }) =
@@ -740,11 +736,6 @@ fn data_history<'a>(
     let mut histories =
         Vec::from_iter(subjects.map(|subject| subject.history(trace, suspects, last.seq)));
 
-    // The write that went wrong need not be a cited one, and the trace doesn't say which it was.
-    if violation.key.is_some() {
-        histories.push(operations::writes_between(trace, ops, last.seq));
-    }
-
     if last.kind.terminates_node() || matches!(last.kind, EventKind::DiskContents { .. }) {
         histories.push(history::file_history(trace, last));
     }
@@ -768,6 +759,11 @@ fn data_history<'a>(
                 && (event.seq > since || is_active(trace, event, since))
         });
         histories.push(faults.take(CONTEXT_FAULTS).chain(written).collect());
+    }
+
+    // Any other write to the key may be the one that went wrong, so list them all and follow none.
+    if violation.key.is_some() && !findings.iter().any(Fact::is_cause) {
+        histories.push(operations::writes_between(trace, ops, last.seq));
     }
 
     // Take the best row of each history first.

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use squall_history::line::parse_op_id;
 use squall_history::{OpId, Outcome};
 use squall_system::{Op, Output, RaftEvent, ReadPath, Role, Value};
-use squall_trace::{Event, EventKind, ReplyKind};
+use squall_trace::{Event, EventKind, ReplyKind, Violation};
 
 use super::fact::{Claim, DisplayTime, Fact};
 use super::history::Subject;
@@ -113,16 +114,17 @@ fn has_seen(read: &Completed<'_>, write: &Op) -> bool {
     seen == written || seen.split_inclusive(|byte| *byte == b';').any(|part| *part == **written)
 }
 
-/// Returns the writes among `ops`, latest first, except that one which a read has missed comes first.
-pub(super) fn cited_writes(trace: Trace<'_>, ops: &[OpId]) -> Vec<OpId> {
-    let missed = write_and_read(trace, ops).map(|(write, _)| write.id);
+/// Returns the writes that the message of `violation` names.
+///
+/// Its other operations only complete the proof, and any of several correct writes would have done so.
+pub(super) fn named_writes(trace: Trace<'_>, violation: &Violation, ops: &[OpId]) -> Vec<OpId> {
+    let words = violation.message.split(|c: char| !c.is_alphanumeric() && c != '.');
+    let named = Vec::from_iter(words.filter_map(|word| parse_op_id(word.trim_end_matches('.'))));
     let is_write = |op: &OpId| trace.operation(*op).is_some_and(|op| !op.is_read());
-    let mut writes = Vec::from_iter(ops.iter().rev().copied().filter(is_write));
-    writes.sort_by_key(|write| Some(*write) != missed);
-    writes
+    ops.iter().rev().copied().filter(|op| named.contains(op) && is_write(op)).collect()
 }
 
-/// Returns the invocations of the other writes to the key of `ops` that may have taken effect between
+/// Returns the invocations of the writes to the key of `ops` that may have taken effect between
 /// the start of the first of `ops` and the event `end`, latest first.
 pub(super) fn writes_between<'a>(trace: Trace<'a>, ops: &[OpId], end: u64) -> Vec<&'a Event> {
     let Some(key) = ops.last().and_then(|op| trace.operation(*op)).map(Op::key) else {
@@ -133,9 +135,11 @@ pub(super) fn writes_between<'a>(trace: Trace<'a>, ops: &[OpId], end: u64) -> Ve
     let mut has_started = false;
     for event in trace.between(0..end) {
         match &event.kind {
-            EventKind::Invoke { id, .. } if ops.contains(id) => has_started = true,
-            EventKind::Invoke { id, op } if op.key() == key && !op.is_read() => {
-                writes.insert(*id, event);
+            EventKind::Invoke { id, op } => {
+                has_started |= ops.contains(id);
+                if op.key() == key && !op.is_read() {
+                    writes.insert(*id, event);
+                }
             }
             EventKind::Return { id, outcome, .. } => {
                 let is_ineffective = matches!(

@@ -234,7 +234,7 @@ impl TraceBuilder {
             at,
             core: core.into(),
             ops: ops.into(),
-            ..Violation::new(Signature::new(check, kind), "a check failed")
+            ..Violation::new(Signature::new(check, kind), message(ops))
         };
         self.add(EventKind::Violation { found: Box::new(found) });
     }
@@ -245,7 +245,7 @@ impl TraceBuilder {
         let last = self.events.last().expect("the trace is not empty");
         let at = last.at;
         let core = vec![last.seq];
-        let found = Violation::new(Signature::new("custom", "broken"), "a check failed");
+        let found = Violation::new(Signature::new("custom", "broken"), message(ops));
         let found = Violation { at, core, ops: ops.into(), ..found };
         self.add(EventKind::Violation { found: Box::new(found) });
         self.verified()
@@ -255,6 +255,11 @@ impl TraceBuilder {
     pub(crate) fn verified(&self) -> Explanation {
         squall_verifier::verify_violations(&self.events).expect("the facts are true").remove(0)
     }
+}
+
+/// Returns the message of a violation that names all of its `ops`.
+fn message(ops: &[OpId]) -> String {
+    ops.iter().fold("a check failed".to_owned(), |message, op| format!("{message}, op {op}"))
 }
 
 /// Returns the request ID for an attempt of an operation.

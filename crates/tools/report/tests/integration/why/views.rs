@@ -446,6 +446,8 @@ fn writes_to_the_key_between_two_reads_are_listed_and_none_is_followed() {
     if let Some(EventKind::Violation { found }) = trace.events.last_mut().map(|last| &mut last.kind)
     {
         found.key = Some("x".into());
+        // The proof also needs a write, which the message doesn't name.
+        found.ops.insert(1, op(3));
     }
 
     let shown = steps(&trace.verified());
