@@ -158,18 +158,16 @@ impl<'a> Stall<'a> {
         let link = exchange.first().and_then(|events| events[0].kind.subject().message);
         let pair = link.map_or(NodeSet::EMPTY, |id| node_set([id.from, id.to]));
         states.sort_by_key(|state| state.node.map(|node| self.rank(node, pair)));
-        timeline.add(states.iter().take(LEADING_STATES).cloned());
+        timeline.add(states.iter().take(LEADING_STATES).filter(|row| has_indexes(row)).cloned());
 
-        // Then go back to the onset. A message that was lost may never have been sent again.
+        // Then go back to the onset. An exit or a lost message often is the reason, so it comes first.
+        let changes = self.changes();
+        let messages = self.last_messages();
+        timeline.add([&changes, &messages].into_iter().filter_map(|rows| self.leading_loss(rows)));
         timeline.add(progress.map(|event| match event.kind {
             EventKind::AdminInvoke { .. } => Fact::event(event),
             _ => Fact::new(event, Claim::LastProgress {}),
         }));
-        let (losses, messages): (Vec<_>, Vec<_>) =
-            self.last_messages().into_iter().partition(|row| {
-                self.trace.event(row.step).is_some_and(|event| event.kind.name() == "msg.drop")
-            });
-        timeline.add(losses.into_iter().take(1));
         if progress.is_none() {
             timeline.show(undone.into_iter().chain(self.furthest_step()));
         }
@@ -177,7 +175,7 @@ impl<'a> Stall<'a> {
         timeline.add(refusal.clone());
 
         // A short timeline needs the best row of each kind more than it needs a second one.
-        let mut kinds = [self.faults(), self.changes(), messages, self.repeats()]
+        let mut kinds = [self.faults(), changes, messages, self.repeats()]
             .map(|rows| rows.into_iter().take(MAX_ROWS_OF_A_KIND));
         for round in 0..MAX_ROWS_OF_A_KIND {
             timeline.add(kinds.iter_mut().filter_map(Iterator::next));
@@ -188,6 +186,13 @@ impl<'a> Stall<'a> {
         }
         timeline.show(failure.filter(|_| refusal.is_none()));
         timeline.add(states);
+    }
+
+    /// Returns the first of the `rows` if it is the exit of a node or the loss of a message.
+    fn leading_loss(&self, rows: &[Fact]) -> Option<Fact> {
+        let row = rows.first()?;
+        let kind = &self.trace.event(row.step)?.kind;
+        (kind.terminates_node() || matches!(kind, EventKind::Drop { .. })).then(|| row.clone())
     }
 
     /// Returns a key that sorts the nodes by how much their state tells: first the `pair` whose exchange
@@ -789,6 +794,11 @@ fn last_advance<'a>(events: impl DoubleEndedIterator<Item = &'a Event>) -> Optio
         .rev()
         .filter(|event| advanced_index(event).is_some())
         .max_by_key(|event| advanced_index(event))
+}
+
+/// Returns `true` if `row` is the state of a node that reports its log, and not only whether it runs.
+fn has_indexes(row: &Fact) -> bool {
+    matches!(&row.claim, Claim::State { state } if state.last.is_some() || state.commit.is_some())
 }
 
 fn kind_of(event: &Event) -> Option<MessageKind> {
