@@ -709,7 +709,10 @@ fn data_history<'a>(
     suspect: Option<NodeId>,
     last: &'a Event,
 ) -> Vec<&'a Event> {
-    let mut writes = operations::named_writes(trace, violation, ops);
+    let named = operations::named_in(violation, ops);
+    let is_write = |op: &OpId| trace.operation(*op).is_some_and(|op| !op.is_read());
+    let mut writes = Vec::from_iter(named.iter().rev().copied().filter(is_write));
+
     let mut index = violation.indexes.first().copied().filter(|_| ops.is_empty());
     if violation.is_from(CheckId::LogPersistence)
         && let Some(RaftEvent::Persisted { last_index, .. }) =
@@ -763,7 +766,7 @@ fn data_history<'a>(
 
     // Any other write to the key may be the one that went wrong, so list them all and follow none.
     if violation.key.is_some() && !findings.iter().any(Fact::is_cause) {
-        histories.push(operations::writes_between(trace, ops, last.seq));
+        histories.push(operations::writes_between(trace, &named, last.seq));
     }
 
     // Take the best row of each history first.

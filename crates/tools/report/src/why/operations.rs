@@ -114,14 +114,13 @@ fn has_seen(read: &Completed<'_>, write: &Op) -> bool {
     seen == written || seen.split_inclusive(|byte| *byte == b';').any(|part| *part == **written)
 }
 
-/// Returns the writes that the message of `violation` names.
+/// Returns the operations among `ops` that the message of `violation` names.
 ///
-/// Its other operations only complete the proof, and any of several correct writes would have done so.
-pub(super) fn named_writes(trace: Trace<'_>, violation: &Violation, ops: &[OpId]) -> Vec<OpId> {
+/// The others only complete the proof, and any of several correct operations would have done so.
+pub(super) fn named_in(violation: &Violation, ops: &[OpId]) -> Vec<OpId> {
     let words = violation.message.split(|c: char| !c.is_alphanumeric() && c != '.');
     let named = Vec::from_iter(words.filter_map(|word| parse_op_id(word.trim_end_matches('.'))));
-    let is_write = |op: &OpId| trace.operation(*op).is_some_and(|op| !op.is_read());
-    ops.iter().rev().copied().filter(|op| named.contains(op) && is_write(op)).collect()
+    ops.iter().copied().filter(|op| named.contains(op)).collect()
 }
 
 /// Returns the invocations of the writes to the key of `ops` that may have taken effect between
