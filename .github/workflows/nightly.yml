@@ -22,6 +22,7 @@ jobs:
           - { task: determinism }
           - { task: detection }
           - { task: python }
+          - { task: guides, go: true }
           - { task: go, go: true }
           - { task: projects, go: true }
           - { task: track-record, go: true }

@@ -14,6 +14,14 @@ pub(crate) fn docs(sh: &Shell) -> Result<()> {
     Ok(cmd!(sh, "mdbook build crates/book").run()?)
 }
 
+pub(crate) fn guides(sh: &Shell) -> Result<()> {
+    let is_supported = cfg!(all(target_os = "linux", target_arch = "x86_64"));
+    ensure!(is_supported, Unavailable("x86-64 Linux".to_owned()));
+    repo::require(sh, "go")?;
+    repo::require(sh, "python3")?;
+    Ok(cmd!(sh, "cargo test -p squall-cli -- --ignored manual_worked_examples").run()?)
+}
+
 pub(crate) fn debugger(sh: &Shell) -> Result<()> {
     repo::require(sh, "gdb")?;
     // Selecting a test target would not build the example that the test debugs.

@@ -5,6 +5,9 @@
 //! * `console`: each `$ ` line is run in a shell, and its stdout must match the lines that follow.
 //!   The blocks of a page share a directory. Values that depend on the build or the machine are
 //!   ignored. Set `SQUALL_RECORD=1` to update the pages.
+//! * `console,slow`: a worked example, which `cargo xtask guides` runs. It quotes only parts of the
+//!   output, with `[...]` for the rest, and its numbers may differ. On the same page, a block whose
+//!   language ends in `,file=NAME` is saved as that file, or applied to it if it is a `diff`.
 //! * `toml`: the block must be a valid scenario, case, scenario fragment or list of faults.
 //! * `rust`: the block is a doctest of the `squall-book` crate.
 //!
@@ -202,6 +205,126 @@ fn only_volatile_values_are_ignored() {
     assert!(output_matches(&["PASS wall 1.00s", "done in 0.10s;"], &actual));
     assert!(!output_matches(&["FAIL wall 0.25s", actual[1]], &actual));
     assert!(!output_matches(&actual[..1], &actual));
+}
+
+/// Returns the words of `text`, with `*` for each one that has a digit, such as a time, node or hash.
+fn words_without_numbers(text: &str) -> Vec<&str> {
+    let has_digit = |word: &str| word.contains(|c: char| c.is_ascii_digit());
+    text.split_whitespace().map(|word| if has_digit(word) { "*" } else { word }).collect()
+}
+
+/// Returns the first of the parts between each `[...]` in `quoted` that `output` lacks. The parts must
+/// occur in order, but their numbers and line breaks may differ.
+fn missing_quote<'a>(quoted: &'a str, output: &str) -> Option<&'a str> {
+    let output = words_without_numbers(output);
+    let mut rest = &output[..];
+    for part in quoted.split("[...]").filter(|part| !part.trim().is_empty()) {
+        let words = words_without_numbers(part);
+        match rest.windows(words.len()).position(|window| window == words) {
+            Some(start) => rest = &rest[start + words.len()..],
+            None => return Some(part),
+        }
+    }
+    None
+}
+
+/// A reader who follows the worked example of a page.
+struct Reader {
+    directory: TestDir,
+    /// The `cd` and `export` commands so far, which each later command needs.
+    setup: String,
+}
+
+impl Reader {
+    /// Runs a shell command, and returns both of its output streams.
+    fn run(&mut self, command: &str) -> Result<String, String> {
+        // Fill in the placeholders, and find a sweep's trace whatever the ID of that sweep is.
+        let mut command = command.replace("PATH/TO/squall", &root().to_string_lossy());
+        if let Some((before, after)) = command.split_once(".squall/sweeps/")
+            && let Some((_, file)) = after.split_once('/')
+        {
+            command = format!("{before}.squall/sweeps/*/{file}");
+        }
+
+        let script = format!("exec 2>&1\n{}{command}", self.setup);
+        let output = self.directory.shell(&script).output().expect("cannot start a shell");
+        let result = CompletedProcess::from_output(output);
+        if ERROR_CODES.contains(&result.code) {
+            return Err(format!("`{command}` exited with {}:\n{}", result.code, result.stdout));
+        }
+
+        if command.starts_with("cd ") || command.starts_with("export ") {
+            self.setup += &format!("{command}\n");
+        }
+        Ok(result.stdout)
+    }
+
+    /// Runs the commands of a `console,slow` block, and checks that they print what it quotes.
+    fn run_block(&mut self, block: &str) -> Result<(), String> {
+        let lines: Vec<&str> = block.lines().collect();
+        for example in lines.chunk_by(|_, next| !next.starts_with("$ ")) {
+            let command = example[0].strip_prefix("$ ").ok_or("the block must start with `$ `")?;
+            let output = self.run(command)?;
+            if let Some(quote) = missing_quote(&example[1..].join("\n"), &output) {
+                return Err(format!("`{command}` did not print:\n{quote}\nIt printed:\n{output}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Saves `block` as the file `name`, or applies it to that file if its `language` is `diff`.
+    fn edit(&mut self, name: &str, language: &str, block: &str) -> Result<(), String> {
+        let path = Path::new(self.run("pwd")?.trim_end()).join(name);
+        let mut text = block.to_owned();
+        if language == "diff" {
+            let without = |sign: char| -> String {
+                let lines = block.split_inclusive('\n').filter(|line| !line.starts_with(sign));
+                lines.map(|line| &line[1..]).collect()
+            };
+            let old = fs::read_to_string(&path).map_err(|error| format!("{name}: {error}"))?;
+            if old.matches(&without('+')).count() != 1 {
+                return Err(format!("the diff must apply to exactly one place in {name}"));
+            }
+            text = old.replace(&without('+'), &without('-'));
+        }
+        fs::write(path, text).map_err(|error| format!("{name}: {error}"))
+    }
+}
+
+/// Follows the worked example of a page, up to its first step that goes wrong.
+fn follow_example(page: &Page) -> Result<(), String> {
+    let mut reader = Reader { directory: TestDir::empty("worked-example"), setup: String::new() };
+    for (language, range) in &page.blocks {
+        let block = &page.text[range.clone()];
+        let result = match language.split_once(",file=") {
+            Some((language, name)) => reader.edit(name, language, block),
+            None if language == "console,slow" => reader.run_block(block),
+            None => Ok(()),
+        };
+        result.map_err(|error| format!("{}: {error}", page.location(range.start)))?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "takes minutes, and needs Go and Python"]
+fn manual_worked_examples_print_what_the_guides_quote() {
+    let mut guides = pages();
+    guides.retain(|page| page.blocks("console,slow").next().is_some());
+    assert!(!guides.is_empty(), "found no worked example");
+
+    let failures = Vec::from_iter(guides.iter().filter_map(|page| follow_example(page).err()));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn quoted_rows_must_be_printed_in_order_but_may_have_other_numbers() {
+    let output = "seq 7 1.2s n2  disk sync\n  log failed: EIO\n> seq 8 1.2s n2  persists term 2\n";
+    let failed = "seq 40 3.5s n1  disk sync log failed: EIO";
+    let persists = "> seq 41 3.5s n1  persists";
+    assert_eq!(missing_quote(&format!("{failed}[...]{persists}[...]"), output), None);
+    assert_eq!(missing_quote(&format!("{persists}[...]{failed}"), output), Some(failed));
+    assert_eq!(missing_quote(failed, &output.replace("failed: EIO", "")), Some(failed));
 }
 
 /// Expands a `toml` code block, which may be only a fragment, into complete scenario or case files.
