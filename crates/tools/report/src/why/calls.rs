@@ -74,12 +74,11 @@ pub(super) fn ignored_error(trace: Trace<'_>, nodes: NodeSet, end: u64) -> Optio
 /// that change inside a call.
 pub(super) fn blamed_call(trace: Trace<'_>, findings: &[Fact]) -> Option<Fact> {
     let cause = findings.iter().find(|fact| fact.is_cause())?;
-    cause.evidence.iter().find_map(|seq| changed_inside(trace, trace.event(*seq)?))
-}
-
-/// Returns a fact if `event` is a successful disk operation inside a call.
-fn changed_inside(trace: Trace<'_>, event: &Event) -> Option<Fact> {
-    let path = disk_operation(event)?.1.to_owned();
-    let calls = open_calls(trace, event);
-    Some(Fact::new(event, Claim::ChangedInside { methods: methods(&calls)?, path }).citing(calls))
+    cause.evidence.iter().find_map(|seq| {
+        let change = trace.event(*seq)?;
+        let path = disk_operation(change)?.1.to_owned();
+        let calls = open_calls(trace, change);
+        let claim = Claim::ChangedInside { methods: methods(&calls)?, path };
+        Some(Fact::new(change, claim).citing(calls))
+    })
 }

@@ -67,9 +67,6 @@ const HISTORY_ROWS: usize = 16;
 /// The number of rows of a history that matter more than the context of the last step.
 const LEADING_HISTORY_ROWS: usize = 4;
 
-/// The number of operations whose retries are offered as context.
-const CONTEXT_OPERATIONS: usize = 3;
-
 /// The number of starts and stops that are offered as context, which is enough for one restart.
 const CONTEXT_STARTS_AND_STOPS: usize = 2;
 
@@ -233,7 +230,6 @@ impl<'a> Builder<'a> {
         last: &'a Event,
     ) {
         let trace = self.trace;
-        let mut history = Vec::new();
         if self.explanation.needs_cause {
             // A comparison of replicas cites no node. Even the majority may be wrong, because a
             // snapshot passes a wrong state on.
@@ -257,6 +253,7 @@ impl<'a> Builder<'a> {
             _ => None,
         });
         let suspect = suspect.or(unusual).or(violation.nodes.first().copied());
+        let mut history = Vec::new();
         if self.explanation.needs_cause {
             history = data_history(trace, &findings, violation, ops, suspect, last);
         }
@@ -278,7 +275,8 @@ impl<'a> Builder<'a> {
             timeline.show(latest_cited.take(LEADING_HISTORY_ROWS));
         }
 
-        self.add_context(&mut timeline, &findings, cited, ops, last);
+        let named = operations::named_in(violation, ops);
+        self.add_context(&mut timeline, &findings, cited, &named, last);
         let room = HISTORY_ROWS.saturating_sub(timeline.rows.len());
         timeline.show(history.into_iter().skip(LEADING_HISTORY_ROWS).take(room));
 
@@ -429,8 +427,7 @@ impl<'a> Builder<'a> {
         last: &'a Event,
     ) {
         let trace = self.trace;
-        let last_ops = ops.iter().rev().take(CONTEXT_OPERATIONS);
-        let mut context: Vec<&Event> = last_ops.flat_map(|op| retries(trace, *op)).collect();
+        let mut context = Vec::from_iter(ops.iter().rev().flat_map(|op| retries(trace, *op)));
 
         // The sender of a message may be the node at fault, so show where each change came from.
         let input = inputs::message_behind(trace, last);

@@ -402,7 +402,7 @@ impl<'a> Stall<'a> {
         [first].into_iter().chain(second).cloned().collect()
     }
 
-    /// Returns the events that repeat in the window, each followed by the message that it answers.
+    /// Returns a row for each kind of event that repeats in the window.
     pub(super) fn repeats(&self) -> Vec<Fact> {
         // A node often sends the same message to all its peers.
         let mut groups = self.repeating_groups();
@@ -412,14 +412,7 @@ impl<'a> Stall<'a> {
                 seen.insert((node_of(events[0]), message.label(), message.reject))
             })
         });
-
-        let mut rows = Timeline::default();
-        for events in &groups {
-            let request = self.trace.causes(events[events.len() - 1]).take(3).skip(1);
-            rows.add(last_of(events));
-            rows.show(request.filter(|event| sent(event).is_some() && has_payload(event)));
-        }
-        rows.rows
+        groups.iter().filter_map(|events| last_of(events)).collect()
     }
 
     /// Returns `true` if `event` is worth showing when it repeats.

@@ -467,12 +467,9 @@ impl<'a> DataLoss<'a> {
 
     /// Returns the node's failed operations on relevant files, each with its path.
     fn failures(&self) -> impl DoubleEndedIterator<Item = (&'a str, &'a Event)> {
-        self.trace.at(self.node, 0..self.stop.seq).filter_map(|event| match &event.kind {
-            EventKind::Disk { path, error: Some(_), .. } if self.is_relevant(path) => {
-                Some((&**path, event))
-            }
-            _ => None,
-        })
+        let events = self.trace.at(self.node, 0..self.stop.seq);
+        let failures = events.filter_map(|event| Some((failed_operation(event)?.1, event)));
+        failures.filter(|(path, _)| self.is_relevant(path))
     }
 
     /// Returns a fact if the node has ignored a failed disk operation.
