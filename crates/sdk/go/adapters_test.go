@@ -69,12 +69,11 @@ func TestStaleReadsPassOnlyIfDeclared(t *testing.T) {
 	program := build(t, "./testdata/localreads")
 	flags := []string{"--set=node.snapshot-every=0", "--set=limits.duration=1s", "--no-verify"}
 
-	result := program.Run(t, "steady", 0, flags...)
+	result := program.Run(t, "steady", 0, append(flags, "--inject-bug=undeclared")...)
 	if !result.Failed || !strings.Contains(result.Output, "linearizable/") {
 		t.Errorf("the undeclared stale reads were not reported:\n%s", result.Output)
 	}
 
-	t.Setenv("STALE_READS", "1")
 	result = program.Run(t, "steady", 0, flags...)
 	if !result.Passed || !strings.Contains(result.Output, "stale-reads") {
 		t.Errorf("the declared stale reads were not excused:\n%s", result.Output)

@@ -1,13 +1,12 @@
 //go:build go1.26
 
-// Command localreads is an application that reads its local state on any node. The variable STALE_READS
-// makes it declare that.
+// Command localreads is an application that reads its local state on any node. It declares that,
+// unless its bug is injected.
 package main
 
 import (
 	"encoding/json"
 	"io"
-	"os"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -42,11 +41,20 @@ func execute(node *raft.Raft, f fsm, op squall.Op) (squall.Result, error) {
 	return squall.Done(), node.Apply(command, time.Second).Error()
 }
 
-func main() {
-	squall.Main(hashiraft.App[fsm]{
+func system(isDeclared bool) squall.System {
+	return hashiraft.App[fsm]{
 		Name:       "localreads",
 		NewFSM:     func(*squall.Node) fsm { return fsm{} },
 		Execute:    execute,
-		StaleReads: os.Getenv("STALE_READS") != "",
-	}.System())
+		StaleReads: isDeclared,
+	}.System()
+}
+
+func main() {
+	either := system(true)
+	either.Bugs = append(either.Bugs, squall.Bug{ID: "undeclared", About: "the stale reads are not declared"})
+	either.Start = func(node *squall.Node) (squall.Handler, error) {
+		return system(!node.HasBug("undeclared")).Start(node)
+	}
+	squall.Main(either)
 }
