@@ -456,6 +456,19 @@ fn writes_to_the_key_between_two_reads_are_listed_and_none_is_followed() {
 }
 
 #[test]
+fn only_the_latest_change_of_a_node_before_the_cited_events_is_shown() {
+    let mut trace = TraceBuilder::cluster(2);
+    let older = trace.role(1, Role::Leader, 1);
+    let transfer = trace.raft_event(1, RaftEvent::Transfer { to: 2 });
+    let elected = trace.role(2, Role::Leader, 2);
+    let read = trace.raft_event(1, RaftEvent::Read { request: 1, path: ReadPath::Lease, index: 0 });
+    trace.violation("lease", "deposed", &[elected, read], &[]);
+
+    let shown = steps(&trace.verified());
+    assert_eq!([older, transfer].map(|seq| shown.contains(&seq)), [false, true]);
+}
+
+#[test]
 fn partition_is_only_shown_for_a_node_that_it_cuts_off() {
     for isolated in [1, 3] {
         let mut trace = TraceBuilder::cluster(3);
