@@ -81,7 +81,9 @@ pub struct Checker {
     membership: MembershipTracker,
     /// The membership according to the operator's requests alone, without any Raft events.
     requested_membership: MembershipTracker,
-    is_server: bool,
+    has_operator: bool,
+    /// See [`SystemContract::is_black_box`].
+    is_black_box: bool,
     /// Each time that an operator forced a new set of voters.
     forced: Vec<ForcedMembership>,
     /// The sequence number of the power failure at the end of the run, after which clients read
@@ -116,7 +118,7 @@ pub struct Checker {
     sut: HaltCheck,
     resources: ResourceUsage,
     stale_reads: StaleReads,
-    formation: Option<Formation>,
+    formation: Formation,
     replicated: Replicated,
     refusals: Refusals,
     /// Each ID that a server has stated as its own, with the time and its node.
@@ -165,14 +167,24 @@ impl Checker {
         self.has_late_events = contract.variations.contains(&RaftVariation::LateEvents);
         self.is_volatile = contract.is_volatile;
         self.spec = Specification::new(contract);
-        self.formation = contract.is_supervised.then(Formation::default);
-        self.is_server = contract.is_opaque;
+        self.is_black_box = contract.is_black_box;
+        self.has_operator = contract.has_operator;
+        if self.has_operator {
+            self.formation = Formation::pending();
+        }
     }
 
-    /// Returns the readiness of the nodes, if they are servers with an operator.
+    /// Returns whether an operator forms the cluster, upgrades and replaces its nodes, and runs the
+    /// user's programs.
     #[must_use]
-    pub fn formation(&self) -> Option<&Formation> {
-        self.formation.as_ref()
+    pub fn has_operator(&self) -> bool {
+        self.has_operator
+    }
+
+    /// Returns the readiness of the nodes.
+    #[must_use]
+    pub fn formation(&self) -> &Formation {
+        &self.formation
     }
 
     /// Adds the facts about servers that a reader needs to the message of a violation.
@@ -227,12 +239,12 @@ impl Checker {
 
     /// Returns the committed membership of the cluster.
     ///
-    /// This decides when the cluster must make progress. A server's events don't affect it, so that
-    /// a server has the same obligations with and without them.
+    /// This decides when the cluster must make progress. The events of a black box don't affect it,
+    /// so that it has the same obligations with and without them.
     #[inline]
     #[must_use]
     pub fn membership(&self) -> Membership {
-        if self.is_server {
+        if self.is_black_box {
             self.requested_membership.membership()
         } else {
             self.membership.membership()
@@ -372,19 +384,21 @@ impl Checker {
         self.violation_log.annotate(event);
     }
 
-    /// Follows the formation of a cluster of servers, and their processes.
+    /// Follows the formation of the cluster, and the processes that the operator starts.
     #[inline(always)]
     fn observe_server(&mut self, event: &Event) {
-        if let Some(formation) = &mut self.formation {
-            formation.observe(event);
-            self.replicated.observe(event);
-            self.refusals.observe(event);
-            if matches!(event.kind, EventKind::Formed {}) && self.membership().voters.len() > 1 {
-                self.election_safety.reveal_leaders();
-            }
+        if !self.has_operator {
+            return;
         }
 
+        self.formation.observe(event);
+        self.replicated.observe(event);
+        self.refusals.observe(event);
+
         match event.kind {
+            EventKind::Formed {} if self.membership().voters.len() > 1 => {
+                self.election_safety.reveal_leaders();
+            }
             EventKind::Launch { node, .. } => self.recovered.remove(node),
             EventKind::Raft {
                 raft_event: RaftEvent::Conf { voters, outgoing, learners, .. },
@@ -393,7 +407,7 @@ impl Checker {
                 self.named_members =
                     self.named_members.union(voters).union(outgoing).union(learners);
             }
-            EventKind::Raft { node, raft_event: RaftEvent::Recovered { .. } } if self.is_server => {
+            EventKind::Raft { node, raft_event: RaftEvent::Recovered { .. } } => {
                 self.observe_server_recovery(event, node);
             }
             _ => {}
@@ -519,7 +533,7 @@ impl Checker {
     /// [`DiskContents`](squall_trace::DiskContents) at the end of the run.
     #[must_use]
     pub fn can_check_disks(&self) -> bool {
-        !self.is_server && self.violation_log.is_enabled(durability::Kind::AckedWriteLost)
+        !self.is_black_box && self.violation_log.is_enabled(durability::Kind::AckedWriteLost)
     }
 
     /// Returns the status of `node` as reconstructed from its Raft events.
@@ -586,12 +600,10 @@ impl Checker {
         }
 
         let mut found = std::mem::take(&mut self.violation_log).into_sorted();
-        if let Some(formation) = &self.formation {
-            for violation in &mut found {
-                formation.qualify(violation);
-                self.refusals.quote(violation, history);
-                self.add_server_context(violation);
-            }
+        for violation in &mut found {
+            self.formation.qualify(violation);
+            self.refusals.quote(violation, history);
+            self.add_server_context(violation);
         }
 
         if let Some(reason) = undecided {
@@ -653,7 +665,7 @@ impl Checker {
         self.requested_membership.force(voters, kept);
 
         // A server's recovery tool may rewrite the log and the term, and reports no events.
-        if self.is_server {
+        if self.is_black_box {
             voters.iter().for_each(|node| self.log_durability.damaged(node));
         }
 
@@ -680,7 +692,7 @@ impl Checker {
     /// Discards the volatile state of a node.
     fn start_process(&mut self, seq: u64, node: NodeId) {
         self.replicas[node].start(seq);
-        if self.is_server && self.log_durability.is_damaged(node) {
+        if self.is_black_box && self.log_durability.is_damaged(node) {
             self.term_monotonic.replace(node);
             self.vote_durability.replace(node);
         }
@@ -810,8 +822,9 @@ impl Checker {
             _ => {}
         }
 
+        // A black box may have recovered its state from the page cache, where it isn't durable yet.
         if let RaftEvent::Recovered { term: Some(term), vote, .. } = *event.raft_event
-            && !self.is_server
+            && !self.is_black_box
         {
             self.term_monotonic.trust_recovery(event, term);
             self.vote_durability.trust_recovery(event, term, vote);
@@ -840,8 +853,7 @@ impl Checker {
 
         // Without the node's own report, rely on the operator's requests. Those only apply once the
         // cluster has formed, because a server may found it alone.
-        let is_forming = self.formation.as_ref().is_some_and(|formation| !formation.is_formed());
-        is_forming || self.membership().voters.difference(alone).is_empty()
+        !self.formation.is_formed() || self.membership().voters.difference(alone).is_empty()
     }
 
     /// Checks the configurations that `event` shows to be committed, and updates the membership.

@@ -13,8 +13,10 @@ use std::collections::BTreeSet;
 use squall_system::{DiskError, DiskFault, HaltReason, Nanos, NodeId, NodeSet, ReadPath};
 use squall_trace::{CheckId, Circumstance, Event, EventKind, Subject, Violation};
 
-/// The readiness of the nodes of a run that has an operator.
-#[derive(Clone, Debug, Default)]
+/// The readiness of a cluster's nodes.
+///
+/// By default, the cluster has formed and every node is ready, as in a run without an operator.
+#[derive(Clone, Debug)]
 pub struct Formation {
     is_formed: bool,
     has_served: bool,
@@ -58,7 +60,28 @@ impl Episode {
     }
 }
 
+impl Default for Formation {
+    fn default() -> Self {
+        let all = NodeSet::first_n(NodeSet::MAX);
+        Formation { is_formed: true, ready: all, ever_ready: all, ..Formation::pending() }
+    }
+}
+
 impl Formation {
+    /// Returns the state of a cluster that an operator has yet to form.
+    pub(crate) fn pending() -> Self {
+        Formation {
+            is_formed: false,
+            has_served: false,
+            has_untried_leader: false,
+            ready: NodeSet::EMPTY,
+            ever_ready: NodeSet::EMPTY,
+            started: NodeSet::EMPTY,
+            restarted: NodeSet::EMPTY,
+            episodes: Vec::new(),
+        }
+    }
+
     pub(crate) fn observe(&mut self, event: &Event) {
         match &event.kind {
             EventKind::Formed {} => self.is_formed = true,
@@ -191,7 +214,7 @@ mod tests {
             (vec![&ready, &asked, &elected], false),
             (vec![&ready, &elected, &asked], true),
         ] {
-            let mut formation = Formation::default();
+            let mut formation = Formation::pending();
             for &kind in &kinds {
                 formation.observe(&Event {
                     seq: 0,
@@ -207,7 +230,7 @@ mod tests {
 
     #[test]
     fn circumstance_qualifies_only_the_violations_that_it_can_explain() {
-        let mut formation = Formation::default();
+        let mut formation = Formation::pending();
         formation.interrupt(1, 10);
         formation.end(Circumstance::FirstStart, 1, 20);
         formation.begin(Circumstance::Damage, 2, 30);

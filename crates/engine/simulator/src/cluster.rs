@@ -105,7 +105,7 @@ impl Cluster {
     /// Returns the node that a fault for the leader should hit. Among servers that don't log their
     /// roles, that is the one with the most [traffic].
     pub(crate) fn presumed_leader(&self, world: &World<'_>) -> Option<NodeId> {
-        if self.reports_roles() || !world.contract().is_opaque {
+        if self.reports_roles() || !world.contract().is_black_box {
             return self.leader();
         }
 
@@ -143,9 +143,10 @@ impl Cluster {
         // If this start forces a membership, keep the other nodes from forming a second cluster.
         if let Some(OptionValue::Int(bits)) = self[id].setup.get(ConfigOverrides::MEMBERS_KEY) {
             let voters = NodeSet::from_bits(bits);
-            match self.operator {
-                Some(_) => self.discard_other_servers(world, voters),
-                None => self.abandon_non_members(world, voters),
+            if world.checker().has_operator() {
+                self.discard_other_servers(world, voters);
+            } else {
+                self.abandon_non_members(world, voters);
             }
             let detail = format!("n{id} starts with the forced voters {voters}");
             world.excuse(Excuse::new(Exemption::ForcedMembership, [id], detail));

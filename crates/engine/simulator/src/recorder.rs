@@ -309,9 +309,7 @@ impl<'a> Recorder<'a> {
 
     /// Returns whether the judge considers `violation` a known failure, given the events so far.
     fn is_known(&self, mut violation: Violation) -> bool {
-        if let Some(formation) = self.checker.formation() {
-            formation.qualify(&mut violation);
-        }
+        self.checker.formation().qualify(&mut violation);
         self.judge.status(&violation).known_as().is_some()
     }
 }

@@ -161,11 +161,11 @@ impl<'a> World<'a> {
         recorder.misses = MissTracker::new(effective_plan);
         recorder.assertions = AssertionMonitor::new(plan);
 
-        // For a server, or a system without `Persisted` events, a detailed trace shows which disk
+        // For a black box, or a system without `Persisted` events, a detailed trace shows which disk
         // writes contain the clients' values.
         let session = DiagnosticsContext::current();
         if session.wants_message_contents()
-            && (contract.is_opaque || !contract.raft_events.contains(RaftEventKind::Persisted))
+            && (contract.is_black_box || !contract.raft_events.contains(RaftEventKind::Persisted))
         {
             recorder.written_values = Some(WrittenValues::default());
         }
@@ -202,20 +202,16 @@ impl<'a> World<'a> {
     }
 
     /// Records the assumptions that the checks may make, and starts the fault phase.
-    pub(crate) fn begin(&mut self, is_supervised: bool) {
+    pub(crate) fn begin(&mut self, has_operator: bool) {
         let scenario = self.scenario();
         let disk @ DiskOptions { write, sync, sector_bytes, survive, tear, .. } = scenario.disk;
         let contract = Box::new(SystemContract {
             cpu_bandwidth: scenario.cluster.cpu_bandwidth,
             disk_errors: disk != DiskOptions::fault_free(write, sync, sector_bytes, survive, tear),
-            is_supervised,
+            has_operator,
             ..SystemContract::new(&self.effective_plan.contract, &scenario.node)
         });
         self.record(Event::NO_CAUSE, EventKind::Contract { contract });
-
-        if self.tests_only_the_operator() {
-            self.recorder.checker.allow_zero_successful_ops();
-        }
 
         self.enter(Phase::Faults);
     }
@@ -225,26 +221,12 @@ impl<'a> World<'a> {
         &self.effective_plan.contract
     }
 
-    /// Returns whether an [operator](crate::operator) forms the cluster, and upgrades and replaces
-    /// its nodes.
-    pub(crate) fn is_supervised(&self) -> bool {
-        self.checker().formation().is_some()
-    }
-
-    /// Returns whether the run has no clients, so that it only tests crashes, readiness and the
-    /// operator's programs.
-    fn tests_only_the_operator(&self) -> bool {
-        self.is_supervised() && self.scenario().cluster.clients == 0
-    }
-
     /// Returns the nodes that faults must spare, because they have never been ready.
     pub(crate) fn protected_nodes(&self) -> NodeSet {
-        match self.checker().formation() {
-            Some(formation) if !self.scenario().allow.first_start => {
-                NodeSet::first_n(self.nodes()).difference(formation.ever_ready())
-            }
-            _ => NodeSet::EMPTY,
+        if self.scenario().allow.first_start {
+            return NodeSet::EMPTY;
         }
+        NodeSet::first_n(self.nodes()).difference(self.checker().formation().ever_ready())
     }
 
     /// Returns the delay before a rejected attempt is retried. If requests are expensive,
@@ -929,10 +911,8 @@ impl<'a> World<'a> {
         }
 
         // Add the context of the stall: the cluster's formation, and the first node's tier.
-        if let Some(formation) = self.checker().formation() {
-            formation.qualify(&mut violation);
-            self.checker().add_server_context(&mut violation);
-        }
+        self.checker().formation().qualify(&mut violation);
+        self.checker().add_server_context(&mut violation);
         if let Some(node) = violation.nodes.first()
             && let Some(tier) = self.scenario().cluster.tier_of(*node)
         {

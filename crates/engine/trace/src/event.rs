@@ -746,11 +746,11 @@ fields! {
         /// Whether `[disk]` sets stalls or a bandwidth. No check depends on it.
         disk_errors: bool = Flag,
         /// Whether an operator's machine forms the cluster, and decides when a node is ready.
-        is_supervised: bool = DeclaredFlag("operator"),
+        has_operator: bool = DeclaredFlag("operator"),
         /// Whether requests and runs take much real time.
         is_expensive: bool = DeclaredFlag("expensive"),
-        /// Whether the nodes reveal nothing about their messages and logs, apart from any Raft events.
-        is_opaque: bool = DeclaredFlag("opaque"),
+        /// Whether the nodes can only be observed from the outside. See [`Contract::is_black_box`].
+        is_black_box: bool = DeclaredFlag("opaque"),
         /// Whether the last two digits of a term are the ID of its candidate or leader.
         has_leader_in_term: bool = DeclaredFlag("leader-in-term"),
     }
@@ -774,7 +774,7 @@ impl SystemContract {
                 .effective_value(requested.election_timeout()),
             tick: requested.tick,
             is_expensive: contract.is_expensive,
-            is_opaque: contract.is_opaque,
+            is_black_box: contract.is_black_box,
             has_leader_in_term: contract.has_leader_in_term,
             ..SystemContract::default()
         }

@@ -47,9 +47,13 @@ pub struct Contract {
     /// Whether requests and runs take much real time. Clients then retry less often, and the shrinker
     /// tries fewer and shorter runs.
     pub is_expensive: bool,
-    /// Whether the nodes reveal nothing about their messages and logs. The simulator then infers the
-    /// leader and the progress of followers from packets and syncs, and reads from damaged replicas.
-    pub is_opaque: bool,
+    /// Whether the nodes can only be observed from the outside, as a server binary can.
+    ///
+    /// The simulator can't read such a node's messages, or ask it for its log and its progress. The
+    /// node may still report roles and Raft events, but an observer that was added to it can miss
+    /// things, such as the work of a recovery tool. So the cluster's progress is judged by what its
+    /// clients see, and its members are those that the simulator has requested.
+    pub is_black_box: bool,
     /// Whether nodes read their files through a page cache. Bit rot then only counts from the moment
     /// at which a restarted node reads the damaged bytes.
     pub has_page_cache: bool,
@@ -281,7 +285,7 @@ impl Contract {
         allows_demotion: true,
         needs_synchronized_clocks: false,
         is_expensive: false,
-        is_opaque: false,
+        is_black_box: false,
         has_page_cache: false,
         has_leader_in_term: false,
         capabilities: Capabilities::NONE,

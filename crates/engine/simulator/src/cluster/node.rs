@@ -664,9 +664,9 @@ impl SimNode {
 
     /// Records a Raft event that the node has reported, or halts the node if the event is invalid.
     fn record_raft_event(&mut self, world: &mut World<'_>, raft_event: RaftEvent) {
-        // A server's configuration may have members without a node, which its host has numbered.
+        // A black box may report members without a node, which its host has numbered.
         let mut bounds = world.bounds();
-        if matches!(raft_event, RaftEvent::Conf { .. }) && world.is_supervised() {
+        if matches!(raft_event, RaftEvent::Conf { .. }) && world.contract().is_black_box {
             bounds.nodes = squall_system::NodeSet::MAX;
         }
         if self.enforce(world, bounds.raft_event(&raft_event)).is_break() {

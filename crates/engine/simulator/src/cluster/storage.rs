@@ -138,8 +138,9 @@ impl Storage {
         let seq = world.record(cause, event);
         self.record_write_back(world, seq);
 
+        // Only its syncs show that a black box is replicating writes again.
         if let Some(write) = world.last_write
-            && world.contract().is_opaque
+            && world.contract().is_black_box
             && effect.is_sync()
         {
             self.troubles.record_sync(write);

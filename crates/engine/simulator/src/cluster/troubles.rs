@@ -89,12 +89,6 @@ impl Troubles {
         self.replication = Replication { since: now, ..Replication::default() };
     }
 
-    /// Returns whether the node has yet to go back to work after some trouble.
-    #[inline]
-    pub(super) fn is_unhandled(&self) -> bool {
-        self.unhandled_error_at.is_some() || self.unhandled_damage_at.is_some()
-    }
-
     /// Records that the node has acknowledged a write that it received at `accepted_at`.
     pub(super) fn record_acknowledged_write(&mut self, accepted_at: Nanos) {
         self.unhandled_error_at.take_if(|at| *at < accepted_at);

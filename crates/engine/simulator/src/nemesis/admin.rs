@@ -324,9 +324,10 @@ impl Injector<'_, '_> {
                 false
             }
             _ if membership.uncertain.contains(*node) => true,
-            // A learner has no vote to be uncertain about, and a server may allow only one.
+            // A learner has no vote to be uncertain about, but only a response shows that a black
+            // box has added it. Some servers allow only one.
             (ConfChange::AddLearner(_), _) => {
-                self.world.is_supervised()
+                self.world.contract().is_black_box
                     && !op.has_succeeded
                     && membership.learners.is_empty()
                     && !checker.has_forced_membership()

@@ -171,7 +171,7 @@ impl Injector<'_, '_> {
         self.cluster[id].wipe(unnoticed);
         self.cluster[id].record_disk_faults(self.world, number);
 
-        if self.world.is_supervised() && !unnoticed {
+        if self.world.checker().has_operator() && !unnoticed {
             self.plan_replacement(id);
         }
     }

@@ -129,10 +129,8 @@ impl Injector<'_, '_> {
             return false;
         }
 
-        // Spare a cluster of servers until it has formed, unless the scenario allows such faults.
-        if let Some(formation) = self.world.checker().formation()
-            && !formation.is_formed()
-            && !self.world.scenario().allow.first_start
+        // Spare the cluster until it has formed, unless the scenario allows such faults.
+        if !self.world.checker().formation().is_formed() && !self.world.scenario().allow.first_start
         {
             self.world.misses_mut().record(number, MissReason::FirstStart);
             return false;

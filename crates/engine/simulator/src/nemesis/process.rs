@@ -78,7 +78,7 @@ impl Inject for Restart {
         // and an operator can replace the program of a server that is down.
         let is_forced = self.setup.get(ConfigOverrides::MEMBERS_KEY).is_some();
         let changes_program =
-            self.setup.target_release().is_some() && injector.world.is_supervised();
+            self.setup.target_release().is_some() && injector.world.checker().has_operator();
         let is_reachable_offline = |id: NodeId| match injector.cluster[id].lifecycle {
             NodeLifecycle::Removed => is_forced,
             NodeLifecycle::Down => changes_program,
@@ -96,7 +96,7 @@ impl Inject for Restart {
         let cause = injector.fault_started(fault, detail);
 
         // These requests were meant for the old cluster, whose other servers will be wiped.
-        if is_forced && injector.world.is_supervised() {
+        if is_forced && injector.world.checker().has_operator() {
             injector.cancel_requests();
         }
         match self.setup.target_release() {

@@ -82,7 +82,7 @@ impl Injector<'_, '_> {
     }
 
     pub(super) fn is_ready(&self, id: NodeId) -> bool {
-        self.world.checker().formation().is_some_and(|formation| formation.ready().contains(id))
+        self.world.checker().formation().ready().contains(id)
     }
 
     /// Returns whether the healed cluster must accept the replacement of `id`. It may decline a

@@ -15,7 +15,7 @@ use crate::recorder::missed::MissReason;
 
 impl Inject for ThreadStall {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        if injector.cluster.operator.is_none() {
+        if !injector.world.checker().has_operator() {
             return Err(MissReason::Unsupported("only a server binary has threads"));
         }
 

@@ -187,9 +187,9 @@ impl<'a> EffectivePlan<'a> {
             self.replace_unsupported("limits.idle", RESOURCES).limits.idle = false;
         }
 
-        // A library's status shows a follower's progress, but a server has only its events.
+        // A node's status shows its progress, but a black box has only its events.
         let hides_progress =
-            self.contract.is_opaque && !self.contract.raft_events.contains_all(APPLY_EVENTS);
+            self.contract.is_black_box && !self.contract.raft_events.contains_all(APPLY_EVENTS);
         if original.limits.settle_under_load && hides_progress {
             let scenario = self.replace_unsupported("limits.settle-under-load", APPLY);
             scenario.limits.settle_under_load = false;

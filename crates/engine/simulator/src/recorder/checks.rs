@@ -66,11 +66,11 @@ pub fn check_events(
     for event in events {
         if let Some(found) = event.kind.violation() {
             // Only the running simulation can tell that a deadline has passed, such as the one to
-            // agree on the members. A server also has deadlines for its digests to agree and for a spin to end.
-            let is_server = checker.formation().is_some();
+            // agree on the members. An operator also waits for the digests to agree and for a spin
+            // to end.
             let has_deadline = found.category() == Some(CheckCategory::Liveness)
                 || found.is_from(CheckId::MemberAgreement)
-                || is_server
+                || checker.has_operator()
                     && matches!(found.check_id(), Some(CheckId::Convergence | CheckId::Sut));
             if !has_deadline {
                 continue;

@@ -95,7 +95,6 @@ fn list_steps(world: &World<'_>) -> Vec<(Phase, Step)> {
 
     let scenario = world.scenario();
     let has_clients = scenario.cluster.clients > 0;
-    let is_server = world.is_supervised();
     let is_durable = world.effective_plan.allows_restarts() && scenario.limits.final_power_failure;
     let writes_values = final_write_read(&scenario.workload, 1).kind() == OpKind::Get
         && WRITES.iter().any(|kind| has_kind(&scenario.workload, *kind));
@@ -115,14 +114,11 @@ fn list_steps(world: &World<'_>) -> Vec<(Phase, Step)> {
         steps.push((FinalReads, Step::Idle));
     }
 
-    // A library must converge in each step of this phase. A server needs extra steps to show that.
     if scenario.limits.join != JoinAs::Never {
         steps.push((FinalWrites, Step::FillLog));
         steps.push((FinalWrites, Step::Join));
-        if is_server {
-            steps.push((FinalWrites, Step::CatchUp));
-            steps.push((FinalWrites, Step::CompareReplicas));
-        }
+        steps.push((FinalWrites, Step::CatchUp));
+        steps.push((FinalWrites, Step::CompareReplicas));
         steps.push((FinalWrites, Step::AssessJoin));
     }
 
@@ -134,11 +130,9 @@ fn list_steps(world: &World<'_>) -> Vec<(Phase, Step)> {
         }
     }
     steps.push((FinalWrites, Step::WriteNewKeys));
-    if is_server {
-        steps.push((FinalWrites, Step::AwaitWorkload));
-        steps.push((FinalWrites, Step::CatchUp));
-        steps.push((FinalWrites, Step::CompareReplicas));
-    }
+    steps.push((FinalWrites, Step::AwaitWorkload));
+    steps.push((FinalWrites, Step::CatchUp));
+    steps.push((FinalWrites, Step::CompareReplicas));
     steps.push((FinalWrites, Step::CompareMembers));
     steps.push((FinalWrites, Step::RecordHealth));
 
@@ -147,15 +141,15 @@ fn list_steps(world: &World<'_>) -> Vec<(Phase, Step)> {
     if is_durable && has_clients {
         steps.push((DurabilityCheck, Step::ReadAtReplicas));
     }
-    if is_server {
-        steps.push((DurabilityCheck, Step::CompareReplicas));
-    }
+    steps.push((DurabilityCheck, Step::CompareReplicas));
     steps.push((DurabilityCheck, Step::CompareMembers));
-    if is_server {
-        steps.push((DurabilityCheck, Step::RunCheck));
-    }
+    steps.push((DurabilityCheck, Step::RunCheck));
     if is_durable {
         steps.push((DurabilityCheck, Step::ReadDisks));
+    }
+
+    if !world.checker().has_operator() {
+        steps.retain(|(_, step)| !step.needs_operator());
     }
     steps
 }
@@ -172,8 +166,9 @@ fn client_instructions(world: &World<'_>, phase: Phase) -> Instructions {
         Pause::Backoff
     };
 
-    // A library's nodes have converged before the final reads, but not after the power failure.
-    let may_lag = world.is_supervised() || is_recovering;
+    // The nodes' status shows that they have converged before the final reads, unless they are black
+    // boxes. Nothing shows it after the power failure.
+    let may_lag = world.contract().is_black_box || is_recovering;
 
     Instructions {
         pause,
@@ -278,7 +273,7 @@ impl Simulator<'_> {
             HealthOutcome::Violated
         } else if self.clients.is_empty() {
             HealthOutcome::NoClients
-        } else if !self.world.is_supervised() && self.lacks_write_to_commit() {
+        } else if self.lacks_write_to_commit() {
             HealthOutcome::NoWrites
         } else {
             HealthOutcome::Met
@@ -421,7 +416,8 @@ impl Simulator<'_> {
     /// it long after the faults have healed.
     pub(super) fn excuse_damaged_nodes(&mut self) {
         // The operator has switched these servers off, and reports it if they are not replaced.
-        let retired = self.cluster.ids(|node| node.is_destroyed && self.world.is_supervised());
+        let retired =
+            self.cluster.ids(|node| node.is_destroyed && self.world.checker().has_operator());
         let damaged = self.cluster.ids(SimNode::may_have_lost_data).intersection(self.members());
         let mut damaged = damaged.difference(retired);
         for excuse in self.world.excuses() {
@@ -438,6 +434,11 @@ impl Simulator<'_> {
 }
 
 impl Step {
+    /// Returns whether the step is a [`Job`] for the operator.
+    fn needs_operator(self) -> bool {
+        matches!(self, Step::AwaitWorkload | Step::CompareReplicas | Step::RunCheck)
+    }
+
     /// Returns the step's name in the status of a slow run.
     fn name(self) -> String {
         let name = match self {
@@ -572,6 +573,9 @@ fn is_under_load(run: &Simulator<'_>) -> bool {
 /// Fixes the index that the voters must apply. Clients can't see a stuck follower if it forwards their
 /// requests, but its events reveal it.
 fn begin_catch_up(run: &mut Simulator<'_>) -> Progress {
+    if !run.world.contract().is_black_box {
+        return Progress::Skipped("every step waits until the nodes' status has converged");
+    }
     if !run.has_apply_events() {
         return Progress::Skipped("the server doesn't report what it applies");
     }
@@ -613,7 +617,8 @@ fn compare_members(run: &mut Simulator<'_>) -> Option<Box<Violation>> {
 }
 
 fn is_server_stopping(run: &Simulator<'_>) -> bool {
-    run.world.is_supervised() && run.cluster.iter().any(|node| node.crashes.stopping().is_some())
+    run.world.checker().has_operator()
+        && run.cluster.iter().any(|node| node.crashes.stopping().is_some())
 }
 
 /// Returns the violation to report if the cluster stays as it is, or `None` if it has done all that
@@ -622,8 +627,8 @@ fn unfinished_work(run: &mut Simulator<'_>) -> Option<Violation> {
     let operation = run.clients.iter().find_map(Client::unfinished_operation);
     let operation = run.continue_tour().or(operation);
 
-    // Servers can only be observed from the outside, by the operator and the clients.
-    if run.world.is_supervised() {
+    // A black box has no status to wait for, so the operator and the clients judge its progress.
+    if run.world.contract().is_black_box {
         if is_under_load(run) && run.ending.target_index.is_none() {
             run.ending.target_index = highest_applied_index(run);
         } else if run.ending.current == Some(Step::Settle) && run.has_apply_events() {
@@ -634,7 +639,7 @@ fn unfinished_work(run: &mut Simulator<'_>) -> Option<Violation> {
         return unfinished.or_else(|| run.injector().unfinished_change());
     }
 
-    // A library reports its status, so it must also converge after the faults and after each write.
+    // Any other node reports its status, so it must also converge after the faults and after each write.
     let healed = run.world.phases.healed;
     match run.world.phases.phase() {
         Phase::Settle => unsettled(run).or(operation),

@@ -61,7 +61,7 @@ struct FormationAttempt {
 impl Simulator<'_> {
     /// Starts the operator and the nodes of the tiers, if the run has an operator.
     pub(super) fn start_operator(&mut self) {
-        if self.cluster.operator.is_some() {
+        if self.world.checker().has_operator() {
             self.world.schedule(0, ScheduledEvent::Operator);
             self.start_tiers();
             self.update_availability();
@@ -122,7 +122,7 @@ impl Simulator<'_> {
     /// first success triggers would otherwise count as an interrupted first start.
     pub(super) fn notice_formation(&mut self) {
         let formation = self.world.checker().formation();
-        if formation.is_some_and(|formation| formation.has_served() && !formation.is_formed()) {
+        if formation.has_served() && !formation.is_formed() {
             self.run_operator();
         }
     }
@@ -215,7 +215,7 @@ impl Simulator<'_> {
     /// Records that the cluster has formed, and starts the user's workload, if that is due.
     fn check_formation(&mut self) {
         let initial = self.initial_nodes();
-        let Some(formation) = self.world.checker().formation() else { return };
+        let formation = self.world.checker().formation();
         let Some(operator) = &mut self.cluster.operator else { return };
 
         let is_complete = operator.is_initialized()
@@ -228,7 +228,7 @@ impl Simulator<'_> {
     }
 
     fn ready_nodes(&self) -> NodeSet {
-        self.world.checker().formation().map_or(NodeSet::EMPTY, |formation| formation.ready())
+        self.world.checker().formation().ready()
     }
 
     /// Returns the nodes that a cluster of servers needs to form.
@@ -236,9 +236,9 @@ impl Simulator<'_> {
         initial_voters(self.world.plan).union(self.world.tier_nodes())
     }
 
-    /// Returns whether this is a cluster of servers that has yet to form.
+    /// Returns whether the cluster has yet to form.
     pub(super) fn is_forming(&self) -> bool {
-        self.world.checker().formation().is_some_and(|formation| !formation.is_formed())
+        !self.world.checker().formation().is_formed()
     }
 
     /// Notes since when the cluster has been able to form, and whether the clients are waiting for that.
@@ -288,12 +288,15 @@ impl Simulator<'_> {
     /// cluster that has formed, a node counts once it has been ready.
     pub(super) fn unestablished_nodes(&self) -> NodeSet {
         let all = NodeSet::first_n(self.cluster.len());
-        match self.world.checker().formation() {
-            _ if self.world.phases.phase() > Phase::Probe => NodeSet::EMPTY,
-            None => NodeSet::EMPTY,
-            Some(formation) if formation.is_formed() => all.difference(formation.ever_ready()),
-            Some(_) if self.is_formation_overdue() => all.difference(self.initial_nodes()),
-            Some(_) => all,
+        let formation = self.world.checker().formation();
+        if self.world.phases.phase() > Phase::Probe {
+            NodeSet::EMPTY
+        } else if formation.is_formed() {
+            all.difference(formation.ever_ready())
+        } else if self.is_formation_overdue() {
+            all.difference(self.initial_nodes())
+        } else {
+            all
         }
     }
 
@@ -345,8 +348,6 @@ impl Simulator<'_> {
 
     /// Returns a violation unless every member is ready and the operator has finished its jobs.
     pub(super) fn unmet_operator_goal(&self) -> Option<Violation> {
-        self.cluster.operator.as_ref()?;
-
         let unready = self.required_members().difference(self.ready_nodes());
         if let Some(node) = unready.iter().next() {
             let violation = self.world.checker().not_ready(node);
@@ -390,7 +391,8 @@ impl Simulator<'_> {
             self.operating.compared = nodes;
         }
 
-        let operator = self.cluster.operator.as_mut().expect("only servers have jobs");
+        let operator =
+            self.cluster.operator.as_mut().expect("a run without an operator has no jobs");
         if operator.assign(job) { Progress::UnderWay } else { Progress::Skipped(reason) }
     }
 }

@@ -216,7 +216,7 @@ impl Simulator<'_> {
     }
 
     /// Returns whether only a tour can show that each of several replicas works.
-    fn has_opaque_replicas(&self) -> bool {
+    fn has_replicas_of_unknown_progress(&self) -> bool {
         let replicas = self.replicas();
         replicas.len() > 1
             && replicas.iter().any(|node| self.cluster.status(node).applied.is_none())
@@ -227,7 +227,7 @@ impl Simulator<'_> {
         if self.tours.is_leader_only {
             return Progress::Skipped("only the leader serves reads");
         }
-        if !self.has_opaque_replicas() {
+        if !self.has_replicas_of_unknown_progress() {
             return Progress::Skipped("no replica needs a check of its own");
         }
 
@@ -241,7 +241,7 @@ impl Simulator<'_> {
             Some(kinds) if !kinds.contains(&kind) => {
                 return Progress::Skipped("not every node serves it");
             }
-            None if !self.has_opaque_replicas() => {
+            None if !self.has_replicas_of_unknown_progress() => {
                 return Progress::Skipped("no replica needs a check of its own");
             }
             _ => {}
@@ -297,9 +297,10 @@ impl Simulator<'_> {
     }
 
     fn start_round(&mut self) {
-        // A server with damaged files need not respond, but must not return wrong data.
+        // A node with damaged files need not respond, but must not return wrong data. Only a read
+        // shows which data a black box has.
         let damaged = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data());
-        let damaged = if self.world.contract().is_opaque { damaged } else { NodeSet::EMPTY };
+        let damaged = if self.world.contract().is_black_box { damaged } else { NodeSet::EMPTY };
         let damaged = damaged.intersection(self.members()).intersection(self.world.serving);
         let replicas = self.replicas();
 

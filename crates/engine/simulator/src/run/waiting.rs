@@ -345,7 +345,9 @@ impl Simulator<'_> {
 
     /// Describes the conditions of a stall, and any disk errors that have preceded it.
     fn describe_wait(&self, waited: Nanos, healthy: NodeSet) -> String {
-        let deadline = if self.world.is_supervised() { "`settle`" } else { "`limits.settle`" };
+        // A system with an operator has a description, which sets the deadline.
+        let deadline =
+            if self.world.checker().has_operator() { "`settle`" } else { "`limits.settle`" };
         let waited = format_time(waited);
         let mut text =
             format!(", after {waited} (the {deadline} deadline) of ideal conditions for {healthy}");

@@ -38,9 +38,9 @@ pub(super) fn simplify(search: &mut Search<'_>) {
     let buggify = Scenario::default().cluster.buggify;
     search.attempt_change(|scenario| scenario.cluster.buggify = buggify);
 
-    // Fixed latencies make the trace of a library easier to follow. For a server, they would only be
-    // three more keys.
-    if search.contract.is_opaque {
+    // Fixed latencies make the messages in a trace easier to follow. Those of a black box can't be
+    // read, so they would only be three more keys.
+    if search.contract.is_black_box {
         return;
     }
 

@@ -127,8 +127,10 @@ impl World<'_> {
     /// Returns the reason for an inconclusive verdict if the run has exercised no check, although it
     /// was meant to.
     fn assess_coverage(&self, exercised: ExercisedChecks) -> Option<String> {
-        let may_test_nothing =
-            self.scenario().may_exercise_nothing() || self.tests_only_the_operator();
+        // Even without clients, an operator tests that the nodes become ready.
+        let tests_only_readiness =
+            self.checker().has_operator() && self.scenario().cluster.clients == 0;
+        let may_test_nothing = self.scenario().may_exercise_nothing() || tests_only_readiness;
         if may_test_nothing || !exercised.is_nothing_exercised() {
             return None;
         }

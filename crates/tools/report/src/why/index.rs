@@ -108,7 +108,7 @@ impl<'a> Trace<'a> {
     /// Returns `true` if the nodes are server binaries.
     pub(super) fn has_servers(self) -> bool {
         matches!(self.0.first().map(|event| &event.kind),
-            Some(EventKind::Contract { contract }) if contract.is_supervised)
+            Some(EventKind::Contract { contract }) if contract.has_operator)
     }
 
     /// Returns `true` if the system reports when its state has become durable.

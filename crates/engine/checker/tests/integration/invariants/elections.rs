@@ -134,7 +134,7 @@ fn founder_is_only_forgotten_until_it_has_followers() {
     let two_leaders = "election-safety/two-leaders-one-term";
     let founded = || {
         let mut run = Run::declaring(RaftEventKinds::NONE);
-        let contract = SystemContract { is_supervised: true, ..SystemContract::default() };
+        let contract = SystemContract { has_operator: true, ..SystemContract::default() };
         run.event(EventKind::Contract { contract: Box::new(contract) }).lead(1, 2);
         run
     };

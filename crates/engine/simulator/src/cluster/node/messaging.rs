@@ -35,8 +35,7 @@ impl SimNode {
 
     pub(super) fn reply(&mut self, world: &mut World<'_>, request: RequestId, reply: Reply) {
         self.durability.record_output();
-        if (world.contract().is_opaque || self.storage.troubles.is_unhandled())
-            && matches!(reply, Reply::Ok { .. })
+        if matches!(reply, Reply::Ok { .. })
             && let Some(write) =
                 self.unanswered.iter().find(|open| open.id == request && open.is_write)
         {
@@ -60,7 +59,7 @@ impl SimNode {
         self.durability.record_output();
 
         if let Err(error) = world.bounds().node("its message", to) {
-            if to == OPERATOR && world.is_supervised() {
+            if to == OPERATOR && world.checker().has_operator() {
                 return world.send_operator_message(self.id, to, message);
             }
 
@@ -78,7 +77,7 @@ impl SimNode {
         };
 
         self.charge_cpu(world, summary.bytes.into());
-        if world.contract().is_opaque && to != OPERATOR {
+        if world.contract().is_black_box && to != OPERATOR {
             self.traffic.record_packet(to, world.now(), world.effective_plan.election_timeout());
         }
         if let Some(loss) = world.send((self.id, to), message, summary, report, self.cause) {

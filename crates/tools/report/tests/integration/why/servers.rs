@@ -15,7 +15,7 @@ const OTHER: OpId = OpId { client: 2, number: 1 };
 
 pub(crate) fn servers(count: u64) -> TraceBuilder {
     let mut trace = TraceBuilder::default();
-    let contract = Box::new(SystemContract { is_supervised: true, ..SystemContract::default() });
+    let contract = Box::new(SystemContract { has_operator: true, ..SystemContract::default() });
     trace.add(EventKind::Contract { contract });
     for node in 1..=count {
         trace.start(node, 0);
