@@ -28,6 +28,7 @@ mod random_scenarios;
 mod replica;
 mod reported;
 mod resources;
+mod routes;
 mod runs;
 mod scripted;
 mod settings;

@@ -535,8 +535,8 @@ impl Step {
         let now = run.world.now();
         match self {
             Step::SettleUnderLoad => run.clients.iter_mut().for_each(Client::stop_writing),
-            // A server may keep serving while it stops, and only then fail.
-            Step::Settle if is_server_stopping(run) => return Progress::UnderWay,
+            // A node may keep serving while it stops, and only then fail.
+            Step::Settle if is_any_node_stopping(run) => return Progress::UnderWay,
             Step::Settle => run.world.phases.has_settled = true,
             Step::RepeatChanges => run.injector().assess_changes(),
             Step::Idle if Some(now) < run.world.phases.idle_until => return Progress::UnderWay,
@@ -616,9 +616,8 @@ fn compare_members(run: &mut Simulator<'_>) -> Option<Box<Violation>> {
     }
 }
 
-fn is_server_stopping(run: &Simulator<'_>) -> bool {
-    run.world.checker().has_operator()
-        && run.cluster.iter().any(|node| node.crashes.stopping().is_some())
+fn is_any_node_stopping(run: &Simulator<'_>) -> bool {
+    run.cluster.iter().any(|node| node.crashes.stopping().is_some())
 }
 
 /// Returns the violation to report if the cluster stays as it is, or `None` if it has done all that
