@@ -6,7 +6,7 @@ use squall_system::{
     BootContext, Contract, Effects, Halt, HaltReason, Input, Nanos, NodeId, ReadPath, Reply,
     Request, Response, RestartContract, System, Timer,
 };
-use squall_trace::{Event, Verdict};
+use squall_trace::{Event, EventKind, Verdict};
 
 const TICK: Timer = Timer("tick");
 const EXIT: Timer = Timer("exit");
@@ -81,4 +81,18 @@ fn run_waits_for_the_result_of_a_graceful_stop() {
 
     let stopped = run(HaltReason::Stopped, stop, 1, &mut |_| {}).verdict;
     assert!(stopped.violations().is_empty(), "{stopped:?}");
+}
+
+#[test]
+fn fault_for_the_leader_hits_the_busiest_node_if_none_reports_its_role() {
+    let crash = "crash = { at = '100ms', for = '10ms', target = 'leader' }";
+    for seed in 1..=10 {
+        let mut crashed = Vec::new();
+        run(HaltReason::Stopped, crash, seed, &mut |event| {
+            if let EventKind::Crash { node, .. } = event.kind {
+                crashed.push(node);
+            }
+        });
+        assert_eq!(crashed, [LEADER], "seed {seed}");
+    }
 }

@@ -102,10 +102,10 @@ impl Cluster {
         self.leader_of(NodeSet::first_n(self.len()))
     }
 
-    /// Returns the node that a fault for the leader should hit. Among servers that don't log their
+    /// Returns the node that a fault for the leader should hit. Among nodes that don't report their
     /// roles, that is the one with the most [traffic].
     pub(crate) fn presumed_leader(&self, world: &World<'_>) -> Option<NodeId> {
-        if self.reports_roles() || !world.contract().is_black_box {
+        if self.reports_roles() {
             return self.leader();
         }
 

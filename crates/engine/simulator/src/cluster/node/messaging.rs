@@ -77,7 +77,7 @@ impl SimNode {
         };
 
         self.charge_cpu(world, summary.bytes.into());
-        if world.contract().is_black_box && to != OPERATOR {
+        if !self.role.was_ever_reported() {
             self.traffic.record_packet(to, world.now(), world.effective_plan.election_timeout());
         }
         if let Some(loss) = world.send((self.id, to), message, summary, report, self.cause) {
