@@ -116,6 +116,15 @@ fn workload_without_writes_gets_no_load() {
     let report = settle(None, &format!("{UNDER_LOAD}\nworkload.mix = {{ get = 1 }}"));
     assert_eq!(report.verdict.signature(), None);
     assert!(report.history.operations.iter().all(|operation| operation.op.is_read()));
+
+    let skipped: Vec<_> = report.unsupported.keys().map(|key| (&*key.item, key.reason)).collect();
+    assert!(skipped.contains(&("limits.settle-under-load", "no client writes")), "{skipped:?}");
+}
+
+#[test]
+fn load_is_not_listed_as_skipped_if_a_client_writes() {
+    let report = settle(Some(20), UNDER_LOAD);
+    assert!(report.unsupported.keys().all(|key| key.item != "limits.settle-under-load"));
 }
 
 /// Withholds from n4 the snapshots of the first 60 entries, as if it could not use them.

@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use squall_environment::{KeyedRng, RngStream, StreamKey};
-use squall_scenario::{KeyDistribution, Pacing, Workload};
+use squall_scenario::{KeyDistribution, Pacing, Scenario, Workload};
 use squall_system::model::READ_CALL;
 use squall_system::{
     ClientId, Digest, Key, Model, Nanos, Op, OpKind, Output, Value, ValueAlphabet, ValueChange,
@@ -349,6 +349,13 @@ pub(crate) fn has_kind(workload: &Workload, kind: OpKind) -> bool {
         [] => workload.mix.weight(kind) > 0,
         script => script.iter().any(|scripted| scripted.op.kind() == kind),
     }
+}
+
+/// Returns whether `scenario` has a client, and its workload has any kind of write.
+pub(crate) fn can_write(scenario: &Scenario) -> bool {
+    let is_sent = |kind: OpKind| has_kind(&scenario.workload, kind);
+    scenario.cluster.clients > 0
+        && OpKind::ALL.into_iter().any(|kind| kind != OpKind::Get && is_sent(kind))
 }
 
 /// Returns an operation that reads back the end-of-run write of `client`.

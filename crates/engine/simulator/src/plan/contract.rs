@@ -24,6 +24,8 @@ use squall_system::{
 };
 use squall_trace::FaultId;
 
+use crate::workload::can_write;
+
 // Reasons for skipping a fault or setting. Each is a clause about the system that can follow
 // "because".
 const UNSUPPORTED_SETTING: &str = "the system does not support these settings";
@@ -46,6 +48,7 @@ const METHOD: &str = "it does not report calls of this storage method";
 const RESOURCES: &str = "it does not ask for the `resources` check";
 const TRANSFER: &str = "it does not support leadership transfer";
 const APPLY: &str = "it does not report the Raft events `apply` and `snapshot_installed`";
+const NO_WRITES: &str = "no client writes";
 
 /// The kinds of Raft event that together show how much of the log a node has applied.
 pub(crate) const APPLY_EVENTS: RaftEventKinds =
@@ -190,8 +193,17 @@ impl<'a> EffectivePlan<'a> {
         // A node's status shows its progress, but a black box has only its events.
         let hides_progress =
             self.contract.is_black_box && !self.contract.raft_events.contains_all(APPLY_EVENTS);
-        if original.limits.settle_under_load && hides_progress {
-            let scenario = self.replace_unsupported("limits.settle-under-load", APPLY);
+        let obstacle = if hides_progress {
+            Some(APPLY)
+        } else if !can_write(&self.plan.scenario) {
+            Some(NO_WRITES)
+        } else {
+            None
+        };
+        if original.limits.settle_under_load
+            && let Some(reason) = obstacle
+        {
+            let scenario = self.replace_unsupported("limits.settle-under-load", reason);
             scenario.limits.settle_under_load = false;
         }
 

@@ -26,7 +26,7 @@ use crate::cluster::{NodeLifecycle, SimNode};
 use crate::ideal;
 use crate::operator::{Job, Progress};
 use crate::plan::contract::APPLY_EVENTS;
-use crate::workload::{final_reads, final_write_read, has_kind};
+use crate::workload::{can_write, final_reads, final_write_read, has_kind};
 use crate::world::phase::Phase;
 use crate::world::{BACKOFF, World};
 
@@ -284,15 +284,8 @@ impl Simulator<'_> {
     /// Returns whether a library's leader may need a write to commit its inherited entries, although
     /// no client will ever send one. Those entries may then stay uncommitted.
     pub(super) fn lacks_write_to_commit(&self) -> bool {
-        !self.can_write()
+        !can_write(self.world.scenario())
             && goals::may_need_write(&self.cluster, self.world.phases.healed, self.world.checker())
-    }
-
-    /// Returns whether there is a client, and the workload has any kind of write.
-    pub(super) fn can_write(&self) -> bool {
-        let workload = &self.world.scenario().workload;
-        !self.clients.is_empty()
-            && OpKind::ALL.iter().any(|&kind| kind != OpKind::Get && has_kind(workload, kind))
     }
 
     /// Returns whether the nodes' Raft events show how much of the log each has applied.
@@ -556,10 +549,6 @@ impl Step {
 
 /// Makes one client keep writing, several times in each interval between heartbeats.
 fn begin_load(run: &mut Simulator<'_>) -> Progress {
-    if !run.can_write() {
-        return Progress::Skipped("no client writes");
-    }
-
     let pause = run.longest_election_timeout().div_ceil(WRITES_PER_TIMEOUT);
     run.clients[0].keep_writing(&mut run.world, pause);
     Progress::UnderWay

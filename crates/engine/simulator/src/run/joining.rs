@@ -14,6 +14,7 @@ use squall_trace::{HealthOutcome, Obligation};
 use super::Simulator;
 use crate::cluster::NodeLifecycle;
 use crate::operator::Progress;
+use crate::workload::can_write;
 
 /// The number of writes between two looks at the leader's log.
 const WRITES_PER_ROUND: u32 = 10;
@@ -53,7 +54,9 @@ impl Simulator<'_> {
         let (outcome, reason) = match spare {
             None => (HealthOutcome::NoSpare, "no spare is left"),
             Some(_) if self.clients.is_empty() => (HealthOutcome::NoClients, "no client writes"),
-            Some(_) if !self.can_write() => (HealthOutcome::NoWrites, "no client writes"),
+            Some(_) if !can_write(self.world.scenario()) => {
+                (HealthOutcome::NoWrites, "no client writes")
+            }
             Some(spare)
                 if self.world.phases.healed.contains(spare)
                     && self.injector().must_accept_new_member() =>
