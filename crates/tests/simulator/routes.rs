@@ -6,7 +6,7 @@ use squall_system::{
     BootContext, Contract, Effects, Halt, HaltReason, Input, Nanos, NodeId, ReadPath, Reply,
     Request, Response, RestartContract, System, Timer,
 };
-use squall_trace::{Event, EventKind, Verdict};
+use squall_trace::{Event, EventKind, Phase};
 
 const TICK: Timer = Timer("tick");
 const EXIT: Timer = Timer("exit");
@@ -94,5 +94,25 @@ fn fault_for_the_leader_hits_the_busiest_node_if_none_reports_its_role() {
             }
         });
         assert_eq!(crashed, [LEADER], "seed {seed}");
+    }
+}
+
+#[test]
+fn final_reads_reach_a_damaged_replica_that_reports_no_progress() {
+    let wipe = "disk = { at = '100ms', for = '10ms', node = 'n3', what = 'wipe', unnoticed = true }
+                [allow]
+                data-loss = 1";
+    for seed in 1..=10 {
+        let mut is_reading = false;
+        let mut was_read = false;
+        let report = run(HaltReason::Stopped, wipe, seed, &mut |event| match event.kind {
+            EventKind::Phase { name } => is_reading = name == Phase::FinalReads,
+            EventKind::Attempt { to: 3, .. } => was_read |= is_reading,
+            _ => {}
+        });
+
+        assert_eq!(report.effective_faults, 1);
+        assert!(report.verdict.violations().is_empty(), "{:?}", report.verdict);
+        assert!(was_read, "seed {seed}");
     }
 }

@@ -297,10 +297,8 @@ impl Simulator<'_> {
     }
 
     fn start_round(&mut self) {
-        // A node with damaged files need not respond, but must not return wrong data. Only a read
-        // shows which data a black box has.
+        // A node with damaged files need not respond, but must not return wrong data.
         let damaged = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data());
-        let damaged = if self.world.contract().is_black_box { damaged } else { NodeSet::EMPTY };
         let damaged = damaged.intersection(self.members()).intersection(self.world.serving);
         let replicas = self.replicas();
 
