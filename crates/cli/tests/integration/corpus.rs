@@ -238,12 +238,8 @@ fn replace_line(tmp: &TestDir, path: &str, prefix: &str, new: &str) {
 /// Tests both ways of turning a failure into a regression test: adding a case before the bug is
 /// fixed, and converting a known-bug case afterwards. The case comes from shrinking
 /// `failure.jsonl`, the trace of a run with an injected bug.
-fn check_regression_workflow(tmp: &TestDir, max_events: &str) {
-    expect(
-        tmp,
-        0,
-        &format!("shrink failure.jsonl -q -o small.case.toml --max-events {max_events}"),
-    );
+fn check_regression_workflow(tmp: &TestDir, limit: &str) {
+    expect(tmp, 0, &format!("shrink failure.jsonl -q -o small.case.toml {limit}"));
     let early = add(tmp, "small.case.toml --expect pass --dir early");
     expect(tmp, 100, "corpus verify --dir early");
     replace_line(tmp, &early, "inject-bug", "");
@@ -271,7 +267,7 @@ fn case_without_operations_passes_once_the_bug_is_fixed() {
     tmp.write("s.toml", scenario);
     expect(&tmp, 100, "run s.toml --seed 0 --trace failure.jsonl");
     add(&tmp, "failure.jsonl --dir unshrunk");
-    check_regression_workflow(&tmp, "60s");
+    check_regression_workflow(&tmp, "--budget 60s");
 }
 
 #[test]
@@ -297,7 +293,7 @@ fn shrunk_stall_passes_once_the_bug_is_fixed() {
     let run = "run membership-storm --seed 0 --inject-bug removed-node-stops-early";
     let failure = expect(&tmp, 100, &format!("{run} --no-verify --trace failure.jsonl"));
     assert!(failure.stdout.contains("liveness/"), "{failure:?}");
-    check_regression_workflow(&tmp, "100k");
+    check_regression_workflow(&tmp, "--max-events 100k");
 }
 
 #[test]
@@ -316,7 +312,7 @@ fn nightly_regression_workflow_works_for_every_injected_bug() {
                         == 100
             });
             assert!(found, "{} was not detected", bug.id);
-            check_regression_workflow(&tmp, "2s");
+            check_regression_workflow(&tmp, "--budget 2s");
         });
         workflow.is_err()
     };

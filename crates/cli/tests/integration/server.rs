@@ -596,18 +596,20 @@ fn violation_in_the_trial_fails_a_default_sweep_with_a_trace() {
 
 #[test]
 fn setup_error_in_a_later_run_does_not_hide_earlier_findings() {
-    // The fixture takes this request for a read, and responds with 404.
+    // The trial adds no node, so it never runs this script.
     let keys = "check.command = ['false']
+        join = ['--join']
+        join-setup = ['false']
         add = { request = 'POST /add', body = '{id}', ok = '200' }
-        remove = { request = 'GET /n{id}', ok = '200' }";
+        remove = { request = 'POST /remove', body = '{id}', ok = '200' }";
     let tmp = directory("server-late-setup-error", |text| format!("{keys}\n{text}"));
     let sweep = crate::sweep::run(
         &tmp,
-        "sweep trial-start remove-node --sut server:kv.toml --seeds 1..2 -j 1",
+        "sweep trial-start add-node --sut server:kv.toml --seeds 1..2 -j 1",
     );
     assert_eq!(sweep.code, 100, "{sweep:?}");
     assert!(sweep.stdout.contains("run trial-start --seed 1"), "{sweep:?}");
-    assert!(sweep.stdout.contains("setup error in remove-node seed 1"), "{sweep:?}");
+    assert!(sweep.stdout.contains("setup error in add-node seed 1"), "{sweep:?}");
 }
 
 #[test]

@@ -199,7 +199,7 @@ fn options_that_differ_between_processes_are_an_error_instead_of_a_failure() {
     let tmp = TestDir::empty("process-options");
     tmp.write("s.toml", SCENARIO);
     let result = run(&tmp, "pid", &["sweep", "s.toml", "--sut", "unruly", "--seeds", "1"]);
-    assert!(result.stderr.contains("the system's options have changed"), "{result:?}");
+    assert!(result.stdout.contains("the system's options have changed"), "{result:?}");
     assert!(result.code != 0 && !result.stdout.contains("sut/aborted"), "{result:?}");
 }
 

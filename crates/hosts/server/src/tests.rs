@@ -118,8 +118,8 @@ impl Run {
     }
 }
 
-/// Runs one node with one client for 300 ms, unless `settings` override that.
-fn run(server: &Server, seed: u64, faults: &str, settings: &[(&str, &str)]) -> Run {
+/// Plans a run of one node with one client for 300 ms, unless `settings` override that.
+fn short_plan(seed: u64, faults: &str, settings: &[(&str, &str)]) -> squall_scenario::Plan {
     let text = format!(
         "about = 'A test.'\ncluster = {{ nodes = 1, clients = 1 }}\n\
          limits = {{ duration = '300ms', probe = 0 }}\n\
@@ -129,9 +129,13 @@ fn run(server: &Server, seed: u64, faults: &str, settings: &[(&str, &str)]) -> R
         settings.iter().map(|&(key, value)| (key.into(), value.into())).collect();
     let scenario = squall_scenario::parse_scenario("test.toml", &text, &settings)
         .unwrap_or_else(|error| panic!("{}", error.render(false)));
+    build_plan(&scenario, seed)
+}
 
+/// Runs the [`short_plan`] for these arguments to its verdict.
+fn run(server: &Server, seed: u64, faults: &str, settings: &[(&str, &str)]) -> Run {
     // Keep every simulation, because any of them may turn out to be the result.
-    let plan = build_plan(&scenario, seed);
+    let plan = short_plan(seed, faults, settings);
     let mut runs = Vec::new();
     let result = squall_simulator::examine(&plan, |plan| {
         let run = simulate(server, plan);

@@ -262,7 +262,10 @@ fn declared_restart_does_not_wait_for_the_deadline() {
     run.assert_excused(Exemption::DiskErrorRestart);
     assert!(run.report.end_time < 10_000_000_000, "{}", run.report.end_time);
 
-    assert!(after_disk_error(stuck, "").message().contains("`restart-after-disk-error = true`"));
+    // Without the declaration, the node fails the run, and no advice hides that.
+    let undeclared = after_disk_error(stuck, "");
+    assert!(undeclared.signature().starts_with("liveness/"), "{}", undeclared.signature());
+    assert!(!undeclared.message().contains("restart-after-disk-error"));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use squall_system::EffectKind;
 use squall_trace::EventKind;
 
-use super::{INTERFACE, Run, load, run};
+use super::{INTERFACE, Run, load, short_plan, simulate};
 
 /// The commands that create a durable file of two pages.
 const OLD_FILE: &str = "write a 0 o*8192, fsync a";
@@ -17,7 +17,10 @@ fn perform(commands: &str, seed: u64, faults: &str, settings: &[(&str, &str)]) -
     let server = load(&format!("command = [{program:?}, '{commands}']{INTERFACE}")).unwrap();
     let crash = "[[fault]]\ncrash = { at = '200ms', for = '1ms', node = 'n1', how = 'power' }";
     let faults = if faults.contains("crash") { faults } else { &format!("{faults}\n{crash}") };
-    run(&server, seed, faults, &[&[("cluster.clients", "0")], settings].concat())
+    let settings = [&[("cluster.clients", "0")], settings].concat();
+
+    // The fixture never becomes ready, so a probe of that outage would end the run before its crash.
+    simulate(&server, &short_plan(seed, faults, &settings))
 }
 
 /// Returns the files that the program found at its first restart.

@@ -752,13 +752,13 @@ mod tests {
     #[test]
     fn answers_become_flags() {
         assert_eq!(flags(&asked("1\n\n").0.expect("answered")), "");
-        assert_eq!(flags(&asked("7\n\n").0.expect("answered")), " --server");
-        assert_eq!(flags(&asked("8\n\n").0.expect("answered")), " --python");
+        assert_eq!(flags(&asked("6\n\n").0.expect("answered")), " --server");
+        assert_eq!(flags(&asked("7\n\n").0.expect("answered")), " --python");
         let (args, printed) = asked("2\nMy Raft\noar-raft\n1.2\n");
         assert_eq!(flags(&args.expect("answered")), " --system oar-raft --squall 1.2");
         assert!(printed.contains("expected a crate name"), "{printed}");
-        assert_eq!(flags(&asked("5\n1.2\n").0.expect("answered")), " --raft-rs --squall 1.2");
-        let (args, printed) = asked("9\n3\nnowhere\n");
+        assert_eq!(flags(&asked("4\n1.2\n").0.expect("answered")), " --raft-rs --squall 1.2");
+        let (args, printed) = asked("9\n1\nnowhere\n");
         assert!(args.is_err_and(|error| error.message.contains("nothing was written")));
         assert!(printed.contains("from 1 to 7") && printed.contains("not a URL"), "{printed}");
     }
