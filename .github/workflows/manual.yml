@@ -34,11 +34,11 @@ jobs:
               qemu-user-static
             targets: i686-unknown-linux-gnu aarch64-unknown-linux-gnu
           - { task: ecosystem, apt: protobuf-compiler, free-disk: true }
-          - { task: findings adapters/ }
-          - { task: findings go/, go: true }
-          - { task: findings nats, go: true, modules: github.com/nats-io/nats-server/v2@v2.15.3 }
-          - { task: findings vault, conda: vault=2.0.1 }
-          - { task: findings zookeeper, apt: openjdk-17-jdk-headless maven }
+          - { task: serious-bugs adapters/ }
+          - { task: serious-bugs go/, go: true }
+          - { task: serious-bugs nats, go: true, modules: github.com/nats-io/nats-server/v2@v2.15.3 }
+          - { task: serious-bugs vault, conda: vault=2.0.1 }
+          - { task: serious-bugs zookeeper, apt: openjdk-17-jdk-headless maven }
           - { task: soak raft-0.7 openraft-0.9 omnipaxos-0.2 noraft-0.7 }
 
           # A mutant that survives takes two minutes, so all of them could exceed the time limit of
@@ -120,8 +120,8 @@ jobs:
         include:
           - { task: servers ovsdb, apt: openvswitch-common python3 socat }
           - { task: servers dqlite, apt: go-dqlite }
-          - { task: findings ovsdb, apt: openvswitch-common strace }
-          - { task: findings dqlite, apt: go-dqlite curl }
+          - { task: serious-bugs ovsdb, apt: openvswitch-common strace }
+          - { task: serious-bugs dqlite, apt: go-dqlite curl }
     steps:
       - name: Install Rust and the server
         run: |

@@ -139,8 +139,8 @@ fn load(sh: &Shell) -> Result<Vec<Mutant>> {
 /// The result of one or more sweeps with a mutant enabled.
 #[derive(Default)]
 struct Search {
-    /// The sweep's first `finding` record, if a seed failed.
-    finding: Option<Value>,
+    /// The sweep's first record of a failure, if a seed failed.
+    failure: Option<Value>,
     /// The number of seeds that ran, up to and including the first that failed.
     seeds: u64,
     cpu_seconds: f64,
@@ -163,7 +163,7 @@ struct Tally {
 impl Tally {
     fn add(&mut self, mutant: &Mutant, search: &Search) {
         self.false_alarms.extend(search.false_alarms.iter().cloned());
-        match (&search.finding, &mutant.survives) {
+        match (&search.failure, &mutant.survives) {
             (Some(_), None) => self.killed += 1,
             (Some(_), Some(_)) => {
                 self.killed += 1;
@@ -225,17 +225,17 @@ impl Mutants {
             let search = self.search(sh, &binaries[mutant.package], mutant, &out)?;
             tally.add(mutant, &search);
 
-            let Search { finding, seeds, cpu_seconds, .. } = &search;
-            let outcome = match (finding, &mutant.survives, &mutant.source) {
+            let Search { failure, seeds, cpu_seconds, .. } = &search;
+            let outcome = match (failure, &mutant.survives, &mutant.source) {
                 (Some(found), ..) => {
-                    format!("{} in {}", found["findings"][0]["sig"], found["scenario"])
+                    format!("{} in {}", found["violations"][0]["sig"], found["scenario"])
                 }
                 (None, Some(reason), _) => format!("known survivor: {reason}"),
                 (None, None, Some(source)) => format!("MISSED: {} ({source})", mutant.breaks),
                 (None, None, None) => format!("MISSED: {}", mutant.breaks),
             };
             println!("{:<58} {seeds:>6} {cpu_seconds:>7.1}  {outcome}", mutant.name);
-            if finding.is_some() {
+            if failure.is_some() {
                 results.push(out);
             }
         }
@@ -285,13 +285,13 @@ impl Mutants {
                     let search = sweep(sh, squall, mutant, (scenario, seed, remaining), out)?;
                     total.seeds += search.seeds;
                     total.cpu_seconds += search.cpu_seconds;
-                    let Some(finding) = search.finding else { break };
+                    let Some(failure) = search.failure else { break };
 
                     // A seed that also fails without the mutant doesn't kill it.
-                    let failed = finding["seed"].to_string();
+                    let failed = failure["seed"].to_string();
                     let control = cmd!(sh, "{squall} run {scenario} --seed {failed}");
                     if repo::verdict(control)?.0 != repo::VIOLATION {
-                        return Ok(Search { finding: Some(finding), ..total });
+                        return Ok(Search { failure: Some(failure), ..total });
                     }
 
                     total.false_alarms.push(format!("{scenario} --seed {failed}"));
@@ -340,7 +340,7 @@ fn sweep(
             Err(RecvTimeoutError::Disconnected) => break,
         };
         // The result is settled, so the time that the sweep needs to exit must not count.
-        if is_spent || search.finding.is_some() {
+        if is_spent || search.failure.is_some() {
             continue;
         }
 
@@ -351,20 +351,20 @@ fn sweep(
             let pid = child.id().to_string();
             cmd!(sh, "sh -c 'kill $0' {pid}").quiet().run()?;
         } else if record["type"] == "run" && record["outcome"] == "fail" {
-            search.finding = Some(record);
+            search.failure = Some(record);
         }
     }
 
     let status = child.wait()?;
-    let has_result = is_spent || search.finding.is_some() || status.success();
+    let has_result = is_spent || search.failure.is_some() || status.success();
     ensure!(has_result, "{}: the sweep failed with {status}; see {}", mutant.name, log.display());
 
-    let Some(finding) = &search.finding else {
+    let Some(failure) = &search.failure else {
         let is_chunk = |path: &&PathBuf| path.extension().is_some_and(|end| end == "jsonl");
         let seeds = sh.read_dir(out)?.iter().filter(is_chunk).count() as u64;
         return Ok(Search { seeds, ..search });
     };
-    search.seeds = finding["chunk"].as_u64().context("a finding has no chunk")? + 1;
+    search.seeds = failure["chunk"].as_u64().context("a failure has no chunk")? + 1;
     Ok(search)
 }
 
@@ -572,8 +572,8 @@ mod tests {
         let mut tally = Tally::default();
         for &(name, reason, is_killed) in outcomes {
             let mutant = Mutant { survives: reason.map(Into::into), ..mutant(name, "", "") };
-            let finding = is_killed.then_some(Value::Null);
-            tally.add(&mutant, &Search { finding, ..Search::default() });
+            let failure = is_killed.then_some(Value::Null);
+            tally.add(&mutant, &Search { failure, ..Search::default() });
         }
         tally
     }
@@ -603,7 +603,7 @@ mod tests {
     fn false_alarm_fails_even_if_the_mutant_is_killed() {
         let mut tally = Tally::default();
         let false_alarms = vec!["swarm --seed 1".to_owned()];
-        let search = Search { finding: Some(Value::Null), false_alarms, ..Search::default() };
+        let search = Search { failure: Some(Value::Null), false_alarms, ..Search::default() };
         tally.add(&mutant("a", "", ""), &search);
         assert_eq!(tally.problems(), [r#"these runs fail without a mutant: {"swarm --seed 1"}"#]);
     }

@@ -140,7 +140,7 @@ fn run_cases(sh: &Shell, squall: &Path, name: &str) -> Result<()> {
         // Another build of the server has other schedules, so the failure may move to another seed.
         let replay = repo::summary(cmd!(sh, "{squall} replay {case}"))?;
         let is_expected =
-            replay["outcome"] == "fail" && replay["findings"][0]["status"] == "expected";
+            replay["outcome"] == "fail" && replay["violations"][0]["status"] == "expected";
         if !is_expected && replay["outcome"] != "pass" {
             problems.push(format!("{file} no longer reproduces: {replay}"));
             continue;

@@ -39,7 +39,7 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
 
 fn test(cluster: &Cluster<'_>, squall: &Path) -> Result<()> {
     let sh = cluster.sh;
-    // Many seeds of `raftexample` fail, so there are findings to merge.
+    // Many seeds of `raftexample` fail, so there are violations to merge.
     cmd!(sh, "{squall} sweep plan chaos raftexample --seeds 0..200 --chunk 5 --out plan.json")
         .run()?;
     let job = Job::submit(cluster, squall, TASKS, "sharded")?;

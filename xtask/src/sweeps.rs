@@ -191,7 +191,7 @@ pub(crate) fn record_golden(sh: &Shell) -> Result<()> {
             cmd!(sh, "{squall} run {scenario} --seed {seed} --set limits.duration={duration}");
         let result = repo::summary(run.arg(format!("--trace=traces/golden/{file}.jsonl.zst")))?;
         ensure!(
-            result["findings"][0]["sig"].as_str() == expected,
+            result["violations"][0]["sig"].as_str() == expected,
             "{file}: the golden trace no longer has the expected verdict: {result}"
         );
         println!("{file}: {}", result["hash"]);

@@ -207,7 +207,7 @@ pub(crate) fn rerun(sh: &Shell, filter: &str) -> Result<()> {
         }
 
         let summary = repo::summary(run)?;
-        let found = summary["signatures"].as_array().or(summary["findings"].as_array());
+        let found = summary["signatures"].as_array().or(summary["violations"].as_array());
         let is_found = found.into_iter().flatten().any(|found| found["sig"] == **signature);
         println!("{:<7} {report}", if is_found { "found" } else { "MISSING" });
         if !is_found {
@@ -363,7 +363,7 @@ mod tests {
     fn a_workflow_reproduces_all_ten_serious_bugs() {
         let (sh, record) = open();
         let workflow = sh.read_file(".github/workflows/manual.yml").unwrap();
-        let jobs = workflow.split("task: findings ").skip(1);
+        let jobs = workflow.split("task: serious-bugs ").skip(1);
         let filters: Vec<&str> = jobs.filter_map(|job| job.split([',', ' ']).next()).collect();
 
         assert_eq!(record.serious.len(), 10);

@@ -236,7 +236,7 @@ mod tests {
             let parts: Vec<&str> = match suite {
                 "servers" => servers::SWEEPS.iter().map(|sweep| sweep.0).collect(),
                 // A test of the track record checks these jobs.
-                "findings" => continue,
+                "serious-bugs" => continue,
                 "mutants" => mutants::PACKAGES.iter().map(|package| package.0).collect(),
                 _ => {
                     assert!(tasks.contains(&suite.split(' ').collect()), "no job runs `{suite}`");

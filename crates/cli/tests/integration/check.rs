@@ -76,7 +76,7 @@ fn stale_read_is_reported_with_its_operations() {
     assert_eq!(result.code, 100, "{result:?}");
     let output = result.json();
     assert_eq!(output["outcome"], "fail");
-    let violation = &output["findings"][0];
+    let violation = &output["violations"][0];
     assert_eq!(violation["sig"], "linearizable/stale-read");
     let names: Vec<&str> = violation["ops"]
         .as_array()
@@ -131,7 +131,7 @@ fn long_counterexample_lists_key_operations_first() {
     let proof = &output["details"]["proof"];
     assert_eq!((&proof["next"], &proof["witnesses"][0]), (&"c121.1".into(), &"c20.1".into()));
     assert_eq!(proof["part"].as_array().map(Vec::len), Some(42));
-    let ops = output["findings"][0]["ops"].as_array().expect("expected an array");
+    let ops = output["violations"][0]["ops"].as_array().expect("expected an array");
     assert!(ops.contains(&proof["next"]) && ops.contains(&proof["witnesses"][0]), "{output}");
 }
 
@@ -307,8 +307,14 @@ fn export_preserves_verdict_and_round_trips() {
             for field in ["operations", "unknown", "keys", "verdict"] {
                 assert_eq!(output[field], baseline[field], "{format}: {field}");
             }
-            assert_eq!(output["findings"][0]["sig"], baseline["findings"][0]["sig"], "{format}");
-            assert_eq!(output["findings"][0]["ops"], baseline["findings"][0]["ops"], "{format}");
+            assert_eq!(
+                output["violations"][0]["sig"], baseline["violations"][0]["sig"],
+                "{format}"
+            );
+            assert_eq!(
+                output["violations"][0]["ops"], baseline["violations"][0]["ops"],
+                "{format}"
+            );
             let result = tmp.run(&["export", &once, "--to", format, "--out", &twice]);
             assert_eq!(result.code, 0, "{result:?}");
             let read = |name: &str| fs::read(tmp.path(name)).expect("cannot read the export");

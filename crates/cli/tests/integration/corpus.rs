@@ -74,7 +74,7 @@ fn added_case_is_self_contained() {
     let text = fs::read_to_string(tmp.path(&path)).unwrap();
     let run = run.json();
     assert!(
-        run["findings"][0]["status"] == "expected"
+        run["violations"][0]["status"] == "expected"
             && text.contains(&format!("seed = {}\n", run["seed"])),
         "{run}"
     );

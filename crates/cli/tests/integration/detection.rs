@@ -146,7 +146,7 @@ fn leak_is_not_explained_as_a_stall() {
     let events = failing_run("answered-requests-kept");
     let explanation = explanations::verify_violations(&events).unwrap().remove(0);
     let text = explanation.render(Some(8));
-    assert!(explanation.findings.is_empty() && !text.contains("Last changes"), "{text}");
+    assert!(explanation.clues.is_empty() && !text.contains("Last changes"), "{text}");
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn explanations_name_the_faulty_step_and_stay_true_with_fewer_raft_events() {
     for (bug, claims) in cases {
         let events = failing_run(bug);
         let explanation = explanations::verify_violations(&events).unwrap().remove(0);
-        let found = explanation.findings.iter().find(|fact| claims.contains(&fact.claim.name()));
+        let found = explanation.clues.iter().find(|fact| claims.contains(&fact.claim.name()));
         let mut fact =
             found.unwrap_or_else(|| panic!("{bug}: {}", explanation.render(Some(8)))).clone();
 

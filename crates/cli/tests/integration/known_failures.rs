@@ -76,7 +76,7 @@ fn two_bugs(name: &str) -> TestDir {
 }
 
 #[test]
-fn every_command_leads_with_the_new_finding_that_follows_a_known_one() {
+fn every_command_leads_with_the_new_violation_that_follows_a_known_one() {
     let tmp = two_bugs("new-after-known");
     let sweep = run(&tmp, "sweep two.toml --seeds 0..1 --known-failures known.toml");
     assert!(sweep.code == 100 && sweep.stdout.contains("read new"), "{sweep:?}");

@@ -12,8 +12,6 @@ mod columns;
 mod corpus;
 mod debugging;
 mod detection;
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
-mod findings;
 mod help;
 mod html_report;
 mod init;
@@ -38,4 +36,6 @@ mod sweep_resume;
 mod test_dir;
 mod third_party;
 mod trust;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod violations;
 mod why;

@@ -237,9 +237,9 @@ fn every_command_prints_the_same_record_of_a_run() {
     {
         let again = record(line);
         assert_eq!((&again.hash, again.seed), (&first.hash, Some(17)), "{line}");
-        assert_eq!(again.findings[0].message, first.findings[0].message, "{line}");
+        assert_eq!(again.violations[0].message, first.violations[0].message, "{line}");
     }
     for line in ["check latest", "shrink latest --max-events 1"] {
-        assert_eq!(record(line).findings[0].sig.check_name(), "linearizable", "{line}");
+        assert_eq!(record(line).violations[0].sig.check_name(), "linearizable", "{line}");
     }
 }

@@ -159,7 +159,7 @@ fn failure_output_ends_with_a_reproduction_command() {
     let hash = again["hash"].as_str().expect("expected a hash");
     assert!(result.stdout.contains(&hash[..6]), "{hash}: {}", result.stdout);
     assert_eq!(again["verified"], true);
-    assert_eq!(again["findings"][0]["status"], "expected");
+    assert_eq!(again["violations"][0]["status"], "expected");
     let trace = again["file"].as_str().expect("expected a path");
     assert!(tmp.path(trace).is_file(), "{trace}");
     assert_eq!(tmp.entries(), [".squall", "scenarios"]);
@@ -310,7 +310,7 @@ fn stop_on_violation_gives_short_replayable_trace() {
     assert_eq!((whole.code, stopped.code), (100, 100), "{stopped:?}");
     let whole = whole.json();
     let stopped = stopped.json();
-    assert_eq!(stopped["findings"][0]["sig"], whole["findings"][0]["sig"]);
+    assert_eq!(stopped["violations"][0]["sig"], whole["violations"][0]["sig"]);
     let number =
         |output: &serde_json::Value, field: &str| output[field].as_u64().expect("a number");
     // The fault phase lasts 8 s, so the run must have stopped well before its end.

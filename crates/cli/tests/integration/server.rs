@@ -538,7 +538,7 @@ fn failures_and_notes_of_the_trial_are_in_every_format_of_a_summary() {
 }
 
 #[test]
-fn trial_describes_a_finding_once_but_saves_each_of_its_traces() {
+fn trial_describes_a_violation_once_but_saves_each_of_its_traces() {
     let script = "echo 'http: panic serving 10.0.0.1:7: oops'; echo 'goroutine 7 [running]:'";
     let command = format!("\ncommand = ['sh', '-c', \"{script}; exec \\\"$@\\\"\", 'sh', ");
     let tmp = directory("server-repeated", |text| {
@@ -595,7 +595,7 @@ fn violation_in_the_trial_fails_a_default_sweep_with_a_trace() {
 }
 
 #[test]
-fn setup_error_in_a_later_run_does_not_hide_earlier_findings() {
+fn setup_error_in_a_later_run_does_not_hide_earlier_violations() {
     // The trial adds no node, so it never runs this script.
     let keys = "check.command = ['false']
         join = ['--join']
@@ -626,7 +626,7 @@ fn python_workflow_comments_with_a_command_that_has_quotes() {
 
 #[test]
 #[ignore = "needs Python"]
-fn abandoned_seed_of_a_correct_system_has_no_finding() {
+fn abandoned_seed_of_a_correct_system_has_no_violation() {
     // The system reports its configuration, which lacks the learner that it doesn't support.
     let tmp = TestDir::empty("server-python-abandoned");
     assert_eq!(tmp.run(&["init", "--python"]).code, 0);
@@ -745,7 +745,7 @@ fn exit_leads_to_its_explanation_and_not_to_a_line_that_would_hide_it() {
 }
 
 #[test]
-fn all_commands_agree_on_the_findings_of_replicas_that_differ() {
+fn all_commands_agree_on_the_violations_of_replicas_that_differ() {
     let keys = "env.DEFECTS = 'replica-diverges'\nsettle = '4s'";
     let tmp = directory("server-diverged", |text| format!("{keys}\n{text}"));
     let pause = "fault = [{ pause = { at = '1s', for = '400ms', target = 'follower' } }]";

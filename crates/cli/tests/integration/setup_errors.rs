@@ -82,7 +82,7 @@ fn single_run_has_a_record_and_a_trace() {
     let result = test(&tmp, "run s.toml --seed 2 --format json");
     let record = result.json();
     assert_eq!((result.code, &record["outcome"]), (2, &"invalid".into()), "{result:?}");
-    assert_eq!(record["findings"], serde_json::json!([]));
+    assert_eq!(record["violations"], serde_json::json!([]));
     assert!(tmp.path(record["file"].as_str().expect("the trace is saved")).is_file());
 }
 

@@ -102,7 +102,7 @@ fn crash_and_protocol_error_have_different_signatures() {
         write_script(&tmp, command);
         let run = ["run", "s.toml", "--seed", "1", "--format", "json", "--sut", "exec:sh node.sh"];
         let result = tmp.run(&run);
-        let violation = &result.json()["findings"][0];
+        let violation = &result.json()["violations"][0];
         assert_eq!((result.code, &violation["sig"]), (100, &signature.into()), "{result:?}");
         assert!(
             violation["message"].as_str().is_some_and(|text| text.contains(expected)),
@@ -119,7 +119,7 @@ fn hang_limit_applies_to_adapters() {
     let result =
         tmp.run(&["run", "s.toml", "--sut=exec:sh node.sh", "--hang-limit=1s", "--format=json"]);
     assert!(result.code == 100 && result.stdout.contains("line within 1s"), "{result:?}");
-    assert_eq!(result.json()["findings"][0]["sig"], "sut/hung");
+    assert_eq!(result.json()["violations"][0]["sig"], "sut/hung");
 }
 
 #[test]

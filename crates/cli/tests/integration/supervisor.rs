@@ -22,11 +22,11 @@ fn fatal_bugs_fail_the_run() {
             run(&tmp, bug, &format!("run steady --seed 7 --format json --hang-limit {limit}"));
         let json = result.json();
         assert_eq!(
-            (result.code, &json["findings"][0]["sig"], &json["seed"]),
+            (result.code, &json["violations"][0]["sig"], &json["seed"]),
             (100, &signature.into(), &7.into())
         );
         assert!(
-            json["findings"][0]["message"].as_str().is_some_and(|text| text.contains(cause)),
+            json["violations"][0]["message"].as_str().is_some_and(|text| text.contains(cause)),
             "{result:?}"
         );
     }

@@ -233,7 +233,7 @@ fn doomed(duration: &str) -> String {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn finding_survives_an_interruption_of_its_rerun() {
+fn violation_survives_an_interruption_of_its_rerun() {
     // A rerun happens in a worker's worker, where this adapter doesn't answer while `hold` exists.
     let tmp = sweep_dir("interrupted-rerun");
     tmp.write("doomed.toml", doomed("500ms"));
@@ -260,8 +260,8 @@ fn finding_survives_an_interruption_of_its_rerun() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn seed_that_is_abandoned_in_its_middle_keeps_its_findings() {
-    let tmp = sweep_dir("abandoned-findings");
+fn seed_that_is_abandoned_in_its_middle_keeps_its_violations() {
+    let tmp = sweep_dir("abandoned-violations");
     tmp.write(
         "endless.toml",
         doomed("10h") + "events-max = 1_000_000_000\nsteps-max = 1_000_000_000",

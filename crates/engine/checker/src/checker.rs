@@ -572,7 +572,7 @@ impl Checker {
     /// * `Pass` otherwise.
     #[must_use]
     pub fn finish(self, history: &History, limits: SearchLimits) -> Verdict {
-        match self.into_findings(history, limits) {
+        match self.into_violations(history, limits) {
             (found, _) if !found.is_empty() => Verdict::Fail(found),
             (_, Some(doubt)) => Verdict::Unknown(doubt),
             (_, None) => Verdict::Pass,
@@ -582,7 +582,7 @@ impl Checker {
     /// Runs the same checks as [`finish`](Self::finish), but leaves the verdict to a judge. Returns
     /// the violations, and a reason if the checks were incomplete.
     #[must_use]
-    pub fn into_findings(
+    pub fn into_violations(
         mut self,
         history: &History,
         limits: SearchLimits,
@@ -622,16 +622,22 @@ impl Checker {
 
     /// Checks that no acknowledged write was lost, and that no write took effect twice.
     fn check_writes(&mut self, history: &History) {
-        let findings = &mut self.violation_log;
-        self.durability.finish(history, &self.membership, &self.committed, &self.states, findings);
+        let violations = &mut self.violation_log;
+        self.durability.finish(
+            history,
+            &self.membership,
+            &self.committed,
+            &self.states,
+            violations,
+        );
 
         // Prefer the final reads as evidence to the reads after the power failure.
         if let Some(power_failure) = self.final_power_failure {
-            lost_writes::find(history, power_failure, findings);
+            lost_writes::find(history, power_failure, violations);
         }
-        lost_writes::find(history, u64::MAX, findings);
+        lost_writes::find(history, u64::MAX, violations);
 
-        exactly_once::find(history, findings);
+        exactly_once::find(history, violations);
     }
 
     /// Returns a copy of `history` in which operations that a forced membership change may have
@@ -728,50 +734,52 @@ impl Checker {
 
     /// Runs the checks that examine the node's state as it was before `event`.
     fn check_before_update(&mut self, event: NodeEvent<'_>) {
-        let findings = &mut self.violation_log;
+        let violations = &mut self.violation_log;
         let replica = &self.replicas[event.node];
 
         if replica.ends_recovery(event.raft_event) {
-            self.log_durability.check_recovered_log(event, replica, findings);
-            self.commit_monotonic.recovered(event, replica, findings);
+            self.log_durability.check_recovered_log(event, replica, violations);
+            self.commit_monotonic.recovered(event, replica, violations);
         }
-        self.log_durability.observe(event, replica, findings);
+        self.log_durability.observe(event, replica, violations);
         if !self.is_volatile {
-            self.election_quorum.observe(event, replica, findings);
+            self.election_quorum.observe(event, replica, violations);
         }
 
         match event.raft_event {
             &RaftEvent::Append { index, term, digest, .. } if index > 0 => {
-                self.log_matching.append(event, replica, (index, term, digest), findings)
+                self.log_matching.append(event, replica, (index, term, digest), violations)
             }
             RaftEvent::Recovered { term, .. } => {
                 let durable = self.log_durability.durable_index(event.node);
                 self.log_matching.recovered(event, term.unwrap_or(0), durable);
             }
             RaftEvent::Truncate { .. } => {
-                leader_append_only::observe(event, replica, findings);
-                self.commit_monotonic.observe(event, replica, findings);
+                leader_append_only::observe(event, replica, violations);
+                self.commit_monotonic.observe(event, replica, violations);
             }
-            RaftEvent::Apply { .. } => apply_order::observe(event, replica, findings),
+            RaftEvent::Apply { .. } => apply_order::observe(event, replica, violations),
             RaftEvent::SnapshotTaken { .. } | RaftEvent::Compact { .. } => {
-                snapshot_prefix::observe(event, replica, findings);
+                snapshot_prefix::observe(event, replica, violations);
             }
             // Without the log and the commit index, there is no telling whether a configuration
             // that is not applied yet will be committed or overwritten.
             &RaftEvent::Conf { index: Some(index), .. }
                 if index > replica.commit.max(replica.applied)
-                    && !findings.reported.contains_all(inputs::LOG.union(inputs::COMMIT).kinds) =>
+                    && !violations
+                        .reported
+                        .contains_all(inputs::LOG.union(inputs::COMMIT).kinds) =>
             {
-                findings.ambiguous = inputs::CONF.kinds;
+                violations.ambiguous = inputs::CONF.kinds;
             }
-            RaftEvent::Conf { index: None, .. } => findings.lacks_conf_index = true,
+            RaftEvent::Conf { index: None, .. } => violations.lacks_conf_index = true,
             RaftEvent::Read { request, .. } => {
                 if let Some(request) =
                     self.requests.find(event.node, OpId::from_request_id(*request))
                 {
                     self.has_matched_read = true;
-                    lease::observe(event, request, replica, findings);
-                    read_freshness::observe(event, request, findings);
+                    lease::observe(event, request, replica, violations);
+                    read_freshness::observe(event, request, violations);
                 }
             }
             _ => {}
@@ -780,44 +788,44 @@ impl Checker {
 
     /// Runs the checks that examine the node's state after it has been updated with `event`.
     fn check_after_update(&mut self, event: NodeEvent<'_>) {
-        let findings = &mut self.violation_log;
+        let violations = &mut self.violation_log;
         let replica = &self.replicas[event.node];
         match event.raft_event {
             RaftEvent::Role { .. } => {
                 let may_be_alone = self.may_be_sole_voter(event.node);
-                let findings = &mut self.violation_log;
-                self.term_monotonic.observe(event, findings);
-                self.election_safety.observe(event, may_be_alone, findings);
-                self.leader_completeness.observe(event, replica, &self.committed, findings);
-                self.admin_responses.observe(event, replica, findings);
+                let violations = &mut self.violation_log;
+                self.term_monotonic.observe(event, violations);
+                self.election_safety.observe(event, may_be_alone, violations);
+                self.leader_completeness.observe(event, replica, &self.committed, violations);
+                self.admin_responses.observe(event, replica, violations);
             }
             RaftEvent::Vote { .. } | RaftEvent::Persisted { .. } => {
-                self.vote_durability.observe(event, findings);
-                self.term_monotonic.observe(event, findings);
+                self.vote_durability.observe(event, violations);
+                self.term_monotonic.observe(event, violations);
             }
             RaftEvent::Commit { .. } => {
                 self.requests.observe(event);
-                self.commit_monotonic.observe(event, replica, findings);
-                self.commit_quorum.observe(event, &self.replicas, findings);
+                self.commit_monotonic.observe(event, replica, violations);
+                self.commit_quorum.observe(event, &self.replicas, violations);
                 if let Some(entry) = self.committed.observe(event, replica) {
                     let logs = &self.log_matching;
-                    self.leader_completeness.check_commit(replica.term, entry, logs, findings);
+                    self.leader_completeness.check_commit(replica.term, entry, logs, violations);
                 }
             }
             RaftEvent::Append { .. } if replica.is_recovering => {
-                self.commit_quorum.observe(event, &self.replicas, findings);
+                self.commit_quorum.observe(event, &self.replicas, violations);
             }
             RaftEvent::Apply { .. } | RaftEvent::SnapshotTaken { .. } => self.check_state(event),
             RaftEvent::Recovered { .. } | RaftEvent::SnapshotInstalled { .. } => {
-                self.vote_durability.observe(event, findings);
-                self.term_monotonic.observe(event, findings);
-                self.commit_monotonic.observe(event, replica, findings);
-                self.commit_quorum.observe(event, &self.replicas, findings);
-                self.admin_responses.observe(event, replica, findings);
+                self.vote_durability.observe(event, violations);
+                self.term_monotonic.observe(event, violations);
+                self.commit_monotonic.observe(event, replica, violations);
+                self.commit_quorum.observe(event, &self.replicas, violations);
+                self.admin_responses.observe(event, replica, violations);
                 self.check_state(event);
             }
             RaftEvent::Transfer { .. } | RaftEvent::TransferEnded { .. } => {
-                self.admin_responses.observe(event, replica, findings);
+                self.admin_responses.observe(event, replica, violations);
             }
             _ => {}
         }

@@ -2,7 +2,7 @@
 //!
 //! A refusal promises that an attempt has no effect. If the write takes effect all the same, either
 //! the server has a bug, or the description lists a response that makes no such promise, such as a
-//! timeout. Squall can't know which, so the finding quotes the responses.
+//! timeout. Squall can't know which, so the violation quotes the responses.
 
 use std::collections::BTreeMap;
 

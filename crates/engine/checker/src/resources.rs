@@ -104,8 +104,8 @@ pub(crate) struct ResourceUsage {
 
 impl ResourceUsage {
     #[inline(always)]
-    pub(crate) fn observe(&mut self, event: &Event, findings: &mut ViolationLog) {
-        self.idle.observe(event, findings);
+    pub(crate) fn observe(&mut self, event: &Event, violations: &mut ViolationLog) {
+        self.idle.observe(event, violations);
         self.segments.observe(event);
         self.transfers.observe(event);
 
@@ -114,7 +114,7 @@ impl ResourceUsage {
             let nodes = std::mem::take(&mut self.idle.nodes);
             let kept = nodes.iter().find_map(|node| self.segments.violation(node));
             for violation in kept.into_iter().chain(self.transfers.take_violation()) {
-                findings.add(violation);
+                violations.add(violation);
             }
         }
     }
@@ -133,7 +133,7 @@ struct IdleUsage {
 
 impl IdleUsage {
     #[inline(always)]
-    fn observe(&mut self, event: &Event, findings: &mut ViolationLog) {
+    fn observe(&mut self, event: &Event, violations: &mut ViolationLog) {
         match &event.kind {
             &EventKind::Idle { nodes, duration } => {
                 self.nodes = nodes;
@@ -146,15 +146,15 @@ impl IdleUsage {
                 let index = summary.index;
                 let has_entries = summary.kind == MessageKind::Append && summary.entries > Some(0);
                 if summary.kind == MessageKind::Snapshot || has_entries && index.is_some() {
-                    self.add(event, (from, Usage::Data { to, index }), 1, findings);
+                    self.add(event, (from, Usage::Data { to, index }), 1, violations);
                 }
-                self.add(event, (from, Usage::Messages { to }), 1, findings);
-                self.add(event, (from, Usage::SentBytes { to }), summary.bytes.into(), findings);
+                self.add(event, (from, Usage::Messages { to }), 1, violations);
+                self.add(event, (from, Usage::SentBytes { to }), summary.bytes.into(), violations);
             }
             &EventKind::Disk {
                 node, act: EffectKind::Append | EffectKind::Write, bytes, ..
             } => {
-                self.add(event, (node, Usage::WrittenBytes), bytes, findings);
+                self.add(event, (node, Usage::WrittenBytes), bytes, violations);
             }
             _ => {}
         }

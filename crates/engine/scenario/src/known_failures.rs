@@ -160,18 +160,18 @@ impl KnownFailure {
             "name": text(),
             /// The reason why the failure is tolerated, or a link to its report.
             "reason": text(),
-            /// The patterns of which a finding's signature must match one.
+            /// The patterns of which a violation's signature must match one.
             "signatures": one_or_more(schema::signature()),
-            /// The circumstance that the finding must have.
+            /// The circumstance that the violation must have.
             "circumstance": one_of(&Circumstance::ALL.map(Circumstance::name)),
-            /// Filters that must all match on one of the finding's nodes, before the finding. For
+            /// Filters that must all match on one of the violation's nodes, before the violation. For
             /// wrong data, they must match while that node handles an operation that it cites.
             "events": list(text()),
-            /// The longest time by which the `events` may precede the finding or that operation.
+            /// The longest time by which the `events` may precede the violation or that operation.
             "within": reference("duration"),
-            /// Filters that must each match on any node, at any time before the finding.
+            /// Filters that must each match on any node, at any time before the violation.
             "earlier": list(text()),
-            /// Filters that must not match any event before the finding.
+            /// Filters that must not match any event before the violation.
             "absent": list(text()),
         };
         table(&["name", "reason", "signatures"], fields)
@@ -183,7 +183,7 @@ impl KnownFailure {
             && self.circumstance.is_none_or(|required| violation.circumstances.contains(&required))
     }
 
-    /// Returns `true` if the entry accepts wrong data without any evidence about that finding, so
+    /// Returns `true` if the entry accepts wrong data without any evidence about that violation, so
     /// that it would also hide other bugs.
     #[must_use]
     pub fn is_broad(&self) -> bool {

@@ -505,7 +505,7 @@ fn with_tolerance(weight: u64) -> u64 {
     weight + weight / 32
 }
 
-/// The cost and the findings of the runs that reproduce a failure before the search begins.
+/// The cost and the violations of the runs that reproduce a failure before the search begins.
 #[derive(Default)]
 struct InitialRuns {
     runs: u64,

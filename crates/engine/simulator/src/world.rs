@@ -5,8 +5,8 @@
 //! messages and record what happened. It also enforces the run's limits and produces the final
 //! [`RunReport`].
 
+mod conclusions;
 pub(crate) mod deadline;
-mod findings;
 pub(crate) mod phase;
 mod report;
 mod transport;
@@ -49,7 +49,7 @@ use crate::workload::outcomes::Outcomes;
 use crate::workload::stale_read::StaleRead;
 use crate::world::deadline::Deadline;
 use crate::world::phase::{Phase, PhaseState};
-use findings::Findings;
+use conclusions::Conclusions;
 use transport::Transport;
 
 pub use report::RunReport;
@@ -121,7 +121,7 @@ pub(crate) struct World<'a> {
     has_client_link_faults: bool,
     pub(crate) instrumentation: Arc<Instrumentation>,
     steps: Steps,
-    pub(crate) findings: Findings,
+    pub(crate) conclusions: Conclusions,
     /// Whether a node has violated its interface with the simulator, which ends the run after the
     /// current step.
     pub(crate) has_protocol_error: bool,
@@ -192,7 +192,7 @@ impl<'a> World<'a> {
                 .any(|shape| !shape.clients().is_empty()),
             instrumentation: Arc::new(Instrumentation::new(rng.clone(), cluster.buggify)),
             steps: Steps::default(),
-            findings: Findings::default(),
+            conclusions: Conclusions::default(),
             last_write: None,
             has_protocol_error: false,
             session,
@@ -868,7 +868,7 @@ impl<'a> World<'a> {
     #[inline(always)]
     fn is_decided(&mut self) -> bool {
         if self.has_protocol_error
-            || self.findings.setup_error.is_some()
+            || self.conclusions.setup_error.is_some()
             || self.has_old_violation()
         {
             return true;
@@ -876,13 +876,13 @@ impl<'a> World<'a> {
 
         let limits = &self.scenario().limits;
         limits.stop_on_violation
-            && (self.findings.slow_recovery.is_some()
+            && (self.conclusions.slow_recovery.is_some()
                 || self.recorder.has_violation(limits.check_max))
     }
 
     /// Ends the run early. Always returns `false`, so that callers can return the result directly.
     pub(crate) fn cut_off(&mut self, reason: Option<Inconclusive>) -> bool {
-        self.findings.cut_off = reason;
+        self.conclusions.cut_off = reason;
         self.enter(Phase::Finished);
         false
     }
@@ -890,7 +890,7 @@ impl<'a> World<'a> {
     /// Records a liveness violation and ends the run.
     pub(crate) fn fail_liveness(&mut self, violation: Violation) {
         let violation = self.record_violation(self.complete_stall(violation));
-        self.findings.liveness.get_or_insert(violation);
+        self.conclusions.liveness.get_or_insert(violation);
         self.phases.enter(Phase::Finished);
     }
 
@@ -932,7 +932,7 @@ impl<'a> World<'a> {
     pub(crate) fn check_recovery_time(&mut self) {
         let Some(violation) = self.recorder.availability.take_slow_recovery() else { return };
         let violation = self.record_violation(violation);
-        self.findings.slow_recovery = Some(violation);
+        self.conclusions.slow_recovery = Some(violation);
     }
 
     /// Updates the statistics after a crash.

@@ -57,7 +57,7 @@ squall_system::named! {
         OneReplica = "one-replica",
         /// All members run the same release.
         OneRelease = "one-release",
-        /// The cluster has stalled after a thread of a server died, which is already a finding.
+        /// The cluster has stalled after a thread of a server died, which is already a violation.
         ThreadDied = "thread-died",
         /// The new member has caught up, but the log was not seen to be compacted before it joined.
         NoSnapshot = "no-snapshot",

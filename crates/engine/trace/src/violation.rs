@@ -157,7 +157,7 @@ impl fmt::Display for Subject {
     }
 }
 
-/// A finding of a check: a signature, a [subject](Self::subject), the events that prove it, and a
+/// A broken property, as a check reports it: a signature, a [subject](Self::subject), the events that prove it, and a
 /// status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {

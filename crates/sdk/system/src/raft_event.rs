@@ -19,7 +19,7 @@
 //!
 //! Events within one turn must also follow the order documented on each variant. In summary:
 //! recovery, truncation, appends, becoming leader, persistence, commit, apply, snapshot,
-//! compaction. A violation is reported as `adapter/event-order`, along with any findings that it
+//! compaction. A violation is reported as `adapter/event-order`, along with any others that it
 //! causes.
 
 use crate::id::{NodeId, NodeSet, RequestId};

@@ -28,13 +28,13 @@ pub(crate) struct OutputArgs {
     pub(crate) quiet: bool,
 }
 
-/// The flag that selects one of a run's findings.
+/// The flag that selects one of a run's violations.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct FindingArgs {
-    /// The finding to work on: its signature, or its position among the findings, as in v2.
+pub(crate) struct ViolationArgs {
+    /// The violation to work on: its signature, or its position among the violations, as in v2.
     /// Defaults to the first new one.
     #[arg(long, value_name = "WHICH", value_parser = ExplainTarget::parse)]
-    pub(crate) finding: Option<ExplainTarget>,
+    pub(crate) violation: Option<ExplainTarget>,
 }
 
 /// The `--verbose` flag.

@@ -261,12 +261,12 @@ function withCauses(run, positions) {
   return found;
 }
 
-/** Returns the positions of the events that prove the findings, and of the faults in the explanation. */
+/** Returns the positions of the events that prove the clues, and of the faults in the explanation. */
 function reasonPositions(run) {
-  const { findings = [], sections = [] } = run.about.why ?? {};
+  const { clues = [], sections = [] } = run.about.why ?? {};
   const positions = (facts) => facts.flatMap(({ evidence }) => evidence.map(({ seq }) => posOfSeq(run, seq)));
   const faults = positions(sections.flatMap(({ facts }) => facts)).filter((pos) => run.events[pos]?.fault);
-  return [...positions(findings), ...faults].filter((pos) => pos >= 0);
+  return [...positions(clues), ...faults].filter((pos) => pos >= 0);
 }
 
 /** Returns the IDs of the faults that the given events refer to. */

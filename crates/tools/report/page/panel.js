@@ -60,10 +60,10 @@ function renderWhy(page) {
   renderOrder(run);
   const { why } = run.about;
   if (!why) return;
-  const findings = why.findings.flatMap((fact) =>
+  const clues = why.clues.flatMap((fact) =>
     [paragraph(collapsePadding(fact.text)), eventList(page, fact.evidence, why.marked)]);
-  find('#cause').replaceChildren(...findings);
-  if (findings.length && run.steps.length) find('#cause').append(element('h2', 'Evidence of the violation'));
+  find('#cause').replaceChildren(...clues);
+  if (clues.length && run.steps.length) find('#cause').append(element('h2', 'Evidence of the violation'));
   const property = why.property ? [element('p', `Violated property: ${why.property}.`)] : [];
   if (why.notation) property.push(element('p', why.notation));
   // A section that only repeats the numbered steps adds nothing.

@@ -43,10 +43,10 @@ impl<'a> FailureLimit<'a> {
             self.examined += 1;
 
             // One bug often has many signatures, which must not use up the limit. So a run counts
-            // only with its first finding, and all anomalies of data count as one.
+            // only with its first violation, and all anomalies of data count as one.
             let record = set.get(*chunk)?;
-            let findings = record.runs.iter().filter_map(|run| run.new_findings().next());
-            self.signatures.extend(findings.map(|finding| finding.sig.same_failure()));
+            let violations = record.runs.iter().filter_map(|run| run.new_violations().next());
+            self.signatures.extend(violations.map(|violation| violation.sig.same_failure()));
         }
 
         let noun = if self.signatures_max == 1 { "signature" } else { "signatures" };

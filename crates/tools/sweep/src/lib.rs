@@ -64,7 +64,7 @@ pub use record::{ChunkFooter, ChunkRecord, CounterDistribution, CoverageTotals, 
 pub use record_set::{RecordSet, RejectedRecord};
 pub use recovery::RecoveryStats;
 pub use run_record::{
-    Divergence, Finding, RESULT_FORMAT_VERSION, RunId, RunRecord, run_record_schema,
+    Divergence, RESULT_FORMAT_VERSION, RunId, RunRecord, ViolationRecord, run_record_schema,
 };
 pub use shard::{Shard, ShardError};
 pub use summary::SweepSummary;

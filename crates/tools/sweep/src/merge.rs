@@ -20,7 +20,7 @@ use crate::summary::{
     ScenarioSummary, SetupErrorGroup, SweepSummary,
 };
 use crate::text::format_reproduce_command;
-use crate::triage::group_findings;
+use crate::triage::group_violations;
 
 /// The part of a plan that a summary covers.
 #[derive(Clone, Debug)]
@@ -44,9 +44,9 @@ pub struct EarlyEnd {
 
 /// Merges the records in `scope` into a summary.
 ///
-/// The runs and findings of a partial record are included, but its chunk counts as missing, unless
+/// The runs and violations of a partial record are included, but its chunk counts as missing, unless
 /// the sweep may end early. Even then, every scenario needs a run. `has_trace` tells whether a run's
-/// trace has been saved, which makes it a better example of its findings.
+/// trace has been saved, which makes it a better example of its violations.
 ///
 /// # Panics
 ///
@@ -152,7 +152,7 @@ fn summarize(
         repeated: sums.iter().map(|sum| sum.footer.repeated).sum(),
         differed: sums.iter().map(|sum| sum.footer.differed).sum(),
         digest: scenarios.iter().fold("0".repeat(16), |sum, one| add_digests(&sum, &one.digest)),
-        signatures: group_findings(plan, &records, has_trace),
+        signatures: group_violations(plan, &records, has_trace),
         unknowns: group_inconclusive(plan, &records),
         setup_errors: group_setup_errors(plan, &records, has_trace),
         nondeterminism: nondeterminism(set, requested, &records),
@@ -248,18 +248,18 @@ fn summarize_scenario(planned: &PlannedScenario, sum: &ChunkRecord) -> ScenarioS
     }
 }
 
-/// Counts runs by the status of their first finding, which is new if any of them is.
+/// Counts runs by the status of their first violation, which is new if any of them is.
 fn count_runs(sum: &ChunkRecord, is_counted: fn(&Status) -> bool) -> u64 {
     let finished = sum.runs.iter().filter(|run| !run.is_unfinished());
-    let first_findings = finished.filter_map(|run| run.findings.first());
-    first_findings.filter(|finding| is_counted(&finding.status)).count() as u64
+    let first_violations = finished.filter_map(|run| run.violations.first());
+    first_violations.filter(|violation| is_counted(&violation.status)).count() as u64
 }
 
 /// Returns the results of a scenario's runs that its expectations refer to.
 fn evidence(sum: &ChunkRecord) -> Evidence {
     let mut evidence = Evidence::default();
-    for finding in sum.runs.iter().flat_map(|run| &run.findings) {
-        evidence.add_violation(&finding.sig);
+    for violation in sum.runs.iter().flat_map(|run| &run.violations) {
+        evidence.add_violation(&violation.sig);
     }
     for point in sum.footer.coverage.keys().filter_map(|name| CoveragePoint::from_name(name)) {
         evidence.add_coverage(point);
@@ -378,7 +378,7 @@ fn count_known_failures(plan: &SweepPlan, records: &[&RunRecord]) -> Vec<KnownFa
         }
 
         let runs = records.iter().filter(|run| {
-            run.findings.iter().any(|finding| finding.status.known_as() == Some(&entry.name))
+            run.violations.iter().any(|violation| violation.status.known_as() == Some(&entry.name))
         });
         counts.push(KnownFailureCount {
             runs: runs.count() as u64,

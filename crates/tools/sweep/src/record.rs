@@ -4,7 +4,7 @@
 //! footer's checksum covers the whole record, so truncated or corrupt records are rejected.
 //!
 //! If a sweep stops in the middle of a seed, the chunk's last line is for that *unfinished* seed. It
-//! has the findings so far, but counts in no total, so a resumed sweep runs the seed again.
+//! has the violations so far, but counts in no total, so a resumed sweep runs the seed again.
 //!
 //! Every total, including the digest, is combined with an associative and commutative operation.
 //! The overall totals therefore don't depend on how the seeds were divided into chunks.
@@ -218,7 +218,7 @@ impl ChunkRecord {
         }
     }
 
-    /// Adds a seed that has neither passed nor failed yet, with the findings in `record`.
+    /// Adds a seed that has neither passed nor failed yet, with the violations in `record`.
     pub fn push_unfinished(&mut self, seed: u64, record: RunRecord) {
         self.list_run(seed, RunRecord { outcome: TestOutcome::Incomplete, reason: None, ..record });
     }
@@ -239,8 +239,8 @@ impl ChunkRecord {
     /// Adds the next results of the same chunk, which start with its unfinished seed if it has one.
     pub fn continue_with(&mut self, next: ChunkRecord) {
         // If the seed is abandoned again, it may not have come as far as the first time.
-        let findings = |record: &Self| record.unfinished_run().map(|run| run.findings.len());
-        if next.footer.run == 0 && findings(&next) < findings(self) {
+        let violations = |record: &Self| record.unfinished_run().map(|run| run.violations.len());
+        if next.footer.run == 0 && violations(&next) < violations(self) {
             return;
         }
 

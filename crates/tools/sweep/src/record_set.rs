@@ -210,9 +210,9 @@ impl<'a> RecordSet<'a> {
     }
 }
 
-/// Returns how far a record has come: its number of runs, and the findings of an unfinished one.
+/// Returns how far a record has come: its number of runs, and the violations of an unfinished one.
 fn progress(record: &ChunkRecord) -> (u64, Option<usize>) {
-    (record.footer.run, record.unfinished_run().map(|run| run.findings.len()))
+    (record.footer.run, record.unfinished_run().map(|run| run.violations.len()))
 }
 
 /// Removes the parts of a record that may differ between identical runs. An unfinished seed can end
@@ -221,9 +221,9 @@ fn repeatable_part(mut record: ChunkRecord) -> ChunkRecord {
     record.runs.pop_if(|run| run.is_unfinished());
     for run in &mut record.runs {
         run.reason = None;
-        for finding in &mut run.findings {
-            finding.message.clear();
-            finding.explanation.clear();
+        for violation in &mut run.violations {
+            violation.message.clear();
+            violation.explanation.clear();
         }
     }
     record

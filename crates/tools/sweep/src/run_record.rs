@@ -27,14 +27,14 @@ pub struct RunRecord {
     pub v: String,
     /// The result, which determines the exit code of a command that prints only this record.
     pub outcome: TestOutcome,
-    /// The reason for the outcome, if the findings alone don't explain it.
+    /// The reason for the outcome, if the violations alone don't explain it.
     pub reason: Option<String>,
     /// The name of the scenario.
     pub scenario: Option<String>,
     /// The seed of the run.
     pub seed: Option<u64>,
     /// The violations that the checks found. New ones come first, and known ones last.
-    pub findings: Vec<Finding>,
+    pub violations: Vec<ViolationRecord>,
     /// The hash of the run's events, as 16 hex digits.
     pub hash: Option<String>,
     /// The number of events.
@@ -74,22 +74,22 @@ impl fmt::Display for RunId {
 
 /// A violation that a check found in a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Finding {
+pub struct ViolationRecord {
     /// The signature, such as `linearizable/stale-read`.
     #[schemars(with = "String")]
     pub sig: Signature,
     /// The earlier events, such as file damage, that make many servers fail.
     pub circumstances: Vec<Circumstance>,
-    /// Whether the finding is new, expected or known.
+    /// Whether the violation is new, expected or known.
     pub status: Status,
     /// The part of the system that is affected, such as `key k2`, `n1` or `cluster`.
     pub subject: String,
     /// A description of what happened.
     pub message: String,
-    /// The recovery deadline in nanoseconds, if the finding is that the cluster has missed it.
+    /// The recovery deadline in nanoseconds, if the violation is that the cluster has missed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<u64>,
-    /// The simulated time in nanoseconds, unless the finding is about the run as a whole.
+    /// The simulated time in nanoseconds, unless the violation is about the run as a whole.
     pub t: Option<u64>,
     /// The client operations involved, such as `c2.5`.
     pub ops: Vec<String>,
@@ -97,7 +97,7 @@ pub struct Finding {
     pub nodes: Vec<String>,
     /// The sequence numbers of the events that prove the violation.
     pub core: Vec<u64>,
-    /// The events that led to the finding, one per line. At most the first finding has them.
+    /// The events that led to the violation, one per line. At most the first violation has them.
     pub explanation: Vec<String>,
 }
 
@@ -123,7 +123,7 @@ impl Divergence {
 }
 
 impl RunRecord {
-    /// Creates a record that has only the outcome, the reason and the findings of `verdict`.
+    /// Creates a record that has only the outcome, the reason and the violations of `verdict`.
     #[must_use]
     pub fn new(verdict: &Verdict) -> Self {
         RunRecord {
@@ -133,7 +133,7 @@ impl RunRecord {
             reason: if let Verdict::Unknown(why) = verdict { Some(why.to_string()) } else { None },
             scenario: None,
             seed: None,
-            findings: verdict.violations().iter().map(Finding::from).collect(),
+            violations: verdict.violations().iter().map(ViolationRecord::from).collect(),
             hash: None,
             events: None,
             verified: None,
@@ -146,18 +146,18 @@ impl RunRecord {
         }
     }
 
-    /// Attaches the lines that explain the first finding, if there is one.
+    /// Attaches the lines that explain the first violation, if there is one.
     #[must_use]
     pub fn with_explanation(mut self, explanation: Vec<String>) -> Self {
-        if let Some(first) = self.findings.first_mut() {
+        if let Some(first) = self.violations.first_mut() {
             first.explanation = explanation;
         }
         self
     }
 
-    /// Returns the findings that are neither known nor expected.
-    pub fn new_findings(&self) -> impl Iterator<Item = &Finding> {
-        self.findings.iter().filter(|finding| finding.status == Status::New)
+    /// Returns the violations that are neither known nor expected.
+    pub fn new_violations(&self) -> impl Iterator<Item = &ViolationRecord> {
+        self.violations.iter().filter(|violation| violation.status == Status::New)
     }
 
     /// Returns whether this is a seed of a sweep that has neither passed nor failed, because it is
@@ -183,9 +183,9 @@ impl RunRecord {
     }
 }
 
-impl From<&Violation> for Finding {
+impl From<&Violation> for ViolationRecord {
     fn from(violation: &Violation) -> Self {
-        Finding {
+        ViolationRecord {
             sig: violation.signature.clone(),
             circumstances: violation.circumstances.clone(),
             status: violation.status.clone(),

@@ -79,7 +79,7 @@ pub struct SweepSummary {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_run: Vec<String>,
     /// The seeds that were running when the sweep stopped. They have neither passed nor failed, but
-    /// their findings are among the `signatures`.
+    /// their violations are among the `signatures`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub abandoned: Vec<RunId>,
     /// The numbers of expected and missing chunks.
@@ -90,11 +90,11 @@ pub struct SweepSummary {
     pub run: u64,
     /// The number of runs that passed.
     pub pass: u64,
-    /// The number of runs with a new finding.
+    /// The number of runs with a new violation.
     pub fail: u64,
-    /// The number of runs with a finding that the scenario expects, and no new one.
+    /// The number of runs with a violation that the scenario expects, and no new one.
     pub expected: u64,
-    /// The number of runs whose findings are all known failures.
+    /// The number of runs whose violations are all known failures.
     pub known: u64,
     /// The entries of the list of known failures, in its order.
     pub known_failures: Vec<KnownFailureCount>,
@@ -107,7 +107,7 @@ pub struct SweepSummary {
     /// An order-independent hash of all runs. Two sweeps with the same digest produced the same
     /// traces.
     pub digest: String,
-    /// The findings, grouped by signature and status. New ones come first, starting with the most
+    /// The violations, grouped by signature and status. New ones come first, starting with the most
     /// serious.
     pub signatures: Vec<FailureGroup>,
     /// The inconclusive runs, grouped by reason, most frequent first.
@@ -166,11 +166,11 @@ pub struct KnownFailureCount {
     pub reason: String,
     /// The number of runs with a violation that matched the entry.
     pub runs: u64,
-    /// Whether the entry accepts wrong or lost data without any evidence about that finding.
+    /// Whether the entry accepts wrong or lost data without any evidence about that violation.
     pub hides_wrong_data: bool,
 }
 
-/// The findings of a sweep that have the same signature, circumstances and status.
+/// The violations of a sweep that have the same signature, circumstances and status.
 /// A run with several signatures
 /// counts in the group of each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -180,28 +180,28 @@ pub struct FailureGroup {
     pub sig: Signature,
     /// The earlier events, such as file damage, that make many servers fail.
     pub circumstances: Vec<Circumstance>,
-    /// Whether the findings are new, expected or known. Only new ones fail the sweep.
+    /// Whether the violations are new, expected or known. Only new ones fail the sweep.
     pub status: Status,
-    /// The number of runs with such a finding.
+    /// The number of runs with such a violation.
     pub seeds: u64,
-    /// The number of runs with such a finding, by scenario.
+    /// The number of runs with such a violation, by scenario.
     pub scenarios: BTreeMap<String, u64>,
     /// Another new signature, with its circumstances, that came earlier in every one of these runs.
     /// It may or may not be the cause.
     pub after: Option<String>,
     /// Up to four of the runs, with the lowest seeds.
     pub examples: Vec<RunId>,
-    /// The run that is likely the easiest to debug, because the fewest other findings and the least
+    /// The run that is likely the easiest to debug, because the fewest other violations and the least
     /// simulated time precede this one. The remaining fields describe that run.
     pub earliest: RunId,
     /// The hash of the run's events, unless it was abandoned or has killed its process. Only a run
     /// with a hash can be repeated to save its trace.
     pub hash: Option<String>,
-    /// The position of the finding among those of the run, counting from 0.
+    /// The position of the violation among those of the run, counting from 0.
     pub position: usize,
-    /// The argument that selects the finding in `inspect --why` and `--finding`.
+    /// The argument that selects the violation in `inspect --why` and `--violation`.
     pub selector: String,
-    /// The finding's message.
+    /// The violation's message.
     pub message: String,
     /// For the exit of a server, the command that says when it is a bug and when it isn't.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -209,14 +209,14 @@ pub struct FailureGroup {
     /// For a stall, the lines that say how to repeat the run with a longer deadline.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub longer_deadline: Vec<String>,
-    /// The events that led to the finding, one per line, if it is the run's first.
+    /// The events that led to the violation, one per line, if it is the run's first.
     pub explanation: Vec<String>,
     /// The command line that repeats the run.
     pub reproduce: String,
     /// The saved trace. There is one for each new signature and each known failure, unless the run
     /// has no hash, the sweep has stopped too soon, or the results aren't kept in a directory.
     pub trace: Option<String>,
-    /// The HTML report on the finding, relative to the sweep's own report.
+    /// The HTML report on the violation, relative to the sweep's own report.
     pub report: Option<String>,
     /// The case to which `--shrink` has minimized the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -288,11 +288,11 @@ pub struct ScenarioSummary {
     pub run: u64,
     /// The number of runs that passed.
     pub pass: u64,
-    /// The number of runs with a new finding.
+    /// The number of runs with a new violation.
     pub fail: u64,
-    /// The number of runs with a finding that the scenario expects, and no new one.
+    /// The number of runs with a violation that the scenario expects, and no new one.
     pub expected: u64,
-    /// The number of runs whose findings are all known failures.
+    /// The number of runs whose violations are all known failures.
     pub known: u64,
     /// An error message, set if one of the scenario's expected failures didn't occur.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -397,7 +397,7 @@ impl ScenarioSummary {
 }
 
 impl SweepSummary {
-    /// Returns the groups of new findings.
+    /// Returns the groups of new violations.
     pub fn failures(&self) -> impl Iterator<Item = &FailureGroup> {
         self.signatures.iter().filter(|group| group.status == Status::New)
     }
@@ -413,7 +413,7 @@ impl SweepSummary {
         groups_to_trace(&self.signatures)
     }
 
-    /// Returns the command that explains the first finding in `trace`.
+    /// Returns the command that explains the first violation in `trace`.
     pub(crate) fn inspect_command(&self, trace: &str) -> String {
         format!("{} inspect {} --why", self.program, squall_trace::text::shell_quote(trace))
     }

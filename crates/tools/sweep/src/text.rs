@@ -119,16 +119,16 @@ pub(crate) fn format_totals(summary: &SweepSummary) -> String {
     let failed = format_thousands(summary.fail);
     let mut text = format!("{failed} failed, {} passed", format_thousands(summary.pass));
 
-    // If no seed has failed, any new findings are those of an abandoned one.
+    // If no seed has failed, any new violations are those of an abandoned one.
     let abandoned = summary.abandoned.len() as u64;
-    let has_findings = summary.fail == 0 && summary.failures().next().is_some();
+    let has_violations = summary.fail == 0 && summary.failures().next().is_some();
     for (runs, result) in [
         (summary.expected, "with expected failures"),
         (summary.known, "with known failures"),
         (summary.invalid_runs().count() as u64, "with a setup error"),
         (summary.unknown, "unknown"),
         (summary.differed, "nondeterministic"),
-        (abandoned, if has_findings { "abandoned (with findings)" } else { "abandoned" }),
+        (abandoned, if has_violations { "abandoned (with violations)" } else { "abandoned" }),
         (summary.planned.saturating_sub(summary.run + abandoned), "not run"),
     ] {
         if runs > 0 {

@@ -1,4 +1,4 @@
-//! Triage of a sweep's findings: their groups, their order, and the entries that would tolerate them.
+//! Triage of a sweep's violations: their groups, their order, and the entries that would tolerate them.
 //!
 //! Every signature gets a group, because each may be a bug of its own. But one bug often has several
 //! signatures: a lost write can show as a stale read, and later as diverged replicas. A signature
@@ -6,7 +6,7 @@
 //! runs `[A, B]`, `[A, C]` and `[C]` put B under A, but leave C by itself.
 //!
 //! A signature gets a separate group for each set of circumstances, so that the common failures after
-//! file damage don't hide a rare one without it. Both together are called the finding's *label*.
+//! file damage don't hide a rare one without it. Both together are called the violation's *label*.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,27 +15,27 @@ use squall_trace::text::shell_quote;
 use squall_trace::{CheckCategory, Circumstance, Signature, Status};
 
 use crate::plan::SweepPlan;
-use crate::run_record::{Finding, RunId, RunRecord};
+use crate::run_record::{RunId, RunRecord, ViolationRecord};
 use crate::summary::{FailureGroup, MAX_EXAMPLE_RUNS, SweepSummary, groups_to_trace};
 use crate::text::{advise_longer_deadline, format_explain_command, format_reproduce_command};
 
 /// The most characters in the suggested name of an entry.
 const MAX_NAME_CHARS: usize = 44;
 
-/// The first finding of one run that has a certain label and status.
+/// The first violation of one run that has a certain label and status.
 struct Occurrence<'a> {
     run: &'a RunRecord,
-    finding: &'a Finding,
+    violation: &'a ViolationRecord,
     position: usize,
-    /// The labels of the new findings that the run had before.
+    /// The labels of the new violations that the run had before.
     earlier: BTreeSet<String>,
 }
 
-/// Groups the findings of `runs` by label and status, in the order in which reports list them.
+/// Groups the violations of `runs` by label and status, in the order in which reports list them.
 ///
 /// A sweep saves the trace of a signature's first run at once, and that of its best example at the
 /// end. If it has stopped before that, a run that `has_trace` serves as the example instead.
-pub(crate) fn group_findings(
+pub(crate) fn group_violations(
     plan: &SweepPlan,
     runs: &[&RunRecord],
     has_trace: &dyn Fn(&RunId) -> bool,
@@ -47,7 +47,7 @@ pub(crate) fn group_findings(
     group_with_examples(plan, runs, has_trace)
 }
 
-/// Groups the findings of `runs`. The example of each group is a run that `is_preferred`, if possible.
+/// Groups the violations of `runs`. The example of each group is a run that `is_preferred`, if possible.
 fn group_with_examples(
     plan: &SweepPlan,
     runs: &[&RunRecord],
@@ -55,8 +55,8 @@ fn group_with_examples(
 ) -> Vec<FailureGroup> {
     let mut by_signature: BTreeMap<_, Vec<Occurrence<'_>>> = BTreeMap::new();
     for occurrence in runs.iter().flat_map(|run| occurrences(run)) {
-        let finding = occurrence.finding;
-        by_signature.entry((&finding.status, finding.label())).or_default().push(occurrence);
+        let violation = occurrence.violation;
+        by_signature.entry((&violation.status, violation.label())).or_default().push(occurrence);
     }
 
     // Order the new groups by severity, by whether they ever lead a run, and by frequency. The others
@@ -92,16 +92,16 @@ fn group_with_examples(
 
 /// Returns one occurrence for each label and status in a run.
 fn occurrences(run: &RunRecord) -> Vec<Occurrence<'_>> {
-    let mut by_time: Vec<&Finding> = run.new_findings().collect();
-    by_time.sort_by_key(|finding| finding.t.unwrap_or(u64::MAX));
+    let mut by_time: Vec<&ViolationRecord> = run.new_violations().collect();
+    by_time.sort_by_key(|violation| violation.t.unwrap_or(u64::MAX));
 
     let mut seen = BTreeSet::new();
     let mut occurrences = Vec::new();
-    for (position, finding) in run.findings.iter().enumerate() {
-        if seen.insert((&finding.status, finding.label())) {
+    for (position, violation) in run.violations.iter().enumerate() {
+        if seen.insert((&violation.status, violation.label())) {
             let labels = by_time.iter().map(|other| other.label());
-            let earlier = labels.take_while(|label| *label != finding.label()).collect();
-            occurrences.push(Occurrence { run, finding, position, earlier });
+            let earlier = labels.take_while(|label| *label != violation.label()).collect();
+            occurrences.push(Occurrence { run, violation, position, earlier });
         }
     }
     occurrences
@@ -126,29 +126,30 @@ fn group(
         *scenarios.entry(run.scenario.clone()).or_default() += 1;
     }
 
-    let Occurrence { run, finding, position, .. } = occurrences
+    let Occurrence { run, violation, position, .. } = occurrences
         .iter()
         .min_by_key(|one| {
             let id = one.run.run_id();
-            (!is_preferred(&id), one.position, one.finding.t.unwrap_or(u64::MAX), id)
+            (!is_preferred(&id), one.position, one.violation.t.unwrap_or(u64::MAX), id)
         })
         .expect("a group has at least one run");
     let earliest = run.run_id();
 
-    // A signature selects the first finding that has it, which may belong to another group.
-    let is_shadowed = run.findings[..*position].iter().any(|other| other.sig == finding.sig);
-    let selector = if is_shadowed { format!("v{}", position + 1) } else { finding.sig.to_string() };
+    // A signature selects the first violation that has it, which may belong to another group.
+    let is_shadowed = run.violations[..*position].iter().any(|other| other.sig == violation.sig);
+    let selector =
+        if is_shadowed { format!("v{}", position + 1) } else { violation.sig.to_string() };
 
     let reproduce = format_reproduce_command(plan, &earliest.scenario, earliest.seed);
-    let longer_deadline = match finding.deadline {
+    let longer_deadline = match violation.deadline {
         Some(missed) => advise_longer_deadline(&reproduce, missed).to_vec(),
         None => Vec::new(),
     };
 
     FailureGroup {
-        sig: finding.sig.clone(),
-        circumstances: finding.circumstances.clone(),
-        status: finding.status.clone(),
+        sig: violation.sig.clone(),
+        circumstances: violation.circumstances.clone(),
+        status: violation.status.clone(),
         seeds: runs.len() as u64,
         scenarios,
         after: None,
@@ -156,10 +157,10 @@ fn group(
         hash: run.hash.clone(),
         position: *position,
         selector,
-        message: finding.message.replace(char::is_control, " "),
-        explain: format_explain_command(&plan.program, &finding.sig)
+        message: violation.message.replace(char::is_control, " "),
+        explain: format_explain_command(&plan.program, &violation.sig)
             .filter(|_| plan.tests_server()),
-        explanation: finding.explanation.clone(),
+        explanation: violation.explanation.clone(),
         longer_deadline,
         reproduce,
         earliest,
@@ -193,11 +194,11 @@ impl FailureGroup {
         let mut inspect = format!("{program} inspect {} --why", shell_quote(trace));
         let mut shrink = format!("{program} shrink {}", shell_quote(trace));
 
-        // By default, each command would lead with the run's first finding.
+        // By default, each command would lead with the run's first violation.
         if self.position > 0 {
             let selector = shell_quote(&self.selector);
             inspect += &format!(" {selector}");
-            shrink += &format!(" --finding {selector}");
+            shrink += &format!(" --violation {selector}");
         }
 
         let mut commands = vec![inspect];
@@ -226,7 +227,7 @@ impl FailureGroup {
     }
 }
 
-impl Finding {
+impl ViolationRecord {
     /// Returns the signature and the circumstances, such as `sut/halt#bad-page (damage)`.
     #[must_use]
     pub fn label(&self) -> String {
@@ -240,17 +241,17 @@ impl RunRecord {
     pub fn suggested_entries(&self) -> Vec<String> {
         let run = self.run_id();
         let mut lines = Vec::new();
-        for Occurrence { finding, position, .. } in occurrences(self) {
-            if finding.status == Status::New {
-                let name = format!("{}-{}-{position}", suggested_name(&finding.sig), run.seed);
-                lines.extend(entry(&name, &run, &finding.sig, &finding.circumstances));
+        for Occurrence { violation, position, .. } in occurrences(self) {
+            if violation.status == Status::New {
+                let name = format!("{}-{}-{position}", suggested_name(&violation.sig), run.seed);
+                lines.extend(entry(&name, &run, &violation.sig, &violation.circumstances));
             }
         }
         lines
     }
 }
 
-/// Returns the lines of an entry for the list of known failures that matches a finding of `run`.
+/// Returns the lines of an entry for the list of known failures that matches a violation of `run`.
 fn entry(
     name: &str,
     run: &RunId,

@@ -9,7 +9,7 @@
 //! one per process to find the culprit. A crash record on disk does the same for crashes that take
 //! down the whole sweep.
 //!
-//! Results never depend on which worker ran a chunk. The only findings that this module creates
+//! Results never depend on which worker ran a chunk. The only violations that this module creates
 //! itself describe how a process ended.
 
 // This module manages real processes, threads, files and timeouts. None of them affect a

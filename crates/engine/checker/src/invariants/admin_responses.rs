@@ -117,7 +117,7 @@ impl AdminAnswers {
         seq: u64,
         id: OpId,
         done: bool,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let Some(place) = self.open.iter().position(|open| open.id == id) else { return };
         let open = self.open.swap_remove(place);
@@ -128,7 +128,7 @@ impl AdminAnswers {
 
         match open.goal {
             Goal::Change { met: false, newest, .. } => {
-                report_change_not_applied(&open, newest, seq, findings);
+                report_change_not_applied(&open, newest, seq, violations);
             }
             Goal::Transfer { to, term, led: false } => {
                 let best = self.last_leader_term[to];
@@ -138,7 +138,7 @@ impl AdminAnswers {
                         describe_last_leadership(to, best)
                     );
                     let evidence = [(to, open.seq), (0, seq)];
-                    findings.report_for_op(id, Kind::NotMoved, &evidence, message);
+                    violations.report_for_op(id, Kind::NotMoved, &evidence, message);
                 }
             }
             _ => {}
@@ -151,7 +151,7 @@ impl AdminAnswers {
         &mut self,
         event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         match *event.raft_event {
             RaftEvent::Conf { index, voters, outgoing, learners } => {
@@ -173,7 +173,7 @@ impl AdminAnswers {
             RaftEvent::TransferEnded { to, moved } => {
                 let begun = self.transfers_in_progress[event.node].take();
                 if moved && let Some(begun) = begun {
-                    self.check_transfer_completed(event, to, begun, findings);
+                    self.check_transfer_completed(event, to, begun, violations);
                 }
             }
             _ => {}
@@ -220,7 +220,7 @@ impl AdminAnswers {
         event: NodeEvent<'_>,
         to: NodeId,
         (term, seq): (u64, u64),
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let best = self.last_leader_term[to];
         if best <= term {
@@ -230,7 +230,7 @@ impl AdminAnswers {
                 event.node,
                 describe_last_leadership(to, best)
             );
-            findings.report(
+            violations.report(
                 Kind::NotMoved,
                 &[(event.node, seq), (to, event.seq), (event.node, event.seq)],
                 message,
@@ -243,7 +243,7 @@ fn report_change_not_applied(
     open: &PendingAdminOp,
     newest: Option<(Configuration, (NodeId, u64))>,
     seq: u64,
-    findings: &mut ViolationLog,
+    violations: &mut ViolationLog,
 ) {
     let requested = (0, open.seq);
     let done = (0, seq);
@@ -252,7 +252,7 @@ fn report_change_not_applied(
     let Some((configuration, adopted)) = newest else {
         let message =
             format!("{prefix}, but no node had adopted a committed configuration that includes it");
-        return findings.report_for_op(open.id, Kind::NotApplied, &[requested, done], message);
+        return violations.report_for_op(open.id, Kind::NotApplied, &[requested, done], message);
     };
 
     let (kind, problem) = if configuration.outgoing.is_empty() {
@@ -264,7 +264,7 @@ fn report_change_not_applied(
     let message = format!(
         "{prefix}, but the newest committed configuration {problem} (index {index}; {configuration})"
     );
-    findings.report_for_op(open.id, kind, &[requested, adopted, done], message);
+    violations.report_for_op(open.id, kind, &[requested, adopted, done], message);
 }
 
 /// Describes the last term in which `node` was leader, for a violation message.

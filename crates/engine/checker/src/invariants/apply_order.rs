@@ -19,15 +19,15 @@ invariant! {
 }
 
 /// Checks an apply event against the state of `replica` before the event.
-pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut ViolationLog) {
+pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, violations: &mut ViolationLog) {
     let RaftEvent::Apply { index, .. } = *event.raft_event else { return };
     let node = event.node;
     let last = replica.applied;
     // A node that doesn't report its recovery may resume at any index.
-    let knows_last = last > 0 || findings.available().contains(RaftEventKind::Recovered);
+    let knows_last = last > 0 || violations.available().contains(RaftEventKind::Recovered);
 
     let mut report = |kind, since, message| {
-        findings.report(kind, &[(node, since), (node, event.seq)], message);
+        violations.report(kind, &[(node, since), (node, event.seq)], message);
     };
     let since = &replica.since;
 

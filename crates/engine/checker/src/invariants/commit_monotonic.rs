@@ -41,11 +41,11 @@ impl CommitMonotonic {
         &self,
         event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let (commit, seq) = self.commit[event.node];
         let evidence = [(event.node, seq), (event.node, event.seq)];
-        check_within_log("recovered", commit, &evidence, replica, findings);
+        check_within_log("recovered", commit, &evidence, replica, violations);
     }
 
     /// Checks an event that changes the commit index or truncates the log.
@@ -53,7 +53,7 @@ impl CommitMonotonic {
         &mut self,
         event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let known = &mut self.commit[event.node];
         let (bound, bound_seq) = *known;
@@ -67,10 +67,16 @@ impl CommitMonotonic {
                         "n{} decreased its commit index from {bound} to {index}",
                         event.node
                     );
-                    findings.report(Kind::Decreased, &evidence, message);
+                    violations.report(Kind::Decreased, &evidence, message);
                 }
                 *known = (index, event.seq);
-                check_within_log("reported", index, &[(event.node, event.seq)], replica, findings);
+                check_within_log(
+                    "reported",
+                    index,
+                    &[(event.node, event.seq)],
+                    replica,
+                    violations,
+                );
             }
             RaftEvent::SnapshotInstalled { index, .. } if index > bound => {
                 *known = (index, event.seq)
@@ -81,7 +87,7 @@ impl CommitMonotonic {
                      index {bound}",
                     event.node
                 );
-                findings.report(Kind::TruncatedCommitted, &evidence, message);
+                violations.report(Kind::TruncatedCommitted, &evidence, message);
             }
             _ => {}
         }
@@ -94,7 +100,7 @@ fn check_within_log(
     commit: u64,
     evidence: &[(NodeId, u64)],
     replica: &Replica,
-    findings: &mut ViolationLog,
+    violations: &mut ViolationLog,
 ) {
     let last = replica.log.last_index();
     if commit > last {
@@ -102,6 +108,6 @@ fn check_within_log(
         let message =
             format!("n{node} {how} commit index {commit}, but its log ends at index {last}");
         let evidence = [evidence, &[(node, replica.log.seq_at(last))]].concat();
-        findings.report(Kind::BeyondLog, &evidence, message);
+        violations.report(Kind::BeyondLog, &evidence, message);
     }
 }

@@ -64,7 +64,7 @@ impl CommitQuorum {
         &mut self,
         event: NodeEvent<'_>,
         replicas: &PerNode<Replica>,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let reporter = &replicas[event.node];
         let index = match *event.raft_event {
@@ -86,8 +86,8 @@ impl CommitQuorum {
 
         if let Some(configuration) = reporter.configuration {
             self.has_checked = true;
-            check_earlier_term(event, index, configuration, replicas, findings);
-            check_durable_on_quorum(event, index, configuration, replicas, findings);
+            check_earlier_term(event, index, configuration, replicas, violations);
+            check_durable_on_quorum(event, index, configuration, replicas, violations);
         }
     }
 }
@@ -124,7 +124,7 @@ fn check_earlier_term(
     index: u64,
     configuration: Configuration,
     replicas: &PerNode<Replica>,
-    findings: &mut ViolationLog,
+    violations: &mut ViolationLog,
 ) {
     let reporter = &replicas[event.node];
     let log = &reporter.log;
@@ -149,7 +149,7 @@ fn check_earlier_term(
         return;
     }
 
-    findings.report(
+    violations.report(
         Kind::EarlierTerm,
         &[reporter.since.role, log.seq_at(index), event.seq].map(|seq| (event.node, seq)),
         format!(
@@ -174,7 +174,7 @@ fn check_durable_on_quorum(
     index: u64,
     configuration: Configuration,
     replicas: &PerNode<Replica>,
-    findings: &mut ViolationLog,
+    violations: &mut ViolationLog,
 ) {
     let reporter = &replicas[event.node];
     let holders = holders(&reporter.log, index, configuration, replicas);
@@ -186,7 +186,7 @@ fn check_durable_on_quorum(
     let others = others.iter().filter_map(|id| Some((id, replicas[id].since.durable?)));
     let mut evidence: Vec<(NodeId, u64)> = others.collect();
     evidence.extend([reporter.since.configuration, event.seq].map(|seq| (event.node, seq)));
-    findings.report(
+    violations.report(
         Kind::NotDurable,
         &evidence,
         format!(

@@ -60,7 +60,7 @@ impl ConfigSafety {
         &mut self,
         event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         match *event.raft_event {
             RaftEvent::Append { index, term, kind: EntryKind::Conf, .. }
@@ -68,7 +68,7 @@ impl ConfigSafety {
                     && replica.role == Role::Leader
                     && replica.term == term =>
             {
-                check_one_change_at_a_time(event, index, replica, findings);
+                check_one_change_at_a_time(event, index, replica, violations);
             }
             RaftEvent::Conf { index: Some(index), voters, outgoing, learners } => {
                 let new = Configuration { index: Some(index), voters, outgoing, learners };
@@ -80,7 +80,7 @@ impl ConfigSafety {
                     && in_effect
                         .is_some_and(|old| Configuration { index: new.index, ..old } == new);
                 if !is_restored {
-                    self.check_configuration(event, index, new, findings);
+                    self.check_configuration(event, index, new, violations);
                 }
             }
             _ => {}
@@ -95,7 +95,7 @@ impl ConfigSafety {
         event: NodeEvent<'_>,
         index: u64,
         new: Configuration,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let new_event = (event.node, event.seq);
         if let Some((old, first)) = self.known.get_mut(&index) {
@@ -110,7 +110,7 @@ impl ConfigSafety {
                     event.node
                 );
                 let evidence: Vec<_> = first.iter().copied().chain([new_event]).collect();
-                findings.report(Kind::Diverged, &evidence, message);
+                violations.report(Kind::Diverged, &evidence, message);
             }
             return;
         }
@@ -128,7 +128,7 @@ impl ConfigSafety {
                 event.node
             );
             let evidence: Vec<_> = first.iter().copied().chain([new_event]).collect();
-            findings.report(kind, &evidence, message);
+            violations.report(kind, &evidence, message);
         }
 
         self.known.insert(index, (new, Some(new_event)));
@@ -141,7 +141,7 @@ fn check_one_change_at_a_time(
     event: NodeEvent<'_>,
     index: u64,
     replica: &Replica,
-    findings: &mut ViolationLog,
+    violations: &mut ViolationLog,
 ) {
     let Some((other, seq)) = replica.log.first_change_after(replica.commit) else { return };
     if other >= index {
@@ -154,7 +154,7 @@ fn check_one_change_at_a_time(
         event.node
     );
     let evidence = [replica.since.role, seq, event.seq].map(|seq| (event.node, seq));
-    findings.report(Kind::TwoAtOnce, &evidence, message);
+    violations.report(Kind::TwoAtOnce, &evidence, message);
 }
 
 /// Returns the kind of violation if going directly from `old` to `new` is unsafe.

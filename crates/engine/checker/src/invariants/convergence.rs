@@ -28,7 +28,7 @@ pub(crate) fn compare(
     seq: u64,
     members: NodeSet,
     replicas: &PerNode<Replica>,
-    findings: &mut ViolationLog,
+    violations: &mut ViolationLog,
 ) -> bool {
     let mut reported: Vec<(u64, u64, u64)> = members
         .iter()
@@ -42,7 +42,7 @@ pub(crate) fn compare(
     for pair in reported.windows(2) {
         let [(index, state, node), (other_index, other_state, other)] = *pair else { continue };
         if index == other_index && state != other_state {
-            findings.report(
+            violations.report(
                 Kind::Diverged,
                 &[(node, since(node)), (other, since(other)), (0, seq)],
                 format!(

@@ -104,7 +104,7 @@ impl Durability {
         membership: &MembershipTracker,
         committed: &Committed,
         states: &StateDigests,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         if !self.can_check(membership, committed, states) {
             return;
@@ -130,8 +130,8 @@ impl Durability {
         let mut lost = Vec::from_iter(lost);
         lost.sort_by_key(|((kind, _), (operations, _))| (*kind, operations[0].invoked_seq));
         for ((kind, _), (operations, message)) in lost {
-            if findings.is_enabled(kind) {
-                findings.add(self.violation(kind, &operations, &message));
+            if violations.is_enabled(kind) {
+                violations.add(self.violation(kind, &operations, &message));
             }
         }
     }

@@ -73,7 +73,7 @@ impl ElectionQuorum {
         &mut self,
         event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         match *event.raft_event {
             RaftEvent::Persisted { term, vote, .. } => {
@@ -85,7 +85,7 @@ impl ElectionQuorum {
                 if replica.role != Role::Leader || replica.term != term =>
             {
                 self.has_checked |= replica.configuration.is_some();
-                self.check_election(event, term, replica, findings);
+                self.check_election(event, term, replica, violations);
             }
             _ => {}
         }
@@ -113,7 +113,7 @@ impl ElectionQuorum {
         event: NodeEvent<'_>,
         term: u64,
         replica: &Replica,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let leader = event.node;
         let Some(configuration) = replica.configuration else { return };
@@ -136,6 +136,6 @@ impl ElectionQuorum {
              persisted a vote for it ({configuration})",
             voter_list(missing)
         );
-        findings.report(Kind::NotDurable, &evidence, message);
+        violations.report(Kind::NotDurable, &evidence, message);
     }
 }

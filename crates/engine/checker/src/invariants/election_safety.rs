@@ -101,7 +101,7 @@ impl ElectionSafety {
         &mut self,
         event: NodeEvent<'_>,
         may_be_alone: bool,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let RaftEvent::Role { role, term, leader } = *event.raft_event else { return };
 
@@ -125,10 +125,10 @@ impl ElectionSafety {
         let evidence = [(first, seq), (event.node, event.seq)];
         if first == event.node {
             let message = format!("n{first} became leader twice in term {term}");
-            findings.report(Kind::LedTwice, &evidence, message);
+            violations.report(Kind::LedTwice, &evidence, message);
         } else {
             let message = format!("n{first} and n{} both became leader in term {term}", event.node);
-            findings.report(Kind::TwoLeaders, &evidence, message);
+            violations.report(Kind::TwoLeaders, &evidence, message);
         }
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! This check points out that possibility. When another check reports a violation, the event that
 //! triggered it becomes a *suspect*. If the same node then reports, at the same virtual time, an event
-//! that should have come first, the run also gets the finding `adapter/event-order`.
+//! that should have come first, the run also gets the violation `adapter/event-order`.
 //!
 //! The original violation stays, because the events may be true. For example, a leader may really
 //! commit an entry just before it persists it.
@@ -134,10 +134,10 @@ impl EventOrder {
         &mut self,
         event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         if let Some(suspect) = self.suspect {
-            self.explain(suspect, event, replica, findings);
+            self.explain(suspect, event, replica, violations);
         }
 
         match event.raft_event {
@@ -146,7 +146,7 @@ impl EventOrder {
                     event,
                     replica.log.seq_at(u64::MAX),
                     ("Recovered", ANY_OTHER),
-                    findings,
+                    violations,
                 );
             }
             RaftEvent::Truncate { from } => {
@@ -156,16 +156,16 @@ impl EventOrder {
                 // just added.
                 let is_next = self.last == (event.at, newest) && newest + 1 == event.seq;
                 if *from <= last && is_next {
-                    self.report(event, newest, ("Truncate", "Append"), findings);
+                    self.report(event, newest, ("Truncate", "Append"), violations);
                 }
             }
             raft_event
                 if !replica.recovered
                     && replica.had_progress
                     && modifies_log(raft_event)
-                    && findings.available().contains(RaftEventKind::Recovered) =>
+                    && violations.available().contains(RaftEventKind::Recovered) =>
             {
-                self.report(event, event.seq, ("Recovered", ANY_OTHER), findings);
+                self.report(event, event.seq, ("Recovered", ANY_OTHER), violations);
             }
             _ => {}
         }
@@ -180,7 +180,7 @@ impl EventOrder {
         &mut self,
         event: NodeEvent<'_>,
         known: usize,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let NodeEvent { at, node, seq, raft_event } = event;
         self.last = (at, seq);
@@ -188,13 +188,13 @@ impl EventOrder {
             self.led[node] = Some((at, seq));
         }
 
-        if findings.found().len() == known {
+        if violations.found().len() == known {
             return;
         }
 
         match (raft_event, self.led[node]) {
             (RaftEvent::Truncate { .. }, Some((led_at, led))) if led_at == at => {
-                self.report(event, led, ("Truncate", "Role"), findings);
+                self.report(event, led, ("Truncate", "Role"), violations);
             }
             _ => self.suspect = Some(Suspect { at, node, seq, raft_event: *raft_event }),
         }
@@ -206,7 +206,7 @@ impl EventOrder {
         suspect: Suspect,
         event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         if event.at != suspect.at {
             self.suspect = None;
@@ -214,7 +214,7 @@ impl EventOrder {
             && let Some(pair) = violated_rule(event.raft_event, &suspect.raft_event, replica)
         {
             self.suspect = None;
-            self.report(event, suspect.seq, pair, findings);
+            self.report(event, suspect.seq, pair, violations);
         } else if event.node == suspect.node
             && matches!(event.raft_event, RaftEvent::SnapshotInstalled { .. })
         {
@@ -228,7 +228,7 @@ impl EventOrder {
         event: NodeEvent<'_>,
         early: u64,
         (first, then): (&str, &str),
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let node = event.node;
         if self.disordered.contains(node) {
@@ -239,9 +239,9 @@ impl EventOrder {
         let then = if then == ANY_OTHER { "its other events".into() } else { format!("`{then}`") };
         let message = format!(
             "n{node} did not report `{first}` before {then}; unless the node really acts in \
-             that order, this is a bug in the adapter, and may explain other findings"
+             that order, this is a bug in the adapter, and may explain other violations"
         );
-        findings.report(Kind::EventOrder, &[(node, early), (node, event.seq)], message);
+        violations.report(Kind::EventOrder, &[(node, early), (node, event.seq)], message);
     }
 }
 

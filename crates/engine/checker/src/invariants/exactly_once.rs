@@ -48,7 +48,7 @@ struct Writers<'a> {
 }
 
 /// Checks every read in `history` for writes that took effect twice.
-pub(crate) fn find(history: &History, findings: &mut ViolationLog) {
+pub(crate) fn find(history: &History, violations: &mut ViolationLog) {
     let mut keys: BTreeMap<&Key, Writers<'_>> = BTreeMap::new();
     for operation in &history.operations {
         keys.entry(operation.op.key()).or_default().add(operation);
@@ -67,7 +67,7 @@ pub(crate) fn find(history: &History, findings: &mut ViolationLog) {
     reads.sort_by_key(|(_, (read, ..))| read.returned_seq);
 
     for (writers, (read, value, index)) in reads {
-        writers.check_read(read, value, index, findings);
+        writers.check_read(read, value, index, violations);
     }
 }
 
@@ -93,12 +93,18 @@ impl<'a> Writers<'a> {
         }
     }
 
-    fn check_read(&self, read: &Operation, value: &Value, index: u64, findings: &mut ViolationLog) {
+    fn check_read(
+        &self,
+        read: &Operation,
+        value: &Value,
+        index: u64,
+        violations: &mut ViolationLog,
+    ) {
         let Some(seen) = self.decompose(value) else { return };
         let mut once = BTreeSet::new();
         for write in seen {
             if !once.insert(write.id) {
-                findings.add(violation(
+                violations.add(violation(
                     Kind::AppendedTwice,
                     write,
                     read,
@@ -110,7 +116,7 @@ impl<'a> Writers<'a> {
                 && later > index
             {
                 let what = format!("was acknowledged at the later index {later}");
-                findings.add(violation(Kind::SeenBefore, write, read, &what));
+                violations.add(violation(Kind::SeenBefore, write, read, &what));
             }
         }
     }

@@ -14,10 +14,10 @@ invariant! {
 }
 
 /// Checks a truncation against the state of `replica` before the event.
-pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut ViolationLog) {
+pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, violations: &mut ViolationLog) {
     let RaftEvent::Truncate { from } = *event.raft_event else { return };
     if replica.role == Role::Leader && from <= replica.log.last_index() {
-        findings.report(
+        violations.report(
             Kind::Truncated,
             &[replica.since.role, replica.log.seq_at(from), event.seq].map(|seq| (event.node, seq)),
             format!(

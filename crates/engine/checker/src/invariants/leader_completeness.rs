@@ -61,7 +61,7 @@ impl LeaderCompleteness {
         event: NodeEvent<'_>,
         replica: &Replica,
         committed: &Committed,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let RaftEvent::Role { role: Role::Leader, term, .. } = *event.raft_event else { return };
 
@@ -82,7 +82,7 @@ impl LeaderCompleteness {
             return; // The entry is covered by the snapshot.
         }
         if held != Some(entry.term) {
-            report_missing_entry((term, event.node), &election, entry, held, findings);
+            report_missing_entry((term, event.node), &election, entry, held, violations);
         }
     }
 
@@ -93,7 +93,7 @@ impl LeaderCompleteness {
         term: u64,
         entry: CommittedEntry,
         logs: &LogMatching,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         // An entry can't be committed before its own term, even if the node's reported term lags
         // behind.
@@ -108,7 +108,7 @@ impl LeaderCompleteness {
             let held = logs.term_in_log((last_index, last_term), entry.index);
             let lacks = entry.index > last_index || held.is_some_and(|held| held != entry.term);
             if lacks {
-                report_missing_entry((later, node), election, entry, held, findings);
+                report_missing_entry((later, node), election, entry, held, violations);
             }
         }
     }
@@ -121,13 +121,13 @@ fn report_missing_entry(
     election: &Election,
     entry: CommittedEntry,
     held: Option<u64>,
-    findings: &mut ViolationLog,
+    violations: &mut ViolationLog,
 ) {
     let instead = match held {
         Some(other) => format!("its entry at that index is from term {other}"),
         None => format!("its log ends at index {}", election.last_index),
     };
-    findings.report(
+    violations.report(
         Kind::MissingCommitted,
         &[(entry.node, entry.seq), (leader, election.last_seq), (leader, election.seq)],
         format!(

@@ -24,12 +24,12 @@ pub(crate) fn observe(
     event: NodeEvent<'_>,
     request: ReceivedRequest,
     replica: &Replica,
-    findings: &mut ViolationLog,
+    violations: &mut ViolationLog,
 ) {
     let RaftEvent::Read { path: ReadPath::Lease, .. } = *event.raft_event else { return };
     let led = request.leader_term;
     if led.value > replica.term {
-        findings.report_for_op(
+        violations.report_for_op(
             request.id,
             Kind::Deposed,
             &[(led.node, led.seq), (event.node, request.seq), (event.node, event.seq)],

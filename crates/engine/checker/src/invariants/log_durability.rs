@@ -57,12 +57,12 @@ impl LogKept {
         &self,
         event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let (kept, seq) = self.durable[event.node];
         let held = replica.log.last_index();
         if held < kept && !self.damaged.contains(event.node) {
-            findings.report(
+            violations.report(
                 Kind::Forgotten,
                 &[seq, replica.log.seq_at(held), event.seq].map(|seq| (event.node, seq)),
                 format!(
@@ -81,7 +81,7 @@ impl LogKept {
         event: NodeEvent<'_>,
         replica: &Replica,
         (index, term, digest): (u64, u64, Option<u64>),
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let (kept, seq) = self.durable[event.node];
         let is_replaced = index == self.replaced_at[event.node];
@@ -95,7 +95,7 @@ impl LogKept {
         let is_other = old_digest.zip(digest).is_some_and(|(old, new)| old != new);
 
         if old_term != term || is_other {
-            findings.report(
+            violations.report(
                 Kind::Changed,
                 &[old.seq_at(index), seq, event.seq].map(|seq| (event.node, seq)),
                 format!(
@@ -113,16 +113,16 @@ impl LogKept {
         &mut self,
         event: NodeEvent<'_>,
         replica: &Replica,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let (kept, _) = self.durable[event.node];
         match *event.raft_event {
             RaftEvent::Recovered { first_index, base_term, .. } if base_term != 0 => {
                 let predecessor = (first_index.saturating_sub(1), base_term, None);
-                self.compare(event, replica, predecessor, findings);
+                self.compare(event, replica, predecessor, violations);
             }
             RaftEvent::Append { index, term, digest, .. } if replica.is_recovering => {
-                self.compare(event, replica, (index, term, Some(digest)), findings);
+                self.compare(event, replica, (index, term, Some(digest)), violations);
             }
             // An entry that still counts toward a quorum must still survive (figure 13).
             RaftEvent::Append { index, term, .. } if replica.has_kept(index, term) => {

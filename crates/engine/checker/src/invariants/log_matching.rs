@@ -89,7 +89,7 @@ impl LogMatching {
         event: NodeEvent<'_>,
         replica: &Replica,
         (index, term, digest): (u64, u64, u64),
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let log = &replica.log;
         if index > log.last_index() + 1 {
@@ -99,7 +99,7 @@ impl LogMatching {
                 log.last_index()
             );
             let end = log.seq_at(log.last_index());
-            findings.report(Kind::Gap, &[(event.node, end), (event.node, event.seq)], message);
+            violations.report(Kind::Gap, &[(event.node, end), (event.node, event.seq)], message);
             return;
         }
 
@@ -110,17 +110,17 @@ impl LogMatching {
                 event.node
             );
             let evidence = [(event.node, log.seq_at(index - 1)), (event.node, event.seq)];
-            findings.report(Kind::TermDecreased, &evidence, message);
+            violations.report(Kind::TermDecreased, &evidence, message);
         }
 
         let node = event.node;
         let seq = event.seq;
         let new = SeenEntry { term, digest, previous_term, node, seq, is_shared: false };
-        self.compare(index, new, findings);
+        self.compare(index, new, violations);
     }
 
     /// Compares an appended entry with the first one that had the same index and term.
-    fn compare(&mut self, index: u64, new: SeenEntry, findings: &mut ViolationLog) {
+    fn compare(&mut self, index: u64, new: SeenEntry, violations: &mut ViolationLog) {
         let Some(known) = self.entries.slot(index) else { return };
         let Some(old) = known.iter_mut().find(|old| old.term == new.term) else {
             known.reserve_exact(1);
@@ -146,7 +146,7 @@ impl LogMatching {
 
         if old.digest != new.digest || predecessor_differs {
             let old = *old;
-            self.report_divergence(index, [old, new], predecessor_differs, findings);
+            self.report_divergence(index, [old, new], predecessor_differs, violations);
         }
     }
 
@@ -156,7 +156,7 @@ impl LogMatching {
         index: u64,
         [old, new]: [SeenEntry; 2],
         predecessor_differs: bool,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let mut evidence = vec![(old.node, old.seq), (new.node, new.seq)];
         if predecessor_differs {
@@ -177,6 +177,6 @@ impl LogMatching {
             "n{} and n{} both have entry {index} (term {}), but {what}",
             old.node, new.node, new.term
         );
-        findings.report(Kind::Diverged, &evidence, message);
+        violations.report(Kind::Diverged, &evidence, message);
     }
 }

@@ -24,7 +24,7 @@ type KeyOperations<'a> = Vec<&'a Operation>;
 /// Reports a violation for each key whose final value doesn't reflect its last acknowledged write.
 ///
 /// Only operations invoked before sequence number `end` are considered.
-pub(crate) fn find(history: &History, end: u64, findings: &mut ViolationLog) {
+pub(crate) fn find(history: &History, end: u64, violations: &mut ViolationLog) {
     let mut keys: BTreeMap<&Key, KeyOperations<'_>> = BTreeMap::new();
     for operation in &history.operations {
         if operation.invoked_seq < end && !matches!(operation.outcome, Outcome::Failed(_)) {
@@ -33,7 +33,7 @@ pub(crate) fn find(history: &History, end: u64, findings: &mut ViolationLog) {
     }
 
     for violation in keys.values().filter_map(|operations| find_lost_write(operations)) {
-        findings.add(violation);
+        violations.add(violation);
     }
 }
 
@@ -149,9 +149,9 @@ mod tests {
     }
 
     fn check(operations: Vec<Operation>) -> Vec<Violation> {
-        let mut findings = ViolationLog::default();
-        find(&History { initial: None, operations }, u64::MAX, &mut findings);
-        findings.into_sorted()
+        let mut violations = ViolationLog::default();
+        find(&History { initial: None, operations }, u64::MAX, &mut violations);
+        violations.into_sorted()
     }
 
     #[test]

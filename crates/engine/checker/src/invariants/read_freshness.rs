@@ -22,7 +22,11 @@ invariant! {
 
 /// Checks that a served read reflects every entry that was committed when the node received
 /// `request`.
-pub(crate) fn observe(event: NodeEvent<'_>, request: ReceivedRequest, findings: &mut ViolationLog) {
+pub(crate) fn observe(
+    event: NodeEvent<'_>,
+    request: ReceivedRequest,
+    violations: &mut ViolationLog,
+) {
     let RaftEvent::Read { path, index, .. } = *event.raft_event else { return };
     let promises = match path {
         ReadPath::Log | ReadPath::ReadIndex | ReadPath::FollowerReadIndex | ReadPath::Lease => true,
@@ -31,7 +35,7 @@ pub(crate) fn observe(event: NodeEvent<'_>, request: ReceivedRequest, findings: 
 
     let committed = request.committed;
     if promises && index < committed.value {
-        findings.report_for_op(
+        violations.report_for_op(
             request.id,
             Kind::Stale,
             &[(committed.node, committed.seq), (event.node, request.seq), (event.node, event.seq)],

@@ -23,7 +23,7 @@ invariant! {
 
 /// Reports that two state digests for the same index differ, where at least one of them comes from
 /// a snapshot or from recovery.
-pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
+pub(crate) fn report(mismatch: &Mismatch, violations: &mut ViolationLog) {
     let Mismatch { index, old, new } = mismatch;
     let (holder, other) = if new.source == Source::Applied { (old, new) } else { (new, old) };
     let name = |source| match source {
@@ -39,11 +39,11 @@ pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
         name(other.source),
         other.node
     );
-    findings.report(Kind::Differs, &mismatch.evidence(), message);
+    violations.report(Kind::Differs, &mismatch.evidence(), message);
 }
 
 /// Checks a snapshot or compaction against the state of `replica` before the event.
-pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut ViolationLog) {
+pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, violations: &mut ViolationLog) {
     let (kind, since, message) = match *event.raft_event {
         RaftEvent::SnapshotTaken { index, .. } if index > replica.applied => {
             let applied = replica.applied;
@@ -67,5 +67,5 @@ pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut Vi
         _ => return,
     };
 
-    findings.report(kind, &[(event.node, since), (event.node, event.seq)], message);
+    violations.report(kind, &[(event.node, since), (event.node, event.seq)], message);
 }

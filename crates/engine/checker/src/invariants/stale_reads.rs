@@ -26,7 +26,7 @@ impl StaleReads {
     }
 
     /// Reports the reads whose values no write accounts for.
-    pub(crate) fn check(&self, history: &History, findings: &mut ViolationLog) {
+    pub(crate) fn check(&self, history: &History, violations: &mut ViolationLog) {
         for (id, value) in &self.0 {
             let Some(read) = history.operations.iter().find(|read| read.id == *id) else {
                 continue;
@@ -51,7 +51,7 @@ impl StaleReads {
                     display_bytes(read.op.key())
                 );
                 let violation = Violation::new(AnomalyKind::ValueNeverWritten, message);
-                findings.add(violation.with_operations(&[read]));
+                violations.add(violation.with_operations(&[read]));
             }
         }
     }

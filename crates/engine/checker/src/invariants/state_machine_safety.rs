@@ -15,7 +15,7 @@ invariant! {
 }
 
 /// Reports that two nodes applied the entry at the same index and ended up in different states.
-pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
+pub(crate) fn report(mismatch: &Mismatch, violations: &mut ViolationLog) {
     let Mismatch { index, old, new } = mismatch;
     let what = if let Some((old_term, new_term)) = mismatch.different_terms() {
         format!(
@@ -31,7 +31,7 @@ pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
         )
     };
 
-    findings.report(
+    violations.report(
         Kind::ApplyMismatch,
         &mismatch.evidence(),
         format!("nodes diverged at index {index}: {what}"),

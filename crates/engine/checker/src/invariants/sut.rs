@@ -37,10 +37,15 @@ pub fn endless_spin(node: NodeId, function: &str) -> Violation {
 }
 
 /// Reports a panic, which is always a violation.
-pub(crate) fn report_panic(seq: u64, node: NodeId, panic: &PanicInfo, findings: &mut ViolationLog) {
+pub(crate) fn report_panic(
+    seq: u64,
+    node: NodeId,
+    panic: &PanicInfo,
+    violations: &mut ViolationLog,
+) {
     let message = format!("n{node} panicked{}: {}", panic.location_suffix(), panic.message);
     let found = Violation::new(Kind::Panic, message).with_location(&panic.place);
-    findings.add(found.with_events(&[(node, seq)]));
+    violations.add(found.with_events(&[(node, seq)]));
 }
 
 /// Reports the death of a server's thread, for which there is no excuse.
@@ -49,10 +54,10 @@ pub(crate) fn report_thread_panic(
     node: NodeId,
     summary: &str,
     detail: &str,
-    findings: &mut ViolationLog,
+    violations: &mut ViolationLog,
 ) {
     let found = Violation::new(Kind::Panic, format!("a thread of n{node} died: {detail}"));
-    findings.add(found.with_location(summary).with_events(&[(node, seq)]));
+    violations.add(found.with_location(summary).with_events(&[(node, seq)]));
 }
 
 /// Reports a failed `always!` in application code.
@@ -61,12 +66,12 @@ pub(crate) fn report_assertion(
     node: NodeId,
     name: &str,
     message: &str,
-    findings: &mut ViolationLog,
+    violations: &mut ViolationLog,
 ) {
     let actor = if node == 0 { "a program of the operator".to_owned() } else { format!("n{node}") };
     let message = format!("{actor} failed the assertion `{name}`: {message}");
     let found = Violation::new(Kind::Assertion, message).with_location(name);
-    findings.add(found.with_events(&[(node, seq)]));
+    violations.add(found.with_events(&[(node, seq)]));
 }
 
 /// Tracks the requests that let a node halt, and reports the halts that are not acceptable.
@@ -189,7 +194,7 @@ impl HaltCheck {
         reason: HaltReason,
         detail: &str,
         context: ExitContext,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let exit = ExitFacts { reason, names_disk_error: false, process: None };
         let is_acceptable = match judge(exit, context) {
@@ -212,12 +217,12 @@ impl HaltCheck {
         let objection = match reason {
             HaltReason::ProtocolError => {
                 let message = format!("n{node} violated the protocol: {detail}");
-                return findings.report(Kind::ProtocolError, &events, message);
+                return violations.report(Kind::ProtocolError, &events, message);
             }
             HaltReason::Hung => {
                 let found = Violation::new(Kind::Hung, format!("n{node} hung: {detail}"));
                 let found = found.with_location(summary.unwrap_or_default());
-                return findings.add(found.with_events(&events));
+                return violations.add(found.with_events(&events));
             }
             HaltReason::Stopped => ", although it was not asked to",
             HaltReason::Removed => ", although its removal was never requested",
@@ -227,6 +232,6 @@ impl HaltCheck {
 
         let message = format!("n{node} halted ({}){objection}: {detail}", reason.name());
         let found = Violation::new(Kind::Halt, message);
-        findings.add(found.with_location(summary.unwrap_or(reason.name())).with_events(&events));
+        violations.add(found.with_location(summary.unwrap_or(reason.name())).with_events(&events));
     }
 }

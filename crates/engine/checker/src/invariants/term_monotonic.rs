@@ -41,7 +41,7 @@ impl TermMonotonic {
 
     /// Checks that the term in `event` is not lower than the node's previous term or, after a
     /// restart, its persisted term.
-    pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {
+    pub(crate) fn observe(&mut self, event: NodeEvent<'_>, violations: &mut ViolationLog) {
         let node = event.node;
         let (term, bound, how) = match *event.raft_event {
             RaftEvent::Recovered { term: Some(term), .. } => {
@@ -60,7 +60,7 @@ impl TermMonotonic {
         };
 
         if term < bound.0 {
-            findings.report(
+            violations.report(
                 Kind::Decreased,
                 &[(event.node, bound.1), (event.node, event.seq)],
                 format!(

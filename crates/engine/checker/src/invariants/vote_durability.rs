@@ -62,32 +62,32 @@ impl VoteKept {
     }
 
     /// Checks that the vote in `event` doesn't contradict an earlier vote by the same node.
-    pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {
+    pub(crate) fn observe(&mut self, event: NodeEvent<'_>, violations: &mut ViolationLog) {
         let node = event.node;
         match *event.raft_event {
             RaftEvent::Vote { term, candidate } => {
                 let new = VoteRecord { term, candidate, seq: event.seq };
-                self.compare(event.node, new, findings);
+                self.compare(event.node, new, violations);
                 self.decided[node] = new;
             }
             RaftEvent::Persisted { term, vote, .. } if vote != 0 => {
                 let new = VoteRecord { term, candidate: vote, seq: event.seq };
-                self.compare(event.node, new, findings);
+                self.compare(event.node, new, violations);
                 if term > self.binding[node].term {
                     self.binding[node] = new;
                 }
             }
             RaftEvent::Recovered { term: Some(term), vote, .. } => {
-                self.recover(event, term, vote, findings)
+                self.recover(event, term, vote, violations)
             }
             _ => {}
         }
     }
 
-    fn compare(&self, node: NodeId, new: VoteRecord, findings: &mut ViolationLog) {
+    fn compare(&self, node: NodeId, new: VoteRecord, violations: &mut ViolationLog) {
         for old in [self.binding[node], self.decided[node]] {
             if old.term == new.term && old.candidate != 0 && old.candidate != new.candidate {
-                findings.report(
+                violations.report(
                     Kind::Changed,
                     &[(node, old.seq), (node, new.seq)],
                     format!(
@@ -107,7 +107,7 @@ impl VoteKept {
         event: NodeEvent<'_>,
         term: u64,
         vote: NodeId,
-        findings: &mut ViolationLog,
+        violations: &mut ViolationLog,
     ) {
         let old = self.binding[event.node];
         let forgotten = term < old.term || term == old.term && vote != old.candidate;
@@ -124,7 +124,7 @@ impl VoteKept {
                 old.term
             );
             let evidence = [(event.node, old.seq), (event.node, event.seq)];
-            findings.report(Kind::Forgotten, &evidence, message);
+            violations.report(Kind::Forgotten, &evidence, message);
         }
 
         if vote != 0 {

@@ -399,7 +399,7 @@ impl Injector<'_, '_> {
         };
 
         let nodes = changes.iter().map(|change| change.node()).collect();
-        self.world.findings.assess(Obligation::Membership, outcome, nodes);
+        self.world.conclusions.assess(Obligation::Membership, outcome, nodes);
     }
 
     /// Returns a violation if the healed cluster has yet to complete a change of the health check or a

@@ -82,7 +82,7 @@ pub fn check_events(
         judge.observe(&event);
     }
 
-    let (found, _) = checker.into_findings(history, limits);
+    let (found, _) = checker.into_violations(history, limits);
     outcomes.retain(|outcome| found.iter().all(|again| again.signature != outcome.signature));
     let mut violations = judge.judge([outcomes, found, assertions.finish().violations].concat());
     violations.sort_by_key(Violation::precedence);

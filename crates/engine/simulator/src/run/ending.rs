@@ -247,7 +247,7 @@ impl Simulator<'_> {
     /// after it may still show whether the data has survived.
     pub(super) fn abandon_check(&mut self, reason: HealthOutcome) {
         if self.world.phases.phase() == Phase::DurabilityCheck {
-            self.world.findings.mark_durability_unverified();
+            self.world.conclusions.mark_durability_unverified();
             self.ending.skip_to(Step::ReadDisks);
         } else {
             self.record_health(reason);
@@ -278,7 +278,7 @@ impl Simulator<'_> {
         } else {
             HealthOutcome::Met
         };
-        self.world.findings.assess(Obligation::Service, outcome, crashed);
+        self.world.conclusions.assess(Obligation::Service, outcome, crashed);
     }
 
     /// Returns whether a library's leader may need a write to commit its inherited entries, although
@@ -332,7 +332,7 @@ impl Simulator<'_> {
         } else {
             HealthOutcome::NoDigest
         };
-        self.world.findings.assess(Obligation::Contents, outcome, NodeSet::EMPTY);
+        self.world.conclusions.assess(Obligation::Contents, outcome, NodeSet::EMPTY);
     }
 
     /// Notes the obligation that a stall violates, if the health check is in progress.
@@ -351,7 +351,7 @@ impl Simulator<'_> {
             Obligation::Service
         };
         let nodes = stall.nodes.iter().copied().collect();
-        self.world.findings.assess(obligation, HealthOutcome::Violated, nodes);
+        self.world.conclusions.assess(obligation, HealthOutcome::Violated, nodes);
     }
 
     /// Returns the outcome of the obligations for which too few nodes are left.
@@ -367,18 +367,18 @@ impl Simulator<'_> {
         }
 
         if !self.injector().has_requested_change() {
-            self.world.findings.assess(
+            self.world.conclusions.assess(
                 Obligation::Membership,
                 HealthOutcome::NoChange,
                 NodeSet::EMPTY,
             );
         }
 
-        let service = self.world.findings.assess(Obligation::Service, reason, NodeSet::EMPTY);
+        let service = self.world.conclusions.assess(Obligation::Service, reason, NodeSet::EMPTY);
         if self.has_mixed_releases() {
-            self.world.findings.assess(Obligation::Upgrade, service.outcome, service.nodes);
+            self.world.conclusions.assess(Obligation::Upgrade, service.outcome, service.nodes);
         } else {
-            self.world.findings.assess(
+            self.world.conclusions.assess(
                 Obligation::Upgrade,
                 HealthOutcome::OneRelease,
                 NodeSet::EMPTY,
@@ -391,7 +391,7 @@ impl Simulator<'_> {
                 continue;
             }
             let assessment =
-                Box::new(self.world.findings.assess(obligation, reason, NodeSet::EMPTY));
+                Box::new(self.world.conclusions.assess(obligation, reason, NodeSet::EMPTY));
             self.world.record(Event::NO_CAUSE, EventKind::Health { assessment });
         }
     }
@@ -598,7 +598,7 @@ fn compare_members(run: &mut Simulator<'_>) -> Option<Box<Violation>> {
 
     let comparison =
         checker.compare_members(members.intersection(intact), run.ending.converged_index?);
-    run.world.findings.has_compared_members |= comparison != MemberComparison::Impossible;
+    run.world.conclusions.has_compared_members |= comparison != MemberComparison::Impossible;
     match comparison {
         MemberComparison::Impossible | MemberComparison::Equal => None,
         MemberComparison::Different(violation) => Some(violation),
@@ -734,7 +734,7 @@ fn cut_power(run: &mut Simulator<'_>) -> Progress {
         return Progress::Skipped("the nodes cannot restart");
     }
     if !run.world.scenario().limits.final_power_failure {
-        run.world.findings.mark_durability_unverified();
+        run.world.conclusions.mark_durability_unverified();
         run.ending.skip_to(Step::RunCheck);
         return Progress::Skipped("the scenario turns it off");
     }
@@ -751,7 +751,7 @@ fn cut_power(run: &mut Simulator<'_>) -> Progress {
         node.is_intact() || node.lifecycle == NodeLifecycle::Up && healed.contains(node.id)
     });
     if !run.world.checker().membership().is_quorum(can_serve) {
-        run.world.findings.mark_durability_unverified();
+        run.world.conclusions.mark_durability_unverified();
         run.ending.skip_to(Step::ReadDisks);
         return Progress::Skipped("no quorum is left");
     }

@@ -68,7 +68,7 @@ impl Simulator<'_> {
             }
             Some(_) => (HealthOutcome::LostMember, "the cluster may decline the change"),
         };
-        self.world.findings.assess(Obligation::Join, outcome, NodeSet::EMPTY);
+        self.world.conclusions.assess(Obligation::Join, outcome, NodeSet::EMPTY);
         Progress::Skipped(reason)
     }
 
@@ -124,7 +124,7 @@ impl Simulator<'_> {
         } else {
             HealthOutcome::Met
         };
-        self.world.findings.assess(Obligation::Join, outcome, NodeSet::EMPTY);
+        self.world.conclusions.assess(Obligation::Join, outcome, NodeSet::EMPTY);
         Progress::Done
     }
 }

@@ -191,7 +191,7 @@ impl Simulator<'_> {
             self.world.send_operator_message(OPERATOR, to, message);
         }
         if let Some(error) = turn.setup_error {
-            self.world.findings.setup_error.get_or_insert(error);
+            self.world.conclusions.setup_error.get_or_insert(error);
         }
 
         let wake_at = now.saturating_add(turn.wake_after);

@@ -65,11 +65,11 @@ impl Simulator<'_> {
         let now = self.world.now();
         let outage = self.world.availability_mut().current_outage(now);
         while self.has_last_suspect_recovered(outage) {
-            self.world.findings.suspects.pop();
+            self.world.conclusions.suspects.pop();
         }
 
         // Each suspect doubles the length of a suspicious outage, which bounds their number.
-        let doubling = 1 << self.world.findings.suspects.len().min(63);
+        let doubling = 1 << self.world.conclusions.suspects.len().min(63);
         let threshold = self.suspicious_outage().saturating_mul(doubling);
         let outage = outage.filter(|outage| outage.duration >= threshold);
         let is_expiring = self.injector().take_expiring_request(now + LIVENESS_CHECK_INTERVAL);
@@ -88,7 +88,7 @@ impl Simulator<'_> {
     /// That is so if its outage has ended by itself, within the time that the probe would allow. If a
     /// fault or a node has started or ended in the meantime, that may have rescued the cluster.
     fn has_last_suspect_recovered(&self, longest: Option<Outage>) -> bool {
-        let Some(suspect) = self.world.findings.suspects.last() else { return false };
+        let Some(suspect) = self.world.conclusions.suspects.last() else { return false };
         let Some(suspected) = suspect.outage() else { return false };
 
         longest.is_none_or(|outage| outage.duration < suspected.duration)
@@ -98,7 +98,7 @@ impl Simulator<'_> {
 
     fn add_suspect(&mut self, kind: SuspectKind, outage: Option<Outage>) {
         let note = outage.map(|outage| self.describe_slow_recovery(outage));
-        self.world.findings.suspects.push(Suspect {
+        self.world.conclusions.suspects.push(Suspect {
             kind,
             at: self.world.now(),
             prior_hash: self.world.hash(),
@@ -188,7 +188,7 @@ impl Simulator<'_> {
     pub(super) fn end_fault_phase(&mut self) {
         self.world.record_untriggered_steps();
         self.clients.iter_mut().for_each(|client| client.record_late_steps(&mut self.world));
-        self.world.findings.probe.prior_hash = self.world.hash();
+        self.world.conclusions.probe.prior_hash = self.world.hash();
         self.probe.earlier_excuses = self.world.excuses().len();
 
         let scenario = self.world.scenario();
@@ -336,7 +336,7 @@ impl Simulator<'_> {
     /// Ends a probe that found no stall.
     fn end_probe(&mut self) {
         let excuses = self.world.excuses()[self.probe.earlier_excuses..].to_vec();
-        self.world.findings.probe.passed_with = Some(excuses);
+        self.world.conclusions.probe.passed_with = Some(excuses);
         self.begin_ending();
     }
 }

@@ -368,7 +368,7 @@ impl Simulator<'_> {
         self.world.availability_mut().set_probing(now, false);
         if !lagging.is_empty() && state.kind == OpKind::Get {
             self.tours.is_leader_only = true;
-            self.world.findings.assess(Obligation::Service, HealthOutcome::LeaderOnly, lagging);
+            self.world.conclusions.assess(Obligation::Service, HealthOutcome::LeaderOnly, lagging);
         }
         self.tours.current = None;
     }

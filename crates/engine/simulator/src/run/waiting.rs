@@ -173,7 +173,7 @@ impl Simulator<'_> {
             };
         }
 
-        // A thread that has died is already a finding, and the likeliest cause of the stall. Waiting
+        // A thread that has died is already a violation, and the likeliest cause of the stall. Waiting
         // for the deadline would be expensive, and only report the same bug under another name.
         let impaired =
             self.cluster.ids(|node| node.is_up() && node.storage.troubles.has_lost_thread());

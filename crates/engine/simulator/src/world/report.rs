@@ -55,7 +55,7 @@ impl World<'_> {
 
         // Run the checks that need the whole run, such as linearizability.
         let limits = self.check_limits();
-        let (found, unchecked) = self.recorder.checker.into_findings(&history, limits);
+        let (found, unchecked) = self.recorder.checker.into_violations(&history, limits);
         let assertions = std::mem::take(&mut self.recorder.assertions).finish();
         if !self.plan.scenario.assertions.is_empty() {
             checks.push((CheckId::Assertion.name(), assertions.undecided.is_none()));
@@ -77,10 +77,10 @@ impl World<'_> {
 
         // Decide on the verdict, and attach the statistics.
         RunReport {
-            suspects: std::mem::take(&mut self.findings.suspects),
-            probe: std::mem::take(&mut self.findings.probe),
-            setup_error: self.findings.setup_error.clone(),
-            verdict: self.findings.into_verdict(judged, doubts.into_iter().flatten()),
+            suspects: std::mem::take(&mut self.conclusions.suspects),
+            probe: std::mem::take(&mut self.conclusions.probe),
+            setup_error: self.conclusions.setup_error.clone(),
+            verdict: self.conclusions.into_verdict(judged, doubts.into_iter().flatten()),
             hash: self.recorder.events.hash(),
             events: self.recorder.events.count(),
             steps: self.steps.total,
@@ -158,15 +158,15 @@ impl World<'_> {
     ) -> Vec<(&'static str, bool)> {
         let mut checks = self.recorder.checker.exercise_status_by_check(seen);
         for (check, was_exercised) in &mut checks {
+            *was_exercised &= !(self.conclusions.is_durability_unverified
+                && *check == CheckId::Durability.name());
             *was_exercised &=
-                !(self.findings.is_durability_unverified && *check == CheckId::Durability.name());
-            *was_exercised &=
-                self.findings.has_compared_members || *check != CheckId::MemberAgreement.name();
+                self.conclusions.has_compared_members || *check != CheckId::MemberAgreement.name();
         }
 
         checks.push((
             CheckId::Liveness.name(),
-            self.phases.has_settled || self.findings.liveness.is_some(),
+            self.phases.has_settled || self.conclusions.liveness.is_some(),
         ));
         if self.scenario().recovery.max.is_some() {
             checks.push((CheckId::Recovery.name(), availability.recoveries.count() > 0));

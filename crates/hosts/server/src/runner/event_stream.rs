@@ -19,7 +19,7 @@
 //!
 //! The first invalid line halts the node. A line that is *malformed* is a mistake in the way that the
 //! server reports its events, and so a setup error. A well-formed event that is *impossible*, such as
-//! the commit of entry -1, shows the server's state, and is a finding as on every other route.
+//! the commit of entry -1, shows the server's state, and is a violation as on every other route.
 
 use std::rc::Rc;
 

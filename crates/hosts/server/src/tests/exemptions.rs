@@ -590,7 +590,7 @@ fn thread_panic(message: &str) -> String {
 }
 
 #[test]
-fn thread_that_dies_is_a_finding_unless_its_process_fails_too() {
+fn thread_that_dies_is_a_violation_unless_its_process_fails_too() {
     let panic = thread_panic("bad term");
     let with =
         |steps: String, faults: &str| run(&scripted(&first_start(&steps), ""), 1, faults, &[]);
@@ -614,7 +614,7 @@ fn thread_that_dies_is_a_finding_unless_its_process_fails_too() {
 }
 
 #[test]
-fn panic_that_go_recovers_from_in_a_handler_is_a_finding() {
+fn panic_that_go_recovers_from_in_a_handler_is_a_violation() {
     let panic = |message: &str| {
         format!(
             "echo 'http: panic serving 10.0.0.1:7: {message}'; echo 'goroutine 7 [running]:'; \

@@ -92,7 +92,7 @@ fn malformed_line_is_a_setup_error_even_after_a_fault() {
 }
 
 #[test]
-fn event_that_cannot_be_true_is_a_finding() {
+fn event_that_cannot_be_true_is_a_violation() {
     for (script, expected) in [
         (r#"report commit '"index":18446744073709551615'"#, "more than the run can have produced"),
         (r#"report commit '"index":-1'"#, "`-1`"),
@@ -225,7 +225,7 @@ fn second_recovery_of_a_process_is_checked_as_a_restart() {
 }
 
 #[test]
-fn finding_after_an_ordinary_restart_does_not_mention_groups() {
+fn violation_after_an_ordinary_restart_does_not_mention_groups() {
     let script = "recovered 0 0; first_start && persisted 5 1 0; role leader 6";
     let run = run(&reporting(script, LOG_EVENTS), 1, "", &[]);
     run.assert_fails("vote-persistence/forgotten");
@@ -272,7 +272,7 @@ fn configurations_of_n1(run: &Run) -> Vec<(Option<u64>, Vec<NodeId>)> {
 }
 
 #[test]
-fn quorums_are_counted_in_own_ids_and_findings_show_both_names() {
+fn quorums_are_counted_in_own_ids_and_violations_show_both_names() {
     let violations = |vote: &str| {
         let script = format!(
             r#"first_start || exec FIXTURE proxy {{id}}
@@ -362,7 +362,7 @@ fn starting_configuration_of_a_joining_node_is_only_a_hint() {
 }
 
 #[test]
-fn failed_assertion_is_a_finding() {
+fn failed_assertion_is_a_violation() {
     let script = r#"echo '{"assertion":{"name":"storage-contract","message":"lost 7"}}' > $SQUALL_RAFT_EVENTS"#;
     let run = run(&reporting(script, "raft-events = ['role']"), 1, "", &[]);
     assert_eq!(run.signature(), "sut/assertion#storage-contract");

@@ -115,7 +115,9 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
                 .map_err(CommandError::bad_input)?
                 .with_logs(&records);
             output::print_listing(&match args.format {
-                Format::Human => explanation.render(rows) + &list_other_findings(&events, &target),
+                Format::Human => {
+                    explanation.render(rows) + &list_other_violations(&events, &target)
+                }
                 Format::Json => format!("{}\n", explanation.to_json()),
             })?;
         }
@@ -145,7 +147,7 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
 }
 
 /// Lists the signatures of a run other than the one that `target` selects, if it selects one.
-fn list_other_findings(events: &[Event], target: &ExplainTarget) -> String {
+fn list_other_violations(events: &[Event], target: &ExplainTarget) -> String {
     let Ok((_, shown)) = why::find_violation(events, target) else { return String::new() };
 
     let violations = events.iter().filter_map(|event| event.kind.violation());
@@ -155,7 +157,7 @@ fn list_other_findings(events: &[Event], target: &ExplainTarget) -> String {
         return String::new();
     }
 
-    let mut text = "\nThis run has other findings. Pass one to --why to explain it:\n".to_owned();
+    let mut text = "\nThis run has other violations. Pass one to --why to explain it:\n".to_owned();
     text.extend(others.iter().map(|signature| format!("  {}\n", escape_controls(signature))));
     text
 }

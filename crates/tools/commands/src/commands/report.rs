@@ -9,7 +9,7 @@ use squall_history::linearizability::linearizations;
 use squall_report::ReportInput;
 use squall_system::diagnostics::LogFilter;
 
-use crate::args::FindingArgs;
+use crate::args::ViolationArgs;
 use crate::context::Context;
 use crate::execution::{logs, record};
 use crate::exit;
@@ -34,7 +34,7 @@ pub(crate) struct ReportArgs {
     #[arg(value_parser = logs::parse_filter)]
     log: Option<LogFilter>,
     #[command(flatten)]
-    selection: FindingArgs,
+    selection: ViolationArgs,
     #[command(flatten)]
     history: HistoryArgs,
 }
@@ -58,7 +58,7 @@ pub(crate) fn report(args: &ReportArgs, context: &Context) -> Result<u8, Command
     } else {
         from_history(&path, &bytes, &args.history, &context.systems)?
     };
-    if let Some(target) = &args.selection.finding {
+    if let Some(target) = &args.selection.violation {
         subject.focus_on(target).map_err(CommandError::bad_input)?;
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args as ClapArgs;
 
-use crate::args::{FindingArgs, OutputArgs, parse_duration};
+use crate::args::{OutputArgs, ViolationArgs, parse_duration};
 use crate::context::Context;
 use crate::execution::shrinking::{self, ShrinkLimits};
 use crate::execution::signals::Signals;
@@ -20,7 +20,7 @@ pub(crate) struct ShrinkArgs {
     #[arg(value_name = "TARGET")]
     pub(crate) target: String,
     #[command(flatten)]
-    selection: FindingArgs,
+    selection: ViolationArgs,
     /// The output case file, or `-` for stdout. Defaults to a file next to the trace whose name
     /// ends in shrunk.case.toml.
     #[arg(short, long, value_name = "FILE")]
@@ -41,14 +41,15 @@ pub(crate) struct ShrinkArgs {
 pub(crate) fn shrink(args: &ShrinkArgs, context: &Context) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let source = saved_runs::resolve_unshrunk(&args.target)?;
-    let finding = args.selection.finding.as_ref();
-    let path = args.out.clone().unwrap_or_else(|| shrinking::default_output_path(&source, finding));
+    let violation = args.selection.violation.as_ref();
+    let path =
+        args.out.clone().unwrap_or_else(|| shrinking::default_output_path(&source, violation));
     destination::prepare_output_path(&[Some(&path)], &[Some(&source)])?;
 
     let quiet = args.output.quiet;
     let result = shrinking::shrink_and_save(
         &source,
-        finding,
+        violation,
         path,
         ShrinkLimits::new(args.max_events, args.budget),
         &signals,

@@ -23,7 +23,7 @@ use crate::input::{find, trust};
 use crate::printing::output::CommandError;
 
 /// The time that the worker has to exit by itself once stdin is closed. A seed of a sweep needs some of
-/// it to report its findings so far.
+/// it to report its violations so far.
 const EXIT_GRACE: Duration = Duration::from_secs(3);
 
 /// Serves requests until stdin is closed.

@@ -126,7 +126,7 @@ impl<'a> ChunkRunner<'a> {
             let mut run = self.run(&planned, &record, parent);
             if self.needs_rerun(&run, chunk, index) {
                 // The rerun can take minutes. If the sweep stops meanwhile, it must still
-                // have the findings of the first run.
+                // have the violations of the first run.
                 let mut sent = std::mem::replace(&mut record, self.plan.empty_record(chunk, index));
                 sent.push_unfinished(seed, run.record.clone().expect("the run has completed"));
                 (parent.send)(Reply::Record(sent.to_json_lines()));
@@ -135,7 +135,7 @@ impl<'a> ChunkRunner<'a> {
             record.push_run(run);
 
             let has_failed =
-                record.runs.last().is_some_and(|run| run.new_findings().next().is_some());
+                record.runs.last().is_some_and(|run| run.new_violations().next().is_some());
             if has_failed || started.elapsed() >= time_limit {
                 break;
             }
@@ -159,8 +159,8 @@ impl<'a> ChunkRunner<'a> {
         };
 
         let page = |&position: &usize| {
-            let finding = ExplainTarget::NthViolation(position as u64 + 1);
-            (finding, directory.join(page_name(run, position)))
+            let violation = ExplainTarget::NthViolation(position as u64 + 1);
+            (violation, directory.join(page_name(run, position)))
         };
         let pages = positions.iter().map(page).collect();
         let files = FailureFiles { trace: directory.join(trace_name(run)), pages };
@@ -179,7 +179,7 @@ impl<'a> ChunkRunner<'a> {
     }
 
     /// Runs one seed. If the `parent` gives up meanwhile, this sends it the `earlier` results with the
-    /// findings so far, and exits.
+    /// violations so far, and exits.
     fn run(&self, planned: &PlannedRun, earlier: &ChunkRecord, parent: &Parent<'_>) -> RunTotals {
         let seed = planned.plan.seed;
         let abandon = |violations| {
@@ -259,7 +259,7 @@ impl<'a> ChunkRunner<'a> {
             return false;
         }
 
-        let is_new = record.new_findings().next().is_some();
+        let is_new = record.new_violations().next().is_some();
         self.plan.verify.should_verify(index) || (is_new && !self.plan.tests_external_program())
     }
 
@@ -283,9 +283,9 @@ impl<'a> ChunkRunner<'a> {
         run.repeated = true;
         record.verified = Some(is_same);
 
-        // The rerun's findings come with an explanation. They also count if the first run had none.
-        if is_same || record.findings.is_empty() {
-            record.findings = again.findings;
+        // The rerun's violations come with an explanation. They also count if the first run had none.
+        if is_same || record.violations.is_empty() {
+            record.violations = again.violations;
         }
         if !is_same {
             record.diverged = rerun::first_difference_from_child(planned, self.context)?;
@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn abandoned_run_has_no_findings_of_the_final_checks() {
+    fn abandoned_run_has_no_violations_of_the_final_checks() {
         let [complete, abandoned] = signatures("inject-bug = 'lost-writes'");
         assert!(complete.contains("durability"), "{complete:?}");
         assert_eq!(Vec::from_iter(abandoned), ["linearizable"]);

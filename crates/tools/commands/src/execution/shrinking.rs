@@ -126,9 +126,9 @@ struct FailingRun {
 }
 
 impl FailingRun {
-    /// Makes the finding that `target` selects among the run's `events` the one to shrink.
+    /// Makes the violation that `target` selects among the run's `events` the one to shrink.
     ///
-    /// The search preserves a run's first new violation, so the other findings become known
+    /// The search preserves a run's first new violation, so the others become known
     /// failures. The shrunk case only keeps that entry if it still has one of them.
     fn select(&mut self, target: &ExplainTarget, events: &[Event]) -> Result<(), CommandError> {
         let (_, selected) = find_violation(events, target).map_err(CommandError::bad_input)?;
@@ -154,13 +154,13 @@ impl FailingRun {
     }
 }
 
-/// Returns the default path of the case for a `finding` of the trace or case `source`. The traces of
-/// a sweep share a directory, so the name identifies both the run and the finding.
-pub(crate) fn default_output_path(source: &Path, finding: Option<&ExplainTarget>) -> PathBuf {
+/// Returns the default path of the case for a `violation` of the trace or case `source`. The traces of
+/// a sweep share a directory, so the name identifies both the run and the violation.
+pub(crate) fn default_output_path(source: &Path, violation: Option<&ExplainTarget>) -> PathBuf {
     // The names of a case and of a compressed trace have two extensions.
     let name = lookup::stem(Path::new(&lookup::stem(source)));
     let mut parts = if saved_runs::TRACE.starts_with(&name) { Vec::new() } else { vec![name] };
-    parts.extend(finding.map(|target| format::slugify(&target.to_string())));
+    parts.extend(violation.map(|target| format::slugify(&target.to_string())));
     parts.push(SHRUNK_CASE_FILE.to_owned());
     source.with_file_name(parts.join("-"))
 }
@@ -192,7 +192,7 @@ impl ShrinkOutput {
 /// implements `--shrink` for `run` and `sweep`.
 pub(crate) fn shrink_saved_trace(
     trace: &Path,
-    finding: Option<&ExplainTarget>,
+    violation: Option<&ExplainTarget>,
     time_limit: Option<Duration>,
     signals: &Signals,
     quiet: bool,
@@ -203,15 +203,15 @@ pub(crate) fn shrink_saved_trace(
 
     // The search has a progress line of its own.
     status::set_scope(status::Scope::Trials);
-    let path = default_output_path(trace, finding);
-    shrink_and_save(trace, finding, path, limits, signals, quiet, context)
+    let path = default_output_path(trace, violation);
+    shrink_and_save(trace, violation, path, limits, signals, quiet, context)
 }
 
 /// Shrinks until the case is minimal, a limit is reached or a signal arrives, then verifies and
 /// saves the result.
 pub(crate) fn shrink_and_save(
     source: &Path,
-    finding: Option<&ExplainTarget>,
+    violation: Option<&ExplainTarget>,
     path: PathBuf,
     limits: ShrinkLimits,
     signals: &Signals,
@@ -219,7 +219,7 @@ pub(crate) fn shrink_and_save(
     context: &Context,
 ) -> Result<ShrinkOutput, CommandError> {
     let mut failure = load_failure(source, context)?;
-    if let Some(target) = finding {
+    if let Some(target) = violation {
         failure.select(target, &traces::read_events(source, context)?)?;
     }
 

@@ -13,7 +13,7 @@ use crate::storage::{html, saved_runs};
 /// The files in which to save a failed run.
 pub(crate) struct FailureFiles {
     pub(crate) trace: PathBuf,
-    /// The HTML reports, each with the finding that it explains.
+    /// The HTML reports, each with the violation that it explains.
     pub(crate) pages: Vec<(ExplainTarget, PathBuf)>,
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn save(
         && let Some(mut input) = recording.into_report(html::commands(&trace, Some(reproduce)))
     {
         for (target, file) in pages {
-            // The rerun of a nondeterministic system may lack some of the findings.
+            // The rerun of a nondeterministic system may lack some of the violations.
             if input.focus_on(&target).is_ok() {
                 page = html::save(&input, file);
             }

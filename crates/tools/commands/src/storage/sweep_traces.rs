@@ -13,8 +13,8 @@ pub(crate) fn trace_name(run: &RunId) -> String {
     format!("{DIRECTORY}/{}-{}.jsonl.zst", run.scenario, run.seed)
 }
 
-/// Returns the relative path of the report on the finding at `position`. Those of a run's later
-/// findings are numbered.
+/// Returns the relative path of the report on the violation at `position`. Those of a run's later
+/// violations are numbered.
 pub(crate) fn page_name(RunId { scenario, seed }: &RunId, position: usize) -> String {
     match position {
         0 => format!("{DIRECTORY}/{scenario}-{seed}.html"),

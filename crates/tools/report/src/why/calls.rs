@@ -1,6 +1,6 @@
 //! Names the method of the application's storage in which a failure began.
 //!
-//! A method is only named if it has ignored an error, or has made a change that a finding blames. A call
+//! A method is only named if it has ignored an error, or has made a change that a clue blames. A call
 //! that a crash has merely interrupted is usually innocent.
 //!
 //! Nested and concurrent calls look alike in a trace, so a fact names every call that was open.
@@ -70,10 +70,10 @@ pub(super) fn ignored_error(trace: Trace<'_>, nodes: NodeSet, end: u64) -> Optio
     })
 }
 
-/// Returns a fact if the first cause among the `findings` blames a change to a file, and the node made
+/// Returns a fact if the first cause among the `clues` blames a change to a file, and the node made
 /// that change inside a call.
-pub(super) fn blamed_call(trace: Trace<'_>, findings: &[Fact]) -> Option<Fact> {
-    let cause = findings.iter().find(|fact| fact.is_cause())?;
+pub(super) fn blamed_call(trace: Trace<'_>, clues: &[Fact]) -> Option<Fact> {
+    let cause = clues.iter().find(|fact| fact.is_cause())?;
     cause.evidence.iter().find_map(|seq| {
         let change = trace.event(*seq)?;
         let path = disk_operation(change)?.1.to_owned();

@@ -20,7 +20,7 @@ const MAX_WIRE_CHARS: usize = 480;
 /// The length of a log line in a table.
 const MAX_LOG_CHARS: usize = 160;
 
-/// The number of rows of the timeline that a summary needs more than anything but the first finding.
+/// The number of rows of the timeline that a summary needs more than anything but the first clue.
 const ESSENTIAL_ROWS: usize = 4;
 
 /// The number of groups of stacks that are shown for the suspect node, and for each other node.
@@ -36,7 +36,7 @@ pub struct Explanation {
     /// The violated property, or `None` if the check that failed is unknown.
     pub property: Option<&'static str>,
     /// The steps in which a node misbehaved, starting with the most likely cause.
-    pub findings: Vec<Fact>,
+    pub clues: Vec<Fact>,
     /// The timeline and quotes of a server's output, followed by sections that give more context.
     pub sections: Vec<ExplanationSection>,
     /// A sentence that explains how the system numbers its terms, if that is unusual.
@@ -96,7 +96,7 @@ struct Row {
 impl Explanation {
     /// Returns every fact in the explanation.
     pub fn facts(&self) -> impl Iterator<Item = &Fact> {
-        self.findings.iter().chain(self.sections.iter().flat_map(|section| &section.facts))
+        self.clues.iter().chain(self.sections.iter().flat_map(|section| &section.facts))
     }
 
     /// Adds the log records of a run: the suspect node's lines around the decisive step, and the
@@ -146,7 +146,7 @@ impl Explanation {
         self.sections.sort_by_key(ExplanationSection::position);
     }
 
-    /// Formats the explanation for an 80-column terminal: the violation, the findings, the timeline
+    /// Formats the explanation for an 80-column terminal: the violation, the clues, the timeline
     /// and quotes of a server's output. `max_rows` adds all other sections, with at most that many
     /// rows each.
     #[must_use]
@@ -156,7 +156,7 @@ impl Explanation {
         if let Some(property) = self.property {
             blocks.push(wrap(&format!("Property: {property}."), "", "    ", COLUMNS));
         }
-        blocks.extend(self.findings.iter().map(|fact| paragraph(fact, COLUMNS)));
+        blocks.extend(self.clues.iter().map(|fact| paragraph(fact, COLUMNS)));
         blocks.extend(self.notation.iter().map(|text| wrap(text, "", "", COLUMNS)));
 
         for section in &self.sections {
@@ -166,7 +166,7 @@ impl Explanation {
         blocks.join("\n\n") + "\n"
     }
 
-    /// Formats the most important findings and rows that fit into `max_lines` lines of at most
+    /// Formats the most important clues and rows that fit into `max_lines` lines of at most
     /// `columns` characters.
     #[must_use]
     pub fn summary(&self, columns: usize, max_lines: usize) -> String {
@@ -175,7 +175,7 @@ impl Explanation {
             let section = self.sections.iter().filter(move |section| section.title == title);
             section.flat_map(|section| &section.facts).map(move |fact| (title, fact))
         };
-        let mut findings = self.findings.iter().map(|fact| ("", fact)).peekable();
+        let mut clues = self.clues.iter().map(|fact| ("", fact)).peekable();
         let mut timeline =
             self.timeline.rows.iter().map(|fact| (ExplanationSection::TIMELINE, fact));
         let mut stacks = rows(ExplanationSection::STACKS);
@@ -183,20 +183,20 @@ impl Explanation {
         let is_circumstance = |fact: &Fact| {
             matches!(fact.claim, Claim::EarlierViolation { .. } | Claim::FinalPowerFailure { .. })
         };
-        let mut candidates = Vec::from_iter(findings.next_if(|(_, fact)| !is_circumstance(fact)));
+        let mut candidates = Vec::from_iter(clues.next_if(|(_, fact)| !is_circumstance(fact)));
         candidates.extend(timeline.by_ref().take(ESSENTIAL_ROWS));
 
         // If a node doesn't answer at all, its stacks are better evidence than the timeline.
-        if self.findings.iter().any(|fact| matches!(fact.claim, Claim::TimedOut { .. })) {
+        if self.clues.iter().any(|fact| matches!(fact.claim, Claim::TimedOut { .. })) {
             let position = candidates.len().saturating_sub(1);
             candidates.splice(position..position, stacks.by_ref().take(ESSENTIAL_ROWS));
         } else {
             // Show one group anyway, so that the reader learns that the trace has stacks.
             candidates.extend(stacks.next());
         }
-        let (circumstances, findings): (Vec<_>, Vec<_>) =
-            findings.partition(|(_, fact)| is_circumstance(fact));
-        candidates.extend(findings.into_iter().chain(timeline).chain(circumstances).chain(stacks));
+        let (circumstances, clues): (Vec<_>, Vec<_>) =
+            clues.partition(|(_, fact)| is_circumstance(fact));
+        candidates.extend(clues.into_iter().chain(timeline).chain(circumstances).chain(stacks));
         candidates.extend(
             rows(ExplanationSection::EXCHANGES).rev().chain(rows(ExplanationSection::RELEASES)),
         );
@@ -211,7 +211,7 @@ impl Explanation {
         self.brief(&chosen, columns)
     }
 
-    /// Formats the `chosen` facts under their titles, without sequence numbers. A finding has no title.
+    /// Formats the `chosen` facts under their titles, without sequence numbers. A clue has no title.
     fn brief(&self, chosen: &[(&str, &Fact)], columns: usize) -> String {
         let facts_of = |wanted: &str| {
             let facts = chosen.iter().filter(|(title, _)| *title == wanted);
@@ -283,7 +283,7 @@ impl Explanation {
             "about": self.about,
             "property": self.property,
             "notation": self.notation,
-            "findings": facts(&self.findings),
+            "clues": facts(&self.clues),
             "sections": self.sections.iter().map(section).collect::<Vec<_>>(),
         })
     }
@@ -370,9 +370,9 @@ impl Explanation {
     }
 }
 
-/// Formats a finding as a paragraph.
-fn paragraph(finding: &Fact, columns: usize) -> String {
-    wrap(&abbreviate(&finding.to_string()), "", "", columns)
+/// Formats a clue as a paragraph.
+fn paragraph(clue: &Fact, columns: usize) -> String {
+    wrap(&abbreviate(&clue.to_string()), "", "", columns)
 }
 
 /// Wraps `text` without breaking a set of nodes such as `{n1 n2}`.

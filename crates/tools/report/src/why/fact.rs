@@ -32,7 +32,7 @@ impl Fact {
         Fact::new(event, Claim::Happened {})
     }
 
-    /// Returns `true` if this finding names a cause, and not only a circumstance.
+    /// Returns `true` if this clue names a cause, and not only a circumstance.
     pub(super) fn is_cause(&self) -> bool {
         !matches!(
             self.claim,
@@ -50,7 +50,7 @@ impl Fact {
         )
     }
 
-    /// Returns `true` if this finding shows that its own node deviated, and not merely a node that
+    /// Returns `true` if this clue shows that its own node deviated, and not merely a node that
     /// took part.
     pub(super) fn names_deviant(&self) -> bool {
         match self.claim {
@@ -64,7 +64,7 @@ impl Fact {
         }
     }
 
-    /// Returns `true` if this finding is about a node on whose message a leader has acted.
+    /// Returns `true` if this clue is about a node on whose message a leader has acted.
     pub(super) fn is_about_sender(&self) -> bool {
         matches!(self.claim, Claim::SentBeforeStoring { .. } | Claim::SentBeforeVoting { .. })
     }

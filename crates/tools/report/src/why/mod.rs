@@ -82,8 +82,8 @@ const CONTEXT_INPUTS: usize = 4;
 /// The number of a node's notable events that are offered as context.
 const CONTEXT_CHANGES: usize = 3;
 
-/// The maximum number of findings in an explanation, excluding findings about storage calls.
-const MAX_FINDINGS: usize = 2;
+/// The maximum number of clues in an explanation, excluding clues about storage calls.
+const MAX_CLUES: usize = 2;
 
 /// The error returned if the item to explain doesn't occur in the trace.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -199,7 +199,7 @@ impl<'a> Builder<'a> {
         let cited: Vec<&Event> =
             violation.core.iter().filter_map(|seq| trace.event(*seq)).collect();
         let ops = &violation.ops[violation.ops.len().saturating_sub(MAX_EVENTS)..];
-        let findings = Vec::from_iter(earlier_violation(trace, violation, &cited));
+        let clues = Vec::from_iter(earlier_violation(trace, violation, &cited));
 
         // Treat a violation of an unknown check as a stall if time passed after its last cited
         // event, because the check was then waiting for something to happen.
@@ -208,12 +208,12 @@ impl<'a> Builder<'a> {
         if violation.is(Liveness::Backlog) {
             // The trace doesn't record a node's internal queues and tables, so no event can explain
             // why one of them exceeded its limit.
-            self.conclude(findings, Timeline::default(), None, event);
+            self.conclude(clues, Timeline::default(), None, event);
         } else if is_overdue || is_stall(violation) {
             let reached = trace.between(0..event.seq).iter().find(|later| later.at > violation.at);
-            self.explain_stall(findings, violation, reached.unwrap_or(event));
+            self.explain_stall(clues, violation, reached.unwrap_or(event));
         } else if let Some(last) = last_step(trace, &cited, violation) {
-            self.explain_damage(findings, violation, &cited, ops, last);
+            self.explain_damage(clues, violation, &cited, ops, last);
         }
 
         self.list(ExplanationSection::EXCHANGES, server::exchanges(trace, ops));
@@ -223,7 +223,7 @@ impl<'a> Builder<'a> {
     /// Explains a violation that is not a stall, and which happened at the event `last`.
     fn explain_damage(
         &mut self,
-        mut findings: Vec<Fact>,
+        mut clues: Vec<Fact>,
         violation: &Violation,
         cited: &[&'a Event],
         ops: &[OpId],
@@ -235,14 +235,14 @@ impl<'a> Builder<'a> {
             // snapshot passes a wrong state on.
             let actors = node_set(cited.iter().copied().filter_map(actor_of));
             let actors = if actors.is_empty() { all_nodes() } else { actors };
-            findings.extend(self.find_causes(violation, cited, ops, actors, last));
-            findings.sort_by_key(|fact| !fact.is_cause());
-            findings.truncate(MAX_FINDINGS);
-            findings.extend(calls::blamed_call(trace, &findings));
+            clues.extend(self.find_causes(violation, cited, ops, actors, last));
+            clues.sort_by_key(|fact| !fact.is_cause());
+            clues.truncate(MAX_CLUES);
+            clues.extend(calls::blamed_call(trace, &clues));
         }
 
-        let marked = deviation(trace, &findings).or(self_evident(trace, violation, cited, last));
-        let sender = findings.iter().find(|fact| fact.is_about_sender()).and_then(|fact| fact.node);
+        let marked = deviation(trace, &clues).or(self_evident(trace, violation, cited, last));
+        let sender = clues.iter().find(|fact| fact.is_about_sender()).and_then(|fact| fact.node);
         let suspect = marked.and_then(actor_of).or(sender).or(actor_of(last));
 
         // Of several replicas that differ, the one that has logged something unusual says the most.
@@ -255,12 +255,12 @@ impl<'a> Builder<'a> {
         let suspect = suspect.or(unusual).or(violation.nodes.first().copied());
         let mut history = Vec::new();
         if self.explanation.needs_cause {
-            history = data_history(trace, &findings, violation, ops, suspect, last);
+            history = data_history(trace, &clues, violation, ops, suspect, last);
         }
 
         // The message already describes the operations that a client's violation cites.
         let mut timeline = Timeline::default();
-        timeline.show(marked.into_iter().chain(evidence(trace, &findings)));
+        timeline.show(marked.into_iter().chain(evidence(trace, &clues)));
         let latest_cited = cited.iter().rev().take(MAX_EVENTS).copied();
         if ops.is_empty() || history.is_empty() {
             let proof = latest_cited.clone().filter(|event| event.seq <= last.seq);
@@ -276,13 +276,13 @@ impl<'a> Builder<'a> {
         }
 
         let named = operations::named_in(violation, ops);
-        self.add_context(&mut timeline, &findings, cited, &named, last);
+        self.add_context(&mut timeline, &clues, cited, &named, last);
         let room = HISTORY_ROWS.saturating_sub(timeline.rows.len());
         timeline.show(history.into_iter().skip(LEADING_HISTORY_ROWS).take(room));
 
         self.explanation.marked = marked.map(|event| event.seq);
         let step = marked.unwrap_or(last);
-        self.conclude(findings, timeline, suspect.zip(Some(step)), last);
+        self.conclude(clues, timeline, suspect.zip(Some(step)), last);
     }
 
     /// Returns the steps in which the `actors` of a violation, or the nodes that they relied on,
@@ -298,10 +298,10 @@ impl<'a> Builder<'a> {
         let trace = self.trace;
 
         // Only the first few causes are shown, so their order matters.
-        let mut findings = Vec::from_iter(history::accepted_mismatch(trace, actors, last.seq));
+        let mut clues = Vec::from_iter(history::accepted_mismatch(trace, actors, last.seq));
         if violation.is_from(CheckId::CommitQuorum) || violation.is_from(CheckId::ElectionQuorum) {
-            findings.extend(history::false_acknowledgment(trace, last));
-            findings.extend(history::unpersisted_sender(trace, last));
+            clues.extend(history::false_acknowledgment(trace, last));
+            clues.extend(history::unpersisted_sender(trace, last));
         }
 
         // Terms, votes and logs don't depend on the state machine, so its state can't explain them.
@@ -313,29 +313,29 @@ impl<'a> Builder<'a> {
         if let Some(ignored) = calls::ignored_error(trace, suspects, last.seq) {
             // The error breaks the tie between two states.
             diverged.retain(|fact| !matches!(fact.claim, Claim::StatesTied { .. }));
-            findings.push(ignored);
+            clues.push(ignored);
         }
-        findings.extend(diverged);
+        clues.extend(diverged);
         if violation.is_from(CheckId::Convergence) && trace.has_servers() {
             let differing = node_set(violation.nodes.iter().copied());
-            findings.extend(copies::first_partial_write(trace, differing, last.seq));
+            clues.extend(copies::first_partial_write(trace, differing, last.seq));
         }
 
         // The cited operations may reveal a wrong response or a lost write.
-        findings.extend(operations::altered_value(trace, ops));
-        findings.extend(operations::value_of_other_key(trace, ops));
-        findings.extend(operations::examine(trace, ops));
+        clues.extend(operations::altered_value(trace, ops));
+        clues.extend(operations::value_of_other_key(trace, ops));
+        clues.extend(operations::examine(trace, ops));
         if (trace.has_servers() || !trace.reports_persistence())
             && let Some((write, read)) = operations::write_and_read(trace, ops)
         {
-            findings.extend(lost_write::explain(trace, &write, &read));
+            clues.extend(lost_write::explain(trace, &write, &read));
         }
-        findings.extend(self.explain_recovery(cited, violation));
-        findings.extend(self.explain_exit(last));
+        clues.extend(self.explain_recovery(cited, violation));
+        clues.extend(self.explain_exit(last));
         if ops.is_empty() {
-            findings.extend(server::damage(trace, node_set(node_of(last)), last.seq));
+            clues.extend(server::damage(trace, node_set(node_of(last)), last.seq));
         }
-        findings
+        clues
     }
 
     /// If `last` is the exit of a server, adds a section with the end of its log. Returns facts if
@@ -421,7 +421,7 @@ impl<'a> Builder<'a> {
     fn add_context(
         &mut self,
         timeline: &mut Timeline,
-        findings: &[Fact],
+        clues: &[Fact],
         cited: &[&'a Event],
         ops: &[OpId],
         last: &'a Event,
@@ -432,14 +432,14 @@ impl<'a> Builder<'a> {
         // The sender of a message may be the node at fault, so show where each change came from.
         let input = inputs::message_behind(trace, last);
         context.extend(input.iter().flat_map(|receipt| trace.causes(receipt).take(2)));
-        let changes = evidence(trace, findings).chain(cited.iter().rev().copied());
+        let changes = evidence(trace, clues).chain(cited.iter().rev().copied());
         let changes = changes.filter(|event| raft(event).is_some()).take(CONTEXT_INPUTS);
         context.extend(
             changes.filter_map(|change| trace.cause(inputs::message_behind(trace, change)?)),
         );
 
         // A node loses its memory in a restart, and a stalled thread leaves its work half done.
-        let shown = sorted(evidence(trace, findings).chain(cited.iter().copied()));
+        let shown = sorted(evidence(trace, clues).chain(cited.iter().copied()));
         let nodes = node_set(shown.iter().copied().filter_map(actor_of));
         let start = shown.first().map_or(last.seq, |first| first.seq);
         let restarts = trace.between(start..last.seq).iter().rev().filter(|event| {
@@ -457,7 +457,7 @@ impl<'a> Builder<'a> {
 
         let preceding = trace.at(actor_of(last).unwrap_or(0), 0..last.seq).rev();
         let notable = preceding.clone().filter(|event| is_notable(event));
-        if !findings.iter().any(Fact::is_cause) {
+        if !clues.iter().any(Fact::is_cause) {
             // Several cited events delimit the time that matters. A single one, such as a panic,
             // doesn't. The node's latest change matters in any case.
             let since = if let [first, _, ..] = cited { first.seq } else { 0 };
@@ -540,22 +540,22 @@ impl<'a> Builder<'a> {
         let stall = Stall::new(trace, violation);
         self.explanation.is_stall = true;
 
-        let mut findings = Vec::from_iter(calls::ignored_error(trace, nodes, end.seq));
+        let mut clues = Vec::from_iter(calls::ignored_error(trace, nodes, end.seq));
         if violation.is(Liveness::NotReady) {
-            findings.extend(failed_start(trace, nodes, violation, end.seq));
+            clues.extend(failed_start(trace, nodes, violation, end.seq));
         }
-        findings.extend(stall.findings());
-        findings.extend(earlier);
-        findings.truncate(MAX_FINDINGS);
+        clues.extend(stall.clues());
+        clues.extend(earlier);
+        clues.truncate(MAX_CLUES);
 
-        let marked = deviation(trace, &findings);
+        let marked = deviation(trace, &clues);
         let mut timeline = Timeline::default();
-        let mut suspects = findings.clone();
+        let mut suspects = clues.clone();
         suspects
             .retain(|fact| fact.node.is_some() && !matches!(fact.claim, Claim::TimedOut { .. }));
         timeline.show(marked.into_iter().chain(evidence(trace, &suspects)));
         stall.fill(&mut timeline, states(self.trace, end));
-        timeline.show(evidence(trace, &findings));
+        timeline.show(evidence(trace, &clues));
 
         self.section(
             "Repeating events",
@@ -567,14 +567,14 @@ impl<'a> Builder<'a> {
         self.explanation.marked = marked.map(|event| event.seq);
         let step = marked.or_else(|| trace.event(suspects.first()?.step));
         let focus = step.and_then(|step| Some((node_of(step)?, step))).or(stall.focus());
-        self.conclude(findings, timeline, focus, end);
+        self.conclude(clues, timeline, focus, end);
     }
 
-    /// Completes the explanation with the `findings`, the `timeline` and the node states at the event
+    /// Completes the explanation with the `clues`, the `timeline` and the node states at the event
     /// `last`. `focus` is the suspect node, and the step around which its log is quoted.
     fn conclude(
         &mut self,
-        findings: Vec<Fact>,
+        clues: Vec<Fact>,
         mut timeline: Timeline,
         focus: Option<(NodeId, &Event)>,
         last: &Event,
@@ -586,7 +586,7 @@ impl<'a> Builder<'a> {
             self.explanation.focus = Some((node, step.seq));
         }
 
-        self.explanation.findings = findings;
+        self.explanation.clues = clues;
         self.explanation.timeline = timeline;
         self.section("Last reported states", states(self.trace, last));
     }
@@ -661,9 +661,9 @@ fn evidence<'a>(trace: Trace<'a>, facts: &[Fact]) -> impl Iterator<Item = &'a Ev
     facts.iter().flat_map(|fact| &fact.evidence).filter_map(move |seq| trace.event(*seq))
 }
 
-/// Returns the step in which a node deviated, if the first cause among the `findings` shows one.
-fn deviation<'a>(trace: Trace<'a>, findings: &[Fact]) -> Option<&'a Event> {
-    let cause = findings.iter().find(|fact| fact.is_cause()).filter(|fact| fact.names_deviant())?;
+/// Returns the step in which a node deviated, if the first cause among the `clues` shows one.
+fn deviation<'a>(trace: Trace<'a>, clues: &[Fact]) -> Option<&'a Event> {
+    let cause = clues.iter().find(|fact| fact.is_cause()).filter(|fact| fact.names_deviant())?;
     trace.event(cause.step).filter(|step| !operations::may_have_relayed(trace, step))
 }
 
@@ -700,7 +700,7 @@ fn self_evident<'a>(
 /// first.
 fn data_history<'a>(
     trace: Trace<'a>,
-    findings: &[Fact],
+    clues: &[Fact],
     violation: &Violation,
     ops: &[OpId],
     suspect: Option<NodeId>,
@@ -717,7 +717,7 @@ fn data_history<'a>(
     {
         index = Some(last_index);
     }
-    for fact in findings.iter().rev() {
+    for fact in clues.iter().rev() {
         match fact.claim {
             Claim::StoredBySome { op, .. }
             | Claim::ValueOfOtherKey { write: op, .. }
@@ -762,7 +762,7 @@ fn data_history<'a>(
     }
 
     // Any other write to the key may be the one that went wrong, so list them all and follow none.
-    if violation.key.is_some() && !findings.iter().any(Fact::is_cause) {
+    if violation.key.is_some() && !clues.iter().any(Fact::is_cause) {
         histories.push(operations::writes_between(trace, &named, last.seq));
     }
 
@@ -851,7 +851,7 @@ fn last_step<'a>(
 
 /// Returns a fact about the run's first violation, if it preceded `violation`.
 fn earlier_violation(trace: Trace<'_>, violation: &Violation, cited: &[&Event]) -> Option<Fact> {
-    // Wrong data on one key is a symptom, and says nothing about the cause of another finding.
+    // Wrong data on one key is a symptom, and says nothing about the cause of another violation.
     let causes = violations(trace.0)
         .map(|(_, found)| found)
         .filter(|found| !is_stall(found) && (found.key.is_none() || found.key == violation.key));

@@ -437,7 +437,7 @@ impl<'a> Stall<'a> {
     }
 
     /// Returns facts about the nodes that produce no output although their input is ready.
-    pub(super) fn findings(&self) -> Vec<Fact> {
+    pub(super) fn clues(&self) -> Vec<Fact> {
         let mut facts = Vec::new();
         if let Some(leader) = self.leader.filter(|leader| self.reachable.contains(*leader)) {
             let members = self.now.replica(leader).and_then(|replica| replica.configuration);

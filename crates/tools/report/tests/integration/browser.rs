@@ -286,9 +286,9 @@ fn adjacent_terms_have_different_colors() {
 #[test]
 #[ignore = "needs Chromium"]
 fn numbers_of_the_evidence_cover_no_label() {
-    // This finding cites two operations of the same client.
+    // This violation cites two operations of the same client.
     let mut input = failing();
-    input.focus_on(&ExplainTarget::NthViolation(3)).expect("the run has three findings");
+    input.focus_on(&ExplainTarget::NthViolation(3)).expect("the run has three violations");
 
     let script = "const drawn = new Map();
         const { prototype } = CanvasRenderingContext2D;
@@ -502,7 +502,7 @@ fn report_opens_on_the_span_from_cause_to_symptom() {
         &input.events,
         &squall_report::why::ExplainTarget::Violation(None),
     );
-    let cause = why.unwrap().findings[0].step;
+    let cause = why.unwrap().clues[0].step;
     let symptom = input.violations[0].core.last().unwrap();
     let script = format!(
         "[{cause}, {symptom}].map((seq) => squall.xOf(seq)).every((x) => x > 0 && x < innerWidth)"

@@ -234,7 +234,7 @@ impl<'a> WorkerPool<'a> {
     }
 
     /// Starts no further seed, and asks the workers to give up their current ones. Each of them
-    /// reports its seed as unfinished, with any findings so far. Traces are still saved.
+    /// reports its seed as unfinished, with any violations so far. Traces are still saved.
     pub fn abandon_seeds(&mut self) {
         self.is_abandoning = true;
         self.close_queue();
@@ -486,7 +486,7 @@ impl<'a> WorkerPool<'a> {
     /// Leaves the rest of a chunk that has begun, and reports the `running` seed as unfinished.
     ///
     /// If a seed has killed its worker and there was no time to confirm that, it is reported instead,
-    /// with that finding. Otherwise, a hang near the end of the budget would pass.
+    /// with that violation. Otherwise, a hang near the end of the budget would pass.
     fn give_up(&mut self, chunk: OpenChunk, running: Option<u64>) {
         self.journal.end_chunk(chunk.number);
 

@@ -68,7 +68,7 @@ pub struct TraceRequest {
     /// A signature that the trace must have, even if the system is nondeterministic. A setup error has
     /// none.
     pub signature: Option<Signature>,
-    /// The positions of the findings that each need an HTML report, counting from 0.
+    /// The positions of the violations that each need an HTML report, counting from 0.
     pub positions: Vec<usize>,
     /// The sweep's results directory. Without one, the run is only repeated.
     pub directory: Option<OsString>,
@@ -79,7 +79,7 @@ pub struct TraceRequest {
 pub enum Job {
     /// Returns the run hash.
     Hash,
-    /// Returns the [`RunRecord`](crate::RunRecord), with an explanation of its first finding.
+    /// Returns the [`RunRecord`](crate::RunRecord), with an explanation of its first violation.
     Explain,
     /// Sends every event as a [`Reply::Event`], and returns the run hash.
     Events,

@@ -104,7 +104,7 @@ fn seed_fails_only_after_two_crashes_of_its_own_process() {
         let (record, _) = run_chunk(deaths);
         let counts = (record.footer.run, record.footer.pass);
         assert_eq!(counts, (3, 3 - failed), "{deaths} deaths");
-        let found = record.runs.iter().map(|run| (run.run_id().seed, &*run.findings[0].sig));
+        let found = record.runs.iter().map(|run| (run.run_id().seed, &*run.violations[0].sig));
         assert!(found.eq((0..failed).map(|_| (1, "sut/aborted"))), "{:?}", record.runs);
     }
 }

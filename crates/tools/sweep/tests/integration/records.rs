@@ -35,9 +35,9 @@ fn plan(scenarios: &[&str], seeds: Seeds, chunk: u64) -> SweepPlan {
         .expect("the plan is valid")
 }
 
-/// Returns the record of a run that has new findings with these signatures and times.
-fn failure(findings: &[(&str, u64)]) -> RunRecord {
-    let violations = findings.iter().map(|&(signature, at)| Violation {
+/// Returns the record of a run that has new violations with these signatures and times.
+fn failure(violations: &[(&str, u64)]) -> RunRecord {
+    let violations = violations.iter().map(|&(signature, at)| Violation {
         at,
         ..Violation::new(signature.parse::<squall_trace::Signature>().unwrap(), "failed")
     });
@@ -304,9 +304,9 @@ fn summarize_expecting(expected: &str) -> SweepSummary {
     let mut texts = Vec::new();
     for chunk in 0..plan.chunk_count() {
         let mut record = record(&plan, chunk);
-        for finding in record.runs.iter_mut().flat_map(|run| &mut run.findings) {
-            let signature = finding.sig.clone();
-            finding.status = Judge::new(&scenario).status(&Violation::new(signature, ""));
+        for violation in record.runs.iter_mut().flat_map(|run| &mut run.violations) {
+            let signature = violation.sig.clone();
+            violation.status = Judge::new(&scenario).status(&Violation::new(signature, ""));
         }
         texts.push(record.to_json_lines());
     }
@@ -497,7 +497,7 @@ fn signatures_are_ordered_by_severity() {
     ];
     let mut runs = signatures.map(|sig| failure(&[(sig, 1)]));
     for run in &mut runs[..2] {
-        run.findings[0].circumstances = vec![squall_trace::Circumstance::FirstStart];
+        run.violations[0].circumstances = vec![squall_trace::Circumstance::FirstStart];
     }
     let summary = summarize_runs("", runs.into());
 
@@ -576,7 +576,7 @@ fn early_end_is_no_pass_until_every_scenario_has_a_run() {
 }
 
 #[test]
-fn abandoned_seed_keeps_its_findings_until_it_runs_again() {
+fn abandoned_seed_keeps_its_violations_until_it_runs_again() {
     let plan = plan(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
     let unfinished = |record: RunRecord| {
         let mut next = plan.empty_record(0, 1);

@@ -1,4 +1,4 @@
-//! Tests that misordered Raft events are pointed out, and erase no other finding.
+//! Tests that misordered Raft events are pointed out, and erase no other violation.
 
 use squall_history::History;
 use squall_history::linearizability::SearchLimits;
@@ -42,7 +42,7 @@ fn found(turns: &[&[RaftEvent]]) -> Vec<String> {
         // Leave a gap, as if an unrelated event occurred between the two steps.
         seq += 1;
     }
-    let (found, _) = run.checker.into_findings(&History::default(), SearchLimits::new(1000));
+    let (found, _) = run.checker.into_violations(&History::default(), SearchLimits::new(1000));
     found.iter().map(|found| found.signature.to_string()).collect()
 }
 
@@ -81,7 +81,7 @@ fn misordered_events_are_named_first() {
 }
 
 #[test]
-fn complaint_about_the_order_erases_no_finding() {
+fn complaint_about_the_order_erases_no_violation() {
     let beyond = found(&[&[append(1, 1)], &[RaftEvent::Commit { index: 2 }, append(2, 1)]]);
     assert_eq!(beyond, [OUT_OF_ORDER, "commit-monotonic/beyond-log"]);
     let cut = found(&[&[append(1, 1)], &[LEADS, RaftEvent::Truncate { from: 1 }]]);

@@ -288,7 +288,7 @@ impl SimNode {
         world.has_protocol_error |= reason.is_loss_of_control();
         if reason == HaltReason::Unsupported {
             world
-                .findings
+                .conclusions
                 .setup_error
                 .get_or_insert(format!("n{} cannot be simulated: {detail}", self.id));
         }

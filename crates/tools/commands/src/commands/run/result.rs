@@ -390,7 +390,7 @@ impl RunResult<'_> {
         if let Verification::Diverged(difference) = &self.verified {
             tail += &format!("\n{}\n", record::format_divergence(difference, color).trim_end());
         }
-        tail += &format!("\n{}{}", self.format_other_findings(first), self.format_caveats());
+        tail += &format!("\n{}{}", self.format_other_violations(first), self.format_caveats());
         tail += &self.format_failure_details(first);
         tail += &self.format_explain_step(first);
         tail += &self.format_next_steps();
@@ -433,7 +433,7 @@ impl RunResult<'_> {
 
     /// Lists the signatures other than that of the `first` violation, except known failures. Unlike
     /// a note, this list is never shortened.
-    fn format_other_findings(&self, first: &Violation) -> String {
+    fn format_other_violations(&self, first: &Violation) -> String {
         let violations = self.report.verdict.violations().iter();
         let listed = violations.filter(|other| other.status.known_as().is_none());
         let mut signatures: BTreeSet<_> = listed.map(Violation::label).collect();

@@ -115,7 +115,7 @@ pub(crate) struct SweepArgs {
     /// abandoned, and all results are saved for resuming or merging.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) budget: Option<Duration>,
-    /// Stop after this many distinct failure signatures, or 0 for no limit. Only the first finding
+    /// Stop after this many distinct failure signatures, or 0 for no limit. Only the first violation
     /// of a run counts. Defaults to 10, or to no limit with --plan or --worker.
     #[arg(long, value_name = "N")]
     pub(crate) max_fail: Option<u64>,

@@ -181,22 +181,24 @@ impl SweepProgress {
 
     fn count(&mut self, results: &ChunkRecord) {
         let finished = results.runs.iter().filter(|run| !run.is_unfinished());
-        self.failing += finished.filter(|run| run.new_findings().next().is_some()).count() as u64;
+        self.failing += finished.filter(|run| run.new_violations().next().is_some()).count() as u64;
         self.done += results.footer.run;
     }
 
     /// Prints the result of a basic test, like a test runner.
     fn print_basic_test(&self, record: &ChunkRecord) {
         let run = record.runs.first();
-        let (word, style, detail) = match (run, run.and_then(|run| run.findings.first())) {
+        let (word, style, detail) = match (run, run.and_then(|run| run.violations.first())) {
             (None, _) => ("ok", Style::Plain, String::new()),
             (Some(run), None) => {
                 let word = if run.outcome == TestOutcome::Invalid { "invalid" } else { "unknown" };
                 (word, Style::Warning, run.reason.clone().unwrap_or_default())
             }
-            (_, Some(finding)) => match finding.status.known_as() {
+            (_, Some(violation)) => match violation.status.known_as() {
                 Some(entry) => ("known", Style::Warning, entry.to_owned()),
-                None => ("failed", Style::Failure, format!("{}: {}", finding.sig, finding.message)),
+                None => {
+                    ("failed", Style::Failure, format!("{}: {}", violation.sig, violation.message))
+                }
             },
         };
 
@@ -311,9 +313,12 @@ impl SweepProgress {
     }
 }
 
-/// Returns the signature of each new finding in `results`, with its run.
+/// Returns the signature of each new violation in `results`, with its run.
 fn new_signatures(results: &ChunkRecord) -> impl Iterator<Item = (&RunRecord, &Signature)> {
-    results.runs.iter().flat_map(|run| run.new_findings().map(move |finding| (run, &finding.sig)))
+    results
+        .runs
+        .iter()
+        .flat_map(|run| run.new_violations().map(move |violation| (run, &violation.sig)))
 }
 
 fn seed_progress_bar(total: u64) -> ProgressBar {

@@ -202,12 +202,12 @@ fn shrink_failures(
             return output::eprint_line(&format!(" stopped  before shrinking {}", group.sig));
         }
 
-        let finding =
+        let violation =
             (group.position > 0).then(|| ExplainTarget::NthViolation(group.position as u64 + 1));
         let time_limit = stop.time_left().map(|left| left / (failures - index) as u32);
         match shrinking::shrink_saved_trace(
             trace,
-            finding.as_ref(),
+            violation.as_ref(),
             time_limit,
             &stop.signals,
             true,

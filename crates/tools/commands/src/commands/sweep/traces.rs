@@ -77,13 +77,13 @@ impl<'a> Traces<'a> {
                 requests.extend(self.of_setup_error(run.run_id(), hash));
             }
 
-            for (position, finding) in run.findings.iter().enumerate() {
-                let mut subjects = match &finding.status {
-                    Status::New => vec![Subject::Signature(finding.label())],
+            for (position, violation) in run.violations.iter().enumerate() {
+                let mut subjects = match &violation.status {
+                    Status::New => vec![Subject::Signature(violation.label())],
                     Status::Known(name) => vec![Subject::KnownFailure(name.clone())],
                     Status::Expected => continue,
                 };
-                if finding.status == Status::New && chunk < self.plan.basic_tests() {
+                if violation.status == Status::New && chunk < self.plan.basic_tests() {
                     subjects.push(Subject::BasicTest(results.footer.scenario.clone()));
                 }
 
@@ -93,12 +93,12 @@ impl<'a> Traces<'a> {
                 self.subjects.extend(subjects);
 
                 // A known failure can wait for the end of the sweep, if that is sure to come.
-                if finding.status == Status::New {
+                if violation.status == Status::New {
                     self.awaited.insert(run.run_id());
                 } else if !self.has_budget {
                     continue;
                 }
-                self.add_request(&mut requests, (run.run_id(), hash), &finding.sig, position);
+                self.add_request(&mut requests, (run.run_id(), hash), &violation.sig, position);
             }
         }
         requests
@@ -134,7 +134,7 @@ impl<'a> Traces<'a> {
         })
     }
 
-    /// Adds the finding at `position` of a run to the `requests`, unless its files exist.
+    /// Adds the violation at `position` of a run to the `requests`, unless its files exist.
     fn add_request(
         &self,
         requests: &mut Vec<TraceRequest>,

@@ -1,4 +1,4 @@
-//! Tests of the findings and the layout of explanations.
+//! Tests of the clues and the layout of explanations.
 
 use squall_history::OpId;
 use squall_report::why::{Claim, ExplainTarget, Explanation, explain_failure};
@@ -11,12 +11,12 @@ use squall_trace::{CrashKind, EventKind, MessageId, PanicInfo, Phase, ReplyKind}
 use crate::why::builder::{TraceBuilder, request};
 use crate::why::views::stuck;
 
-fn findings(explanation: &Explanation) -> Vec<String> {
-    explanation.findings.iter().map(ToString::to_string).collect()
+fn clues(explanation: &Explanation) -> Vec<String> {
+    explanation.clues.iter().map(ToString::to_string).collect()
 }
 
 fn claims(explanation: &Explanation) -> Vec<&'static str> {
-    explanation.findings.iter().map(|fact| fact.claim.name()).collect()
+    explanation.clues.iter().map(|fact| fact.claim.name()).collect()
 }
 
 #[test]
@@ -25,7 +25,7 @@ fn diverged_node_is_the_minority_even_if_it_applied_first() {
     for (node, index, digest) in [(3, 1, 7), (3, 2, 9), (1, 1, 5), (2, 1, 5), (2, 2, 6)] {
         trace.raft_event(node, RaftEvent::Apply { index, term: Some(1), digest: Some(digest) });
     }
-    let found = findings(&trace.explain(&[]));
+    let found = clues(&trace.explain(&[]));
     assert!(found[0].starts_with("n3 diverged at index 1,"), "{found:?}");
 }
 
@@ -68,7 +68,7 @@ fn latest_of_several_early_acknowledgments_is_blamed() {
         trace.invoke(id, Op::Put { key: "x".into(), value: "1".into() }, 1);
         trace.respond(id, 1, ReadPath::Log, 0);
     }
-    assert_eq!(trace.explain(&ops).findings[0].claim, Claim::AnsweredImmediately { op: ops[1] });
+    assert_eq!(trace.explain(&ops).clues[0].claim, Claim::AnsweredImmediately { op: ops[1] });
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn forgotten_entry_is_traced_to_a_failed_sync_but_not_to_an_unrelated_error() {
         trace.violation("log-persistence", "forgotten", &[report, recovery], &[]);
 
         let explanation = trace.verified();
-        assert_eq!(findings(&explanation), [expected]);
+        assert_eq!(clues(&explanation), [expected]);
         let is_shown = explanation.sections[0].facts.iter().any(|row| row.step == failed);
         assert_eq!(is_shown, path == "wal");
     }
@@ -274,8 +274,7 @@ fn lost_write_is_traced_past_a_harmless_restart() {
     let missed = trace.respond(read, 1, ReadPath::Log, 0);
     trace.violation("linearizable", "stale-read", &[written, missed], &[write, read]);
     let explanation = trace.verified();
-    let unsynced =
-        explanation.findings.iter().find(|fact| fact.claim.name() == "AnsweredWithoutSync");
+    let unsynced = explanation.clues.iter().find(|fact| fact.claim.name() == "AnsweredWithoutSync");
     assert!(unsynced.is_some_and(|fact| fact.evidence.contains(&harmful)), "{explanation:?}");
 }
 
@@ -305,10 +304,7 @@ fn wrong_snapshot_is_traced_to_the_node_where_it_went_wrong() {
             trace.raft_event(2, apply(3, 9));
         }
         let explanation = trace.explain(&[]);
-        assert_eq!(
-            (explanation.findings[0].node, &claims(&explanation)[..]),
-            (Some(node), expected)
-        );
+        assert_eq!((explanation.clues[0].node, &claims(&explanation)[..]), (Some(node), expected));
     }
 }
 
@@ -357,7 +353,7 @@ fn corrupt_file_is_traced_to_its_first_ignored_error() {
     let start = trace.start(1, 1);
     trace.because(start);
     trace.add(EventKind::Halt { node: 1, reason: HaltReason::Corrupt, detail: "wal/1".into() });
-    let evidence = &trace.explain(&[]).findings[0].evidence;
+    let evidence = &trace.explain(&[]).clues[0].evidence;
     assert!(evidence.contains(&first), "{evidence:?}");
 }
 
@@ -370,7 +366,7 @@ fn data_loss_is_traced_to_a_lying_sync_before_the_crash() {
     trace.because(start);
     trace.disk_fault(1, DiskFault::LyingSync);
     trace.add(EventKind::Halt { node: 1, reason: HaltReason::Corrupt, detail: "".into() });
-    let evidence = &trace.explain(&[]).findings[0].evidence;
+    let evidence = &trace.explain(&[]).clues[0].evidence;
     assert!(evidence.contains(&before), "{evidence:?}");
 }
 
@@ -381,7 +377,7 @@ fn ignored_request_is_marked_instead_of_the_step_that_revealed_it() {
     let later = trace.deliver((1, 3), MessageKind::HeartbeatResponse, 0, 0) - 1;
     let explanation = explain_as(trace, ("spec", "request-ignored"), &[request, later]);
     let marked = explanation.to_json()["marked"].as_u64();
-    assert_eq!((marked, explanation.findings.len()), (Some(request), 0));
+    assert_eq!((marked, explanation.clues.len()), (Some(request), 0));
 }
 
 #[test]
@@ -559,7 +555,7 @@ fn call_that_ignores_an_error_breaks_the_tie_between_two_states() {
                 .raft_event(node, RaftEvent::Apply { index: 1, term: Some(1), digest: Some(node) });
         }
 
-        let found = findings(&trace.explain(&[]));
+        let found = clues(&trace.explain(&[]));
         let blame = ["n3 returned success from `apply` after a failed write to `state`."];
         assert_eq!(found == blame, succeeded, "{found:?}");
     }
@@ -578,7 +574,7 @@ fn call_is_named_for_a_blamed_change_but_not_for_being_interrupted() {
         trace.start(3, 1);
         trace.add(EventKind::Halt { node: 3, reason: HaltReason::Corrupt, detail: "empty".into() });
 
-        let found = findings(&trace.explain(&[])).concat();
+        let found = clues(&trace.explain(&[])).concat();
         assert_eq!(found.contains("`save_vote`"), is_renamed, "{found}");
     }
 }

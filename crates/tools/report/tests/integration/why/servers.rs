@@ -24,7 +24,7 @@ pub(crate) fn servers(count: u64) -> TraceBuilder {
 }
 
 fn claims(explanation: &Explanation) -> Vec<&'static str> {
-    explanation.findings.iter().map(|fact| fact.claim.name()).collect()
+    explanation.clues.iter().map(|fact| fact.claim.name()).collect()
 }
 
 /// Runs a script with one step for each word, and explains why the read that follows it has missed
@@ -254,7 +254,7 @@ fn exit_during_recovery_shows_a_thread_that_was_stalled_at_the_crash() {
         let detail = "the epoch is empty".into();
         trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
 
-        assert_eq!(trace.explain(&[]).findings[0].evidence.contains(&stall), !has_resumed);
+        assert_eq!(trace.explain(&[]).clues[0].evidence.contains(&stall), !has_resumed);
     }
 }
 
@@ -304,7 +304,7 @@ fn exit_during_recovery_is_traced_to_the_last_crash_before_the_start_that_fails(
     trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
     let explanation = trace.explain(&[]);
     assert_eq!(claims(&explanation), ["FirstStartInterrupted"]);
-    assert_eq!(explanation.findings[0].step, fatal);
+    assert_eq!(explanation.clues[0].step, fatal);
 }
 
 #[test]
@@ -409,9 +409,9 @@ fn divergence_is_traced_to_the_write_that_a_replica_skipped() {
             Violation { at: compared * 1_000_000, core: vec![compared], nodes: vec![3], ..found };
         trace.add(EventKind::Violation { found: Box::new(found) });
 
-        let findings = trace.verified().findings;
-        assert_eq!(findings.is_empty(), has_caught_up);
-        for fact in findings {
+        let clues = trace.verified().clues;
+        assert_eq!(clues.is_empty(), has_caught_up);
+        for fact in clues {
             let expected = "op c1.1 was written to `1.db` on {n1 n2}, whereas {n3} skipped it";
             assert!(fact.to_string().contains(expected), "{fact}");
         }

@@ -31,8 +31,8 @@ fn steps(explanation: &Explanation) -> Vec<u64> {
     explanation.sections[0].facts.iter().map(|fact| fact.step).collect()
 }
 
-fn findings(explanation: &Explanation) -> String {
-    explanation.findings.iter().map(ToString::to_string).collect()
+fn clues(explanation: &Explanation) -> String {
+    explanation.clues.iter().map(ToString::to_string).collect()
 }
 
 fn log(trace: &mut TraceBuilder, node: NodeId, text: &str, unusual: bool) -> u64 {
@@ -183,7 +183,7 @@ fn requests_that_end_by_timeout_are_named_with_their_key() {
             trace.add(EventKind::Return { node: 0, id: op(number), outcome });
         }
 
-        let found = findings(&stuck(trace, "not-converged", 1, &[op(3)]));
+        let found = clues(&stuck(trace, "not-converged", 1, &[op(3)]));
         let timeouts =
             "n1 did not answer `get big` before its client's timeout (0.002s, 3 in a row).";
         assert_eq!(found, if is_last_refused { "" } else { timeouts });
@@ -256,7 +256,7 @@ fn silent_node_of_a_cluster_without_a_leader_is_named_but_not_marked() {
         handle(&mut trace, (1, 2), MessageSummary::new(MessageKind::Vote));
     }
     let explanation = stuck(trace, "no-leader", 1, &[]);
-    assert!(findings(&explanation).starts_with("n2 is running and has received 20 messages"));
+    assert!(clues(&explanation).starts_with("n2 is running and has received 20 messages"));
     assert_eq!(marked(&explanation), None);
 }
 
@@ -297,7 +297,7 @@ fn opaque_message_before_a_commit_names_its_sender_if_that_has_not_persisted_the
         trace.violation("commit-quorum", "not-durable", &[commit], &[]);
 
         let explanation = trace.verified();
-        let is_named = findings(&explanation).starts_with("n2 had appended entry 1, but not");
+        let is_named = clues(&explanation).starts_with("n2 had appended entry 1, but not");
         assert_eq!((is_named, marked(&explanation)), (!is_persisted, None));
     }
 }
@@ -312,7 +312,7 @@ fn opaque_message_before_an_election_names_its_sender_if_that_has_not_persisted_
         let elected = trace.role(1, Role::Leader, 1);
         trace.violation("election-quorum", "not-durable", &[0, elected], &[]);
 
-        let claims = Vec::from_iter(trace.verified().findings.iter().map(|fact| fact.claim.name()));
+        let claims = Vec::from_iter(trace.verified().clues.iter().map(|fact| fact.claim.name()));
         assert_eq!(claims, if vote == 0 { vec!["SentBeforeVoting"] } else { vec![] });
     }
 }
@@ -332,7 +332,7 @@ fn changed_state_only_explains_a_violation_that_depends_on_it() {
         let last = if check == "log-persistence" { trace.recovered(1, 1, 0) } else { reports[1] };
         trace.violation(check, "broken", &[reports[0], last], &[]);
 
-        let found = findings(&trace.verified());
+        let found = clues(&trace.verified());
         assert_eq!(found.contains("reported a state"), is_blamed, "{check}: {found}");
     }
 }
@@ -392,7 +392,7 @@ fn acknowledgment_of_a_replaced_entry_is_marked_unless_the_command_is_the_same()
 
         let explanation = trace.explain(&[op(1)]);
         let claim = "n1 acknowledged op c1.1 at index 1, after it had replaced that entry with one of term 6.";
-        assert_eq!(findings(&explanation), if is_marked { claim } else { "" });
+        assert_eq!(clues(&explanation), if is_marked { claim } else { "" });
         assert!([written, removed].iter().all(|step| steps(&explanation).contains(step)));
     }
 }
@@ -411,9 +411,9 @@ fn value_in_two_applied_entries_is_shown_with_both() {
     }
     trace.respond(op(1), 1, ReadPath::Log, 1);
 
-    // An ordinary retry looks the same, so this is no finding.
+    // An ordinary retry looks the same, so this is no clue.
     let explanation = trace.explain(&[op(1)]);
-    assert_eq!(findings(&explanation), "");
+    assert_eq!(clues(&explanation), "");
     assert!([original, copy].iter().all(|entry| steps(&explanation).contains(entry)));
 }
 

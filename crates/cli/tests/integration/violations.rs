@@ -78,7 +78,7 @@ fn each_of_three_defects_is_reported_and_tolerated_by_itself() {
         assert!(SIGNATURES.iter().all(|other| why.contains(other)), "{why}");
 
         let saved = read(&format!("all/{}", group["report"].as_str().unwrap()));
-        let requested = run(&tmp, &format!("report latest -o - --finding {signature}")).stdout;
+        let requested = run(&tmp, &format!("report latest -o - --violation {signature}")).stdout;
         for page in [saved, requested] {
             let title = page.lines().find(|line| line.contains("<title>")).unwrap();
             let start = &group["message"].as_str().unwrap()[..12];
@@ -86,8 +86,8 @@ fn each_of_three_defects_is_reported_and_tolerated_by_itself() {
         }
     }
 
-    // A later finding can be shrunk, and the case is then about that one.
-    let case = run(&tmp, "shrink latest --finding sut/halt --max-events 1 -o -");
+    // A later violation can be shrunk, and the case is then about that one.
+    let case = run(&tmp, "shrink latest --violation sut/halt --max-events 1 -o -");
     let expectation = case.stdout.lines().find(|line| line.contains("signatures")).unwrap();
     assert!(case.code == 0 && expectation.contains(SIGNATURES[2]), "{case:?}");
 

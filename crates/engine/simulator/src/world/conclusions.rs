@@ -10,7 +10,7 @@ use crate::suspect::{ProbeResult, Suspect};
 
 /// Everything that a run has found by waiting and by experiment.
 #[derive(Default)]
-pub(crate) struct Findings {
+pub(crate) struct Conclusions {
     /// The first liveness violation.
     pub(super) liveness: Option<Violation>,
     /// The first recovery that exceeded `expect.recovery.max`.
@@ -31,7 +31,7 @@ pub(crate) struct Findings {
     pub(crate) probe: ProbeResult,
 }
 
-impl Findings {
+impl Conclusions {
     /// Notes the outcome of an obligation, and returns the one that stands. Only a violation replaces
     /// an earlier outcome.
     pub(crate) fn assess(
@@ -59,7 +59,7 @@ impl Findings {
         violations: Vec<Violation>,
         doubts: impl Iterator<Item = Inconclusive>,
     ) -> Verdict {
-        // Keep the order of the trace, so that its readers agree with the verdict on the first finding.
+        // Keep the order of the trace, so that its readers agree with the verdict on the first violation.
         let violations = self.liveness.into_iter().chain(self.slow_recovery).chain(violations);
 
         // Whatever has ended the run early takes precedence, because it may have caused the other doubts.
