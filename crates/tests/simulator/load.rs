@@ -12,7 +12,7 @@ use squall_system::{
     BootContext, Contract, Effects, Halt, Input, MessageKind, Nanos, NodeId, NodeSet, NodeStatus,
     ReadPath, Reply, Request, Response, Role, System, Timer,
 };
-use squall_trace::{EventKind, HealthOutcome, Obligation, Phase, Verdict};
+use squall_trace::{EventKind, HealthCheck, HealthResult, Phase, Verdict};
 
 fn plan(text: &str) -> Plan {
     let text = format!("about = 'A test.'\nlimits.settle = '2s'\nlimits.probe = 0\n{text}");
@@ -145,9 +145,9 @@ fn plan_with_spare(snapshot_every: u64, keys: &str) -> Plan {
     ))
 }
 
-fn join_outcome(report: &RunReport) -> Option<HealthOutcome> {
+fn join_result(report: &RunReport) -> Option<HealthResult> {
     let mut health = report.health.iter();
-    health.find(|found| found.obligation == Obligation::Join).map(|found| found.outcome)
+    health.find(|found| found.check == HealthCheck::Join).map(|found| found.result)
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn member_that_needs_the_next_snapshot_only_fails_in_an_idle_cluster() {
 
     let busy = run("limits.duration = '5s'\n\
                     fault = [{ reconfigure = { at = '400ms', for = '1s', add = ['n4'] } }]");
-    assert_eq!((join_outcome(&busy), busy.verdict), (None, Verdict::Pass));
+    assert_eq!((join_result(&busy), busy.verdict), (None, Verdict::Pass));
 
     for keys in [
         "limits.duration = '1ms'\nlimits.join = 'voter'",
@@ -172,12 +172,12 @@ fn member_that_needs_the_next_snapshot_only_fails_in_an_idle_cluster() {
         let found = &idle.verdict.violations()[0];
         assert_eq!(found.signature.to_string(), "liveness/not-converged", "{keys}");
         assert_eq!(found.nodes, [4]);
-        assert_eq!(join_outcome(&idle), Some(HealthOutcome::Violated));
+        assert_eq!(join_result(&idle), Some(HealthResult::Violated));
     }
 }
 
 /// Lets a spare join a correct cluster. Returns the outcome, and the number of writes that prepared it.
-fn join(snapshot_every: u64, keys: &str) -> (HealthOutcome, usize) {
+fn join(snapshot_every: u64, keys: &str) -> (HealthResult, usize) {
     let keys = format!("limits.duration = '1s'\nlimits.join = 'learner'\n{keys}");
     let mut phase = Phase::Faults;
     let mut writes = 0;
@@ -191,13 +191,13 @@ fn join(snapshot_every: u64, keys: &str) -> (HealthOutcome, usize) {
         });
 
     assert_eq!(report.verdict, Verdict::Pass);
-    (join_outcome(&report).unwrap(), writes)
+    (join_result(&report).unwrap(), writes)
 }
 
 #[test]
 fn writes_before_a_join_end_with_a_compaction_or_at_their_bound() {
-    assert_eq!(join(10, ""), (HealthOutcome::Met, 10));
-    assert_eq!(join(0, ""), (HealthOutcome::NoSnapshot, 200));
+    assert_eq!(join(10, ""), (HealthResult::Met, 10));
+    assert_eq!(join(0, ""), (HealthResult::NoSnapshot, 200));
 }
 
 #[test]
@@ -205,17 +205,17 @@ fn join_is_only_skipped_for_a_reason() {
     let fault = |fault: &str| join(10, &format!("fault = [{{ {fault} }}]")).0;
 
     // A node that comes back is no reason, unlike one that doesn't.
-    assert_eq!(fault("crash = { at = '900ms', for = '1s', node = 'n1' }"), HealthOutcome::Met);
-    assert_eq!(fault("destroy = { at = '900ms', node = 'n1' }"), HealthOutcome::LostMember);
+    assert_eq!(fault("crash = { at = '900ms', for = '1s', node = 'n1' }"), HealthResult::Met);
+    assert_eq!(fault("destroy = { at = '900ms', node = 'n1' }"), HealthResult::LostMember);
 
     // Nor is the loss of a node that is no longer a member.
     let former = "fault = [{ reconfigure = { at = '400ms', for = '400ms', remove = ['n3'] } },
                            { destroy = { at = '900ms', node = 'n3' }, optional = true }]";
-    assert_eq!(join(10, former).0, HealthOutcome::Met);
+    assert_eq!(join(10, former).0, HealthResult::Met);
 
     let spent = "reconfigure = { at = '500ms', for = '500ms', add = ['n4'] }";
-    assert_eq!(fault(spent), HealthOutcome::NoSpare);
-    assert_eq!(join(10, "workload.mix = { get = 1 }"), (HealthOutcome::NoWrites, 0));
+    assert_eq!(fault(spent), HealthResult::NoSpare);
+    assert_eq!(join(10, "workload.mix = { get = 1 }"), (HealthResult::NoWrites, 0));
 }
 
 #[test]
@@ -235,17 +235,17 @@ fn random_changes_leave_one_spare_for_the_join() {
             EventKind::Start { node, .. } if phase == Phase::Faults => started = started.max(*node),
             _ => {}
         });
-        (started, join_outcome(&report))
+        (started, join_result(&report))
     };
 
-    assert_eq!(run(2, "voter"), (4, Some(HealthOutcome::Met)));
+    assert_eq!(run(2, "voter"), (4, Some(HealthResult::Met)));
     assert_eq!(run(2, "never"), (5, None));
-    assert_eq!(run(0, "voter"), (3, Some(HealthOutcome::NoSpare)));
+    assert_eq!(run(0, "voter"), (3, Some(HealthResult::NoSpare)));
 }
 
 #[test]
 fn join_is_reported_as_unsupported_without_membership_changes() {
     let report = settle(Some(0), "limits.join = 'voter'");
-    assert_eq!(join_outcome(&report), None);
+    assert_eq!(join_result(&report), None);
     assert!(report.unsupported.keys().any(|feature| feature.item == "limits.join"));
 }

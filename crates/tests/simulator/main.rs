@@ -48,8 +48,8 @@ fn exemptions(report: &squall_simulator::RunReport) -> Vec<&'static str> {
     report.exemptions().into_keys().map(squall_trace::Exemption::name).collect()
 }
 
-/// Describes the obligations that a run could not check.
+/// Describes the health checks that a run could not test.
 fn gaps(report: &squall_simulator::RunReport) -> Vec<String> {
-    let gaps = report.health.iter().filter(|assessment| assessment.outcome.is_gap());
+    let gaps = report.health.iter().filter(|assessment| assessment.result.is_gap());
     gaps.map(ToString::to_string).collect()
 }

@@ -11,7 +11,7 @@ use squall_system::{
     ReadPath, Refusal, Reply, Request, RequestId, Response, RestartContract, Role, System, Timer,
     Value,
 };
-use squall_trace::{HealthOutcome, Inconclusive, UnknownCause, Verdict};
+use squall_trace::{HealthResult, Inconclusive, UnknownCause, Verdict};
 
 /// The circumstances of a request.
 struct Call<'a> {
@@ -213,7 +213,7 @@ fn replica_that_does_not_serve_the_final_reads_fails() {
 #[test]
 fn reads_that_may_have_been_forwarded_compare_nothing() {
     let report = run("", |_| Serve);
-    assert_eq!(report.health[0].outcome, HealthOutcome::Met);
+    assert_eq!(report.health[0].result, HealthResult::Met);
     assert_eq!(crate::gaps(&report), ["contents not checked (no-digest)"]);
 }
 
@@ -238,7 +238,7 @@ fn replica_that_refuses_one_kind_of_write_until_it_restarts_fails() {
 #[test]
 fn quorum_that_has_crashed_by_itself_is_not_blamed_on_faults() {
     let report = run("", |call| if call.node == 3 { Ignore } else { panic!("a bug") });
-    assert_eq!(report.health[0].outcome, HealthOutcome::EndedEarly, "{:?}", report.verdict);
+    assert_eq!(report.health[0].result, HealthResult::EndedEarly, "{:?}", report.verdict);
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn replica_that_loses_every_race_between_writes_passes() {
         _ => Serve,
     });
     assert_eq!(report.verdict, Verdict::Pass);
-    assert_eq!(report.health[0].outcome, HealthOutcome::Met);
+    assert_eq!(report.health[0].result, HealthResult::Met);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use squall_system::{
     BootContext, Contract, Effects, Halt, Input, Key, NodeId, NodeSet, NodeStatus, RaftEvent,
     ReadPath, Reply, Request, Response, Role, System, Timer,
 };
-use squall_trace::{EventKind, HealthOutcome, Phase};
+use squall_trace::{EventKind, HealthResult, Phase};
 
 #[derive(Clone)]
 struct Config {
@@ -125,8 +125,8 @@ fn inherited_entries_may_stay_uncommitted_if_no_client_writes() {
     let read_only = "workload.mix = { get = 1 }";
     let (report, _) = settle_with(read_only, |_, _| 1);
     assert_eq!(report.verdict.signature(), None);
-    assert_eq!(report.health[0].outcome, HealthOutcome::NoWrites);
-    assert_eq!(settle_with(read_only, |_, _| 2).0.health[0].outcome, HealthOutcome::Met);
+    assert_eq!(report.health[0].result, HealthResult::NoWrites);
+    assert_eq!(settle_with(read_only, |_, _| 2).0.health[0].result, HealthResult::Met);
 
     let (report, _) = settle_with(read_only, |node, _| if node == 2 { 1 } else { 2 });
     assert_eq!(report.verdict.signature().unwrap(), "liveness/not-converged");

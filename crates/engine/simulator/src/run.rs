@@ -43,7 +43,7 @@ mod waiting;
 use squall_checker::liveness::{Liveness, Outage};
 use squall_scenario::Plan;
 use squall_system::{ClientId, Contract, MemoryLimit, MemoryUsage, Nanos, NodeSet, System};
-use squall_trace::{Event, HealthOutcome, RunHash, Violation};
+use squall_trace::{Event, HealthResult, RunHash, Violation};
 
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -128,7 +128,7 @@ fn run_event_loop(run: &mut Simulator<'_>) {
     // Report any panics that the nodes had when asked for their status. If the run was cut short, also
     // record which of its final checks it didn't get to.
     run.cluster.report_query_failures(&mut run.world);
-    run.record_health(HealthOutcome::EndedEarly);
+    run.record_health(HealthResult::EndedEarly);
 }
 
 /// The complete state of a running simulation.

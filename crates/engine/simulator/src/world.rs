@@ -291,7 +291,7 @@ impl<'a> World<'a> {
         self.record(Event::NO_CAUSE, excuse.into());
     }
 
-    /// Returns the outcome of each obligation, or nothing until the health check has ended.
+    /// Returns the result of each health check, or nothing until they have all ended.
     pub(crate) fn recorded_health(&self) -> &[Assessment] {
         &self.recorder.health
     }

@@ -601,9 +601,9 @@ events! {
             /// The rule, and the behavior that it excuses.
             excuse: Box<Excuse> = Flatten,
         },
-        /// An obligation of the health check is met, violated or not checked.
+        /// A health check is met, violated or not checked.
         Health "check.health" {
-            /// The obligation and its outcome.
+            /// The health check and its result.
             assessment: Box<Assessment> = Flatten,
         },
     }

@@ -1,8 +1,8 @@
-//! The obligations of the health check, and their outcomes.
+//! The five health checks, and their results.
 //!
 //! Once the faults have healed, the nodes must serve requests, membership changes must finish, and the
 //! replicas must agree. Every run records one [`EventKind::Health`](crate::EventKind::Health) event
-//! for each [`Obligation`], but for [`Obligation::Join`] only if its scenario asks for that.
+//! for each [`HealthCheck`], but for [`HealthCheck::Join`] only if its scenario asks for that.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use crate::codec::{Name, NonEmptyNodes, fields};
 squall_system::named! {
     /// A property that a healed cluster must have before the final power failure.
     #[non_exhaustive]
-    pub enum Obligation {
+    pub enum HealthCheck {
         /// Every node serves the operations that it would serve without faults.
         Service = "service",
         /// Every membership change has been completed or undone.
@@ -28,12 +28,12 @@ squall_system::named! {
 }
 
 squall_system::named! {
-    /// Whether an [`Obligation`] was met or violated, or else the reason why it was not checked.
+    /// Whether a [`HealthCheck`] was met or violated, or else the reason why it was not checked.
     #[non_exhaustive]
-    pub enum HealthOutcome {
-        /// The obligation was met.
+    pub enum HealthResult {
+        /// The health check was met.
         Met = "met",
-        /// The obligation was violated, which has failed the run.
+        /// The health check was violated, which has failed the run.
         Violated = "violated",
         /// A failure or a limit has ended the run before the check.
         EndedEarly = "ended-early",
@@ -66,17 +66,17 @@ squall_system::named! {
     }
 }
 
-impl HealthOutcome {
+impl HealthResult {
     /// Returns whether the run, or its cluster, has stopped before the check.
     #[must_use]
     pub fn is_cut_short(self) -> bool {
         matches!(self, Self::EndedEarly | Self::NoQuorum | Self::ThreadDied)
     }
 
-    /// Returns whether a run has reached its end with something to check, but could not check it.
+    /// Returns whether a run has reached its end with something to check, but could not test it.
     #[must_use]
     pub fn is_gap(self) -> bool {
-        use HealthOutcome::*;
+        use HealthResult::*;
         match self {
             NoQuorum | NoClients | NoWrites | LeaderOnly | LostMember | Unconfirmed | NoDigest
             | NoSnapshot | NoSpare | ThreadDied => true,
@@ -86,13 +86,13 @@ impl HealthOutcome {
 }
 
 fields! {
-    /// The outcome of one [`Obligation`] in a run.
+    /// The result of one [`HealthCheck`] in a run.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     Assessment {
-        /// The obligation.
-        obligation: Obligation = Name("name"),
-        /// `met`, `violated`, or the reason why the obligation was not checked.
-        outcome: HealthOutcome = Name,
+        /// The health check.
+        check: HealthCheck = Name("name"),
+        /// `met`, `violated`, or the reason why the health check was not checked.
+        result: HealthResult = Name,
         /// The nodes that have violated it, or were not checked. Absent for the whole cluster.
         nodes: NodeSet = NonEmptyNodes,
     }
@@ -100,9 +100,9 @@ fields! {
 
 impl fmt::Display for Assessment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ", self.obligation.name())?;
-        match self.outcome {
-            HealthOutcome::Met | HealthOutcome::Violated => f.write_str(self.outcome.name())?,
+        write!(f, "{} ", self.check.name())?;
+        match self.result {
+            HealthResult::Met | HealthResult::Violated => f.write_str(self.result.name())?,
             reason => write!(f, "not checked ({})", reason.name())?,
         }
         if !self.nodes.is_empty() {

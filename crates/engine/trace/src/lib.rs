@@ -79,7 +79,7 @@ pub use exemption::{Excuse, Exemption};
 pub use fault::{FaultDetail, FaultKind, FaultParameter};
 pub use hash::{RunHash, format_hash};
 pub use header::{BuildInfo, ChangedInput, TRACE_VERSION, TraceHeader};
-pub use health::{Assessment, HealthOutcome, Obligation};
+pub use health::{Assessment, HealthCheck, HealthResult};
 pub use histogram::Histogram;
 pub use json::{Word, present};
 pub use line::{LineError, parse_line, write_line};

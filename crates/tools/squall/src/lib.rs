@@ -238,7 +238,7 @@ pub mod trace {
     pub use squall_trace::{
         Assessment, CheckCategory, CheckId, Circumstance, CoveragePoint, CrashKind, DiskContents,
         DropReason, Event, EventKind, EventSubject, Excuse, Exemption, FaultDetail, FaultId,
-        FaultParameter, HealthOutcome, InvalidSignature, MessageId, Obligation, PanicInfo, Phase,
+        FaultParameter, HealthCheck, HealthResult, InvalidSignature, MessageId, PanicInfo, Phase,
         Precondition, Query, QueryError, ReplyKind, SystemContract,
     };
 }

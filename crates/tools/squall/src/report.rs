@@ -129,7 +129,7 @@ impl SimulationReport {
         self.report.availability.notes.iter()
     }
 
-    /// Returns the outcome of each obligation of the health check.
+    /// Returns the result of each health check.
     #[must_use]
     pub fn health(&self) -> &[Assessment] {
         &self.report.health

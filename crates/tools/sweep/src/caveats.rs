@@ -181,7 +181,7 @@ pub(crate) fn basic_test_commands(summary: &SweepSummary) -> Vec<String> {
     others.map(|trace| summary.inspect_command(trace)).collect()
 }
 
-/// Returns the known failures, exemptions and unchecked obligations of a sweep as caveats, followed
+/// Returns the known failures, exemptions and unchecked health checks of a sweep as caveats, followed
 /// by its other caveats.
 pub(crate) fn with_excuses(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> {
     let known = known_failures_of_sweep(summary).into_iter().map(|(label, _)| label);

@@ -1,8 +1,8 @@
-//! The outcomes of the health checks in a sweep, which its records keep as counters.
+//! The results of the health checks in a sweep, which its records keep as counters.
 
 use std::collections::BTreeMap;
 
-use squall_trace::{HealthOutcome, Obligation};
+use squall_trace::{HealthCheck, HealthResult};
 
 use crate::format::format_count;
 use crate::record::{SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER, health_counter};
@@ -12,27 +12,27 @@ use crate::tables::counter_total;
 /// The number of runs that an unfinished scenario needs before a [`Gap`] counts against it.
 const MIN_RUNS: u64 = 3;
 
-/// Returns the number of runs with each outcome that an obligation has had.
-fn outcomes(summary: &SweepSummary, obligation: Obligation) -> BTreeMap<HealthOutcome, u64> {
-    let counts = HealthOutcome::ALL
-        .map(|outcome| (outcome, counter_total(summary, &health_counter(obligation, outcome))));
+/// Returns the number of runs with each result that a health check has had.
+fn results(summary: &SweepSummary, check: HealthCheck) -> BTreeMap<HealthResult, u64> {
+    let counts = HealthResult::ALL
+        .map(|result| (result, counter_total(summary, &health_counter(check, result))));
     counts.into_iter().filter(|(_, runs)| *runs > 0).collect()
 }
 
-/// Returns a sentence for each reason why runs could not check an obligation, which weakens their
-/// pass. If `is_verbose` is set, there is one for every other outcome too.
+/// Returns a sentence for each reason why runs could not check a health check, which weakens their
+/// pass. If `is_verbose` is set, there is one for every other result too.
 pub(crate) fn describe(summary: &SweepSummary, is_verbose: bool) -> Vec<String> {
     let mut sentences = Vec::new();
-    for obligation in Obligation::ALL {
-        let outcomes = outcomes(summary, obligation).into_iter();
-        for (outcome, runs) in outcomes.filter(|(outcome, _)| is_verbose || outcome.is_gap()) {
+    for check in HealthCheck::ALL {
+        let results = results(summary, check).into_iter();
+        for (result, runs) in results.filter(|(result, _)| is_verbose || result.is_gap()) {
             let runs = format_count(runs, "run", "runs");
-            let result = match outcome {
-                HealthOutcome::Met => format!("passed in {runs}"),
-                HealthOutcome::Violated => format!("failed in {runs}"),
+            let result = match result {
+                HealthResult::Met => format!("passed in {runs}"),
+                HealthResult::Violated => format!("failed in {runs}"),
                 reason => format!("was skipped in {runs} ({})", reason.name()),
             };
-            sentences.push(format!("the {} check {result}", obligation.name()));
+            sentences.push(format!("the {} check {result}", check.name()));
         }
     }
     sentences
@@ -85,10 +85,10 @@ fn gaps_of(
     };
     let mut gaps = Vec::new();
 
-    // The contents are compared last, so their outcome shows whether a run has reached its end.
-    let mut late_outcomes = HealthOutcome::ALL.into_iter().filter(|one| !one.is_cut_short());
-    let has_reached_end = late_outcomes
-        .any(|outcome| total(scenarios, &health_counter(Obligation::Contents, outcome)) > 0);
+    // The contents are compared last, so their result shows whether a run has reached its end.
+    let mut late_results = HealthResult::ALL.into_iter().filter(|one| !one.is_cut_short());
+    let has_reached_end = late_results
+        .any(|result| total(scenarios, &health_counter(HealthCheck::Contents, result)) > 0);
     if runs > 0 && known == runs && !has_reached_end {
         let message =
             "no run reached its final checks; fix the failure, so that the runs go further";

@@ -15,7 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_system::Digest;
-use squall_trace::{Assessment, HealthOutcome, Histogram, Obligation, TestOutcome};
+use squall_trace::{Assessment, HealthCheck, HealthResult, Histogram, TestOutcome};
 
 use crate::recovery::{AvailabilityStats, SlowestRun};
 use crate::run_record::{RESULT_FORMAT_VERSION, RunRecord, json};
@@ -193,8 +193,8 @@ impl ChunkRecord {
             ..ChunkFooter::default()
         };
 
-        for Assessment { obligation, outcome, .. } in run.health {
-            let name = health_counter(obligation, outcome);
+        for Assessment { check, result, .. } in run.health {
+            let name = health_counter(check, result);
             footer.counters.insert(name, CounterDistribution::from_value(1));
         }
         for (name, value) in run.counters {
@@ -296,9 +296,9 @@ impl ChunkRecord {
     }
 }
 
-/// Returns the name of the counter for the runs in which an obligation had this outcome.
-pub(crate) fn health_counter(obligation: Obligation, outcome: HealthOutcome) -> String {
-    format!("health/{}/{}", obligation.name(), outcome.name())
+/// Returns the name of the counter for the runs in which a health check had this result.
+pub(crate) fn health_counter(check: HealthCheck, result: HealthResult) -> String {
+    format!("health/{}/{}", check.name(), result.name())
 }
 
 /// Merges `more` into `sum`, combining the values of shared keys with `add`.
@@ -340,7 +340,7 @@ pub struct RunTotals {
     pub hash: Option<u64>,
     /// Whether the run was repeated in a fresh process.
     pub repeated: bool,
-    /// The outcome of each obligation of the health check.
+    /// The result of each health check.
     pub health: Vec<Assessment>,
     /// The run's counters, such as elections or crashes, by name.
     pub counters: Vec<(&'static str, u64)>,

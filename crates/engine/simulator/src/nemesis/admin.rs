@@ -12,7 +12,7 @@ use squall_checker::liveness::Liveness;
 use squall_history::OpId;
 use squall_scenario::{JoinAs, MemberChangeKind, Membership, Reconfigure, Transfer};
 use squall_system::{AdminRequest, ConfChange, Nanos, NodeId, NodeSet, Refusal, Reply, Request};
-use squall_trace::{Event, EventKind, FaultDetail, FaultId, HealthOutcome, Obligation, Violation};
+use squall_trace::{Event, EventKind, FaultDetail, FaultId, HealthCheck, HealthResult, Violation};
 
 use super::{Inject, Injection, Injector, StartResult, members};
 use crate::cluster::{NodeLifecycle, SimNode};
@@ -389,17 +389,17 @@ impl Injector<'_, '_> {
     pub(crate) fn assess_changes(&mut self) {
         let changes = self.unconfirmed_changes();
         let outcome = if !self.has_requested_change() {
-            HealthOutcome::NoChange
+            HealthResult::NoChange
         } else if changes.is_empty() {
-            HealthOutcome::Met
+            HealthResult::Met
         } else if self.must_accept_changes() {
-            HealthOutcome::Unconfirmed
+            HealthResult::Unconfirmed
         } else {
-            HealthOutcome::LostMember
+            HealthResult::LostMember
         };
 
         let nodes = changes.iter().map(|change| change.node()).collect();
-        self.world.conclusions.assess(Obligation::Membership, outcome, nodes);
+        self.world.conclusions.assess(HealthCheck::Membership, outcome, nodes);
     }
 
     /// Returns a violation if the healed cluster has yet to complete a change of the health check or a

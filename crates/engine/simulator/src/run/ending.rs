@@ -17,7 +17,7 @@ use squall_checker::resources::IDLE_TIMEOUTS;
 use squall_scenario::{CrashMode, JoinAs};
 use squall_system::{Nanos, NodeSet, Op, OpKind};
 use squall_trace::{
-    CheckId, Event, EventKind, Excuse, Exemption, HealthOutcome, Obligation, Violation,
+    CheckId, Event, EventKind, Excuse, Exemption, HealthCheck, HealthResult, Violation,
 };
 
 use super::{Simulator, goals};
@@ -64,7 +64,7 @@ enum Step {
     FillLog,
     /// A spare must join the idle cluster.
     Join,
-    /// The outcome of the join is noted, now that the new member has caught up.
+    /// The result of the join is noted, now that the new member has caught up.
     AssessJoin,
     /// Each replica must serve this kind of write, and the clients then read the results.
     WriteAtReplicas(OpKind),
@@ -79,7 +79,7 @@ enum Step {
     CompareReplicas,
     /// The replicas that have applied the log must agree on the members.
     CompareMembers,
-    /// The outcome of each obligation of the health check is recorded.
+    /// The result of each health check is recorded.
     RecordHealth,
     /// All nodes lose power and restart. The clients read every key again, and one of them writes.
     CutPower,
@@ -245,7 +245,7 @@ impl Simulator<'_> {
 
     /// Abandons the rest of the health check or of the durability check, for `reason`. The steps
     /// after it may still show whether the data has survived.
-    pub(super) fn abandon_check(&mut self, reason: HealthOutcome) {
+    pub(super) fn abandon_check(&mut self, reason: HealthResult) {
         if self.world.phases.phase() == Phase::DurabilityCheck {
             self.world.conclusions.mark_durability_unverified();
             self.ending.skip_to(Step::ReadDisks);
@@ -260,25 +260,25 @@ impl Simulator<'_> {
     }
 }
 
-/// The outcome of the health check, which consists of the steps between the healing of the faults and
+/// The results of the health checks, which consist of the steps between the healing of the faults and
 /// the final power failure.
 ///
-/// Each step waits for its goal, so an [`Obligation`] is met if the run gets past its steps, unless
+/// Each step waits for its goal, so a [`HealthCheck`] is met if the run gets past its steps, unless
 /// one of them has noted a reason why it could not check it.
 impl Simulator<'_> {
-    /// Notes the outcome of the final reads and writes, which have all succeeded.
+    /// Notes the result of the final reads and writes, which have all succeeded.
     pub(super) fn assess_service(&mut self) {
         let crashed = self.crashed_members();
-        let outcome = if !crashed.is_empty() {
-            HealthOutcome::Violated
+        let result = if !crashed.is_empty() {
+            HealthResult::Violated
         } else if self.clients.is_empty() {
-            HealthOutcome::NoClients
+            HealthResult::NoClients
         } else if self.lacks_write_to_commit() {
-            HealthOutcome::NoWrites
+            HealthResult::NoWrites
         } else {
-            HealthOutcome::Met
+            HealthResult::Met
         };
-        self.world.conclusions.assess(Obligation::Service, outcome, crashed);
+        self.world.conclusions.assess(HealthCheck::Service, result, crashed);
     }
 
     /// Returns whether a library's leader may need a write to commit its inherited entries, although
@@ -303,7 +303,7 @@ impl Simulator<'_> {
         crashed.intersection(self.members())
     }
 
-    /// Notes the outcome of the comparison of the replicas, which has ended.
+    /// Notes the result of the comparison of the replicas, which has ended.
     pub(super) fn assess_contents(&mut self) {
         let checker = self.world.checker();
         let mut replicas = self.required_voters();
@@ -323,75 +323,74 @@ impl Simulator<'_> {
             && replicas.iter().all(|id| checker.node_status(id).digest != 0);
 
         let mut violations = checker.violations().iter();
-        let outcome = if violations.any(|violation| violation.is_from(CheckId::Convergence)) {
-            HealthOutcome::Violated
+        let result = if violations.any(|violation| violation.is_from(CheckId::Convergence)) {
+            HealthResult::Violated
         } else if is_compared || has_digests {
-            HealthOutcome::Met
+            HealthResult::Met
         } else if replicas.len() < 2 {
-            HealthOutcome::OneReplica
+            HealthResult::OneReplica
         } else {
-            HealthOutcome::NoDigest
+            HealthResult::NoDigest
         };
-        self.world.conclusions.assess(Obligation::Contents, outcome, NodeSet::EMPTY);
+        self.world.conclusions.assess(HealthCheck::Contents, result, NodeSet::EMPTY);
     }
 
-    /// Notes the obligation that a stall violates, if the health check is in progress.
+    /// Notes the health check that a stall violates, if one is in progress.
     pub(super) fn assess_stall(&mut self, stall: &Violation) {
         if !(Phase::Settle..Phase::DurabilityCheck).contains(&self.world.phases.phase()) {
             return;
         }
 
-        let obligation = if self.joining.is_in_progress() {
-            Obligation::Join
+        let check = if self.joining.is_in_progress() {
+            HealthCheck::Join
         } else if stall.is(Liveness::NoMemberChange) || stall.is_from(CheckId::MemberAgreement) {
-            Obligation::Membership
+            HealthCheck::Membership
         } else if self.is_comparing() && !stall.is(Liveness::NotReady) {
-            Obligation::Contents
+            HealthCheck::Contents
         } else {
-            Obligation::Service
+            HealthCheck::Service
         };
         let nodes = stall.nodes.iter().copied().collect();
-        self.world.conclusions.assess(obligation, HealthOutcome::Violated, nodes);
+        self.world.conclusions.assess(check, HealthResult::Violated, nodes);
     }
 
-    /// Returns the outcome of the obligations for which too few nodes are left.
-    pub(super) fn outcome_without_quorum(&self) -> HealthOutcome {
+    /// Returns the result of the health checks for which too few nodes are left.
+    pub(super) fn result_without_quorum(&self) -> HealthResult {
         let is_due_to_faults = self.crashed_members().is_empty();
-        if is_due_to_faults { HealthOutcome::NoQuorum } else { HealthOutcome::EndedEarly }
+        if is_due_to_faults { HealthResult::NoQuorum } else { HealthResult::EndedEarly }
     }
 
-    /// Records every obligation, once per run. Those that have no outcome yet get `reason`.
-    pub(super) fn record_health(&mut self, reason: HealthOutcome) {
+    /// Records every health check, once per run. Those that have no result yet get `reason`.
+    pub(super) fn record_health(&mut self, reason: HealthResult) {
         if !self.world.recorded_health().is_empty() {
             return;
         }
 
         if !self.injector().has_requested_change() {
             self.world.conclusions.assess(
-                Obligation::Membership,
-                HealthOutcome::NoChange,
+                HealthCheck::Membership,
+                HealthResult::NoChange,
                 NodeSet::EMPTY,
             );
         }
 
-        let service = self.world.conclusions.assess(Obligation::Service, reason, NodeSet::EMPTY);
+        let service = self.world.conclusions.assess(HealthCheck::Service, reason, NodeSet::EMPTY);
         if self.has_mixed_releases() {
-            self.world.conclusions.assess(Obligation::Upgrade, service.outcome, service.nodes);
+            self.world.conclusions.assess(HealthCheck::Upgrade, service.result, service.nodes);
         } else {
             self.world.conclusions.assess(
-                Obligation::Upgrade,
-                HealthOutcome::OneRelease,
+                HealthCheck::Upgrade,
+                HealthResult::OneRelease,
                 NodeSet::EMPTY,
             );
         }
 
         let joins = self.world.scenario().limits.join != JoinAs::Never;
-        for obligation in Obligation::ALL {
-            if obligation == Obligation::Join && !joins {
+        for check in HealthCheck::ALL {
+            if check == HealthCheck::Join && !joins {
                 continue;
             }
-            let assessment =
-                Box::new(self.world.conclusions.assess(obligation, reason, NodeSet::EMPTY));
+            let assessment = Box::new(self.world.conclusions.assess(check, reason, NodeSet::EMPTY));
             self.world.record(Event::NO_CAUSE, EventKind::Health { assessment });
         }
     }
@@ -495,7 +494,7 @@ impl Step {
             Step::RecordHealth => {
                 run.assess_service();
                 run.assess_contents();
-                run.record_health(HealthOutcome::Met);
+                run.record_health(HealthResult::Met);
                 Progress::Done
             }
             Step::CutPower => cut_power(run),

@@ -9,7 +9,7 @@
 //! 3. The new member must catch up before anything else is written.
 
 use squall_system::{NodeId, NodeSet};
-use squall_trace::{HealthOutcome, Obligation};
+use squall_trace::{HealthCheck, HealthResult};
 
 use super::Simulator;
 use crate::cluster::NodeLifecycle;
@@ -51,11 +51,11 @@ impl Simulator<'_> {
             self.cluster.ids(|node| node.lifecycle == NodeLifecycle::New && node.is_intact());
         let spare = unused.difference(self.members()).iter().next();
 
-        let (outcome, reason) = match spare {
-            None => (HealthOutcome::NoSpare, "no spare is left"),
-            Some(_) if self.clients.is_empty() => (HealthOutcome::NoClients, "no client writes"),
+        let (result, reason) = match spare {
+            None => (HealthResult::NoSpare, "no spare is left"),
+            Some(_) if self.clients.is_empty() => (HealthResult::NoClients, "no client writes"),
             Some(_) if !can_write(self.world.scenario()) => {
-                (HealthOutcome::NoWrites, "no client writes")
+                (HealthResult::NoWrites, "no client writes")
             }
             Some(spare)
                 if self.world.phases.healed.contains(spare)
@@ -66,9 +66,9 @@ impl Simulator<'_> {
                 self.joining.spare = Some(spare);
                 return self.write_round();
             }
-            Some(_) => (HealthOutcome::LostMember, "the cluster may decline the change"),
+            Some(_) => (HealthResult::LostMember, "the cluster may decline the change"),
         };
-        self.world.conclusions.assess(Obligation::Join, outcome, NodeSet::EMPTY);
+        self.world.conclusions.assess(HealthCheck::Join, result, NodeSet::EMPTY);
         Progress::Skipped(reason)
     }
 
@@ -101,7 +101,7 @@ impl Simulator<'_> {
         Progress::UnderWay
     }
 
-    /// Notes the outcome of the join. The steps before it have waited for the new member, if anything
+    /// Notes the result of the join. The steps before it have waited for the new member, if anything
     /// shows its progress.
     pub(super) fn assess_join(&mut self) -> Progress {
         let Some(spare) = self.joining.spare.take() else { return Progress::Done };
@@ -115,16 +115,16 @@ impl Simulator<'_> {
             }
         };
 
-        let outcome = if !self.required_voters().contains(spare) {
-            HealthOutcome::Unconfirmed
+        let result = if !self.required_voters().contains(spare) {
+            HealthResult::Unconfirmed
         } else if !is_observed {
-            HealthOutcome::NoDigest
+            HealthResult::NoDigest
         } else if !self.joining.is_compacted {
-            HealthOutcome::NoSnapshot
+            HealthResult::NoSnapshot
         } else {
-            HealthOutcome::Met
+            HealthResult::Met
         };
-        self.world.conclusions.assess(Obligation::Join, outcome, NodeSet::EMPTY);
+        self.world.conclusions.assess(HealthCheck::Join, result, NodeSet::EMPTY);
         Progress::Done
     }
 }

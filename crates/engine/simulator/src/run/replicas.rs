@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use squall_checker::liveness::Liveness;
 use squall_history::OpId;
 use squall_system::{Key, Nanos, NodeId, NodeSet, Op, OpKind, Value};
-use squall_trace::{HealthOutcome, Obligation, Violation};
+use squall_trace::{HealthCheck, HealthResult, Violation};
 
 use super::Simulator;
 use crate::client::{Client, ReplicaOp, ReplicaResult};
@@ -368,7 +368,7 @@ impl Simulator<'_> {
         self.world.availability_mut().set_probing(now, false);
         if !lagging.is_empty() && state.kind == OpKind::Get {
             self.tours.is_leader_only = true;
-            self.world.conclusions.assess(Obligation::Service, HealthOutcome::LeaderOnly, lagging);
+            self.world.conclusions.assess(HealthCheck::Service, HealthResult::LeaderOnly, lagging);
         }
         self.tours.current = None;
     }

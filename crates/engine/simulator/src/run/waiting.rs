@@ -14,7 +14,7 @@ use squall_scenario::CrashMode;
 use squall_system::{Nanos, NodeSet};
 use squall_trace::text::format_time;
 use squall_trace::{
-    CheckId, Excuse, Exemption, HealthOutcome, Inconclusive, UnknownCause, Violation,
+    CheckId, Excuse, Exemption, HealthResult, Inconclusive, UnknownCause, Violation,
 };
 
 use super::{Simulator, goals};
@@ -169,7 +169,7 @@ impl Simulator<'_> {
         if !self.has_intact_quorum() {
             return match self.world.phases.phase() {
                 Phase::Probe => self.cancel_probe(),
-                _ => self.abandon_check(self.outcome_without_quorum()),
+                _ => self.abandon_check(self.result_without_quorum()),
             };
         }
 
@@ -182,7 +182,7 @@ impl Simulator<'_> {
             self.dismiss_clients();
             return match self.world.phases.phase() {
                 Phase::Probe => self.begin_ending(),
-                _ => self.abandon_check(HealthOutcome::ThreadDied),
+                _ => self.abandon_check(HealthResult::ThreadDied),
             };
         }
 
@@ -289,7 +289,7 @@ impl Simulator<'_> {
             return;
         }
         self.assess_stall(&failure);
-        self.record_health(HealthOutcome::EndedEarly);
+        self.record_health(HealthResult::EndedEarly);
         self.world.fail_liveness(failure);
     }
 

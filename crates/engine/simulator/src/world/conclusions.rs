@@ -3,7 +3,7 @@
 use squall_scenario::judge;
 use squall_system::NodeSet;
 use squall_trace::{
-    Assessment, HealthOutcome, Inconclusive, Obligation, UnknownCause, Verdict, Violation,
+    Assessment, HealthCheck, HealthResult, Inconclusive, UnknownCause, Verdict, Violation,
 };
 
 use crate::suspect::{ProbeResult, Suspect};
@@ -22,8 +22,8 @@ pub(crate) struct Conclusions {
     pub(super) is_durability_unverified: bool,
     /// Whether the configurations of two replicas have been compared after they converged.
     pub(crate) has_compared_members: bool,
-    /// The outcome so far of each obligation of the health check.
-    assessments: [Option<Assessment>; Obligation::ALL.len()],
+    /// The result so far of each health check.
+    assessments: [Option<Assessment>; HealthCheck::ALL.len()],
     /// Why a node can't be simulated, if one has said so. This ends the run.
     pub(crate) setup_error: Option<String>,
     /// The moments at which the cluster may have been stuck.
@@ -32,18 +32,18 @@ pub(crate) struct Conclusions {
 }
 
 impl Conclusions {
-    /// Notes the outcome of an obligation, and returns the one that stands. Only a violation replaces
-    /// an earlier outcome.
+    /// Notes the result of a health check, and returns the one that stands. Only a violation replaces
+    /// an earlier result.
     pub(crate) fn assess(
         &mut self,
-        obligation: Obligation,
-        outcome: HealthOutcome,
+        check: HealthCheck,
+        result: HealthResult,
         nodes: NodeSet,
     ) -> Assessment {
-        let assessment = Assessment { obligation, outcome, nodes };
-        let noted = &mut self.assessments[obligation as usize];
-        match outcome {
-            HealthOutcome::Violated => *noted.insert(assessment),
+        let assessment = Assessment { check, result, nodes };
+        let noted = &mut self.assessments[check as usize];
+        match result {
+            HealthResult::Violated => *noted.insert(assessment),
             _ => *noted.get_or_insert(assessment),
         }
     }

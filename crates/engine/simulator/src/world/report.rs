@@ -237,7 +237,7 @@ pub struct RunReport {
     pub history: History,
     /// The outages and recoveries that the clients observed.
     pub availability: Availability,
-    /// The outcome of each obligation of the health check.
+    /// The result of each health check.
     pub health: Vec<Assessment>,
     /// Every application of an exemption, in order.
     pub excuses: Vec<Excuse>,

@@ -1,7 +1,7 @@
 //! Tests of the exemptions that concern servers. Each shows a server that is excused, and one just
 //! outside the bounds that is not.
 
-use squall_trace::{EventKind, Exemption, HealthOutcome, UnknownCause};
+use squall_trace::{EventKind, Exemption, HealthResult, UnknownCause};
 
 use super::operator::{THREE_NODES, scripted, shell, store};
 use super::{INTERFACE, Run, fixture_path, load, run};
@@ -330,7 +330,7 @@ fn damage_excuses_an_exit_only_until_the_server_has_recovered() {
     let refused = with("read x < data; kill -SEGV $$");
     refused.assert_excused(Exemption::DamagedExit);
     refused.assert_excused(Exemption::DamagedNode);
-    assert_eq!(refused.report.health[0].outcome, HealthOutcome::NoQuorum);
+    assert_eq!(refused.report.health[0].result, HealthResult::NoQuorum);
     with("FIXTURE map data & FIXTURE rename & sleep 0.15; exit 1")
         .assert_excused(Exemption::DamagedExit);
 
@@ -668,7 +668,7 @@ fn stall_after_a_thread_has_died_is_cut_short_but_durability_is_checked() {
     for duration in ["300ms", "2s"] {
         let Run { report, events, .. } = with(":", duration);
         assert_eq!(report.verdict.violations().len(), 1, "{:?}", report.verdict);
-        assert_eq!(report.health[0].outcome, HealthOutcome::ThreadDied);
+        assert_eq!(report.health[0].result, HealthResult::ThreadDied);
         assert!(report.end_time < 10_000_000_000, "{}", report.end_time);
 
         // The stall only counts once the conditions have been ideal.

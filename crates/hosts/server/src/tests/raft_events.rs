@@ -2,7 +2,7 @@
 
 use squall_subprocess::{parse_raft_event, raft_event_name};
 use squall_system::{NodeId, RaftEvent, RaftEventKind};
-use squall_trace::{Event, EventKind, HealthOutcome, Obligation, Phase, UnknownCause, Verdict};
+use squall_trace::{Event, EventKind, HealthCheck, HealthResult, Phase, UnknownCause, Verdict};
 
 use super::operator::{THREE_NODES, scripted};
 use super::{Run, description, load, run};
@@ -520,13 +520,13 @@ fn follower_must_catch_up_with_its_leader_before_the_final_reads() {
 
 #[test]
 fn contents_are_only_compared_by_digests_that_change() {
-    for (second, expected) in [(6, HealthOutcome::Met), (5, HealthOutcome::NoDigest)] {
+    for (second, expected) in [(6, HealthResult::Met), (5, HealthResult::NoDigest)] {
         let script = format!(
             "report apply '\"index\":1,\"digest\":5'; report apply '\"index\":2,\"digest\":{second}'"
         );
         let run = run(&reporting(&script, "raft-events = ['apply']"), 1, "", &[THREE_NODES]);
-        let contents = run.report.health.iter().find(|met| met.obligation == Obligation::Contents);
-        assert_eq!(contents.unwrap().outcome, expected);
+        let contents = run.report.health.iter().find(|met| met.check == HealthCheck::Contents);
+        assert_eq!(contents.unwrap().result, expected);
     }
 }
 

@@ -469,7 +469,7 @@ fn deviation(case: &Case, report: &RunReport) -> Option<String> {
 /// doesn't if it ended before its last check. Nor does it if the known failure has the case's own
 /// signature, because that may be the same bug with misleading evidence.
 fn obstructing_known_failure<'a>(expect: &Expectation, report: &'a RunReport) -> Option<&'a str> {
-    let is_cut_short = report.health.iter().any(|check| check.outcome.is_cut_short());
+    let is_cut_short = report.health.iter().any(|check| check.result.is_cut_short());
     for violation in report.verdict.violations() {
         let ends_run = is_cut_short || violation.is_from(CheckId::Liveness);
         if let Status::Known(name) = &violation.status
@@ -586,7 +586,7 @@ fn sample(
 
 #[cfg(test)]
 mod tests {
-    use squall_trace::{Excuse, HealthOutcome, Signature};
+    use squall_trace::{Excuse, HealthResult, Signature};
 
     use super::*;
 
@@ -639,14 +639,14 @@ mod tests {
             PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]).run_to_verdict();
 
         for (kind, health, counts) in [
-            ("halt", HealthOutcome::Met, true),
-            ("halt", HealthOutcome::EndedEarly, false),
-            ("panic", HealthOutcome::Met, false),
+            ("halt", HealthResult::Met, true),
+            ("halt", HealthResult::EndedEarly, false),
+            ("panic", HealthResult::Met, false),
         ] {
             let mut violation = Violation::new(Signature::new("sut", kind), "");
             violation.status = Status::Known("other".to_owned());
             report.verdict = Verdict::Fail(vec![violation]);
-            report.health[0].outcome = health;
+            report.health[0].result = health;
             assert_eq!(deviation(&case, &report).is_none(), counts, "{kind}, {health:?}");
         }
     }

@@ -46,7 +46,7 @@ fn without_links(markdown: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use squall_trace::{Circumstance, Exemption, HealthOutcome, Obligation};
+    use squall_trace::{Circumstance, Exemption, HealthCheck, HealthResult};
 
     use super::*;
 
@@ -54,8 +54,8 @@ mod tests {
     fn book_defines_the_names_that_results_print() {
         let mut words = vec!["health", "trial", "excused", "known-failures", "basic test"];
         words.extend(Exemption::ALL.map(Exemption::name));
-        words.extend(Obligation::ALL.map(Obligation::name));
-        words.extend(HealthOutcome::ALL.map(HealthOutcome::name));
+        words.extend(HealthCheck::ALL.map(HealthCheck::name));
+        words.extend(HealthResult::ALL.map(HealthResult::name));
         words.extend(Circumstance::ALL.map(Circumstance::name));
 
         words.retain(|word| definition(word).is_none());

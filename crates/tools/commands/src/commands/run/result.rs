@@ -256,10 +256,10 @@ impl RunResult<'_> {
         self.format_health() + &self.format_excuses() + &render_caveats(&caveats, self.is_verbose)
     }
 
-    /// Lists the obligations that could not be checked or, if the output is verbose, all of them.
+    /// Lists the health checks that could not be checked or, if the output is verbose, all of them.
     fn format_health(&self) -> String {
         let assessments = self.report.health.iter();
-        let shown = assessments.filter(|assessment| self.is_verbose || assessment.outcome.is_gap());
+        let shown = assessments.filter(|assessment| self.is_verbose || assessment.result.is_gap());
         render_health(&shown.map(Assessment::to_string).collect::<Vec<_>>())
     }
 
@@ -618,9 +618,9 @@ fn other_keys(first: &Violation, rest: &[Violation]) -> Vec<String> {
     alike.filter(|other| other.key.is_some()).map(|other| other.subject().to_string()).collect()
 }
 
-fn assessment_json(Assessment { obligation, outcome, nodes }: &Assessment) -> Value {
+fn assessment_json(Assessment { check, result, nodes }: &Assessment) -> Value {
     let nodes: Vec<String> = nodes.iter().map(|node| format!("n{node}")).collect();
-    json!({ "name": obligation.name(), "outcome": outcome.name(), "nodes": nodes })
+    json!({ "name": check.name(), "result": result.name(), "nodes": nodes })
 }
 
 fn excuse_json(Excuse { exemption, nodes, detail }: &Excuse) -> Value {

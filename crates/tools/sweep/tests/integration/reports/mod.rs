@@ -303,12 +303,12 @@ fn validate(schema: &Value, value: &Value, at: &str) -> Result<(), String> {
     })
 }
 
-/// Returns a passing summary whose runs all have this outcome for the obligation `contents`.
-fn with_contents(outcome: &str) -> SweepSummary {
+/// Returns a passing summary whose runs all have this result for the health check `contents`.
+fn with_contents(result: &str) -> SweepSummary {
     let mut summary = passing();
     let runs =
         squall_sweep::CounterDistribution { sum: 7, least: 1, most: 1, bits: [(1, 7)].into() };
-    summary.scenarios[0].counters.insert(format!("health/contents/{outcome}"), runs);
+    summary.scenarios[0].counters.insert(format!("health/contents/{result}"), runs);
     summary
 }
 
@@ -325,8 +325,8 @@ fn health_check_is_only_mentioned_if_it_was_skipped() {
 
 #[test]
 fn sweep_is_vacuous_if_known_failures_end_every_run_of_one_scenario_before_its_final_checks() {
-    for (outcome, verdict) in [("met", TestOutcome::Pass), ("ended-early", TestOutcome::Untested)] {
-        let mut summary = with_contents(outcome);
+    for (result, verdict) in [("met", TestOutcome::Pass), ("ended-early", TestOutcome::Untested)] {
+        let mut summary = with_contents(result);
         summary.scenarios[0].known = summary.scenarios[0].run;
         assert_eq!(summary.conclude(), verdict);
 
