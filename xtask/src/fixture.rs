@@ -62,14 +62,14 @@ fn sweep(sh: &Shell, squall: &Path, name: &str, defect: &Defect) -> Result<()> {
     let summary = result?;
     let groups = summary["signatures"].as_array().into_iter().flatten();
     let found: Vec<&str> = groups.filter_map(|group| group["sig"].as_str()).collect();
-    println!("{name}: {} after {} runs {found:?}", summary["outcome"], summary["run"]);
+    println!("{name}: {} after {} runs {found:?}", summary["verdict"], summary["run"]);
 
     let is_expected = match &defect.finds {
         Some(prefixes) => prefixes
             .iter()
             .any(|prefix| found.iter().any(|signature| signature.starts_with(prefix))),
-        None => summary["outcome"] == "pass",
+        None => summary["verdict"] == "pass",
     };
-    ensure!(is_expected, "the sweep ended with {} and found {found:?}", summary["outcome"]);
+    ensure!(is_expected, "the sweep ended with {} and found {found:?}", summary["verdict"]);
     Ok(())
 }

@@ -350,7 +350,7 @@ fn sweep(
         if is_spent {
             let pid = child.id().to_string();
             cmd!(sh, "sh -c 'kill $0' {pid}").quiet().run()?;
-        } else if record["type"] == "run" && record["outcome"] == "fail" {
+        } else if record["type"] == "run" && record["verdict"] == "fail" {
             search.failure = Some(record);
         }
     }

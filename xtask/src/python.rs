@@ -103,17 +103,17 @@ impl Table {
 }
 
 impl Variant {
-    /// Returns whether the table allows a sweep on `route` to have this `outcome` and these `signatures`.
-    fn accepts(&self, route: Route, outcome: &Value, signatures: &[&str]) -> bool {
+    /// Returns whether the table allows a sweep on `route` to have this `verdict` and these `signatures`.
+    fn accepts(&self, route: Route, verdict: &Value, signatures: &[&str]) -> bool {
         let may_pass =
             self.finds.is_empty() || route == Route::Server && self.server_misses.is_some();
-        if *outcome == "pass" {
+        if *verdict == "pass" {
             return may_pass;
         }
 
         // Any other signature may only show a mistake in the variant's code.
         let is_expected = |found: &&str| self.finds.iter().any(|prefix| found.starts_with(prefix));
-        *outcome == "fail" && signatures.iter().any(is_expected)
+        *verdict == "fail" && signatures.iter().any(is_expected)
     }
 }
 
@@ -180,9 +180,9 @@ impl Python {
 
         let groups = summary["signatures"].as_array().into_iter().flatten();
         let found: Vec<&str> = groups.filter_map(|group| group["sig"].as_str()).collect();
-        let outcome = &summary["outcome"];
-        println!("{} ({route:?}): {outcome} after {} runs {found:?}", variant.id, summary["run"]);
-        Ok(variant.accepts(route, outcome, &found))
+        let verdict = &summary["verdict"];
+        println!("{} ({route:?}): {verdict} after {} runs {found:?}", variant.id, summary["run"]);
+        Ok(variant.accepts(route, verdict, &found))
     }
 }
 

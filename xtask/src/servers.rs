@@ -62,7 +62,7 @@ pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
 }
 
 /// Calls `test` for every server whose name contains `filter`, even after an error, and then writes
-/// each one's outcome to `out`.
+/// each one's verdict to `out`.
 ///
 /// # Errors
 ///
@@ -78,7 +78,7 @@ fn test_each(
     let mut missing = Vec::new();
     for sweep in SWEEPS.iter().filter(|sweep| sweep.0.contains(filter)) {
         let name = sweep.0;
-        let outcome = match test(sweep) {
+        let verdict = match test(sweep) {
             Ok(()) => "ok".to_owned(),
             Err(error) if error.is::<Unavailable>() => {
                 missing.push(name);
@@ -89,7 +89,7 @@ fn test_each(
                 format!("FAILED: {error:#}")
             }
         };
-        summary.push(format!("{name:<16}  {outcome}"));
+        summary.push(format!("{name:<16}  {verdict}"));
     }
     ensure!(!summary.is_empty(), "no server has `{filter}` in its name");
 
@@ -118,7 +118,7 @@ fn check_summary(summary: &Value, required: &[&str]) -> Result<()> {
     let new: Vec<String> =
         new.map(|group| format!("{}: {}", group["sig"], group["reproduce"])).collect();
     ensure!(new.is_empty(), "new failures: {}", new.join(", "));
-    ensure!(summary["outcome"] == "pass", "the verdict is {}", summary["outcome"]);
+    ensure!(summary["verdict"] == "pass", "the verdict is {}", summary["verdict"]);
 
     let found = repo::matched_failures(summary);
     let missing: Vec<&&str> = required.iter().filter(|name| !found.contains(name)).collect();
@@ -140,8 +140,8 @@ fn run_cases(sh: &Shell, squall: &Path, name: &str) -> Result<()> {
         // Another build of the server has other schedules, so the failure may move to another seed.
         let replay = repo::summary(cmd!(sh, "{squall} replay {case}"))?;
         let is_expected =
-            replay["outcome"] == "fail" && replay["violations"][0]["status"] == "expected";
-        if !is_expected && replay["outcome"] != "pass" {
+            replay["verdict"] == "fail" && replay["violations"][0]["status"] == "expected";
+        if !is_expected && replay["verdict"] != "pass" {
             problems.push(format!("{file} no longer reproduces: {replay}"));
             continue;
         }
@@ -274,7 +274,7 @@ mod tests {
         let summary = |is_expected: bool, runs: u64| {
             let status = if is_expected { "expected" } else { "new" };
             serde_json::json!({
-                "outcome": if is_expected { "pass" } else { "fail" },
+                "verdict": if is_expected { "pass" } else { "fail" },
                 "signatures": [{ "sig": "sut/halt", "status": status }],
                 "known_failures": [{ "name": "torn-log", "runs": runs }],
             })

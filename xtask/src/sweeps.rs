@@ -77,8 +77,8 @@ pub(crate) fn detection(sh: &Shell) -> Result<()> {
         let sweep = cmd!(sh, "{squall} sweep {scenarios...} --inject-bug {bug} --seeds {seeds}");
         let sweep = sweep.args(["--seed=1000000", "--max-fail=1", "--out"]).arg(out);
         let summary = repo::summary(sweep)?;
-        println!("{bug}: {} after {} runs", summary["outcome"], summary["run"]);
-        if summary["outcome"] != "fail" {
+        println!("{bug}: {} after {} runs", summary["verdict"], summary["run"]);
+        if summary["verdict"] != "fail" {
             missed.push(bug);
         }
     }

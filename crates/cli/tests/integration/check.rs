@@ -75,7 +75,7 @@ fn stale_read_is_reported_with_its_operations() {
     let result = tmp.run(&["check", "stale.jsonl", "--format", "json"]);
     assert_eq!(result.code, 100, "{result:?}");
     let output = result.json();
-    assert_eq!(output["outcome"], "fail");
+    assert_eq!(output["verdict"], "fail");
     let violation = &output["violations"][0];
     assert_eq!(violation["sig"], "linearizable/stale-read");
     let names: Vec<&str> = violation["ops"]

@@ -150,7 +150,7 @@ fn json_result_is_a_single_object() {
     let tmp = TestDir::with_scenarios("json");
     let result = tmp.run(&["run", "steady", "--seed", "3", "--format", "json"]);
     let output = result.json();
-    assert_eq!(output["outcome"], "pass");
+    assert_eq!(output["verdict"], "pass");
     assert_eq!(output["seed"], 3);
     assert!(output["details"]["counters"]["ops-ok"].as_u64().is_some_and(|ok| ok > 0), "{output}");
     assert_eq!(result.stdout.lines().count(), 1);

@@ -18,7 +18,6 @@ mod init;
 mod interrupt;
 #[cfg(unix)]
 mod known_failures;
-mod outcomes;
 mod outputs;
 mod pages;
 mod replay;
@@ -36,6 +35,7 @@ mod sweep_resume;
 mod test_dir;
 mod third_party;
 mod trust;
+mod verdicts;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod violations;
 mod why;

@@ -226,7 +226,7 @@ fn every_command_prints_the_same_record_of_a_run() {
         let result = run(&format!("{line} --format json"));
         let line = result.stdout.lines().find(|line| line.starts_with(r#"{"type":"run""#));
         let record: squall_sweep::RunRecord = serde_json::from_str(line.unwrap()).unwrap();
-        assert_eq!(result.code, i32::from(record.outcome.exit_code()), "{result:?}");
+        assert_eq!(result.code, i32::from(record.verdict.exit_code()), "{result:?}");
         record
     };
 

@@ -70,7 +70,7 @@ fn merge_names_the_seed_that_a_shard_has_stored() {
     for flags in ["", " --allow-partial"] {
         let merge = run(&tmp, &format!("sweep merge shard --format json{flags}"));
         let merged = summary(&merge);
-        assert_eq!((merge.code, &merged["outcome"]), (2, &"invalid".into()), "{merge:?}");
+        assert_eq!((merge.code, &merged["verdict"]), (2, &"invalid".into()), "{merge:?}");
         assert_eq!(merged["setup_errors"][0]["runs"][0]["seed"], 2, "{merge:?}");
         assert_eq!(merged["setup_errors"][0]["trace"], "shard/traces/s-2.jsonl.zst");
     }
@@ -81,7 +81,7 @@ fn single_run_has_a_record_and_a_trace() {
     let tmp = killed_in_seed_2("setup-error-run");
     let result = test(&tmp, "run s.toml --seed 2 --format json");
     let record = result.json();
-    assert_eq!((result.code, &record["outcome"]), (2, &"invalid".into()), "{result:?}");
+    assert_eq!((result.code, &record["verdict"]), (2, &"invalid".into()), "{result:?}");
     assert_eq!(record["violations"], serde_json::json!([]));
     assert!(tmp.path(record["file"].as_str().expect("the trace is saved")).is_file());
 }

@@ -105,7 +105,7 @@ fn passing_sweep_reuses_results() {
     assert_eq!(result.code, 0, "{result:?}");
     let first = summary(&result);
     assert_eq!(first["run"], 20);
-    assert_eq!(first["outcome"], "pass");
+    assert_eq!(first["verdict"], "pass");
     assert_eq!(first["repeated"], 1, "the first seed of every hundred is rerun");
     let kept =
         fs::read_dir(tmp.path(".squall/sweeps")).expect("cannot read the sweeps directory").count();

@@ -144,7 +144,7 @@ fn signal_stops_sweep_gracefully() {
         assert_eq!(partial, Vec::<String>::new(), "no partial files should remain");
         let merged = run(&tmp, "sweep merge out --allow-partial --format json");
         assert_eq!(merged.code, 0, "{merged:?}");
-        assert_eq!(summary(&merged)["outcome"], "pass");
+        assert_eq!(summary(&merged)["verdict"], "pass");
         assert_eq!(run(&tmp, "sweep merge out").code, 75);
     }
 }

@@ -187,7 +187,7 @@ fn sweep_summary_counts_a_failure_that_changes_when_it_is_recorded() {
     let summary: serde_json::Value =
         serde_json::from_str(result.stdout.lines().last().unwrap()).unwrap();
     assert_eq!((&summary["repeated"], &summary["differed"]), (&1.into(), &1.into()), "{summary}");
-    assert_eq!(summary["outcome"], "nondeterministic");
+    assert_eq!(summary["verdict"], "nondeterministic");
 
     // The trace now exists, so nothing repeats the run, but the difference is not forgotten.
     let merged = run(&tmp, "forget,flaky", &["sweep", "merge", "o"]);

@@ -82,7 +82,7 @@ func trackSources(pkg string) ([]string, error) {
 	return paths, nil
 }
 
-// A Result is the outcome of one run.
+// A Result is the verdict of one run.
 type Result struct {
 	// Passed is set if no check failed and the run was conclusive.
 	Passed bool

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
-use squall_trace::TestOutcome;
+use squall_trace::TestVerdict;
 
 use crate::args::parse_duration;
 use crate::context::Context;
@@ -329,7 +329,7 @@ pub(crate) fn dispatch(args: Args, systems: Systems) -> ExitCode {
         output::eprint_line(&error.message);
         error.code
     });
-    if code == TestOutcome::Nondeterministic.exit_code() {
+    if code == TestVerdict::Nondeterministic.exit_code() {
         context.systems.explain_nondeterminism();
     }
 

@@ -1,9 +1,9 @@
 //! Process exit codes. These are a stable interface for scripts.
 //!
-//! The codes for the results of tests are those of [`TestOutcome`]. Codes from 126 upward are
+//! The codes for the results of tests are those of [`TestVerdict`]. Codes from 126 upward are
 //! reserved for the shell.
 
-use squall_trace::TestOutcome;
+use squall_trace::TestVerdict;
 
 /// By shell convention, a process killed by signal `n` exits with this code plus `n`.
 pub(crate) const SIGNAL_EXIT_BASE: i32 = 128;
@@ -13,46 +13,46 @@ pub(crate) const PASS: u8 = 0;
 /// An operating system call failed, such as writing a file or starting a process.
 pub(crate) const ENVIRONMENT: u8 = 1;
 /// An argument, scenario, case or trace is invalid.
-pub(crate) const BAD_INPUT: u8 = TestOutcome::Invalid.exit_code();
+pub(crate) const BAD_INPUT: u8 = TestVerdict::Invalid.exit_code();
 
 /// An exit code with its description, for `--help` and `squall explain`.
 pub(crate) struct ExitCodeInfo {
     pub(crate) code: u8,
-    /// The outcome that has this code, unless the code stands for an error.
-    pub(crate) outcome: Option<TestOutcome>,
+    /// The verdict that has this code, unless the code stands for an error.
+    pub(crate) verdict: Option<TestVerdict>,
     pub(crate) about: &'static str,
 }
 
 const fn error(code: u8, about: &'static str) -> ExitCodeInfo {
-    ExitCodeInfo { code, outcome: None, about }
+    ExitCodeInfo { code, verdict: None, about }
 }
 
-const fn result(outcome: TestOutcome, about: &'static str) -> ExitCodeInfo {
-    ExitCodeInfo { code: outcome.exit_code(), outcome: Some(outcome), about }
+const fn result(verdict: TestVerdict, about: &'static str) -> ExitCodeInfo {
+    ExitCodeInfo { code: verdict.exit_code(), verdict: Some(verdict), about }
 }
 
 /// All documented exit codes. The Rust runtime uses 101 for a panic, and 130 and 143 follow the
 /// shell convention for signals.
 pub(crate) const EXIT_CODES: &[ExitCodeInfo] = &[
-    result(TestOutcome::Pass, "passed"),
+    result(TestVerdict::Pass, "passed"),
     error(ENVIRONMENT, "system error, such as a file that can't be written"),
-    result(TestOutcome::Invalid, "invalid arguments, input file or setup"),
-    result(TestOutcome::Nothing, "there was nothing to run"),
+    result(TestVerdict::Invalid, "invalid arguments, input file or setup"),
+    result(TestVerdict::Nothing, "there was nothing to run"),
     result(
-        TestOutcome::Unknown,
+        TestVerdict::Unknown,
         "inconclusive: a limit was reached, or there was nothing to check",
     ),
     result(
-        TestOutcome::Untested,
+        TestVerdict::Untested,
         "untrustworthy pass: missed a known bug, a requirement or coverage",
     ),
-    result(TestOutcome::NoRepro, "an expected failure or a recorded trace does not reproduce"),
+    result(TestVerdict::NoRepro, "an expected failure or a recorded trace does not reproduce"),
     result(
-        TestOutcome::Nondeterministic,
+        TestVerdict::Nondeterministic,
         "nondeterministic: the same seed produced two different runs",
     ),
-    result(TestOutcome::Incomplete, "incomplete: resume with the printed command"),
-    result(TestOutcome::Fail, "a failure was found"),
+    result(TestVerdict::Incomplete, "incomplete: resume with the printed command"),
+    result(TestVerdict::Fail, "a failure was found"),
     error(101, "internal error: squall itself panicked"),
     error(130, "interrupted by SIGINT"),
     error(143, "terminated by SIGTERM"),

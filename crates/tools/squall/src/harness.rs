@@ -9,7 +9,7 @@ use std::path::Path;
 use squall_scenario::{Case, Evidence};
 use squall_simulator::RunDivergence;
 use squall_trace::text::{escape_controls, format_log_line, shell_quote};
-use squall_trace::{Question, Tally, TestOutcome};
+use squall_trace::{Question, Tally, TestVerdict};
 
 use crate::internal::recording::{self, NOTATION, Recording, TRACE_FILE};
 use crate::internal::verification::CaseResult;
@@ -213,7 +213,7 @@ impl Simulation {
 
 /// Returns whether a test with these runs passes.
 fn is_as_declared(tally: &Tally) -> bool {
-    tally.outcome(Question::AsDeclared) == TestOutcome::Pass
+    tally.verdict(Question::AsDeclared) == TestVerdict::Pass
 }
 
 /// Escapes the control characters in a message, which may quote a case or the system under test.

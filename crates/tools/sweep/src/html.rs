@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use squall_trace::{Status, TestOutcome};
+use squall_trace::{Status, TestVerdict};
 
 use crate::caveats;
 use crate::format::{format_count, format_thousands};
@@ -24,12 +24,12 @@ const MAX_EXPANDED: usize = 3;
 /// Renders the summary as an HTML page.
 #[must_use]
 pub fn render_html(summary: &SweepSummary) -> String {
-    let class = match summary.outcome {
-        TestOutcome::Pass => "pass",
-        TestOutcome::Fail | TestOutcome::Nondeterministic => "fail",
+    let class = match summary.verdict {
+        TestVerdict::Pass => "pass",
+        TestVerdict::Fail | TestVerdict::Nondeterministic => "fail",
         _ => "open",
     };
-    let word = summary.outcome.word();
+    let word = summary.verdict.word();
     let names: Vec<&str> = summary.scenarios.iter().map(|one| &*one.name).collect();
     let title = escape(&format!("{word} squall sweep {}", names.join(" ")));
     let mut page = PAGE_HEADER.replace("{class}", class).replace("{title}", &title);
@@ -41,7 +41,7 @@ pub fn render_html(summary: &SweepSummary) -> String {
     page += &failures(summary, "Known failures", |status| status.known_as().is_some());
     page += &failures(summary, "Expected failures", |status| *status == Status::Expected);
     page += &notes(summary);
-    page += &format!("<div class=\"columns\">{}{}</div>\n", outcomes(summary), recoveries(summary));
+    page += &format!("<div class=\"columns\">{}{}</div>\n", verdicts(summary), recoveries(summary));
     page += &coverage(summary);
     page += &statistics(summary);
     page + "</main>\n"
@@ -188,7 +188,7 @@ fn triage(summary: &SweepSummary, group: &FailureGroup) -> String {
 }
 
 /// Renders a stacked bar with the verdicts of each scenario.
-fn outcomes(summary: &SweepSummary) -> String {
+fn verdicts(summary: &SweepSummary) -> String {
     let rows = summary.scenarios.iter().map(|one| {
         let invalid = summary.invalid_runs().filter(|run| run.scenario == one.name);
         let parts = [

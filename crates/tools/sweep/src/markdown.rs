@@ -18,7 +18,7 @@ const MAX_EXPANDED: usize = 3;
 pub fn render_markdown(summary: &SweepSummary) -> String {
     let mut text = format!(
         "## squall sweep: {}\n\n{} · {}\n",
-        summary.outcome.word(),
+        summary.verdict.word(),
         format_totals(summary),
         escape(&summary.describe_subject()),
     );

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::{Evidence, Requirement, Scenario};
-use squall_trace::{CoveragePoint, Histogram, Question, Status, Tally, TestOutcome};
+use squall_trace::{CoveragePoint, Histogram, Question, Status, Tally, TestVerdict};
 
 use crate::caveats;
 use crate::format::format_count;
@@ -77,7 +77,7 @@ pub fn merge_records(
         summary.chunks.resume = Some(scope.resume.clone());
     }
 
-    summary.outcome = summary.conclude();
+    summary.verdict = summary.conclude();
     summary
 }
 
@@ -132,7 +132,7 @@ fn summarize(
         system_version: plan.system_version.clone(),
         set: plan.set.clone(),
         seeds: plan.seeds.clone(),
-        outcome: TestOutcome::Nothing,
+        verdict: TestVerdict::Nothing,
         stopped: None,
         system_error: None,
         not_run: Vec::new(),
@@ -169,9 +169,9 @@ fn summarize(
 }
 
 impl SweepSummary {
-    /// Returns the sweep's outcome, as the answer to [`Question::AsDeclared`].
+    /// Returns the sweep's verdict, as the answer to [`Question::AsDeclared`].
     #[must_use]
-    pub fn conclude(&self) -> TestOutcome {
+    pub fn conclude(&self) -> TestVerdict {
         let mut tally = Tally {
             runs: self.run,
             failed: self.fail,
@@ -199,7 +199,7 @@ impl SweepSummary {
             tally.unmet += u64::from(scenario.untimed);
             tally.unmet += u64::from(scenario.skipped_every_fault());
         }
-        tally.outcome(Question::AsDeclared)
+        tally.verdict(Question::AsDeclared)
     }
 }
 
@@ -331,7 +331,7 @@ fn nondeterminism(
         reproduce: format_reproduce_command(set.plan(), scenario, seed),
     };
 
-    let diverged_runs = records.iter().filter(|run| run.outcome == TestOutcome::Nondeterministic);
+    let diverged_runs = records.iter().filter(|run| run.verdict == TestVerdict::Nondeterministic);
     let diverged_runs = diverged_runs.map(|run| {
         let message = "a fresh process produced different events".to_owned();
         let RunId { seed, scenario } = run.run_id();
@@ -397,7 +397,7 @@ fn group_setup_errors(
     has_trace: &dyn Fn(&RunId) -> bool,
 ) -> Vec<SetupErrorGroup> {
     let mut by_reason: BTreeMap<String, Vec<&RunRecord>> = BTreeMap::new();
-    for run in records.iter().filter(|run| run.outcome == TestOutcome::Invalid) {
+    for run in records.iter().filter(|run| run.verdict == TestVerdict::Invalid) {
         by_reason.entry(run.reason.clone().unwrap_or_default()).or_default().push(run);
     }
 
@@ -422,7 +422,7 @@ fn group_setup_errors(
 /// Groups inconclusive runs by reason, most frequent first.
 fn group_inconclusive(plan: &SweepPlan, records: &[&RunRecord]) -> Vec<InconclusiveGroup> {
     let mut groups: BTreeMap<String, Vec<RunId>> = BTreeMap::new();
-    for run in records.iter().filter(|run| run.outcome == TestOutcome::Unknown) {
+    for run in records.iter().filter(|run| run.verdict == TestVerdict::Unknown) {
         groups.entry(run.reason.clone().unwrap_or_default()).or_default().push(run.run_id());
     }
 

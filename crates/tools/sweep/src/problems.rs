@@ -1,6 +1,6 @@
 //! The reasons why a sweep didn't pass, in the form that all reports share.
 
-use squall_trace::TestOutcome;
+use squall_trace::TestVerdict;
 use squall_trace::text::{format_time, shell_quote};
 
 use crate::format::format_count;
@@ -75,7 +75,7 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
 
     found.extend(missing_work(summary));
     found.extend(summary.unknowns.iter().map(|group| Problem {
-        title: format!("unknown outcome in {}", format_count(group.seeds, "run", "runs")),
+        title: format!("inconclusive in {}", format_count(group.seeds, "run", "runs")),
         message: group.reason.clone(),
         lines: vec![group.reproduce.clone()],
         ..Problem::default()
@@ -90,7 +90,7 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
     }
 
     // Failed or missing runs explain missing coverage, so it would only distract from them.
-    if summary.outcome == TestOutcome::Untested {
+    if summary.verdict == TestVerdict::Untested {
         found.extend(missed_coverage(summary));
     }
     found

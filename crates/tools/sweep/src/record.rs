@@ -15,7 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_system::Digest;
-use squall_trace::{Assessment, HealthCheck, HealthResult, Histogram, TestOutcome};
+use squall_trace::{Assessment, HealthCheck, HealthResult, Histogram, TestVerdict};
 
 use crate::recovery::{AvailabilityStats, SlowestRun};
 use crate::run_record::{RESULT_FORMAT_VERSION, RunRecord, json};
@@ -169,17 +169,17 @@ impl ChunkRecord {
 
     /// Adds the result of one run.
     pub fn push_run(&mut self, run: RunTotals) {
-        let outcome = run.record.as_ref().map_or(TestOutcome::Pass, |record| record.outcome);
-        let count = |counted| u64::from(outcome == counted);
+        let verdict = run.record.as_ref().map_or(TestVerdict::Pass, |record| record.verdict);
+        let count = |counted| u64::from(verdict == counted);
         let digest = Digest::new().add_bytes(self.footer.scenario.as_bytes()).add_u64(run.seed);
         let this_run = |t| SlowestRun { t, seed: run.seed };
 
         let mut footer = ChunkFooter {
             run: 1,
             functions: run.functions,
-            pass: count(TestOutcome::Pass),
-            unknown: count(TestOutcome::Unknown),
-            differed: count(TestOutcome::Nondeterministic),
+            pass: count(TestVerdict::Pass),
+            unknown: count(TestVerdict::Unknown),
+            differed: count(TestVerdict::Nondeterministic),
             repeated: u64::from(run.repeated),
             digest: format_digest(digest.add_u64(run.hash.unwrap_or_default()).finish()),
             faults: run.faults.into_iter().map(|(kind, effect)| (kind, effect.into())).collect(),
@@ -213,14 +213,14 @@ impl ChunkRecord {
         }
 
         self.append(ChunkRecord { runs: Vec::new(), footer });
-        if let Some(record) = run.record.filter(|_| outcome != TestOutcome::Pass) {
+        if let Some(record) = run.record.filter(|_| verdict != TestVerdict::Pass) {
             self.list_run(run.seed, record);
         }
     }
 
     /// Adds a seed that has neither passed nor failed yet, with the violations in `record`.
     pub fn push_unfinished(&mut self, seed: u64, record: RunRecord) {
-        self.list_run(seed, RunRecord { outcome: TestOutcome::Incomplete, reason: None, ..record });
+        self.list_run(seed, RunRecord { verdict: TestVerdict::Incomplete, reason: None, ..record });
     }
 
     fn list_run(&mut self, seed: u64, mut record: RunRecord) {

@@ -9,7 +9,7 @@ use schemars::generate::SchemaSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_trace::{
-    Circumstance, Question, Signature, Status, Tally, TestOutcome, Verdict, Violation,
+    Circumstance, Question, Signature, Status, Tally, TestVerdict, Verdict, Violation,
 };
 
 /// The format version of run records, and of a sweep's plan, chunks and summary. A plan with a
@@ -26,8 +26,8 @@ pub struct RunRecord {
     /// The format version.
     pub v: String,
     /// The result, which determines the exit code of a command that prints only this record.
-    pub outcome: TestOutcome,
-    /// The reason for the outcome, if the violations alone don't explain it.
+    pub verdict: TestVerdict,
+    /// The reason for the verdict, if the violations alone don't explain it.
     pub reason: Option<String>,
     /// The name of the scenario.
     pub scenario: Option<String>,
@@ -123,13 +123,13 @@ impl Divergence {
 }
 
 impl RunRecord {
-    /// Creates a record that has only the outcome, the reason and the violations of `verdict`.
+    /// Creates a record that has only `verdict`, with its reason and its violations.
     #[must_use]
     pub fn new(verdict: &Verdict) -> Self {
         RunRecord {
             kind: "run".to_owned(),
             v: RESULT_FORMAT_VERSION.to_owned(),
-            outcome: Tally::of(verdict).outcome(Question::AnyViolation),
+            verdict: Tally::of(verdict).verdict(Question::AnyViolation),
             reason: if let Verdict::Unknown(why) = verdict { Some(why.to_string()) } else { None },
             scenario: None,
             seed: None,
@@ -164,7 +164,7 @@ impl RunRecord {
     /// still running or was abandoned.
     #[must_use]
     pub fn is_unfinished(&self) -> bool {
-        self.outcome == TestOutcome::Incomplete
+        self.verdict == TestVerdict::Incomplete
     }
 
     /// Returns the scenario and the seed of a run in a sweep, which always has both.

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_scenario::RecoveryBounds;
-use squall_trace::{Circumstance, Histogram, Signature, Status, TestOutcome};
+use squall_trace::{Circumstance, Histogram, Signature, Status, TestVerdict};
 
 use crate::format::format_count;
 use crate::plan::Seeds;
@@ -68,7 +68,7 @@ pub struct SweepSummary {
     /// The seeds that were planned for each scenario.
     pub seeds: Seeds,
     /// The result of the whole sweep.
-    pub outcome: TestOutcome,
+    pub verdict: TestVerdict,
     /// The reason the sweep stopped early, if it covers only part of the plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
@@ -439,13 +439,13 @@ impl SweepSummary {
         format!("{scenarios} · {system} {system_version} · squall {squall} ({build})")
     }
 
-    /// Removes all coverage requirements and updates the outcome.
+    /// Removes all coverage requirements and updates the verdict.
     pub fn clear_required_coverage(&mut self) {
         for scenario in &mut self.scenarios {
             scenario.require.clear();
             scenario.unreached.clear();
         }
-        self.outcome = self.conclude();
+        self.verdict = self.conclude();
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::caveats::{self, Caveat, render_caveats, render_excuses};
 use squall_system::Nanos;
 use squall_trace::text::shell_quote;
-use squall_trace::{Signature, TestOutcome};
+use squall_trace::{Signature, TestVerdict};
 
 use crate::format::{TEXT_COLUMN, format_thousands, wrap_text};
 use crate::plan::SweepPlan;
@@ -109,7 +109,7 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
     if !is_verbose {
         notes = notes.iter().map(|note| Caveat::sentence(note.brief())).collect();
     }
-    let has_failed = matches!(summary.outcome, TestOutcome::Fail | TestOutcome::Nondeterministic);
+    let has_failed = matches!(summary.verdict, TestVerdict::Fail | TestVerdict::Nondeterministic);
     text += &render_caveats(&notes, is_verbose || !has_failed);
     text + &format!("{label}  {}\n", wrap_text(&format_totals(summary), TEXT_COLUMN, TEXT_COLUMN))
 }

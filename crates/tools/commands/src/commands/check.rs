@@ -69,7 +69,7 @@ pub(crate) fn check(args: &CheckArgs, context: &Context) -> Result<u8, CommandEr
         Format::Json => result.to_record().to_line(),
     };
     output::print_result(&text)?;
-    Ok(result.to_record().outcome.exit_code())
+    Ok(result.to_record().verdict.exit_code())
 }
 
 /// Applies all checks to the events of a valid trace. Returns the violations and the footer.

@@ -13,7 +13,7 @@ use squall_simulator::RunReport;
 use squall_subprocess::{PROTOCOL_LOG_TARGET, PROTOCOL_VERSION};
 use squall_system::diagnostics::DiagnosticsContext;
 use squall_system::{NodeId, RaftEventKinds, RestartContract};
-use squall_trace::{CheckId, TestOutcome, Verdict, Violation};
+use squall_trace::{CheckId, TestVerdict, Verdict, Violation};
 
 use crate::context::Context;
 use crate::execution::record;
@@ -45,7 +45,7 @@ pub(crate) fn conformance(args: &ConformanceArgs, context: &Context) -> Result<u
         Ok(sut) => sut,
         Err(error) if error.has_started() => {
             print(false, "describe", &error.to_string())?;
-            return Ok(TestOutcome::Fail.exit_code());
+            return Ok(TestVerdict::Fail.exit_code());
         }
         Err(error) => return Err(CommandError::bad_input(error.to_string())),
     };
@@ -78,7 +78,7 @@ pub(crate) fn conformance(args: &ConformanceArgs, context: &Context) -> Result<u
                 print(false, name, &problem)?;
                 let reproduce = invocation::reproduce_command(name, run.plan.seed, &overrides);
                 output::print_result(&output::detail("reproduce", &reproduce))?;
-                return Ok(TestOutcome::Fail.exit_code());
+                return Ok(TestVerdict::Fail.exit_code());
             }
         };
 

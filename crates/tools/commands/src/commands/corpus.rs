@@ -26,7 +26,7 @@ use squall::internal::verification::{self, CaseResult};
 use squall_scenario::{Case, Expectation};
 use squall_simulator::{RunReport, shrink};
 use squall_sweep::RunRecord;
-use squall_trace::{CheckId, Question, SignaturePattern, Tally, TestOutcome, Verdict};
+use squall_trace::{CheckId, Question, SignaturePattern, Tally, TestVerdict, Verdict};
 use toml::de::DeTable;
 
 use crate::args::OutputArgs;
@@ -171,17 +171,17 @@ pub(crate) fn add(
     };
 
     let result = try_out(&mut case, context)?;
-    let outcome = result.outcome();
-    let awaits_fix = outcome == TestOutcome::Fail && !case.scenario.expect.must_fail;
-    if outcome != TestOutcome::Pass && !awaits_fix {
+    let verdict = result.verdict();
+    let awaits_fix = verdict == TestVerdict::Fail && !case.scenario.expect.must_fail;
+    if verdict != TestVerdict::Pass && !awaits_fix {
         let reason = describe(&case, &result) + &result.other_seeds_note();
         let is_gone = result.origin.is_some() && case.scenario.expect.must_fail;
         let hint = if is_gone { "; if the bug is fixed, use --expect pass" } else { "" };
         let message = format!("cannot add {name} to the corpus: {reason}{hint}");
-        return Err(CommandError::new(outcome.exit_code(), message));
+        return Err(CommandError::new(verdict.exit_code(), message));
     }
 
-    record_run(&mut case, &sut, outcome, &result.report);
+    record_run(&mut case, &sut, verdict, &result.report);
     let path = directory.join(case_path(&case, &result.report));
     anchor_description(&mut case.scenario, &path);
     write_new_case(&case, &path, directory)?;
@@ -238,7 +238,7 @@ fn describe_addition(case: &Case, result: &CaseResult, directory: &Path) -> Stri
         lines.push(format!("the case tolerates the known failure `{}`", entry.name));
     }
 
-    if result.outcome() == TestOutcome::Fail {
+    if result.verdict() == TestVerdict::Fail {
         let now = case::verdict_label(result.decisive_report());
         lines.push(format!("this case does not pass yet: it fails with {now}"));
         lines.push(format!("once the bug is fixed, run `{}`", corpus_command("update", directory)));
@@ -265,13 +265,13 @@ fn write_new_case(case: &Case, path: &Path, directory: &Path) -> Result<(), Comm
 ///
 /// Nothing is stored for a case that should pass but still fails, because fixing the bug will
 /// change its run. A case that should pass always names its system, so that no other can pass it.
-fn record_run(case: &mut Case, sut: &Sut, outcome: TestOutcome, report: &RunReport) {
+fn record_run(case: &mut Case, sut: &Sut, verdict: TestVerdict, report: &RunReport) {
     let recording = case::recording(sut, report.hash, report.events);
-    case.recorded = (outcome == TestOutcome::Pass).then_some(recording);
+    case.recorded = (verdict == TestVerdict::Pass).then_some(recording);
     if !case.scenario.expect.must_fail && case.scenario.sut.is_none() {
         case.scenario.sut = Some(sut.name().to_owned());
     }
-    if outcome == TestOutcome::Pass && report.verdict == Verdict::Pass {
+    if verdict == TestVerdict::Pass && report.verdict == Verdict::Pass {
         case::add_guard(case, report);
     }
 }
@@ -432,7 +432,7 @@ enum OnDrift {
 struct VerifiedFile {
     tally: Tally,
     record: RunRecord,
-    /// A human-readable description of the outcome.
+    /// A human-readable description of the verdict.
     message: String,
     /// Whether the file was rewritten.
     is_updated: bool,
@@ -451,7 +451,7 @@ fn verify(
     let entries = entries(directory)?;
     if entries.is_empty() {
         let message = format!("no cases or traces found in {}", directory.display());
-        return Err(CommandError::new(TestOutcome::Nothing.exit_code(), message));
+        return Err(CommandError::new(TestVerdict::Nothing.exit_code(), message));
     }
 
     let mut tally = Tally::default();
@@ -463,9 +463,9 @@ fn verify(
             false => verify_trace(path, on_drift, context)?,
         };
         tally += verified.tally;
-        passed += u64::from(verified.record.outcome == TestOutcome::Pass);
+        passed += u64::from(verified.record.verdict == TestVerdict::Pass);
 
-        let is_routine = verified.record.outcome == TestOutcome::Pass && !verified.is_updated;
+        let is_routine = verified.record.verdict == TestVerdict::Pass && !verified.is_updated;
         let text = match args.output.result.format {
             Format::Human if args.output.quiet && is_routine => continue,
             Format::Human => render_text(path, &verified, context.color.on_stdout()),
@@ -482,7 +482,7 @@ fn verify(
             format::format_wall_time(started.elapsed()),
         ))?;
     }
-    Ok(tally.outcome(Question::AsDeclared).exit_code())
+    Ok(tally.verdict(Question::AsDeclared).exit_code())
 }
 
 fn verify_case(
@@ -495,7 +495,7 @@ fn verify_case(
     let (mut case, mut run) = known_failures.load_case(path, context)?;
     let mut result = case::verify(&case, &run, case::run(&case, &run, context)?, context);
 
-    let is_valid = result.outcome() == TestOutcome::Pass;
+    let is_valid = result.verdict() == TestVerdict::Pass;
     let is_updated = is_valid
         && on_drift == OnDrift::Record
         && update_case(path, &mut case, &mut run, &mut result, context)?;
@@ -526,9 +526,9 @@ fn is_unguarded_regression(case: &Case) -> bool {
 /// Suggests the commands to run after verifying the case at `path`, if it needs attention.
 fn next_commands(path: &Path, directory: &Path, result: &CaseResult) -> Vec<String> {
     let quoted = format::quote_path(path);
-    match (result.outcome(), case::next_command(result, path)) {
-        (TestOutcome::Pass, _) => Vec::new(),
-        (TestOutcome::NoRepro, Some(sweep)) => {
+    match (result.verdict(), case::next_command(result, path)) {
+        (TestVerdict::Pass, _) => Vec::new(),
+        (TestVerdict::NoRepro, Some(sweep)) => {
             vec![sweep, format!("{} {quoted} --expect pass", corpus_command("add", directory))]
         }
         (_, Some(command)) => vec![command],
@@ -536,21 +536,21 @@ fn next_commands(path: &Path, directory: &Path, result: &CaseResult) -> Vec<Stri
     }
 }
 
-/// Describes the outcome of verifying a case.
+/// Describes the verdict of verifying a case.
 fn describe(case: &Case, result: &CaseResult) -> String {
     let expect = case.scenario.expect.to_string();
     let report = result.decisive_report();
-    match (result.outcome(), &report.verdict) {
-        (TestOutcome::Pass, _) => expect,
-        (TestOutcome::Nondeterministic, _) => {
+    match (result.verdict(), &report.verdict) {
+        (TestVerdict::Pass, _) => expect,
+        (TestVerdict::Nondeterministic, _) => {
             format!("expected {expect}, but the events differ between runs")
         }
-        (TestOutcome::Fail, _) => case::describe_failure(result),
-        (TestOutcome::Untested, _) => {
+        (TestVerdict::Fail, _) => case::describe_failure(result),
+        (TestVerdict::Untested, _) => {
             let unreached = verification::unreached_guards(case, report).join(", ");
             format!("the case passes, but no longer reaches {unreached}")
         }
-        (TestOutcome::Unknown, Verdict::Pass) => {
+        (TestVerdict::Unknown, Verdict::Pass) => {
             format!("expected {expect}, but the runs were inconclusive")
         }
         (_, Verdict::Unknown(reason)) => {
@@ -583,7 +583,7 @@ fn update_case(
         run.plan.scenario.add_known_failures(known_failures);
 
         *result = case::run(case, run, context)?;
-        if result.outcome() != TestOutcome::Pass {
+        if result.verdict() != TestVerdict::Pass {
             return Ok(false);
         }
     }
@@ -599,7 +599,7 @@ fn update_case(
     let text = String::from_utf8_lossy(&squall::internal::lookup::read(path)?).into_owned();
     let updated = match text.strip_suffix(&old.to_toml()) {
         Some(head) if old.recorded.is_none() => {
-            record_run(case, &run.sut, TestOutcome::Pass, report);
+            record_run(case, &run.sut, TestVerdict::Pass, report);
             format!("{head}{}", case.to_toml())
         }
         _ if *case == old => return Ok(false),
@@ -664,7 +664,7 @@ fn verify_trace(
 
     // A reference trace must keep its events, so it isn't enough that it still fails.
     let has_moved =
-        result.outcome() == TestOutcome::Fail && recorded.has_panic_moved(&result.report);
+        result.verdict() == TestVerdict::Fail && recorded.has_panic_moved(&result.report);
     let has_changed = result.difference.is_some() && !has_moved;
     let is_updated =
         has_changed && on_drift == OnDrift::Record && traces::record_again(path, context)?;
@@ -676,10 +676,10 @@ fn verify_trace(
         not_reproduced: u64::from(has_changed && !is_updated),
         ..Tally::default()
     };
-    let outcome = tally.outcome(Question::AsDeclared);
-    let message = match outcome {
-        TestOutcome::Pass => "the recorded events".to_owned(),
-        TestOutcome::Nondeterministic => "the events differ between runs".to_owned(),
+    let verdict = tally.verdict(Question::AsDeclared);
+    let message = match verdict {
+        TestVerdict::Pass => "the recorded events".to_owned(),
+        TestVerdict::Nondeterministic => "the events differ between runs".to_owned(),
         _ => format!(
             "the events have changed; the verdict is {}",
             case::verdict_label(&result.report)
@@ -689,10 +689,10 @@ fn verify_trace(
     let replay = format!("{} replay {}", invocation::command_name(), format::quote_path(path));
     Ok(VerifiedFile {
         tally,
-        record: RunRecord { outcome, ..result.to_record(path) },
+        record: RunRecord { verdict, ..result.to_record(path) },
         message,
         is_updated,
-        next: if outcome == TestOutcome::Pass { Vec::new() } else { vec![replay] },
+        next: if verdict == TestVerdict::Pass { Vec::new() } else { vec![replay] },
     })
 }
 
@@ -700,7 +700,7 @@ fn render_text(path: &Path, verified: &VerifiedFile, color: bool) -> String {
     let VerifiedFile { record, message, is_updated, next, .. } = verified;
     let label = match is_updated {
         true => output::label("updated", Style::Success, color),
-        false => output::outcome(record.outcome, color),
+        false => output::verdict(record.verdict, color),
     };
 
     let next: String = next.iter().map(|command| format!("          {command}\n")).collect();

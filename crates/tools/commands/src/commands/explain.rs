@@ -148,16 +148,16 @@ fn error_code(word: &str) -> Option<String> {
     Some(format!("{code}: {meaning}\n"))
 }
 
-/// Explains an exit code, given its number or the word of its outcome.
+/// Explains an exit code, given its number or the word of its verdict.
 fn exit_code(word: &str) -> Option<String> {
     let number = word.strip_prefix("exit/").unwrap_or(word);
     let mut codes = exit::EXIT_CODES.iter();
-    let exit::ExitCodeInfo { code, outcome, about } = codes.find(|code| {
+    let exit::ExitCodeInfo { code, verdict, about } = codes.find(|code| {
         code.code.to_string() == number
-            || code.outcome.is_some_and(|outcome| outcome.word().eq_ignore_ascii_case(word))
+            || code.verdict.is_some_and(|verdict| verdict.word().eq_ignore_ascii_case(word))
     })?;
 
-    let label = outcome.map_or(String::new(), |outcome| format!(" ({})", outcome.word()));
+    let label = verdict.map_or(String::new(), |verdict| format!(" ({})", verdict.word()));
     Some(format!("exit code {code}{label}: {about}\n"))
 }
 

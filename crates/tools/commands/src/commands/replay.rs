@@ -28,7 +28,7 @@ use squall_simulator::operator::{Moment, OPERATOR};
 use squall_sweep::RunRecord;
 use squall_sweep::workers::protocol::Job;
 use squall_system::NodeId;
-use squall_trace::{Event, Question, Status, Tally, TestOutcome, TraceHeader, Verdict};
+use squall_trace::{Event, Question, Status, Tally, TestVerdict, TraceHeader, Verdict};
 
 use self::server::Stop;
 use crate::args::OutputArgs;
@@ -201,7 +201,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
         let others = verify_failure(&case, &sut, known_failures, context);
         result.tally = others.tally;
         json = RunRecord {
-            outcome: result.outcome(),
+            verdict: result.verdict(),
             reproduce: Some(format!("{} replay {DIVERGED_TRACE}", invocation::command_name())),
             diverged: json.diverged,
             details: json.details,
@@ -236,7 +236,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
         Format::Human => text,
         Format::Json => json.to_line(),
     })?;
-    Ok(result.outcome().exit_code())
+    Ok(result.verdict().exit_code())
 }
 
 /// Verifies the `case` for a trace's failure, with the user's `known_failures`.
@@ -255,9 +255,9 @@ fn verify_failure(
 /// Describes the search of other seeds for the failure that a trace `was` recorded with.
 fn describe_verification(was: &str, result: &CaseResult) -> String {
     let now = case::verdict_label(result.decisive_report());
-    let text = match result.outcome() {
-        TestOutcome::Pass => format!("{now}  the system has changed, and still fails"),
-        TestOutcome::Fail => case::describe_failure(result),
+    let text = match result.verdict() {
+        TestVerdict::Pass => format!("{now}  the system has changed, and still fails"),
+        TestVerdict::Fail => case::describe_failure(result),
         _ => format!("does not reproduce: expected {was}, but the verdict is now {now}"),
     };
     text + &result.other_seeds_note()
@@ -275,8 +275,8 @@ fn next_command(result: &CaseResult) -> Option<String> {
 impl ReplayResult<'_> {
     fn to_text(&self, verified: Option<&CaseResult>, color: bool) -> String {
         let ReplayResult { tally, recorded, report, difference, .. } = self;
-        let outcome = self.outcome();
-        let label = output::outcome(outcome, color);
+        let verdict = self.verdict();
+        let label = output::verdict(verdict, color);
         let was = recorded.footer.signature.as_deref().unwrap_or(&recorded.footer.verdict);
 
         let Some(difference) = difference else {
@@ -298,7 +298,7 @@ impl ReplayResult<'_> {
         let TraceHeader { name, seed, overrides, .. } = &recorded.header;
         let again = detail("reproduce", &invocation::reproduce_command(name, *seed, overrides));
 
-        if outcome == TestOutcome::Fail && recorded.has_panic_moved(report) {
+        if verdict == TestVerdict::Fail && recorded.has_panic_moved(report) {
             return format!(
                 "{label}  {now}  the panic is now at a different source location; it was \
                  recorded as {was}\n"
@@ -320,7 +320,7 @@ impl ReplayResult<'_> {
             return text;
         }
 
-        if outcome == TestOutcome::Nondeterministic {
+        if verdict == TestVerdict::Nondeterministic {
             let head = record::format_divergence(difference, color);
             return format!(
                 "{head}          the verdict was {was} and is now {now}\n{inputs}{again}"
@@ -392,7 +392,7 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
             let code = stop.exec(script)?;
             return code.ok_or_else(|| {
                 CommandError::new(
-                    TestOutcome::Nondeterministic.exit_code(),
+                    TestVerdict::Nondeterministic.exit_code(),
                     "two runs of the case differ",
                 )
             });
@@ -422,8 +422,8 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
     }
 
     let result = case::verify(&case, &saved, result, context);
-    let outcome = result.tally.outcome(Question::AnyViolation);
-    let record = RunRecord { outcome, ..case::to_record(&result, &case, &saved, path) };
+    let verdict = result.tally.verdict(Question::AnyViolation);
+    let record = RunRecord { verdict, ..case::to_record(&result, &case, &saved, path) };
 
     let mut text = render_text(&case, &run.sut, &result, context.color.on_stdout());
     if let Some(advice) = case::advise_on_other_failure(&result, &record, None) {
@@ -436,7 +436,7 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
         Format::Human => text,
         Format::Json => record.to_line(),
     })?;
-    Ok(outcome.exit_code())
+    Ok(verdict.exit_code())
 }
 
 fn render_text(case: &Case, sut: &Sut, result: &CaseResult, color: bool) -> String {
@@ -450,29 +450,29 @@ fn render_text(case: &Case, sut: &Sut, result: &CaseResult, color: bool) -> Stri
         _ => format!("hash {hash}{moved}"),
     };
 
-    let text = match result.outcome() {
-        TestOutcome::Pass if case.scenario.expect.must_fail => {
+    let text = match result.verdict() {
+        TestVerdict::Pass if case.scenario.expect.must_fail => {
             format!("{now}  as expected, {same}")
         }
-        TestOutcome::Pass => match report.verdict.violations().first().map(|found| &found.status) {
+        TestVerdict::Pass => match report.verdict.violations().first().map(|found| &found.status) {
             Some(Status::Known(name)) => format!("{now}  known failure: {name}, {same}"),
             _ => format!("as expected, {same}"),
         },
-        TestOutcome::NoRepro => format!(
+        TestVerdict::NoRepro => format!(
             "does not reproduce: expected {expect}, but the verdict is now {now}\n          {same}"
         ),
-        TestOutcome::Fail => case::describe_failure(result),
-        TestOutcome::Untested => {
+        TestVerdict::Fail => case::describe_failure(result),
+        TestVerdict::Untested => {
             let unreached = verification::unreached_guards(case, report).join(", ");
             format!("the case passes, but no longer reaches {unreached}\n          {same}")
         }
-        TestOutcome::Nondeterministic => {
+        TestVerdict::Nondeterministic => {
             format!("a fresh process produced different events; expected {expect}")
         }
         _ => format!("expected {expect}, {same}"),
     };
 
-    let label = output::outcome(result.tally.outcome(Question::AnyViolation), color);
+    let label = output::verdict(result.tally.verdict(Question::AnyViolation), color);
     let others = result.other_seeds_note();
     format::wrap_lines(&format!("{label}  {text}{others}\n"))
 }

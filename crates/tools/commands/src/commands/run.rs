@@ -23,7 +23,7 @@ use squall::internal::seed::Seed;
 use squall::internal::verification;
 use squall_scenario::{Case, Plan, Requirement};
 use squall_simulator::RunReport;
-use squall_trace::{Tally, TestOutcome, Verdict};
+use squall_trace::{Tally, TestVerdict, Verdict};
 
 use crate::args::{DetailArgs, OutputArgs, OverrideArgs, SeedArgs};
 use crate::context::Context;
@@ -153,14 +153,14 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
 
     // On request, reduce a failure to a minimal case. The verdict stands even if that fails.
     if args.shrink
-        && result.outcome() == TestOutcome::Fail
+        && result.verdict() == TestVerdict::Fail
         && let Some(trace) = &result.trace
         && let Err(error) = shrink(trace, args.output, context)
     {
         error.warn();
     }
 
-    Ok(result.outcome().exit_code())
+    Ok(result.verdict().exit_code())
 }
 
 /// Prints the faults and operations of the seed, without running it.

@@ -79,7 +79,7 @@ pub(crate) fn next_command(result: &CaseResult, path: &Path) -> Option<String> {
     Some(invocation::reproduce_command(scenario, failed.run.plan.seed, &failed.run.overrides))
 }
 
-/// Returns the first line about a case that has [failed](squall_trace::TestOutcome::Fail).
+/// Returns the first line about a case that has [failed](squall_trace::TestVerdict::Fail).
 pub(crate) fn describe_failure(result: &CaseResult) -> String {
     match &result.answer {
         Some(answer) => answer.clone(),
@@ -109,7 +109,7 @@ pub(crate) fn advise_on_other_failure(
     Some(lines)
 }
 
-/// Returns the record of the run that the outcome is based on: that of another seed if one has
+/// Returns the record of the run that the verdict is based on: that of another seed if one has
 /// failed, and else the `saved` one. `path` is the case's file.
 pub(crate) fn to_record(
     result: &CaseResult,
@@ -128,7 +128,7 @@ pub(crate) fn to_record(
     let reasons =
         Vec::from_iter(result.answer.iter().chain(&result.notes).chain(&record.reason).cloned());
     RunRecord {
-        outcome: result.outcome(),
+        verdict: result.verdict(),
         reason: (!reasons.is_empty()).then(|| reasons.join("; ")),
         file: Some(path.to_owned()),
         details: json!({ "unreached": verification::unreached_guards(case, &result.report) }),
@@ -269,7 +269,7 @@ pub(crate) fn hash_change_note(case: &Case, sut: &Sut, report: &RunReport) -> St
 #[cfg(test)]
 mod tests {
     use squall_scenario::{Judge, parse_case};
-    use squall_trace::{Signature, TestOutcome, UnknownCause, Verdict};
+    use squall_trace::{Signature, TestVerdict, UnknownCause, Verdict};
 
     use super::*;
 
@@ -292,7 +292,7 @@ mod tests {
             if let Verdict::Fail(violations) = verdict {
                 verdict = Verdict::Fail(Judge::new(&case.scenario).judge(violations));
             }
-            CaseResult::new(&case, RunReport { verdict, ..report.clone() }).outcome()
+            CaseResult::new(&case, RunReport { verdict, ..report.clone() }).verdict()
         };
         let fail = |sig| format!("verdict = 'fail', signatures = ['{sig}']");
         let pass = "verdict = 'pass'".to_owned();
@@ -300,17 +300,17 @@ mod tests {
         let stale = fail(stale_read);
         let stall = fail("liveness/no-leader");
         for (expect, verdict, expected) in [
-            (&stale, failure(&["sut/halted", stale_read]), TestOutcome::Pass),
-            (&stale, failure(&["linearizable/lost-update"]), TestOutcome::Pass),
-            (&stale, failure(&["durability/lost", stale_read]), TestOutcome::Pass),
-            (&fail("liveness/*"), failure(&["liveness/no-commit"]), TestOutcome::Pass),
-            (&stall, failure(&["liveness/no-commit"]), TestOutcome::Fail),
-            (&stale, failure(&["sut/halted"]), TestOutcome::NoRepro),
-            (&stale, failure(&[stale_read, "sut/panic"]), TestOutcome::Fail),
-            (&stale, Verdict::Pass, TestOutcome::NoRepro),
-            (&pass, Verdict::Pass, TestOutcome::Pass),
-            (&pass, failure(&[stale_read]), TestOutcome::Fail),
-            (&pass, Verdict::unknown(UnknownCause::RunLimit, ""), TestOutcome::Unknown),
+            (&stale, failure(&["sut/halted", stale_read]), TestVerdict::Pass),
+            (&stale, failure(&["linearizable/lost-update"]), TestVerdict::Pass),
+            (&stale, failure(&["durability/lost", stale_read]), TestVerdict::Pass),
+            (&fail("liveness/*"), failure(&["liveness/no-commit"]), TestVerdict::Pass),
+            (&stall, failure(&["liveness/no-commit"]), TestVerdict::Fail),
+            (&stale, failure(&["sut/halted"]), TestVerdict::NoRepro),
+            (&stale, failure(&[stale_read, "sut/panic"]), TestVerdict::Fail),
+            (&stale, Verdict::Pass, TestVerdict::NoRepro),
+            (&pass, Verdict::Pass, TestVerdict::Pass),
+            (&pass, failure(&[stale_read]), TestVerdict::Fail),
+            (&pass, Verdict::unknown(UnknownCause::RunLimit, ""), TestVerdict::Unknown),
         ] {
             assert_eq!(compare(expect, verdict.clone()), expected, "{expect:?}, {verdict:?}");
         }

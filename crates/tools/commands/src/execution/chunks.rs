@@ -24,7 +24,7 @@ use squall_sweep::text::format_reproduce_command;
 use squall_sweep::workers::protocol::{Job, Reply, SeedsRequest, TraceRequest};
 use squall_sweep::{ChunkRecord, PlannedScenario, RunId, RunRecord, SweepPlan, VerifyPolicy};
 use squall_trace::client_history::add_to_history;
-use squall_trace::{Event, EventKind, Phase, Signature, TestOutcome, Verdict, Violation};
+use squall_trace::{Event, EventKind, Phase, Signature, TestVerdict, Verdict, Violation};
 
 use crate::context::Context;
 use crate::execution::{record, rerun};
@@ -250,7 +250,7 @@ impl<'a> ChunkRunner<'a> {
 
         // An inconclusive run may have reached a limit on CPU time, which isn't repeatable. A run with
         // a setup error has already been repeated.
-        if matches!(record.outcome, TestOutcome::Unknown | TestOutcome::Invalid) {
+        if matches!(record.verdict, TestVerdict::Unknown | TestVerdict::Invalid) {
             return false;
         }
 
@@ -272,7 +272,7 @@ impl<'a> ChunkRunner<'a> {
             Err(death) if death.signature().is_some() => {
                 run.repeated = true;
                 record.verified = Some(false);
-                record.outcome = TestOutcome::Nondeterministic;
+                record.verdict = TestVerdict::Nondeterministic;
                 return Ok(());
             }
             // The host has ended the rerun, so the seed doesn't count as repeated.
@@ -289,7 +289,7 @@ impl<'a> ChunkRunner<'a> {
         }
         if !is_same {
             record.diverged = rerun::first_difference_from_child(planned, self.context)?;
-            record.outcome = TestOutcome::Nondeterministic;
+            record.verdict = TestVerdict::Nondeterministic;
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use squall::internal::recording::{self, Recording};
 use squall_simulator::{RunDivergence, RunReport};
 use squall_sweep::{Divergence, RunRecord};
 use squall_system::diagnostics::LogFilter;
-use squall_trace::{Event, TestOutcome};
+use squall_trace::{Event, TestVerdict};
 
 use crate::printing::output::{self, CommandError};
 use crate::storage::saved_runs;
@@ -48,7 +48,7 @@ pub(crate) fn run_traced_to_file(path: &Path, run: &PlannedRun) -> Result<Record
     })
 }
 
-/// Returns the record of a `run` that has ended with `report`. Its outcome is that of the verdict.
+/// Returns the record of a `run` that has ended with `report`.
 pub(crate) fn of_run(run: &PlannedRun, report: &RunReport) -> RunRecord {
     let record = RunRecord::new(&report.verdict);
     RunRecord {
@@ -72,7 +72,7 @@ pub(crate) fn divergence(RunDivergence { seq, at, first, second }: RunDivergence
 /// Formats a divergence for the terminal. One without events stands for a difference that could not
 /// be reproduced.
 pub(crate) fn format_divergence(divergence: &Divergence, color: bool) -> String {
-    let label = output::outcome(TestOutcome::Nondeterministic, color);
+    let label = output::verdict(TestVerdict::Nondeterministic, color);
     if divergence.first.is_none() && divergence.second.is_none() {
         return format!(
             "{label}  two runs of the same seed differed, but further reruns did not \

@@ -22,7 +22,7 @@ use squall_simulator::shrink::{
 use squall_sweep::RunRecord;
 use squall_system::OptionValues;
 use squall_trace::{
-    CheckId, Event, Question, Signature, Tally, TestOutcome, UnknownCause, Verdict,
+    CheckId, Event, Question, Signature, Tally, TestVerdict, UnknownCause, Verdict,
 };
 
 use crate::context::Context;
@@ -368,7 +368,7 @@ fn not_reproduced_error(signature: &str, now: &str) -> CommandError {
         "the failure does not reproduce: expected {signature}, but the verdict is \
              now {now}"
     );
-    CommandError::new(TestOutcome::NoRepro.exit_code(), message)
+    CommandError::new(TestVerdict::NoRepro.exit_code(), message)
 }
 
 /// Loads the failing plan and its signature from a trace or case.
@@ -464,12 +464,12 @@ fn verified_case(
     case::drop_unused_known_failures(&mut case, &report);
 
     // The case now lists the other failures of its run, so they are no longer new.
-    let outcome = Tally { failed: 0, ..tally }.outcome(Question::AsDeclared);
-    if outcome != TestOutcome::Pass {
-        let code = outcome.exit_code();
+    let verdict = Tally { failed: 0, ..tally }.verdict(Question::AsDeclared);
+    if verdict != TestVerdict::Pass {
+        let code = verdict.exit_code();
         let message = format!(
             "the shrunk case could not be verified: the result of rerunning it was `{}`",
-            outcome.word()
+            verdict.word()
         );
         return Err(CommandError::new(code, message));
     }
@@ -684,7 +684,7 @@ pub(crate) fn to_record(result: &ShrinkOutput) -> RunRecord {
     });
 
     RunRecord {
-        outcome: TestOutcome::Pass,
+        verdict: TestVerdict::Pass,
         file: Some(result.path.clone()),
         report: result.html_report.clone(),
         details,

@@ -28,7 +28,7 @@ use squall_sweep::workers::protocol::{REPLIES_VARIABLE, Reply};
 use squall_sweep::workers::worker::WorkerHandle;
 use squall_sweep::workers::{Death, WorkerLauncher};
 use squall_sweep::{RunId, RunRecord};
-use squall_trace::{Signature, TestOutcome, Verdict, Violation};
+use squall_trace::{Signature, TestVerdict, Verdict, Violation};
 use squall_watchdog::{HangMeter, Progress};
 
 use crate::exit::{self, SIGNAL_EXIT_BASE};
@@ -105,9 +105,9 @@ pub(crate) fn supervise(
     };
 
     if death == Death::TimedOut {
-        let label = output::outcome(TestOutcome::Unknown, color.on_stderr());
+        let label = output::verdict(TestVerdict::Unknown, color.on_stderr());
         output::eprint_line(&format!("{label}  {}", death.describe(workers.hang_limit)));
-        return Some(TestOutcome::Unknown.exit_code());
+        return Some(TestVerdict::Unknown.exit_code());
     }
 
     // A hang can also occur outside of a run, for example while a server is being tried out.
@@ -122,7 +122,7 @@ pub(crate) fn supervise(
         Some(_) => drop(output::print_result(&text)),
         None => output::eprint_line(text.trim_end()),
     }
-    Some(TestOutcome::Fail.exit_code())
+    Some(TestVerdict::Fail.exit_code())
 }
 
 /// Returns the descriptor for replies, if the parent has started this command as a worker.
@@ -169,7 +169,7 @@ fn describe_failure(
     }
 
     let is_colored = if format.is_some() { color.on_stdout() } else { color.on_stderr() };
-    let label = output::outcome(TestOutcome::Fail, is_colored);
+    let label = output::verdict(TestVerdict::Fail, is_colored);
     let advice = "No trace was saved. To find the cause, run the same command in a debugger.";
     let cause = format::wrap_text(cause, 2, 2);
     let run = run.map_or(String::new(), |run| format!("  {}  seed {}", run.scenario, run.seed));

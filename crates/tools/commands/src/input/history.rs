@@ -18,7 +18,7 @@ use squall_history::linearizability::{
 };
 use squall_history::{History, OpId, Operation, Outcome, UNTIMED_FLAG, formats};
 use squall_sweep::RunRecord;
-use squall_trace::{CheckId, Inconclusive, TestOutcome, UnknownCause, Verdict, Violation, text};
+use squall_trace::{CheckId, Inconclusive, TestVerdict, UnknownCause, Verdict, Violation, text};
 
 use crate::args::parse_duration;
 use crate::input::registry::Systems;
@@ -61,7 +61,7 @@ pub(crate) fn read_within(
 fn exceeds_memory_limit(path: &Path) -> CommandError {
     let message =
         format!("{} does not fit in the memory limit; raise --check-memory", path.display());
-    CommandError::new(TestOutcome::Unknown.exit_code(), message)
+    CommandError::new(TestVerdict::Unknown.exit_code(), message)
 }
 
 fn read_at_most(target: &str, bytes_max: u64) -> Result<(PathBuf, Vec<u8>), CommandError> {
@@ -350,14 +350,14 @@ impl CheckResult<'_> {
                 String::new()
             }
             HistoryVerdict::Linearizable => {
-                let label = output::outcome(TestOutcome::Pass, color);
+                let label = output::verdict(TestVerdict::Pass, color);
                 format!(
                     "{label}  linearizable: {}   wall {wall}\n",
                     describe_history_size(self.input)
                 )
             }
             HistoryVerdict::Unknown(Inconclusive { cause, reason }) => {
-                let label = output::outcome(TestOutcome::Unknown, color);
+                let label = output::verdict(TestVerdict::Unknown, color);
                 let hint = match *cause == UnknownCause::SearchLimit {
                     true => detail("hint", "raise --check-limit or --check-memory"),
                     false => String::new(),
@@ -374,7 +374,7 @@ impl CheckResult<'_> {
             .iter()
             .filter(|found| !has_proof || !found.is_from(CheckId::Linearizable))
         {
-            let label = output::outcome(TestOutcome::Fail, color);
+            let label = output::verdict(TestVerdict::Fail, color);
             let message = format::wrap_text(&violation.message, 2, 2);
             out += &format!("{label}  {}\n\n  {message}\n\n", violation.signature);
         }
@@ -386,7 +386,7 @@ impl CheckResult<'_> {
         let violation = Violation::from(proof);
         let mut out = format!(
             "{}  {}   wall {}\n\n  {}\n\n",
-            output::outcome(TestOutcome::Fail, color),
+            output::verdict(TestVerdict::Fail, color),
             violation.signature,
             format::format_wall_time(self.wall),
             format::wrap_text(&format!("{}.", violation.message), 2, 2)

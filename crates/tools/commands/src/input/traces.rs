@@ -9,7 +9,7 @@ use squall_simulator::{Provisional, RunReport, first_divergence};
 use squall_sweep::{Divergence, RunRecord};
 use squall_trace::text::escape_controls;
 use squall_trace::{
-    ChangedInput, LoadedTrace, Question, SignaturePattern, Tally, TestOutcome, TraceFooter,
+    ChangedInput, LoadedTrace, Question, SignaturePattern, Tally, TestVerdict, TraceFooter,
     TraceHeader, Violation,
 };
 
@@ -118,14 +118,14 @@ pub(crate) struct ReplayResult<'a> {
 
 impl ReplayResult<'_> {
     /// Returns `Fail` if the run has a violation, even the recorded one.
-    pub(crate) fn outcome(&self) -> TestOutcome {
-        self.tally.outcome(Question::AnyViolation)
+    pub(crate) fn verdict(&self) -> TestVerdict {
+        self.tally.verdict(Question::AnyViolation)
     }
 
     /// Returns the record of the replay of the trace at `path`.
     pub(crate) fn to_record(&self, path: &Path) -> RunRecord {
         RunRecord {
-            outcome: self.outcome(),
+            verdict: self.verdict(),
             diverged: self.difference.clone(),
             file: Some(path.to_owned()),
             details: json!({ "changed_inputs": self.recorded.changed_inputs(&self.report) }),

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::ValueEnum;
-use squall_trace::TestOutcome;
+use squall_trace::TestVerdict;
 
 use crate::exit;
 use crate::printing::{format, progress};
@@ -129,14 +129,14 @@ pub(crate) fn label(word: &str, style: Style, color: bool) -> String {
     if color { format!("\x1b[{}m{word:>8}\x1b[0m", style.code()) } else { format!("{word:>8}") }
 }
 
-/// Formats the label of an outcome, such as `PASS`.
-pub(crate) fn outcome(outcome: TestOutcome, color: bool) -> String {
-    let style = match outcome {
-        TestOutcome::Pass => Style::Success,
-        TestOutcome::Fail | TestOutcome::Nondeterministic => Style::Failure,
+/// Formats the label of a verdict, such as `PASS`.
+pub(crate) fn verdict(verdict: TestVerdict, color: bool) -> String {
+    let style = match verdict {
+        TestVerdict::Pass => Style::Success,
+        TestVerdict::Fail | TestVerdict::Nondeterministic => Style::Failure,
         _ => Style::Warning,
     };
-    label(outcome.word(), style, color)
+    label(verdict.word(), style, color)
 }
 
 /// Formats a `label  text` line for the details printed below a verdict, such as the path of the

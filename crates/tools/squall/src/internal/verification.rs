@@ -21,7 +21,7 @@ use squall_scenario::{Case, CaseOrigin, Expectation, FailureRate, Requirement, S
 use squall_simulator::{RunReport, shrink};
 use squall_trace::text::{format_overrides, shell_quote};
 use squall_trace::{
-    CheckId, Exemption, Question, Status, Tally, TestOutcome, UnknownCause, Verdict, Violation,
+    CheckId, Exemption, Question, Status, Tally, TestVerdict, UnknownCause, Verdict, Violation,
 };
 
 use crate::internal::lookup::ScenarioFile;
@@ -72,18 +72,18 @@ impl CaseResult {
     }
 
     /// Returns `Pass` if the verdict is the one that the case declares, even if that is a failure.
-    pub fn outcome(&self) -> TestOutcome {
-        self.tally.outcome(Question::AsDeclared)
+    pub fn verdict(&self) -> TestVerdict {
+        self.tally.verdict(Question::AsDeclared)
     }
 
-    /// Returns the report that the outcome is based on: that of another seed, if one has failed.
+    /// Returns the report that the verdict is based on: that of another seed, if one has failed.
     pub fn decisive_report(&self) -> &RunReport {
         self.failed.as_ref().map_or(&self.report, |failed| &failed.report)
     }
 
     /// Returns the seed to which a known bug has moved, if it has.
     pub fn moved_seed(&self) -> Option<u64> {
-        let failed = self.failed.as_ref().filter(|_| self.outcome() == TestOutcome::Pass)?;
+        let failed = self.failed.as_ref().filter(|_| self.verdict() == TestVerdict::Pass)?;
         Some(failed.run.plan.seed)
     }
 
@@ -117,10 +117,10 @@ impl CaseResult {
 
         // Other seeds also add nothing if a fixed bug is back, if the run is nondeterministic, or
         // if the case names no bug.
-        let is_open = match self.outcome() {
-            TestOutcome::Pass | TestOutcome::Untested => must_pass,
-            TestOutcome::Fail => !is_regression(case, &self.report),
-            outcome => matches!(outcome, TestOutcome::NoRepro | TestOutcome::Unknown),
+        let is_open = match self.verdict() {
+            TestVerdict::Pass | TestVerdict::Untested => must_pass,
+            TestVerdict::Fail => !is_regression(case, &self.report),
+            verdict => matches!(verdict, TestVerdict::NoRepro | TestVerdict::Unknown),
         };
         let is_handwritten = case.origin.is_none() && expect.signatures.is_empty();
         if !is_open || is_handwritten {
@@ -599,13 +599,13 @@ mod tests {
 
         let crash = Verdict::Fail(vec![Violation::new(Signature::new("sut", "halt"), "")]);
         for (verdict, expected) in [
-            (Verdict::Pass, TestOutcome::Pass),
-            (Verdict::unknown(UnknownCause::RunLimit, ""), TestOutcome::Pass),
-            (crash, TestOutcome::Fail),
+            (Verdict::Pass, TestVerdict::Pass),
+            (Verdict::unknown(UnknownCause::RunLimit, ""), TestVerdict::Pass),
+            (crash, TestVerdict::Fail),
         ] {
             let report = RunReport { verdict, ..saved.clone().run_to_verdict() };
             let result = CaseResult::new(&case, report);
-            assert_eq!(result.verify(&case, &saved, &|_| Err(String::new())).outcome(), expected);
+            assert_eq!(result.verify(&case, &saved, &|_| Err(String::new())).verdict(), expected);
         }
     }
 
@@ -626,7 +626,7 @@ mod tests {
         };
         let result = CaseResult::new(&case, report);
         let result = result.verify(&case, &saved, &|_| Err(String::new()));
-        assert_eq!(result.outcome(), TestOutcome::Unknown);
+        assert_eq!(result.verdict(), TestVerdict::Unknown);
         assert!(result.notes.concat().contains("no other runs as recorded"), "{:?}", result.notes);
     }
 

@@ -100,7 +100,7 @@ pub enum Reply {
     Event(String),
     /// The result of a [`Job`].
     Answer(serde_json::Value),
-    /// The request has failed for a reason other than the outcome of a run. No further replies to it
+    /// The request has failed for a reason other than the verdict of a run. No further replies to it
     /// follow.
     Error {
         /// Whether the user's input is to blame, as opposed to the environment.

@@ -11,7 +11,7 @@ use squall_sweep::{
     BinaryInfo, ChunkRecord, ChunkSpec, EarlyEnd, MergeScope, PlannedScenario, RecordSet, RunId,
     RunRecord, Seeds, Shard, SweepPlan, SweepSummary, VerifyPolicy,
 };
-use squall_trace::{BuildInfo, Histogram, TestOutcome, UnknownCause, Verdict, Violation};
+use squall_trace::{BuildInfo, Histogram, TestVerdict, UnknownCause, Verdict, Violation};
 
 fn planned(name: &str, expect: Expectation) -> PlannedScenario {
     let name = name.to_owned();
@@ -251,7 +251,7 @@ fn failures_are_grouped_by_signature() {
     let texts: Vec<String> =
         plan.execution_order().iter().map(|c| record(&plan, *c).to_json_lines()).collect();
     let summary = summarize(&plan, &texts);
-    assert_eq!(summary.outcome, TestOutcome::Fail);
+    assert_eq!(summary.verdict, TestVerdict::Fail);
     let counts = (summary.run, summary.pass, summary.fail, summary.unknown);
     assert_eq!(counts, (220, 220 - 30 - 20, 30, 20));
     let [stale, halted] = &summary.signatures[..] else { panic!("{:?}", summary.signatures) };
@@ -317,7 +317,7 @@ fn summarize_expecting(expected: &str) -> SweepSummary {
 fn expected_failures_are_counted_separately() {
     // Seeds 3 and 14 fail with a stale read, and seeds 7 and 18 with a halt.
     let one = summarize_expecting("linearizable/*");
-    assert_eq!((one.fail, one.expected, one.outcome), (2, 2, TestOutcome::Fail));
+    assert_eq!((one.fail, one.expected, one.verdict), (2, 2, TestVerdict::Fail));
     assert_eq!(one.failures().map(|s| &*s.sig).collect::<Vec<_>>(), ["sut/halted"]);
     let halts = summarize_expecting("sut/halted");
     assert_eq!((halts.fail, halts.expected), (2, 2));
@@ -329,7 +329,7 @@ fn missing_expected_failure_is_reported() {
     let missed = summarize_expecting("liveness/no-leader");
     let message = missed.scenarios[0].missed.as_ref().expect("the failure is reported as missed");
     assert!(message.contains("is expected to fail with liveness/no-leader, but"), "{message}");
-    assert_eq!(missed.outcome, TestOutcome::Fail);
+    assert_eq!(missed.verdict, TestVerdict::Fail);
     assert!(
         render_summary(&missed, "", false).contains("not found in b\n    b is expected to fail"),
         "{missed:?}"
@@ -342,7 +342,7 @@ fn missing_chunks_are_listed_with_resume_command() {
     let plan = plan(&["a"], Seeds::Range { first: 0, end: 3 }, 1);
     let texts = [record(&plan, 1).to_json_lines()];
     let summary = summarize(&plan, &texts);
-    assert_eq!(summary.outcome, TestOutcome::Incomplete);
+    assert_eq!(summary.verdict, TestVerdict::Incomplete);
     assert_eq!(summary.chunks.missing, [(0, 0), (2, 2)]);
     assert_eq!(summary.chunks.resume.as_deref(), Some("RESUME"));
     let text = render_summary(&summary, "", false);
@@ -364,7 +364,7 @@ fn conflicting_records_are_nondeterminism_in_any_order() {
     let there = summarize(&plan, &[one.clone(), other.clone()]);
     let back = summarize(&plan, &[other, one.clone(), one]);
     assert_eq!(there, back);
-    assert_eq!(there.outcome, TestOutcome::Nondeterministic);
+    assert_eq!(there.verdict, TestVerdict::Nondeterministic);
     assert_eq!(there.nondeterminism.len(), 1);
     assert!(there.nondeterminism[0].message.contains("2 conflicting records for chunk 0"));
 }
@@ -565,8 +565,8 @@ fn early_end_is_no_pass_until_every_scenario_has_a_run() {
         let summary = merge(&set, Some("time is up"), &|_| true);
         assert_eq!(summary.not_run, not_run);
 
-        let expected = if not_run.is_empty() { TestOutcome::Pass } else { TestOutcome::Incomplete };
-        assert_eq!(summary.outcome, expected);
+        let expected = if not_run.is_empty() { TestVerdict::Pass } else { TestVerdict::Incomplete };
+        assert_eq!(summary.verdict, expected);
 
         let is_named = render_summary(&summary, "", false).contains("no finished run of b");
         let junit = squall_sweep::render_junit(&summary, &["linearizable"]);
@@ -592,7 +592,7 @@ fn abandoned_seed_keeps_its_violations_until_it_runs_again() {
     let mut set = RecordSet::new(&plan);
     set.read_records("partial", partial.to_json_lines().as_bytes()).unwrap();
     let summary = merge(&set, Some("time is up"), &|_| true);
-    assert_eq!((summary.outcome, summary.run, summary.fail), (TestOutcome::Fail, 1, 0));
+    assert_eq!((summary.verdict, summary.run, summary.fail), (TestVerdict::Fail, 1, 0));
     let text = render_summary(&summary, "", false);
     assert!(text.contains("sut/halt in 1 run") && text.contains("abandoned a seed 1"), "{text}");
 
@@ -635,11 +635,11 @@ fn sweep_needs_a_successful_write_unless_it_has_none() {
     let accepted = [(WRITES_COUNTER, 5), (SUCCESSFUL_WRITES_COUNTER, 1)];
     let read_only = [(WRITES_COUNTER, 0), (SUCCESSFUL_WRITES_COUNTER, 0)];
 
-    assert_eq!(summarize_counters(&[&refused, &accepted]).outcome, TestOutcome::Pass);
-    assert_eq!(summarize_counters(&[&read_only]).outcome, TestOutcome::Pass);
+    assert_eq!(summarize_counters(&[&refused, &accepted]).verdict, TestVerdict::Pass);
+    assert_eq!(summarize_counters(&[&read_only]).verdict, TestVerdict::Pass);
 
     let summary = summarize_counters(&[&refused, &read_only]);
-    assert_eq!(summary.outcome, TestOutcome::Untested);
+    assert_eq!(summary.verdict, TestVerdict::Untested);
     assert!(render_summary(&summary, "", false).contains("no write succeeded"));
 }
 

@@ -20,7 +20,7 @@ use squall_sweep::text::{advise_longer_deadline, format_explain_command};
 use squall_sweep::{Divergence, RunRecord};
 use squall_system::{RaftEventKind, ReadMode};
 use squall_trace::{
-    Assessment, CheckId, Excuse, Question, Status, Tally, TestOutcome, UnknownCause, Verdict,
+    Assessment, CheckId, Excuse, Question, Status, Tally, TestVerdict, UnknownCause, Verdict,
     Violation,
 };
 
@@ -84,8 +84,8 @@ pub(crate) struct RunResult<'a> {
 }
 
 impl RunResult<'_> {
-    pub(crate) fn outcome(&self) -> TestOutcome {
-        self.tally.outcome(Question::AnyViolation)
+    pub(crate) fn verdict(&self) -> TestVerdict {
+        self.tally.verdict(Question::AnyViolation)
     }
 
     fn injected_bug(&self) -> Option<&InjectedBug> {
@@ -96,7 +96,7 @@ impl RunResult<'_> {
     pub(crate) fn to_text(&self, color: bool) -> String {
         let Some(reason) = self.describe_unreproduced() else { return self.format_verdict(color) };
 
-        let label = output::outcome(TestOutcome::NoRepro, color);
+        let label = output::verdict(TestVerdict::NoRepro, color);
         let rest = match self.report.verdict {
             Verdict::Pass => {
                 let program = invocation::command_name();
@@ -109,7 +109,7 @@ impl RunResult<'_> {
     }
 
     fn describe_unreproduced(&self) -> Option<String> {
-        if self.outcome() != TestOutcome::NoRepro {
+        if self.verdict() != TestVerdict::NoRepro {
             return None;
         }
 
@@ -120,12 +120,12 @@ impl RunResult<'_> {
 
     fn format_verdict(&self, color: bool) -> String {
         if let Some(unmet) = &self.unmet {
-            let label = output::outcome(TestOutcome::Untested, color);
+            let label = output::verdict(TestVerdict::Untested, color);
             let text = wrap_after_label(&format!("the run passed, but {unmet}"));
             return format!("{label}  {text}\n{}", self.format_next_steps());
         }
 
-        let label = output::outcome(self.outcome(), color);
+        let label = output::verdict(self.verdict(), color);
         let rest = self.format_statistics() + &self.format_caveats() + &self.cost;
         match &self.report.verdict {
             Verdict::Pass => format!(
@@ -410,7 +410,7 @@ impl RunResult<'_> {
     /// Formats the signature and the message of the `first` violation.
     fn format_failure_head(&self, first: &Violation, color: bool) -> String {
         // The times move to a line of their own after a long signature.
-        let label = output::outcome(TestOutcome::Fail, color);
+        let label = output::verdict(TestVerdict::Fail, color);
         let signature = first.label();
         let gap = if signature.len() > SIGNATURE_CHARS { "\n          " } else { " " };
         let mut head =
@@ -517,7 +517,7 @@ impl RunResult<'_> {
         let record =
             record::of_run(self.run, &self.report).with_explanation(self.explanation.lines());
         RunRecord {
-            outcome: self.outcome(),
+            verdict: self.verdict(),
             reason: record.reason.or(self.describe_unreproduced()).or(self.unmet.clone()),
             verified,
             diverged,

@@ -49,7 +49,7 @@ pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> 
     let format = args.result.format;
     let color = color.on_stdout();
     output::print_result(&result::format_sweep_summary(&summary, format, args.detail, color))?;
-    Ok(summary.outcome.exit_code())
+    Ok(summary.verdict.exit_code())
 }
 
 /// Reads sweep results from the given directories, files and stdin. Fails if any belong to a

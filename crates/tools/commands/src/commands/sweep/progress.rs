@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{FormattedDuration, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use squall_sweep::{ChunkRecord, RunId, RunRecord, SweepSummary};
-use squall_trace::{Signature, TestOutcome};
+use squall_trace::{Signature, TestVerdict};
 
 use super::args::ProgressArg;
 use crate::printing::format;
@@ -170,7 +170,7 @@ impl SweepProgress {
             }
         }
 
-        for run in results.runs.iter().filter(|run| run.outcome == TestOutcome::Invalid) {
+        for run in results.runs.iter().filter(|run| run.verdict == TestVerdict::Invalid) {
             let is_new = self.setup_errors.insert(run.reason.clone().unwrap_or_default());
             if is_new && !is_basic_test {
                 let label = output::label("invalid", Style::Warning, self.color);
@@ -191,7 +191,7 @@ impl SweepProgress {
         let (word, style, detail) = match (run, run.and_then(|run| run.violations.first())) {
             (None, _) => ("ok", Style::Plain, String::new()),
             (Some(run), None) => {
-                let word = if run.outcome == TestOutcome::Invalid { "invalid" } else { "unknown" };
+                let word = if run.verdict == TestVerdict::Invalid { "invalid" } else { "unknown" };
                 (word, Style::Warning, run.reason.clone().unwrap_or_default())
             }
             (_, Some(violation)) => match violation.status.known_as() {

@@ -7,7 +7,7 @@ use serde_json::json;
 use squall_report::why::ExplainTarget;
 use squall_sweep::workers::WorkerUsage;
 use squall_sweep::{ChunkRecord, EarlyEnd, MergeScope, RecordSet, Shard, SweepPlan, SweepSummary};
-use squall_trace::{Status, TestOutcome};
+use squall_trace::{Status, TestVerdict};
 
 use super::args::SweepArgs;
 use super::reports::{self, SweepReportArgs};
@@ -147,13 +147,13 @@ fn publish(
 
     // A worker leaves the verdict to `merge`. Its exit code only tells the scheduler whether a retry
     // would help, which is the case if the sweep needs to be resumed.
-    let outcome = match summary.outcome {
-        outcome if !args.worker => outcome,
-        TestOutcome::Nondeterministic => TestOutcome::Nondeterministic,
-        _ if summary.chunks.resume.is_none() && summary.system_error.is_none() => TestOutcome::Pass,
-        _ => TestOutcome::Incomplete,
+    let verdict = match summary.verdict {
+        verdict if !args.worker => verdict,
+        TestVerdict::Nondeterministic => TestVerdict::Nondeterministic,
+        _ if summary.chunks.resume.is_none() && summary.system_error.is_none() => TestVerdict::Pass,
+        _ => TestVerdict::Incomplete,
     };
-    Ok(outcome.exit_code())
+    Ok(verdict.exit_code())
 }
 
 /// Reports a sweep that has been stopped while it was still being planned, and returns its exit code.
@@ -181,7 +181,7 @@ pub(super) fn report_without_plan(args: &SweepArgs, stop: &Stop, color: Color) -
     if let Err(error) = published {
         error.warn();
     }
-    TestOutcome::Incomplete.exit_code()
+    TestVerdict::Incomplete.exit_code()
 }
 
 /// Saves a minimized case next to the trace of each new signature, and adds it to the reports. The
@@ -219,7 +219,7 @@ fn shrink_failures(
                     shrinking::render_text(&shrunk, context.color.on_stderr()).trim_end(),
                 );
             }
-            // An error while shrinking doesn't change the sweep's outcome.
+            // An error while shrinking doesn't change the sweep's verdict.
             Err(error) => error.warn(),
         }
 
@@ -238,7 +238,7 @@ pub(crate) fn write_reports(directory: &Path, summary: &SweepSummary, detail: De
 
     let page = directory.join(html::PAGE);
     reports::write_report(&page, &squall_sweep::render_html(summary));
-    if summary.outcome != TestOutcome::Pass || detail.verbose {
+    if summary.verdict != TestVerdict::Pass || detail.verbose {
         output::eprint_line(&format!("  report  {}", format::quote_path(&page)));
     }
 }
@@ -261,7 +261,7 @@ pub(crate) fn format_sweep_summary(
     detail: DetailArgs,
     color: bool,
 ) -> String {
-    let label = output::outcome(summary.outcome, color);
+    let label = output::verdict(summary.verdict, color);
 
     match format {
         Format::Human => squall_sweep::text::render_summary(summary, &label, detail.verbose),

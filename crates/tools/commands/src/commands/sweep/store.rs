@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use squall_sweep::{ChunkRecord, RecordSet, SweepPlan};
-use squall_trace::TestOutcome;
+use squall_trace::TestVerdict;
 
 use crate::input::trust::open_regular;
 use crate::printing::output::CommandError;
@@ -163,7 +163,7 @@ fn write_error(path: &Path, error: &io::Error) -> CommandError {
             "not enough space to write {path}: {error}\n       completed chunks are \
                  intact; free some space and rerun with the same --out"
         );
-        return CommandError::new(TestOutcome::Incomplete.exit_code(), message);
+        return CommandError::new(TestVerdict::Incomplete.exit_code(), message);
     }
     CommandError::environment(format!("cannot write {path}: {error}"))
 }

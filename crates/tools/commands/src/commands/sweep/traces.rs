@@ -17,7 +17,7 @@ use squall_sweep::summary::{FailureGroup, NondeterministicRun};
 use squall_sweep::text::format_reproduce_command;
 use squall_sweep::workers::protocol::TraceRequest;
 use squall_sweep::{ChunkRecord, RecordSet, RunId, SweepPlan, SweepSummary};
-use squall_trace::{Signature, Status, TestOutcome};
+use squall_trace::{Signature, Status, TestVerdict};
 
 use crate::printing::format;
 use crate::storage::saved_runs;
@@ -71,7 +71,7 @@ impl<'a> Traces<'a> {
         let mut requests = Vec::new();
         for run in &results.runs {
             let Some(hash) = &run.hash else { continue };
-            if run.outcome == TestOutcome::Invalid
+            if run.verdict == TestVerdict::Invalid
                 && self.subjects.insert(Subject::SetupError(run.reason.clone().unwrap_or_default()))
             {
                 requests.extend(self.of_setup_error(run.run_id(), hash));
@@ -220,7 +220,7 @@ pub(super) fn report_differences(
             run,
         });
     }
-    summary.outcome = summary.conclude();
+    summary.verdict = summary.conclude();
 }
 
 /// Returns the path of a run's trace in the first of the results `directories` that has it.

@@ -12,7 +12,7 @@ use squall_sweep::text::render_summary;
 use squall_sweep::{
     SweepSummary, render_html, render_junit, render_markdown, summary_schema, tables,
 };
-use squall_trace::{Signature, Status, TestOutcome, Verdict, Violation};
+use squall_trace::{Signature, Status, TestVerdict, Verdict, Violation};
 use summaries::{failing, passing, vacuous};
 
 const CHECKS: [&str; 5] = ["linearizable", "election-safety", "lease", "sut", "determinism"];
@@ -200,11 +200,11 @@ fn github_annotations_are_limited_to_ten() {
 fn unchecked_recovery_bound_prevents_a_pass() {
     let mut summary = passing();
     summary.scenarios[0].bounded = true;
-    assert_eq!(summary.conclude(), TestOutcome::Pass);
+    assert_eq!(summary.conclude(), TestVerdict::Pass);
 
     summary.scenarios[0].untimed = true;
-    summary.outcome = summary.conclude();
-    assert_eq!(summary.outcome, TestOutcome::Untested);
+    summary.verdict = summary.conclude();
+    assert_eq!(summary.verdict, TestVerdict::Untested);
     let text = render_markdown(&summary);
     assert!(text.contains("recovery bound not checked in chaos"), "{text}");
 }
@@ -220,15 +220,15 @@ fn one_scenario_suffices_to_exercise_a_check() {
 
 #[test]
 fn required_coverage_determines_the_verdict() {
-    assert_eq!(passing().outcome, TestOutcome::Pass);
-    assert_eq!(vacuous().outcome, TestOutcome::Untested);
+    assert_eq!(passing().verdict, TestVerdict::Pass);
+    assert_eq!(vacuous().verdict, TestVerdict::Untested);
     let mut forgiven = vacuous();
     forgiven.clear_required_coverage();
-    assert_eq!(forgiven.outcome, TestOutcome::Pass);
+    assert_eq!(forgiven.verdict, TestVerdict::Pass);
     let mut requested = passing();
     requested.scenarios[0].require.push("all-down".to_owned());
     requested.scenarios[0].unreached.push("all-down".to_owned());
-    assert_eq!(requested.conclude(), TestOutcome::Untested);
+    assert_eq!(requested.conclude(), TestVerdict::Untested);
     let mut missed = requested.scenarios.iter().flat_map(|scenario| &scenario.unreached);
     assert!(missed.all(|name| name == "all-down"));
 }
@@ -254,7 +254,7 @@ fn schema_declares_every_field_of_a_run_record() {
 
     let mut value: Value = serde_json::from_str(&record.to_line()).unwrap();
     validate(&squall_sweep::run_record_schema(), &value, "").unwrap();
-    value["outcome"] = "ok".into();
+    value["verdict"] = "ok".into();
     assert!(validate(&squall_sweep::run_record_schema(), &value, "").is_err());
 }
 
@@ -325,13 +325,13 @@ fn health_check_is_only_mentioned_if_it_was_skipped() {
 
 #[test]
 fn sweep_is_vacuous_if_known_failures_end_every_run_of_one_scenario_before_its_final_checks() {
-    for (result, verdict) in [("met", TestOutcome::Pass), ("ended-early", TestOutcome::Untested)] {
+    for (result, verdict) in [("met", TestVerdict::Pass), ("ended-early", TestVerdict::Untested)] {
         let mut summary = with_contents(result);
         summary.scenarios[0].known = summary.scenarios[0].run;
         assert_eq!(summary.conclude(), verdict);
 
         let is_reported = render_junit(&summary, &CHECKS).contains("known/every-run");
-        assert_eq!(is_reported, verdict == TestOutcome::Untested);
+        assert_eq!(is_reported, verdict == TestVerdict::Untested);
     }
 }
 
@@ -350,30 +350,30 @@ fn known_failure_in_every_run_is_only_a_note_if_further_seeds_might_pass() {
     let mut shard = ended_early(100);
     shard.chunks.is_shard = true;
 
-    for (summary, outcome) in [
-        (ended_early(3), TestOutcome::Untested),
-        (complete, TestOutcome::Untested),
-        (ended_early(2), TestOutcome::Pass),
-        (shard, TestOutcome::Pass),
+    for (summary, verdict) in [
+        (ended_early(3), TestVerdict::Untested),
+        (complete, TestVerdict::Untested),
+        (ended_early(2), TestVerdict::Pass),
+        (shard, TestVerdict::Pass),
     ] {
-        assert_eq!(summary.conclude(), outcome);
+        assert_eq!(summary.conclude(), verdict);
         for report in reports(&summary) {
             assert!(report.contains("every run ended at a known failure in chaos"), "{report}");
         }
         let has_failure = render_junit(&summary, &CHECKS).contains("<failure");
-        assert_eq!(has_failure, outcome == TestOutcome::Untested);
+        assert_eq!(has_failure, verdict == TestVerdict::Untested);
     }
 }
 
 #[test]
 fn successful_writes_of_one_scenario_do_not_count_for_another() {
     let count = |sum| squall_sweep::CounterDistribution { sum, least: 0, most: 1, bits: [].into() };
-    for (successes, outcome) in [(0, TestOutcome::Untested), (1, TestOutcome::Pass)] {
+    for (successes, verdict) in [(0, TestVerdict::Untested), (1, TestVerdict::Pass)] {
         let mut summary = passing();
         for (scenario, successes) in summary.scenarios.iter_mut().zip([9, successes]) {
             scenario.counters.insert("writes".to_owned(), count(9));
             scenario.counters.insert("writes-ok".to_owned(), count(successes));
         }
-        assert_eq!(summary.conclude(), outcome);
+        assert_eq!(summary.conclude(), verdict);
     }
 }

@@ -14,7 +14,7 @@ fn summary(value: serde_json::Value) -> SweepSummary {
     for scenario in &mut summary.scenarios {
         scenario.unreachable = disks.iter().map(|name| needs(name)).collect();
     }
-    summary.outcome = summary.conclude();
+    summary.verdict = summary.conclude();
     summary
 }
 
@@ -44,7 +44,7 @@ fn sweep(scenarios: &[serde_json::Value]) -> serde_json::Value {
         "type": "summary", "v": "1.0", "plan": "0123456789abcdef", "squall": "0.1.0",
         "build": "fedcba9876543210", "system": "raft-rs", "system_version": "0.7.0",
         "set": [["limits.duration", "20s"]], "seeds": { "first": 0, "end": 10_000 },
-        "outcome": "pass",
+        "verdict": "pass",
         "chunks": { "planned": 201, "found": 201, "missing": [] },
         "planned": run, "run": run, "pass": sum("pass"), "fail": sum("fail"),
         "unknown": sum("unknown"), "repeated": 200, "differed": 0, "digest": "00000000000000bb",

@@ -1,15 +1,15 @@
-//! The outcome of a command or a test, and the one function that decides it.
+//! The verdict of a command or a test, and the one function that decides it.
 //!
 //! Each command counts what became of its runs in a [`Tally`], and asks one of two
 //! [questions](Question) about it.
 //!
 //! ```
-//! use squall_trace::{Question, Tally, TestOutcome};
+//! use squall_trace::{Question, Tally, TestVerdict};
 //!
 //! // The case of an open bug has the failure that it declares.
 //! let tally = Tally { runs: 1, tolerated: 1, ..Tally::default() };
-//! assert_eq!(tally.outcome(Question::AnyViolation), TestOutcome::Fail);
-//! assert_eq!(tally.outcome(Question::AsDeclared), TestOutcome::Pass);
+//! assert_eq!(tally.verdict(Question::AnyViolation), TestVerdict::Fail);
+//! assert_eq!(tally.verdict(Question::AsDeclared), TestVerdict::Pass);
 //! ```
 
 use std::ops::AddAssign;
@@ -30,7 +30,7 @@ pub enum Question {
     AsDeclared,
 }
 
-/// The results of a command's runs, as far as its outcome depends on them.
+/// The results of a command's runs, as far as its verdict depends on them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// The number of runs that have a verdict.
@@ -68,47 +68,47 @@ impl Tally {
         tally
     }
 
-    /// Answers `question`. If several outcomes apply, the one that most needs attention wins.
+    /// Answers `question`. If several verdicts apply, the one that most needs attention wins.
     #[must_use]
-    pub fn outcome(&self, question: Question) -> TestOutcome {
+    pub fn verdict(&self, question: Question) -> TestVerdict {
         if self.nondeterministic > 0 {
-            return TestOutcome::Nondeterministic;
+            return TestVerdict::Nondeterministic;
         }
 
         // A new violation is a fact, whatever else is missing.
         if self.failed > 0 {
-            return TestOutcome::Fail;
+            return TestVerdict::Fail;
         }
 
         // A setup error would remain even if the missing work were done, so it comes first.
         if self.invalid > 0 {
-            return TestOutcome::Invalid;
+            return TestVerdict::Invalid;
         }
 
         // A run that is missing or inconclusive might have had the expected failure, so that failure
         // only counts as gone once every run has a verdict.
         if self.unfinished > 0 {
-            return TestOutcome::Incomplete;
+            return TestVerdict::Incomplete;
         }
         if self.inconclusive > 0 {
-            return TestOutcome::Unknown;
+            return TestVerdict::Unknown;
         }
         if self.not_reproduced > 0 {
-            return TestOutcome::NoRepro;
+            return TestVerdict::NoRepro;
         }
 
         if self.tolerated > 0 && question == Question::AnyViolation {
-            return TestOutcome::Fail;
+            return TestVerdict::Fail;
         }
 
         // No run has failed, but a pass also needs every requirement to be met.
         if self.unmet > 0 {
-            return TestOutcome::Untested;
+            return TestVerdict::Untested;
         }
         if self.runs == 0 {
-            return TestOutcome::Nothing;
+            return TestVerdict::Nothing;
         }
-        TestOutcome::Pass
+        TestVerdict::Pass
     }
 }
 
@@ -129,11 +129,11 @@ impl AddAssign for Tally {
 /// The result of a test: a run, a case, a history or a whole sweep. It determines the word that a
 /// command prints, and its exit code.
 ///
-/// A verdict is the result of the checks in one run. An outcome also accounts for comparisons, such
-/// as with a rerun or a saved case. [`Tally::outcome`] decides it.
+/// A [`Verdict`] only covers the checks of one run, whereas this also accounts for comparisons,
+/// such as with a rerun or a saved case. [`Tally::verdict`] decides it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub enum TestOutcome {
+pub enum TestVerdict {
     /// The test passed.
     Pass,
     /// There were no seeds or cases to run.
@@ -154,37 +154,37 @@ pub enum TestOutcome {
     Invalid,
 }
 
-impl TestOutcome {
-    /// Returns the word that announces the outcome, such as `PASS`. JSON has it in lowercase.
+impl TestVerdict {
+    /// Returns the word that announces the verdict, such as `PASS`. JSON has it in lowercase.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
-            TestOutcome::Pass => "PASS",
-            TestOutcome::Nothing => "NOTHING",
-            TestOutcome::Untested => "UNTESTED",
-            TestOutcome::Unknown => "UNKNOWN",
-            TestOutcome::NoRepro => "NO-REPRO",
-            TestOutcome::Incomplete => "INCOMPLETE",
-            TestOutcome::Fail => "FAIL",
-            TestOutcome::Nondeterministic => "NONDETERMINISTIC",
-            TestOutcome::Invalid => "INVALID",
+            TestVerdict::Pass => "PASS",
+            TestVerdict::Nothing => "NOTHING",
+            TestVerdict::Untested => "UNTESTED",
+            TestVerdict::Unknown => "UNKNOWN",
+            TestVerdict::NoRepro => "NO-REPRO",
+            TestVerdict::Incomplete => "INCOMPLETE",
+            TestVerdict::Fail => "FAIL",
+            TestVerdict::Nondeterministic => "NONDETERMINISTIC",
+            TestVerdict::Invalid => "INVALID",
         }
     }
 
-    /// Returns the exit code of a command that has this outcome.
+    /// Returns the exit code of a command that has this verdict.
     #[must_use]
     pub const fn exit_code(self) -> u8 {
         match self {
-            TestOutcome::Pass => 0,
-            TestOutcome::Nothing => 4,
-            TestOutcome::Untested => 6,
-            TestOutcome::Unknown => 5,
-            TestOutcome::NoRepro => 7,
+            TestVerdict::Pass => 0,
+            TestVerdict::Nothing => 4,
+            TestVerdict::Untested => 6,
+            TestVerdict::Unknown => 5,
+            TestVerdict::NoRepro => 7,
             // Job schedulers know this code as `EX_TEMPFAIL`.
-            TestOutcome::Incomplete => 75,
-            TestOutcome::Fail => 100,
-            TestOutcome::Nondeterministic => 8,
-            TestOutcome::Invalid => 2,
+            TestVerdict::Incomplete => 75,
+            TestVerdict::Fail => 100,
+            TestVerdict::Nondeterministic => 8,
+            TestVerdict::Invalid => 2,
         }
     }
 }
