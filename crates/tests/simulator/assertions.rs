@@ -2,7 +2,7 @@
 
 use squall_scenario::Scenario;
 use squall_simulator::shrink::{ShrinkResult, shrink};
-use squall_trace::{UnknownCause, Verdict};
+use squall_trace::{InconclusiveCause, Verdict};
 
 use crate::partial_reports::Reticent;
 use crate::scripted::{Run, scenario};
@@ -38,9 +38,9 @@ fn bounds_apply_within_the_time_window() {
 
 #[test]
 fn window_that_the_run_does_not_cover_is_inconclusive() {
-    assert_eq!(outcome("never = 'k:node.halt', after = '60s'"), "unknown");
-    assert_eq!(outcome("never = 'k:node.halt', before = '60s'"), "unknown");
-    assert_eq!(outcome("eventually = 'k:node.halt', before = '60s'"), "unknown");
+    assert_eq!(outcome("never = 'k:node.halt', after = '60s'"), "inconclusive");
+    assert_eq!(outcome("never = 'k:node.halt', before = '60s'"), "inconclusive");
+    assert_eq!(outcome("eventually = 'k:node.halt', before = '60s'"), "inconclusive");
     assert_eq!(outcome("eventually = 'k:node.crash', before = '60s'"), "pass");
 }
 
@@ -80,7 +80,7 @@ fn assertion_on_unreported_data_is_inconclusive() {
             1,
         );
         let verdict = Reticent::run(&plan, &[]).verdict;
-        let is_undecided = matches!(&verdict, Verdict::Unknown(why) if why.cause == UnknownCause::UndecidedAssertion && why.reason.contains("be checked"));
+        let is_undecided = matches!(&verdict, Verdict::Inconclusive(why) if why.cause == InconclusiveCause::UndecidedAssertion && why.reason.contains("be checked"));
         assert!(is_undecided, "{assertion}: {verdict:?}");
     }
 }

@@ -10,7 +10,7 @@ use guard::{ContractMonitor, Declared, Restricted};
 use squall_scenario::Scenario;
 use squall_simulator::RunReport;
 use squall_system::{Capabilities, Contract, LinkContract, ModelSupport, RestartContract};
-use squall_trace::{UnknownCause, Verdict};
+use squall_trace::{InconclusiveCause, Verdict};
 
 /// The full set of capabilities.
 const ALL: Capabilities = Capabilities {
@@ -214,7 +214,7 @@ fn unsupported_model_falls_back_to_supported_operations() {
 fn skipped_faults_are_reported() {
     let fixed = CONTRACTS[3].1;
     let (report, _) = run(&membership_scenario(), fixed, fixed, true, 1);
-    assert!(matches!(report.verdict, Verdict::Unknown(_)), "{:?}", report.verdict);
+    assert!(matches!(report.verdict, Verdict::Inconclusive(_)), "{:?}", report.verdict);
     assert_eq!((report.counters.outside, report.counters.missed), (7, 0));
     assert!(report.missed.iter().all(|fault| fault.unsupported && !fault.optional));
     let sentence = report.missed[0].message();
@@ -236,17 +236,17 @@ fn required_step_that_is_unsupported_or_uncheckable_is_inconclusive() {
     for (step, cause, reason) in [
         (
             "op = [PUT, { client = 1, at = '0s', delete = { key = 'x' } OPTIONAL }]",
-            UnknownCause::MissedStep,
+            InconclusiveCause::MissedStep,
             "does not support this operation",
         ),
         (
             "fault = [{ links = { at = '0s', for = '1s', delay = '1ms', loss = 0.1 } OPTIONAL }]",
-            UnknownCause::MissedStep,
+            InconclusiveCause::MissedStep,
             "partly unsupported",
         ),
         (
             "assert = [{ never = 'k:raft.role candidate' }]",
-            UnknownCause::UndecidedAssertion,
+            InconclusiveCause::UndecidedAssertion,
             "reported no Raft events",
         ),
     ] {
@@ -258,9 +258,9 @@ fn required_step_that_is_unsupported_or_uncheckable_is_inconclusive() {
             run(&scenario, Contract::MINIMAL, Contract::MINIMAL, false, 1).0.verdict
         };
         let required = verdict("");
-        assert_eq!(required.unknown_cause(), Some(cause));
+        assert_eq!(required.inconclusive_cause(), Some(cause));
         assert!(
-            matches!(&required, Verdict::Unknown(why) if why.reason.contains(reason)),
+            matches!(&required, Verdict::Inconclusive(why) if why.reason.contains(reason)),
             "{required:?}"
         );
         if step.contains("OPTIONAL") {

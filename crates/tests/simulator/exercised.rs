@@ -6,7 +6,7 @@ use std::cell::Cell;
 use squall_bugs::{InjectionPoint, NodeEffect};
 use squall_scenario::Scenario;
 use squall_system::{Output, RaftEvent, Refusal, Reply, Response};
-use squall_trace::{CheckId, Inconclusive, UnknownCause, Verdict};
+use squall_trace::{CheckId, Inconclusive, InconclusiveCause, Verdict};
 
 /// Suppresses all Raft events except role changes.
 const NO_NOTES: InjectionPoint = InjectionPoint::Effects(|_, effects| {
@@ -70,7 +70,7 @@ fn node_without_raft_events_is_checked_by_history() {
 fn vacuous_run_is_inconclusive() {
     let text =
         "node.check-spec = false\n[workload]\nmix = { get = 1 }\n[limits]\nduration = \"2s\"";
-    let Verdict::Unknown(Inconclusive { cause: UnknownCause::NothingTested, reason }) =
+    let Verdict::Inconclusive(Inconclusive { cause: InconclusiveCause::NothingTested, reason }) =
         report(text, Some(NO_NOTES)).verdict
     else {
         panic!("a run that only reads an empty store should be inconclusive");

@@ -10,7 +10,7 @@ use squall_simulator::{LivenessNote, RunReport};
 use squall_system::{
     Input, MessageKind, NodeSet, Op, ReadPath, Refusal, Reply, Request, Response, System,
 };
-use squall_trace::{Event, EventKind, FaultKind, Phase, UnknownCause, Verdict};
+use squall_trace::{Event, EventKind, FaultKind, InconclusiveCause, Phase, Verdict};
 
 /// Drops outgoing messages of the given type.
 fn drop_messages(effects: &mut Vec<NodeEffect>, kind: MessageKind) {
@@ -289,7 +289,7 @@ fn probe_after_different_events_dismisses_nothing() {
         seed += 1;
         simulate(NOTHING, &Plan { seed, ..plan.clone() }, &mut |_| {})
     });
-    assert_eq!(result.report.verdict.unknown_cause(), Some(UnknownCause::Nondeterminism));
+    assert_eq!(result.report.verdict.inconclusive_cause(), Some(InconclusiveCause::Nondeterminism));
 }
 
 #[test]
@@ -344,7 +344,7 @@ fn values_above_the_message_limit_are_inconclusive() {
     let text = "net.message-bytes-max = 1000\nworkload.value-bytes = 2000";
     let verdict = verdict(NOTHING, &scenario(text), 1);
     assert!(
-        matches!(&verdict, Verdict::Unknown(why) if why.cause == UnknownCause::UnsuitableScenario && why.reason.contains("not fit")),
+        matches!(&verdict, Verdict::Inconclusive(why) if why.cause == InconclusiveCause::UnsuitableScenario && why.reason.contains("not fit")),
         "{verdict:?}"
     );
 }
@@ -637,7 +637,7 @@ fn detects_stalled_admin_requests() {
     // A transfer to a node that is down is not required to complete.
     let away = "transfer = { at = \"1s\", for = \"7s\", to = \"n2\" }\n\
                 [[fault]]\ncrash = { at = \"900ms\", for = \"8s\", node = \"n2\" }";
-    assert_eq!(verdict(NO_TRANSFERS, &with(away), 1).name(), "unknown");
+    assert_eq!(verdict(NO_TRANSFERS, &with(away), 1).name(), "inconclusive");
 }
 
 #[test]

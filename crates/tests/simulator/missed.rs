@@ -3,7 +3,7 @@
 
 use squall_scenario::Scenario;
 use squall_simulator::{MissedFault, RunReport};
-use squall_trace::{Inconclusive, UnknownCause, Verdict};
+use squall_trace::{Inconclusive, InconclusiveCause, Verdict};
 
 use crate::scripted::Run;
 
@@ -28,7 +28,7 @@ fn why(faults: &[&str], more: &str) -> String {
     };
     assert_eq!(*id, format!("f{}", faults.len()), "{why}");
     assert_eq!(report.counters.missed, 1);
-    let Verdict::Unknown(Inconclusive { cause: UnknownCause::MissedStep, reason }) =
+    let Verdict::Inconclusive(Inconclusive { cause: InconclusiveCause::MissedStep, reason }) =
         &report.verdict
     else {
         panic!("{:?}", report.verdict)
@@ -162,7 +162,7 @@ fn reason_counts_further_missed_faults() {
     let report = run(&scenario(&faults, "[cluster]\nspares = 1"));
     let reason = "fault f1 (jump at 1.000s) had no effect: n6 was not a cluster member; 2 other scripted \
          steps also had no effect";
-    assert_eq!(report.verdict, Verdict::unknown(UnknownCause::MissedStep, reason));
+    assert_eq!(report.verdict, Verdict::inconclusive(InconclusiveCause::MissedStep, reason));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use squall_system::{
     ReadPath, Refusal, Reply, Request, RequestId, Response, RestartContract, Role, System, Timer,
     Value,
 };
-use squall_trace::{HealthResult, Inconclusive, UnknownCause, Verdict};
+use squall_trace::{HealthResult, Inconclusive, InconclusiveCause, Verdict};
 
 /// The circumstances of a request.
 struct Call<'a> {
@@ -558,7 +558,7 @@ fn run_in_which_most_writes_are_unknown_says_so() {
         true => Serve,
         false => Conceal,
     };
-    let Verdict::Unknown(Inconclusive { cause: UnknownCause::UnknownOutcomes, reason }) =
+    let Verdict::Inconclusive(Inconclusive { cause: InconclusiveCause::UnknownOutcomes, reason }) =
         run("", conceal).verdict
     else {
         panic!("no fault explains it")

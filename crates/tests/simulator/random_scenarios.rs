@@ -107,7 +107,7 @@ fn reference_node_fails_no_random_scenario() {
         let scenario = loaded.unwrap_or_else(|error| panic!("{error}\n{text}"));
         match squall_bugs::examine(&squall_simulator::build_plan(&scenario, seed)).verdict {
             Verdict::Pass => passes += 1,
-            Verdict::Unknown(_) => {}
+            Verdict::Inconclusive(_) => {}
             Verdict::Fail(found) => {
                 let signature = &found[0].signature;
                 let message = &found[0].message;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use squall_scenario::Scenario;
 use squall_simulator::Counters;
-use squall_trace::{Inconclusive, SignaturePattern, UnknownCause, Verdict};
+use squall_trace::{Inconclusive, InconclusiveCause, SignaturePattern, Verdict};
 
 /// Returns the built-in scenarios, followed by some that break Raft's assumptions on purpose.
 #[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
@@ -138,7 +138,8 @@ fn run_exceeding_limits_is_inconclusive() {
         (report.verdict, report.steps)
     };
     let (found, steps) = verdict(&|scenario| scenario.limits.steps_max = 5_000);
-    let Verdict::Unknown(Inconclusive { cause: UnknownCause::RunLimit, reason }) = &found else {
+    let Verdict::Inconclusive(Inconclusive { cause: InconclusiveCause::RunLimit, reason }) = &found
+    else {
         panic!("{found:?}")
     };
     assert!(
@@ -147,7 +148,8 @@ fn run_exceeding_limits_is_inconclusive() {
     );
     assert_eq!(steps, 5_001);
     let (found, _) = verdict(&|scenario| scenario.limits.events_max = 5_000);
-    let Verdict::Unknown(Inconclusive { cause: UnknownCause::RunLimit, reason }) = &found else {
+    let Verdict::Inconclusive(Inconclusive { cause: InconclusiveCause::RunLimit, reason }) = &found
+    else {
         panic!("{found:?}")
     };
     assert!(

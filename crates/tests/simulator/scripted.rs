@@ -63,7 +63,7 @@ impl Run {
     #[track_caller]
     pub(crate) fn inconclusive_reason(&self) -> &str {
         match &self.report.verdict {
-            squall_trace::Verdict::Unknown(why) => &why.reason,
+            squall_trace::Verdict::Inconclusive(why) => &why.reason,
             other => panic!("expected an inconclusive run, found {other:?}"),
         }
     }

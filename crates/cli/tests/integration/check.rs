@@ -136,11 +136,11 @@ fn long_counterexample_lists_key_operations_first() {
 }
 
 #[test]
-fn time_limit_gives_unknown_verdict() {
+fn time_limit_is_inconclusive() {
     let tmp = two_traces("check-limit");
     let result = tmp.run(&["check", "good.jsonl", "--check-limit", "0ms"]);
     assert_eq!(result.code, 5, "{result:?}");
-    assert!(result.stdout.starts_with(" UNKNOWN  "), "{result:?}");
+    assert!(result.stdout.starts_with("INCONCLUSIVE  "), "{result:?}");
     assert!(result.stdout.contains("the search reached its time limit"), "{result:?}");
     assert!(result.stdout.contains("hint       raise --check-limit"), "{result:?}");
 }
@@ -210,7 +210,7 @@ fn identical_indeterminate_operations_count_separately() {
 }
 
 #[test]
-fn memory_limit_gives_unknown_verdict() {
+fn memory_limit_is_inconclusive() {
     let tmp = two_traces("check-memory");
     let result = tmp.run(&["check", "good.jsonl", "--check-memory", "lots"]);
     assert_eq!(result.code, 2, "{result:?}");

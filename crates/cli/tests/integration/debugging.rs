@@ -125,7 +125,7 @@ fn fault_selects_messages_by_their_own_name() {
     let received = keeper(&tmp, &[], "inspect t.jsonl name:Gossip --limit 2").stdout;
     assert!(received.contains("0.083000000s n2  receives Gossip"), "{received}");
     let unmatched = run("Rumor");
-    assert!(unmatched.stdout.contains("UNKNOWN"), "{unmatched:?}");
+    assert!(unmatched.stdout.contains("INCONCLUSIVE"), "{unmatched:?}");
 }
 
 #[cfg(target_os = "linux")]

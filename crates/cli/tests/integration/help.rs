@@ -160,7 +160,7 @@ fn json_result_is_a_single_object() {
 fn located_signatures_and_verdicts_can_be_explained() {
     let tmp = TestDir::empty("explain");
     let words = "sut/aborted sut/hung sut/panic#raft-0.7.0/src/raft_log.rs:292 sut/halt#corrupt \
-                 PASS FAIL UNKNOWN NONDETERMINISTIC UNTESTED INCOMPLETE NO-REPRO 0 100 exit/75 130 durability";
+                 PASS FAIL INCONCLUSIVE NONDETERMINISTIC UNTESTED INCOMPLETE NO-REPRO 0 100 exit/75 130 durability";
     for word in words.split(' ') {
         let result = tmp.run(&["explain", word]);
         assert_eq!(result.code, 0, "{word}: {result:?}");

@@ -77,7 +77,8 @@ fn ineffective_scripted_fault_makes_run_inconclusive() {
     let result = tmp.run(&["run", "missed.toml", "--seed", "1"]);
     assert_eq!(result.code, 5, "{result:?}");
     let message = "fault leap (jump at 1.000s) had no effect: n6 was not a cluster member";
-    assert!(result.stdout.starts_with(&format!(" UNKNOWN  {message}")), "{result:?}");
+    let unwrapped = result.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(unwrapped.starts_with(&format!("INCONCLUSIVE {message}")), "{result:?}");
     assert!(!result.stdout.contains("optional"), "{result:?}");
     let result = tmp.run(&["run", "missed.toml", "--seed", "1", "--format", "json"]);
     let missed = &result.json()["details"]["missed"][0];

@@ -256,11 +256,11 @@ fn repeatedly_killed_seed_is_inconclusive() {
     let result = run(&tmp, line);
     assert_eq!(result.code, 5, "{result:?}");
     let summary = summary(&result);
-    let counts = (&summary["pass"], &summary["fail"], &summary["unknown"]);
+    let counts = (&summary["pass"], &summary["fail"], &summary["inconclusive"]);
     assert_eq!(counts, (&11.into(), &0.into(), &1.into()), "{summary}");
-    let reason = summary["unknowns"][0]["reason"].as_str().expect("expected a reason");
+    let reason = summary["inconclusive_groups"][0]["reason"].as_str().expect("expected a reason");
     assert!(reason.contains("killed from outside by SIGKILL"), "{reason}");
-    assert_eq!(summary["unknowns"][0]["examples"][0]["seed"], 7);
+    assert_eq!(summary["inconclusive_groups"][0]["examples"][0]["seed"], 7);
 }
 
 #[test]

@@ -108,7 +108,7 @@ fn fatal_chunk_is_isolated_and_fatal_seed_is_skipped() {
     let found = summary(&named);
     // An external kill is not reported as a failure of the seed.
     assert!(!named.stdout.contains("sut/aborted"), "{named:?}");
-    let open = &found["unknowns"][0];
+    let open = &found["inconclusive_groups"][0];
     assert_eq!((&open["seeds"], &open["examples"][0]["seed"]), (&1.into(), &7.into()));
     let reason = open["reason"].as_str().expect("expected a reason");
     assert!(reason.contains("killed by an external signal on every attempt"), "{reason}");

@@ -33,8 +33,8 @@ const ROWS: [Row; 10] = {
         (
             "A run reached a limit, or had nothing to check",
             |tally| tally.inconclusive = 1,
-            Unknown,
-            Unknown,
+            Inconclusive,
+            Inconclusive,
         ),
         (
             "An expected failure or a recorded trace did not reproduce",

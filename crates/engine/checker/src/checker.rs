@@ -28,8 +28,8 @@ use squall_system::{
 };
 use squall_trace::text::format_time;
 use squall_trace::{
-    CheckId, CrashKind, Event, EventKind, FaultKind, Inconclusive, Phase, SystemContract,
-    UnknownCause, Verdict, Violation,
+    CheckId, CrashKind, Event, EventKind, FaultKind, Inconclusive, InconclusiveCause, Phase,
+    SystemContract, Verdict, Violation,
 };
 
 use crate::committed::Committed;
@@ -574,7 +574,7 @@ impl Checker {
     pub fn finish(self, history: &History, limits: SearchLimits) -> Verdict {
         match self.into_violations(history, limits) {
             (found, _) if !found.is_empty() => Verdict::Fail(found),
-            (_, Some(doubt)) => Verdict::Unknown(doubt),
+            (_, Some(doubt)) => Verdict::Inconclusive(doubt),
             (_, None) => Verdict::Pass,
         }
     }
@@ -611,11 +611,11 @@ impl Checker {
                 "{reason}; spread the clients over more `workload.keys`, or allow more states with \
                  `limits.check-max`"
             );
-            return (found, Some(Inconclusive::new(UnknownCause::SearchLimit, reason)));
+            return (found, Some(Inconclusive::new(InconclusiveCause::SearchLimit, reason)));
         }
         if !history.has_success() && !self.allows_no_success {
             let reason = "no client operation succeeded, so there was nothing to check";
-            return (found, Some(Inconclusive::new(UnknownCause::NothingTested, reason)));
+            return (found, Some(Inconclusive::new(InconclusiveCause::NothingTested, reason)));
         }
         (found, None)
     }

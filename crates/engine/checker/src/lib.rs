@@ -20,7 +20,7 @@
 //!
 //! Most invariants depend on the Raft events that nodes report about themselves. Each kind of
 //! violation declares the kinds of event that it is inferred from, and is detected only if the
-//! system reports all of them. When the checker can't reach a conclusion, the verdict is unknown,
+//! system reports all of them. When the checker can't reach a conclusion, the verdict is inconclusive,
 //! never a failure.
 //!
 //! # Examples

@@ -24,7 +24,7 @@ use squall_history::OpId;
 use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::query::involves_node;
 use squall_trace::{
-    Event, EventKind, FaultId, Inconclusive, Query, Status, Subject, UnknownCause, Verdict,
+    Event, EventKind, FaultId, Inconclusive, InconclusiveCause, Query, Status, Subject, Verdict,
     Violation,
 };
 
@@ -256,15 +256,22 @@ pub fn decide(mut violations: Vec<Violation>, doubts: Vec<Inconclusive>) -> Verd
     violations.sort_by_key(Violation::precedence);
     let mut doubts = doubts.into_iter();
     let Some(first) = violations.first() else {
-        return doubts.next().map_or(Verdict::Pass, Verdict::Unknown);
+        return doubts.next().map_or(Verdict::Pass, Verdict::Inconclusive);
     };
 
     // If the foremost violation is known, a limit may have hidden a new one.
-    let limits = [UnknownCause::Unsupported, UnknownCause::RunLimit, UnknownCause::SearchLimit];
+    let limits = [
+        InconclusiveCause::Unsupported,
+        InconclusiveCause::RunLimit,
+        InconclusiveCause::SearchLimit,
+    ];
     if let Status::Known(name) = &first.status
         && let Some(doubt) = doubts.find(|doubt| limits.contains(&doubt.cause))
     {
-        return Verdict::unknown(doubt.cause, format!("after the known failure `{name}`, {doubt}"));
+        return Verdict::inconclusive(
+            doubt.cause,
+            format!("after the known failure `{name}`, {doubt}"),
+        );
     }
     Verdict::Fail(violations)
 }

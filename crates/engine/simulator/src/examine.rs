@@ -18,7 +18,7 @@
 use std::borrow::Cow;
 
 use squall_scenario::Plan;
-use squall_trace::{CheckId, Excuse, Status, UnknownCause, Verdict};
+use squall_trace::{CheckId, Excuse, InconclusiveCause, Status, Verdict};
 
 use crate::suspect::{Suspect, SuspectKind};
 use crate::{Provisional, RunReport};
@@ -69,7 +69,8 @@ pub fn examine<R: Into<Provisional>>(
         let has_problem =
             matches!(report.verdict, Verdict::Fail(_)) || report.verdict.is_setup_error();
         if !has_problem && report.probe.prior_hash != suspect.prior_hash {
-            report.verdict = Verdict::unknown(UnknownCause::Nondeterminism, NOT_DETERMINISTIC);
+            report.verdict =
+                Verdict::inconclusive(InconclusiveCause::Nondeterminism, NOT_DETERMINISTIC);
         } else if let Some(excuses) = &report.probe.passed_with {
             suspect.dismiss(excuses, &mut result.report);
             // The probe has answered its question, even if the rest of its run is inconclusive.
@@ -111,11 +112,11 @@ enum Severity {
 
 impl Severity {
     fn of(verdict: &Verdict) -> Severity {
-        use UnknownCause::{Nondeterminism, RunLimit, SearchLimit, Unsupported};
+        use InconclusiveCause::{Nondeterminism, RunLimit, SearchLimit, Unsupported};
 
         match verdict {
             Verdict::Pass => Severity::Pass,
-            Verdict::Unknown(why) => match why.cause {
+            Verdict::Inconclusive(why) => match why.cause {
                 RunLimit | SearchLimit | Nondeterminism | Unsupported => Severity::Unchecked,
                 _ => Severity::Inconclusive,
             },

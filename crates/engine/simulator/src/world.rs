@@ -29,7 +29,7 @@ use squall_system::{
 use squall_trace::text::format_time;
 use squall_trace::{
     Assessment, DropReason, Event, EventKind, Excuse, FaultDetail, FaultId, FaultKind,
-    Inconclusive, MessageId, PanicInfo, ReplyKind, SystemContract, UnknownCause, Violation,
+    Inconclusive, InconclusiveCause, MessageId, PanicInfo, ReplyKind, SystemContract, Violation,
 };
 
 use crate::erased::Message;
@@ -834,7 +834,7 @@ impl<'a> World<'a> {
             let reason = format!(
                 "the nodes scheduled more than {MAX_SCHEDULED_EVENTS} timers and messages at once"
             );
-            return self.cut_off(Some(Inconclusive::new(UnknownCause::RunLimit, reason)));
+            return self.cut_off(Some(Inconclusive::new(InconclusiveCause::RunLimit, reason)));
         }
 
         // Fail a system that stays busy without letting time advance.
@@ -861,7 +861,7 @@ impl<'a> World<'a> {
             "the run exceeded its limit of {max} {what} at {}; increase `limits.{what}-max`",
             format_time(self.now())
         );
-        self.cut_off(Some(Inconclusive::new(UnknownCause::RunLimit, reason)))
+        self.cut_off(Some(Inconclusive::new(InconclusiveCause::RunLimit, reason)))
     }
 
     /// Returns `true` if the run has found an error or a violation, and need not continue.

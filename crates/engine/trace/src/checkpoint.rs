@@ -16,7 +16,7 @@ use crate::event::{Event, EventKind};
 use crate::json::Line;
 use crate::kinds::events;
 use crate::signature::Signature;
-use crate::verdict::UnknownCause;
+use crate::verdict::InconclusiveCause;
 
 events! {
     /// A trace line that summarizes or annotates the events around it.
@@ -89,10 +89,10 @@ fields! {
         events: u64 = Number,
         /// The hash of all events in the run.
         hash: u64 = Hex,
-        /// The verdict: `pass`, `fail` or `unknown`.
+        /// The verdict: `pass`, `fail` or `inconclusive`.
         verdict: String = Text,
-        /// The category of problem, if the verdict is `unknown`.
-        cause: Option<UnknownCause> = MaybeName("why"),
+        /// The category of problem, if the verdict is `inconclusive`.
+        cause: Option<InconclusiveCause> = MaybeName("why"),
         /// A one-sentence explanation of the verdict. May be empty.
         reason: String = NonEmptyText,
         /// The signature (`check/kind`) of the first violation, if the run failed.

@@ -90,6 +90,6 @@ pub use subject::{EventSubject, FaultId, MessageId, NO_FAULT};
 pub use suggest::closest_match;
 pub use tally::{Question, Tally, TestVerdict};
 pub use trace_schema::trace_schema;
-pub use verdict::{Inconclusive, UnknownCause, Verdict};
+pub use verdict::{Inconclusive, InconclusiveCause, Verdict};
 pub use violation::{Status, Subject, Violation};
 pub use write::{CHECKPOINT_INTERVAL, TraceWriter, zstd_encoder};

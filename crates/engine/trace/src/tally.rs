@@ -62,8 +62,8 @@ impl Tally {
             Verdict::Pass => {}
             Verdict::Fail(_) if verdict.has_new_violation() => tally.failed = 1,
             Verdict::Fail(_) => tally.tolerated = 1,
-            Verdict::Unknown(_) if verdict.is_setup_error() => tally.invalid = 1,
-            Verdict::Unknown(_) => tally.inconclusive = 1,
+            Verdict::Inconclusive(_) if verdict.is_setup_error() => tally.invalid = 1,
+            Verdict::Inconclusive(_) => tally.inconclusive = 1,
         }
         tally
     }
@@ -91,7 +91,7 @@ impl Tally {
             return TestVerdict::Incomplete;
         }
         if self.inconclusive > 0 {
-            return TestVerdict::Unknown;
+            return TestVerdict::Inconclusive;
         }
         if self.not_reproduced > 0 {
             return TestVerdict::NoRepro;
@@ -141,7 +141,7 @@ pub enum TestVerdict {
     /// Nothing failed, but the test missed something that it requires, such as a coverage point.
     Untested,
     /// The test is inconclusive, because a limit was reached or there was nothing to check.
-    Unknown,
+    Inconclusive,
     /// An expected failure did not occur, or a recorded trace no longer reproduces.
     NoRepro,
     /// Some of the work remains, and can be resumed.
@@ -162,7 +162,7 @@ impl TestVerdict {
             TestVerdict::Pass => "PASS",
             TestVerdict::Nothing => "NOTHING",
             TestVerdict::Untested => "UNTESTED",
-            TestVerdict::Unknown => "UNKNOWN",
+            TestVerdict::Inconclusive => "INCONCLUSIVE",
             TestVerdict::NoRepro => "NO-REPRO",
             TestVerdict::Incomplete => "INCOMPLETE",
             TestVerdict::Fail => "FAIL",
@@ -178,7 +178,7 @@ impl TestVerdict {
             TestVerdict::Pass => 0,
             TestVerdict::Nothing => 4,
             TestVerdict::Untested => 6,
-            TestVerdict::Unknown => 5,
+            TestVerdict::Inconclusive => 5,
             TestVerdict::NoRepro => 7,
             // Job schedulers know this code as `EX_TEMPFAIL`.
             TestVerdict::Incomplete => 75,

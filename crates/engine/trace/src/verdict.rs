@@ -15,14 +15,14 @@ pub enum Verdict {
     Fail(Vec<Violation>),
     /// The run is inconclusive, for example because a limit was reached or there was nothing to
     /// check.
-    Unknown(Inconclusive),
+    Inconclusive(Inconclusive),
 }
 
-/// The explanation of a [`Verdict::Unknown`]. It is displayed as its `reason`.
+/// The explanation of a [`Verdict::Inconclusive`]. It is displayed as its `reason`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inconclusive {
     /// The category of the problem.
-    pub cause: UnknownCause,
+    pub cause: InconclusiveCause,
     /// A description of the problem for the user.
     pub reason: String,
 }
@@ -30,7 +30,7 @@ pub struct Inconclusive {
 impl Inconclusive {
     /// Creates an explanation.
     #[must_use]
-    pub fn new(cause: UnknownCause, reason: impl Into<String>) -> Self {
+    pub fn new(cause: InconclusiveCause, reason: impl Into<String>) -> Self {
         Inconclusive { cause, reason: reason.into() }
     }
 }
@@ -44,7 +44,7 @@ impl fmt::Display for Inconclusive {
 squall_system::named! {
     /// The category of problem that makes a run inconclusive.
     #[non_exhaustive]
-    pub enum UnknownCause {
+    pub enum InconclusiveCause {
         /// A setup error has ended the run, for example because the system opened a real socket.
         Unsupported = "unsupported",
         /// The run exceeded a limit on its events or steps.
@@ -73,29 +73,29 @@ squall_system::named! {
 impl Verdict {
     /// Creates an inconclusive verdict.
     #[must_use]
-    pub fn unknown(cause: UnknownCause, reason: impl Into<String>) -> Self {
-        Verdict::Unknown(Inconclusive::new(cause, reason))
+    pub fn inconclusive(cause: InconclusiveCause, reason: impl Into<String>) -> Self {
+        Verdict::Inconclusive(Inconclusive::new(cause, reason))
     }
 
     /// Returns the category of an inconclusive verdict, or `None` if the run passed or failed.
     #[must_use]
-    pub fn unknown_cause(&self) -> Option<UnknownCause> {
-        if let Verdict::Unknown(why) = self { Some(why.cause) } else { None }
+    pub fn inconclusive_cause(&self) -> Option<InconclusiveCause> {
+        if let Verdict::Inconclusive(why) = self { Some(why.cause) } else { None }
     }
 
     /// Returns whether the run is inconclusive because of a setup error.
     #[must_use]
     pub fn is_setup_error(&self) -> bool {
-        self.unknown_cause() == Some(UnknownCause::Unsupported)
+        self.inconclusive_cause() == Some(InconclusiveCause::Unsupported)
     }
 
-    /// Returns `"pass"`, `"fail"` or `"unknown"`.
+    /// Returns `"pass"`, `"fail"` or `"inconclusive"`.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Verdict::Pass => "pass",
             Verdict::Fail(_) => "fail",
-            Verdict::Unknown(_) => "unknown",
+            Verdict::Inconclusive(_) => "inconclusive",
         }
     }
 

@@ -93,7 +93,7 @@ impl Observations {
         let Some(hint) = hint else { return };
         match &mut report.verdict {
             Verdict::Fail(found) => found[0].message = format!("{hint}. {}", found[0].message),
-            Verdict::Unknown(why) => why.reason = format!("{hint}. {}", why.reason),
+            Verdict::Inconclusive(why) => why.reason = format!("{hint}. {}", why.reason),
             Verdict::Pass => {}
         }
     }

@@ -39,7 +39,7 @@ pub(crate) const EXIT_CODES: &[ExitCodeInfo] = &[
     result(TestVerdict::Invalid, "invalid arguments, input file or setup"),
     result(TestVerdict::Nothing, "there was nothing to run"),
     result(
-        TestVerdict::Unknown,
+        TestVerdict::Inconclusive,
         "inconclusive: a limit was reached, or there was nothing to check",
     ),
     result(

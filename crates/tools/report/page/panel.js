@@ -3,7 +3,7 @@
 
 function renderHeader({ run }) {
   const { about } = run;
-  const labels = { fail: '✗ FAIL', pass: '✓ PASS', unknown: '? UNKNOWN' };
+  const labels = { fail: '✗ FAIL', pass: '✓ PASS', inconclusive: '? INCONCLUSIVE' };
   document.documentElement.classList.add(about.verdict);
   find('#word').textContent = labels[about.verdict] ?? about.verdict;
   const more = about.others.length ? ` (+${about.others.length} more)` : '';

@@ -22,9 +22,9 @@ pub struct SuggestedCommands {
 pub struct ReportInput {
     /// The name of the scenario, or of the history file.
     pub name: String,
-    /// The verdict: `pass`, `fail` or `unknown`.
+    /// The verdict: `pass`, `fail` or `inconclusive`.
     pub verdict: String,
-    /// The reason for a failing or unknown verdict. Empty for a pass.
+    /// The reason for a failing or inconclusive verdict. Empty for a pass.
     pub reason: String,
     /// The violations. The report focuses on the first one.
     pub violations: Vec<Violation>,
@@ -58,7 +58,7 @@ impl ReportInput {
 
         let (verdict, reason) = match &footer {
             Some(footer) => (footer.verdict.as_str(), footer.reason.as_str()),
-            None => ("unknown", "the trace is truncated, so its verdict is missing"),
+            None => ("inconclusive", "the trace is truncated, so its verdict is missing"),
         };
 
         ReportInput {
@@ -101,7 +101,7 @@ impl ReportInput {
     ) -> ReportInput {
         let (verdict, reason, counterexample) = match explained {
             DetailedVerdict::Yes => ("pass", "The history is linearizable".to_owned(), None),
-            DetailedVerdict::Unknown(reason) => ("unknown", reason, None),
+            DetailedVerdict::Inconclusive(reason) => ("inconclusive", reason, None),
             DetailedVerdict::No(proof) => ("fail", proof.message.clone(), Some(proof)),
         };
         let mut violation = counterexample.as_deref().map(Violation::from);

@@ -5,7 +5,7 @@ use std::{fmt, io};
 
 use squall_scenario::Diagnostics;
 use squall_simulator::RunReport;
-use squall_trace::{Inconclusive, UnknownCause, Verdict};
+use squall_trace::{Inconclusive, InconclusiveCause, Verdict};
 
 /// An error that prevents a simulation from running.
 ///
@@ -122,7 +122,7 @@ fn suggest(similar: Option<&str>) -> String {
 /// Fails if a run ended because the system can't be simulated.
 pub fn check_setup(report: &RunReport) -> Result<(), Error> {
     match &report.verdict {
-        Verdict::Unknown(Inconclusive { cause: UnknownCause::Unsupported, reason }) => {
+        Verdict::Inconclusive(Inconclusive { cause: InconclusiveCause::Unsupported, reason }) => {
             Err(Error::Unsupported { reason: reason.clone() })
         }
         _ => Ok(()),

@@ -207,7 +207,7 @@ pub use squall_scenario::Scenario;
 #[cfg(feature = "tokio")]
 #[doc(inline)]
 pub use squall_tokio as tokio;
-pub use squall_trace::{Inconclusive, UnknownCause, Verdict};
+pub use squall_trace::{Inconclusive, InconclusiveCause, Verdict};
 pub use squall_trace::{Signature, SignaturePattern, Status, Subject, Violation};
 pub use sut::Sut;
 

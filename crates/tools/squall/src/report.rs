@@ -284,7 +284,7 @@ impl fmt::Display for SimulationReport {
                 }
                 self.liveness_notes().try_for_each(|note| write!(f, "; {note}"))
             }
-            Verdict::Unknown(reason) => write!(f, "inconclusive: {reason}"),
+            Verdict::Inconclusive(reason) => write!(f, "inconclusive: {reason}"),
             Verdict::Fail(violations) => {
                 write!(f, "failed with {}: {}", violations[0].signature, violations[0].message)
             }

@@ -101,7 +101,7 @@ fn header(summary: &SweepSummary, word: &str) -> String {
         ("known", "with known failures", summary.known),
         ("known", "with expected failures", summary.expected),
         ("open", "with a setup error", summary.invalid_runs().count() as u64),
-        ("open", "unknown", summary.unknown),
+        ("open", "inconclusive", summary.inconclusive),
         ("none", "not run", summary.planned.saturating_sub(summary.run)),
     ];
     let totals = totals.iter().filter(|(class, _, runs)| *runs > 0 || *class == "pass");
@@ -196,7 +196,7 @@ fn verdicts(summary: &SweepSummary) -> String {
             ("known", "with known failures", one.known),
             ("known", "with expected failures", one.expected),
             ("open", "with a setup error", invalid.count() as u64),
-            ("open", "unknown", one.unknown),
+            ("open", "inconclusive", one.inconclusive),
             ("pass", "passed", one.pass),
         ];
         let parts = parts.iter().filter(|(_, _, runs)| *runs > 0);

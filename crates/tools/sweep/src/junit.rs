@@ -66,9 +66,9 @@ fn scenario_suite(
         cases.push(coverage_case(point, scenario));
     }
 
-    let mut unknown = setup_errors(summary, scenario);
-    unknown.extend(inconclusive_runs(summary, scenario));
-    cases.push(test_case("decided", class, "unknown", &unknown));
+    let mut inconclusive = setup_errors(summary, scenario);
+    inconclusive.extend(inconclusive_runs(summary, scenario));
+    cases.push(test_case("decided", class, "inconclusive", &inconclusive));
 
     let diverged = summary.nondeterminism.iter().filter(|one| one.run.scenario == scenario.name);
     let diverged: Vec<String> =
@@ -143,8 +143,8 @@ fn setup_errors(summary: &SweepSummary, scenario: &ScenarioSummary) -> Vec<Strin
 
 /// Returns a message for each reason why runs of `scenario` were inconclusive.
 fn inconclusive_runs(summary: &SweepSummary, scenario: &ScenarioSummary) -> Vec<String> {
-    let groups = summary.unknowns.iter().filter(|group| {
-        scenario.unknown > 0 && group.examples.iter().any(|run| run.scenario == scenario.name)
+    let groups = summary.inconclusive_groups.iter().filter(|group| {
+        scenario.inconclusive > 0 && group.examples.iter().any(|run| run.scenario == scenario.name)
     });
     let messages = groups.map(|group| {
         format!(

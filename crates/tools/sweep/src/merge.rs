@@ -148,12 +148,12 @@ fn summarize(
         expected: total(|scenario| scenario.expected),
         known: total(|scenario| scenario.known),
         known_failures: count_known_failures(plan, &records),
-        unknown: total(|scenario| scenario.unknown),
+        inconclusive: total(|scenario| scenario.inconclusive),
         repeated: sums.iter().map(|sum| sum.footer.repeated).sum(),
         differed: sums.iter().map(|sum| sum.footer.differed).sum(),
         digest: scenarios.iter().fold("0".repeat(16), |sum, one| add_digests(&sum, &one.digest)),
         signatures: group_violations(plan, &records, has_trace),
-        unknowns: group_inconclusive(plan, &records),
+        inconclusive_groups: group_inconclusive(plan, &records),
         setup_errors: group_setup_errors(plan, &records, has_trace),
         nondeterminism: nondeterminism(set, requested, &records),
         never_happened: Vec::new(),
@@ -176,7 +176,7 @@ impl SweepSummary {
             runs: self.run,
             failed: self.fail,
             tolerated: self.known + self.expected,
-            inconclusive: self.unknown,
+            inconclusive: self.inconclusive,
             nondeterministic: self.nondeterminism.len() as u64,
             unfinished: (self.chunks.missing.len() + self.not_run.len()) as u64,
             invalid: self.invalid_runs().count() as u64,
@@ -230,7 +230,7 @@ fn summarize_scenario(planned: &PlannedScenario, sum: &ChunkRecord) -> ScenarioS
         expected: count_runs(sum, |status| *status == Status::Expected),
         known: count_runs(sum, |status| status.known_as().is_some()),
         missed: missed_failure(&planned.name, sum, &unmet),
-        unknown: footer.unknown,
+        inconclusive: footer.inconclusive,
         digest: add_digests(&footer.digest, ""),
         counters: footer.counters.clone(),
         require: scenario.required_coverage.iter().map(|known| known.name().to_owned()).collect(),
@@ -422,14 +422,14 @@ fn group_setup_errors(
 /// Groups inconclusive runs by reason, most frequent first.
 fn group_inconclusive(plan: &SweepPlan, records: &[&RunRecord]) -> Vec<InconclusiveGroup> {
     let mut groups: BTreeMap<String, Vec<RunId>> = BTreeMap::new();
-    for run in records.iter().filter(|run| run.verdict == TestVerdict::Unknown) {
+    for run in records.iter().filter(|run| run.verdict == TestVerdict::Inconclusive) {
         groups.entry(run.reason.clone().unwrap_or_default()).or_default().push(run.run_id());
     }
 
-    let mut unknowns = Vec::new();
+    let mut inconclusive_groups = Vec::new();
     for (reason, mut group) in groups {
         group.sort();
-        unknowns.push(InconclusiveGroup {
+        inconclusive_groups.push(InconclusiveGroup {
             reason,
             seeds: group.len() as u64,
             examples: group.iter().take(MAX_EXAMPLE_RUNS).cloned().collect(),
@@ -437,6 +437,6 @@ fn group_inconclusive(plan: &SweepPlan, records: &[&RunRecord]) -> Vec<Inconclus
         });
     }
 
-    unknowns.sort_by(|a, b| b.seeds.cmp(&a.seeds).then_with(|| a.reason.cmp(&b.reason)));
-    unknowns
+    inconclusive_groups.sort_by(|a, b| b.seeds.cmp(&a.seeds).then_with(|| a.reason.cmp(&b.reason)));
+    inconclusive_groups
 }

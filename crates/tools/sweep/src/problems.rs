@@ -74,7 +74,7 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
     }
 
     found.extend(missing_work(summary));
-    found.extend(summary.unknowns.iter().map(|group| Problem {
+    found.extend(summary.inconclusive_groups.iter().map(|group| Problem {
         title: format!("inconclusive in {}", format_count(group.seeds, "run", "runs")),
         message: group.reason.clone(),
         lines: vec![group.reproduce.clone()],

@@ -72,7 +72,7 @@ pub struct ChunkFooter {
     /// The number of seeds that passed.
     pub pass: u64,
     /// The number of inconclusive seeds.
-    pub unknown: u64,
+    pub inconclusive: u64,
     /// The number of seeds that were rerun in a fresh process.
     pub repeated: u64,
     /// The number of seeds that produced different events when rerun. These don't count as
@@ -178,7 +178,7 @@ impl ChunkRecord {
             run: 1,
             functions: run.functions,
             pass: count(TestVerdict::Pass),
-            unknown: count(TestVerdict::Unknown),
+            inconclusive: count(TestVerdict::Inconclusive),
             differed: count(TestVerdict::Nondeterministic),
             repeated: u64::from(run.repeated),
             digest: format_digest(digest.add_u64(run.hash.unwrap_or_default()).finish()),
@@ -255,7 +255,7 @@ impl ChunkRecord {
 
         sum.run += footer.run;
         sum.pass += footer.pass;
-        sum.unknown += footer.unknown;
+        sum.inconclusive += footer.inconclusive;
         sum.repeated += footer.repeated;
         sum.differed += footer.differed;
         sum.digest = add_digests(&sum.digest, &footer.digest);

@@ -130,7 +130,11 @@ impl RunRecord {
             kind: "run".to_owned(),
             v: RESULT_FORMAT_VERSION.to_owned(),
             verdict: Tally::of(verdict).verdict(Question::AnyViolation),
-            reason: if let Verdict::Unknown(why) = verdict { Some(why.to_string()) } else { None },
+            reason: if let Verdict::Inconclusive(why) = verdict {
+                Some(why.to_string())
+            } else {
+                None
+            },
             scenario: None,
             seed: None,
             violations: verdict.violations().iter().map(ViolationRecord::from).collect(),

@@ -99,7 +99,7 @@ pub struct SweepSummary {
     /// The entries of the list of known failures, in its order.
     pub known_failures: Vec<KnownFailureCount>,
     /// The number of inconclusive runs.
-    pub unknown: u64,
+    pub inconclusive: u64,
     /// The number of runs that were repeated in a fresh process.
     pub repeated: u64,
     /// The number of repeated runs that produced different events.
@@ -111,7 +111,7 @@ pub struct SweepSummary {
     /// serious.
     pub signatures: Vec<FailureGroup>,
     /// The inconclusive runs, grouped by reason, most frequent first.
-    pub unknowns: Vec<InconclusiveGroup>,
+    pub inconclusive_groups: Vec<InconclusiveGroup>,
     /// The setup errors that have ended single runs. Those runs have neither passed nor failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub setup_errors: Vec<SetupErrorGroup>,
@@ -298,7 +298,7 @@ pub struct ScenarioSummary {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missed: Option<String>,
     /// The number of inconclusive runs.
-    pub unknown: u64,
+    pub inconclusive: u64,
     /// An order-independent hash of this scenario's runs.
     pub digest: String,
     /// The distribution of each per-run counter, such as elections or crashes.

@@ -126,7 +126,7 @@ pub(crate) fn format_totals(summary: &SweepSummary) -> String {
         (summary.expected, "with expected failures"),
         (summary.known, "with known failures"),
         (summary.invalid_runs().count() as u64, "with a setup error"),
-        (summary.unknown, "unknown"),
+        (summary.inconclusive, "inconclusive"),
         (summary.differed, "nondeterministic"),
         (abandoned, if has_violations { "abandoned (with violations)" } else { "abandoned" }),
         (summary.planned.saturating_sub(summary.run + abandoned), "not run"),

@@ -23,7 +23,7 @@ pub enum DetailedVerdict {
     /// The history is not linearizable.
     No(Box<Counterexample>),
     /// The check reached a resource limit or was cancelled. The string names the key and the limit.
-    Unknown(String),
+    Inconclusive(String),
 }
 
 /// Evidence that the operations on one key are not linearizable.

@@ -13,7 +13,7 @@
 //!
 //! [`check_linearizable`] returns only the verdict. [`linearizable`] adds a [`Counterexample`] that
 //! names the anomaly, and [`explain`] does the same with more control over the search. The problem is
-//! NP-complete, so all three take a quota, and report an unknown result if it runs out. The [crate
+//! NP-complete, so all three take a quota, and report an inconclusive result if it runs out. The [crate
 //! documentation](crate) has an example.
 //!
 //! # Implementation
@@ -81,7 +81,7 @@ pub enum BriefVerdict {
     /// The operations on this key are not linearizable. Other keys may have violations too.
     No(Vec<u8>),
     /// The check reached a resource limit. The string names the key and the limit.
-    Unknown(String),
+    Inconclusive(String),
 }
 
 /// Checks whether `history` is linearizable, exploring at most `search_states_max` search states.
@@ -108,7 +108,7 @@ pub fn explain(
     let (counterexamples, unknown) = explain_each_key(history, limits, progress);
     match (counterexamples.into_iter().min_by_key(|proof| proof.events().pop()), unknown) {
         (Some(proof), _) => DetailedVerdict::No(Box::new(proof)),
-        (None, Some(reason)) => DetailedVerdict::Unknown(reason),
+        (None, Some(reason)) => DetailedVerdict::Inconclusive(reason),
         (None, None) => DetailedVerdict::Yes,
     }
 }
@@ -146,7 +146,7 @@ pub fn check_linearizable(history: &History, limits: SearchLimits) -> BriefVerdi
     let (failed_keys, unknown) = check_keys(history, limits, &mut |_, _| true);
     match (failed_keys.first().and_then(|key| key.operations.first()), unknown) {
         (Some(operation), _) => BriefVerdict::No(operation.op.key().to_vec()),
-        (None, Some(reason)) => BriefVerdict::Unknown(reason),
+        (None, Some(reason)) => BriefVerdict::Inconclusive(reason),
         (None, None) => BriefVerdict::Yes,
     }
 }
@@ -248,7 +248,7 @@ fn check_keys<'a>(
     (failed_keys, unknown)
 }
 
-/// Formats the reason for an unknown verdict on the key of `operations`. `why` says what happened
+/// Formats the reason for an inconclusive verdict on the key of `operations`. `why` says what happened
 /// to the search.
 fn undecided_reason(operations: &[&Operation], why: &str) -> String {
     let key = String::from_utf8_lossy(operations[0].op.key());

@@ -18,7 +18,7 @@ fn verdict(history: &History, method: SearchMethod) -> Option<bool> {
     match check_linearizable(history, SearchLimits { method, ..SearchLimits::new(10_000_000) }) {
         BriefVerdict::Yes => Some(true),
         BriefVerdict::No(_) => Some(false),
-        BriefVerdict::Unknown(_) => None,
+        BriefVerdict::Inconclusive(_) => None,
     }
 }
 
@@ -212,7 +212,7 @@ fn pooled_write_is_used_at_most_once() {
 }
 
 /// With this many identical operations of unknown outcome, the checker postpones some of them. Its
-/// verdict may occasionally be unknown, but must never be wrong.
+/// verdict may occasionally be inconclusive, but must never be wrong.
 #[test]
 fn many_identical_optional_operations() {
     let histories = 600 * scale();

@@ -361,7 +361,7 @@ fn duplicate_application() {
 }
 
 #[test]
-fn exhausted_quota_gives_unknown() {
+fn exhausted_quota_is_inconclusive() {
     let lines = [
         (1, "put 1", 10, 20),
         (2, "put 2", 30, 40),
@@ -369,7 +369,7 @@ fn exhausted_quota_gives_unknown() {
         (3, "get 2", 70, 80),
         (3, "get 1", 90, 100),
     ];
-    assert!(matches!(linearizable(&history(&lines), 2), DetailedVerdict::Unknown(_)));
+    assert!(matches!(linearizable(&history(&lines), 2), DetailedVerdict::Inconclusive(_)));
 }
 
 #[test]

@@ -121,7 +121,7 @@ fn assert_same_verdict(history: &History) -> Result<bool, TestCaseError> {
             let part = History { initial: None, operations: proof.cited };
             prop_assert!(!brute_force(&part), "the counterexample is linearizable: {part:?}");
         }
-        DetailedVerdict::Unknown(reason) => prop_assert!(false, "{reason}"),
+        DetailedVerdict::Inconclusive(reason) => prop_assert!(false, "{reason}"),
     }
     Ok(expected)
 }

@@ -206,7 +206,7 @@ impl Enumerator {
             let answer = match check_linearizable(&history, limits) {
                 BriefVerdict::Yes => expected,
                 BriefVerdict::No(_) => !expected,
-                BriefVerdict::Unknown(_) => method == SearchMethod::Zones,
+                BriefVerdict::Inconclusive(_) => method == SearchMethod::Zones,
             };
             assert!(answer, "{method:?}, expected {expected}: {:#?}", history.operations);
         }

@@ -33,7 +33,7 @@ fn decides_register_with_many_unknown_outcomes() {
                 "{operations} {seed}"
             );
             let frontier = by(SearchMethod::Frontier, 3_000_000, &history);
-            undecided += u64::from(matches!(frontier, BriefVerdict::Unknown(_)));
+            undecided += u64::from(matches!(frontier, BriefVerdict::Inconclusive(_)));
         }
     }
     assert!(
@@ -52,7 +52,10 @@ fn decides_store_with_many_unknown_outcomes() {
 fn decides_history_that_defeats_depth_first_search() {
     let many = Shape { clients: 50, ..shape(3_000, 10_000, Mix::STORE, 0, 3) };
     let history = generate(&many);
-    assert!(matches!(by(SearchMethod::DepthFirst, 20_000_000, &history), BriefVerdict::Unknown(_)));
+    assert!(matches!(
+        by(SearchMethod::DepthFirst, 20_000_000, &history),
+        BriefVerdict::Inconclusive(_)
+    ));
     assert_eq!(by(SearchMethod::All, 100_000_000, &history), BriefVerdict::Yes);
 }
 
@@ -135,14 +138,14 @@ fn explanation_terminates_with_many_optional_swaps() {
 }
 
 #[test]
-fn exhausted_limits_give_unknown_with_reason() {
+fn exhausted_limits_are_inconclusive_with_reason() {
     let history = generate(&shape(1_000, 100_000, REGISTER, 5, 1));
-    let BriefVerdict::Unknown(why) = by(SearchMethod::All, 10_000, &history) else {
+    let BriefVerdict::Inconclusive(why) = by(SearchMethod::All, 10_000, &history) else {
         panic!("expected an unknown result")
     };
     assert!(why.contains("gave up after exploring 10000 states"), "{why}");
     let limits = SearchLimits { bytes_max: 1_000, ..SearchLimits::new(u64::MAX) };
-    let BriefVerdict::Unknown(why) = check_linearizable(&history, limits) else {
+    let BriefVerdict::Inconclusive(why) = check_linearizable(&history, limits) else {
         panic!("expected an unknown result")
     };
     assert!(why.contains("memory limit"), "{why}");

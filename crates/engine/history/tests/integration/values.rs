@@ -30,7 +30,7 @@ fn check(text: &str, model: Option<&str>, initial: Option<&str>) -> String {
     match verdict {
         DetailedVerdict::Yes => "pass".to_owned(),
         DetailedVerdict::No(proof) => format!("fail: {}", proof.message),
-        DetailedVerdict::Unknown(reason) => panic!("{reason}"),
+        DetailedVerdict::Inconclusive(reason) => panic!("{reason}"),
     }
 }
 

@@ -5,8 +5,8 @@ use squall_scenario::judge::{MAX_SUBJECTS, decide};
 use squall_scenario::{Judge, Scenario};
 use squall_system::{NodeId, NodeSet};
 use squall_trace::{
-    Circumstance, Event, EventKind, FaultDetail, FaultKind, Inconclusive, ReplyKind, Signature,
-    Status, UnknownCause, Violation,
+    Circumstance, Event, EventKind, FaultDetail, FaultKind, Inconclusive, InconclusiveCause,
+    ReplyKind, Signature, Status, Violation,
 };
 
 const SECOND: u64 = 1_000_000_000;
@@ -152,11 +152,11 @@ fn new_violation_leads_the_verdict_however_many_known_ones_precede_it() {
 fn known_failure_does_not_hide_an_unfinished_check() {
     let known = Status::Known("old".into());
     for (status, cause, expected) in [
-        (&known, UnknownCause::SearchLimit, "unknown"),
-        (&known, UnknownCause::RunLimit, "unknown"),
-        (&known, UnknownCause::Unsupported, "unknown"),
-        (&known, UnknownCause::MissedStep, "fail"),
-        (&Status::New, UnknownCause::SearchLimit, "fail"),
+        (&known, InconclusiveCause::SearchLimit, "inconclusive"),
+        (&known, InconclusiveCause::RunLimit, "inconclusive"),
+        (&known, InconclusiveCause::Unsupported, "inconclusive"),
+        (&known, InconclusiveCause::MissedStep, "fail"),
+        (&Status::New, InconclusiveCause::SearchLimit, "fail"),
     ] {
         let violation = Violation { status: status.clone(), ..stale_read("x") };
         let verdict = decide(vec![violation], vec![Inconclusive::new(cause, "")]);

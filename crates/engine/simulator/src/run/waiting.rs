@@ -14,7 +14,7 @@ use squall_scenario::CrashMode;
 use squall_system::{Nanos, NodeSet};
 use squall_trace::text::format_time;
 use squall_trace::{
-    CheckId, Excuse, Exemption, HealthResult, Inconclusive, UnknownCause, Violation,
+    CheckId, Excuse, Exemption, HealthResult, Inconclusive, InconclusiveCause, Violation,
 };
 
 use super::{Simulator, goals};
@@ -262,11 +262,13 @@ impl Simulator<'_> {
         if scenario.net.message_bytes_max.is_some_and(|max| max < entry_bytes) {
             let reason = "the cluster stalled, but a value of `workload.value-bytes` does not fit in \
                           `net.message-bytes-max`";
-            self.world.cut_off(Some(Inconclusive::new(UnknownCause::UnsuitableScenario, reason)));
+            self.world
+                .cut_off(Some(Inconclusive::new(InconclusiveCause::UnsuitableScenario, reason)));
             return;
         }
         if let Some(problem) = self.unfinished_program() {
-            self.world.cut_off(Some(Inconclusive::new(UnknownCause::UnfinishedProgram, problem)));
+            self.world
+                .cut_off(Some(Inconclusive::new(InconclusiveCause::UnfinishedProgram, problem)));
             return;
         }
 

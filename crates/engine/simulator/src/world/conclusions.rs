@@ -3,7 +3,7 @@
 use squall_scenario::judge;
 use squall_system::NodeSet;
 use squall_trace::{
-    Assessment, HealthCheck, HealthResult, Inconclusive, UnknownCause, Verdict, Violation,
+    Assessment, HealthCheck, HealthResult, Inconclusive, InconclusiveCause, Verdict, Violation,
 };
 
 use crate::suspect::{ProbeResult, Suspect};
@@ -64,7 +64,7 @@ impl Conclusions {
 
         // Whatever has ended the run early takes precedence, because it may have caused the other doubts.
         let unsupported =
-            self.setup_error.map(|error| Inconclusive::new(UnknownCause::Unsupported, error));
+            self.setup_error.map(|error| Inconclusive::new(InconclusiveCause::Unsupported, error));
         let doubts = unsupported.into_iter().chain(self.cut_off).chain(doubts);
 
         judge::decide(violations.collect(), doubts.collect())

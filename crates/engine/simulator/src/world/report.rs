@@ -12,7 +12,9 @@ use squall_history::linearizability::SearchLimits;
 use squall_scenario::Evidence;
 use squall_system::options::Ppm;
 use squall_system::{Nanos, NodeSet, RaftEventKinds};
-use squall_trace::{Assessment, CheckId, Excuse, Exemption, Inconclusive, UnknownCause, Verdict};
+use squall_trace::{
+    Assessment, CheckId, Excuse, Exemption, Inconclusive, InconclusiveCause, Verdict,
+};
 
 use super::World;
 use crate::ideal;
@@ -68,11 +70,11 @@ impl World<'_> {
 
         // List the reasons why the run may be inconclusive, in order of precedence.
         let doubts = [
-            doubt(UnknownCause::MissedStep, misses.inconclusive_reason()),
+            doubt(InconclusiveCause::MissedStep, misses.inconclusive_reason()),
             unchecked,
-            doubt(UnknownCause::UndecidedAssertion, assertions.undecided),
-            doubt(UnknownCause::NothingTested, vacuous),
-            doubt(UnknownCause::UnknownOutcomes, unexplained),
+            doubt(InconclusiveCause::UndecidedAssertion, assertions.undecided),
+            doubt(InconclusiveCause::NothingTested, vacuous),
+            doubt(InconclusiveCause::UnknownOutcomes, unexplained),
         ];
 
         // Decide on the verdict, and attach the statistics.
@@ -187,7 +189,7 @@ impl World<'_> {
 }
 
 /// Returns a doubt about the verdict, if there is a `reason` for one.
-fn doubt(cause: UnknownCause, reason: Option<String>) -> Option<Inconclusive> {
+fn doubt(cause: InconclusiveCause, reason: Option<String>) -> Option<Inconclusive> {
     Some(Inconclusive::new(cause, reason?))
 }
 

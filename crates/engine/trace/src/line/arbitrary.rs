@@ -25,7 +25,7 @@ use crate::health::{HealthCheck, HealthResult};
 use crate::signature::Circumstance;
 use crate::signature::Signature;
 use crate::subject::MessageId;
-use crate::verdict::UnknownCause;
+use crate::verdict::InconclusiveCause;
 use crate::violation::{Status, Violation};
 
 any_fields!(OpId { client, number });
@@ -100,7 +100,7 @@ any! { source;
     for DiskFault: source.choose(&DiskFault::ALL);
     for EffectKind: source.choose(&DISK_KINDS.map(|(_, act, _)| act));
     for FaultKind: source.choose(&FaultKind::ALL);
-    for UnknownCause: source.choose(&UnknownCause::ALL);
+    for InconclusiveCause: source.choose(&InconclusiveCause::ALL);
     for CrashKind: source.choose(&CrashKind::ALL);
     for Exemption: source.choose(&Exemption::ALL);
     for HealthCheck: source.choose(&HealthCheck::ALL);

@@ -1,7 +1,7 @@
 //! Tests of the exemptions that concern servers. Each shows a server that is excused, and one just
 //! outside the bounds that is not.
 
-use squall_trace::{EventKind, Exemption, HealthResult, UnknownCause};
+use squall_trace::{EventKind, Exemption, HealthResult, InconclusiveCause};
 
 use super::operator::{THREE_NODES, scripted, shell, store};
 use super::{INTERFACE, Run, fixture_path, load, run};
@@ -516,7 +516,10 @@ fn failed_task_is_reported_but_does_not_excuse_a_crash() {
     let request = "tasks.compact.request = 'PUT /mark/1'";
     let faults = format!("{task}\n[[fault]]\ncrash = {{ at = '90ms', for = '50ms', node = 'n1' }}");
     let unreachable = run(&store(request), 1, &faults, &[]);
-    assert_eq!(unreachable.report.verdict.unknown_cause(), Some(UnknownCause::MissedStep));
+    assert_eq!(
+        unreachable.report.verdict.inconclusive_cause(),
+        Some(InconclusiveCause::MissedStep)
+    );
 
     let crashing = scripted(
         &first_start("sleep 0.1; echo fatal: bad index; exit 3"),
@@ -561,8 +564,8 @@ fn endless_loop_after_a_fault_is_a_failure_unless_something_could_end_it() {
 
     // Another thread could have set the flag.
     assert_eq!(
-        after_restart("spin").report.verdict.unknown_cause(),
-        Some(UnknownCause::Unsupported)
+        after_restart("spin").report.verdict.inconclusive_cause(),
+        Some(InconclusiveCause::Unsupported)
     );
 
     // No fault is needed.

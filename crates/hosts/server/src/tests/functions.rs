@@ -5,7 +5,7 @@ use std::process::Command;
 use squall_scenario::{Fault, Scenario, parse_scenario};
 use squall_simulator::build_plan;
 use squall_simulator::shrink::{ShrinkProgress, ShrinkResult, TRIGGER_PASS, shrink};
-use squall_trace::{EventKind, UnknownCause};
+use squall_trace::{EventKind, InconclusiveCause};
 
 use super::operator::scripted;
 use super::{Directory, Run, fixture, load, run};
@@ -148,7 +148,7 @@ fn goroutine_is_parked_only_where_that_is_safe() {
     assert!(stalls(&pinned).is_empty() && pinned.report.verdict.violations().is_empty());
 
     let broken = run(&server, 1, &stall("function = 'main.breakRuntime'"), &[]);
-    assert_eq!(broken.report.verdict.unknown_cause(), Some(UnknownCause::Unsupported));
+    assert_eq!(broken.report.verdict.inconclusive_cause(), Some(InconclusiveCause::Unsupported));
 
     let functions = server.measured_functions(&scenario("node.function-coverage = true"));
     let names: Vec<&str> = functions.iter().map(|(_, name, _)| name.as_str()).collect();

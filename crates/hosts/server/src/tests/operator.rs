@@ -1,6 +1,6 @@
 //! Tests of the operator's machine, of forming a cluster, and of the checks that only servers have.
 
-use squall_trace::{EventKind, Exemption, UnknownCause, Verdict};
+use squall_trace::{EventKind, Exemption, InconclusiveCause, Verdict};
 
 use super::{INTERFACE, Run, fixture_path, load, run};
 use crate::Server;
@@ -101,7 +101,7 @@ fn only_a_partition_that_names_the_operator_cuts_it_off() {
 #[test]
 fn script_that_never_succeeds_makes_the_run_inconclusive() {
     let run = run(&store(&shell("init", "false")), 1, "", &[("limits.settle", "2s")]);
-    assert_eq!(run.report.verdict.unknown_cause(), Some(UnknownCause::UnfinishedProgram));
+    assert_eq!(run.report.verdict.inconclusive_cause(), Some(InconclusiveCause::UnfinishedProgram));
 }
 
 #[test]
@@ -375,6 +375,9 @@ fn workload_that_never_starts_is_reported() {
 
     let command = format!("command = ['{}', 'proxy', '{{id}}']", fixture_path());
     let alone = load(&format!("{command}\nelection-timeout = '100ms'\n{workload}")).unwrap();
-    assert_eq!(lose_node(&alone, "0s").verdict.unknown_cause(), Some(UnknownCause::NothingTested));
+    assert_eq!(
+        lose_node(&alone, "0s").verdict.inconclusive_cause(),
+        Some(InconclusiveCause::NothingTested)
+    );
     assert_eq!(lose_node(&alone, "200ms").verdict, Verdict::Pass);
 }

@@ -2,7 +2,9 @@
 
 use squall_subprocess::{parse_raft_event, raft_event_name};
 use squall_system::{NodeId, RaftEvent, RaftEventKind};
-use squall_trace::{Event, EventKind, HealthCheck, HealthResult, Phase, UnknownCause, Verdict};
+use squall_trace::{
+    Event, EventKind, HealthCheck, HealthResult, InconclusiveCause, Phase, Verdict,
+};
 
 use super::operator::{THREE_NODES, scripted};
 use super::{Run, description, load, run};
@@ -86,7 +88,11 @@ fn malformed_line_is_a_setup_error_even_after_a_fault() {
         let server = reporting(&format!("if ! first_start; then {script}; fi"), LOG_EVENTS);
         let crash = "fault = [{ crash = { at = '100ms', for = '1ms', target = 'n1' } }]";
         let run = run(&server, 1, crash, &[]);
-        assert_eq!(run.report.verdict.unknown_cause(), Some(UnknownCause::Unsupported), "{script}");
+        assert_eq!(
+            run.report.verdict.inconclusive_cause(),
+            Some(InconclusiveCause::Unsupported),
+            "{script}"
+        );
         assert!(run.signature().replace('\\', "").contains(expected), "{}", run.signature());
     }
 }
@@ -395,8 +401,8 @@ fn setting_that_selects_no_group_is_a_setup_error() {
     assert_eq!(run(&server, 1, "", &[("node.group", "1")]).signature(), "Pass");
 
     let verdict = run(&server, 1, "", &[("node.group", "2")]).report.verdict;
-    let Verdict::Unknown(why) = verdict else { panic!("{verdict:?}") };
-    assert_eq!(why.cause, UnknownCause::Unsupported);
+    let Verdict::Inconclusive(why) = verdict else { panic!("{verdict:?}") };
+    assert_eq!(why.cause, InconclusiveCause::Unsupported);
     assert!(why.reason.contains("lists `role`, which no node has"), "{}", why.reason);
 }
 

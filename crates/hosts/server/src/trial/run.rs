@@ -8,7 +8,9 @@ use squall_simulator::RunReport;
 use squall_simulator::operator::OPERATOR;
 use squall_system::diagnostics::format_truncated;
 use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op, OpKind};
-use squall_trace::{CheckId, Event, EventKind, FaultKind, Phase, UnknownCause, Verdict, Violation};
+use squall_trace::{
+    CheckId, Event, EventKind, FaultKind, InconclusiveCause, Phase, Verdict, Violation,
+};
 
 use crate::calibration::{Protocol, Survey};
 use crate::description::{Description, Interface};
@@ -95,7 +97,7 @@ impl TrialRun {
 
     /// Returns the obstacle that the run has met, if any.
     pub(super) fn obstacle(&self) -> Option<Obstacle> {
-        use UnknownCause::{Nondeterminism, RunLimit, UnfinishedProgram, Unsupported};
+        use InconclusiveCause::{Nondeterminism, RunLimit, UnfinishedProgram, Unsupported};
 
         for event in &self.events {
             if let EventKind::Halt { node, reason, detail } = &event.kind
@@ -105,7 +107,7 @@ impl TrialRun {
             }
         }
 
-        if let Verdict::Unknown(why) = &self.report.verdict
+        if let Verdict::Inconclusive(why) = &self.report.verdict
             && why.reason != ENDED_EARLY
             && matches!(why.cause, Unsupported | UnfinishedProgram | RunLimit | Nondeterminism)
         {
@@ -326,8 +328,8 @@ impl TrialRun {
                 Problem { may_be_bug: first.is_some(), ..problem }.with_log_of(node)
             }
             Some(Obstacle::Setup(reason)) => {
-                let is_stuck =
-                    self.report.verdict.unknown_cause() == Some(UnknownCause::UnfinishedProgram);
+                let is_stuck = self.report.verdict.inconclusive_cause()
+                    == Some(InconclusiveCause::UnfinishedProgram);
                 let problem = Problem::new(reason, self).with_log_of(OPERATOR).with_log_of(1);
                 Problem { is_stuck, may_be_bug: is_stuck, ..problem }
             }

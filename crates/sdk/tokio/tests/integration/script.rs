@@ -145,10 +145,10 @@ impl Script {
         assert!(run.exits.first().is_some_and(|exit| exit.contains(text)), "{:?}", run.exits);
         let is_unsupported = run.exits[0].starts_with("unsupported: ");
         assert_eq!(
-            run.report.verdict.unknown_cause().map(|cause| cause.name()),
+            run.report.verdict.inconclusive_cause().map(|cause| cause.name()),
             is_unsupported.then_some("unsupported")
         );
-        assert_eq!(run.report.verdict.name(), if is_unsupported { "unknown" } else { "fail" });
+        assert_eq!(run.report.verdict.name(), if is_unsupported { "inconclusive" } else { "fail" });
     }
 }
 

@@ -9,7 +9,7 @@ use squall_history::History;
 use squall_history::formats::{self, FormatHints, ImportedHistory};
 use squall_history::linearizability::SearchLimits;
 use squall_scenario::Plan;
-use squall_trace::{CheckId, Inconclusive, TraceFooter, UnknownCause, Violation};
+use squall_trace::{CheckId, Inconclusive, InconclusiveCause, TraceFooter, Violation};
 
 use crate::args::OutputArgs;
 use crate::context::Context;
@@ -103,8 +103,8 @@ fn with_run_verdict(
         }
         (failure @ HistoryVerdict::NotLinearizable(_), _) => failure,
         // The search has just been repeated, possibly with higher limits.
-        (explained, Some(UnknownCause::SearchLimit)) => explained,
-        (_, Some(cause)) => HistoryVerdict::Unknown(Inconclusive::new(cause, &run.reason)),
+        (explained, Some(InconclusiveCause::SearchLimit)) => explained,
+        (_, Some(cause)) => HistoryVerdict::Inconclusive(Inconclusive::new(cause, &run.reason)),
         _ if run.signature.is_none() && !history.has_success() => HistoryVerdict::Linearizable,
         (explained, None) => explained,
     }

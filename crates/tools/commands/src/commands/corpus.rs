@@ -550,10 +550,10 @@ fn describe(case: &Case, result: &CaseResult) -> String {
             let unreached = verification::unreached_guards(case, report).join(", ");
             format!("the case passes, but no longer reaches {unreached}")
         }
-        (TestVerdict::Unknown, Verdict::Pass) => {
+        (TestVerdict::Inconclusive, Verdict::Pass) => {
             format!("expected {expect}, but the runs were inconclusive")
         }
-        (_, Verdict::Unknown(reason)) => {
+        (_, Verdict::Inconclusive(reason)) => {
             format!("expected {expect}, but the run was inconclusive: {reason}")
         }
         _ => format!("expected {expect}, got {}", case::verdict_label(report)),

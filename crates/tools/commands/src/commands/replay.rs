@@ -283,7 +283,7 @@ impl ReplayResult<'_> {
             let name = match &report.verdict {
                 Verdict::Pass => String::new(),
                 Verdict::Fail(_) => format!("{was}  same signature, "),
-                Verdict::Unknown(_) => format!("{was}  "),
+                Verdict::Inconclusive(_) => format!("{was}  "),
             };
             let hash = squall_trace::format_hash(report.hash);
             let inputs = recorded.describe_changed_inputs(report);

@@ -97,7 +97,7 @@ fn from_history(
 
     let started = Instant::now();
     let orders = match verdict {
-        HistoryVerdict::Unknown(_) => Vec::new(),
+        HistoryVerdict::Inconclusive(_) => Vec::new(),
         _ => linearizations(&found.history, effort.search_limits(&found.history), &mut |_, _| {
             started.elapsed() < effort.check_limit.min(MAX_ORDER_TIME)
         }),

@@ -245,7 +245,7 @@ pub(crate) fn title(message: &str) -> String {
     format::truncate(&format::one_line(message), MAX_CHARS)
 }
 
-/// Returns the signature of a failed run, and `pass` or `unknown` otherwise.
+/// Returns the signature of a failed run, and `pass` or `inconclusive` otherwise.
 pub(crate) fn verdict_label(report: &RunReport) -> String {
     report.verdict.signature().as_deref().unwrap_or(report.verdict.name()).to_owned()
 }
@@ -269,7 +269,7 @@ pub(crate) fn hash_change_note(case: &Case, sut: &Sut, report: &RunReport) -> St
 #[cfg(test)]
 mod tests {
     use squall_scenario::{Judge, parse_case};
-    use squall_trace::{Signature, TestVerdict, UnknownCause, Verdict};
+    use squall_trace::{InconclusiveCause, Signature, TestVerdict, Verdict};
 
     use super::*;
 
@@ -310,7 +310,11 @@ mod tests {
             (&stale, Verdict::Pass, TestVerdict::NoRepro),
             (&pass, Verdict::Pass, TestVerdict::Pass),
             (&pass, failure(&[stale_read]), TestVerdict::Fail),
-            (&pass, Verdict::unknown(UnknownCause::RunLimit, ""), TestVerdict::Unknown),
+            (
+                &pass,
+                Verdict::inconclusive(InconclusiveCause::RunLimit, ""),
+                TestVerdict::Inconclusive,
+            ),
         ] {
             assert_eq!(compare(expect, verdict.clone()), expected, "{expect:?}, {verdict:?}");
         }

@@ -250,7 +250,7 @@ impl<'a> ChunkRunner<'a> {
 
         // An inconclusive run may have reached a limit on CPU time, which isn't repeatable. A run with
         // a setup error has already been repeated.
-        if matches!(record.verdict, TestVerdict::Unknown | TestVerdict::Invalid) {
+        if matches!(record.verdict, TestVerdict::Inconclusive | TestVerdict::Invalid) {
             return false;
         }
 

@@ -22,7 +22,7 @@ use squall_simulator::shrink::{
 use squall_sweep::RunRecord;
 use squall_system::OptionValues;
 use squall_trace::{
-    CheckId, Event, Question, Signature, Tally, TestVerdict, UnknownCause, Verdict,
+    CheckId, Event, InconclusiveCause, Question, Signature, Tally, TestVerdict, Verdict,
 };
 
 use crate::context::Context;
@@ -343,8 +343,8 @@ fn run_shrink_candidate(
     let mut report = failure.sut.simulate_once(plan, observer).into_unchecked();
 
     if plan.scenario.cluster.nodes < failure.sut.contract(&plan.scenario).min_voters {
-        report.verdict = Verdict::unknown(
-            UnknownCause::UnsuitableScenario,
+        report.verdict = Verdict::inconclusive(
+            InconclusiveCause::UnsuitableScenario,
             "the cluster has fewer voters than the system requires",
         );
     }
@@ -353,8 +353,8 @@ fn run_shrink_candidate(
     let overrides = failure.origin.iter().flat_map(|origin| &origin.overrides);
     let mut keys = overrides.filter_map(|(key, _)| key.strip_prefix("node."));
     if let Some(key) = keys.find(|key| old.get(key) != new.get(key)) {
-        report.verdict = Verdict::unknown(
-            UnknownCause::UnsuitableScenario,
+        report.verdict = Verdict::inconclusive(
+            InconclusiveCause::UnsuitableScenario,
             format!("`node.{key}` must be kept"),
         );
     }

@@ -105,9 +105,9 @@ pub(crate) fn supervise(
     };
 
     if death == Death::TimedOut {
-        let label = output::verdict(TestVerdict::Unknown, color.on_stderr());
+        let label = output::verdict(TestVerdict::Inconclusive, color.on_stderr());
         output::eprint_line(&format!("{label}  {}", death.describe(workers.hang_limit)));
-        return Some(TestVerdict::Unknown.exit_code());
+        return Some(TestVerdict::Inconclusive.exit_code());
     }
 
     // A hang can also occur outside of a run, for example while a server is being tried out.

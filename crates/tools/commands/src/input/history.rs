@@ -18,7 +18,9 @@ use squall_history::linearizability::{
 };
 use squall_history::{History, OpId, Operation, Outcome, UNTIMED_FLAG, formats};
 use squall_sweep::RunRecord;
-use squall_trace::{CheckId, Inconclusive, TestVerdict, UnknownCause, Verdict, Violation, text};
+use squall_trace::{
+    CheckId, Inconclusive, InconclusiveCause, TestVerdict, Verdict, Violation, text,
+};
 
 use crate::args::parse_duration;
 use crate::input::registry::Systems;
@@ -61,7 +63,7 @@ pub(crate) fn read_within(
 fn exceeds_memory_limit(path: &Path) -> CommandError {
     let message =
         format!("{} does not fit in the memory limit; raise --check-memory", path.display());
-    CommandError::new(TestVerdict::Unknown.exit_code(), message)
+    CommandError::new(TestVerdict::Inconclusive.exit_code(), message)
 }
 
 fn read_at_most(target: &str, bytes_max: u64) -> Result<(PathBuf, Vec<u8>), CommandError> {
@@ -130,12 +132,12 @@ pub(crate) fn parse(
     }
 }
 
-/// The verdict on a history. Unlike the verdict of the search, it can be unknown for other reasons
+/// The verdict on a history. Unlike the verdict of the search, it can be inconclusive for other reasons
 /// than a limit.
 pub(crate) enum HistoryVerdict {
     Linearizable,
     NotLinearizable(Box<Counterexample>),
-    Unknown(Inconclusive),
+    Inconclusive(Inconclusive),
 }
 
 impl From<HistoryVerdict> for DetailedVerdict {
@@ -143,7 +145,7 @@ impl From<HistoryVerdict> for DetailedVerdict {
         match verdict {
             HistoryVerdict::Linearizable => DetailedVerdict::Yes,
             HistoryVerdict::NotLinearizable(proof) => DetailedVerdict::No(proof),
-            HistoryVerdict::Unknown(why) => DetailedVerdict::Unknown(why.reason),
+            HistoryVerdict::Inconclusive(why) => DetailedVerdict::Inconclusive(why.reason),
         }
     }
 }
@@ -153,7 +155,10 @@ pub(crate) fn check_history(found: &ImportedHistory, effort: CheckLimits) -> His
     let history = &found.history;
     if !history.has_success() {
         let reason = "no operation succeeded, so there is nothing to check";
-        return HistoryVerdict::Unknown(Inconclusive::new(UnknownCause::NothingTested, reason));
+        return HistoryVerdict::Inconclusive(Inconclusive::new(
+            InconclusiveCause::NothingTested,
+            reason,
+        ));
     }
 
     let started = Instant::now();
@@ -165,8 +170,8 @@ pub(crate) fn check_history(found: &ImportedHistory, effort: CheckLimits) -> His
     match searched {
         DetailedVerdict::Yes => HistoryVerdict::Linearizable,
         DetailedVerdict::No(proof) => HistoryVerdict::NotLinearizable(proof),
-        DetailedVerdict::Unknown(reason) => {
-            HistoryVerdict::Unknown(Inconclusive::new(UnknownCause::SearchLimit, reason))
+        DetailedVerdict::Inconclusive(reason) => {
+            HistoryVerdict::Inconclusive(Inconclusive::new(InconclusiveCause::SearchLimit, reason))
         }
     }
 }
@@ -174,11 +179,11 @@ pub(crate) fn check_history(found: &ImportedHistory, effort: CheckLimits) -> His
 /// Time and memory limits for the linearizability search.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct CheckLimits {
-    /// Give up and report UNKNOWN if the linearizability search takes longer than this, such as 60s
+    /// Give up and report INCONCLUSIVE if the linearizability search takes longer than this, such as 60s
     /// or 5m.
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
     pub(crate) check_limit: Duration,
-    /// Give up and report UNKNOWN if the history and the search need more memory than this, such as
+    /// Give up and report INCONCLUSIVE if the history and the search need more memory than this, such as
     /// 512MiB or 2GiB.
     #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = parse_size)]
     pub(crate) check_memory: u64,
@@ -333,8 +338,8 @@ impl CheckResult<'_> {
     pub(crate) fn verdict(&self) -> Verdict {
         match &self.explained {
             HistoryVerdict::Linearizable if self.violations.is_empty() => Verdict::Pass,
-            HistoryVerdict::Unknown(why) if self.violations.is_empty() => {
-                Verdict::Unknown(why.clone())
+            HistoryVerdict::Inconclusive(why) if self.violations.is_empty() => {
+                Verdict::Inconclusive(why.clone())
             }
             _ => Verdict::Fail(self.violations.clone()),
         }
@@ -344,7 +349,7 @@ impl CheckResult<'_> {
     pub(crate) fn to_text(&self, color: bool) -> String {
         let wall = format::format_wall_time(self.wall);
         let mut out = match &self.explained {
-            HistoryVerdict::Linearizable | HistoryVerdict::Unknown(_)
+            HistoryVerdict::Linearizable | HistoryVerdict::Inconclusive(_)
                 if !self.violations.is_empty() =>
             {
                 String::new()
@@ -356,13 +361,15 @@ impl CheckResult<'_> {
                     describe_history_size(self.input)
                 )
             }
-            HistoryVerdict::Unknown(Inconclusive { cause, reason }) => {
-                let label = output::verdict(TestVerdict::Unknown, color);
-                let hint = match *cause == UnknownCause::SearchLimit {
+            HistoryVerdict::Inconclusive(Inconclusive { cause, reason }) => {
+                let label = output::verdict(TestVerdict::Inconclusive, color);
+                let hint = match *cause == InconclusiveCause::SearchLimit {
                     true => detail("hint", "raise --check-limit or --check-memory"),
                     false => String::new(),
                 };
-                let reason = format::wrap_after_label(&format!("{reason}   wall {wall}"));
+                let column = TestVerdict::Inconclusive.word().len() + 2;
+                let text = format!("{reason}   wall {wall}");
+                let reason = format::wrap_text(&text, column, format::TEXT_COLUMN);
                 format!("{label}  {reason}\n{hint}")
             }
             HistoryVerdict::NotLinearizable(proof) => self.format_failure(proof, color),

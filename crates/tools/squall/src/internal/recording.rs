@@ -120,14 +120,14 @@ impl Recording {
         let reason = match &report.verdict {
             Verdict::Pass => String::new(),
             Verdict::Fail(violations) => violations.first().map_or("", |v| &v.message).to_owned(),
-            Verdict::Unknown(why) => why.reason.clone(),
+            Verdict::Inconclusive(why) => why.reason.clone(),
         };
 
         let footer = TraceFooter {
             events: writer.event_count(),
             hash: writer.hash(),
             verdict: report.verdict.name().to_owned(),
-            cause: report.verdict.unknown_cause(),
+            cause: report.verdict.inconclusive_cause(),
             reason,
             signature: report.verdict.signature(),
             counts,

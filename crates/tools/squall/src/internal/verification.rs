@@ -21,7 +21,7 @@ use squall_scenario::{Case, CaseOrigin, Expectation, FailureRate, Requirement, S
 use squall_simulator::{RunReport, shrink};
 use squall_trace::text::{format_overrides, shell_quote};
 use squall_trace::{
-    CheckId, Exemption, Question, Status, Tally, TestVerdict, UnknownCause, Verdict, Violation,
+    CheckId, Exemption, InconclusiveCause, Question, Status, Tally, TestVerdict, Verdict, Violation,
 };
 
 use crate::internal::lookup::ScenarioFile;
@@ -120,7 +120,7 @@ impl CaseResult {
         let is_open = match self.verdict() {
             TestVerdict::Pass | TestVerdict::Untested => must_pass,
             TestVerdict::Fail => !is_regression(case, &self.report),
-            verdict => matches!(verdict, TestVerdict::NoRepro | TestVerdict::Unknown),
+            verdict => matches!(verdict, TestVerdict::NoRepro | TestVerdict::Inconclusive),
         };
         let is_handwritten = case.origin.is_none() && expect.signatures.is_empty();
         if !is_open || is_handwritten {
@@ -186,8 +186,8 @@ impl CaseResult {
     ) {
         // Other seeds can stand in for one whose fault has missed, but not for one that has run into
         // a limit, for example.
-        if let Verdict::Unknown(reason) = &self.report.verdict
-            && reason.cause != UnknownCause::MissedStep
+        if let Verdict::Inconclusive(reason) = &self.report.verdict
+            && reason.cause != InconclusiveCause::MissedStep
         {
             self.notes
                 .push(format!("no seed has this bug, but the saved one is inconclusive: {reason}"));
@@ -298,7 +298,7 @@ impl CaseResult {
                 self.failed = Some(failed);
                 return;
             }
-            let is_conclusive = !matches!(report.verdict, Verdict::Unknown(_))
+            let is_conclusive = !matches!(report.verdict, Verdict::Inconclusive(_))
                 && obstructing_known_failure(&case.scenario.expect, &report).is_none();
             passed += u64::from(is_conclusive);
         }
@@ -429,7 +429,7 @@ pub fn unreached_guards(case: &Case, report: &RunReport) -> Vec<String> {
 /// Returns the reason why a run without the case's failure is no evidence of a fix, or `None` if it
 /// has run as recorded.
 fn deviation(case: &Case, report: &RunReport) -> Option<String> {
-    if let Verdict::Unknown(reason) = &report.verdict {
+    if let Verdict::Inconclusive(reason) = &report.verdict {
         return Some(reason.to_string());
     }
 
@@ -600,7 +600,7 @@ mod tests {
         let crash = Verdict::Fail(vec![Violation::new(Signature::new("sut", "halt"), "")]);
         for (verdict, expected) in [
             (Verdict::Pass, TestVerdict::Pass),
-            (Verdict::unknown(UnknownCause::RunLimit, ""), TestVerdict::Pass),
+            (Verdict::inconclusive(InconclusiveCause::RunLimit, ""), TestVerdict::Pass),
             (crash, TestVerdict::Fail),
         ] {
             let report = RunReport { verdict, ..saved.clone().run_to_verdict() };
@@ -626,7 +626,7 @@ mod tests {
         };
         let result = CaseResult::new(&case, report);
         let result = result.verify(&case, &saved, &|_| Err(String::new()));
-        assert_eq!(result.verdict(), TestVerdict::Unknown);
+        assert_eq!(result.verdict(), TestVerdict::Inconclusive);
         assert!(result.notes.concat().contains("no other runs as recorded"), "{:?}", result.notes);
     }
 

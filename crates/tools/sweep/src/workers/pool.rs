@@ -24,7 +24,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
 
 use squall_scenario::Judge;
-use squall_trace::{Signature, UnknownCause, Verdict, Violation};
+use squall_trace::{InconclusiveCause, Signature, Verdict, Violation};
 
 use crate::workers::protocol::{Reply, Request, SeedsRequest, TraceRequest};
 use crate::workers::worker::WorkerHandle;
@@ -344,7 +344,10 @@ impl<'a> WorkerPool<'a> {
             // The worker can't load the plan, so no seed can run. The error is also recorded for its
             // seed, because a merge of the shards only sees records.
             (Some(Task::Turn(chunk)), Some(Reply::Error { is_invalid_input: true, message })) => {
-                self.record_verdict(chunk, &Verdict::unknown(UnknownCause::Unsupported, message));
+                self.record_verdict(
+                    chunk,
+                    &Verdict::inconclusive(InconclusiveCause::Unsupported, message),
+                );
                 self.kill_seeds();
             }
             (Some(Task::Turn(chunk)), Some(reply)) => {
@@ -453,7 +456,7 @@ impl<'a> WorkerPool<'a> {
         cause: &str,
     ) -> Verdict {
         let Some(signature) = signature else {
-            return Verdict::unknown(UnknownCause::RunLimit, cause);
+            return Verdict::inconclusive(InconclusiveCause::RunLimit, cause);
         };
         let planned = &self.plan.scenarios[chunk.spec.scenario];
         let scenario = planned.parse().expect("the plan was validated");

@@ -11,7 +11,7 @@ use squall_sweep::{
     BinaryInfo, ChunkRecord, ChunkSpec, EarlyEnd, MergeScope, PlannedScenario, RecordSet, RunId,
     RunRecord, Seeds, Shard, SweepPlan, SweepSummary, VerifyPolicy,
 };
-use squall_trace::{BuildInfo, Histogram, TestVerdict, UnknownCause, Verdict, Violation};
+use squall_trace::{BuildInfo, Histogram, InconclusiveCause, TestVerdict, Verdict, Violation};
 
 fn planned(name: &str, expect: Expectation) -> PlannedScenario {
     let name = name.to_owned();
@@ -50,9 +50,10 @@ fn run(plan: &SweepPlan, scenario: &str, seed: u64) -> RunTotals {
     let record = match seed % 11 {
         3 => Some(found("linearizable/stale-read")),
         7 if scenario == "b" => Some(found("sut/halted")),
-        9 => {
-            Some(RunRecord::new(&Verdict::unknown(UnknownCause::NothingTested, "nothing to check")))
-        }
+        9 => Some(RunRecord::new(&Verdict::inconclusive(
+            InconclusiveCause::NothingTested,
+            "nothing to check",
+        ))),
         _ => None,
     };
     let mut recoveries = Histogram::default();
@@ -252,7 +253,7 @@ fn failures_are_grouped_by_signature() {
         plan.execution_order().iter().map(|c| record(&plan, *c).to_json_lines()).collect();
     let summary = summarize(&plan, &texts);
     assert_eq!(summary.verdict, TestVerdict::Fail);
-    let counts = (summary.run, summary.pass, summary.fail, summary.unknown);
+    let counts = (summary.run, summary.pass, summary.fail, summary.inconclusive);
     assert_eq!(counts, (220, 220 - 30 - 20, 30, 20));
     let [stale, halted] = &summary.signatures[..] else { panic!("{:?}", summary.signatures) };
     assert_eq!((&*stale.sig, stale.seeds), ("linearizable/stale-read", 20));
@@ -262,7 +263,7 @@ fn failures_are_grouped_by_signature() {
     let examples: Vec<u64> = stale.examples.iter().map(|index| index.seed).collect();
     assert_eq!(examples, [3, 3, 14, 14]);
     assert_eq!((halted.seeds, halted.scenarios.len()), (10, 1));
-    assert_eq!((summary.unknowns.len(), summary.unknowns[0].seeds), (1, 20));
+    assert_eq!((summary.inconclusive_groups.len(), summary.inconclusive_groups[0].seeds), (1, 20));
     // Each seed has `seed % 3` recoveries, which adds up to 109, with durations of up to 109 ms.
     let recovery = summary.scenarios[0].recovery.as_ref().expect("the runs had recoveries");
     assert_eq!(recovery.count, 109);

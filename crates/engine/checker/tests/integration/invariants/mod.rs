@@ -421,7 +421,7 @@ fn added_node_and_node_of_a_role_may_not_leave_unasked() {
 }
 
 #[test]
-fn run_without_successful_operation_is_unknown() {
+fn run_without_successful_operation_is_inconclusive() {
     let verdict = Run::new().checker.finish(&History::default(), SearchLimits::new(1000));
-    assert_eq!(verdict.name(), "unknown");
+    assert_eq!(verdict.name(), "inconclusive");
 }

@@ -96,7 +96,7 @@ fn compare(test_case: TestCase, seed: u64, tallies: &mut BTreeMap<&str, Tally>) 
     let answer = match check_linearizable(&found.history, limits) {
         BriefVerdict::Yes => true,
         BriefVerdict::No(_) => false,
-        BriefVerdict::Unknown(reason) => panic!("{dialect:?}, seed {seed}: {reason}\n{text}"),
+        BriefVerdict::Inconclusive(reason) => panic!("{dialect:?}, seed {seed}: {reason}\n{text}"),
     };
     let describe = |is_right| if is_right { "linearizable" } else { "not linearizable" };
     assert!(

@@ -20,7 +20,7 @@ use squall_sweep::text::{advise_longer_deadline, format_explain_command};
 use squall_sweep::{Divergence, RunRecord};
 use squall_system::{RaftEventKind, ReadMode};
 use squall_trace::{
-    Assessment, CheckId, Excuse, Question, Status, Tally, TestVerdict, UnknownCause, Verdict,
+    Assessment, CheckId, Excuse, InconclusiveCause, Question, Status, Tally, TestVerdict, Verdict,
     Violation,
 };
 
@@ -136,15 +136,15 @@ impl RunResult<'_> {
                 self.format_times(),
             ),
             // The run has ended early, so its unchecked parts and its unused faults say nothing.
-            Verdict::Unknown(why) if self.report.verdict.is_setup_error() => format!(
+            Verdict::Inconclusive(why) if self.report.verdict.is_setup_error() => format!(
                 "{label}  setup error: {}\n          {}\n{}",
                 wrap_text(&why.reason, TEXT_COLUMN + "setup error: ".len(), TEXT_COLUMN),
                 self.format_times(),
                 self.format_next_steps()
             ),
-            Verdict::Unknown(why) => format!(
+            Verdict::Inconclusive(why) => format!(
                 "{label}  {}\n          {}\n{rest}{}{}",
-                wrap_after_label(&why.reason),
+                wrap_text(&why.reason, self.verdict().word().len() + 2, TEXT_COLUMN),
                 self.format_times(),
                 self.format_missed_faults(),
                 self.format_next_steps()
@@ -373,7 +373,8 @@ impl RunResult<'_> {
             .collect();
 
         // Don't repeat the first step if the verdict already names it.
-        let is_named = self.report.verdict.unknown_cause() == Some(UnknownCause::MissedStep);
+        let is_named =
+            self.report.verdict.inconclusive_cause() == Some(InconclusiveCause::MissedStep);
         let others = sentences.iter().skip(usize::from(is_named));
         others
             .take(if self.is_verbose { usize::MAX } else { MAX_MISSED_STEPS })

@@ -191,7 +191,8 @@ impl SweepProgress {
         let (word, style, detail) = match (run, run.and_then(|run| run.violations.first())) {
             (None, _) => ("ok", Style::Plain, String::new()),
             (Some(run), None) => {
-                let word = if run.verdict == TestVerdict::Invalid { "invalid" } else { "unknown" };
+                let word =
+                    if run.verdict == TestVerdict::Invalid { "invalid" } else { "inconclusive" };
                 (word, Style::Warning, run.reason.clone().unwrap_or_default())
             }
             (_, Some(violation)) => match violation.status.known_as() {

@@ -11,7 +11,7 @@ use squall_subprocess::{
     SystemDescription,
 };
 use squall_system::Model;
-use squall_trace::{UnknownCause, Verdict};
+use squall_trace::{InconclusiveCause, Verdict};
 
 use super::{Systems, supervised};
 use crate::input::trust::{self, Program};
@@ -64,7 +64,8 @@ fn describe(command: &str, hang_limit: Duration) -> Result<Sut, DescribeError> {
         let mut report = run(plan, observer);
         // The verdict is invalid if the subprocess that implements the run's model has failed.
         if let Some(error) = models.iter().find_map(SubprocessModel::take_error) {
-            report.verdict = Verdict::unknown(UnknownCause::ModelError, error.to_string());
+            report.verdict =
+                Verdict::inconclusive(InconclusiveCause::ModelError, error.to_string());
         }
         report
     }))

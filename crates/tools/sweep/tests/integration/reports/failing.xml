@@ -19,7 +19,7 @@
             <failure message="joint-survives-leader was not reached in 10,000 runs" type="coverage/not-reached">joint-survives-leader was not reached in 10,000 runs</failure>
         </testcase>
         <testcase name="decided" classname="chaos">
-            <failure message="1 run: the budget &lt;img src=x&gt; | was spent" type="unknown">1 run: the budget &lt;img src=x&gt; | was spent
+            <failure message="1 run: the budget &lt;img src=x&gt; | was spent" type="inconclusive">1 run: the budget &lt;img src=x&gt; | was spent
 squall run chaos --seed 41 --set limits.duration=20s</failure>
         </testcase>
         <testcase name="determinism" classname="chaos"/>

@@ -18,10 +18,10 @@ fn summary(value: serde_json::Value) -> SweepSummary {
     summary
 }
 
-fn scenario(name: &str, run: u64, fail: u64, unknown: u64) -> serde_json::Value {
+fn scenario(name: &str, run: u64, fail: u64, inconclusive: u64) -> serde_json::Value {
     json!({
         "name": name, "argument": name, "fails": false,
-        "run": run, "pass": run - fail - unknown, "fail": fail, "unknown": unknown,
+        "run": run, "pass": run - fail - inconclusive, "fail": fail, "inconclusive": inconclusive,
         "digest": "00000000000000aa",
         "counters": { "elections": { "sum": 3 * run, "least": 1, "most": 9, "bits": { "2": run } } },
         "require": ["two-leaders-at-once", "joint-survives-leader"],
@@ -47,8 +47,8 @@ fn sweep(scenarios: &[serde_json::Value]) -> serde_json::Value {
         "verdict": "pass",
         "chunks": { "planned": 201, "found": 201, "missing": [] },
         "planned": run, "run": run, "pass": sum("pass"), "fail": sum("fail"),
-        "unknown": sum("unknown"), "repeated": 200, "differed": 0, "digest": "00000000000000bb",
-        "signatures": [], "unknowns": [], "nondeterminism": [], "expected": 0, "known": 0,
+        "inconclusive": sum("inconclusive"), "repeated": 200, "differed": 0, "digest": "00000000000000bb",
+        "signatures": [], "inconclusive_groups": [], "nondeterminism": [], "expected": 0, "known": 0,
         "known_failures": [], "program": "squall",
         "scenarios": scenarios,
     })
@@ -83,7 +83,7 @@ pub(crate) fn failing() -> SweepSummary {
         signature("linearizable/stale-read", 31, hostile),
         signature("simulator/panicked", 3, "index out of bounds"),
     ]);
-    value["unknowns"] = json!([{
+    value["inconclusive_groups"] = json!([{
         "reason": "the budget <img src=x> | was spent", "seeds": 1,
         "examples": [{ "seed": 41, "scenario": "chaos" }],
         "reproduce": "squall run chaos --seed 41 --set limits.duration=20s",
