@@ -76,7 +76,7 @@ func TestStaleReadsPassOnlyIfDeclared(t *testing.T) {
 
 	result = program.Run(t, "steady", 0, flags...)
 	if !result.Passed || !strings.Contains(result.Output, "stale-reads") {
-		t.Errorf("the declared stale reads were not excused:\n%s", result.Output)
+		t.Errorf("the declared stale reads were not exempt:\n%s", result.Output)
 	}
 }
 

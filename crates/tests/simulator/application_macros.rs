@@ -148,7 +148,7 @@ fn contract_decides_whether_stopping_on_a_disk_error_is_a_violation() {
 }
 
 #[test]
-fn disk_error_does_not_excuse_an_unrelated_panic_or_a_later_halt() {
+fn disk_error_does_not_exempt_an_unrelated_panic_or_a_later_halt() {
     let fault = "[{ disk = { at = '50ms', for = '20ms', node = 'n1', what = 'full', room = 0 } }]";
     let panics: Hook = |effects| assert!(effects.disk().append("wal", b"x").is_ok(), "bad index");
     let halts_later: Hook = |effects| {
@@ -167,7 +167,7 @@ fn disk_error_does_not_excuse_an_unrelated_panic_or_a_later_halt() {
         let simulation = simulation(true, hook).set("limits.duration", "1s");
         let report = simulation.set("fault", fault).run(0).unwrap();
         assert!(signatures(&report)[0].starts_with(expected), "{:?}", signatures(&report));
-        assert_eq!(report.excuses(), []);
+        assert_eq!(report.applied_exemptions(), []);
     }
 }
 

@@ -103,7 +103,7 @@ fn link_faults_do_not_disable_the_recovery_bound() {
 }
 
 #[test]
-fn dead_link_that_the_quorum_does_not_need_excuses_no_slow_recovery() {
+fn dead_link_that_the_quorum_does_not_need_exempts_no_slow_recovery() {
     let dead =
         "{ links = { at = '2500ms', for = '5s', shape = { pairs = [['n1', 'n3']] }, loss = 1 } }";
     let faults = SLOW_FAILOVER.replace("fault = [", &format!("fault = [{dead},"));
@@ -132,7 +132,11 @@ fn final_power_failure_counts_on_damaged_nodes_that_are_still_running() {
             victims.push((node, event.at));
         }
     });
-    assert!(crate::exemptions(&report).contains(&"damaged-node"), "{:?}", report.excuses);
+    assert!(
+        crate::exemptions(&report).contains(&"damaged-node"),
+        "{:?}",
+        report.applied_exemptions
+    );
 
     // If the power only failed so that the disks can be read, the run would end at that instant.
     assert_eq!(victims[..3].iter().map(|(node, _)| *node).collect::<Vec<_>>(), [1, 2, 3]);
@@ -182,7 +186,7 @@ fn waiting_without_a_quorum_is_not_an_outage() {
 }
 
 #[test]
-fn long_downtime_does_not_excuse_a_system_without_pre_vote() {
+fn long_downtime_does_not_exempt_a_system_without_pre_vote() {
     let text = "node.pre-vote = false\nlimits.duration = '12s'\n\
                 fault = [{ crash = { at = '1s', for = '11s', target = 'leader' } }]";
     let stuck = run_with(NO_FAILOVER, text);
@@ -279,7 +283,7 @@ fn removed_node_that_knows_of_its_removal_is_not_isolated() {
     );
     let report = run_with(NO_FAILOVER, &text);
     assert!(signature(&report).starts_with("liveness/"), "{}", signature(&report));
-    assert_eq!(report.excuses, []);
+    assert_eq!(report.applied_exemptions, []);
 }
 
 #[test]
@@ -291,7 +295,7 @@ fn removed_node_is_not_isolated_for_a_system_that_promises_to_tolerate_it() {
     let report =
         run_with(breaks_promise, &format!("node.check-spec = false\n{UNAWARE_OF_REMOVAL}"));
     assert!(signature(&report).starts_with("liveness/"), "{}", signature(&report));
-    assert_eq!(report.excuses, []);
+    assert_eq!(report.applied_exemptions, []);
 }
 
 #[test]
@@ -303,7 +307,7 @@ fn stalled_library_keeps_its_members_and_its_clocks() {
     );
     let report = run_with(NO_FAILOVER, &text);
     assert_eq!(signature(&report), "liveness/no-leader");
-    assert_eq!(report.excuses, []);
+    assert_eq!(report.applied_exemptions, []);
 }
 
 #[test]
@@ -353,7 +357,7 @@ fn forced_member_takes_over_from_the_lost_nodes() {
 }
 
 #[test]
-fn forced_membership_does_not_excuse_later_violations() {
+fn forced_membership_does_not_exempt_later_violations() {
     let text = "inject-bug = 'send-before-persist'\ndisk.sync = '20ms'\nlimits.duration = '2s'\nfault = [\n\
         { restart = { at = '1ms', for = '1ms', target = 'all', setup = { members = ['n1', 'n2'] } } }]";
     assert_eq!(signature(&run(text, 1)), "commit-quorum/not-durable");

@@ -131,7 +131,7 @@ fn invalid_output_is_a_protocol_error() {
 }
 
 #[test]
-fn node_cannot_excuse_itself_by_halting() {
+fn node_cannot_exempt_itself_by_halting() {
     fn halt(reason: HaltReason, effects: &Effects<u8>) {
         effects.halt(Halt { reason, detail: String::new() });
     }

@@ -350,7 +350,7 @@ fn values_above_the_message_limit_are_inconclusive() {
 }
 
 #[test]
-fn message_limit_that_the_values_fit_excuses_no_stall() {
+fn message_limit_that_the_values_fit_exempts_no_stall() {
     let text = "net.message-bytes-max = 1000\nworkload.value-bytes = 500\nlimits.duration = '1s'";
     assert_eq!(found(verdict(NO_VOTES, &scenario(text), 1)).0, "liveness/no-leader");
 }
@@ -420,7 +420,7 @@ fn deaf_leader_that_never_steps_down_is_a_partial_partition() {
     // With this setting, the contract makes no promise.
     let report = run(NOTHING, &faulty_leader("node.check-quorum = false", deaf), 1, &mut |_| {});
     assert_eq!(report.verdict, Verdict::Pass);
-    assert_eq!(report.excuses, []);
+    assert_eq!(report.applied_exemptions, []);
 }
 
 #[test]
@@ -529,7 +529,7 @@ fn detects_snapshot_transfer_that_never_ends() {
 }
 
 #[test]
-fn slow_minority_does_not_excuse_a_stall() {
+fn slow_minority_does_not_exempt_a_stall() {
     let far = "[[net.link]]\ngroups = [['n1', 'n2', 'n3'], ['n4', 'n5']]\n\
                delay = { dist = 'fixed', value = '200ms' }";
     assert_eq!(found(verdict(NO_VOTES, &scenario(far), 1)).0, "liveness/no-leader");
@@ -660,7 +660,7 @@ fn lagging_node_is_named() {
 }
 
 #[test]
-fn damage_only_excuses_a_node_that_has_it_and_stays_down() {
+fn damage_only_exempts_a_node_that_has_it_and_stays_down() {
     let with = |damaged: &str, restarted: &str| {
         let text = format!(
             "cluster.nodes = 5\nallow.data-loss = 1\nlimits.duration = '2s'\nfault = [\n\
@@ -670,9 +670,13 @@ fn damage_only_excuses_a_node_that_has_it_and_stays_down() {
         run(STARVED_N3, &scenario(&text), 1, &mut |_| {})
     };
 
-    let excused = with("n3", "n3");
-    assert_eq!(excused.verdict, Verdict::Pass);
-    assert!(crate::exemptions(&excused).contains(&"damaged-node"), "{:?}", excused.excuses);
+    let exempt = with("n3", "n3");
+    assert_eq!(exempt.verdict, Verdict::Pass);
+    assert!(
+        crate::exemptions(&exempt).contains(&"damaged-node"),
+        "{:?}",
+        exempt.applied_exemptions
+    );
 
     for damaged in ["n2", "n3"] {
         let (signature, message) = found(with(damaged, "n2").verdict);

@@ -154,7 +154,11 @@ fn node_that_starts_alone_must_add_the_others() {
         let writes = Rc::default();
         let config = Config { commit: |_, _| 2, growth: |_, _| 0, configurations, writes };
         let (report, _) = run("", &config);
-        assert_eq!(report.excuses, [], "a node that was never added is no former member");
+        assert_eq!(
+            report.applied_exemptions,
+            [],
+            "a node that was never added is no former member"
+        );
         report.verdict.signature().map(|signature| signature.to_string())
     };
     assert_eq!(signature(&[1, 2]), None);

@@ -255,7 +255,7 @@ fn hold_delays_one_message_or_its_copy() {
 }
 
 #[test]
-fn other_faults_do_not_excuse_a_stall() {
+fn other_faults_do_not_exempt_a_stall() {
     for fault in [
         "hold = { at = '900ms', for = '8s' }",
         "hold = { at = '900ms', when = 'k:msg.send type:HeartbeatResp', for = '8s' }",

@@ -361,7 +361,7 @@ impl Checker {
                 self.replicas[*node].stop();
                 sut::report_panic(seq, *node, panic, &mut self.violation_log);
             }
-            EventKind::ThreadPanic { node, summary, detail, excused: false } => {
+            EventKind::ThreadPanic { node, summary, detail, exempt: false } => {
                 sut::report_thread_panic(seq, *node, summary, detail, &mut self.violation_log);
             }
             EventKind::AssertionFailed { node, name, message } => {

@@ -2,7 +2,7 @@
 //!
 //! All of them are in [`judge`], and its callers only collect facts. The simulator calls it whenever
 //! a node halts, and records the result. The checker calls it for each recorded halt without an
-//! excuse. The host of a server calls it to find the exits that don't halt the node.
+//! exempt. The host of a server calls it to find the exits that don't halt the node.
 //!
 //! The reason that a node gives is only accepted if another fact supports it. Otherwise, nodes could
 //! exit at will, and the resulting loss of the quorum would waive the liveness checks.
@@ -87,7 +87,7 @@ pub enum Judgment {
     /// The node has left a cluster that no longer wants it.
     Removed,
     /// The exit is acceptable under an exemption, which the caller must report.
-    Excused(Exemption),
+    Exempt(Exemption),
     /// The node can't be simulated, which is an error in the setup.
     Unsupported,
     /// The exit is a violation.
@@ -99,7 +99,7 @@ pub enum Judgment {
 pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
     use Exemption::{DamagedExit, DeclaredExit, DiskErrorExit};
     use HaltReason::{Aborted, Corrupt, Crashed, DiskFailed, Exited, Inconsistent, Library};
-    use Judgment::{Excused, Failed, Finished, Removed, Unsupported};
+    use Judgment::{Exempt, Failed, Finished, Removed, Unsupported};
 
     let is_process = exit.process.is_some();
     let process = exit.process.unwrap_or_default();
@@ -113,7 +113,7 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
 
         // Until a server first listens, its children may be probes that are expected to crash.
         (Exited, Stage::EarlyChild) => Finished,
-        (Aborted | Crashed, Stage::EarlyChild) => Excused(Exemption::EarlyChildCrash),
+        (Aborted | Crashed, Stage::EarlyChild) => Exempt(Exemption::EarlyChildCrash),
 
         // Helper programs routinely fail, but a supervisor doesn't entitle the server to do so.
         // A stack trace shows that a worker has died, even if a handler has caught the exception.
@@ -121,7 +121,7 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         (Exited, Stage::Child) if !has_exception => Finished,
 
         // A server that survives its workers may declare any way in which they end.
-        (Aborted | Crashed, Stage::Child) if is_declared => Excused(DeclaredExit),
+        (Aborted | Crashed, Stage::Child) if is_declared => Exempt(DeclaredExit),
 
         // A node may do what it was asked to.
         (HaltReason::Removed, _) if context.may_leave => Removed,
@@ -130,30 +130,30 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         (Exited, Stage::Stopping) if status == 0 => Finished,
 
         // Many servers give up if they can't reach their peers while they join.
-        (Exited, Stage::Joining) if !claims_removal => Excused(Exemption::JoinRetry),
-        (Aborted, Stage::Joining) if is_declared => Excused(Exemption::JoinRetry),
-        (HaltReason::Removed, _) if context.may_be_joining => Excused(Exemption::JoinRetry),
+        (Exited, Stage::Joining) if !claims_removal => Exempt(Exemption::JoinRetry),
+        (Aborted, Stage::Joining) if is_declared => Exempt(Exemption::JoinRetry),
+        (HaltReason::Removed, _) if context.may_be_joining => Exempt(Exemption::JoinRetry),
 
         // A deliberate exit may name an error that the process has received, or be declared.
-        (DiskFailed, _) if context.has_disk_error => Excused(DiskErrorExit),
-        (Exited, _) if is_named => Excused(DiskErrorExit),
+        (DiskFailed, _) if context.has_disk_error => Exempt(DiskErrorExit),
+        (Exited, _) if is_named => Exempt(DiskErrorExit),
         (Aborted | Corrupt | Inconsistent | Library, _) if is_named && stops_on_disk_error => {
-            Excused(DiskErrorExit)
+            Exempt(DiskErrorExit)
         }
-        (Exited | Aborted, _) if is_declared => Excused(DeclaredExit),
+        (Exited | Aborted, _) if is_declared => Exempt(DeclaredExit),
 
         // A library's node that halts soon after a disk error needs no message.
-        (Exited, _) if is_prompt && !is_process => Excused(DiskErrorExit),
+        (Exited, _) if is_prompt && !is_process => Exempt(DiskErrorExit),
         (Corrupt | Inconsistent | Library, _) if is_prompt && stops_on_disk_error => {
-            Excused(DiskErrorExit)
+            Exempt(DiskErrorExit)
         }
 
         // A node may blame its files long after its start. For a server, even a crash is better
         // than serving damaged data.
-        (Corrupt | DiskFailed, _) if context.has_untracked_damage => Excused(DamagedExit),
-        (Inconsistent, _) if is_exposed_to_damage => Excused(DamagedExit),
+        (Corrupt | DiskFailed, _) if context.has_untracked_damage => Exempt(DamagedExit),
+        (Inconsistent, _) if is_exposed_to_damage => Exempt(DamagedExit),
         (Exited | Aborted | Crashed, _) if is_process && is_exposed_to_damage => {
-            Excused(DamagedExit)
+            Exempt(DamagedExit)
         }
 
         _ => Failed,
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
     use Exemption::*;
     use HaltReason::*;
-    use Judgment::{Excused, Failed, Finished};
+    use Judgment::{Exempt, Failed, Finished};
 
     /// Each row has a reason, the facts that hold, and the judgment.
     const TABLE: &[(HaltReason, &str, Judgment)] = &[
@@ -179,22 +179,22 @@ mod tests {
         (Exited, "process child 1", Finished),
         (Exited, "process supervised 0", Finished),
         (Exited, "process supervised 1", Failed),
-        (Exited, "process supervised 1 declared", Excused(DeclaredExit)),
+        (Exited, "process supervised 1 declared", Exempt(DeclaredExit)),
         (Crashed, "process supervised declared", Failed),
         (Aborted, "process child", Failed),
-        (Crashed, "process early-child", Excused(EarlyChildCrash)),
-        (Crashed, "process child declared", Excused(DeclaredExit)),
+        (Crashed, "process early-child", Exempt(EarlyChildCrash)),
+        (Crashed, "process child declared", Exempt(DeclaredExit)),
         (Crashed, "process declared", Failed),
         // Removals
         (Removed, "may-leave", Judgment::Removed),
-        (Removed, "may-be-joining", Excused(JoinRetry)),
+        (Removed, "may-be-joining", Exempt(JoinRetry)),
         (Exited, "process claims-removal may-be-joining", Failed),
         (Removed, "may-stop", Failed),
         (Exited, "process claims-removal may-leave", Judgment::Removed),
         (Exited, "process claims-removal may-leave joining", Judgment::Removed),
         (Exited, "process claims-removal", Failed),
         (Exited, "process claims-removal joining", Failed),
-        (Exited, "process claims-removal declared", Excused(DeclaredExit)),
+        (Exited, "process claims-removal declared", Exempt(DeclaredExit)),
         (Exited, "process may-leave", Failed),
         (Aborted, "process claims-removal may-leave", Failed),
         // Graceful stops
@@ -203,39 +203,39 @@ mod tests {
         (Exited, "process stopping 0", Finished),
         (Exited, "process may-stop 0", Failed),
         (Exited, "process stopping 1", Failed),
-        (Exited, "process stopping 1 declared", Excused(DeclaredExit)),
-        (Exited, "process stopping 1 old-error named", Excused(DiskErrorExit)),
+        (Exited, "process stopping 1 declared", Exempt(DeclaredExit)),
+        (Exited, "process stopping 1 old-error named", Exempt(DiskErrorExit)),
         (Aborted, "process stopping 1", Failed),
         // Joins and declared exits
-        (Exited, "process joining", Excused(JoinRetry)),
+        (Exited, "process joining", Exempt(JoinRetry)),
         (Aborted, "process joining", Failed),
-        (Aborted, "process joining declared", Excused(JoinRetry)),
-        (Aborted, "process joining stops old-error named", Excused(DiskErrorExit)),
-        (Aborted, "process declared", Excused(DeclaredExit)),
+        (Aborted, "process joining declared", Exempt(JoinRetry)),
+        (Aborted, "process joining stops old-error named", Exempt(DiskErrorExit)),
+        (Aborted, "process declared", Exempt(DeclaredExit)),
         (Crashed, "process joining declared", Failed),
         (Declared, "", Failed),
         // Disk errors
-        (DiskFailed, "old-error", Excused(DiskErrorExit)),
+        (DiskFailed, "old-error", Exempt(DiskErrorExit)),
         (DiskFailed, "named", Failed),
-        (Exited, "recent-error", Excused(DiskErrorExit)),
+        (Exited, "recent-error", Exempt(DiskErrorExit)),
         (Exited, "process recent-error", Failed),
-        (Exited, "old-error named", Excused(DiskErrorExit)),
+        (Exited, "old-error named", Exempt(DiskErrorExit)),
         (Exited, "old-error", Failed),
         (Exited, "named", Failed),
-        (Library, "stops recent-error", Excused(DiskErrorExit)),
+        (Library, "stops recent-error", Exempt(DiskErrorExit)),
         (Library, "recent-error named", Failed),
-        (Aborted, "stops old-error named", Excused(DiskErrorExit)),
+        (Aborted, "stops old-error named", Exempt(DiskErrorExit)),
         (Aborted, "stops recent-error", Failed),
         (Crashed, "process stops recent-error named", Failed),
         // Exceptions
         (Exited, "process exception child 1", Failed),
-        (Exited, "process exception child 1 declared", Excused(DeclaredExit)),
-        (Exited, "process exception joining", Excused(JoinRetry)),
+        (Exited, "process exception child 1 declared", Exempt(DeclaredExit)),
+        (Exited, "process exception joining", Exempt(JoinRetry)),
         // Damage
-        (Corrupt, "untracked", Excused(DamagedExit)),
+        (Corrupt, "untracked", Exempt(DamagedExit)),
         (Inconsistent, "untracked", Failed),
-        (Inconsistent, "exposed", Excused(DamagedExit)),
-        (Crashed, "process exposed", Excused(DamagedExit)),
+        (Inconsistent, "exposed", Exempt(DamagedExit)),
+        (Crashed, "process exposed", Exempt(DamagedExit)),
         (Crashed, "process untracked", Failed),
         (Exited, "exposed", Failed),
     ];

@@ -24,7 +24,7 @@ use squall_system::{
     RequestId, Response, SessionSeq, ValueAlphabet,
 };
 use squall_trace::text::format_bytes;
-use squall_trace::{Event, EventKind, Excuse, Exemption, FaultId, Violation};
+use squall_trace::{AppliedExemption, Event, EventKind, Exemption, FaultId, Violation};
 
 use crate::plan::contract::OPERATION;
 use crate::plan::initial_voters;
@@ -635,7 +635,7 @@ impl Client {
                 }
                 self.preferred_node = from;
                 if path == ReadPath::Stale {
-                    excuse_stale_reads(world);
+                    exempt_stale_reads(world);
                 }
                 let path = judge_path(world, self.instructions, operation, &output, path);
                 if path == ReadPath::Stale && operation.is_required {
@@ -1053,10 +1053,11 @@ impl Client {
 }
 
 /// Reports that the system has declared its reads to be stale, once in a run.
-fn excuse_stale_reads(world: &mut World<'_>) {
-    if !world.excuses().iter().any(|excuse| excuse.exemption == Exemption::StaleReads) {
+fn exempt_stale_reads(world: &mut World<'_>) {
+    if !world.applied_exemptions().iter().any(|applied| applied.exemption == Exemption::StaleReads)
+    {
         let detail = "the system declares that its reads may be stale";
-        world.excuse(Excuse::new(Exemption::StaleReads, [], detail));
+        world.exempt(AppliedExemption::new(Exemption::StaleReads, [], detail));
     }
 }
 

@@ -26,7 +26,8 @@ use squall_system::{
     BootContext, ConfigOverrides, Effect, Halt, NodeId, NodeSet, NodeStatus, RaftEvent, StartMode,
 };
 use squall_trace::{
-    DiskContents, DropReason, Event, EventKind, Excuse, Exemption, FaultId, MessageId, NO_FAULT,
+    AppliedExemption, DiskContents, DropReason, Event, EventKind, Exemption, FaultId, MessageId,
+    NO_FAULT,
 };
 
 use self::traffic::Activity;
@@ -149,7 +150,7 @@ impl Cluster {
                 self.abandon_non_members(world, voters);
             }
             let detail = format!("n{id} starts with the forced voters {voters}");
-            world.excuse(Excuse::new(Exemption::ForcedMembership, [id], detail));
+            world.exempt(AppliedExemption::new(Exemption::ForcedMembership, [id], detail));
         }
 
         // End the faults that were waiting for this start, and record it.

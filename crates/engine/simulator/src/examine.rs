@@ -18,7 +18,7 @@
 use std::borrow::Cow;
 
 use squall_scenario::Plan;
-use squall_trace::{CheckId, Excuse, InconclusiveCause, Status, Verdict};
+use squall_trace::{AppliedExemption, CheckId, InconclusiveCause, Status, Verdict};
 
 use crate::suspect::{Suspect, SuspectKind};
 use crate::{Provisional, RunReport};
@@ -71,8 +71,8 @@ pub fn examine<R: Into<Provisional>>(
         if !has_problem && report.probe.prior_hash != suspect.prior_hash {
             report.verdict =
                 Verdict::inconclusive(InconclusiveCause::Nondeterminism, NOT_DETERMINISTIC);
-        } else if let Some(excuses) = &report.probe.passed_with {
-            suspect.dismiss(excuses, &mut result.report);
+        } else if let Some(applied_exemptions) = &report.probe.passed_with {
+            suspect.dismiss(applied_exemptions, &mut result.report);
             // The probe has answered its question, even if the rest of its run is inconclusive.
             if !has_problem {
                 continue;
@@ -152,12 +152,12 @@ impl Suspect {
         derived
     }
 
-    /// Adds to `report` that this suspect's probe has passed with the help of `excuses`.
-    fn dismiss(&self, excuses: &[Excuse], report: &mut RunReport) {
-        // The trace doesn't show the probe, but the verdict relies on what it has excused.
-        for excuse in excuses {
-            let detail = format!("in a separate experiment, {}", excuse.detail).into();
-            report.excuses.push(Excuse { detail, ..excuse.clone() });
+    /// Adds to `report` that this suspect's probe has passed with the help of exemptions.
+    fn dismiss(&self, applied_exemptions: &[AppliedExemption], report: &mut RunReport) {
+        // The trace doesn't show the probe, but the verdict relies on what it has exempted.
+        for applied in applied_exemptions {
+            let detail = format!("in a separate experiment, {}", applied.detail).into();
+            report.applied_exemptions.push(AppliedExemption { detail, ..applied.clone() });
         }
 
         if let Some(note) = &self.note {

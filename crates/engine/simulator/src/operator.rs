@@ -191,7 +191,7 @@ impl Reporter {
         self.0.add_forbidden_line(node, ForbiddenLine { name, text });
     }
 
-    /// Reports the death of a thread of `node`, which fails the run unless it has an excuse.
+    /// Reports the death of a thread of `node`, which fails the run unless it has an exemption.
     pub fn report_thread_panic(&self, node: NodeId, panic: ThreadPanic) {
         self.0.add_thread_panic(node, panic);
     }

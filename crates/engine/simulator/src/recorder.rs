@@ -22,7 +22,7 @@ use squall_scenario::Judge;
 use squall_system::{
     FilePrefixes, Key, MessageKind, MessageName, MessageSummary, Nanos, NodeId, RaftEvent,
 };
-use squall_trace::{Assessment, Event, EventKind, Excuse, MessageId, RunHash, Violation};
+use squall_trace::{AppliedExemption, Assessment, Event, EventKind, MessageId, RunHash, Violation};
 
 use crate::recorder::assertions::AssertionMonitor;
 use crate::recorder::conditions::Conditions;
@@ -52,7 +52,7 @@ pub(crate) struct Recorder<'a> {
     pub(crate) misses: MissTracker,
     pub(crate) conditions: Conditions,
     pub(crate) assertions: AssertionMonitor,
-    pub(crate) excuses: Vec<Excuse>,
+    pub(crate) applied_exemptions: Vec<AppliedExemption>,
     pub(crate) health: Vec<Assessment>,
     /// The number of times that a fault or a node has started or ended.
     pub(crate) fault_changes: u64,
@@ -131,7 +131,7 @@ impl<'a> Recorder<'a> {
             conditions: Conditions::default(),
             assertions: AssertionMonitor::default(),
             health: Vec::new(),
-            excuses: Vec::new(),
+            applied_exemptions: Vec::new(),
             fault_changes: 0,
             written_values: None,
             answered: None,
@@ -228,8 +228,8 @@ impl<'a> Recorder<'a> {
         if let EventKind::Health { assessment } = &event.kind {
             self.health.push(**assessment);
         }
-        if let EventKind::Exempt { excuse } = &event.kind {
-            self.excuses.push(Excuse::clone(excuse));
+        if let EventKind::Exempt { applied } = &event.kind {
+            self.applied_exemptions.push(AppliedExemption::clone(applied));
         }
 
         // Count the changes that could rescue a stuck cluster.

@@ -294,7 +294,7 @@ impl<'a> Simulator<'a> {
         self.cluster.report_query_failures(&mut self.world);
         let phase = self.world.phases.phase();
         if phase >= Phase::Settle {
-            self.excuse_damaged_nodes();
+            self.exempt_damaged_nodes();
             self.update_comparison();
         }
 

@@ -2,7 +2,7 @@
 
 use squall_checker::liveness::{LivenessNote, Outage};
 use squall_system::Nanos;
-use squall_trace::Excuse;
+use squall_trace::AppliedExemption;
 
 /// A moment of a simulation at which the cluster may have been stuck.
 #[derive(Clone, Debug)]
@@ -46,5 +46,5 @@ pub struct ProbeResult {
     /// The hash of the events of the fault phase.
     pub(crate) prior_hash: u64,
     /// If the probe has found no stall, the exemptions that it has needed.
-    pub(crate) passed_with: Option<Vec<Excuse>>,
+    pub(crate) passed_with: Option<Vec<AppliedExemption>>,
 }

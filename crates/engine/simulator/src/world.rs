@@ -28,7 +28,7 @@ use squall_system::{
 };
 use squall_trace::text::format_time;
 use squall_trace::{
-    Assessment, DropReason, Event, EventKind, Excuse, FaultDetail, FaultId, FaultKind,
+    AppliedExemption, Assessment, DropReason, Event, EventKind, FaultDetail, FaultId, FaultKind,
     Inconclusive, InconclusiveCause, MessageId, PanicInfo, ReplyKind, SystemContract, Violation,
 };
 
@@ -287,8 +287,8 @@ impl<'a> World<'a> {
     }
 
     /// Records that an exemption applies.
-    pub(crate) fn excuse(&mut self, excuse: Excuse) {
-        self.record(Event::NO_CAUSE, excuse.into());
+    pub(crate) fn exempt(&mut self, applied: AppliedExemption) {
+        self.record(Event::NO_CAUSE, applied.into());
     }
 
     /// Returns the result of each health check, or nothing until they have all ended.
@@ -297,8 +297,8 @@ impl<'a> World<'a> {
     }
 
     /// Returns the exemptions that have applied so far, in order.
-    pub(crate) fn excuses(&self) -> &[Excuse] {
-        &self.recorder.excuses
+    pub(crate) fn applied_exemptions(&self) -> &[AppliedExemption] {
+        &self.recorder.applied_exemptions
     }
 
     /// Marks the start of a call into the code of `node`.

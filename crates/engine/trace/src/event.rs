@@ -23,7 +23,7 @@ use crate::codec::{
     ReportedHex, ReportedTerm, Request, Sent, SentTo, StableName, SummaryFields, Text, Texts,
     Variations, ViolationFields, fields, first,
 };
-use crate::exemption::Excuse;
+use crate::exemption::AppliedExemption;
 use crate::fault::{FaultDetail, FaultKind};
 use crate::health::Assessment;
 use crate::kinds::events;
@@ -49,9 +49,9 @@ impl Event {
     pub const NO_CAUSE: u64 = u64::MAX;
 }
 
-impl From<Excuse> for EventKind {
-    fn from(excuse: Excuse) -> Self {
-        EventKind::Exempt { excuse: Box::new(excuse) }
+impl From<AppliedExemption> for EventKind {
+    fn from(applied: AppliedExemption) -> Self {
+        EventKind::Exempt { applied: Box::new(applied) }
     }
 }
 
@@ -480,8 +480,8 @@ events! {
             summary: CowStr = Text,
             /// The runtime's message.
             detail: Box<str> = ErrorText,
-            /// Whether the preceding `check.exempt` event excuses it.
-            excused: bool = DeclaredFlag,
+            /// Whether the preceding `check.exempt` event exempts it.
+            exempt: bool = DeclaredFlag,
         },
         /// The nemesis injects a planned fault.
         FaultStart "fault.start" {
@@ -596,10 +596,10 @@ events! {
             /// The check that failed.
             found: Box<Violation> = ViolationFields("check"),
         },
-        /// An exemption excuses a failure or skips a check.
+        /// An exemption allows a failure or skips a check.
         Exempt "check.exempt" {
-            /// The rule, and the behavior that it excuses.
-            excuse: Box<Excuse> = Flatten,
+            /// The rule, and the behavior that it allows.
+            applied: Box<AppliedExemption> = Flatten,
         },
         /// A health check is met, violated or not checked.
         Health "check.health" {

@@ -1,4 +1,4 @@
-//! The rules that excuse a failure or skip a check.
+//! The rules that allow a failure or skip a check.
 //!
 //! Some behavior looks like a bug, but is the right response to a fault: a node that can't write its
 //! log should exit. Each such rule is named here, and whoever applies it must record an
@@ -14,7 +14,7 @@ use crate::codec::{ErrorText, Name, NonEmptyNodes, fields};
 macro_rules! exemptions {
     ($($(#[doc = $doc:literal])+ $Variant:ident = $name:literal,)+) => {
         squall_system::named! {
-            /// A rule that excuses a failure or skips a check.
+            /// A rule that allows a failure or skips a check.
             #[non_exhaustive]
             pub enum Exemption { $($(#[doc = $doc])+ $Variant = $name,)+ }
         }
@@ -23,7 +23,7 @@ macro_rules! exemptions {
             /// Returns the name under which a sweep counts the runs to which the rule has applied.
             #[must_use]
             pub const fn counter(self) -> &'static str {
-                match self { $(Exemption::$Variant => concat!("excused/", $name),)+ }
+                match self { $(Exemption::$Variant => concat!("exempt/", $name),)+ }
             }
         }
     };
@@ -68,24 +68,24 @@ exemptions! {
 fields! {
     /// One application of an [`Exemption`].
     #[derive(Clone, Debug, PartialEq, Eq)]
-    Excuse {
+    AppliedExemption {
         /// The rule that has applied.
         exemption: Exemption = Name("name"),
-        /// The nodes that were excused. Absent if the rule concerns the whole cluster.
+        /// The nodes that were exempt. Absent if the rule concerns the whole cluster.
         nodes: NodeSet = NonEmptyNodes,
-        /// The behavior that was excused.
+        /// The behavior that was allowed.
         detail: Box<str> = ErrorText,
     }
 }
 
-impl Excuse {
-    /// Creates an excuse for some nodes, or for the whole cluster if there are none.
+impl AppliedExemption {
+    /// Applies `exemption` to some nodes, or to the whole cluster if there are none.
     #[must_use]
     pub fn new(
         exemption: Exemption,
         nodes: impl IntoIterator<Item = NodeId>,
         detail: impl Into<Box<str>>,
     ) -> Self {
-        Excuse { exemption, nodes: nodes.into_iter().collect(), detail: detail.into() }
+        AppliedExemption { exemption, nodes: nodes.into_iter().collect(), detail: detail.into() }
     }
 }

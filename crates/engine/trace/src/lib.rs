@@ -75,7 +75,7 @@ pub use event::{
     CrashKind, DiskContents, DropReason, Event, EventKind, PanicInfo, Phase, ReplyKind,
     SystemContract, reported_raft_events,
 };
-pub use exemption::{Excuse, Exemption};
+pub use exemption::{AppliedExemption, Exemption};
 pub use fault::{FaultDetail, FaultKind, FaultParameter};
 pub use hash::{RunHash, format_hash};
 pub use header::{BuildInfo, ChangedInput, TRACE_VERSION, TraceHeader};

@@ -184,8 +184,8 @@ pub fn describe_event(kind: &EventKind) -> String {
             format!("response to op {id}: {}", escape_controls(text))
         }
         EventKind::Health { assessment } => format!("health check: {assessment}"),
-        EventKind::Exempt { excuse } => {
-            format!("excused by {}: {}", excuse.exemption.name(), escape_controls(&excuse.detail))
+        EventKind::Exempt { applied } => {
+            format!("exempt by {}: {}", applied.exemption.name(), escape_controls(&applied.detail))
         }
         EventKind::ThreadPanic { detail, .. } => {
             format!("a thread dies: {}", escape_controls(detail))

@@ -36,7 +36,7 @@ func TestContractIsStricterThanTheDefault(t *testing.T) {
 		t.Errorf("Variations is %v", system.Variations)
 	}
 	if !slices.Contains(system.Capabilities, squall.ToleratesPartialPartitions) {
-		t.Error("partial partitions are excused")
+		t.Error("partial partitions are exempt")
 	}
 
 	system = App[raft.FSM]{Configure: func(config *raft.Config) { config.PreVoteDisabled = true }}.System()

@@ -236,9 +236,9 @@ pub mod trace {
     pub use squall_history::{History, OpId, Operation, Outcome};
     pub use squall_simulator::{Counters, LivenessNote, Outage};
     pub use squall_trace::{
-        Assessment, CheckCategory, CheckId, Circumstance, CoveragePoint, CrashKind, DiskContents,
-        DropReason, Event, EventKind, EventSubject, Excuse, Exemption, FaultDetail, FaultId,
-        FaultParameter, HealthCheck, HealthResult, InvalidSignature, MessageId, PanicInfo, Phase,
-        Precondition, Query, QueryError, ReplyKind, SystemContract,
+        AppliedExemption, Assessment, CheckCategory, CheckId, Circumstance, CoveragePoint,
+        CrashKind, DiskContents, DropReason, Event, EventKind, EventSubject, Exemption,
+        FaultDetail, FaultId, FaultParameter, HealthCheck, HealthResult, InvalidSignature,
+        MessageId, PanicInfo, Phase, Precondition, Query, QueryError, ReplyKind, SystemContract,
     };
 }

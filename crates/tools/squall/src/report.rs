@@ -11,7 +11,7 @@ use squall_system::diagnostics::{LogFilter, LogRecord};
 use crate::internal::logging;
 use crate::internal::planned_run::PlannedRun;
 use crate::internal::recording::{self, Recording};
-use crate::trace::{Assessment, Counters, CoveragePoint, Event, Excuse, History};
+use crate::trace::{AppliedExemption, Assessment, Counters, CoveragePoint, Event, History};
 use crate::{Scenario, Verdict, Violation};
 
 /// The result of running one seed of a [`Simulation`](crate::Simulation).
@@ -135,10 +135,10 @@ impl SimulationReport {
         &self.report.health
     }
 
-    /// Returns every application of a rule that has excused a failure or skipped a check.
+    /// Returns every application of a rule that has allowed a failure or skipped a check.
     #[must_use]
-    pub fn excuses(&self) -> &[Excuse] {
-        &self.report.excuses
+    pub fn applied_exemptions(&self) -> &[AppliedExemption] {
+        &self.report.applied_exemptions
     }
 
     /// Returns counts of operations, elections, faults and other occurrences.

@@ -94,11 +94,11 @@ pub fn render_caveats(caveats: &[Caveat], is_verbose: bool) -> String {
 /// Formats the exemptions that have applied for a terminal. Unlike caveats, they are never shortened
 /// or left out.
 #[must_use]
-pub fn render_excuses(excuses: &[String]) -> String {
-    if excuses.is_empty() {
+pub fn render_exemptions(exemptions: &[String]) -> String {
+    if exemptions.is_empty() {
         return String::new();
     }
-    format!(" excused  {}\n", wrap_text(&excuses.join(", "), TEXT_COLUMN, TEXT_COLUMN))
+    format!("  exempt  {}\n", wrap_text(&exemptions.join(", "), TEXT_COLUMN, TEXT_COLUMN))
 }
 
 /// Formats lines about the health check for a terminal.
@@ -113,7 +113,7 @@ pub fn render_health(lines: &[String]) -> String {
 }
 
 /// Returns the name of each exemption that has applied in a sweep, with its number of runs.
-pub(crate) fn excuses_of_sweep(summary: &SweepSummary) -> Vec<String> {
+pub(crate) fn exemptions_of_sweep(summary: &SweepSummary) -> Vec<String> {
     let describe = |exemption: Exemption| match tables::counter_total(summary, exemption.counter())
     {
         0 => None,
@@ -183,13 +183,13 @@ pub(crate) fn basic_test_commands(summary: &SweepSummary) -> Vec<String> {
 
 /// Returns the known failures, exemptions and unchecked health checks of a sweep as caveats, followed
 /// by its other caveats.
-pub(crate) fn with_excuses(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> {
+pub(crate) fn with_exemptions(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> {
     let known = known_failures_of_sweep(summary).into_iter().map(|(label, _)| label);
     let mut caveats = Vec::from_iter(Caveat::list("known", known));
     caveats.extend(Caveat::list("basic", basic_tests(summary)));
     caveats.extend(basic_test_commands(summary).into_iter().map(Caveat::sentence));
     caveats.extend(Caveat::list("stopped", early_stop(summary)));
-    caveats.extend(Caveat::list("excused", excuses_of_sweep(summary)));
+    caveats.extend(Caveat::list("exempt", exemptions_of_sweep(summary)));
     caveats.extend(crate::health::describe(summary, is_verbose).into_iter().map(Caveat::sentence));
     caveats.extend(of_sweep(summary, is_verbose));
     caveats

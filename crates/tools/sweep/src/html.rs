@@ -49,7 +49,7 @@ pub fn render_html(summary: &SweepSummary) -> String {
 
 /// Renders the sweep's caveats in full.
 fn notes(summary: &SweepSummary) -> String {
-    let caveats = caveats::with_excuses(summary, true).into_iter();
+    let caveats = caveats::with_exemptions(summary, true).into_iter();
     let paragraphs = caveats.map(|caveat| format!("<p>{}</p>\n", escape(&caveat.full())));
     section("Notes", "", &paragraphs.collect::<String>())
 }

@@ -31,7 +31,7 @@ pub fn render_markdown(summary: &SweepSummary) -> String {
     }
 
     text.push('\n');
-    for caveat in caveats::with_excuses(summary, false) {
+    for caveat in caveats::with_exemptions(summary, false) {
         text += &format!("* {}\n", escape(&caveat.full()));
     }
     text

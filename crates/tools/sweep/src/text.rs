@@ -1,6 +1,6 @@
 //! Renders a sweep summary as terminal text, ending with its verdict.
 
-use crate::caveats::{self, Caveat, render_caveats, render_excuses};
+use crate::caveats::{self, Caveat, render_caveats, render_exemptions};
 use squall_system::Nanos;
 use squall_trace::text::shell_quote;
 use squall_trace::{Signature, TestVerdict};
@@ -101,7 +101,7 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
         text += &format!("   known  {label}\n");
         text.extend(command.map(|command| format!("          {command}\n")));
     }
-    text += &render_excuses(&caveats::excuses_of_sweep(summary));
+    text += &render_exemptions(&caveats::exemptions_of_sweep(summary));
     text += &caveats::render_health(&crate::health::describe(summary, is_verbose));
 
     // The notes say what a pass is worth. After a failure, they would only bury the problems.

@@ -186,10 +186,10 @@ impl Durability {
         // The module documentation explains why a corrupted voter may count as a holder after a
         // membership change.
         let refused: NodeSet = voters.iter().filter(|&node| self.failed_recovery(node)).collect();
-        let is_excused = !configuration.is_initial()
+        let is_exempt = !configuration.is_initial()
             && configuration.is_durable_on(holders.union(refused.intersection(self.damaged)))
             && self.disks.keys().any(|&node| self.holds(node, entry, states));
-        if is_excused {
+        if is_exempt {
             return None;
         }
 

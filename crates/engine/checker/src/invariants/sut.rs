@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use squall_system::{AdminRequest, ConfChange, HaltReason, NodeId, NodeSet};
-use squall_trace::{EventKind, Excuse, Exemption, FaultDetail, FaultKind, PanicInfo, Violation};
+use squall_trace::{
+    AppliedExemption, EventKind, Exemption, FaultDetail, FaultKind, PanicInfo, Violation,
+};
 
 use crate::exit::{ExitContext, ExitFacts, Judgment, judge};
 use crate::liveness::Liveness;
@@ -48,7 +50,7 @@ pub(crate) fn report_panic(
     violations.add(found.with_events(&[(node, seq)]));
 }
 
-/// Reports the death of a server's thread, for which there is no excuse.
+/// Reports the death of a server's thread, for which there is no exemption.
 pub(crate) fn report_thread_panic(
     seq: u64,
     node: NodeId,
@@ -77,9 +79,9 @@ pub(crate) fn report_assertion(
 /// Tracks the requests that let a node halt, and reports the halts that are not acceptable.
 #[derive(Debug, Default)]
 pub(crate) struct HaltCheck {
-    /// The nodes whose next halt an exemption excuses.
-    excused: NodeSet,
-    /// The nodes with a declared exit. It may be that of a child, so it excuses no other kind of halt.
+    /// The nodes whose next halt an exemption allows.
+    exempt: NodeSet,
+    /// The nodes with a declared exit. It may be that of a child, so it exempts no other kind of halt.
     declared: NodeSet,
     /// The nodes that have been allowed to try joining again.
     rejoining: NodeSet,
@@ -112,15 +114,15 @@ impl HaltCheck {
         match event {
             EventKind::FaultStart { kind, detail, .. } => self.on_fault_start(*kind, detail),
             EventKind::AdminInvoke { admin, .. } => self.on_admin_request(admin),
-            EventKind::Exempt { excuse } => self.on_excuse(excuse),
-            // A thread's excuse doesn't cover a later exit of its process.
-            EventKind::ThreadPanic { node, .. } => self.excused.remove(*node),
+            EventKind::Exempt { applied } => self.on_exemption(applied),
+            // A thread's exemption doesn't cover a later exit of its process.
+            EventKind::ThreadPanic { node, .. } => self.exempt.remove(*node),
             EventKind::Launch { node, tier, .. } if !tier.is_empty() => {
                 self.tier_nodes.insert(*node)
             }
             EventKind::Start { node, .. } => {
                 self.exits.remove(node);
-                self.excused.remove(*node);
+                self.exempt.remove(*node);
                 self.declared.remove(*node);
                 self.rejoining.remove(*node);
             }
@@ -132,14 +134,14 @@ impl HaltCheck {
         }
     }
 
-    fn on_excuse(&mut self, excuse: &Excuse) {
+    fn on_exemption(&mut self, applied: &AppliedExemption) {
         use Exemption::{DamagedExit, DeclaredExit, DiskErrorExit};
-        if excuse.exemption == DeclaredExit {
-            self.declared = self.declared.union(excuse.nodes);
-        } else if matches!(excuse.exemption, DiskErrorExit | DamagedExit) {
-            self.excused = self.excused.union(excuse.nodes);
-        } else if excuse.exemption == Exemption::JoinRetry {
-            self.rejoining = self.rejoining.union(excuse.nodes);
+        if applied.exemption == DeclaredExit {
+            self.declared = self.declared.union(applied.nodes);
+        } else if matches!(applied.exemption, DiskErrorExit | DamagedExit) {
+            self.exempt = self.exempt.union(applied.nodes);
+        } else if applied.exemption == Exemption::JoinRetry {
+            self.rejoining = self.rejoining.union(applied.nodes);
         }
     }
 
@@ -186,7 +188,7 @@ impl HaltCheck {
         }
     }
 
-    /// Reports a halt as a violation, unless it has been excused or the `context` justifies it.
+    /// Reports a halt as a violation, unless it has been exempted or the `context` justifies it.
     pub(crate) fn check_halt(
         &self,
         seq: u64,
@@ -199,14 +201,14 @@ impl HaltCheck {
         let exit = ExitFacts { reason, names_disk_error: false, process: None };
         let is_acceptable = match judge(exit, context) {
             // The simulator knows more facts, so only an exemption that it has recorded counts.
-            Judgment::Excused(_) => self.rejoining.contains(node),
+            Judgment::Exempt(_) => self.rejoining.contains(node),
             Judgment::Failed => false,
             Judgment::Finished | Judgment::Removed | Judgment::Unsupported => true,
         };
         let is_declared = reason == HaltReason::Declared && self.declared.contains(node);
         if is_acceptable
             || is_declared
-            || self.excused.contains(node) && !reason.is_loss_of_control()
+            || self.exempt.contains(node) && !reason.is_loss_of_control()
         {
             return;
         }

@@ -786,7 +786,7 @@ impl SimNode {
     }
 
     /// Turns a node whose disk has been wiped into a new one, for which no earlier damage is an
-    /// excuse.
+    /// exempt.
     pub(crate) fn renew(&mut self, how: Replacement) {
         self.durability = Durability::default();
         self.storage.troubles = Troubles::default();

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use squall_environment::{Disk, InjectedDiskFault, PowerLossReport, SharedDisk};
 use squall_system::{CrashModel, DiskError, DiskFault, Effect, FilePath, Nanos, NodeId};
-use squall_trace::{Event, EventKind, Excuse, Exemption, FaultId, NO_FAULT};
+use squall_trace::{AppliedExemption, Event, EventKind, Exemption, FaultId, NO_FAULT};
 
 use crate::cluster::troubles::Troubles;
 use crate::erased::{EffectQueue, Program};
@@ -218,14 +218,14 @@ impl Storage {
         }
     }
 
-    /// Records each forbidden line of a server's latest turn as a failed assertion, or excuses it.
+    /// Records each forbidden line of a server's latest turn as a failed assertion, or exempts it.
     /// The reads of that turn must have been recorded.
     pub(super) fn judge_forbidden_lines(&self, world: &mut World<'_>, cause: u64) {
         let node = self.node;
         for ForbiddenLine { name, text } in world.instrumentation.take_forbidden_lines(node) {
             if self.troubles.has_met_damage() {
                 let detail = format!("n{node} logged `{name}` after it had read damaged data");
-                world.excuse(Excuse::new(Exemption::DamagedNode, [node], detail));
+                world.exempt(AppliedExemption::new(Exemption::DamagedNode, [node], detail));
             } else {
                 let message = format!("it logged a forbidden line: {text}").into();
                 world

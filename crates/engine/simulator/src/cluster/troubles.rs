@@ -1,7 +1,7 @@
-//! The disk errors and the damage that can excuse a node's exit.
+//! The disk errors and the damage that can exempt a node's exit.
 //!
 //! A node that can't write its log, or finds it damaged, does right to stop. But the code that
-//! handles such trouble is also where bugs are most likely, so an exit is only excused while it can
+//! handles such trouble is also where bugs are most likely, so an exit is only exempt while it can
 //! still be a response. A node that has acknowledged a write which it received after the trouble has
 //! evidently gone back to work, and so has a server that keeps replicating the writes of another.
 
@@ -41,12 +41,12 @@ pub(crate) struct Troubles {
     /// Whether the current process has mapped damaged bytes, which it can then read at any time.
     has_mapped_damage: bool,
     replication: Replication,
-    /// Whether a thread of the current process has died without an excuse.
+    /// Whether a thread of the current process has died without an exemption.
     has_lost_thread: bool,
 }
 
 impl Troubles {
-    /// Records the start of a process, for which the errors of earlier ones are no excuse.
+    /// Records the start of a process, for which the errors of earlier ones earn no exemption.
     pub(super) fn record_start(&mut self, now: Nanos) {
         self.has_disk_error = false;
         self.unhandled_error_at = None;
@@ -62,7 +62,7 @@ impl Troubles {
         self.has_lost_thread = true;
     }
 
-    /// Returns whether a thread of the current process has died without an excuse.
+    /// Returns whether a thread of the current process has died without an exemption.
     pub(crate) fn has_lost_thread(&self) -> bool {
         self.has_lost_thread
     }

@@ -5,7 +5,7 @@
 
 use squall_checker::liveness::Liveness;
 use squall_system::{ConfChange, ConfigOverrides, Nanos, NodeId, NodeSet};
-use squall_trace::{Event, Excuse, Exemption, NO_FAULT, Violation};
+use squall_trace::{AppliedExemption, Event, Exemption, NO_FAULT, Violation};
 
 use super::Injector;
 use super::admin::Origin;
@@ -36,7 +36,7 @@ impl Injector<'_, '_> {
     pub(super) fn keep_down(&mut self, id: NodeId, reason: &str) {
         self.cluster[id].destroy(self.world, NO_FAULT);
         let detail = format!("n{id} has lost its disk, and is kept down because {reason}");
-        self.world.excuse(Excuse::new(Exemption::DamagedNode, [id], detail));
+        self.world.exempt(AppliedExemption::new(Exemption::DamagedNode, [id], detail));
     }
 
     /// Begins the next replacement, if one is due and the cluster has a leader and ready voters.

@@ -17,7 +17,7 @@ use squall_checker::resources::IDLE_TIMEOUTS;
 use squall_scenario::{CrashMode, JoinAs};
 use squall_system::{Nanos, NodeSet, Op, OpKind};
 use squall_trace::{
-    CheckId, Event, EventKind, Excuse, Exemption, HealthCheck, HealthResult, Violation,
+    AppliedExemption, CheckId, Event, EventKind, Exemption, HealthCheck, HealthResult, Violation,
 };
 
 use super::{Simulator, goals};
@@ -293,7 +293,7 @@ impl Simulator<'_> {
         self.world.checker().reported_raft_events().contains_all(APPLY_EVENTS)
     }
 
-    /// Returns the members that have stopped for good without an excuse.
+    /// Returns the members that have stopped for good without an exemption.
     fn crashed_members(&self) -> NodeSet {
         let crashed = self.cluster.ids(|node| {
             node.lifecycle == NodeLifecycle::Halted
@@ -404,23 +404,27 @@ impl Simulator<'_> {
         !voters.intersection(previous).is_empty() && !voters.difference(previous).is_empty()
     }
 
-    /// Excuses the members that have met with damage since the last call. A server may first read
+    /// Exempts the members that have met with damage since the last call. A server may first read
     /// it long after the faults have healed.
-    pub(super) fn excuse_damaged_nodes(&mut self) {
+    pub(super) fn exempt_damaged_nodes(&mut self) {
         // The operator has switched these servers off, and reports it if they are not replaced.
         let retired =
             self.cluster.ids(|node| node.is_destroyed && self.world.checker().has_operator());
         let damaged = self.cluster.ids(SimNode::may_have_lost_data).intersection(self.members());
         let mut damaged = damaged.difference(retired);
-        for excuse in self.world.excuses() {
-            if excuse.exemption == Exemption::DamagedNode {
-                damaged = damaged.difference(excuse.nodes);
+        for applied in self.world.applied_exemptions() {
+            if applied.exemption == Exemption::DamagedNode {
+                damaged = damaged.difference(applied.nodes);
             }
         }
 
         if !damaged.is_empty() {
             let detail = format!("{damaged} may have lost durable data, and need not recover");
-            self.world.excuse(Excuse::new(Exemption::DamagedNode, damaged.iter(), detail));
+            self.world.exempt(AppliedExemption::new(
+                Exemption::DamagedNode,
+                damaged.iter(),
+                detail,
+            ));
         }
     }
 }

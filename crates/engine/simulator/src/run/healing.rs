@@ -17,7 +17,7 @@ use squall_scenario::HealScope;
 use squall_system::options::OptionValue;
 use squall_system::{Contract, NodeId, NodeSet, NodeStatus, Support};
 use squall_trace::{
-    Event, EventKind, Excuse, Exemption, FaultDetail, FaultId, FaultKind, Violation,
+    AppliedExemption, Event, EventKind, Exemption, FaultDetail, FaultId, FaultKind, Violation,
 };
 
 use super::Simulator;
@@ -68,7 +68,7 @@ impl Simulator<'_> {
         self.healing.isolated = all.difference(healed);
         self.world.phases.healed = NodeSet::EMPTY;
         self.heal_nodes(healed);
-        self.excuse_damaged_nodes();
+        self.exempt_damaged_nodes();
     }
 
     /// Ends the faults of `nodes`, restarts those that are down, and connects them to the nodes that
@@ -350,7 +350,7 @@ impl Simulator<'_> {
             self.healing.diagnosis = None;
 
             let detail = format!("the cluster was stuck while {suspects} ran after its removal");
-            self.world.excuse(Excuse::new(
+            self.world.exempt(AppliedExemption::new(
                 Exemption::IsolatedFormerMember,
                 suspects.iter(),
                 detail,

@@ -44,7 +44,7 @@ const PROBE_INSTRUCTIONS: Instructions = Instructions {
 #[derive(Default)]
 pub(super) struct Probe {
     /// The number of exemptions that had applied when the fault phase ended.
-    earlier_excuses: usize,
+    earlier_exemptions: usize,
     /// Whether the probe's client has started.
     is_requesting: bool,
     /// The time at which the last of the faults that have started ends.
@@ -189,7 +189,7 @@ impl Simulator<'_> {
         self.world.record_untriggered_steps();
         self.clients.iter_mut().for_each(|client| client.record_late_steps(&mut self.world));
         self.world.conclusions.probe.prior_hash = self.world.hash();
-        self.probe.earlier_excuses = self.world.excuses().len();
+        self.probe.earlier_exemptions = self.world.applied_exemptions().len();
 
         let scenario = self.world.scenario();
         if scenario.limits.probe_at > 0 {
@@ -335,8 +335,9 @@ impl Simulator<'_> {
 
     /// Ends a probe that found no stall.
     fn end_probe(&mut self) {
-        let excuses = self.world.excuses()[self.probe.earlier_excuses..].to_vec();
-        self.world.conclusions.probe.passed_with = Some(excuses);
+        let applied_exemptions =
+            self.world.applied_exemptions()[self.probe.earlier_exemptions..].to_vec();
+        self.world.conclusions.probe.passed_with = Some(applied_exemptions);
         self.begin_ending();
     }
 }

@@ -14,7 +14,7 @@ use squall_scenario::CrashMode;
 use squall_system::{Nanos, NodeSet};
 use squall_trace::text::format_time;
 use squall_trace::{
-    CheckId, Excuse, Exemption, HealthResult, Inconclusive, InconclusiveCause, Violation,
+    AppliedExemption, CheckId, Exemption, HealthResult, Inconclusive, InconclusiveCause, Violation,
 };
 
 use super::{Simulator, goals};
@@ -226,7 +226,11 @@ impl Simulator<'_> {
         if let Some(client) = writer {
             if !must_commit {
                 let detail = "a final read was stale, so a client wrote another key";
-                self.world.excuse(Excuse::new(Exemption::WriteAfterStaleRead, [], detail));
+                self.world.exempt(AppliedExemption::new(
+                    Exemption::WriteAfterStaleRead,
+                    [],
+                    detail,
+                ));
             }
             self.extra_writes += 1;
             client.require_unread_key(&mut self.world);
@@ -305,7 +309,7 @@ impl Simulator<'_> {
     /// Restarts `nodes`, which have had a disk error since they started, and waits again.
     fn restart_after_disk_errors(&mut self, nodes: NodeSet) {
         let detail = format!("the cluster was stuck, so {nodes} was restarted after a disk error");
-        self.world.excuse(Excuse::new(Exemption::DiskErrorRestart, nodes.iter(), detail));
+        self.world.exempt(AppliedExemption::new(Exemption::DiskErrorRestart, nodes.iter(), detail));
         for id in nodes.iter() {
             self.cluster[id].crash(&mut self.world, CrashMode::Kill, None, 0);
         }
@@ -340,7 +344,11 @@ impl Simulator<'_> {
         }
 
         let detail = format!("the cluster was stuck, so the clock of {stepped} was corrected");
-        self.world.excuse(Excuse::new(Exemption::ClockCorrection, stepped.iter(), detail));
+        self.world.exempt(AppliedExemption::new(
+            Exemption::ClockCorrection,
+            stepped.iter(),
+            detail,
+        ));
         self.restart_wait();
         true
     }

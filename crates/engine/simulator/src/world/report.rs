@@ -13,7 +13,7 @@ use squall_scenario::Evidence;
 use squall_system::options::Ppm;
 use squall_system::{Nanos, NodeSet, RaftEventKinds};
 use squall_trace::{
-    Assessment, CheckId, Excuse, Exemption, Inconclusive, InconclusiveCause, Verdict,
+    AppliedExemption, Assessment, CheckId, Exemption, Inconclusive, InconclusiveCause, Verdict,
 };
 
 use super::World;
@@ -98,7 +98,7 @@ impl World<'_> {
             history,
             availability,
             health: self.recorder.health,
-            excuses: self.recorder.excuses,
+            applied_exemptions: self.recorder.applied_exemptions,
             effective_faults: misses.effective_faults,
             missed: misses.faults,
             missed_operations: misses.operations,
@@ -242,7 +242,7 @@ pub struct RunReport {
     /// The result of each health check.
     pub health: Vec<Assessment>,
     /// Every application of an exemption, in order.
-    pub excuses: Vec<Excuse>,
+    pub applied_exemptions: Vec<AppliedExemption>,
     /// The moments at which the cluster may have been stuck. [`examine`](crate::examine()) tests them.
     pub suspects: Vec<Suspect>,
     /// The course of the probe that ended the fault phase, from which `examine` learns its result.
@@ -260,13 +260,13 @@ pub struct RunReport {
 }
 
 impl RunReport {
-    /// Returns the exemptions that have applied, each with all the nodes that it has excused.
+    /// Returns the exemptions that have applied, each with all the nodes that it has exempted.
     #[must_use]
     pub fn exemptions(&self) -> BTreeMap<Exemption, NodeSet> {
         let mut exemptions = BTreeMap::new();
-        for excuse in &self.excuses {
-            let nodes = exemptions.entry(excuse.exemption).or_insert(NodeSet::EMPTY);
-            *nodes = nodes.union(excuse.nodes);
+        for applied in &self.applied_exemptions {
+            let nodes = exemptions.entry(applied.exemption).or_insert(NodeSet::EMPTY);
+            *nodes = nodes.union(applied.nodes);
         }
         exemptions
     }

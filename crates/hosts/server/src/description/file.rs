@@ -210,7 +210,7 @@ pub(super) struct DescriptionFile {
     /// status, or a pattern for a line that directly precedes the exit.
     pub(super) expected_exits: Option<ExpectedExitList>,
     /// The exit status with which the server ends an ordinary graceful stop, if that is neither 0 nor
-    /// 143. It excuses no other exit.
+    /// 143. It exempts no other exit.
     pub(super) stop_status: Option<u8>,
     /// Whether the server may stay out of service after a disk error, until it is restarted.
     #[serde(default)]

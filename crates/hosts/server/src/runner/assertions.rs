@@ -5,7 +5,7 @@
 use serde::Deserialize;
 use squall_system::NodeId;
 use squall_system::diagnostics::format_truncated;
-use squall_trace::{EventKind, Excuse, Exemption};
+use squall_trace::{AppliedExemption, EventKind, Exemption};
 
 use super::deployment::Deployment;
 
@@ -45,7 +45,7 @@ enum AssertionType {
 /// other kinds are ignored.
 ///
 /// Programs mark their handling of disk errors as unreachable if they are normally tested without
-/// any. Reaching such code is excused if the program `reports_disk_error` at that moment.
+/// any. Reaching such code is exempt if the program `reports_disk_error` at that moment.
 pub(super) fn report(deployment: &Deployment, node: NodeId, line: &[u8], reports_disk_error: bool) {
     let Ok(Line { antithesis_assert: assertion }) = serde_json::from_slice(line) else { return };
     let Assertion { assert_type, hit, must_hit, condition, message, details } = assertion;
@@ -56,7 +56,7 @@ pub(super) fn report(deployment: &Deployment, node: NodeId, line: &[u8], reports
         AssertionType::Sometimes => (true, hit && condition),
         AssertionType::Reachability if hit && !must_hit && reports_disk_error => {
             let detail = format!("n{node} reached `{name}` after a disk error");
-            return deployment.excuse_once(Excuse::new(
+            return deployment.exempt_once(AppliedExemption::new(
                 Exemption::DiskErrorAssertion,
                 [node],
                 detail,

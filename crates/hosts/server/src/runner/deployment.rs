@@ -7,7 +7,7 @@ use squall_linux::{Exit, Meter, Program, Spin, StoppedProcess};
 use squall_posix::fs::FileSystem;
 use squall_simulator::operator::Reporter;
 use squall_system::{NodeId, NodeSet};
-use squall_trace::{EventKind, Excuse};
+use squall_trace::{AppliedExemption, EventKind};
 
 use super::files;
 use super::lifecycle::{Lifecycle, Release};
@@ -35,8 +35,8 @@ pub(super) struct Deployment {
     pub(super) own_ids: RefCell<OwnIds>,
     /// The assertions that have been reported, each with its result.
     pub(super) assertions: RefCell<BTreeSet<(String, bool)>>,
-    /// The excuses that [`excuse_once`](Self::excuse_once) has reported.
-    excuses: RefCell<Vec<Excuse>>,
+    /// The exemptions that [`exempt_once`](Self::exempt_once) has reported.
+    exemptions: RefCell<Vec<AppliedExemption>>,
     /// The number of bytes of output that have been reported as events.
     pub(super) logged_bytes: Cell<usize>,
     /// The number of operations that the clients have sent to any node.
@@ -94,7 +94,7 @@ impl Deployment {
             nodes: RefCell::default(),
             own_ids: RefCell::default(),
             assertions: RefCell::default(),
-            excuses: RefCell::default(),
+            exemptions: RefCell::default(),
             logged_bytes: Cell::new(0),
             requests: Cell::new(0),
             http_requests: Cell::new(0),
@@ -105,18 +105,20 @@ impl Deployment {
         self.reporter.report(event);
     }
 
-    /// Reports an excuse that a server can earn without limit, unless it has already been reported.
-    pub(super) fn excuse_once(&self, excuse: Excuse) {
-        const MAX_EXCUSES: usize = 1024;
+    /// Reports an exemption that a server can earn without limit, unless it has already been reported.
+    pub(super) fn exempt_once(&self, applied: AppliedExemption) {
+        const MAX_EXEMPTIONS: usize = 1024;
 
-        let mut known = self.excuses.borrow_mut();
-        let is_same_rule = |other: &Excuse| other.exemption == excuse.exemption;
-        if known.contains(&excuse) || known.len() >= MAX_EXCUSES && known.iter().any(is_same_rule) {
+        let mut known = self.exemptions.borrow_mut();
+        let is_same_rule = |other: &AppliedExemption| other.exemption == applied.exemption;
+        if known.contains(&applied)
+            || known.len() >= MAX_EXEMPTIONS && known.iter().any(is_same_rule)
+        {
             return;
         }
 
-        known.push(excuse.clone());
-        self.report(excuse.into());
+        known.push(applied.clone());
+        self.report(applied.into());
     }
 
     pub(super) fn node(&self, id: NodeId) -> RefMut<'_, NodeRecord> {

@@ -17,7 +17,7 @@ use squall_simulator::operator::{
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
 use squall_system::{Nanos, NodeId, NodeSet, OpKind, Random};
-use squall_trace::{EventKind, Excuse, Exemption};
+use squall_trace::{AppliedExemption, EventKind, Exemption};
 
 use super::deployment::Deployment;
 use super::files;
@@ -552,7 +552,7 @@ impl OperatorMachine {
                 self.deployment.node(node).readiness.enter(ReadinessStage::Prepared);
             }
             (_, Ok(_)) => {}
-            (Purpose::Task(name, node), Err(_)) => self.excuse_task(&name, node, &detail),
+            (Purpose::Task(name, node), Err(_)) => self.exempt_task(&name, node, &detail),
             (Purpose::Workload | Purpose::Check, Err(_)) => {
                 let message = detail.into();
                 self.deployment.report(EventKind::AssertionFailed {
@@ -569,9 +569,9 @@ impl OperatorMachine {
         }
     }
 
-    fn excuse_task(&self, name: &str, node: NodeId, failure: &str) {
+    fn exempt_task(&self, name: &str, node: NodeId, failure: &str) {
         let detail = format!("the task `{name}` for n{node} failed: {failure}");
-        self.deployment.report(Excuse::new(Exemption::FailedTask, [node], detail).into());
+        self.deployment.report(AppliedExemption::new(Exemption::FailedTask, [node], detail).into());
     }
 
     fn record_digest(&mut self, node: NodeId, result: Result<String, String>) {
@@ -790,7 +790,7 @@ impl Operator<Packet> for OperatorMachine {
             Job::AwaitWorkload => {
                 for purpose in self.duties.keys() {
                     if let Purpose::Task(name, node) = purpose {
-                        self.excuse_task(name, *node, "it had not ended when the run did");
+                        self.exempt_task(name, *node, "it had not ended when the run did");
                     }
                 }
                 self.cancel(|purpose| matches!(purpose, Purpose::Task(..)));

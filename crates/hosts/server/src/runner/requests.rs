@@ -13,7 +13,7 @@ use squall_system::diagnostics::format_truncated;
 use squall_system::{
     Digest, Nanos, NodeId, NodeSet, Op, Output, ReadPath, Refusal, Reply, RequestId, Response,
 };
-use squall_trace::{EventKind, Excuse, Exemption};
+use squall_trace::{AppliedExemption, EventKind, Exemption};
 
 use super::deployment::Deployment;
 use super::http::{Completion, HttpClient, NoResponse};
@@ -256,7 +256,7 @@ impl Requests {
         let Some((meaning, captures)) = endpoint.interpret(response) else {
             // Errors need no pattern, but this response claims to be a success.
             if response.starts_with('2') {
-                self.excuse_response(endpoint, response);
+                self.exempt_response(endpoint, response);
             }
             return None;
         };
@@ -267,17 +267,19 @@ impl Requests {
         deployment.survey(|usage| usage.alarms.extend(alarms));
 
         if !is_usual {
-            self.excuse_response(endpoint, response);
+            self.exempt_response(endpoint, response);
             return None;
         }
         Some((meaning, captures))
     }
 
-    fn excuse_response(&self, endpoint: &Endpoint, response: &str) {
+    fn exempt_response(&self, endpoint: &Endpoint, response: &str) {
         let node = self.wire.node;
         let response = format_truncated(response.trim_end(), MAX_WIRE_BYTES);
         let detail = format!("n{node} answered a {} with `{response}`", endpoint.name);
-        self.wire.deployment.report(Excuse::new(Exemption::UnusualResponse, [node], detail).into());
+        self.wire
+            .deployment
+            .report(AppliedExemption::new(Exemption::UnusualResponse, [node], detail).into());
     }
 
     fn handle_response(

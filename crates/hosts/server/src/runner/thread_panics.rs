@@ -122,7 +122,7 @@ impl PanicOutput {
         signature(&lines, self.fatal_line())
     }
 
-    /// Returns the panic alone, because the output of other threads must not excuse it.
+    /// Returns the panic alone, because the output of other threads must not exempt it.
     pub(super) fn last_words(&self) -> LastWords {
         let fatal_message = match self.runtime {
             Runtime::Go | Runtime::Rust | Runtime::Java => first_record(&self.lines).to_vec(),
@@ -167,7 +167,7 @@ impl ThreadPanics {
     }
 
     /// Drops the panic that explains an exit, and those that follow its fatal line. An earlier one is
-    /// a separate bug, which an excused exit must not hide.
+    /// a separate bug, which an exempt exit must not hide.
     pub(super) fn drop_last_words(&mut self, words: &LastWords) {
         let Some(fatal) = words.fatal_message.first() else { return };
         self.0.retain(|panic| {

@@ -1,4 +1,4 @@
-//! Tests of the exemptions that concern servers. Each shows a server that is excused, and one just
+//! Tests of the exemptions that concern servers. Each shows a server that is exempt, and one just
 //! outside the bounds that is not.
 
 use squall_trace::{EventKind, Exemption, HealthResult, InconclusiveCause};
@@ -15,9 +15,13 @@ const NIL_DEREFERENCE: &str = "echo 'panic: runtime error: nil dereference'";
 
 impl Run {
     #[track_caller]
-    pub(super) fn assert_excused(&self, exemption: Exemption) {
+    pub(super) fn assert_exempt(&self, exemption: Exemption) {
         assert_eq!(self.signature(), "Pass", "{:#?}", self.log);
-        assert!(self.report.exemptions().contains_key(&exemption), "{:?}", self.report.excuses);
+        assert!(
+            self.report.exemptions().contains_key(&exemption),
+            "{:?}",
+            self.report.applied_exemptions
+        );
     }
 
     #[track_caller]
@@ -51,7 +55,7 @@ fn exit_after_a_disk_error_must_name_the_error() {
         &format!("sleep 0.15; {}", panic("no space left on device")),
         &format!("echo cannot store: no space left on device; {}", panic("cannot store")),
     ] {
-        after_disk_error(reaction, "").assert_excused(Exemption::DiskErrorExit);
+        after_disk_error(reaction, "").assert_exempt(Exemption::DiskErrorExit);
     }
 
     for (reaction, summary) in [
@@ -76,7 +80,7 @@ fn crash_is_named_after_the_innermost_function_of_the_server() {
 }
 
 #[test]
-fn disk_error_excuses_no_memory_fault_or_runtime_error() {
+fn disk_error_exempts_no_memory_fault_or_runtime_error() {
     let named = "echo 'fatal: No space left on device'";
     let in_handler = "signal-4-in-server-fixture-linux-exit-from-fault-handler";
     for (reaction, summary) in [
@@ -95,7 +99,7 @@ fn disk_error_excuses_no_memory_fault_or_runtime_error() {
 fn fault_that_the_process_has_survived_is_no_crash() {
     let script = first_start("sleep 0.11; exec FIXTURE survived-fault");
     let server = scripted(&script, "expected-exits = [75]");
-    run(&server, 1, "", &[]).assert_excused(Exemption::DeclaredExit);
+    run(&server, 1, "", &[]).assert_exempt(Exemption::DeclaredExit);
 }
 
 #[test]
@@ -105,7 +109,7 @@ fn declared_message_allows_only_its_own_exit() {
             format!("echo kv.StorageException: {text}; echo '  at kv.A.b(A.java:7)'; exit 1");
         after_disk_error(&reaction, "expected-exits = ['cannot write entry * out']")
     };
-    exiting("cannot write entry 12 out").assert_excused(Exemption::DeclaredExit);
+    exiting("cannot write entry 12 out").assert_exempt(Exemption::DeclaredExit);
     exiting("entry 7 is missing").assert_fails("sut/halt#entry-is-missing (disk-error)");
 }
 
@@ -145,7 +149,7 @@ fn child_may_only_crash_in_a_restart_as_it_did_in_the_first_start() {
         let script = format!("{probe}; {}", first_start("sleep 0.1; /bin/false; wait"));
         run(&scripted(&script, ""), 1, "", &[])
     };
-    restarting_with("ILL").assert_excused(Exemption::EarlyChildCrash);
+    restarting_with("ILL").assert_exempt(Exemption::EarlyChildCrash);
     restarting_with("SEGV").assert_fails("sut/halt#signal-11");
 }
 
@@ -164,7 +168,7 @@ fn crash_can_be_declared_only_for_a_child() {
     };
     for child in ["sh -c 'kill -SEGV $$'", &format!("({NIL_DEREFERENCE}; exit 2)")] {
         let run = with(child);
-        run.assert_excused(Exemption::DeclaredExit);
+        run.assert_exempt(Exemption::DeclaredExit);
         assert!(!run.events.iter().any(|event| matches!(event, EventKind::Halt { .. })));
     }
 
@@ -191,15 +195,15 @@ fn with_log_pattern(pattern: &str, steps: &str, faults: &str) -> Run {
 
 #[test]
 fn declared_fatal_line_only_explains_the_exit_that_it_announces() {
-    // The server goes back to work after the error, so only a message can excuse its exit.
+    // The server goes back to work after the error, so only a message can exempt its exit.
     let with = |ending: &str| {
         let error = "sleep 0.11; { echo x > file; } 2> /dev/null; sleep 0.05";
         let steps = format!("{error}; echo 'halting: No space left on device'; {ending}");
         with_log_pattern("fatal = 'halting'", &steps, FULL_DISK)
     };
     with("kill -KILL $!; sleep 0.15; echo cleanup failed; exit 1")
-        .assert_excused(Exemption::DiskErrorExit);
-    with("kill -ABRT $$").assert_excused(Exemption::DiskErrorExit);
+        .assert_exempt(Exemption::DiskErrorExit);
+    with("kill -ABRT $$").assert_exempt(Exemption::DiskErrorExit);
 
     for (ending, summary) in [
         ("sleep 0.11; echo bad index; exit 1", "bad-index"),
@@ -224,7 +228,7 @@ fn server_may_not_leave_unless_it_was_removed() {
 fn server_may_wait_for_a_restart_only_after_a_disk_error_and_only_if_declared() {
     let declared = "restart-after-disk-error = true";
     let stuck = "kill -KILL $!; exec sleep 999";
-    after_disk_error(stuck, declared).assert_excused(Exemption::DiskErrorRestart);
+    after_disk_error(stuck, declared).assert_exempt(Exemption::DiskErrorRestart);
 
     let undeclared = after_disk_error(stuck, "").signature();
     assert!(
@@ -247,7 +251,7 @@ fn declared_restart_is_only_for_the_node_that_had_the_disk_error() {
         let server = scripted(script, "restart-after-disk-error = true");
         run(&server, 1, &FULL_DISK.replace("n1", node), &[THREE_NODES, ("limits.settle", "2s")])
     };
-    with_full_disk_on("n2").assert_excused(Exemption::DiskErrorRestart);
+    with_full_disk_on("n2").assert_exempt(Exemption::DiskErrorRestart);
 
     let unrelated = with_full_disk_on("n3");
     assert!(unrelated.signature().starts_with("liveness/"), "{}", unrelated.signature());
@@ -259,7 +263,7 @@ fn declared_restart_does_not_wait_for_the_deadline() {
     let stuck = "kill -KILL $!; exec sleep 999";
     let script = first_start(&format!("sleep 0.11; {{ echo x > file; }} 2> /dev/null; {stuck}"));
     let run = run(&scripted(&script, "restart-after-disk-error = true"), 1, FULL_DISK, &[]);
-    run.assert_excused(Exemption::DiskErrorRestart);
+    run.assert_exempt(Exemption::DiskErrorRestart);
     assert!(run.report.end_time < 10_000_000_000, "{}", run.report.end_time);
 
     // Without the declaration, the node fails the run, and no advice hides that.
@@ -279,8 +283,8 @@ fn restart_in_a_dismissed_probe_is_reported() {
     let settings =
         [("limits.duration", "2200ms"), ("limits.settle", "2s"), ("limits.available-within", "1s")];
     let run = run(&server, 1, &faults, &settings);
-    run.assert_excused(Exemption::DiskErrorRestart);
-    assert!(run.report.excuses[0].detail.starts_with("in a separate experiment"));
+    run.assert_exempt(Exemption::DiskErrorRestart);
+    assert!(run.report.applied_exemptions[0].detail.starts_with("in a separate experiment"));
 }
 
 #[test]
@@ -295,7 +299,7 @@ fn unreachable_assertion_must_report_the_disk_error() {
     let named = "echo No space left on device";
 
     let reported = format!("{named}; {}", assertion("reachability"));
-    after_disk_error(&reported, "").assert_excused(Exemption::DiskErrorAssertion);
+    after_disk_error(&reported, "").assert_exempt(Exemption::DiskErrorAssertion);
     for reaction in [
         assertion("reachability"),
         format!("{named}; sleep 0.15; {}", assertion("reachability")),
@@ -306,7 +310,7 @@ fn unreachable_assertion_must_report_the_disk_error() {
 }
 
 #[test]
-fn damage_excuses_no_exit_of_a_process_that_still_has_the_file_cached() {
+fn damage_exempts_no_exit_of_a_process_that_still_has_the_file_cached() {
     let steps = "echo intact > data; sync; sleep 0.1; read x < data; exit 1";
     let fault = "[[fault]]\ndisk = { at = '80ms', for = '1ms', node = 'n1', what = 'bit-rot', files = 'data' }";
     let data_loss = [("allow.data-loss", "1"), ("allow.silent-loss", "1")];
@@ -314,7 +318,7 @@ fn damage_excuses_no_exit_of_a_process_that_still_has_the_file_cached() {
 }
 
 #[test]
-fn damage_excuses_an_exit_only_until_the_server_has_recovered() {
+fn damage_exempts_an_exit_only_until_the_server_has_recovered() {
     let with = |reaction: &str| {
         let script = format!(
             "[ -e data ] || {{ echo intact > data; sync; exec FIXTURE rename; }}\n\
@@ -328,16 +332,20 @@ fn damage_excuses_an_exit_only_until_the_server_has_recovered() {
     };
 
     let refused = with("read x < data; kill -SEGV $$");
-    refused.assert_excused(Exemption::DamagedExit);
-    refused.assert_excused(Exemption::DamagedNode);
+    refused.assert_exempt(Exemption::DamagedExit);
+    refused.assert_exempt(Exemption::DamagedNode);
     assert_eq!(refused.report.health[0].result, HealthResult::NoQuorum);
     with("FIXTURE map data & FIXTURE rename & sleep 0.15; exit 1")
-        .assert_excused(Exemption::DamagedExit);
+        .assert_exempt(Exemption::DamagedExit);
 
     let wrong = with("read x < data; echo k0=x > store; exec FIXTURE rename").signature();
     assert!(wrong.starts_with("linearizable/"), "{wrong}");
     with("exit 1").assert_fails("sut/halt#exit");
-    assert_eq!(with("exec FIXTURE rename").report.excuses, [], "the damage is never read");
+    assert_eq!(
+        with("exec FIXTURE rename").report.applied_exemptions,
+        [],
+        "the damage is never read"
+    );
     with("exec sleep 999").assert_fails("liveness/not-ready");
     with("read x < data; FIXTURE rename & sleep 0.15; kill -SEGV $$")
         .assert_fails("sut/halt#signal-11 (damage)");
@@ -350,15 +358,15 @@ fn only_declared_exits_are_restarted() {
         let script = first_start(&format!("sleep 0.11; {ending}"));
         run(&scripted(&script, "expected-exits = [75, 'clock * back']"), 1, "", &[])
     };
-    with("exit 75").assert_excused(Exemption::DeclaredExit);
-    with("echo the clock went back; exit 1").assert_excused(Exemption::DeclaredExit);
+    with("exit 75").assert_exempt(Exemption::DeclaredExit);
+    with("echo the clock went back; exit 1").assert_exempt(Exemption::DeclaredExit);
 
     with("echo 'panic: bad index'; exit 75").assert_fails("sut/halt#bad-index");
     with("echo the clock went back; echo 'panic: bad index'; exit 2")
         .assert_fails("sut/halt#bad-index");
     with("echo the clock went back; echo FATAL bad index; kill -ABRT $$")
         .assert_fails("sut/halt#bad-index");
-    with("echo FATAL the clock went back; kill -ABRT $$").assert_excused(Exemption::DeclaredExit);
+    with("echo FATAL the clock went back; kill -ABRT $$").assert_exempt(Exemption::DeclaredExit);
     with("echo the clock went back; exec FIXTURE crash abort")
         .assert_fails("sut/halt#the-clock-went-back-in-server-fixture-linux-crash");
     with("exit 76").assert_fails("sut/halt#exit");
@@ -375,7 +383,7 @@ fn graceful_stop_may_only_end_with_the_declared_status() {
     let declared = "stop-status = 1";
 
     assert!(with("echo INFO bye; exit 1", "").signature().starts_with("sut/halt"));
-    with("echo INFO bye; exit 1", declared).assert_excused(Exemption::DeclaredExit);
+    with("echo INFO bye; exit 1", declared).assert_exempt(Exemption::DeclaredExit);
 
     with("echo giving up; exit 2", declared).assert_fails("sut/halt#giving-up");
     with("echo ERROR bad index; exit 1", declared).assert_fails("sut/halt#bad-index");
@@ -398,7 +406,7 @@ fn graceful_stop_may_end_with_its_own_signal_but_no_other() {
 }
 
 #[test]
-fn words_of_an_excuse_count_for_nothing_without_its_cause() {
+fn words_of_an_exemption_count_for_nothing_without_its_cause() {
     let with = |ending: &str| {
         let script = first_start(&format!("sleep 0.11; {ending}"));
         run(&scripted(&script, "stop-status = 1"), 1, "", &[])
@@ -426,7 +434,7 @@ fn server_that_ignores_a_stop_is_killed_but_must_recover() {
             &[("limits.duration", "5200ms"), ("workload.pace", "{ closed = { think = '200ms' } }")],
         )
     };
-    with("exec FIXTURE rename").assert_excused(Exemption::SlowStop);
+    with("exec FIXTURE rename").assert_exempt(Exemption::SlowStop);
     with("exit 3").assert_fails("sut/halt#exit");
 }
 
@@ -443,8 +451,8 @@ fn joining_server_is_started_again_unless_it_has_panicked_or_crashed() {
             &[("cluster.nodes", "2"), ("limits.settle", "2s")],
         )
     };
-    with("echo no peer; exit 1").assert_excused(Exemption::JoinRetry);
-    with("echo 'panic: no seed'; exit 2").assert_excused(Exemption::JoinRetry);
+    with("echo no peer; exit 1").assert_exempt(Exemption::JoinRetry);
+    with("echo 'panic: no seed'; exit 2").assert_exempt(Exemption::JoinRetry);
     with("echo 'panic: no peer'; exit 2").assert_fails("sut/halt#no-peer");
     with(&format!("{NIL_DEREFERENCE}; exit 2")).assert_fails("sut/halt#runtime-nil-dereference");
 }
@@ -461,7 +469,7 @@ fn line_of_a_leader_proves_a_join_but_that_of_a_follower_does_not() {
         let server = load(&text.replace("log = {", "log = { follower = 'following',")).unwrap();
         run(&server, 1, "", &[("cluster.nodes", "2"), ("limits.settle", "2s")])
     };
-    exiting_after("echo following").assert_excused(Exemption::JoinRetry);
+    exiting_after("echo following").assert_exempt(Exemption::JoinRetry);
     exiting_after("echo leading in term 9; echo following").assert_fails("sut/halt#no-peer");
 }
 
@@ -478,7 +486,7 @@ fn member_that_has_joined_may_not_give_up_after_a_restart() {
 }
 
 #[test]
-fn alarming_word_that_the_trial_has_seen_excuses_no_response() {
+fn alarming_word_that_the_trial_has_seen_exempts_no_response() {
     let command = format!("command = [{:?}, 'rename', 'wrong! no error']", fixture_path());
     let text = format!("{command}\nsingle-node = true{INTERFACE}");
     let server = load(&text.replace("200 {value}", "200 {value}!")).unwrap().try_out(None).unwrap();
@@ -506,11 +514,11 @@ fn unusual_word_in_a_response_makes_it_unknown_unless_it_is_the_value() {
 }
 
 #[test]
-fn failed_task_is_reported_but_does_not_excuse_a_crash() {
+fn failed_task_is_reported_but_does_not_exempt_a_crash() {
     let task = "[[fault]]\ntask = { at = '100ms', name = 'compact', node = 'n1' }";
     for script in ["false", "sleep 999"] {
         let server = store(&shell("tasks.compact", script));
-        run(&server, 1, task, &[]).assert_excused(Exemption::FailedTask);
+        run(&server, 1, task, &[]).assert_exempt(Exemption::FailedTask);
     }
 
     let request = "tasks.compact.request = 'PUT /mark/1'";
@@ -630,23 +638,22 @@ fn panic_that_go_recovers_from_in_a_handler_is_a_violation() {
     survived.assert_fails("sut/panic#bad-term");
     assert!(survived.message().ends_with("(top frame: `main.put`)"), "{}", survived.message());
 
-    after_disk_error(&panic("no space left on device"), "")
-        .assert_excused(Exemption::DiskErrorExit);
+    after_disk_error(&panic("no space left on device"), "").assert_exempt(Exemption::DiskErrorExit);
     after_disk_error(&panic("bad term"), "expected-exits = ['bad term']")
-        .assert_excused(Exemption::DeclaredExit);
+        .assert_exempt(Exemption::DeclaredExit);
 }
 
 #[test]
-fn thread_that_dies_has_the_excuses_of_an_exit() {
+fn thread_that_dies_has_the_exemptions_of_an_exit() {
     let named = thread_panic("No space left on device");
-    after_disk_error(&format!("{named}; wait"), "").assert_excused(Exemption::DiskErrorExit);
+    after_disk_error(&format!("{named}; wait"), "").assert_exempt(Exemption::DiskErrorExit);
 
     let unrelated = format!("{}; echo WARN no space left; wait", thread_panic("bad term"));
     assert!(after_disk_error(&unrelated, "").signature().starts_with("sut/panic#bad-term"));
     after_disk_error(&unrelated, "expected-exits = ['bad term']")
-        .assert_excused(Exemption::DeclaredExit);
+        .assert_exempt(Exemption::DeclaredExit);
 
-    // Neither an unfinished line nor an excused exit hides the death of another thread.
+    // Neither an unfinished line nor an exempt exit hides the death of another thread.
     let steps = "printf busy; echo 'Exception in thread \"a\" kv.GapException: bad term'; \
                  echo FATAL no space left; exit 1";
     assert!(after_disk_error(steps, "").signature().starts_with("sut/panic#bad-term"));
@@ -684,7 +691,7 @@ fn stall_after_a_thread_has_died_is_cut_short_but_durability_is_checked() {
 }
 
 #[test]
-fn stall_after_the_excused_death_of_a_thread_is_a_failure() {
+fn stall_after_the_exempt_death_of_a_thread_is_a_failure() {
     let steps = format!("{}; sleep 0.2; kill -KILL $!; exec sleep 999", thread_panic("bad term"));
     let signature = after_disk_error(&steps, "expected-exits = ['bad term']").signature();
     assert!(signature.starts_with("liveness/"), "{signature}");

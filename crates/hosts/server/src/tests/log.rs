@@ -24,8 +24,13 @@ fn forbidden_line_fails_unless_the_node_has_read_damage() {
     unread.assert_fails("sut/assertion#corrupt");
 
     let read = run(&preceded_by(&script.replace("READ", "read x < data")), 1, faults, &data_loss);
-    read.assert_excused(Exemption::DamagedNode);
-    assert!(read.report.excuses.iter().any(|excuse| excuse.detail.contains("logged `corrupt`")));
+    read.assert_exempt(Exemption::DamagedNode);
+    assert!(
+        read.report
+            .applied_exemptions
+            .iter()
+            .any(|applied| applied.detail.contains("logged `corrupt`"))
+    );
 }
 
 #[test]

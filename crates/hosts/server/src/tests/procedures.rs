@@ -79,7 +79,7 @@ fn client_program_adds_and_promotes_a_learner() {
 #[test]
 fn wiped_node_is_kept_down_without_a_way_to_replace_it() {
     let run = operate(&cluster("", CHANGES), WIPE);
-    run.assert_excused(Exemption::DamagedNode);
+    run.assert_exempt(Exemption::DamagedNode);
     assert_eq!(run.starts_of("n2"), [""]);
 }
 
@@ -88,7 +88,7 @@ fn wiped_node_is_kept_down_if_its_peers_are_no_quorum() {
     let server = cluster("", &format!("{CHANGES}replace = 'restart'"));
     let settings = [("cluster.nodes", "2"), ("allow.data-loss", "2"), ("limits.settle", "2s")];
     let run = run(&server, 1, WIPE, &settings);
-    run.assert_excused(Exemption::DamagedNode);
+    run.assert_exempt(Exemption::DamagedNode);
     assert_eq!(run.starts_of("n2"), [""]);
 }
 
@@ -100,7 +100,7 @@ fn wiped_node_is_replaced_as_described_and_must_then_work() {
         let keys = format!("{CHANGES}replace = '{how}'");
         let run = operate(&cluster("", &keys), WIPE);
         assert_eq!(run.signature(), "Pass");
-        assert_eq!(run.report.excuses, []);
+        assert_eq!(run.report.applied_exemptions, []);
         assert_eq!(run.changes(), changes);
         assert_eq!(run.starts_of("n2"), ["", argument, argument]);
 
@@ -145,7 +145,7 @@ fn survivor_may_lose_only_recent_writes_and_the_cluster_grows_again() {
     };
 
     let run = losing("new");
-    run.assert_excused(Exemption::ForcedMembership);
+    run.assert_exempt(Exemption::ForcedMembership);
     assert_eq!(run.changes(), ["add-n2", "add-n3"]);
     assert_eq!(run.starts_of("n1"), ["", "recover", ""]);
     assert_eq!(run.starts_of("n3"), ["", "join", "join"]);

@@ -22,7 +22,7 @@ const EXIT_READINGS: &str = "\nFor a server, this is usually a bug, even after a
     assertion is one, and so is an exit after which the node can't start again. To keep testing \
     until it is fixed, make it a known failure, which stays visible.\n\n\
     A server may also exit by design, for its supervisor to restart it. If the code that logs the \
-    message shows that, list the message in the description's `expected-exits`. That excuses every \
+    message shows that, list the message in the description's `expected-exits`. That exempts every \
     exit with this message, whatever its cause. If every graceful stop ends with the same unusual \
     status, set `stop-status` instead.\n";
 

@@ -586,12 +586,12 @@ fn sample(
 
 #[cfg(test)]
 mod tests {
-    use squall_trace::{Excuse, HealthResult, Signature};
+    use squall_trace::{AppliedExemption, HealthResult, Signature};
 
     use super::*;
 
     #[test]
-    fn bug_in_another_seed_does_not_excuse_a_new_failure_of_the_saved_one() {
+    fn bug_in_another_seed_does_not_exempt_a_new_failure_of_the_saved_one() {
         let text = "squall-case = '1.2'\ntitle = 'x'\nseed = 1\nlimits.duration = '200ms'\n\
             inject-bug = 'lost-writes'\nexpect = { verdict = 'fail', signatures = ['linearizable/*'] }";
         let case = squall_scenario::parse_case("x.case.toml", text, &[]).unwrap();
@@ -665,7 +665,7 @@ mod tests {
             (Exemption::DeclaredExit, false),
             (Exemption::FailedTask, false),
         ] {
-            report.excuses = vec![Excuse::new(exemption, [], "")];
+            report.applied_exemptions = vec![AppliedExemption::new(exemption, [], "")];
             assert_eq!(deviation(&case, &report).is_none(), counts, "{exemption:?}");
         }
     }

@@ -99,7 +99,7 @@ fn next_commit_does_not_explain_a_wrong_apply_of_a_committed_entry() {
 /// Events at different simulated times can't have been merely reported out of order, so the
 /// original violation is the only one.
 #[test]
-fn later_event_does_not_excuse_violation() {
+fn later_event_does_not_exempt_violation() {
     let log: &[RaftEvent] = &[FOLLOWS, append(1, 1), append(2, 1)];
     let cut = found(&[log, &[LEADS], &[RaftEvent::Truncate { from: 2 }]]);
     assert_eq!(cut, ["leader-append-only/truncated"]);
@@ -125,7 +125,7 @@ fn recovered_event_must_come_first() {
 }
 
 #[test]
-fn events_after_a_snapshot_installation_do_not_excuse_an_earlier_violation() {
+fn events_after_a_snapshot_installation_do_not_exempt_an_earlier_violation() {
     let committed = RaftEvent::Commit { index: 2 };
     let log = [append(1, 1), append(2, 1), committed, applied(1)];
     let found = found(&[&log, &[taken(2), installed(1), append(2, 1), committed, applied(2)]]);

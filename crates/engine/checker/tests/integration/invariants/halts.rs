@@ -1,11 +1,11 @@
-//! Tests of the facts that the checker collects to excuse a halt, and of their limits.
+//! Tests of the facts that the checker collects to exempt a halt, and of their limits.
 
 use squall_history::OpId;
 use squall_system::options::OptionValue;
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, ConfigOverrides, HaltReason, NodeId, NodeSet,
 };
-use squall_trace::{EventKind, Excuse, Exemption, FaultDetail, FaultKind};
+use squall_trace::{AppliedExemption, EventKind, Exemption, FaultDetail, FaultKind};
 
 use super::run::Run;
 
@@ -15,8 +15,8 @@ const SPARE: NodeId = 5;
 const REMOVED: &str = "sut/halt#removed";
 
 impl Run {
-    fn excuse(&mut self, node: NodeId, exemption: Exemption) -> &mut Self {
-        self.event(Excuse::new(exemption, [node], "").into())
+    fn exempt(&mut self, node: NodeId, exemption: Exemption) -> &mut Self {
+        self.event(AppliedExemption::new(exemption, [node], "").into())
     }
 
     fn halt(&mut self, node: NodeId, reason: HaltReason) -> &mut Self {
@@ -34,10 +34,10 @@ impl Run {
 }
 
 #[test]
-fn declared_exit_only_excuses_a_declared_halt_of_the_same_process() {
+fn declared_exit_only_exempts_a_declared_halt_of_the_same_process() {
     let declared = || {
         let mut run = Run::new();
-        run.excuse(1, Exemption::DeclaredExit);
+        run.exempt(1, Exemption::DeclaredExit);
         run
     };
     declared().halt(1, HaltReason::Declared).assert_ok();
@@ -47,10 +47,10 @@ fn declared_exit_only_excuses_a_declared_halt_of_the_same_process() {
 }
 
 #[test]
-fn retry_of_a_join_only_excuses_the_same_process_of_a_new_member() {
+fn retry_of_a_join_only_exempts_the_same_process_of_a_new_member() {
     let retrying = |node| {
         let mut run = Run::new();
-        run.reconfigure(ConfChange::AddVoter(SPARE)).excuse(node, Exemption::JoinRetry);
+        run.reconfigure(ConfChange::AddVoter(SPARE)).exempt(node, Exemption::JoinRetry);
         run
     };
     retrying(SPARE).halt(SPARE, HaltReason::Removed).assert_ok();
@@ -60,9 +60,9 @@ fn retry_of_a_join_only_excuses_the_same_process_of_a_new_member() {
 
 #[test]
 fn node_that_need_not_recover_may_not_halt_for_that_reason() {
-    Run::new().excuse(1, Exemption::DamagedExit).halt(1, HaltReason::Corrupt).assert_ok();
+    Run::new().exempt(1, Exemption::DamagedExit).halt(1, HaltReason::Corrupt).assert_ok();
     Run::new()
-        .excuse(1, Exemption::DamagedNode)
+        .exempt(1, Exemption::DamagedNode)
         .halt(1, HaltReason::Corrupt)
         .assert_violation("sut/halt#corrupt");
 }

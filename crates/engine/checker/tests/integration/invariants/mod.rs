@@ -21,7 +21,7 @@ use squall_history::linearizability::SearchLimits;
 use squall_system::{
     HaltReason, MessageKind, MessageSummary, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath,
 };
-use squall_trace::{EventKind, Excuse, Exemption, MessageId, PanicInfo, Phase};
+use squall_trace::{AppliedExemption, EventKind, Exemption, MessageId, PanicInfo, Phase};
 
 #[test]
 fn at_most_one_leader_per_term() {
@@ -342,15 +342,15 @@ fn panics_and_unexpected_halts_are_violations() {
     Run::new().event(halt(HaltReason::Inconsistent)).assert_violation("sut/halt#inconsistent");
     Run::new().event(halt(HaltReason::Library)).assert_violation("sut/halt#library");
 
-    // An excuse applies to one process of one node.
-    let excuse = |node| EventKind::from(Excuse::new(Exemption::DamagedExit, [node], ""));
+    // An exemption applies to one process of one node.
+    let exempt = |node| EventKind::from(AppliedExemption::new(Exemption::DamagedExit, [node], ""));
     let start = EventKind::Start { node: 1, incarnation: 1, reports: Default::default() };
     let corrupt = || halt(HaltReason::Corrupt);
-    Run::new().event(excuse(1)).event(corrupt()).assert_ok();
+    Run::new().event(exempt(1)).event(corrupt()).assert_ok();
     let looping = halt(HaltReason::Hung);
-    Run::new().event(excuse(1)).event(looping).assert_violation("sut/hung");
-    Run::new().event(excuse(2)).event(corrupt()).assert_violation("sut/halt#corrupt");
-    Run::new().event(excuse(1)).event(start).event(corrupt()).assert_violation("sut/halt#corrupt");
+    Run::new().event(exempt(1)).event(looping).assert_violation("sut/hung");
+    Run::new().event(exempt(2)).event(corrupt()).assert_violation("sut/halt#corrupt");
+    Run::new().event(exempt(1)).event(start).event(corrupt()).assert_violation("sut/halt#corrupt");
 }
 
 #[test]
@@ -372,7 +372,7 @@ fn halt_needs_an_event_that_supports_its_reason() {
         (HaltReason::Stopped, [1, 2].map(|node| fault(FaultKind::Crash, "stop", node))),
         (
             HaltReason::DiskFailed,
-            [1, 2].map(|node| Excuse::new(Exemption::DiskErrorExit, [node], "").into()),
+            [1, 2].map(|node| AppliedExemption::new(Exemption::DiskErrorExit, [node], "").into()),
         ),
         (HaltReason::Removed, [1, 2].map(remove)),
     ] {

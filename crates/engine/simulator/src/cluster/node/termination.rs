@@ -12,7 +12,7 @@ use squall_scenario::{CrashMode, EffectStage};
 use squall_system::diagnostics::format_truncated;
 use squall_system::panics::Panic;
 use squall_system::{DiskError, DiskFault, Effect, EffectKind, Halt, HaltReason, Input, Nanos};
-use squall_trace::{CrashKind, Event, EventKind, Excuse, Exemption, FaultId, NO_FAULT};
+use squall_trace::{AppliedExemption, CrashKind, Event, EventKind, Exemption, FaultId, NO_FAULT};
 
 use super::{NodeLifecycle, SimNode, iteration_stream};
 use crate::cluster::crashes::{ArmedCrash, Stopping};
@@ -239,7 +239,7 @@ impl SimNode {
     pub(super) fn stop_overdue(&mut self, world: &mut World<'_>) {
         if let Some(Stopping { fault, downtime }) = self.crashes.stopping() {
             let detail = format!("n{} did not exit when it was asked to stop", self.id);
-            world.excuse(Excuse::new(Exemption::SlowStop, [self.id], detail));
+            world.exempt(AppliedExemption::new(Exemption::SlowStop, [self.id], detail));
             self.crash(world, CrashMode::Kill, Some(fault), downtime);
         }
     }
@@ -265,21 +265,21 @@ impl SimNode {
         let stopping = self.crashes.stopping();
         let reason = match judgment {
             Judgment::Finished => HaltReason::Stopped,
-            Judgment::Excused(Exemption::DeclaredExit) if stopping.is_some() => HaltReason::Stopped,
+            Judgment::Exempt(Exemption::DeclaredExit) if stopping.is_some() => HaltReason::Stopped,
             Judgment::Removed => HaltReason::Removed,
             Judgment::Unsupported => HaltReason::Unsupported,
-            Judgment::Excused(Exemption::DiskErrorExit) => HaltReason::DiskFailed,
-            Judgment::Excused(Exemption::DeclaredExit) => HaltReason::Declared,
-            Judgment::Excused(_) | Judgment::Failed => halt.reason,
+            Judgment::Exempt(Exemption::DiskErrorExit) => HaltReason::DiskFailed,
+            Judgment::Exempt(Exemption::DeclaredExit) => HaltReason::Declared,
+            Judgment::Exempt(_) | Judgment::Failed => halt.reason,
         };
         if let Some(event) = event
             && !matches!(reason, HaltReason::Stopped | HaltReason::Removed)
         {
             world.record(self.cause, event);
         }
-        if let Judgment::Excused(exemption) = judgment {
+        if let Judgment::Exempt(exemption) = judgment {
             let detail = format!("n{} stopped: {detail}", self.id);
-            world.excuse(Excuse::new(exemption, [self.id], detail));
+            world.exempt(AppliedExemption::new(exemption, [self.id], detail));
         }
 
         self.clear();
@@ -314,16 +314,16 @@ impl SimNode {
         }
     }
 
-    /// Records the threads that a server has lost in its latest turn. They have the same excuses as
+    /// Records the threads that a server has lost in its latest turn. They have the same exemptions as
     /// an exit.
     pub(super) fn judge_thread_panics(&mut self, world: &mut World<'_>) {
         let node = self.id;
         for ThreadPanic { facts, summary, detail } in world.instrumentation.take_thread_panics(node)
         {
             let judgment = judge(facts, self.exit_context(world));
-            if let Judgment::Excused(exemption) = judgment {
+            if let Judgment::Exempt(exemption) = judgment {
                 let detail = format!("a thread of n{node} died: {detail}");
-                world.excuse(Excuse::new(exemption, [node], detail));
+                world.exempt(AppliedExemption::new(exemption, [node], detail));
             } else {
                 self.storage.troubles.record_lost_thread();
             }
@@ -332,7 +332,7 @@ impl SimNode {
                 node,
                 summary: summary.into(),
                 detail: detail.into(),
-                excused: matches!(judgment, Judgment::Excused(_)),
+                exempt: matches!(judgment, Judgment::Exempt(_)),
             };
             world.record(self.cause, event);
         }
@@ -355,7 +355,7 @@ impl SimNode {
         panic: &Panic,
     ) -> bool {
         let facts = stated_exit(HaltReason::Aborted, &panic.message);
-        judge(facts, self.exit_context(world)) == Judgment::Excused(Exemption::DiskErrorExit)
+        judge(facts, self.exit_context(world)) == Judgment::Exempt(Exemption::DiskErrorExit)
     }
 
     /// Schedules a check of whether the cluster needs this node, which it has removed, again.

@@ -5,7 +5,7 @@ use squall_simulator::exit::{ExitContext, ExitFacts, Judgment, ProcessFacts, Sta
 use squall_simulator::operator::ThreadPanic;
 use squall_system::diagnostics::format_truncated;
 use squall_system::{Halt, HaltReason, Nanos};
-use squall_trace::{EventKind, Excuse, Exemption};
+use squall_trace::{AppliedExemption, EventKind, Exemption};
 
 use super::machine::{NodeMachine, Phase};
 use crate::runner::exit::{is_success, shell_status};
@@ -58,7 +58,7 @@ pub(super) fn runner_error(exit: Exit) -> Halt {
     Halt { reason: HaltReason::Unsupported, detail }
 }
 
-/// Treats a child's unexcused failure as the server's own. Otherwise, a script or a master
+/// Treats a child's failure that is not exempt as the server's own. Otherwise, a script or a master
 /// process that restarts its child would hide it.
 pub(super) fn stop_if_child_has_crashed(machine: &mut NodeMachine) {
     // A failed child only needs a judgment of its own if the server has survived it.
@@ -90,23 +90,23 @@ fn judge_child(machine: &mut NodeMachine, child: FailedChild) {
         (true, true) => Stage::Supervised,
     };
 
-    // Stop the machine, unless the child has ended normally or its failure is excused.
+    // Stop the machine, unless the child has ended normally or its failure is exempt.
     match judge(exit_facts(machine, &exit, fault, stage, started_at), ExitContext::default()) {
         Judgment::Finished => return,
-        Judgment::Excused(exemption @ Exemption::EarlyChildCrash) => {
+        Judgment::Exempt(exemption @ Exemption::EarlyChildCrash) => {
             machine.record().early_child_crashes.insert(exit);
-            excuse(machine, exemption, "a child process crashed before the server listened");
+            exempt(machine, exemption, "a child process crashed before the server listened");
         }
-        Judgment::Excused(exemption @ Exemption::DeclaredExit) => {
+        Judgment::Exempt(exemption @ Exemption::DeclaredExit) => {
             let detail = format!("a child process failed: {}", machine.kernel.explain(exit));
-            excuse(machine, exemption, &detail);
+            exempt(machine, exemption, &detail);
         }
         _ => return machine.kernel.abort(exit),
     }
 
     machine.log.borrow_mut().thread_panics.attribute_to_exit(started_at);
 
-    // An excused fault must not reflect on a later exit, but a later child's has yet to be judged.
+    // An exempt fault must not reflect on a later exit, but a later child's has yet to be judged.
     if fault == machine.kernel.fatal_fault() {
         machine.kernel.forget_fatal_fault();
     }
@@ -165,22 +165,22 @@ pub(super) fn stop_if_retrying_endlessly(machine: &mut NodeMachine) {
     }
 }
 
-/// Reports the exit of a joining server as excused, if it may try again. Returns whether it may.
-pub(super) fn excuse_failed_join(machine: &mut NodeMachine, exit: &Exit) -> bool {
+/// Reports the exit of a joining server as exempt, if it may try again. Returns whether it may.
+pub(super) fn exempt_failed_join(machine: &mut NodeMachine, exit: &Exit) -> bool {
     let facts = exit_facts(machine, exit, machine.kernel.fatal_fault(), Stage::Joining, 0);
-    if judge(facts, ExitContext::default()) != Judgment::Excused(Exemption::JoinRetry) {
+    if judge(facts, ExitContext::default()) != Judgment::Exempt(Exemption::JoinRetry) {
         return false;
     }
 
     let detail = machine.kernel.explain(exit.clone());
     machine.deployment.report(exit_event(machine, exit, &detail));
-    excuse(machine, Exemption::JoinRetry, &detail);
+    exempt(machine, Exemption::JoinRetry, &detail);
     true
 }
 
-fn excuse(machine: &NodeMachine, exemption: Exemption, detail: &str) {
+fn exempt(machine: &NodeMachine, exemption: Exemption, detail: &str) {
     let detail = format!("on n{}, {detail}", machine.id);
-    machine.deployment.report(Excuse::new(exemption, [machine.id], detail).into());
+    machine.deployment.report(AppliedExemption::new(exemption, [machine.id], detail).into());
 }
 
 /// Collects the evidence about the exit of a process that has existed since `started_at`.

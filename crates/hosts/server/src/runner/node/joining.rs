@@ -55,7 +55,7 @@ pub(super) fn advance(machine: &mut NodeMachine, service: &mut Service) -> Resul
         let has_joined = machine.log.borrow().has_led || machine.has(Milestone::Served);
         if has_joined
             || machine.phase != Phase::Running
-            || !halt::excuse_failed_join(machine, &exit)
+            || !halt::exempt_failed_join(machine, &exit)
         {
             machine.record().lifecycle.stop_joining();
             return Ok(());

@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn book_defines_the_names_that_results_print() {
-        let mut words = vec!["health", "trial", "excused", "known-failures", "basic test"];
+        let mut words = vec!["health", "trial", "exempt", "known-failures", "basic test"];
         words.extend(Exemption::ALL.map(Exemption::name));
         words.extend(HealthCheck::ALL.map(HealthCheck::name));
         words.extend(HealthResult::ALL.map(HealthResult::name));

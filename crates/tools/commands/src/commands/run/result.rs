@@ -15,13 +15,15 @@ use squall_scenario::Requirement;
 use squall_simulator::{
     Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
-use squall_sweep::caveats::{Caveat, WORKAROUNDS, render_caveats, render_excuses, render_health};
+use squall_sweep::caveats::{
+    Caveat, WORKAROUNDS, render_caveats, render_exemptions, render_health,
+};
 use squall_sweep::text::{advise_longer_deadline, format_explain_command};
 use squall_sweep::{Divergence, RunRecord};
 use squall_system::{RaftEventKind, ReadMode};
 use squall_trace::{
-    Assessment, CheckId, Excuse, InconclusiveCause, Question, Status, Tally, TestVerdict, Verdict,
-    Violation,
+    AppliedExemption, Assessment, CheckId, InconclusiveCause, Question, Status, Tally, TestVerdict,
+    Verdict, Violation,
 };
 
 use crate::execution::case;
@@ -253,7 +255,9 @@ impl RunResult<'_> {
             .map(|function| format!("a thread spun in `{function}` for over half a second"));
         caveats.splice(..0, spins.map(Caveat::sentence));
 
-        self.format_health() + &self.format_excuses() + &render_caveats(&caveats, self.is_verbose)
+        self.format_health()
+            + &self.format_exemptions()
+            + &render_caveats(&caveats, self.is_verbose)
     }
 
     /// Lists the health checks that could not be checked or, if the output is verbose, all of them.
@@ -265,24 +269,24 @@ impl RunResult<'_> {
 
     /// Names the exemptions that have applied or, if the output is verbose, describes the first
     /// application of each.
-    fn format_excuses(&self) -> String {
+    fn format_exemptions(&self) -> String {
         let exemptions = self.report.exemptions().into_iter();
         if self.is_verbose {
-            let first_excuses = exemptions.filter_map(|(exemption, _)| {
-                self.report.excuses.iter().find(|excuse| excuse.exemption == exemption)
+            let first_exemptions = exemptions.filter_map(|(exemption, _)| {
+                self.report.applied_exemptions.iter().find(|applied| applied.exemption == exemption)
             });
-            let describe = |Excuse { exemption, detail, .. }: &Excuse| {
+            let describe = |AppliedExemption { exemption, detail, .. }: &AppliedExemption| {
                 let detail = format::truncate(&format::one_line(detail), MAX_MESSAGE_CHARS);
-                render_excuses(&[format!("{}: {detail}", exemption.name())])
+                render_exemptions(&[format!("{}: {detail}", exemption.name())])
             };
-            return first_excuses.map(describe).collect();
+            return first_exemptions.map(describe).collect();
         }
 
         let names = exemptions.map(|(exemption, nodes)| match nodes.is_empty() {
             true => exemption.name().to_owned(),
             false => format!("{} {nodes}", exemption.name()),
         });
-        render_excuses(&names.collect::<Vec<_>>())
+        render_exemptions(&names.collect::<Vec<_>>())
     }
 
     /// Lists the optional and random faults that had no effect. The verdict accounts for the required
@@ -530,7 +534,7 @@ impl RunResult<'_> {
         }
     }
 
-    /// Returns the run's statistics, and everything that it has skipped or excused.
+    /// Returns the run's statistics, and everything that it has not tested or has exempted.
     fn details(&self) -> Value {
         let report = &self.report;
         let mut coverage = report.application_coverage.clone();
@@ -542,7 +546,7 @@ impl RunResult<'_> {
             "skipped": report.unsupported.iter().map(skipped_json).collect::<Vec<_>>(),
             "workarounds": self.workarounds(),
             "health": report.health.iter().map(assessment_json).collect::<Vec<_>>(),
-            "excused": report.excuses.iter().map(excuse_json).collect::<Vec<_>>(),
+            "exemptions": report.applied_exemptions.iter().map(exemption_json).collect::<Vec<_>>(),
             "checks": self.check_states(),
             "raft_events": report.raft_events.iter().map(RaftEventKind::name).collect::<Vec<_>>(),
             "undetectable": report.undetectable,
@@ -624,7 +628,7 @@ fn assessment_json(Assessment { check, result, nodes }: &Assessment) -> Value {
     json!({ "name": check.name(), "result": result.name(), "nodes": nodes })
 }
 
-fn excuse_json(Excuse { exemption, nodes, detail }: &Excuse) -> Value {
+fn exemption_json(AppliedExemption { exemption, nodes, detail }: &AppliedExemption) -> Value {
     let nodes: Vec<String> = nodes.iter().map(|node| format!("n{node}")).collect();
     json!({ "name": exemption.name(), "nodes": nodes, "detail": detail })
 }
