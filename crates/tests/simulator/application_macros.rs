@@ -100,10 +100,10 @@ fn fault_points_fire_in_some_runs_and_only_during_the_fault_phase() {
     let mut is_enabled = BTreeSet::new();
     for seed in 0..16 {
         let report = simulation.run(seed).unwrap();
-        let is_settle = |kind: &EventKind| *kind == EventKind::Phase { name: Phase::Settle };
-        let settle = report.events().iter().find(|event| is_settle(&event.kind)).unwrap().at;
+        let is_recovery = |kind: &EventKind| *kind == EventKind::Phase { name: Phase::Recovery };
+        let recovery = report.events().iter().find(|event| is_recovery(&event.kind)).unwrap().at;
         let firings = firings(&report, "point");
-        assert!(firings.iter().all(|at| *at <= settle), "{firings:?}");
+        assert!(firings.iter().all(|at| *at <= recovery), "{firings:?}");
         is_enabled.insert(!firings.is_empty());
     }
     assert_eq!(is_enabled.len(), 2);

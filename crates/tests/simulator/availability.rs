@@ -254,7 +254,7 @@ fn partial_heal_requires_no_progress_if_the_quorum_needs_a_damaged_node() {
 
 /// A scenario that removes n3 while it is down. It then returns with a very short election timeout.
 const UNAWARE_OF_REMOVAL: &str = r#"
-    limits = { duration = "3s", settle = "3s" }
+    limits = { duration = "3s", recovery-deadline = "3s" }
     fault = [
         { restart = { at = "500ms", for = "2s", node = "n3", setup = { election-ticks = 2, heartbeat-ticks = 1 } } },
         { reconfigure = { at = "1s", for = "1s", remove = ["n3"] } },
@@ -277,7 +277,7 @@ fn removed_node_that_disrupts_elections_is_isolated_before_the_run_fails() {
 #[test]
 fn removed_node_that_knows_of_its_removal_is_not_isolated() {
     let text = format!(
-        "{UNPROTECTED}\nlimits = {{ duration = '3s', settle = '3s' }}\nfault = [\n\
+        "{UNPROTECTED}\nlimits = {{ duration = '3s', recovery-deadline = '3s' }}\nfault = [\n\
          {{ reconfigure = {{ at = '1s', for = '1s', remove = ['n3'] }} }},\n\
          {{ crash = {{ at = '2500ms', for = '10ms', target = 'leader' }} }}]"
     );
@@ -301,7 +301,7 @@ fn removed_node_is_not_isolated_for_a_system_that_promises_to_tolerate_it() {
 #[test]
 fn stalled_library_keeps_its_members_and_its_clocks() {
     let text = format!(
-        "{UNPROTECTED}\nlimits = {{ duration = '2s', settle = '3s' }}\nfault = [\n\
+        "{UNPROTECTED}\nlimits = {{ duration = '2s', recovery-deadline = '3s' }}\nfault = [\n\
          {{ jump = {{ at = '1s', target = 'n1', by = '900ms', direction = 'behind' }} }},\n\
          {{ crash = {{ at = '1500ms', for = '10ms', target = 'all' }} }}]"
     );
@@ -312,7 +312,7 @@ fn stalled_library_keeps_its_members_and_its_clocks() {
 
 #[test]
 fn disruptive_node_is_also_isolated_if_restarts_disabled_pre_vote() {
-    let text = "limits = { duration = '6s', settle = '3s' }\nfault = [\n\
+    let text = "limits = { duration = '6s', recovery-deadline = '3s' }\nfault = [\n\
         { restart = { at = '100ms', for = '50ms', node = 'n1', setup = { pre-vote = false, check-quorum = false } } },\n\
         { restart = { at = '200ms', for = '50ms', node = 'n2', setup = { pre-vote = false, check-quorum = false } } },\n\
         { restart = { at = '1500ms', for = '2s', node = 'n3', setup = { pre-vote = false, check-quorum = false, election-ticks = 2, heartbeat-ticks = 1 } } },\n\

@@ -123,7 +123,7 @@ fn large_key_space_is_read_where_it_was_used_and_in_any_amount_of_time() {
         cluster = { nodes = 1, clients = 1 }
         net.delay = "1ms"
         workload = { keys = 5000, mix = { put = 1 }, op-timeout = "100ms" }
-        limits = { duration = "3s", settle = "2s" }
+        limits = { duration = "3s", recovery-deadline = "2s" }
     "#;
     let plan = squall_simulator::build_plan(&scenario(text, ["", ""]), 1);
     let keys_in = |phase| {

@@ -334,7 +334,7 @@ fn random_effects_never_crash_the_simulator() {
     let simulation = Simulation::new(Sut::new::<Fuzzer>("fuzzer", "1", |_| ()), "chaos")
         .set("workload.pace", "{ closed = { think = '200ms' } }")
         .set("limits.duration", "2s")
-        .set("limits.settle", "3s");
+        .set("limits.recovery-deadline", "3s");
     let mut signatures = std::collections::BTreeSet::new();
     for report in simulation.run_seeds(0..100 * scale()).unwrap() {
         signatures.extend(report.violations().iter().map(|found| found.signature.to_string()));

@@ -185,7 +185,7 @@ fn confirmed_stall_ends_with_its_probe() {
 /// Returns a scenario in which n1 is down from the start, for longer than a suspicious outage.
 fn n1_returns_late(more: &str) -> Scenario {
     scenario(&format!(
-        "cluster.nodes = 3\nlimits = {{ duration = '8s', settle = '3s' }}\n{more}\n\
+        "cluster.nodes = 3\nlimits = {{ duration = '8s', recovery-deadline = '3s' }}\n{more}\n\
          [[fault]]\ncrash = {{ at = '1ms', for = '7s', node = 'n1' }}\n\
          [[fault]]\npause = {{ at = '7500ms', for = '10ms', node = 'n2' }}"
     ))
@@ -255,7 +255,7 @@ fn outage_is_only_dismissed_without_a_probe_if_it_ends_by_itself_in_time() {
 
     // The outage ends by itself here too, but later than a probe allows.
     let impatient = "cluster.nodes = 1\nworkload.sessions = false\n\
-                     limits = { duration = '7s', available-within = '1s', settle = '1s' }";
+                     limits = { duration = '7s', available-within = '1s', recovery-deadline = '1s' }";
     assert_eq!(found(verdict(SLOW_START, &scenario(impatient), 1)).0, "liveness/no-progress");
 }
 
@@ -296,7 +296,7 @@ fn probe_after_different_events_dismisses_nothing() {
 fn dismissed_probe_leaves_no_trace() {
     let slow = "net.delay = '200ms'";
     let unprobed = scenario(&format!("{slow}\nlimits.available-within = '9s'"));
-    assert_eq!(phases(NOTHING, &scenario(slow))[..2], [(Phase::Faults, 0), (Phase::Settle, 8)]);
+    assert_eq!(phases(NOTHING, &scenario(slow))[..2], [(Phase::Faults, 0), (Phase::Recovery, 8)]);
     let hash = |scenario: &Scenario| {
         let mut hash = squall_trace::RunHash::new();
         run(NOTHING, scenario, 1, &mut |event| {
@@ -492,7 +492,7 @@ fn quorum_needs_a_snapshot(duration: &str) -> Scenario {
         "cluster.nodes = 3
          allow.unavailable = 3
          limits.duration = '{duration}'
-         limits.settle = '3s'
+         limits.recovery-deadline = '3s'
          node = {{ snapshot-every = 20, catch-up-entries = 0, snapshot-chunk-bytes = 256 }}
          workload = {{ keys = 60, value-bytes = 3000, mix = {{ get = 10, put = 90 }} }}
          [[fault]]
@@ -504,7 +504,7 @@ fn quorum_needs_a_snapshot(duration: &str) -> Scenario {
 
 #[test]
 fn slow_snapshot_transfer_is_not_a_stall() {
-    // The transfer takes longer than `limits.settle`.
+    // The transfer takes longer than `limits.recovery-deadline`.
     let report = run(NOTHING, &quorum_needs_a_snapshot("10s"), 1, &mut |_| {});
     assert_eq!((report.verdict, report.counters.slow_recoveries), (Verdict::Pass, 1));
 }
@@ -706,7 +706,7 @@ fn no_progress_required_without_quorum() {
 #[test]
 fn zero_bound_disables_fault_phase_check() {
     let none = scenario("[limits]\nduration = \"8s\"\navailable-within = \"0s\"");
-    assert_eq!(phases(NO_VOTES, &none), [(Phase::Faults, 0), (Phase::Settle, 8)]);
+    assert_eq!(phases(NO_VOTES, &none), [(Phase::Faults, 0), (Phase::Recovery, 8)]);
 }
 
 #[test]
@@ -740,7 +740,7 @@ fn unhealed_nodes_stay_down_or_isolated() {
                     EventKind::FaultStart { kind: FaultKind::Unhealed, detail, .. } => {
                         broken = Some(detail.nodes);
                     }
-                    EventKind::Phase { name: Phase::Settle } => broken = None,
+                    EventKind::Phase { name: Phase::Recovery } => broken = None,
                     EventKind::Start { node, .. } => {
                         up.insert(*node, true);
                         let stays = broken.is_some_and(|broken| broken.contains(*node));
@@ -860,7 +860,7 @@ fn random_changes_keep_an_intact_majority() {
 fn removed_leader_is_switched_off(downtime: &str) -> String {
     format!(
         "cluster = {{ nodes = 2, clients = 1 }}
-         limits = {{ duration = '7s', settle = '2s' }}
+         limits = {{ duration = '7s', recovery-deadline = '2s' }}
          workload.pace = {{ closed = {{ think = '50ms' }} }}
          fault = [
            {{ transfer = {{ at = '600ms', to = 'n1' }}, optional = true }},
@@ -886,13 +886,14 @@ fn slow_recovery_names_the_removed_node_that_ends_it() {
 }
 
 #[test]
-fn leader_with_an_entry_of_its_own_term_gets_no_write_while_it_settles() {
-    let scenario =
-        scenario("cluster.nodes = 3\nlimits = { duration = '1s', settle = '2s', probe = 0 }");
-    let mut is_settling = false;
+fn leader_with_an_entry_of_its_own_term_gets_no_write_while_it_recovers() {
+    let scenario = scenario(
+        "cluster.nodes = 3\nlimits = { duration = '1s', recovery-deadline = '2s', probe = 0 }",
+    );
+    let mut is_recovering = false;
     let report = run(NO_ACKNOWLEDGEMENTS, &scenario, 1, &mut |event| {
-        is_settling |= event.kind == EventKind::Phase { name: Phase::Settle };
-        assert!(!(is_settling && matches!(event.kind, EventKind::Invoke { .. })), "{event:?}");
+        is_recovering |= event.kind == EventKind::Phase { name: Phase::Recovery };
+        assert!(!(is_recovering && matches!(event.kind, EventKind::Invoke { .. })), "{event:?}");
     });
     assert_eq!(found(report.verdict).0, "liveness/no-commit");
 }

@@ -15,7 +15,8 @@ use squall_system::{
 use squall_trace::{EventKind, HealthCheck, HealthResult, Phase, Verdict};
 
 fn plan(text: &str) -> Plan {
-    let text = format!("about = 'A test.'\nlimits.settle = '2s'\nlimits.probe = 0\n{text}");
+    let text =
+        format!("about = 'A test.'\nlimits.recovery-deadline = '2s'\nlimits.probe = 0\n{text}");
     let scenario = squall_scenario::parse_scenario("test.toml", &text, &[]);
     squall_simulator::build_plan(&scenario.unwrap_or_else(|e| panic!("{}", e.render(false))), 1)
 }
@@ -78,24 +79,24 @@ impl System for Node {
     }
 }
 
-fn settle(lag: Option<u64>, keys: &str) -> RunReport {
-    settle_with_slow_node(2, lag, keys)
+fn recover(lag: Option<u64>, keys: &str) -> RunReport {
+    recover_with_slow_node(2, lag, keys)
 }
 
-fn settle_with_slow_node(slow: NodeId, lag: Option<u64>, keys: &str) -> RunReport {
+fn recover_with_slow_node(slow: NodeId, lag: Option<u64>, keys: &str) -> RunReport {
     let quiet = "cluster = { nodes = 2, clients = 1 }\nlimits.duration = '10ms'\n\
                  workload.pace.closed.think = '1s'";
     let config = Config { slow, lag, writes: Rc::default() };
     squall_simulator::simulate::<Node>(&plan(&format!("{quiet}\n{keys}")), &config, &mut |_| {})
 }
 
-const UNDER_LOAD: &str = "limits.settle-under-load = true";
+const UNDER_LOAD: &str = "limits.recover-under-load = true";
 
 #[test]
 fn follower_that_gets_nothing_while_writes_continue_only_fails_under_load() {
-    assert_eq!(settle(None, "").verdict, Verdict::Pass);
+    assert_eq!(recover(None, "").verdict, Verdict::Pass);
 
-    let verdict = settle(None, UNDER_LOAD).verdict;
+    let verdict = recover(None, UNDER_LOAD).verdict;
     let found = &verdict.violations()[0];
     assert_eq!(found.signature.to_string(), "liveness/not-converged");
     assert!(found.message.contains("while a client keeps writing"), "{}", found.message);
@@ -103,28 +104,28 @@ fn follower_that_gets_nothing_while_writes_continue_only_fails_under_load() {
 
 #[test]
 fn follower_may_always_lag_behind_a_load() {
-    assert_eq!(settle(Some(20), UNDER_LOAD).verdict, Verdict::Pass);
+    assert_eq!(recover(Some(20), UNDER_LOAD).verdict, Verdict::Pass);
 }
 
 #[test]
 fn leader_may_always_apply_later_than_its_follower() {
-    assert_eq!(settle_with_slow_node(1, Some(1), UNDER_LOAD).verdict, Verdict::Pass);
+    assert_eq!(recover_with_slow_node(1, Some(1), UNDER_LOAD).verdict, Verdict::Pass);
 }
 
 #[test]
 fn workload_without_writes_gets_no_load() {
-    let report = settle(None, &format!("{UNDER_LOAD}\nworkload.mix = {{ get = 1 }}"));
+    let report = recover(None, &format!("{UNDER_LOAD}\nworkload.mix = {{ get = 1 }}"));
     assert_eq!(report.verdict.signature(), None);
     assert!(report.history.operations.iter().all(|operation| operation.op.is_read()));
 
     let skipped: Vec<_> = report.unsupported.keys().map(|key| (&*key.item, key.reason)).collect();
-    assert!(skipped.contains(&("limits.settle-under-load", "no client writes")), "{skipped:?}");
+    assert!(skipped.contains(&("limits.recover-under-load", "no client writes")), "{skipped:?}");
 }
 
 #[test]
 fn load_is_not_listed_as_skipped_if_a_client_writes() {
-    let report = settle(Some(20), UNDER_LOAD);
-    assert!(report.unsupported.keys().all(|key| key.item != "limits.settle-under-load"));
+    let report = recover(Some(20), UNDER_LOAD);
+    assert!(report.unsupported.keys().all(|key| key.item != "limits.recover-under-load"));
 }
 
 /// Withholds from n4 the snapshots of the first 60 entries, as if it could not use them.
@@ -245,7 +246,7 @@ fn random_changes_leave_one_spare_for_the_join() {
 
 #[test]
 fn join_is_reported_as_unsupported_without_membership_changes() {
-    let report = settle(Some(0), "limits.join = 'voter'");
+    let report = recover(Some(0), "limits.join = 'voter'");
     assert_eq!(join_result(&report), None);
     assert!(report.unsupported.keys().any(|feature| feature.item == "limits.join"));
 }

@@ -25,6 +25,7 @@ mod node_model;
 mod partial_reports;
 mod partial_service;
 mod random_scenarios;
+mod recovering;
 mod replica;
 mod reported;
 mod resources;
@@ -32,7 +33,6 @@ mod routes;
 mod runs;
 mod scripted;
 mod settings;
-mod settling;
 mod shrink;
 mod swarm;
 

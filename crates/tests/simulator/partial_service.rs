@@ -172,7 +172,7 @@ fn run_configured(clients: u64, extra: &str, config: &Config) -> RunReport {
     let text = format!(
         "about = 'A test.'\n\
          cluster = {{ nodes = 3, clients = {clients} }}\n\
-         limits = {{ duration = '2s', settle = '2s' }}\n\
+         limits = {{ duration = '2s', recovery-deadline = '2s' }}\n\
          [workload]\nkeys = 3\nroam = 0\npace = {{ closed = {{ think = '10ms' }} }}\n\
          mix = {{ get = 2, put = 2, cas = 1 }}\n{extra}"
     );
@@ -505,7 +505,7 @@ fn run_limited(declared: u32, workload: &str) -> RunReport {
 fn run_declaring(declared: u32, workload: &str, behavior: fn(&Call<'_>) -> Behavior) -> RunReport {
     let text = format!(
         "about = 'a test'\ncluster = {{ nodes = 3, clients = 1 }}\n\
-         limits = {{ duration = '1s', settle = '2s' }}\n[workload]\nkeys = 1\n{workload}"
+         limits = {{ duration = '1s', recovery-deadline = '2s' }}\n[workload]\nkeys = 1\n{workload}"
     );
     let scenario = squall_scenario::parse_scenario("test.toml", &text, &[]).unwrap();
     let config = Config { max_value_bytes: Some(declared), ..Config::new(behavior) };

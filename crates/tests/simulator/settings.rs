@@ -126,7 +126,7 @@ fn shrinker_confirms_a_stall_with_the_original_deadline() {
     let mut run = |candidate: &squall_scenario::Plan,
                    observer: &mut dyn FnMut(&squall_trace::Event)| {
         let mut report = squall_simulator::simulate::<Idle>(&plan, &Support::Honored, observer);
-        let is_shortened = candidate.scenario.limits.settle > 0;
+        let is_shortened = candidate.scenario.limits.recovery_deadline > 0;
         report.events = if is_shortened { 100 } else { 300 };
         if candidate.faults.is_empty() && !is_shortened {
             report.verdict = squall_trace::Verdict::Pass;
@@ -137,7 +137,7 @@ fn shrinker_confirms_a_stall_with_the_original_deadline() {
     let shrunk =
         squall_simulator::shrink::shrink(&plan, &signature, 20_000, &mut run, &mut |_| true);
     let best = shrunk.expect("the run fails").best.scenario;
-    assert!(best.limits.settle > 0, "{signature}");
+    assert!(best.limits.recovery_deadline > 0, "{signature}");
     assert_eq!(best.faults.len(), 1);
 }
 

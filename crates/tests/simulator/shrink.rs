@@ -91,7 +91,7 @@ fn divergence_under_a_short_deadline_is_not_another_failure() {
     let mut has_diverged = false;
     let mut run = |candidate: &Plan, observer: &mut dyn FnMut(&Event)| {
         let mut report = squall_bugs::run(candidate, observer);
-        if candidate.scenario.limits.settle != plan.scenario.limits.settle
+        if candidate.scenario.limits.recovery_deadline != plan.scenario.limits.recovery_deadline
             && let Verdict::Fail(violations) = &mut report.verdict
         {
             violations[0].signature = Signature::new("convergence", "diverged");

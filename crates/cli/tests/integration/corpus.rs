@@ -277,12 +277,12 @@ fn regression_test_for_a_stall_has_the_default_deadline() {
         let case = format!(
             "squall-case = '1.1'\ntitle = 'x'\nseed = 1\n\
              expect = {{ verdict = 'fail', signatures = ['{signature}'] }}\n\
-             limits = {{ duration = '300ms', settle = '5s' }}"
+             limits = {{ duration = '300ms', recovery-deadline = '5s' }}"
         );
         tmp.write("fixed.case.toml", case);
         let added = add(&tmp, "fixed.case.toml --expect pass");
         let text = fs::read_to_string(tmp.path(&added)).expect("cannot read the case");
-        assert_eq!(text.contains("settle"), keeps_deadline, "{text}");
+        assert_eq!(text.contains("recovery-deadline"), keeps_deadline, "{text}");
     }
 }
 

@@ -77,7 +77,7 @@ fn changed_run_does_not_pass_if_a_fault_has_rescued_the_cluster() {
     let scenario = r#"
         about = "If n1 stops too early when it is removed, n2 is stuck until it is told to go on alone."
         cluster = { nodes = 2, clients = 1 }
-        limits = { duration = "8s", settle = "4s" }
+        limits = { duration = "8s", recovery-deadline = "4s" }
         allow = { data-loss = 2, silent-loss = 2 }
         workload.pace = { closed = { think = "50ms" } }
         fault = [

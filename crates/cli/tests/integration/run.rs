@@ -408,7 +408,7 @@ fn stall_that_a_fault_ends_is_recorded_with_its_derived_plan() {
     let text = "about = 'A leader that hears nobody keeps its followers from electing another.'
                 inject-bug = 'no-prevote-no-checkquorum'
                 node.check-spec = false
-                limits = { duration = '6s', settle = '2s', probe = 0 }
+                limits = { duration = '6s', recovery-deadline = '2s', probe = 0 }
                 fault = [{ partition = { at = '1s', for = '4s', shape = 'deaf-leader' } }]";
     tmp.write("s.toml", text);
 

@@ -124,9 +124,10 @@ fn trial_shows_its_steps_unless_it_is_cached_or_quiet() {
 fn built_in_scenarios_adapt_to_the_server_but_overrides_do_not() {
     let tmp = with_single_node("server-adapt");
     let run = ["run", "swarm", "--sut", "server:kv.toml", "--seed", "1", "--dry-run"];
-    let plan = tmp.run(&[&run[..], &["--format", "json", "--set", "limits.settle=7s"]].concat());
+    let plan = tmp
+        .run(&[&run[..], &["--format", "json", "--set", "limits.recovery-deadline=7s"]].concat());
     let limits = &plan.json()["scenario"]["limits"];
-    assert_eq!(limits["settle"], "7s", "{plan:?}");
+    assert_eq!(limits["recovery-deadline"], "7s", "{plan:?}");
     assert!(plan.json()["scenario"]["theme"].is_string(), "{plan:?}");
 }
 
@@ -166,7 +167,7 @@ fn stall_in_the_trial_shows_the_states_of_the_nodes_and_blames_nobody() {
     );
     tmp.write(
         "sh.toml",
-        "command = ['sh', '{here}/server.sh']\nelection-timeout = '100ms'\nsettle = '2s'
+        "command = ['sh', '{here}/server.sh']\nelection-timeout = '100ms'\nrecovery-deadline = '2s'
          log.ready = 'ready'\nraft-events = ['role', 'commit', 'apply']",
     );
 
@@ -338,7 +339,7 @@ fn stall_shows_the_stacks_without_changing_the_run() {
     tmp.write(
         "sh.toml",
         "command = ['./java', '{here}/server.sh']
-         single-node = true\nelection-timeout = '100ms'\nsettle = '2s'\nlog.ready = 'ready'",
+         single-node = true\nelection-timeout = '100ms'\nrecovery-deadline = '2s'\nlog.ready = 'ready'",
     );
     tmp.write("s.toml", "about = 'Short.'\ncluster.nodes = 1\nlimits.duration = '500ms'");
 
@@ -692,7 +693,7 @@ fn budget_ends_a_trial_and_replaces_the_reports() {
     tmp.write(
         "stuck.toml",
         "command = ['sh', '-c', 'while :; do sleep 0.001; done']
-         single-node = true\nelection-timeout = '10s'\nsettle = '1h'\nlog.ready = 'ready'",
+         single-node = true\nelection-timeout = '10s'\nrecovery-deadline = '1h'\nlog.ready = 'ready'",
     );
     tmp.write("j.xml", "an earlier pass");
 
@@ -708,7 +709,7 @@ fn command_for_a_longer_deadline_lets_a_slow_server_pass() {
         let tmp = directory("server-longer-deadline", |text| {
             let wrapper = format!("command = ['sh', '-c', '{delay}; exec \"$@\"', 'sh', ");
             format!(
-                "single-node = true\nsettle = '3600ms'\n{}",
+                "single-node = true\nrecovery-deadline = '3600ms'\n{}",
                 text.replacen("command = [", &wrapper, 1)
             )
         });
@@ -716,9 +717,13 @@ fn command_for_a_longer_deadline_lets_a_slow_server_pass() {
         for command in ["sweep --seeds 0", "run trial-start --seed 1"] {
             let result = crate::sweep::run(&tmp, &format!("{command} --sut server:kv.toml"));
             let output = result.stderr + &result.stdout;
-            assert!(output.contains("may be a bug too; see `squall explain settle`"), "{output}");
+            assert!(
+                output.contains("may be a bug too; see `squall explain recovery-deadline`"),
+                "{output}"
+            );
 
-            let retry = output.lines().rfind(|line| line.ends_with(" --set limits.settle=36s"));
+            let retry =
+                output.lines().rfind(|line| line.ends_with(" --set limits.recovery-deadline=36s"));
             let line = retry.expect("there is a command").trim_start();
             let retried = tmp.shell(line.trim_start_matches("if slow")).output().unwrap();
             assert!(retried.status.success(), "{retry:?}: {retried:?}");
@@ -746,7 +751,7 @@ fn exit_leads_to_its_explanation_and_not_to_a_line_that_would_hide_it() {
 
 #[test]
 fn all_commands_agree_on_the_violations_of_replicas_that_differ() {
-    let keys = "env.DEFECTS = 'replica-diverges'\nsettle = '4s'";
+    let keys = "env.DEFECTS = 'replica-diverges'\nrecovery-deadline = '4s'";
     let tmp = directory("server-diverged", |text| format!("{keys}\n{text}"));
     let pause = "fault = [{ pause = { at = '1s', for = '400ms', target = 'follower' } }]";
     tmp.write(

@@ -265,7 +265,7 @@ impl Checker {
         self.states.has_changed()
     }
 
-    /// Returns `true` if two settled replicas have reported meaningful digests for the same index.
+    /// Returns `true` if two idle replicas have reported meaningful digests for the same index.
     #[must_use]
     pub fn has_compared_replicas(&self) -> bool {
         self.has_compared_replicas && self.has_changing_digests()
@@ -368,7 +368,7 @@ impl Checker {
                 sut::report_assertion(seq, *node, name, message, &mut self.violation_log);
             }
             EventKind::Phase { name: Phase::FinalReads } => {
-                self.durability.settled(seq);
+                self.durability.cluster_recovered(seq);
                 let members = self.membership.configuration().members();
                 self.has_compared_replicas =
                     convergence::compare(seq, members, &self.replicas, &mut self.violation_log);

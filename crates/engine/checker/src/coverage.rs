@@ -347,7 +347,7 @@ impl CoverageTracker {
             // The effect of an instantaneous fault, such as a clock jump, lasts until healing.
             EventKind::FaultEnd { .. } if counts.faults.latest == Some(event.cause) => {}
             EventKind::FaultEnd { kind, .. } => counts.faults.end(*kind),
-            EventKind::Phase { name: Phase::Settle } => counts.faults.heal(),
+            EventKind::Phase { name: Phase::Recovery } => counts.faults.heal(),
             _ => {}
         }
     }

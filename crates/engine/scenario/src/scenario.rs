@@ -243,8 +243,8 @@ section! {
         pub duration: Nanos = 8 * SECOND, OptionKind::Duration(MILLISECOND);
         /// How long a healthy quorum may go without progress under ideal conditions before the run
         /// fails. The effective limit is at least twelve election timeouts. 0 selects 200 election
-        /// timeouts, and at least 10 s. For a server, it selects `settle` from the description.
-        pub settle: Nanos = 0, OptionKind::Duration(0);
+        /// timeouts, and at least 10 s. For a server, it selects `recovery-deadline` from the description.
+        pub recovery_deadline: Nanos = 0, OptionKind::Duration(0);
         /// Which nodes are healed when the fault phase ends: all of them, or only a quorum.
         pub heal: HealScope = HealScope::All, Choice::new("heal");
         /// The length of an outage at which Squall probes whether the cluster is stuck. The
@@ -263,7 +263,7 @@ section! {
         pub probe_under_load: bool = false, OptionKind::Flag, if changed;
         /// Whether one client keeps writing once the faults have healed, until every voter has applied
         /// its first write. This exposes a follower that only catches up in an idle cluster.
-        pub settle_under_load: bool = false, OptionKind::Flag, if changed;
+        pub recover_under_load: bool = false, OptionKind::Flag, if changed;
         /// Whether a spare joins the idle cluster after the final reads, as a `voter` or first as a
         /// `learner`. A client writes until the log is compacted, and the new member must then catch
         /// up before the next write.

@@ -13,14 +13,14 @@ use squall_system::{Nanos, NodeSet};
 
 use crate::links::resolve_named_links;
 
-/// The length of a suspicious outage, and the least that `limits.settle` can be, in election
+/// The length of a suspicious outage, and the least that `limits.recovery-deadline` can be, in election
 /// timeouts.
 pub(crate) const SUSPICIOUS_TIMEOUTS: u64 = 12;
 
-/// The default of `limits.settle`, in election timeouts.
+/// The default of `limits.recovery-deadline`, in election timeouts.
 const PATIENCE_TIMEOUTS: u64 = 200;
 
-/// The least that the default of `limits.settle` can be. Some delays, such as the restart of a
+/// The least that the default of `limits.recovery-deadline` can be. Some delays, such as the restart of a
 /// node that hit a disk error, don't scale with the election timeout.
 const MIN_PATIENCE: Nanos = 10 * SECOND;
 

@@ -293,7 +293,7 @@ impl<'a> Simulator<'a> {
         self.world.check_recovery_time();
         self.cluster.report_query_failures(&mut self.world);
         let phase = self.world.phases.phase();
-        if phase >= Phase::Settle {
+        if phase >= Phase::Recovery {
             self.exempt_damaged_nodes();
             self.update_comparison();
         }

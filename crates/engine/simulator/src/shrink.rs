@@ -568,7 +568,7 @@ struct Search<'a> {
     last_within_input: Reproduction,
     /// The test that simplifications must pass once the best run fails for many seeds.
     reliability: Option<ReliabilityTest>,
-    /// The `limits.settle` that replaces that of every candidate, until the result is confirmed.
+    /// The `limits.recovery-deadline` that replaces that of every candidate, until the result is confirmed.
     short_wait: Option<Nanos>,
     /// The name of the current pass, for progress reports.
     pass: &'static str,
@@ -774,8 +774,8 @@ impl<'a> Search<'a> {
     /// Runs a plan, with the short wait if there is one, and counts its events.
     fn simulate(&mut self, plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
         let mut plan = Cow::Borrowed(plan);
-        if let Some(settle) = self.short_wait {
-            plan.to_mut().scenario.limits.settle = settle;
+        if let Some(recovery_deadline) = self.short_wait {
+            plan.to_mut().scenario.limits.recovery_deadline = recovery_deadline;
         }
 
         let report = (self.run)(&plan, observer);

@@ -664,7 +664,7 @@ squall_system::named! {
         /// All processes are restarted because the cluster did not recover by itself.
         RestartAll = "restart-all",
         /// The cluster must elect a leader, commit an entry and converge.
-        Settle = "settle",
+        Recovery = "recovery",
         /// Clients read every key.
         FinalReads = "final-reads",
         /// Every client must complete one write.

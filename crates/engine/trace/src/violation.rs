@@ -171,7 +171,7 @@ pub struct Violation {
     pub key: Option<String>,
     /// A one-sentence description of what happened.
     pub message: String,
-    /// The recovery deadline (`limits.settle`) in nanoseconds, if the violation is that the cluster
+    /// The recovery deadline (`limits.recovery-deadline`) in nanoseconds, if the violation is that the cluster
     /// has missed it.
     pub deadline: Option<Nanos>,
     /// The virtual time of the last event that proves the violation, in nanoseconds.

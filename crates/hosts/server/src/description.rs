@@ -64,7 +64,7 @@ pub(crate) struct Description {
 
     pub(crate) election_timeout: Nanos,
     /// The recovery deadline, if the description sets one.
-    pub(crate) settle: Option<Nanos>,
+    pub(crate) recovery_deadline: Option<Nanos>,
     pub(crate) timer_slack: Option<Nanos>,
     pub(crate) min_nodes: u64,
     max_nodes: u64,

@@ -80,7 +80,7 @@ pub struct RunStatus {
     pub started: Instant,
     /// The virtual time.
     pub now: Nanos,
-    /// The latest steps of the run's ending, each with its state, as in "settle: done".
+    /// The latest steps of the run's ending, each with its state, as in "recover: done".
     pub steps: Vec<String>,
     /// The things that the run is waiting for, as in "n1 to listen on port 80".
     pub awaited: Vec<String>,

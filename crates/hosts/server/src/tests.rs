@@ -355,7 +355,7 @@ fn server_may_need_synchronized_clocks() {
             "fault = [{{ jump = {{ at = '9s', target = 'n1', by = '{lag}', direction = 'behind' }} }},
                       {{ crash = {{ at = '9s', for = '1ms', node = 'n1', how = 'kill' }} }}]"
         );
-        let settings = [("limits.duration", "9100ms"), ("limits.settle", "2s")];
+        let settings = [("limits.duration", "9100ms"), ("limits.recovery-deadline", "2s")];
         let report = run(&server, 1, &faults, &settings).report;
         (report.verdict.clone(), report.exemptions())
     };
@@ -696,7 +696,8 @@ fn requests_have_distinct_ids_across_restarts() {
     let crash = "fault = [{ crash = { at = '100ms', for = '1ms', node = 'n1' } }]";
 
     let mut ids = BTreeSet::new();
-    for event in run(&load(&text).unwrap(), 1, crash, &[("limits.settle", "1s")]).events {
+    for event in run(&load(&text).unwrap(), 1, crash, &[("limits.recovery-deadline", "1s")]).events
+    {
         if let EventKind::WireRequest { text, .. } = event
             && let Some((_, id)) = text.split_once("id=")
         {

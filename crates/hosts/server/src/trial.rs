@@ -107,7 +107,7 @@ impl Server {
         self.conduct_trial(cache, None, progress)
     }
 
-    /// Performs the trial with another recovery deadline than the description's `settle`. The result
+    /// Performs the trial with another recovery deadline than the description's. The result
     /// isn't cached, because it doesn't apply to the unchanged description.
     ///
     /// # Errors
@@ -246,7 +246,7 @@ impl Trial<'_> {
              fault = [{faults}]
              [limits]
              duration = '{duration}'
-             settle = '{patience}'
+             recovery-deadline = '{patience}'
              probe = 0
              available-within = '0s'
              [workload]
@@ -633,7 +633,7 @@ impl Trial<'_> {
 
         let mut run = self.run_until(&scenario, &|events| script.is_over(events));
         let is_late =
-            run.start_of(Phase::Settle).is_some() && !run.report.missed_operations.is_empty();
+            run.start_of(Phase::Recovery).is_some() && !run.report.missed_operations.is_empty();
         if is_late && run.obstacle().is_none() {
             scenario.limits.duration *= EXTENSION;
             run = self.run_until(&scenario, &|events| script.is_over(events));

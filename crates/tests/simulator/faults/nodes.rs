@@ -120,7 +120,7 @@ fn max_unavailable(events: &[Event]) -> usize {
     let mut max = 0;
     for event in events {
         match &event.kind {
-            EventKind::Phase { name: Phase::Settle } => break,
+            EventKind::Phase { name: Phase::Recovery } => break,
             EventKind::Crash { node, .. } => _ = away.insert(format!("n{node}")),
             EventKind::Start { node, .. } => _ = away.remove(&format!("n{node}")),
             EventKind::FaultStart { kind: FaultKind::Pause, detail, .. } => {

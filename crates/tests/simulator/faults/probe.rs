@@ -65,7 +65,7 @@ pub(crate) fn watch(lines: &str) -> Vec<Event> {
 pub(crate) fn watch_for(duration: &str, lines: &str) -> Vec<Event> {
     let text = format!(
         "about = 'watched'\n[cluster]\nnodes = 3\nclients = 0\n[limits]\nduration = '{duration}'\n\
-         settle = '100ms'\n{lines}"
+         recovery-deadline = '100ms'\n{lines}"
     );
     let scenario = squall_scenario::parse_scenario("watch.toml", &text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
@@ -75,7 +75,7 @@ pub(crate) fn watch_for(duration: &str, lines: &str) -> Vec<Event> {
         &squall_simulator::build_plan(&scenario, 1),
         &(),
         &mut |event| {
-            healed |= event.kind == EventKind::Phase { name: Phase::Settle };
+            healed |= event.kind == EventKind::Phase { name: Phase::Recovery };
             if !healed {
                 events.push(event.clone());
             }

@@ -234,7 +234,8 @@ fn max_unavailable(events: &[Event]) -> (usize, u64) {
     let mut max = 0;
     let mut leaders = 0;
     let mut leads = BTreeSet::new();
-    for event in events.iter().take_while(|e| e.kind != EventKind::Phase { name: Phase::Settle }) {
+    for event in events.iter().take_while(|e| e.kind != EventKind::Phase { name: Phase::Recovery })
+    {
         match &event.kind {
             EventKind::Raft { node, raft_event: RaftEvent::Role { role: Role::Leader, .. } } => {
                 leads.insert(*node);

@@ -70,8 +70,8 @@ pub fn advise_longer_deadline(reproduce: &str, deadline: Nanos) -> [String; 3] {
     let longer = squall_scenario::format_duration(deadline.saturating_mul(FACTOR));
     [
         "To see whether the cluster is only slow, wait longer:".to_owned(),
-        format!("  {reproduce} --set limits.settle={longer}"),
-        "A slow recovery may be a bug too; see `squall explain settle`.".to_owned(),
+        format!("  {reproduce} --set limits.recovery-deadline={longer}"),
+        "A slow recovery may be a bug too; see `squall explain recovery-deadline`.".to_owned(),
     ]
 }
 

@@ -53,7 +53,7 @@ pub(crate) struct Durability {
     /// The sequence number at which the cluster converged after the fault phase, before the final
     /// writes. A write that was acknowledged before this point can't be at an index that was first
     /// committed after it.
-    settled: Option<u64>,
+    recovered_seq: Option<u64>,
     /// The clients whose latest operation is a write.
     writers: BTreeSet<ClientId>,
     /// Whether a write was acknowledged without a log index.
@@ -90,8 +90,8 @@ impl Durability {
 
     /// Records the sequence number of the event at which the cluster converged after the fault
     /// phase.
-    pub(crate) fn settled(&mut self, seq: u64) {
-        self.settled = Some(seq);
+    pub(crate) fn cluster_recovered(&mut self, seq: u64) {
+        self.recovered_seq = Some(seq);
     }
 
     /// Checks that every acknowledged write in `history` is durable.
@@ -157,10 +157,10 @@ impl Durability {
         committed: &Committed,
         states: &StateDigests,
     ) -> bool {
-        let Some(settled) = self.settled else { return false };
+        let Some(recovered_seq) = self.recovered_seq else { return false };
         let known = [committed.at(index).map(|entry| entry.seq), states.reported_at(index)];
         let known = known.into_iter().flatten().min();
-        returned_seq < settled && known.is_some_and(|known| known > settled)
+        returned_seq < recovered_seq && known.is_some_and(|known| known > recovered_seq)
     }
 
     /// Returns the kind and description of the violation if the entry at `index` is not durable.

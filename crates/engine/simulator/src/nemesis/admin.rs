@@ -164,7 +164,7 @@ impl Injector<'_, '_> {
                     && !self.members().voters.difference(self.world.phases.healed).is_empty();
                 is_declined || op.unrecognized_errors > 0 || !self.is_possible(&op.admin)
             }
-            (Phase::Settle, _, Origin::Replacement(node)) => {
+            (Phase::Recovery, _, Origin::Replacement(node)) => {
                 // If an earlier attempt has added the node, it becomes ready.
                 let may_be_done = op.unrecognized_errors > 0
                     && joiners(&op.admin).iter().all(|joiner| self.is_ready(joiner));

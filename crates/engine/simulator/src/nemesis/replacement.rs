@@ -1,7 +1,7 @@
 //! The replacement of servers that have lost their disk, or that a forced membership has left out.
 //!
 //! The operator replaces one node at a time, with ordinary [membership requests](super::admin).
-//! Unlike those of a fault, they have no deadline: the cluster has not settled until they succeed.
+//! Unlike those of a fault, they have no deadline: the cluster has not recovered until they succeed.
 
 use squall_checker::liveness::Liveness;
 use squall_system::{ConfChange, ConfigOverrides, Nanos, NodeId, NodeSet};
@@ -44,7 +44,7 @@ impl Injector<'_, '_> {
         let Some(id) = self.next_to_replace() else { return };
         let is_due = match self.world.phases.phase() {
             Phase::Faults => self.cluster[id].down_until <= self.world.now(),
-            phase => phase == Phase::Settle,
+            phase => phase == Phase::Recovery,
         };
         let is_healthy = self.cluster.leader().is_some() && self.are_voters_ready();
         let is_forcing = self.forced_node().is_some();
@@ -97,9 +97,9 @@ impl Injector<'_, '_> {
         healed.contains(id) && doubtful.difference(NodeSet::from_iter([id])).is_empty()
     }
 
-    /// Returns a violation if the cluster is settling, and a node has yet to be replaced.
+    /// Returns a violation if the cluster is recovering, and a node has yet to be replaced.
     pub(super) fn unfinished_replacement(&self) -> Option<Violation> {
-        if self.world.phases.phase() != Phase::Settle {
+        if self.world.phases.phase() != Phase::Recovery {
             return None;
         }
 

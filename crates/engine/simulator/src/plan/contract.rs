@@ -200,11 +200,11 @@ impl<'a> EffectivePlan<'a> {
         } else {
             None
         };
-        if original.limits.settle_under_load
+        if original.limits.recover_under_load
             && let Some(reason) = obstacle
         {
-            let scenario = self.replace_unsupported("limits.settle-under-load", reason);
-            scenario.limits.settle_under_load = false;
+            let scenario = self.replace_unsupported("limits.recover-under-load", reason);
+            scenario.limits.recover_under_load = false;
         }
 
         let join = original.limits.join;

@@ -36,7 +36,7 @@ const BLACKOUT: Nanos = 100_000_000;
 /// The number of election timeouts after which a library's log no longer has to stop growing.
 const TIMEOUTS_UNTIL_QUIET: u64 = 4;
 
-/// The most writes that [`Step::SettleUnderLoad`] sends in an election timeout.
+/// The most writes that [`Step::RecoverUnderLoad`] sends in an election timeout.
 const WRITES_PER_TIMEOUT: u64 = 30;
 
 /// The kinds of write that each replica must serve, in an order in which each changes a key that
@@ -49,9 +49,9 @@ enum Step {
     /// All faults end.
     Heal,
     /// One client keeps writing, and the voters must apply its first write all the same.
-    SettleUnderLoad,
+    RecoverUnderLoad,
     /// The cluster must elect a leader, commit its log and converge.
-    Settle,
+    Recover,
     /// The clients read every key, which exposes lost writes to the linearizability checker.
     ReadKeys,
     /// The membership changes with an unknown outcome are requested again.
@@ -91,7 +91,7 @@ enum Step {
 
 /// Returns the steps for a run's system and scenario, each with the phase that it belongs to.
 fn list_steps(world: &World<'_>) -> Vec<(Phase, Step)> {
-    use Phase::{DurabilityCheck, FinalReads, FinalWrites, Settle};
+    use Phase::{DurabilityCheck, FinalReads, FinalWrites, Recovery};
 
     let scenario = world.scenario();
     let has_clients = scenario.cluster.clients > 0;
@@ -100,11 +100,11 @@ fn list_steps(world: &World<'_>) -> Vec<(Phase, Step)> {
         && WRITES.iter().any(|kind| has_kind(&scenario.workload, *kind));
 
     // The reads come first, because a write could repair a replica that is stuck.
-    let mut steps = vec![(Settle, Step::Heal)];
-    if scenario.limits.settle_under_load {
-        steps.push((Settle, Step::SettleUnderLoad));
+    let mut steps = vec![(Recovery, Step::Heal)];
+    if scenario.limits.recover_under_load {
+        steps.push((Recovery, Step::RecoverUnderLoad));
     }
-    steps.push((Settle, Step::Settle));
+    steps.push((Recovery, Step::Recover));
     steps.push((FinalReads, Step::ReadKeys));
     steps.push((FinalReads, Step::RepeatChanges));
     if has_clients {
@@ -337,7 +337,7 @@ impl Simulator<'_> {
 
     /// Notes the health check that a stall violates, if one is in progress.
     pub(super) fn assess_stall(&mut self, stall: &Violation) {
-        if !(Phase::Settle..Phase::DurabilityCheck).contains(&self.world.phases.phase()) {
+        if !(Phase::Recovery..Phase::DurabilityCheck).contains(&self.world.phases.phase()) {
             return;
         }
 
@@ -439,8 +439,8 @@ impl Step {
     fn name(self) -> String {
         let name = match self {
             Step::Heal => "heal",
-            Step::SettleUnderLoad => "settle under load",
-            Step::Settle => "settle",
+            Step::RecoverUnderLoad => "recover under load",
+            Step::Recover => "recover",
             Step::ReadKeys => "read every key",
             Step::RepeatChanges => "repeat membership changes",
             Step::ReadAtReplicas => "read at each replica",
@@ -469,8 +469,8 @@ impl Step {
                 run.heal();
                 Progress::Done
             }
-            Step::SettleUnderLoad => begin_load(run),
-            Step::Settle => Progress::UnderWay,
+            Step::RecoverUnderLoad => begin_load(run),
+            Step::Recover => Progress::UnderWay,
             Step::ReadKeys => begin_reads(run, &all_reads(run)),
             Step::RepeatChanges => repeat_changes(run),
             Step::ReadAtReplicas => run.begin_read_tour(&all_reads(run)),
@@ -530,10 +530,10 @@ impl Step {
 
         let now = run.world.now();
         match self {
-            Step::SettleUnderLoad => run.clients.iter_mut().for_each(Client::stop_writing),
+            Step::RecoverUnderLoad => run.clients.iter_mut().for_each(Client::stop_writing),
             // A node may keep serving while it stops, and only then fail.
-            Step::Settle if is_any_node_stopping(run) => return Progress::UnderWay,
-            Step::Settle => run.world.phases.has_settled = true,
+            Step::Recover if is_any_node_stopping(run) => return Progress::UnderWay,
+            Step::Recover => run.world.phases.has_recovered = true,
             Step::RepeatChanges => run.injector().assess_changes(),
             Step::Idle if Some(now) < run.world.phases.idle_until => return Progress::UnderWay,
             Step::FillLog => return run.fill_log(),
@@ -557,7 +557,7 @@ fn begin_load(run: &mut Simulator<'_>) -> Progress {
     Progress::UnderWay
 }
 
-/// Returns whether a write of [`Step::SettleUnderLoad`] has succeeded, and more are following.
+/// Returns whether a write of [`Step::RecoverUnderLoad`] has succeeded, and more are following.
 fn is_under_load(run: &Simulator<'_>) -> bool {
     run.clients.first().is_some_and(Client::is_writing_steadily)
 }
@@ -622,7 +622,7 @@ fn unfinished_work(run: &mut Simulator<'_>) -> Option<Violation> {
     if run.world.contract().is_black_box {
         if is_under_load(run) && run.ending.target_index.is_none() {
             run.ending.target_index = highest_applied_index(run);
-        } else if run.ending.current == Some(Step::Settle) && run.has_apply_events() {
+        } else if run.ending.current == Some(Step::Recover) && run.has_apply_events() {
             run.ending.target_index = idle_target(run);
         }
         let operation = operation.map(|stalled| run.blame_leader(stalled));
@@ -633,9 +633,9 @@ fn unfinished_work(run: &mut Simulator<'_>) -> Option<Violation> {
     // Any other node reports its status, so it must also converge after the faults and after each write.
     let healed = run.world.phases.healed;
     match run.world.phases.phase() {
-        Phase::Settle => unsettled(run).or(operation),
+        Phase::Recovery => missing_recovery(run).or(operation),
         Phase::FinalWrites => {
-            let unfinished = operation.or_else(|| unsettled(run));
+            let unfinished = operation.or_else(|| missing_recovery(run));
             let unfinished = unfinished.or_else(|| run.injector().unfinished_change());
             if unfinished.is_none() && run.world.contract().capabilities.always_replies {
                 return goals::unanswered_request(&run.cluster, healed);
@@ -646,13 +646,13 @@ fn unfinished_work(run: &mut Simulator<'_>) -> Option<Violation> {
     }
 }
 
-/// Returns a violation unless a library's cluster has settled as far as its clients allow.
+/// Returns a violation unless a library's cluster has recovered as far as its clients allow.
 ///
 /// The replicas are best compared once they have all applied the whole log. But a correct leader may
 /// keep appending, for example to replicate a clock, and its followers then always lag. So after a
 /// short wait, the members only have to reach the index at which the log ends at that moment. Under
 /// load, that moment follows the first successful write.
-fn unsettled(run: &mut Simulator<'_>) -> Option<Violation> {
+fn missing_recovery(run: &mut Simulator<'_>) -> Option<Violation> {
     let healed = run.world.phases.healed;
     let leader = run.cluster.leader_of(healed);
     if run.lacks_write_to_commit() {
@@ -661,7 +661,7 @@ fn unsettled(run: &mut Simulator<'_>) -> Option<Violation> {
 
     let waited = run.world.deadline.waited(run.world.now());
     let is_due = match run.ending.current {
-        Some(Step::SettleUnderLoad) => is_under_load(run),
+        Some(Step::RecoverUnderLoad) => is_under_load(run),
         _ => waited >= run.longest_election_timeout().saturating_mul(TIMEOUTS_UNTIL_QUIET),
     };
     run.ending.target_index = match leader {
@@ -672,7 +672,7 @@ fn unsettled(run: &mut Simulator<'_>) -> Option<Violation> {
         _ => None,
     };
     let intact = run.cluster.ids(SimNode::is_intact).intersection(healed);
-    goals::unsettled(&run.cluster, healed, run.ending.target_index)
+    goals::missing_recovery(&run.cluster, healed, run.ending.target_index)
         .or_else(|| goals::unjoined(run.world.checker(), intact))
 }
 

@@ -38,7 +38,7 @@ pub(super) fn unstable_leader(
 
 /// Returns a violation unless a leader has committed its whole log, and the healed members have
 /// applied it. If there is a `target`, the entries after that index don't count.
-pub(super) fn unsettled(
+pub(super) fn missing_recovery(
     cluster: &Cluster,
     healed: NodeSet,
     target: Option<u64>,
@@ -81,7 +81,7 @@ pub(super) fn unapplied(checker: &Checker, nodes: NodeSet, index: u64) -> Option
     Some(stall(Liveness::NotConverged, message, [id]))
 }
 
-/// Returns whether the cluster may be unable to settle until a client writes.
+/// Returns whether the cluster may be unable to recover until a client writes.
 ///
 /// A leader only commits the entries of earlier terms together with one of its own (Raft §5.4.2).
 /// Many leaders append an empty entry for that purpose, but a correct one may wait for a request.

@@ -28,7 +28,7 @@ use crate::world::phase::Phase;
 /// The assumed size of a message in addition to the value that it carries, in bytes.
 const OVERHEAD_BYTES: u64 = 64;
 
-/// How long a snapshot transfer may take, as a multiple of `limits.settle`. A trace doesn't show
+/// How long a snapshot transfer may take, as a multiple of `limits.recovery-deadline`. A trace doesn't show
 /// whether a transfer is advancing or starting over.
 const SNAPSHOT_PATIENCE: u64 = 4;
 
@@ -61,9 +61,9 @@ impl Simulator<'_> {
     /// Returns how long the cluster may go without progress under ideal conditions.
     pub(super) fn patience(&self) -> Nanos {
         let timeout = self.longest_election_timeout();
-        match self.world.scenario().limits.settle {
+        match self.world.scenario().limits.recovery_deadline {
             0 => ideal::default_patience(timeout),
-            settle => settle.max(timeout.saturating_mul(SUSPICIOUS_TIMEOUTS)),
+            recovery_deadline => recovery_deadline.max(timeout.saturating_mul(SUSPICIOUS_TIMEOUTS)),
         }
     }
 
@@ -213,7 +213,7 @@ impl Simulator<'_> {
         }
 
         let phases = self.world.phases;
-        let must_commit = matches!(phases.phase(), Phase::Settle | Phase::FinalWrites)
+        let must_commit = matches!(phases.phase(), Phase::Recovery | Phase::FinalWrites)
             && goals::may_need_write(&self.cluster, phases.healed, self.world.checker());
         let writer = if must_commit {
             self.clients.first_mut().filter(|client| {
@@ -248,7 +248,7 @@ impl Simulator<'_> {
         }
 
         // The meter sees no outage if the baseline conditions leave no quorum connected.
-        if measured.is_none() && self.world.phases.phase() == Phase::Settle {
+        if measured.is_none() && self.world.phases.phase() == Phase::Recovery {
             let first_event = self.world.phases.start_event;
             return Some(Outage { start: now - waited, duration: waited, first_event });
         }
@@ -356,8 +356,11 @@ impl Simulator<'_> {
     /// Describes the conditions of a stall, and any disk errors that have preceded it.
     fn describe_wait(&self, waited: Nanos, healthy: NodeSet) -> String {
         // A system with an operator has a description, which sets the deadline.
-        let deadline =
-            if self.world.checker().has_operator() { "`settle`" } else { "`limits.settle`" };
+        let deadline = if self.world.checker().has_operator() {
+            "`recovery-deadline`"
+        } else {
+            "`limits.recovery-deadline`"
+        };
         let waited = format_time(waited);
         let mut text =
             format!(", after {waited} (the {deadline} deadline) of ideal conditions for {healthy}");

@@ -16,7 +16,7 @@ use squall_trace::CheckId;
 use super::{Reproduction, Search};
 use crate::ideal::{SUSPICIOUS_TIMEOUTS, default_patience};
 
-/// Shortens `limits.settle` if that makes the best run end sooner.
+/// Shortens `limits.recovery-deadline` if that makes the best run end sooner.
 pub(super) fn shorten(search: &mut Search<'_>) {
     if search.best.signature.check() != Some(CheckId::Liveness) {
         return;
@@ -26,8 +26,8 @@ pub(super) fn shorten(search: &mut Search<'_>) {
     let shortest = shortest(search);
     let mut candidate = search.best.candidate.clone();
     let limits = &mut candidate.scenario.limits;
-    if limits.settle == 0 || limits.settle > shortest {
-        limits.settle = shortest;
+    if limits.recovery_deadline == 0 || limits.recovery_deadline > shortest {
+        limits.recovery_deadline = shortest;
         search.attempt_within(candidate, search.best.size.weight() - 1);
     }
 }
@@ -76,19 +76,19 @@ pub(super) fn confirm_with_full_wait(search: &mut Search<'_>, original: Reproduc
 /// Returns `scenario` with the deadline of `original`, or `None` if it already has it.
 pub(super) fn restored(scenario: &Scenario, original: &Scenario) -> Option<Scenario> {
     let mut restored = scenario.clone();
-    restored.limits.settle = original.limits.settle;
+    restored.limits.recovery_deadline = original.limits.recovery_deadline;
     (restored != *scenario).then_some(restored)
 }
 
-/// Resets `limits.settle` if it is shorter than its default, and returns whether it was.
+/// Resets `limits.recovery-deadline` if it is shorter than its default, and returns whether it was.
 ///
 /// The shrinker shortens that deadline to report a stall sooner. A correct system may miss the short
 /// deadline, so a regression test needs the default.
 pub fn reset_short_deadline(scenario: &mut Scenario) -> bool {
     let default = default_patience(scenario.node.election_timeout());
-    let is_short = (1..default).contains(&scenario.limits.settle);
+    let is_short = (1..default).contains(&scenario.limits.recovery_deadline);
     if is_short {
-        scenario.limits.settle = 0;
+        scenario.limits.recovery_deadline = 0;
     }
     is_short
 }

@@ -16,7 +16,7 @@ pub(crate) struct PhaseState {
     /// The longest election timeout, once the conditions have become ideal.
     pub(crate) ideal_timeout: Option<Nanos>,
     /// Whether the cluster has converged after the faults ended.
-    pub(crate) has_settled: bool,
+    pub(crate) has_recovered: bool,
     /// The end of the idle period, once it has begun.
     pub(crate) idle_until: Option<Nanos>,
 }
@@ -29,7 +29,7 @@ impl PhaseState {
         healed_at: 0,
         healed: NodeSet::EMPTY,
         ideal_timeout: None,
-        has_settled: false,
+        has_recovered: false,
         idle_until: None,
     };
 

@@ -168,7 +168,7 @@ impl World<'_> {
 
         checks.push((
             CheckId::Liveness.name(),
-            self.phases.has_settled || self.conclusions.liveness.is_some(),
+            self.phases.has_recovered || self.conclusions.liveness.is_some(),
         ));
         if self.scenario().recovery.max.is_some() {
             checks.push((CheckId::Recovery.name(), availability.recoveries.count() > 0));

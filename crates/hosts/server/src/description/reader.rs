@@ -174,8 +174,8 @@ impl Reader {
                 "10ms",
                 "60s",
             ),
-            settle: file
-                .settle
+            recovery_deadline: file
+                .recovery_deadline
                 .as_ref()
                 .map(|text| self.duration(text, "recovery deadline", "1s", "3600s")),
             timer_slack: file

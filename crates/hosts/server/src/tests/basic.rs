@@ -8,7 +8,7 @@ use super::*;
 /// Runs a basic test, with a short deadline.
 pub(super) fn run_basic(server: &Server, name: &str) -> RunReport {
     let text = server.basic_test(name).expect(name);
-    let deadline = [("limits.settle".to_owned(), "2s".to_owned())];
+    let deadline = [("limits.recovery-deadline".to_owned(), "2s".to_owned())];
     let scenario = squall_scenario::parse_scenario("basic.toml", &text, &deadline)
         .unwrap_or_else(|error| panic!("{}", error.render(false)));
     server.run(&build_plan(&scenario, 1), None, &mut |_| {})
@@ -81,7 +81,7 @@ fn graceful_stop_is_awaited_even_if_the_server_keeps_serving() {
 
 #[test]
 fn cluster_must_replace_a_crashed_leader() {
-    assert_basic_fails(&cluster("", ""), "leader-crash", "`settle` deadline");
+    assert_basic_fails(&cluster("", ""), "leader-crash", "`recovery-deadline` deadline");
 }
 
 #[test]

@@ -37,7 +37,7 @@ fn cost_counts_every_start_and_tells_failed_calls_from_others() {
 fn phases_and_programs_account_for_the_same_time() {
     let run = run(&scripted("exec FIXTURE rename", ""), 1, "", &[]);
     let phases =
-        ["formation", "faults", "settle", "final-reads", "final-writes", "durability-check"];
+        ["formation", "faults", "recovery", "final-reads", "final-writes", "durability-check"];
     assert_eq!(run.phases(), phases);
 
     let total = run.cost.phases.iter().map(|(_, time)| time).sum();
@@ -56,7 +56,7 @@ fn run_with_outage(seconds: &str, faults: &str) -> Run {
     let settings = [
         ("limits.duration", "3s"),
         ("limits.available-within", "1s"),
-        ("limits.settle", "4s"),
+        ("limits.recovery-deadline", "4s"),
         // These conditions are already ideal.
         ("disk.sync", "1ms"),
         ("net.delay", "1ms"),
@@ -82,7 +82,7 @@ fn outage_is_probed_only_if_a_fault_comes_before_its_end() {
 
 #[test]
 fn limit_counts_from_the_suspicion_and_not_from_the_end_of_the_faults() {
-    // The outage ends more than `limits.settle` after it became suspicious, but less than that after
+    // The outage ends more than `limits.recovery-deadline` after it became suspicious, but less than that after
     // the fault phase.
     let signature = run_with_outage("6.2", "").signature();
     assert!(signature.starts_with("liveness/"), "{signature}");
@@ -115,7 +115,7 @@ fn outage_that_outlasts_the_fault_phase_is_probed() {
 fn divergence_is_shrunk_with_a_short_wait_and_confirmed_with_the_full_one() {
     let server = store(&shell("digest", "echo {id}"));
     let text = "about = 'A test.'\ncluster = { nodes = 2, clients = 1 }\nworkload.keys = 1
-                limits = { duration = '200ms', probe = 0, settle = '5s' }";
+                limits = { duration = '200ms', probe = 0, recovery-deadline = '5s' }";
     let plan = build_plan(&squall_scenario::parse_scenario("test.toml", text, &[]).unwrap(), 1);
     let signature = server.run(&plan, None, &mut |_| {}).verdict.signature().unwrap();
 
@@ -140,7 +140,7 @@ fn divergence_is_shrunk_with_a_short_wait_and_confirmed_with_the_full_one() {
         .unwrap();
 
         assert!(matches!(full_waits[..], [true, false, false, .., true]), "{full_waits:?}");
-        assert_eq!(result.best.scenario.limits.settle, 5 * SECOND);
+        assert_eq!(result.best.scenario.limits.recovery_deadline, 5 * SECOND);
         assert_eq!(result.size[0] == result.size[1], is_only_slow);
     }
 }

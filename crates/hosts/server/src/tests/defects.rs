@@ -13,7 +13,7 @@ const TABLE: &str = include_str!("../../examples/replicated-fixture/defects.toml
 
 /// The settings that keep a directed run short, unless its scenario overrides them.
 const DEFAULTS: [(&str, &str); 5] = [
-    ("limits.settle", "3s"),
+    ("limits.recovery-deadline", "3s"),
     ("workload.sessions", "false"),
     ("workload.attempt-timeout", "1500ms"),
     ("workload.op-timeout", "1500ms"),

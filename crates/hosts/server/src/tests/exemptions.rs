@@ -39,7 +39,7 @@ fn first_start(steps: &str) -> String {
 /// further space, so it keeps acknowledging writes.
 fn after_disk_error(reaction: &str, keys: &str) -> Run {
     let steps = format!("sleep 0.11; {{ echo x > file; }} 2> /dev/null; {reaction}");
-    run(&scripted(&first_start(&steps), keys), 1, FULL_DISK, &[("limits.settle", "2s")])
+    run(&scripted(&first_start(&steps), keys), 1, FULL_DISK, &[("limits.recovery-deadline", "2s")])
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn with_log_pattern(pattern: &str, steps: &str, faults: &str) -> Run {
     let text = text
         .replace("FIXTURE", &fixture_path())
         .replace("log = {", &format!("log = {{ {pattern},"));
-    run(&load(&text).unwrap(), 1, faults, &[("limits.settle", "8s")])
+    run(&load(&text).unwrap(), 1, faults, &[("limits.recovery-deadline", "8s")])
 }
 
 #[test]
@@ -237,7 +237,7 @@ fn server_may_wait_for_a_restart_only_after_a_disk_error_and_only_if_declared() 
     );
 
     let unprovoked = scripted(&first_start(&format!("sleep 0.11; {stuck}")), declared);
-    let signature = run(&unprovoked, 1, "", &[("limits.settle", "2s")]).signature();
+    let signature = run(&unprovoked, 1, "", &[("limits.recovery-deadline", "2s")]).signature();
     assert!(signature.starts_with("liveness/"), "{signature}");
 }
 
@@ -249,7 +249,12 @@ fn declared_restart_is_only_for_the_node_that_had_the_disk_error() {
             FIXTURE proxy {id} & sleep 0.11; { echo x > file; } 2> /dev/null
             [ {id} = 2 ] && kill -KILL $!; exec sleep 999";
         let server = scripted(script, "restart-after-disk-error = true");
-        run(&server, 1, &FULL_DISK.replace("n1", node), &[THREE_NODES, ("limits.settle", "2s")])
+        run(
+            &server,
+            1,
+            &FULL_DISK.replace("n1", node),
+            &[THREE_NODES, ("limits.recovery-deadline", "2s")],
+        )
     };
     with_full_disk_on("n2").assert_exempt(Exemption::DiskErrorRestart);
 
@@ -280,8 +285,11 @@ fn restart_in_a_dismissed_probe_is_reported() {
     // A later crash ends the outage in the real run.
     let faults =
         format!("{FULL_DISK}\n[[fault]]\ncrash = {{ at = '2s', for = '1ms', node = 'n1' }}");
-    let settings =
-        [("limits.duration", "2200ms"), ("limits.settle", "2s"), ("limits.available-within", "1s")];
+    let settings = [
+        ("limits.duration", "2200ms"),
+        ("limits.recovery-deadline", "2s"),
+        ("limits.available-within", "1s"),
+    ];
     let run = run(&server, 1, &faults, &settings);
     run.assert_exempt(Exemption::DiskErrorRestart);
     assert!(run.report.applied_exemptions[0].detail.starts_with("in a separate experiment"));
@@ -448,7 +456,7 @@ fn joining_server_is_started_again_unless_it_has_panicked_or_crashed() {
             &scripted(&script, "first = []\nexpected-exits = ['no seed']"),
             1,
             "",
-            &[("cluster.nodes", "2"), ("limits.settle", "2s")],
+            &[("cluster.nodes", "2"), ("limits.recovery-deadline", "2s")],
         )
     };
     with("echo no peer; exit 1").assert_exempt(Exemption::JoinRetry);
@@ -467,7 +475,7 @@ fn line_of_a_leader_proves_a_join_but_that_of_a_follower_does_not() {
         );
         let text = format!("command = ['sh', '-c', '''{script}''']{INTERFACE}first = []");
         let server = load(&text.replace("log = {", "log = { follower = 'following',")).unwrap();
-        run(&server, 1, "", &[("cluster.nodes", "2"), ("limits.settle", "2s")])
+        run(&server, 1, "", &[("cluster.nodes", "2"), ("limits.recovery-deadline", "2s")])
     };
     exiting_after("echo following").assert_exempt(Exemption::JoinRetry);
     exiting_after("echo leading in term 9; echo following").assert_fails("sut/halt#no-peer");
@@ -481,7 +489,7 @@ fn member_that_has_joined_may_not_give_up_after_a_restart() {
     let crash = "[[fault]]\ncrash = { at = '200ms', for = '1ms', node = 'n2', how = 'kill' }";
 
     // The client roams, so that n2 has served it before the crash.
-    let settings = [THREE_NODES, ("workload.roam", "1"), ("limits.settle", "2s")];
+    let settings = [THREE_NODES, ("workload.roam", "1"), ("limits.recovery-deadline", "2s")];
     run(&scripted(script, "first = []"), 1, crash, &settings).assert_fails("sut/halt#no-peer");
 }
 
@@ -502,7 +510,7 @@ fn unusual_word_in_a_response_makes_it_unknown_unless_it_is_the_value() {
         let text = text.replace("FIXTURE", &fixture_path()).replace("200 {value}", "200 {value}!");
         let server = load(&text).unwrap().try_out(None).unwrap();
         let steps = "op = [{ client = 1, at = '50ms', get = { key = 'odd' } }]";
-        run(&server, 1, steps, &[("limits.settle", "1s")])
+        run(&server, 1, steps, &[("limits.recovery-deadline", "1s")])
     };
 
     for body in ["1! timeout", "no terminator"] {
@@ -547,8 +555,12 @@ fn failover_is_aimed_at_the_busiest_server_and_its_stall_is_a_failure() {
     let server = load(&text).unwrap();
 
     let fault = "[[fault]]\ndestroy = { at = '200ms', target = 'leader' }";
-    let settings =
-        [THREE_NODES, ("cluster.clients", "6"), ("workload.roam", "1"), ("limits.settle", "2s")];
+    let settings = [
+        THREE_NODES,
+        ("cluster.clients", "6"),
+        ("workload.roam", "1"),
+        ("limits.recovery-deadline", "2s"),
+    ];
     for seed in 1..=4 {
         let signature = run(&server, seed, fault, &settings).signature();
         assert!(signature.starts_with("liveness/"), "{signature}");
@@ -589,7 +601,7 @@ fn node_must_join_even_if_its_addition_was_not_confirmed() {
         );
         let server = scripted("[ {id} = 2 ] && exec sleep 999; exec FIXTURE rename", &keys);
         let fault = "[[fault]]\noptional = true\nreconfigure = { at = '100ms', add = ['n2'] }";
-        run(&server, 1, fault, &[("cluster.spares", "1"), ("limits.settle", "2s")])
+        run(&server, 1, fault, &[("cluster.spares", "1"), ("limits.recovery-deadline", "2s")])
     };
     with("200").assert_fails("liveness/no-member-change");
     with("204").assert_fails("liveness/not-ready");

@@ -39,7 +39,7 @@ fn status_shows_the_state_of_the_latest_steps() {
     let monitor = crate::Monitor::default();
     let server = store(&shell("digest", "echo {id}")).monitored_by(monitor.clone());
     let text = "about = 'A test.'\ncluster = { nodes = 2, clients = 1 }\n\
-                limits = { duration = '100ms', settle = '1s' }\nworkload.keys = 1";
+                limits = { duration = '100ms', recovery-deadline = '1s' }\nworkload.keys = 1";
     let scenario = squall_scenario::parse_scenario("test.toml", text, &[]).unwrap();
 
     let mut steps = Vec::new();
@@ -100,7 +100,7 @@ fn only_a_partition_that_names_the_operator_cuts_it_off() {
 
 #[test]
 fn script_that_never_succeeds_makes_the_run_inconclusive() {
-    let run = run(&store(&shell("init", "false")), 1, "", &[("limits.settle", "2s")]);
+    let run = run(&store(&shell("init", "false")), 1, "", &[("limits.recovery-deadline", "2s")]);
     assert_eq!(run.report.verdict.inconclusive_cause(), Some(InconclusiveCause::UnfinishedProgram));
 }
 
@@ -123,7 +123,12 @@ fn member_that_never_becomes_ready_fails_the_run() {
     let server = load(text).unwrap();
     let crash = "[[fault]]\ncrash = { at = '100ms', for = '10ms', node = 'n2' }";
     let with = |position| {
-        run(&server, 1, crash, &[THREE_NODES, ("node.stuck", position), ("limits.settle", "2s")])
+        run(
+            &server,
+            1,
+            crash,
+            &[THREE_NODES, ("node.stuck", position), ("limits.recovery-deadline", "2s")],
+        )
     };
     assert_eq!(with("1").report.verdict, Verdict::Pass);
     assert!(with("2").signature().starts_with("liveness/not-ready"));
@@ -188,7 +193,12 @@ fn log_lines_are_triggers_and_coverage_points() {
 #[test]
 fn replicas_must_agree_on_their_digest() {
     let with = |script| {
-        run(&store(&shell("digest", script)), 1, "", &[THREE_NODES, ("limits.settle", "2s")])
+        run(
+            &store(&shell("digest", script)),
+            1,
+            "",
+            &[THREE_NODES, ("limits.recovery-deadline", "2s")],
+        )
     };
     assert_eq!(with("FIXTURE request 127.0.0.11 'GET /k0'").report.verdict, Verdict::Pass);
     let diverged = with("echo state $(({id} / 3))");
@@ -205,7 +215,8 @@ fn known_failure_on_one_replica_does_not_explain_three_digests() {
         let server = scripted(&script, &shell("digest", "echo state {id}"));
         let known = "[[failure]]\nname = 'damage'\nreason = 'A test.'\n\
                      signatures = ['convergence/*']\nevents = ['k:log damaged']";
-        let report = run(&server, 1, known, &[THREE_NODES, ("limits.settle", "2s")]).report;
+        let report =
+            run(&server, 1, known, &[THREE_NODES, ("limits.recovery-deadline", "2s")]).report;
 
         let [violation] = report.verdict.violations() else { panic!("{:?}", report.verdict) };
         let is_new = violation.status.known_as().is_none();
@@ -233,7 +244,8 @@ fn stale_reads_are_allowed_only_if_declared_and_writes_must_still_survive() {
             "command = ['FIXTURE', '{mode}']\nelection-timeout = '100ms'\nstale-reads = {is_declared}\n\
              client.command = ['sh', '-c', '''{client}''']"
         );
-        let settings = [("workload.keys", "1"), ("disk.survive", "0"), ("limits.settle", "2s")];
+        let settings =
+            [("workload.keys", "1"), ("disk.survive", "0"), ("limits.recovery-deadline", "2s")];
         let run = run(&load(&text.replace("FIXTURE", &fixture_path())).unwrap(), 1, "", &settings);
         assert_eq!(run.report.exemptions().contains_key(&Exemption::StaleReads), is_declared);
         run.signature()
@@ -266,7 +278,7 @@ fn stuck_replica_is_named_even_if_the_last_writes_were_concurrent() {
 
     let writes = "op = [{ client = 1, at = '50ms', put = { key = 'k', value = 'a' } },\
                   { client = 2, at = '50ms', put = { key = 'k', value = 'b' } }]";
-    let settings = [THREE_NODES, ("cluster.clients", "2"), ("limits.settle", "1s")];
+    let settings = [THREE_NODES, ("cluster.clients", "2"), ("limits.recovery-deadline", "1s")];
     let run = run(&server, 1, writes, &settings);
     assert_eq!(run.signature(), "liveness/not-converged", "{}", run.message());
     assert!(run.message().starts_with("n3 "), "{}", run.message());

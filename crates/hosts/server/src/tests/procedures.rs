@@ -29,7 +29,12 @@ fn cluster(script: &str, keys: &str) -> Server {
 }
 
 fn operate(server: &Server, faults: &str) -> Run {
-    run(server, 1, faults, &[THREE_NODES, ("cluster.spares", "1"), ("limits.settle", "2s")])
+    run(
+        server,
+        1,
+        faults,
+        &[THREE_NODES, ("cluster.spares", "1"), ("limits.recovery-deadline", "2s")],
+    )
 }
 
 impl Run {
@@ -86,7 +91,8 @@ fn wiped_node_is_kept_down_without_a_way_to_replace_it() {
 #[test]
 fn wiped_node_is_kept_down_if_its_peers_are_no_quorum() {
     let server = cluster("", &format!("{CHANGES}replace = 'restart'"));
-    let settings = [("cluster.nodes", "2"), ("allow.data-loss", "2"), ("limits.settle", "2s")];
+    let settings =
+        [("cluster.nodes", "2"), ("allow.data-loss", "2"), ("limits.recovery-deadline", "2s")];
     let run = run(&server, 1, WIPE, &settings);
     run.assert_exempt(Exemption::DamagedNode);
     assert_eq!(run.starts_of("n2"), [""]);
@@ -159,7 +165,7 @@ fn recovery_tool_runs_on_the_data_before_the_server() {
                  setup = { members = ['n1'] } } }]";
     let [works, fails] = ["cp store copy; echo start n1 tool", "echo no log; false"].map(|tool| {
         let keys = format!("{CHANGES}replace = 'rejoin'\nrecover-setup = ['sh', '-ec', '{tool}']");
-        run(&cluster("", &keys), 1, force, &[THREE_NODES, ("limits.settle", "2s")])
+        run(&cluster("", &keys), 1, force, &[THREE_NODES, ("limits.recovery-deadline", "2s")])
     });
 
     assert_eq!(works.signature(), "Pass");

@@ -502,7 +502,7 @@ fn follower_that_forwards_requests_must_still_apply_the_log() {
             case {{id}} in 3) (sleep {seconds}; apply) & ;; *) apply ;; esac"
         );
         let server = reporting(&script, "raft-events = ['apply', 'snapshot_installed']");
-        run(&server, 1, "", &[THREE_NODES, ("limits.settle", "3s")])
+        run(&server, 1, "", &[THREE_NODES, ("limits.recovery-deadline", "3s")])
     };
     assert_eq!(with_delay(2).signature(), "Pass");
     with_delay(1000).assert_fails("liveness/not-converged");
@@ -537,10 +537,14 @@ fn contents_are_only_compared_by_digests_that_change() {
 }
 
 #[test]
-fn settling_under_load_is_only_skipped_without_apply_events_and_never_silently() {
+fn recovery_under_load_is_only_skipped_without_apply_events_and_never_silently() {
     let with = |keys: &str| {
         let server = reporting("[ {id} = 3 ] || report apply '\"index\":1'", keys);
-        let settings = [THREE_NODES, ("limits.settle", "2s"), ("limits.settle-under-load", "true")];
+        let settings = [
+            THREE_NODES,
+            ("limits.recovery-deadline", "2s"),
+            ("limits.recover-under-load", "true"),
+        ];
         run(&server, 1, "", &settings)
     };
 
@@ -550,7 +554,7 @@ fn settling_under_load_is_only_skipped_without_apply_events_and_never_silently()
     let blind = with("raft-events = ['apply']");
     assert_eq!(blind.signature(), "Pass");
     let mut skipped = blind.report.unsupported.keys();
-    assert!(skipped.any(|feature| feature.item == "limits.settle-under-load"));
+    assert!(skipped.any(|feature| feature.item == "limits.recover-under-load"));
 }
 
 #[test]
@@ -562,7 +566,7 @@ fn replicas_must_agree_on_the_members_by_the_deadline() {
             case {{id}} in 3) conf 1,3; (sleep {seconds}; conf 1,2,3) & ;; *) conf 1,2,3 ;; esac"#
         );
         let server = reporting(&script, &format!("raft-events = [{events}]\nfirst = []"));
-        run(&server, 1, "", &[THREE_NODES, ("limits.settle", "3s")])
+        run(&server, 1, "", &[THREE_NODES, ("limits.recovery-deadline", "3s")])
     };
 
     let slow = with(2, "'apply', 'conf'");

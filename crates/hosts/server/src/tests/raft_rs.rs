@@ -48,7 +48,7 @@ fn run_cluster(option: &str, seed: u64, faults: &str) -> Run {
         ("workload.pace.closed.think", "20ms"),
         ("workload.attempt-timeout", "150ms"),
         ("disk.survive", "0"),
-        ("limits.settle", "5s"),
+        ("limits.recovery-deadline", "5s"),
     ];
     run(&server(option, ""), seed, faults, &settings)
 }

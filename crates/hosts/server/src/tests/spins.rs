@@ -65,13 +65,17 @@ fn spin_that_outlasts_the_final_checks_fails_unless_it_is_usual() {
         [("other", "sut/hung#endless-loop"), ("server_fixture::linux::yield_until_set", "Pass")]
     {
         Arc::make_mut(&mut server.calibration).usual_spins = [usual.to_owned()].into();
-        assert_eq!(run(&server, 1, "", &[("limits.settle", "1s")]).signature(), expected);
+        assert_eq!(
+            run(&server, 1, "", &[("limits.recovery-deadline", "1s")]).signature(),
+            expected
+        );
     }
 }
 
 #[test]
 fn thread_that_sleeps_between_spins_is_only_noted() {
-    let settings = [("cluster.clients", "0"), ("limits.duration", "2s"), ("limits.settle", "1s")];
+    let settings =
+        [("cluster.clients", "0"), ("limits.duration", "2s"), ("limits.recovery-deadline", "1s")];
     let run = run(&fixture(&["poll"]), 1, "", &settings);
     assert_eq!(run.signature(), "Pass");
     assert!(!run.report.spins.is_empty());

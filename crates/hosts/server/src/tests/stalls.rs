@@ -11,19 +11,25 @@ fn slow_server(seconds: u32, keys: &str) -> Server {
 
 #[test]
 fn description_sets_the_deadline_unless_the_scenario_does() {
-    let server = slow_server(6, "settle = '2s'");
+    let server = slow_server(6, "recovery-deadline = '2s'");
     let late = run(&server, 1, "", &[]);
-    assert!(late.message().contains("after 2.000s (the `settle` deadline)"), "{}", late.message());
-    assert_eq!(run(&server, 1, "", &[("limits.settle", "9s")]).signature(), "Pass");
+    assert!(
+        late.message().contains("after 2.000s (the `recovery-deadline` deadline)"),
+        "{}",
+        late.message()
+    );
+    assert_eq!(run(&server, 1, "", &[("limits.recovery-deadline", "9s")]).signature(), "Pass");
 
-    let error = load(&format!("settle = 'soon'\n{}", description(&[]))).unwrap_err().to_string();
+    let error =
+        load(&format!("recovery-deadline = 'soon'\n{}", description(&[]))).unwrap_err().to_string();
     assert!(error.contains("invalid recovery deadline `soon`"), "{error}");
 }
 
 /// Runs three nodes that execute `script` in each start, with these `faults` and a restart of all
 /// nodes after 6 s.
 fn run_until_restart(script: &str, faults: &str) -> Run {
-    let server = scripted(&format!("{script}\nexec FIXTURE proxy {{id}}"), "settle = '8s'");
+    let server =
+        scripted(&format!("{script}\nexec FIXTURE proxy {{id}}"), "recovery-deadline = '8s'");
     let restart = "{ crash = { at = '6s', for = '1ms', target = 'all', how = 'kill' } }";
     let settings = [THREE_NODES, ("limits.duration", "7s"), ("workload.pace.closed.think", "1s")];
     run(&server, 1, &format!("fault = [{restart}, {faults}]"), &settings)

@@ -113,10 +113,10 @@ fn every_rotation_has_two_clusters_with_slow_links() {
 }
 
 #[test]
-fn some_seeds_settle_under_load_and_some_without_other_changes_add_a_member() {
+fn some_seeds_recover_under_load_and_some_without_other_changes_add_a_member() {
     let events = "raft-events = ['apply', 'snapshot_installed']";
     let all = swarm_plans(&cluster(&format!("{CHANGES}{events}")), &[], 34);
-    let loaded = all.iter().filter(|plan| plan.scenario.limits.settle_under_load).count();
+    let loaded = all.iter().filter(|plan| plan.scenario.limits.recover_under_load).count();
     assert!((1..all.len() / 2).contains(&loaded), "{loaded}");
 
     let joins = |plan: &&Plan| plan.scenario.limits.join != JoinAs::Never;

@@ -118,7 +118,7 @@ fn proxy_that_never_serves_again_after_a_restart_fails() {
         let mut server = load(&with_proxies(&script)).unwrap();
         server.calibration = tried(&with_proxies(PROXY)).calibration;
 
-        let run = run(&server, 1, "", &[("limits.settle", "2s")]);
+        let run = run(&server, 1, "", &[("limits.recovery-deadline", "2s")]);
         assert_eq!(run.signature(), signature);
         assert!(format!("{:?}", run.report.verdict).contains("n3 is in the tier `proxy`"));
     }
@@ -129,7 +129,8 @@ fn voters_behind_a_tier_are_compared_by_their_digests_or_not_at_all() {
     // The proxies only use n1, so the other voters never have its data.
     let text = with_proxies(PROXY).replace("single-node = true", "");
     let run_with = |keys: &str| {
-        let settings = [("cluster.nodes", "3"), ("limits.settle", "2s"), ("workload.keys", "1")];
+        let settings =
+            [("cluster.nodes", "3"), ("limits.recovery-deadline", "2s"), ("workload.keys", "1")];
         run(&load(&format!("{keys}\n{text}")).unwrap(), 1, "", &settings)
     };
 

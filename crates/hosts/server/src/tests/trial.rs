@@ -16,7 +16,9 @@ create = { request = 'SWAP /{key}/v/{value}', ok = '204', mismatch = '409' }
 
 /// Describes three nodes, of which n1 has the data.
 fn cluster() -> String {
-    description(&["proxy", "{id}"]) + OPTIONAL_OPERATIONS + "stale-reads = false\nsettle = '3s'\n"
+    description(&["proxy", "{id}"])
+        + OPTIONAL_OPERATIONS
+        + "stale-reads = false\nrecovery-deadline = '3s'\n"
 }
 
 fn single_node(script: &str) -> String {
@@ -63,7 +65,7 @@ fn failed_failover_and_crash_in_a_task_are_ordinary_failures() {
     );
 
     let script = "FIXTURE rename & until [ -e store ] && grep -q boom store; do sleep 0.3; done";
-    let text = single_node(script) + "tasks.kill.request = 'PUT /boom/1'\nsettle = '2s'";
+    let text = single_node(script) + "tasks.kill.request = 'PUT /boom/1'\nrecovery-deadline = '2s'";
     assert_found(&text, "trial-requests", &["the task `kill`"]);
 }
 

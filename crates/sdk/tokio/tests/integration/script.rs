@@ -100,7 +100,7 @@ impl Script {
         let Script { nodes, seconds, scenario, .. } = self;
         let scenario = format!(
             "cluster = {{ nodes = {nodes}, clients = 0 }}\n\
-             limits = {{ duration = '{seconds}s', settle = '100ms' }}\n{scenario}"
+             limits = {{ duration = '{seconds}s', recovery-deadline = '100ms' }}\n{scenario}"
         );
         plan(&scenario, self.seed)
     }

@@ -328,7 +328,7 @@ fn relax_deadline(case: &mut Case, run: &PlannedRun) {
     if shrink::reset_short_deadline(&mut patient.plan.scenario)
         && (stalls(&patient) || !stalls(run))
     {
-        case.scenario.limits.settle = patient.plan.scenario.limits.settle;
+        case.scenario.limits.recovery_deadline = patient.plan.scenario.limits.recovery_deadline;
     }
 }
 

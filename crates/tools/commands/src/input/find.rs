@@ -133,7 +133,7 @@ const GENERAL_OVERRIDES: [&str; 7] = [
     "disk.",
     "net.",
     "node.",
-    "limits.settle",
+    "limits.recovery-deadline",
     "limits.stop-on-violation",
     "workload.external",
 ];
@@ -149,7 +149,7 @@ pub(crate) fn selected_server(
 ) -> Result<Option<Server>, CommandError> {
     // No other override matters to the server's trial.
     let mut overrides = overrides.to_vec();
-    overrides.retain(|(key, _)| key == "sut" || key == "limits.settle");
+    overrides.retain(|(key, _)| key == "sut" || key == "limits.recovery-deadline");
     let scenario =
         squall_scenario::parse_scenario("sut.toml", "about = 'Any scenario.'", &overrides)
             .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;

@@ -223,13 +223,13 @@ fn acknowledged_write_must_be_on_quorum_of_disks() {
 #[test]
 fn write_that_was_acknowledged_before_the_final_reads_cannot_be_committed_after_them() {
     let with = |is_late: bool| {
-        let settled = || EventKind::Phase { name: Phase::FinalReads };
+        let cluster_recovered = || EventKind::Phase { name: Phase::FinalReads };
         let mut run = Run::with_log();
         run.lead(1, 1).append(1, 1, 1).append(2, 1, 1);
         if is_late {
-            run.event(settled()).commit(1, 1);
+            run.event(cluster_recovered()).commit(1, 1);
         } else {
-            run.commit(1, 1).event(settled());
+            run.commit(1, 1).event(cluster_recovered());
         }
         run.final_disk(1, &[(1, 101)]).final_disk(2, &[(1, 101)]);
         signature(run, 1)

@@ -197,17 +197,17 @@ fn end() -> impl Strategy<Value = (Limits, Expectation)> {
     let heal = prop_oneof![Just(HealScope::All), Just(HealScope::Quorum)];
     let numbers = (1..=INT_MAX, 1..=INT_MAX, 1..=INT_MAX, any::<bool>());
     let limits = (positive(), positive(), heal, nanos(), numbers).prop_map(
-        |(fault_phase, settle, heal, available_within, numbers)| {
+        |(fault_phase, recovery_deadline, heal, available_within, numbers)| {
             let (events_max, steps_max, check_max, stop_on_violation) = numbers;
             Limits {
                 duration: fault_phase,
-                settle,
+                recovery_deadline,
                 heal,
                 available_within,
                 probe: (available_within % 1_000_001) as u32,
                 probe_at: available_within,
                 probe_under_load: available_within % 2 == 1,
-                settle_under_load: steps_max % 2 == 0,
+                recover_under_load: steps_max % 2 == 0,
                 join: JoinAs::ALL[(check_max % 3) as usize],
                 idle: events_max % 2 == 0,
                 final_power_failure: events_max % 2 == 0,

@@ -302,7 +302,7 @@ impl<'a> Seed<'a> {
     fn draw_ending(&mut self) {
         let reports_progress = self.description.raft_events.listed.contains(RaftEventKind::Apply);
         let is_loaded = self.chance(25) && reports_progress;
-        self.set("limits.settle-under-load", is_loaded);
+        self.set("limits.recover-under-load", is_loaded);
 
         // The cluster must be the one that has started, and only Squall's clients may write to it.
         let has_other_writer = self.runs_workload && self.description.has_optional_workload();

@@ -50,7 +50,7 @@ impl Systems {
         }
 
         let failures = &mut self.trial_failures.borrow_mut();
-        let server = try_out(Path::new(path), scenario.limits.settle, failures, color)?;
+        let server = try_out(Path::new(path), scenario.limits.recovery_deadline, failures, color)?;
         self.servers.borrow_mut().insert(path.to_owned(), server.clone());
         Ok(Some(server))
     }
@@ -156,12 +156,12 @@ fn load(path: &Path, color: Color) -> Result<Server, CommandError> {
     })
 }
 
-/// Reads a description and runs its trial, unless an earlier one still applies. `settle` is the
+/// Reads a description and runs its trial, unless an earlier one still applies. `recovery_deadline` is the
 /// recovery deadline of the scenario that needs the server, or 0 for the default. The
 /// runs that have failed are printed, and added to `failures`.
 fn try_out(
     path: &Path,
-    settle: Nanos,
+    recovery_deadline: Nanos,
     failures: &mut Vec<RunRecord>,
     color: Color,
 ) -> Result<Server, CommandError> {
@@ -174,10 +174,12 @@ fn try_out(
 
     // The scenario's deadline can only be tried out on a server that gets past its trial.
     if let Err(Error::Trial { run, .. }) = &result
-        && missed_deadline(run).is_some_and(|missed| missed < settle)
+        && missed_deadline(run).is_some_and(|missed| missed < recovery_deadline)
     {
-        printer(TrialProgress::Outdated("it has stalled, and `limits.settle` allows more time"));
-        result = watched(&described).try_out_with_deadline(settle, &mut printer);
+        printer(TrialProgress::Outdated(
+            "it has stalled, and `limits.recovery-deadline` allows more time",
+        ));
+        result = watched(&described).try_out_with_deadline(recovery_deadline, &mut printer);
     }
     status::set_in_trial(false);
 

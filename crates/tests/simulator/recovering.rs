@@ -1,4 +1,4 @@
-//! Tests of the log that a cluster must apply while it settles, and of the writes that it gets for that.
+//! Tests of the log that a cluster must apply while it recovers, and of the writes that it gets for that.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -72,20 +72,20 @@ impl System for Node {
 }
 
 /// Runs a cluster whose client stays idle in the fault phase. Returns the signature of its failure,
-/// if any, and the keys that were used while it settled.
-fn settle(commit: fn(NodeId, u64) -> u64) -> (Option<String>, Vec<Key>) {
-    let (report, keys) = settle_with("", commit);
+/// if any, and the keys that were used while it recovered.
+fn recover(commit: fn(NodeId, u64) -> u64) -> (Option<String>, Vec<Key>) {
+    let (report, keys) = recover_with("", commit);
     (report.verdict.signature().map(|signature| signature.to_string()), keys)
 }
 
-/// Does the same as [`settle`], with more `keys` in the scenario. Returns the whole report.
-fn settle_with(keys: &str, commit: fn(NodeId, u64) -> u64) -> (RunReport, Vec<Key>) {
+/// Does the same as [`recover`], with more `keys` in the scenario. Returns the whole report.
+fn recover_with(keys: &str, commit: fn(NodeId, u64) -> u64) -> (RunReport, Vec<Key>) {
     run(keys, &Config { commit, growth: |_, _| 0, configurations: &[], writes: Rc::default() })
 }
 
 fn run(keys: &str, config: &Config) -> (RunReport, Vec<Key>) {
     let text = "about = 'A test.'\ncluster = { nodes = 2, clients = 1 }\n\
-                limits = { duration = '10ms', settle = '2s' }\nworkload.pace.closed.think = '1s'";
+                limits = { duration = '10ms', recovery-deadline = '2s' }\nworkload.pace.closed.think = '1s'";
     let scenario =
         squall_scenario::parse_scenario("test.toml", &format!("{text}\n{keys}"), &[]).unwrap();
     let plan = squall_simulator::build_plan(&scenario, 1);
@@ -95,7 +95,7 @@ fn run(keys: &str, config: &Config) -> (RunReport, Vec<Key>) {
     let report =
         squall_simulator::simulate::<Node>(&plan, config, &mut |event| match &event.kind {
             EventKind::Phase { name } => phase = *name,
-            EventKind::Invoke { op, .. } if phase == Phase::Settle => keys.push(op.key().clone()),
+            EventKind::Invoke { op, .. } if phase == Phase::Recovery => keys.push(op.key().clone()),
             _ => {}
         });
     (report, keys)
@@ -103,32 +103,32 @@ fn run(keys: &str, config: &Config) -> (RunReport, Vec<Key>) {
 
 #[test]
 fn leader_may_wait_for_a_write_to_commit_inherited_entries() {
-    let (failure, keys) = settle(|_, writes| if writes == 0 { 1 } else { 2 });
+    let (failure, keys) = recover(|_, writes| if writes == 0 { 1 } else { 2 });
     assert_eq!(failure, None);
     assert_eq!(keys, ["end0"]);
 }
 
 #[test]
 fn leader_that_stays_behind_despite_writes_fails() {
-    let (failure, _) = settle(|_, _| 1);
+    let (failure, _) = recover(|_, _| 1);
     assert_eq!(failure.unwrap(), "liveness/no-commit");
 }
 
 #[test]
 fn follower_that_needs_a_write_to_catch_up_fails() {
-    let (failure, _) = settle(|node, writes| if node == 2 && writes == 0 { 1 } else { 2 });
+    let (failure, _) = recover(|node, writes| if node == 2 && writes == 0 { 1 } else { 2 });
     assert_eq!(failure.unwrap(), "liveness/not-converged");
 }
 
 #[test]
 fn inherited_entries_may_stay_uncommitted_if_no_client_writes() {
     let read_only = "workload.mix = { get = 1 }";
-    let (report, _) = settle_with(read_only, |_, _| 1);
+    let (report, _) = recover_with(read_only, |_, _| 1);
     assert_eq!(report.verdict.signature(), None);
     assert_eq!(report.health[0].result, HealthResult::NoWrites);
-    assert_eq!(settle_with(read_only, |_, _| 2).0.health[0].result, HealthResult::Met);
+    assert_eq!(recover_with(read_only, |_, _| 2).0.health[0].result, HealthResult::Met);
 
-    let (report, _) = settle_with(read_only, |node, _| if node == 2 { 1 } else { 2 });
+    let (report, _) = recover_with(read_only, |node, _| if node == 2 { 1 } else { 2 });
     assert_eq!(report.verdict.signature().unwrap(), "liveness/not-converged");
 }
 
