@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 use xshell::{Shell, cmd};
 
-/// Writes the pages for `command`, such as `["sweep", "plan"]`, and for all of its subcommands.
+/// Writes the pages for `command`, such as `["sweep", "manifest"]`, and for all of its subcommands.
 pub(crate) fn write_pages(sh: &Shell, binary: &Path, command: &[&str], out: &Path) -> Result<()> {
     let help = cmd!(sh, "{binary} {command...} --help").read()?;
     let name = [&["squall"], command].concat().join("-");
@@ -39,9 +39,9 @@ fn page(name: &str, help: &str) -> String {
 
 #[test]
 fn help_text_becomes_sections_and_subcommands() {
-    let help = "Runs seeds\n\nUsage: squall sweep\n\nCommands:\n  plan  Plans\n        seeds\n  \
+    let help = "Runs seeds\n\nUsage: squall sweep\n\nCommands:\n  manifest  Manifests\n        seeds\n  \
                 help  Helps\n\nOptions:\n  -j  Jobs\n.dot";
-    assert_eq!(subcommands(help).collect::<Vec<_>>(), ["plan"]);
+    assert_eq!(subcommands(help).collect::<Vec<_>>(), ["manifest"]);
     let page = page("squall-sweep", help);
     assert!(page.contains(".SH NAME\nsquall-sweep \\- Runs seeds\n"), "{page}");
     assert!(page.ends_with(".SH OPTIONS\n.nf\n\\&  \\-j  Jobs\n\\&.dot\n"), "{page}");

@@ -40,8 +40,11 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
 fn test(cluster: &Cluster<'_>, squall: &Path) -> Result<()> {
     let sh = cluster.sh;
     // Many seeds of `raftexample` fail, so there are violations to merge.
-    cmd!(sh, "{squall} sweep plan chaos raftexample --seeds 0..200 --chunk 5 --out plan.json")
-        .run()?;
+    cmd!(
+        sh,
+        "{squall} sweep manifest chaos raftexample --seeds 0..200 --chunk 5 --out manifest.json"
+    )
+    .run()?;
     let job = Job::submit(cluster, squall, TASKS, "sharded")?;
 
     let killed = 1;
@@ -72,15 +75,16 @@ fn test(cluster: &Cluster<'_>, squall: &Path) -> Result<()> {
         ensure!(state == "COMPLETED", "task {task} is {state}");
     }
 
-    cmd!(sh, "{squall} sweep --plan plan.json --out single --worker").output()?;
+    cmd!(sh, "{squall} sweep --manifest manifest.json --out single --worker").output()?;
     let expected = chunks(sh, "single")?;
     ensure!(
         !expected.is_empty() && chunks(sh, "sharded")? == expected,
         "the sharded and single-process sweeps wrote different result files"
     );
 
-    let merge =
-        |dir| repo::verdict(cmd!(sh, "{squall} sweep merge --format json --plan plan.json {dir}"));
+    let merge = |dir| {
+        repo::verdict(cmd!(sh, "{squall} sweep merge --format json --manifest manifest.json {dir}"))
+    };
     ensure!(
         merge("sharded")? == merge("single")?,
         "the sharded and single-process sweeps have different merged results"
@@ -222,7 +226,7 @@ impl<'a> Job<'a> {
         let last = (tasks - 1).to_string();
         let sbatch =
             cmd!(sh, "sbatch --parsable --array=0-{last} --output={dir}/log/job-%A-%a.log");
-        let sbatch = sbatch.args([script, dir.join("plan.json"), dir.join(out)]);
+        let sbatch = sbatch.args([script, dir.join("manifest.json"), dir.join(out)]);
         Ok(Job { sh, id: sbatch.env("SQUALL", squall).read()? })
     }
 

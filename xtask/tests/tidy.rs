@@ -243,7 +243,7 @@ fn commands_are_independent_and_imports_are_acyclic() {
     let source = Path::new(ROOT).join("crates/tools/commands/src");
     let sh = Shell::new().unwrap();
     read_modules(&sh, &source.join("lib.rs"), &source, "crate", &mut modules);
-    assert!(modules.contains_key("crate::commands::sweep::plan"));
+    assert!(modules.contains_key("crate::commands::sweep::manifest"));
     assert_eq!(import_violations(&modules), [""; 0]);
 }
 
@@ -263,7 +263,7 @@ fn imported_commands_and_cycles_are_reported() {
         ("commands", "use run::RunArgs;"),
         ("commands::run", "use crate::{exit, find::{self, Found}}; use super::sweep::Plan;"),
         ("commands::sweep", "// crate::commands::run"),
-        ("commands::sweep::plan", "use super::{Sink, store};"),
+        ("commands::sweep::manifest", "use super::{Sink, store};"),
         ("commands::sweep::store", ""),
         ("exit", "fn f() { crate::commands::sweep::store::load(); }"),
         ("find", "use crate::{exit, logs};"),

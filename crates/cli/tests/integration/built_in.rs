@@ -44,7 +44,7 @@ fn local_scenario_shadows_builtin() {
 }
 
 #[test]
-fn version_trace_and_plan_include_the_revision() {
+fn version_trace_and_manifest_include_the_revision() {
     let tmp = TestDir::empty("revision");
     let stdout = tmp.run(&["-V"]).stdout;
     let version =
@@ -60,7 +60,7 @@ fn version_trace_and_plan_include_the_revision() {
     let header = trace.lines().next().expect("the trace has a header");
     let header: serde_json::Value = serde_json::from_str(header).expect("JSON");
     assert!(header.to_string().contains(&format!("\"squall\":\"{version}\"")), "{header}");
-    assert_eq!(tmp.run(&["sweep", "plan", "steady", "--seeds", "1"]).json()["squall"], version);
+    assert_eq!(tmp.run(&["sweep", "manifest", "steady", "--seeds", "1"]).json()["squall"], version);
     // Both `--version` and the trace header include the toolchain details.
     let whole = tmp.run(&["--version"]).stdout;
     for (key, before) in [("rustc", "rustc "), ("target", ", "), ("lock", "Cargo.lock ")] {

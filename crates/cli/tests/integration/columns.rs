@@ -28,7 +28,7 @@ const LINES: &[&str] = &[
     "squall corpus verify",
     "squall sweep swarm --seeds 3 --seed 0 --inject-bug no-fsync --set limits.duration=300ms",
     "squall sweep chaos --seeds 2 --seed 0 -v --set limits.duration=2s",
-    "squall sweep plan chaos --seeds 20 --seed 0 --out plan.json",
+    "squall sweep manifest chaos --seeds 20 --seed 0 --out manifest.json",
     "squall sweep merge nosuch",
     "squall conformance --color never",
     "squall init --system Raft",
@@ -81,7 +81,7 @@ fn all_output_fits_80_columns() {
         lines.push(format!("squall {command} --help; squall {command} -h; squall {command} --no"));
     }
     lines.push(
-        "squall --help; squall sweep plan --help; squall sweep merge --help; \
+        "squall --help; squall sweep manifest --help; squall sweep merge --help; \
          squall corpus add --help; squall corpus verify --help"
             .to_owned(),
     );

@@ -34,7 +34,7 @@ fn commands_reject_flags_that_would_do_nothing() {
         assert_rejected(command, "--hang-limit=1s");
         assert_rejected(command, "--color=never");
     }
-    for command in ["init", "sweep plan", "sweep merge chunks"] {
+    for command in ["init", "sweep manifest", "sweep merge chunks"] {
         assert_rejected(command, "--hang-limit=1s");
     }
 }

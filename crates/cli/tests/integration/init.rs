@@ -71,8 +71,8 @@ fn workflow_pins_an_existing_revision() {
         }
         let sweep = command.split(" |").next().unwrap_or_default();
         if let Some(arguments) = sweep.strip_prefix("squall sweep ") {
-            let (plan, _) = arguments.split_once(" --budget").expect("the sweep has a budget");
-            let line = format!("squall sweep plan {plan}");
+            let (manifest, _) = arguments.split_once(" --budget").expect("the sweep has a budget");
+            let line = format!("squall sweep manifest {manifest}");
             let result = CompletedProcess::from_output(
                 tmp.shell(&line.replace("git", "7")).output().expect("sh"),
             );
@@ -171,7 +171,7 @@ fn stock_binary_does_not_test_its_own_node_in_a_rust_project() {
         let case = "squall-case = '1.2'\ntitle = 'x'\nseed = 1\nexpect.verdict = 'pass'";
         tmp.write("a.case.toml", case);
 
-        for line in ["sweep basic --seeds 2", "run swarm", "sweep plan", "replay a.case.toml"] {
+        for line in ["sweep basic --seeds 2", "run swarm", "sweep manifest", "replay a.case.toml"] {
             let result = crate::sweep::run(&tmp, line);
             assert_eq!(result.code, 2, "{result:?}");
             assert!(result.stderr.contains(&format!("\n  {command} {line}\n")), "{result:?}");

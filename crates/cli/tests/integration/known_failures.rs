@@ -137,9 +137,12 @@ fn summary_counts_known_failures_and_lists_those_that_never_matched() {
     let unused = "[[failure]]\nname = 'unused'\nreason = 'Fixed.'\nsignatures = ['sut/*']";
     tmp.write("known.toml", format!("{ENTRY}{unused}"));
 
-    // A sweep in several jobs gets the list from its plan.
-    run(&tmp, "sweep plan wrong.toml --seeds 0..12 --known-failures known.toml -o plan.json");
-    run(&tmp, "sweep --plan plan.json --worker --out results");
+    // A sweep in several jobs gets the list from its manifest.
+    run(
+        &tmp,
+        "sweep manifest wrong.toml --seeds 0..12 --known-failures known.toml -o manifest.json",
+    );
+    run(&tmp, "sweep --manifest manifest.json --worker --out results");
     let runs = summary(&run(&tmp, "sweep merge results --format json"))["known"].clone();
 
     let result = run(&tmp, "sweep merge results");
@@ -175,7 +178,7 @@ fn lists_are_valid_and_only_those_of_the_benchmark_are_broad() {
         let lists = fs::read_dir(scenarios().join(directory).join("known-failures"));
         for list in lists.expect("the directory exists").flatten() {
             let list = list.path().display().to_string();
-            let result = tmp.run(&["sweep", "plan", "short.toml", "--known-failures", &list]);
+            let result = tmp.run(&["sweep", "manifest", "short.toml", "--known-failures", &list]);
             assert_eq!(result.code, 0, "{result:?}");
 
             for entry in KnownFailure::parse_list(&list, &fs::read(&list).unwrap()).unwrap() {

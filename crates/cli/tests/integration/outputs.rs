@@ -23,7 +23,7 @@ const COMMANDS: [(&str, &str, &str); 6] = [
     ("shrink t.jsonl -o", "t.jsonl", "squall-case"),
     ("export t.jsonl --to jepsen-edn -o", "t.jsonl", ";"),
     ("run passing.toml --seed 1 --trace", "passing.toml", "{"),
-    ("sweep plan passing.toml --seeds 0..1 --out", "passing.toml", "{"),
+    ("sweep manifest passing.toml --seeds 0..1 --out", "passing.toml", "{"),
     ("sweep passing.toml --seeds 0..1 --junit", "passing.toml", "<?xml"),
 ];
 
@@ -279,6 +279,6 @@ fn files_that_the_user_has_not_named_stay_inside_the_project() {
         assert!(!result.stderr.contains("SECRET"), "{command}: {result:?}");
     }
 
-    assert_eq!(run(&tmp, "sweep --plan s/plan.json --out s").code, 100);
+    assert_eq!(run(&tmp, "sweep --manifest s/manifest.json --out s").code, 100);
     assert_eq!(tmp.shell("grep -r SECRET .squall").output().unwrap().status.code(), Some(1));
 }

@@ -131,8 +131,9 @@ fn normalize(line: &str) -> Vec<&str> {
             && word.starts_with(|c: char| c.is_ascii_digit())
             && word.trim_end_matches([',', ';', '.']).ends_with('s');
         let is_version = word.starts_with(concat!(env!("CARGO_PKG_VERSION"), "+"));
-        let is_plan_id = previous == "plan" && word.len() >= 16 || word.contains(".squall/sweeps/");
-        if is_elapsed_time || is_version || is_plan_id { "*" } else { words[index] }
+        let is_manifest_id =
+            previous == "manifest" && word.len() >= 16 || word.contains(".squall/sweeps/");
+        if is_elapsed_time || is_version || is_manifest_id { "*" } else { words[index] }
     };
     words.iter().enumerate().map(mask).collect()
 }

@@ -29,23 +29,33 @@ fn flag_value<'a>(command: &'a [String], flag: &str) -> &'a str {
     &command[at + 1]
 }
 
-/// Creates a sweep plan and runs it in a single process. Returns the test directory and the sweep's
+/// Creates a sweep manifest and runs it in a single process. Returns the test directory and the sweep's
 /// summary.
 fn planned(name: &str, seeds: &str, chunk: &str) -> (TestDir, String) {
     let tmp = TestDir::with_scenarios(name);
-    let plan =
-        ["sweep", "plan", "steady", "--seeds", seeds, "--chunk", chunk, "--out", "plan.json"];
-    let result = tmp.run(&plan);
+    let manifest = [
+        "sweep",
+        "manifest",
+        "steady",
+        "--seeds",
+        seeds,
+        "--chunk",
+        chunk,
+        "--out",
+        "manifest.json",
+    ];
+    let result = tmp.run(&manifest);
     assert_eq!(result.code, 0, "{result:?}");
-    let result = tmp.run(&["sweep", "--plan", "plan.json", "--out", "alone", "--worker"]);
+    let result = tmp.run(&["sweep", "--manifest", "manifest.json", "--out", "alone", "--worker"]);
     assert_eq!(result.code, 0, "{result:?}");
-    let alone = merged(&tmp, "plan.json", &["alone"]);
+    let alone = merged(&tmp, "manifest.json", &["alone"]);
     (tmp, alone)
 }
 
 /// Merges the given results directories and returns the JSON summary.
-fn merged(tmp: &TestDir, plan: &str, directories: &[&str]) -> String {
-    let arguments = [&["sweep", "merge", "--plan", plan, "--format", "json"], directories].concat();
+fn merged(tmp: &TestDir, manifest: &str, directories: &[&str]) -> String {
+    let arguments =
+        [&["sweep", "merge", "--manifest", manifest, "--format", "json"], directories].concat();
     let result = tmp.run(&arguments);
     assert_eq!(result.code, 0, "{result:?}");
     assert!(!result.stdout.is_empty(), "{result:?}");
@@ -88,7 +98,7 @@ fn kubernetes_manifest_has_correct_retry_policy() {
     };
     assert_eq!(mount["name"], pod["volumes"][0]["name"]);
     let root = mount["mountPath"].as_str().expect("expected a path");
-    for flag in ["--plan", "--out"] {
+    for flag in ["--manifest", "--out"] {
         assert!(
             flag_value(&command, flag).starts_with(&format!("{root}/")),
             "{flag} must be on the shared volume"
@@ -116,7 +126,7 @@ fn kubernetes_shards_merge_to_the_full_sweep() {
     let command = strings(&job["spec"]["template"]["spec"]["containers"][0]["command"]);
     let volume = tmp.path("volume");
     fs::create_dir(&volume).expect("cannot create directory");
-    fs::copy(tmp.path("plan.json"), volume.join("plan.json")).expect("copied");
+    fs::copy(tmp.path("manifest.json"), volume.join("manifest.json")).expect("copied");
     let command: Vec<String> = command[1..]
         .iter()
         .map(|word| match word.strip_prefix("/sweep/") {
@@ -141,7 +151,7 @@ fn kubernetes_shards_merge_to_the_full_sweep() {
             chunks.filter(|entry| entry.file_name().to_string_lossy().starts_with("chunk-"));
         assert!(chunks.count() > index as usize, "each index should add chunks");
     }
-    assert_eq!(merged(&tmp, "volume/plan.json", &["volume/chunks"]), alone);
+    assert_eq!(merged(&tmp, "volume/manifest.json", &["volume/chunks"]), alone);
     assert_eq!(run(completions).code, 2, "an out-of-range index should be rejected");
 }
 
@@ -174,15 +184,15 @@ fn runner(name: &str) -> TestDir {
 /// matches a single-process sweep.
 fn run_nightly(
     tmp: &TestDir,
-    plan: &CompletedProcess,
+    manifest: &CompletedProcess,
     sweep: &dyn Fn(u64) -> CompletedProcess,
     merge: &dyn Fn() -> CompletedProcess,
 ) {
-    assert_eq!(plan.code, 0, "{plan:?}");
-    let text = fs::read_to_string(tmp.path("plan.json")).expect("cannot read the plan");
-    let plan: serde_json::Value = serde_json::from_str(&text).expect("JSON");
-    let first = &plan["seeds"]["first"];
-    let end = &plan["seeds"]["end"];
+    assert_eq!(manifest.code, 0, "{manifest:?}");
+    let text = fs::read_to_string(tmp.path("manifest.json")).expect("cannot read the manifest");
+    let manifest: serde_json::Value = serde_json::from_str(&text).expect("JSON");
+    let first = &manifest["seeds"]["first"];
+    let end = &manifest["seeds"]["end"];
     assert_eq!((first.as_u64(), end.as_u64()), (Some(7 * SEEDS), Some(8 * SEEDS)));
     for shard in 0..8 {
         let result = sweep(shard);
@@ -190,7 +200,7 @@ fn run_nightly(
     }
     let result = merge();
     assert_eq!(result.code, 0, "{result:?}");
-    let result = tmp.run(&["sweep", "--plan", "plan.json", "--out", "alone", "--worker"]);
+    let result = tmp.run(&["sweep", "--manifest", "manifest.json", "--out", "alone", "--worker"]);
     assert_eq!(result.code, 0, "{result:?}");
     let mut directories = vec!["chunks".to_owned()];
     let nested = fs::read_dir(tmp.path("chunks")).expect("cannot read directory").flatten();
@@ -200,8 +210,8 @@ fn run_nightly(
             .map(|entry| format!("chunks/{}", entry.file_name().to_string_lossy())),
     );
     let directories: Vec<&str> = directories.iter().map(String::as_str).collect();
-    let many = merged(tmp, "plan.json", &directories);
-    assert_eq!(many, merged(tmp, "plan.json", &["alone"]));
+    let many = merged(tmp, "manifest.json", &directories);
+    assert_eq!(many, merged(tmp, "manifest.json", &["alone"]));
 }
 
 #[test]
@@ -223,7 +233,7 @@ fn github_workflow_runs() {
         steps.iter().filter_map(|step| step["run"].as_str()).map(|run| format!("{run}\n")).collect()
     };
     let tmp = runner("github");
-    let plan = script(&tmp, &steps("plan"), &[("GITHUB_RUN_NUMBER", "7")]);
+    let manifest = script(&tmp, &steps("manifest"), &[("GITHUB_RUN_NUMBER", "7")]);
     let sweep = |shard: u64| {
         let lines = steps("sweep")
             .replace("${{ matrix.shard }}", &(shard + 1).to_string())
@@ -231,7 +241,7 @@ fn github_workflow_runs() {
         assert!(!lines.contains("${{"), "{lines}");
         script(&tmp, &lines, &[("GITHUB_ACTIONS", "true")])
     };
-    run_nightly(&tmp, &plan, &sweep, &|| script(&tmp, &steps("merge"), &[]));
+    run_nightly(&tmp, &manifest, &sweep, &|| script(&tmp, &steps("merge"), &[]));
 }
 
 #[test]
@@ -241,13 +251,13 @@ fn gitlab_pipeline_runs() {
     assert_eq!(pipeline["squall-sweep"]["parallel"].as_i64(), Some(8));
     let lines = |job: &str| strings(&pipeline[job]["script"]).join("\n");
     let tmp = runner("gitlab");
-    let plan = script(&tmp, &lines("squall-plan"), &[("CI_PIPELINE_IID", "7")]);
+    let manifest = script(&tmp, &lines("squall-manifest"), &[("CI_PIPELINE_IID", "7")]);
     let sweep = |shard: u64| {
         let index = (shard + 1).to_string();
         let node = [("GITLAB_CI", "true"), ("CI_NODE_INDEX", &*index), ("CI_NODE_TOTAL", "8")];
         script(&tmp, &lines("squall-sweep"), &node)
     };
-    run_nightly(&tmp, &plan, &sweep, &|| script(&tmp, &lines("squall-merge"), &[]));
+    run_nightly(&tmp, &manifest, &sweep, &|| script(&tmp, &lines("squall-merge"), &[]));
 }
 
 #[test]
@@ -263,11 +273,11 @@ fn buildkite_pipeline_runs() {
     // The Buildkite agent unescapes `$$` when it uploads the pipeline.
     let lines = |label: &str| strings(&step(label)["command"]).join("\n").replace("$$", "$");
     let tmp = runner("buildkite");
-    let plan = script(&tmp, &lines("plan"), &[("BUILDKITE_BUILD_NUMBER", "7")]);
+    let manifest = script(&tmp, &lines("manifest"), &[("BUILDKITE_BUILD_NUMBER", "7")]);
     let sweep = |shard: u64| {
         let index = shard.to_string();
         let job = [("BUILDKITE_PARALLEL_JOB", &*index), ("BUILDKITE_PARALLEL_JOB_COUNT", "8")];
         script(&tmp, &lines("sweep"), &job)
     };
-    run_nightly(&tmp, &plan, &sweep, &|| script(&tmp, &lines("merge"), &[]));
+    run_nightly(&tmp, &manifest, &sweep, &|| script(&tmp, &lines("merge"), &[]));
 }

@@ -546,7 +546,7 @@ fn trial_describes_a_violation_once_but_saves_each_of_its_traces() {
         format!("single-node = true\n{text}").replacen("\ncommand = [", &command, 1)
     });
 
-    let result = crate::sweep::run(&tmp, "sweep plan --sut server:kv.toml");
+    let result = crate::sweep::run(&tmp, "sweep manifest --sut server:kv.toml");
     assert_eq!(result.stderr.matches("found  sut/panic").count(), 1, "{result:?}");
     for name in ["start", "requests"] {
         assert!(tmp.path(&format!(".squall/trials/kv-trial-{name}.jsonl")).exists(), "{result:?}");
@@ -574,7 +574,10 @@ fn default_sweep_runs_each_basic_test_once_before_its_seeds() {
     for (flags, has_tests) in
         [("--set disk.survive=1", true), ("--set theme=races", false), ("swarm", false)]
     {
-        assert_eq!(run(&format!("sweep plan {flags}")).stdout.contains("leader-crash"), has_tests);
+        assert_eq!(
+            run(&format!("sweep manifest {flags}")).stdout.contains("leader-crash"),
+            has_tests
+        );
     }
     assert_eq!(run("run power-failure --seed 1").code, 0);
     assert_eq!(run("run trial-requests --seed 1").code, 0);

@@ -180,7 +180,7 @@ fn sweep_never_reuses_results_of_a_changed_program() {
     assert_eq!(sweep(&["--out", "out"]).code, 0);
     assert!(resumes(&["--out", "out", "--resume"]));
 
-    // The plan doesn't cover a file that the program loads. This edit keeps its description.
+    // The manifest doesn't cover a file that the program loads. This edit keeps its description.
     let describe =
         "read line; case $line in *describe*) echo $line | (WORKING); exit;; esac; exit 3";
     tmp.write("node.sh", describe.replace("WORKING", &working));
@@ -189,7 +189,7 @@ fn sweep_never_reuses_results_of_a_changed_program() {
 
     tmp.write("main.sh", &working);
     assert_eq!(sweep(&["--out", "out", "--resume"]).code, 2);
-    for line in ["sweep merge out", "sweep --plan out/plan.json --out out --resume"] {
+    for line in ["sweep merge out", "sweep --manifest out/manifest.json --out out --resume"] {
         let result = crate::sweep::run(&tmp, line);
         assert!(result.code == 2 && result.stderr.contains("main.sh has changed"), "{result:?}");
     }

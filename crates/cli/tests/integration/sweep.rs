@@ -131,8 +131,8 @@ fn results_are_independent_of_jobs_and_shards() {
         results.push((without_trace_paths(&result.stdout), chunks(&tmp, &format!("j{jobs}"))));
     }
     assert!(results.windows(2).all(|pair| pair[0] == pair[1]), "results depend on -j");
-    let plan = run(&tmp, &format!("sweep plan {what} --out plan.json"));
-    assert_eq!(plan.code, 0, "{plan:?}");
+    let manifest = run(&tmp, &format!("sweep manifest {what} --out manifest.json"));
+    assert_eq!(manifest.code, 0, "{manifest:?}");
     // Run three shards, then retry with different shard counts.
     for line in [
         "--out s1 --shard 1/3",
@@ -141,10 +141,10 @@ fn results_are_independent_of_jobs_and_shards() {
         "--out s3 --shard 2/5",
         "--out s3 --shard 17/18",
     ] {
-        let result = run(&tmp, &format!("sweep --plan plan.json --worker {line}"));
+        let result = run(&tmp, &format!("sweep --manifest manifest.json --worker {line}"));
         assert_eq!(result.code, 0, "a failing seed must not fail the worker: {result:?}");
     }
-    let all = run(&tmp, "sweep merge --plan plan.json s1 s2 s3");
+    let all = run(&tmp, "sweep merge --manifest manifest.json s1 s2 s3");
     assert_eq!(all.code, 100, "{all:?}");
     assert_eq!(without_trace_paths(&all.stdout), results[0].0);
     let whole = results[0].1.len();
@@ -154,7 +154,7 @@ fn results_are_independent_of_jobs_and_shards() {
     shared.dedup();
     assert_eq!(shared, results[0].1);
     assert_eq!(whole, 16);
-    let partial = run(&tmp, "sweep merge --plan plan.json s1 s2 --format json");
+    let partial = run(&tmp, "sweep merge --manifest manifest.json s1 s2 --format json");
     assert_eq!(partial.code, 100, "a failure takes precedence over missing chunks: {partial:?}");
     assert!(summary(&partial)["chunks"]["missing"][0].is_array(), "{partial:?}");
 }
@@ -162,25 +162,26 @@ fn results_are_independent_of_jobs_and_shards() {
 #[test]
 fn records_can_be_merged_from_logs_and_stdin() {
     let tmp = sweep_dir("pipe");
-    let plan = run(&tmp, "sweep plan short.toml --seeds 0..6 --chunk 2 --out plan.json");
-    assert_eq!(plan.code, 0, "{plan:?}");
-    let printed = run(&tmp, "sweep --plan plan.json --out - --worker");
+    let manifest =
+        run(&tmp, "sweep manifest short.toml --seeds 0..6 --chunk 2 --out manifest.json");
+    assert_eq!(manifest.code, 0, "{manifest:?}");
+    let printed = run(&tmp, "sweep --manifest manifest.json --out - --worker");
     assert_eq!(printed.code, 0, "{printed:?}");
     tmp.write("log", format!("pod started\n{}pod ended\n", printed.stdout));
-    let merged = run(&tmp, "sweep merge --plan plan.json log");
+    let merged = run(&tmp, "sweep merge --manifest manifest.json log");
     assert_eq!(
         (merged.code, merged.stdout.contains("0 failed, 6 passed\n")),
         (0, true),
         "{merged:?}"
     );
-    let mut command = tmp.squall(&["sweep", "merge", "--plan", "plan.json", "-"]);
+    let mut command = tmp.squall(&["sweep", "merge", "--manifest", "manifest.json", "-"]);
     command.stdin(fs::File::open(tmp.path("log")).expect("cannot open the log"));
     let piped = CompletedProcess::from_output(command.output().expect("cannot start squall"));
     assert_eq!((piped.code, piped.stdout), (0, merged.stdout));
 }
 
 #[test]
-fn corrupt_chunks_are_rerun_and_other_plans_rejected() {
+fn corrupt_chunks_are_rerun_and_other_manifests_rejected() {
     let tmp = sweep_dir("torn");
     let line = "sweep wrong.toml --seeds 0..12 --chunk 3 --out out";
     let first = run(&tmp, line);
@@ -205,16 +206,16 @@ fn corrupt_chunks_are_rerun_and_other_plans_rejected() {
     let again = run(&tmp, line);
     assert_eq!((again.code, &again.stdout), (100, &first.stdout));
     assert_eq!(chunks(&tmp, "out"), before);
-    // Try a different plan in the same directory, and then a stray record from a different plan.
+    // Try a different manifest in the same directory, and then a stray record from a different manifest.
     let other = run(&tmp, "sweep wrong.toml --seeds 0..13 --chunk 3 --out out");
     assert_eq!(other.code, 2, "{other:?}");
-    assert!(other.stderr.contains("contains results for a different plan"), "{other:?}");
+    assert!(other.stderr.contains("contains results for a different manifest"), "{other:?}");
     assert_eq!(run(&tmp, "sweep short.toml --seeds 0..3 --chunk 3 --out b").code, 0);
     fs::copy(tmp.path("b/chunk-000000.jsonl"), tmp.path("out/chunk-000000.jsonl")).expect("copied");
     for line in [line, "sweep merge out"] {
         let mixed = run(&tmp, line);
         assert_eq!(mixed.code, 2, "{mixed:?}");
-        assert!(mixed.stderr.contains("belongs to a different plan"), "{mixed:?}");
+        assert!(mixed.stderr.contains("belongs to a different manifest"), "{mixed:?}");
     }
 }
 
@@ -345,27 +346,26 @@ fn max_fail_stops_every_scenario_after_the_same_chunk() {
 #[test]
 fn conflicting_chunk_records_are_nondeterminism() {
     let tmp = sweep_dir("twofold");
-    let plan =
-        "sweep plan short.toml --seeds 0..4 --chunk 4 --worker-fault differ:2 --out plan.json";
-    assert_eq!(run(&tmp, plan).code, 0);
-    assert_eq!(run(&tmp, "sweep --plan plan.json --out one --worker").code, 0);
+    let manifest = "sweep manifest short.toml --seeds 0..4 --chunk 4 --worker-fault differ:2 --out manifest.json";
+    assert_eq!(run(&tmp, manifest).code, 0);
+    assert_eq!(run(&tmp, "sweep --manifest manifest.json --out one --worker").code, 0);
     // Simulate a machine with faulty memory: a different digest, but a valid checksum.
     let text =
         fs::read_to_string(tmp.path("one/chunk-000000.jsonl")).expect("cannot read the chunk");
-    let plan = squall_sweep::SweepPlan::from_json(
-        &fs::read_to_string(tmp.path("plan.json")).expect("cannot read the plan"),
+    let manifest = squall_sweep::SweepManifest::from_json(
+        &fs::read_to_string(tmp.path("manifest.json")).expect("cannot read the manifest"),
     );
-    let plan = plan.expect("cannot read the plan");
-    let mut set = squall_sweep::RecordSet::new(&plan);
+    let manifest = manifest.expect("cannot read the manifest");
+    let mut set = squall_sweep::RecordSet::new(&manifest);
     set.read_records("one", text.as_bytes()).expect("reading from memory cannot fail");
     let mut record = set.get(0).expect("chunk 0 has a record");
     record.footer.digest = "0123456789abcdef".to_owned();
     fs::create_dir(tmp.path("two")).expect("cannot create directory");
     tmp.write("two/chunk-000000.jsonl", record.to_json_lines());
-    let merged = run(&tmp, "sweep merge --plan plan.json one two");
+    let merged = run(&tmp, "sweep merge --manifest manifest.json one two");
     assert_eq!(merged.code, 8, "{merged:?}");
     assert!(merged.stdout.contains("2 conflicting records for chunk 0"), "{merged:?}");
-    assert_eq!(run(&tmp, "sweep merge --plan plan.json one one").code, 0);
+    assert_eq!(run(&tmp, "sweep merge --manifest manifest.json one one").code, 0);
 }
 
 #[test]
@@ -472,9 +472,9 @@ fn invalid_arguments_are_rejected_before_writing() {
         ("sweep short.toml --seed 18446744073709551615 --seeds 2", "would exceed the largest seed"),
         ("sweep short.toml --budget soon", "invalid duration"),
         ("sweep shrot.toml", "does not exist"),
-        ("sweep --plan nowhere.json", "cannot read plan"),
-        ("sweep merge nowhere", "specify the plan with --plan"),
-        ("sweep merge nowhere", "specify the plan with --plan"),
+        ("sweep --manifest nowhere.json", "cannot read manifest"),
+        ("sweep merge nowhere", "specify the manifest with --manifest"),
+        ("sweep merge nowhere", "specify the manifest with --manifest"),
     ] {
         let result = run(&tmp, line);
         assert_eq!(result.code, 2, "{line}: {result:?}");
@@ -484,15 +484,15 @@ fn invalid_arguments_are_rejected_before_writing() {
 }
 
 #[test]
-fn plan_from_another_build_is_rejected() {
+fn manifest_from_another_build_is_rejected() {
     let tmp = sweep_dir("build");
-    assert_eq!(run(&tmp, "sweep plan short.toml --seeds 0..2 --out plan.json").code, 0);
-    let text = fs::read_to_string(tmp.path("plan.json")).expect("cannot read the plan");
-    let other = squall_sweep::SweepPlan::from_json(&text)
-        .expect("cannot read the plan")
+    assert_eq!(run(&tmp, "sweep manifest short.toml --seeds 0..2 --out manifest.json").code, 0);
+    let text = fs::read_to_string(tmp.path("manifest.json")).expect("cannot read the manifest");
+    let other = squall_sweep::SweepManifest::from_json(&text)
+        .expect("cannot read the manifest")
         .with_build("another one");
-    tmp.write("plan.json", other.to_json());
-    let result = run(&tmp, "sweep --plan plan.json --out out");
+    tmp.write("manifest.json", other.to_json());
+    let result = run(&tmp, "sweep --manifest manifest.json --out out");
     assert_eq!(result.code, 2, "{result:?}");
     assert!(result.stderr.contains("created by build another one"), "{result:?}");
 }

@@ -90,8 +90,8 @@ fn fatal_chunk_is_isolated_and_fatal_seed_is_skipped() {
     let whole = run(&tmp, &format!("sweep {seeds} --max-fail 0 -j 2 --out whole"));
     // Fake the crash record of earlier attempts that died in chunk 2, and later in seed 7.
     let line = format!("sweep {seeds} --max-fail 0 -j 2 --out out");
-    let plan = run(&tmp, &format!("sweep plan {seeds} --out plan.json"));
-    assert_eq!(plan.code, 0, "{plan:?}");
+    let manifest = run(&tmp, &format!("sweep manifest {seeds} --out manifest.json"));
+    assert_eq!(manifest.code, 0, "{manifest:?}");
     fs::create_dir(tmp.path("out")).expect("cannot create directory");
     tmp.write("out/inflight-0-1", "{\"2\":2}");
     let alone = run(&tmp, &line);
@@ -138,7 +138,7 @@ fn signal_stops_sweep_gracefully() {
             .flatten()
             .map(|entry| entry.file_name().to_string_lossy().into_owned())
             .filter(|name| {
-                !name.starts_with("chunk-") && name != "plan.json" && name != "report.html"
+                !name.starts_with("chunk-") && name != "manifest.json" && name != "report.html"
             })
             .collect();
         assert_eq!(partial, Vec::<String>::new(), "no partial files should remain");
@@ -215,13 +215,17 @@ fn hang_that_there_was_no_time_to_confirm_is_not_a_pass() {
     assert!(result.code == 100 && result.stdout.contains("sut/hung in 1 run"), "{result:?}");
 }
 
-/// Writes `plan.json`, a sweep of one seed of `scenario` on a subprocess. The shell runs `prelude`
+/// Writes `manifest.json`, a sweep of one seed of `scenario` on a subprocess. The shell runs `prelude`
 /// before it starts the adapter.
 #[cfg(target_os = "linux")]
-fn plan_subprocess_sweep(tmp: &TestDir, scenario: &str, prelude: &str) {
+fn manifest_subprocess_sweep(tmp: &TestDir, scenario: &str, prelude: &str) {
     tmp.write("node.sh", format!("{prelude}\nexec {:?}", crate::test_dir::example("primary")));
-    let plan = ["sweep", "plan", scenario, "--seeds=0..1", "--set=workload.mix={put=1,get=1}"];
-    tmp.write("plan.json", tmp.run(&[&plan[..], &["--sut=exec:sh node.sh"]].concat()).stdout);
+    let manifest =
+        ["sweep", "manifest", scenario, "--seeds=0..1", "--set=workload.mix={put=1,get=1}"];
+    tmp.write(
+        "manifest.json",
+        tmp.run(&[&manifest[..], &["--sut=exec:sh node.sh"]].concat()).stdout,
+    );
 }
 
 /// A scenario whose assertion fails as soon as an operation succeeds.
@@ -240,9 +244,9 @@ fn violation_survives_an_interruption_of_its_rerun() {
     tmp.write("hold", "");
     let prelude = "grandparent=$(cut -d' ' -f4 /proc/$PPID/stat)
         [ -e hold ] && grep -q __worker /proc/$grandparent/cmdline && cat >/dev/null";
-    plan_subprocess_sweep(&tmp, "doomed.toml", prelude);
+    manifest_subprocess_sweep(&tmp, "doomed.toml", prelude);
 
-    let line = "sweep --plan plan.json --out out --resume --format json";
+    let line = "sweep --manifest manifest.json --out out --resume --format json";
     let mut child = start(&tmp, line);
     wait_for_line(&mut child, "found  assertion/");
     signal(&child, "-INT");
@@ -266,9 +270,9 @@ fn seed_that_is_abandoned_in_its_middle_keeps_its_violations() {
         "endless.toml",
         doomed("10h") + "events-max = 1_000_000_000\nsteps-max = 1_000_000_000",
     );
-    plan_subprocess_sweep(&tmp, "endless.toml", "");
+    manifest_subprocess_sweep(&tmp, "endless.toml", "");
 
-    let result = run(&tmp, "sweep --plan plan.json --out out --budget 8s");
+    let result = run(&tmp, "sweep --manifest manifest.json --out out --budget 8s");
     assert_eq!(result.code, 100, "{result:?}");
     for part in ["assertion/", "abandoned endless seed 0", "0 failed, 0 passed, 1 abandoned"] {
         assert!(result.stdout.contains(part), "{part}: {result:?}");

@@ -139,14 +139,15 @@ fn results_are_not_reused_across_system_options() {
     let result = run(&tmp, "forget", &sweep);
     assert_eq!(result.code, 100, "the results of the bug-free sweep were reused: {result:?}");
     assert_eq!(run(&tmp, "", &sweep).code, 0);
-    // A results directory or plan can't be reused with different options.
+    // A results directory or manifest can't be reused with different options.
     let out = [&sweep[..], &["--out", "out"]].concat();
     assert_eq!(run(&tmp, "", &out).code, 0);
     let result = run(&tmp, "forget", &out);
     assert_eq!(result.code, 2, "{result:?}");
-    let plan = ["sweep", "plan", "s.toml", "--seeds", "5", "--seed", "1", "--out", "plan.json"];
-    assert_eq!(run(&tmp, "", &plan).code, 0);
-    let result = run(&tmp, "forget", &["sweep", "--plan", "plan.json"]);
+    let manifest =
+        ["sweep", "manifest", "s.toml", "--seeds", "5", "--seed", "1", "--out", "manifest.json"];
+    assert_eq!(run(&tmp, "", &manifest).code, 0);
+    let result = run(&tmp, "forget", &["sweep", "--manifest", "manifest.json"]);
     assert_eq!(result.code, 2, "{result:?}");
     assert!(
         result.stderr.contains("forget: false") && result.stderr.contains("forget: true"),

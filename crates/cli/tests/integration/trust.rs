@@ -45,7 +45,7 @@ fn assert_refused(tmp: &TestDir, line: &str) {
 fn no_command_starts_a_system_that_only_a_file_names() {
     for sut in [ADAPTER, "server:server.toml"] {
         let tmp = naming(sut);
-        let commands = "inspect,report,check,replay,shrink,run,run --dry-run,sweep,sweep plan,\
+        let commands = "inspect,report,check,replay,shrink,run,run --dry-run,sweep,sweep manifest,\
                         corpus add,run --trust exec:touch";
         for command in commands.split(',') {
             assert_refused(&tmp, &format!("squall {command} a.case.toml"));
@@ -99,7 +99,7 @@ fn only_an_unchanged_file_of_the_current_repository_chooses_an_adapter() {
 }
 
 #[test]
-fn traces_and_plans_from_another_user_start_nothing() {
+fn traces_and_manifests_from_another_user_start_nothing() {
     let tmp = TestDir::empty("trust-recorded");
     let primary = crate::test_dir::example("primary");
     tmp.write("node.sh", format!("touch marker; exec '{}'", primary.display()));
@@ -109,11 +109,11 @@ fn traces_and_plans_from_another_user_start_nothing() {
     tmp.write("scenarios/s.toml", scenario);
     tmp.write("named.toml", format!("sut = 'exec:sh node.sh'\n{scenario}"));
     assert_starts(&tmp, "squall run s --sut 'exec:sh node.sh' --trace t.jsonl");
-    assert_starts(&tmp, "squall sweep plan named.toml --seeds 1 >plan.json");
+    assert_starts(&tmp, "squall sweep manifest named.toml --seeds 1 >manifest.json");
 
     // The overrides in the trace must not pass for a part of the tracked scenario.
     shell(&tmp, "rm -r state; git init -q; git add scenarios");
-    for command in ["replay t.jsonl", "sweep --plan plan.json"] {
+    for command in ["replay t.jsonl", "sweep --manifest manifest.json"] {
         assert_refused(&tmp, &format!("squall {command}"));
     }
     for command in ["report t.jsonl", "inspect t.jsonl --log debug", "check t.jsonl"] {
@@ -122,7 +122,8 @@ fn traces_and_plans_from_another_user_start_nothing() {
     }
 
     // Workers need no state directory.
-    let sweep = "XDG_STATE_HOME=/dev/null squall sweep --plan plan.json --trust 'exec:sh node.sh'";
+    let sweep =
+        "XDG_STATE_HOME=/dev/null squall sweep --manifest manifest.json --trust 'exec:sh node.sh'";
     let result = shell(&tmp, sweep);
     assert!(result.stdout.contains("0 failed, 1 passed"), "{result:?}");
 }
@@ -158,7 +159,10 @@ fn linked_directories_are_refused() {
 #[test]
 fn endless_files_are_not_read() {
     let tmp = naming("server:pipe");
-    shell(&tmp, "mkfifo pipe chunk-0.jsonl; squall sweep plan steady --seeds 1 -o plan.json");
+    shell(
+        &tmp,
+        "mkfifo pipe chunk-0.jsonl; squall sweep manifest steady --seeds 1 -o manifest.json",
+    );
     for line in ["squall sweep merge .", "squall replay a.case.toml"] {
         let result = shell(&tmp, line);
         assert!(result.stderr.contains("not a regular file"), "{line}: {result:?}");
@@ -203,12 +207,12 @@ fn text_cannot_control_the_terminal() {
 }
 
 #[test]
-fn plan_cannot_rename_its_scenario() {
-    let tmp = TestDir::empty("trust-plan");
-    let text = shell(&tmp, "squall sweep plan steady --seeds 1").stdout;
-    let mut plan = squall_sweep::SweepPlan::from_json(&text).unwrap();
-    plan.scenarios[0].name = "../x".to_owned();
-    tmp.write("plan.json", plan.with_build("forged").to_json());
+fn manifest_cannot_rename_its_scenario() {
+    let tmp = TestDir::empty("trust-manifest");
+    let text = shell(&tmp, "squall sweep manifest steady --seeds 1").stdout;
+    let mut manifest = squall_sweep::SweepManifest::from_json(&text).unwrap();
+    manifest.scenarios[0].name = "../x".to_owned();
+    tmp.write("manifest.json", manifest.with_build("forged").to_json());
 
     let result = shell(&tmp, "squall sweep merge .");
     assert!(result.code == 2 && result.stderr.contains("listed as `../x`"), "{result:?}");

@@ -8,27 +8,27 @@ env:
   CARGO_PROFILE_RELEASE_OVERFLOW_CHECKS: "true"
 
 steps:
-  - label: plan
-    key: plan
+  - label: manifest
+    key: manifest
     command:
       - cargo build --locked --release --bin squall
       - cp target/release/squall squall
       - first=$$((BUILDKITE_BUILD_NUMBER * SEEDS_EACH_NIGHT))
-      - ./squall sweep plan $$SCENARIOS --seeds "$$first..$$((first + SEEDS_EACH_NIGHT))" --out plan.json
+      - ./squall sweep manifest $$SCENARIOS --seeds "$$first..$$((first + SEEDS_EACH_NIGHT))" --out manifest.json
     artifact_paths:
       - squall
-      - plan.json
+      - manifest.json
 
   - label: sweep
     key: sweep
-    depends_on: plan
+    depends_on: manifest
     parallelism: 8
     timeout_in_minutes: 70
     command:
       - buildkite-agent artifact download squall .
-      - buildkite-agent artifact download plan.json .
+      - buildkite-agent artifact download manifest.json .
       - chmod +x squall
-      - ./squall sweep --plan plan.json --out "chunks/$$BUILDKITE_PARALLEL_JOB" --shard auto --worker --budget 60m
+      - ./squall sweep --manifest manifest.json --out "chunks/$$BUILDKITE_PARALLEL_JOB" --shard auto --worker --budget 60m
     artifact_paths:
       - chunks/**/*
     retry:
@@ -45,7 +45,7 @@ steps:
         allow_failure: true
     command:
       - buildkite-agent artifact download squall .
-      - buildkite-agent artifact download plan.json .
+      - buildkite-agent artifact download manifest.json .
       - buildkite-agent artifact download "chunks/**/*" .
       - chmod +x squall
-      - ./squall sweep merge --plan plan.json --allow-partial chunks/*
+      - ./squall sweep merge --manifest manifest.json --allow-partial chunks/*

@@ -18,25 +18,25 @@ env:
   CARGO_PROFILE_RELEASE_OVERFLOW_CHECKS: "true"
 
 jobs:
-  plan:
+  manifest:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       - run: cargo build --locked --release --bin squall
-      - name: Plan the sweep
+      - name: Write the manifest
         run: |
           first=$((GITHUB_RUN_NUMBER * SEEDS_EACH_NIGHT))
           cp target/release/squall squall
-          ./squall sweep plan $SCENARIOS --seeds "$first..$((first + SEEDS_EACH_NIGHT))" --out plan.json
+          ./squall sweep manifest $SCENARIOS --seeds "$first..$((first + SEEDS_EACH_NIGHT))" --out manifest.json
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
-          name: squall-plan
+          name: squall-manifest
           path: |
             squall
-            plan.json
+            manifest.json
 
   sweep:
-    needs: plan
+    needs: manifest
     runs-on: ubuntu-latest
     timeout-minutes: 70
     strategy:
@@ -47,11 +47,11 @@ jobs:
     steps:
       - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
         with:
-          name: squall-plan
+          name: squall-manifest
       - name: Sweep
         run: |
           chmod +x squall
-          ./squall sweep --plan plan.json --out chunks --worker --budget 60m \
+          ./squall sweep --manifest manifest.json --out chunks --worker --budget 60m \
             --shard ${{ matrix.shard }}/${{ strategy.job-total }}
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         if: ${{ !cancelled() }}
@@ -66,7 +66,7 @@ jobs:
     steps:
       - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
         with:
-          name: squall-plan
+          name: squall-manifest
       - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
         with:
           pattern: squall-chunks-*
@@ -75,4 +75,4 @@ jobs:
       - name: Merge the results
         run: |
           chmod +x squall
-          ./squall sweep merge --plan plan.json --allow-partial chunks
+          ./squall sweep merge --manifest manifest.json --allow-partial chunks

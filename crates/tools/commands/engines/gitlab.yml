@@ -1,6 +1,6 @@
 # A scheduled sweep on eight GitLab runners. Include this file in .gitlab-ci.yml, or copy it.
 # If you test your own system, build its binary instead of `squall` in the first job.
-stages: [plan, sweep, merge]
+stages: [manifest, sweep, merge]
 
 variables:
   SCENARIOS: chaos crashes partitions
@@ -14,21 +14,21 @@ variables:
   rules:
     - if: $CI_PIPELINE_SOURCE == "schedule"
 
-squall-plan:
+squall-manifest:
   extends: .squall
-  stage: plan
+  stage: manifest
   script:
     - cargo build --locked --release --bin squall
     - cp target/release/squall squall
     - first=$((CI_PIPELINE_IID * SEEDS_EACH_NIGHT))
-    - ./squall sweep plan $SCENARIOS --seeds "$first..$((first + SEEDS_EACH_NIGHT))" --out plan.json
+    - ./squall sweep manifest $SCENARIOS --seeds "$first..$((first + SEEDS_EACH_NIGHT))" --out manifest.json
   artifacts:
-    paths: [squall, plan.json]
+    paths: [squall, manifest.json]
 
 squall-sweep:
   extends: .squall
   stage: sweep
-  needs: [squall-plan]
+  needs: [squall-manifest]
   parallel: 8
   timeout: 70m
   # Retry infrastructure failures only. With --worker, failing seeds don't fail this job.
@@ -36,7 +36,7 @@ squall-sweep:
     max: 2
     when: [runner_system_failure, stuck_or_timeout_failure]
   script:
-    - ./squall sweep --plan plan.json --out "chunks/$CI_NODE_INDEX" --shard auto --worker --budget 60m
+    - ./squall sweep --manifest manifest.json --out "chunks/$CI_NODE_INDEX" --shard auto --worker --budget 60m
   artifacts:
     when: always
     paths: [chunks]
@@ -44,6 +44,6 @@ squall-sweep:
 squall-merge:
   extends: .squall
   stage: merge
-  needs: [squall-plan, squall-sweep]
+  needs: [squall-manifest, squall-sweep]
   script:
-    - ./squall sweep merge --plan plan.json --allow-partial chunks/*
+    - ./squall sweep merge --manifest manifest.json --allow-partial chunks/*

@@ -1,10 +1,10 @@
 # A sweep as a Kubernetes Indexed Job. To change the number of shards, update `completions` and
-# `--shard` together. The plan and the results are stored on a ReadWriteMany volume:
+# `--shard` together. The manifest and the results are stored on a ReadWriteMany volume:
 #
-#   squall sweep plan chaos --seeds 0..1000000 --out plan.json      # on the volume
+#   squall sweep manifest chaos --seeds 0..1000000 --out manifest.json      # on the volume
 #   kubectl apply -f kubernetes.yaml
 #   kubectl wait --for=condition=Complete --timeout=24h job/squall-sweep
-#   squall sweep merge --plan plan.json chunks                      # on the volume
+#   squall sweep merge --manifest manifest.json chunks                      # on the volume
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -43,8 +43,8 @@ spec:
           command:
             - squall
             - sweep
-            - --plan
-            - /sweep/plan.json
+            - --manifest
+            - /sweep/manifest.json
             - --out
             - /sweep/chunks
             - --shard

@@ -1,12 +1,12 @@
 #!/bin/bash
 # Runs a sweep as a Slurm job array. It needs no special privileges or cluster configuration:
 #
-#   squall sweep plan chaos --seeds 0..1000000 --out plan.json
-#   job=$(sbatch --parsable --array=0-99 slurm.sbatch plan.json chunks)
-#   sbatch --dependency=afterany:$job --wrap 'squall sweep merge --plan plan.json chunks'
+#   squall sweep manifest chaos --seeds 0..1000000 --out manifest.json
+#   job=$(sbatch --parsable --array=0-99 slurm.sbatch manifest.json chunks)
+#   sbatch --dependency=afterany:$job --wrap 'squall sweep merge --manifest manifest.json chunks'
 #
-# The plan and the results must be on a shared file system. The number of tasks doesn't affect the
-# results. Use `squall sweep merge --plan plan.json chunks` to follow the progress. If some tasks fail,
+# The manifest and the results must be on a shared file system. The number of tasks doesn't affect the
+# results. Use `squall sweep merge --manifest manifest.json chunks` to follow the progress. If some tasks fail,
 # submit the job again; completed chunks are skipped.
 #
 #SBATCH --job-name=squall
@@ -15,11 +15,11 @@
 #SBATCH --requeue
 #SBATCH --signal=B:USR1@60
 
-plan=${1:?usage: sbatch --array=0-N slurm.sbatch PLAN CHUNKS}
-chunks=${2:?usage: sbatch --array=0-N slurm.sbatch PLAN CHUNKS}
+manifest=${1:?usage: sbatch --array=0-N slurm.sbatch MANIFEST CHUNKS}
+chunks=${2:?usage: sbatch --array=0-N slurm.sbatch MANIFEST CHUNKS}
 requeues_max=5
 
-"${SQUALL:-squall}" sweep --plan "$plan" --out "$chunks" --shard auto --worker --resume &
+"${SQUALL:-squall}" sweep --manifest "$manifest" --out "$chunks" --shard auto --worker --resume &
 worker=$!
 # Forward preemption, the time limit and scancel to the worker, which then exits with 75.
 trap 'kill -TERM "$worker" 2>/dev/null' USR1 TERM INT
@@ -28,7 +28,7 @@ wait "$worker"; code=$?
 while kill -0 "$worker" 2>/dev/null; do wait "$worker"; code=$?; done
 
 # Requeue if the worker was interrupted (75) or killed (128 and above). Exit code 0 means that the
-# shard is complete, even if seeds failed. Retrying can't fix an invalid plan (2) or nondeterminism (8).
+# shard is complete, even if seeds failed. Retrying can't fix an invalid manifest (2) or nondeterminism (8).
 if { [ "$code" -eq 75 ] || [ "$code" -ge 128 ]; } &&
   [ "${SLURM_RESTART_COUNT:-0}" -lt "$requeues_max" ]; then
   sleep 1

@@ -48,7 +48,7 @@ use replay::ReplayArgs;
 use report::ReportArgs;
 use run::RunArgs;
 use shrink::ShrinkArgs;
-use sweep::{MergeArgs, PlanArgs, SweepArgs};
+use sweep::{ManifestArgs, MergeArgs, SweepArgs};
 
 /// Deterministic simulation testing for Raft. The same scenario and seed always produce the same
 /// run.
@@ -253,9 +253,9 @@ impl Command {
 
 #[derive(Debug, Subcommand)]
 enum SweepCommand {
-    /// Write a sweep plan that several machines can share
+    /// Write a sweep manifest that several machines can share
     #[command(args = [color(), trust()])]
-    Plan(PlanArgs),
+    Manifest(ManifestArgs),
     /// Combine the results of a sharded sweep into one verdict
     #[command(arg = color())]
     Merge(MergeArgs),
@@ -355,7 +355,7 @@ fn perform(command: Command, context: &Context) -> Result<u8, CommandError> {
         Command::Completions { shell } => completions::completions(&Args::command(), shell),
         Command::Sweep { command, args } => match command {
             None => sweep::sweep(&args, context),
-            Some(SweepCommand::Plan(args)) => sweep::plan(&args, context),
+            Some(SweepCommand::Manifest(args)) => sweep::manifest(&args, context),
             Some(SweepCommand::Merge(args)) => sweep::merge(&args, context.color),
         },
         Command::Worker => worker::worker(context),

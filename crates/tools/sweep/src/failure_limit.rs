@@ -57,10 +57,10 @@ impl<'a> FailureLimit<'a> {
     /// Returns whether the next chunk is of a later scenario than the last one that was examined. The
     /// scenarios run side by side, so they should all stop after the same number of chunks.
     fn is_within_round(&self, set: &RecordSet<'_>) -> bool {
-        let plan = set.plan();
+        let manifest = set.manifest();
         let scenario = |position: usize| {
-            let scenario = plan.chunk_spec(*self.order.get(position)?)?.scenario;
-            (!plan.scenarios[scenario].basic).then_some(scenario)
+            let scenario = manifest.chunk_spec(*self.order.get(position)?)?.scenario;
+            (!manifest.scenarios[scenario].basic).then_some(scenario)
         };
         scenario(self.examined - 1).is_some_and(|last| Some(last) < scenario(self.examined))
     }

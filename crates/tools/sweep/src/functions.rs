@@ -1,12 +1,12 @@
 //! The functions of a server that a sweep has reached.
 //!
-//! The plan has the names, and each chunk has only the IDs that it has reached, so records stay small
+//! The manifest has the names, and each chunk has only the IDs that it has reached, so records stay small
 //! and merge by their union.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::format::format_thousands;
-use crate::plan::SweepPlan;
+use crate::manifest::SweepManifest;
 use crate::summary::{PackageCoverage, SweepSummary};
 
 /// The name of the file with the [unreached functions](render_unreached_functions), in the directory
@@ -15,12 +15,12 @@ pub const UNREACHED_FUNCTIONS_FILE: &str = "unreached-functions.txt";
 
 /// Returns the coverage of each package, given the IDs of the `reached` functions.
 pub(crate) fn summarize(
-    plan: &SweepPlan,
+    manifest: &SweepManifest,
     reached: &BTreeSet<u64>,
 ) -> BTreeMap<String, PackageCoverage> {
     // The overloads and the generic instances of a function share its name, and count as one.
     let mut functions = BTreeMap::<_, bool>::new();
-    for (package, name, id) in plan.scenarios.iter().flat_map(|scenario| &scenario.functions) {
+    for (package, name, id) in manifest.scenarios.iter().flat_map(|scenario| &scenario.functions) {
         *functions.entry((package, name)).or_default() |= reached.contains(id);
     }
 

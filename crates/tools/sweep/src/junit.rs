@@ -231,7 +231,7 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     suite.add_property(Property::new("build", &*summary.build));
     suite.add_property(Property::new("system", &*summary.system));
     suite.add_property(Property::new("system-version", &*summary.system_version));
-    suite.add_property(Property::new("plan", &*summary.plan));
+    suite.add_property(Property::new("manifest", &*summary.manifest));
     suite.add_property(Property::new("digest", &*summary.digest));
     suite
 }

@@ -1,13 +1,13 @@
-//! Plans, runs and summarizes *sweeps*: large batches of seeds over one or more scenarios.
+//! Divides, runs and summarizes *sweeps*: large batches of seeds over one or more scenarios.
 //!
 //! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
 //! instead.
 //!
 //! ```text
-//! SweepPlan -> chunks -> worker processes -> ChunkRecords -> merge -> SweepSummary -> reports
+//! SweepManifest -> chunks -> worker processes -> ChunkRecords -> merge -> SweepSummary -> reports
 //! ```
 //!
-//! 1. A [`SweepPlan`] lists the scenarios and seeds, and divides the runs into numbered *chunks*.
+//! 1. A [`SweepManifest`] lists the scenarios and seeds, and divides the runs into numbered *chunks*.
 //!    Its ID is a hash of its contents, including the build of the binary.
 //! 2. A [`Shard`] selects the chunks that one machine runs. The [`workers`] module runs them in
 //!    child processes, so that a seed that crashes or hangs can't take down the sweep.
@@ -37,9 +37,9 @@ pub mod github;
 mod health;
 pub mod html;
 pub mod junit;
+pub mod manifest;
 pub mod markdown;
 pub mod merge;
-pub mod plan;
 mod problems;
 pub mod record;
 pub mod record_set;
@@ -56,10 +56,12 @@ pub use failure_limit::FailureLimit;
 pub use functions::{UNREACHED_FUNCTIONS_FILE, render_unreached_functions};
 pub use html::render_html;
 pub use junit::render_junit;
+pub use manifest::{
+    BASIC_SEED, BinaryInfo, ChunkSpec, ManifestScenario, SweepManifest, SweepManifestError,
+};
+pub use manifest::{Seeds, VerifyPolicy};
 pub use markdown::render_markdown;
 pub use merge::{EarlyEnd, MergeScope, merge_records};
-pub use plan::{BASIC_SEED, BinaryInfo, ChunkSpec, PlannedScenario, SweepPlan, SweepPlanError};
-pub use plan::{Seeds, VerifyPolicy};
 pub use record::{ChunkFooter, ChunkRecord, CounterDistribution, CoverageTotals, RunTotals};
 pub use record_set::{RecordSet, RejectedRecord};
 pub use recovery::RecoveryStats;

@@ -1,6 +1,6 @@
 //! Combines the results of a sweep's chunks (batches of seeds) into a summary.
 //!
-//! The summary is a pure function of the plan, the set of records and the requested chunks. It
+//! The summary is a pure function of the manifest, the set of records and the requested chunks. It
 //! doesn't depend on the order of the records or on which shard produced them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use squall_trace::{CoveragePoint, Histogram, Question, Status, Tally, TestVerdic
 
 use crate::caveats;
 use crate::format::format_count;
-use crate::plan::{PlannedScenario, SweepPlan};
+use crate::manifest::{ManifestScenario, SweepManifest};
 use crate::record::{ChunkFooter, ChunkRecord, add_digests};
 use crate::record_set::RecordSet;
 use crate::recovery::RecoveryStats;
@@ -22,7 +22,7 @@ use crate::summary::{
 use crate::text::format_reproduce_command;
 use crate::triage::group_violations;
 
-/// The part of a plan that a summary covers.
+/// The part of a manifest that a summary covers.
 #[derive(Clone, Debug)]
 pub struct MergeScope<'a> {
     /// The chunks that should have been run, in execution order.
@@ -50,7 +50,7 @@ pub struct EarlyEnd {
 ///
 /// # Panics
 ///
-/// Panics if the set has a record for a chunk that isn't in the plan, or if one of the plan's
+/// Panics if the set has a record for a chunk that isn't in the manifest, or if one of the manifest's
 /// scenarios is invalid.
 #[must_use]
 pub fn merge_records(
@@ -66,9 +66,9 @@ pub fn merge_records(
     let is_done = |chunk: &&u64| counted.contains(chunk) && set.is_complete(**chunk);
     let missing: BTreeSet<u64> = scope.chunks.iter().filter(|c| !is_done(c)).copied().collect();
     summary.chunks.planned = scope.chunks.len() as u64;
-    summary.chunks.is_shard = summary.chunks.planned < set.plan().chunk_count();
+    summary.chunks.is_shard = summary.chunks.planned < set.manifest().chunk_count();
     summary.chunks.found = (scope.chunks.len() - missing.len()) as u64;
-    summary.not_run = scenarios_without_result(set.plan(), &missing, &summary);
+    summary.not_run = scenarios_without_result(set.manifest(), &missing, &summary);
     match &scope.early_end {
         Some(end) if !missing.is_empty() => summary.stopped = Some(end.reason.clone()),
         _ => summary.chunks.missing = to_ranges(&missing),
@@ -83,14 +83,14 @@ pub fn merge_records(
 
 /// Returns the names of the scenarios that have a `missing` chunk and no run in `summary`.
 fn scenarios_without_result(
-    plan: &SweepPlan,
+    manifest: &SweepManifest,
     missing: &BTreeSet<u64>,
     summary: &SweepSummary,
 ) -> Vec<String> {
     let mut names = Vec::new();
-    for work in missing.iter().filter_map(|chunk| plan.chunk_spec(*chunk)) {
+    for work in missing.iter().filter_map(|chunk| manifest.chunk_spec(*chunk)) {
         if summary.scenarios[work.scenario].run == 0 {
-            names.push(plan.scenarios[work.scenario].name.clone());
+            names.push(manifest.scenarios[work.scenario].name.clone());
         }
     }
     names.dedup();
@@ -103,16 +103,16 @@ fn summarize(
     requested: &BTreeSet<u64>,
     has_trace: &dyn Fn(&RunId) -> bool,
 ) -> SweepSummary {
-    let plan = set.plan();
+    let manifest = set.manifest();
 
-    let mut sums = vec![ChunkRecord::default(); plan.scenarios.len()];
+    let mut sums = vec![ChunkRecord::default(); manifest.scenarios.len()];
     for record in requested.iter().filter_map(|chunk| set.get(*chunk)) {
-        let work = plan.chunk_spec(record.footer.chunk).expect("the chunk is in the plan");
+        let work = manifest.chunk_spec(record.footer.chunk).expect("the chunk is in the manifest");
         sums[work.scenario].append(record);
     }
 
     let records: Vec<&RunRecord> = sums.iter().flat_map(|sum| &sum.runs).collect();
-    let scenarios: Vec<ScenarioSummary> = plan
+    let scenarios: Vec<ScenarioSummary> = manifest
         .scenarios
         .iter()
         .zip(&sums)
@@ -124,14 +124,14 @@ fn summarize(
     let mut summary = SweepSummary {
         kind: "summary".to_owned(),
         v: RESULT_FORMAT_VERSION.to_owned(),
-        plan: plan.plan.clone(),
-        squall: plan.squall.clone(),
-        program: plan.program.clone(),
-        build: plan.build.clone(),
-        system: plan.system.clone(),
-        system_version: plan.system_version.clone(),
-        set: plan.set.clone(),
-        seeds: plan.seeds.clone(),
+        manifest: manifest.id.clone(),
+        squall: manifest.squall.clone(),
+        program: manifest.program.clone(),
+        build: manifest.build.clone(),
+        system: manifest.system.clone(),
+        system_version: manifest.system_version.clone(),
+        set: manifest.set.clone(),
+        seeds: manifest.seeds.clone(),
         verdict: TestVerdict::Nothing,
         stopped: None,
         system_error: None,
@@ -141,28 +141,28 @@ fn summarize(
             .filter(|run| run.is_unfinished())
             .map(|run| run.run_id())
             .collect(),
-        planned: plan.run_count(),
+        planned: manifest.run_count(),
         run: total(|scenario| scenario.run),
         pass: total(|scenario| scenario.pass),
         fail: total(|scenario| scenario.fail),
         expected: total(|scenario| scenario.expected),
         known: total(|scenario| scenario.known),
-        known_failures: count_known_failures(plan, &records),
+        known_failures: count_known_failures(manifest, &records),
         inconclusive: total(|scenario| scenario.inconclusive),
         repeated: sums.iter().map(|sum| sum.footer.repeated).sum(),
         differed: sums.iter().map(|sum| sum.footer.differed).sum(),
         digest: scenarios.iter().fold("0".repeat(16), |sum, one| add_digests(&sum, &one.digest)),
-        signatures: group_violations(plan, &records, has_trace),
-        inconclusive_groups: group_inconclusive(plan, &records),
-        setup_errors: group_setup_errors(plan, &records, has_trace),
+        signatures: group_violations(manifest, &records, has_trace),
+        inconclusive_groups: group_inconclusive(manifest, &records),
+        setup_errors: group_setup_errors(manifest, &records, has_trace),
         nondeterminism: nondeterminism(set, requested, &records),
         never_happened: Vec::new(),
-        functions: crate::functions::summarize(plan, &reached),
-        trial_notes: plan.scenarios.iter().flat_map(|one| one.trial_notes.clone()).collect(),
+        functions: crate::functions::summarize(manifest, &reached),
+        trial_notes: manifest.scenarios.iter().flat_map(|one| one.trial_notes.clone()).collect(),
         chunks: ChunkStatus::default(),
         scenarios,
     };
-    if plan.tests_server() {
+    if manifest.tests_server() {
         summary.never_happened = caveats::never_happened(&summary);
     }
     summary
@@ -204,8 +204,8 @@ impl SweepSummary {
 }
 
 /// Builds a scenario's summary from the combined results of all its chunks.
-fn summarize_scenario(planned: &PlannedScenario, sum: &ChunkRecord) -> ScenarioSummary {
-    let scenario = planned.parse().expect("the plan's scenarios were validated");
+fn summarize_scenario(planned: &ManifestScenario, sum: &ChunkRecord) -> ScenarioSummary {
+    let scenario = planned.parse().expect("the manifest's scenarios were validated");
     let footer = &sum.footer;
 
     // A scenario without a run is reported as such, and not for each thing that it requires.
@@ -328,7 +328,7 @@ fn nondeterminism(
         run: RunId { seed, scenario: scenario.to_owned() },
         message,
         diverged,
-        reproduce: format_reproduce_command(set.plan(), scenario, seed),
+        reproduce: format_reproduce_command(set.manifest(), scenario, seed),
     };
 
     let diverged_runs = records.iter().filter(|run| run.verdict == TestVerdict::Nondeterministic);
@@ -368,10 +368,13 @@ fn to_ranges(numbers: &BTreeSet<u64>) -> Vec<(u64, u64)> {
     rows
 }
 
-/// Counts the runs that match each entry in the plan's list of known failures.
-fn count_known_failures(plan: &SweepPlan, records: &[&RunRecord]) -> Vec<KnownFailureCount> {
+/// Counts the runs that match each entry in the manifest's list of known failures.
+fn count_known_failures(
+    manifest: &SweepManifest,
+    records: &[&RunRecord],
+) -> Vec<KnownFailureCount> {
     let mut counts: Vec<KnownFailureCount> = Vec::new();
-    let scenarios = plan.scenarios.iter().flat_map(PlannedScenario::parse);
+    let scenarios = manifest.scenarios.iter().flat_map(ManifestScenario::parse);
     for entry in scenarios.flat_map(|scenario| scenario.known_failures) {
         if counts.iter().any(|count| count.name == entry.name) {
             continue;
@@ -392,7 +395,7 @@ fn count_known_failures(plan: &SweepPlan, records: &[&RunRecord]) -> Vec<KnownFa
 
 /// Groups the runs that a setup error has ended by its text. A run with a trace leads its group.
 fn group_setup_errors(
-    plan: &SweepPlan,
+    manifest: &SweepManifest,
     records: &[&RunRecord],
     has_trace: &dyn Fn(&RunId) -> bool,
 ) -> Vec<SetupErrorGroup> {
@@ -412,7 +415,7 @@ fn group_setup_errors(
             reason,
             runs: runs.iter().map(|run| run.run_id()).collect(),
             hash: runs[0].hash.clone(),
-            reproduce: format_reproduce_command(plan, &scenario, seed),
+            reproduce: format_reproduce_command(manifest, &scenario, seed),
             trace: None,
         });
     }
@@ -420,7 +423,7 @@ fn group_setup_errors(
 }
 
 /// Groups inconclusive runs by reason, most frequent first.
-fn group_inconclusive(plan: &SweepPlan, records: &[&RunRecord]) -> Vec<InconclusiveGroup> {
+fn group_inconclusive(manifest: &SweepManifest, records: &[&RunRecord]) -> Vec<InconclusiveGroup> {
     let mut groups: BTreeMap<String, Vec<RunId>> = BTreeMap::new();
     for run in records.iter().filter(|run| run.verdict == TestVerdict::Inconclusive) {
         groups.entry(run.reason.clone().unwrap_or_default()).or_default().push(run.run_id());
@@ -433,7 +436,7 @@ fn group_inconclusive(plan: &SweepPlan, records: &[&RunRecord]) -> Vec<Inconclus
             reason,
             seeds: group.len() as u64,
             examples: group.iter().take(MAX_EXAMPLE_RUNS).cloned().collect(),
-            reproduce: format_reproduce_command(plan, &group[0].scenario, group[0].seed),
+            reproduce: format_reproduce_command(manifest, &group[0].scenario, group[0].seed),
         });
     }
 

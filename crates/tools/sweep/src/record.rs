@@ -59,8 +59,8 @@ pub struct ChunkFooter {
     kind: String,
     /// The format version.
     v: String,
-    /// The ID of the plan.
-    pub plan: String,
+    /// The ID of the manifest.
+    pub manifest: String,
     /// The chunk number.
     pub chunk: u64,
     /// The name of the chunk's scenario.
@@ -151,13 +151,13 @@ impl CounterDistribution {
 }
 
 impl ChunkRecord {
-    /// Creates an empty record for a chunk of the plan with ID `plan`, starting at seed `first`.
+    /// Creates an empty record for a chunk of the manifest with ID `manifest`, starting at seed `first`.
     #[must_use]
-    pub fn new(plan: &str, chunk: u64, scenario: &str, first: u64) -> Self {
+    pub fn new(manifest: &str, chunk: u64, scenario: &str, first: u64) -> Self {
         let footer = ChunkFooter {
             kind: "chunk".to_owned(),
             v: RESULT_FORMAT_VERSION.to_owned(),
-            plan: plan.to_owned(),
+            manifest: manifest.to_owned(),
             chunk,
             scenario: scenario.to_owned(),
             first,

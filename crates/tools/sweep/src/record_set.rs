@@ -1,4 +1,4 @@
-//! Collects and deduplicates the chunk records of one plan.
+//! Collects and deduplicates the chunk records of one manifest.
 //!
 //! A chunk can be run more than once, for example when a scheduler retries a job that was still
 //! alive. Identical records are merged. Conflicting records for the same chunk are retained as
@@ -11,13 +11,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead};
 
-use crate::plan::SweepPlan;
+use crate::manifest::SweepManifest;
 use crate::record::{ChunkRecord, RecordAssembler, RecordLine};
 
-/// The chunk records collected for a plan, along with any conflicting or invalid ones.
+/// The chunk records collected for a manifest, along with any conflicting or invalid ones.
 #[derive(Debug)]
 pub struct RecordSet<'a> {
-    plan: &'a SweepPlan,
+    manifest: &'a SweepManifest,
     /// Each chunk's serialized record, compressed with zstd because a large sweep has tens of
     /// thousands of them.
     records: BTreeMap<u64, Box<[u8]>>,
@@ -47,17 +47,17 @@ pub enum RecordError {
     /// The record is corrupt or doesn't match its chunk, for the given reason.
     #[error("corrupt record: {0}")]
     Corrupt(String),
-    /// The record belongs to a different sweep plan, which has the given ID.
-    #[error("the record belongs to a different plan, {0}")]
-    OtherPlan(String),
+    /// The record belongs to a different sweep manifest, which has the given ID.
+    #[error("the record belongs to a different manifest, {0}")]
+    OtherManifest(String),
 }
 
 impl<'a> RecordSet<'a> {
-    /// Creates an empty set for a plan.
+    /// Creates an empty set for a manifest.
     #[must_use]
-    pub fn new(plan: &'a SweepPlan) -> Self {
+    pub fn new(manifest: &'a SweepManifest) -> Self {
         RecordSet {
-            plan,
+            manifest,
             records: BTreeMap::new(),
             partial_chunks: BTreeSet::new(),
             conflicting_chunks: BTreeMap::new(),
@@ -98,8 +98,9 @@ impl<'a> RecordSet<'a> {
     }
 
     fn accept(&mut self, origin: &str, record: ChunkRecord) {
-        if record.footer.plan != self.plan.plan {
-            return self.reject(origin.to_owned(), RecordError::OtherPlan(record.footer.plan));
+        if record.footer.manifest != self.manifest.id {
+            return self
+                .reject(origin.to_owned(), RecordError::OtherManifest(record.footer.manifest));
         }
         match self.validate(&record) {
             Ok(()) => self.insert(record),
@@ -111,12 +112,14 @@ impl<'a> RecordSet<'a> {
         self.rejected_records.push(RejectedRecord { origin, reason });
     }
 
-    /// Checks that a record's scenario and number of runs match its chunk in the plan.
+    /// Checks that a record's scenario and number of runs match its chunk in the manifest.
     fn validate(&self, record: &ChunkRecord) -> Result<(), String> {
         let chunk = record.footer.chunk;
-        let work =
-            self.plan.chunk_spec(chunk).ok_or(format!("the sweep plan has no chunk {chunk}"))?;
-        let planned = &self.plan.scenarios[work.scenario];
+        let work = self
+            .manifest
+            .chunk_spec(chunk)
+            .ok_or(format!("the sweep manifest has no chunk {chunk}"))?;
+        let planned = &self.manifest.scenarios[work.scenario];
         let seeds = work.seed_count();
 
         let run = record.footer.run;
@@ -131,11 +134,11 @@ impl<'a> RecordSet<'a> {
         ))
     }
 
-    /// Adds a record without validating it against the plan. If it contradicts the chunk's current
+    /// Adds a record without validating it against the manifest. If it contradicts the chunk's current
     /// record, both are kept as evidence of nondeterminism.
     pub fn insert(&mut self, record: ChunkRecord) {
         let chunk = record.footer.chunk;
-        let is_partial = self.plan.is_partial(&record);
+        let is_partial = self.manifest.is_partial(&record);
         let new = record.to_json_lines();
 
         let mut is_better = true;
@@ -168,16 +171,16 @@ impl<'a> RecordSet<'a> {
         let mut records = [one, other].map(repeatable_part);
         records.sort_by_key(|record| record.footer.run);
         let [shorter, longer] = records;
-        if shorter.footer.run < longer.footer.run && self.plan.is_partial(&shorter) {
+        if shorter.footer.run < longer.footer.run && self.manifest.is_partial(&shorter) {
             return longer.runs.starts_with(&shorter.runs);
         }
         shorter == longer
     }
 
-    /// Returns the plan that the records belong to.
+    /// Returns the manifest that the records belong to.
     #[must_use]
-    pub fn plan(&self) -> &'a SweepPlan {
-        self.plan
+    pub fn manifest(&self) -> &'a SweepManifest {
+        self.manifest
     }
 
     /// Decompresses and returns a chunk's record, if there is one.

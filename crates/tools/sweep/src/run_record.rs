@@ -12,7 +12,7 @@ use squall_trace::{
     Circumstance, Question, Signature, Status, Tally, TestVerdict, Verdict, Violation,
 };
 
-/// The format version of run records, and of a sweep's plan, chunks and summary. A plan with a
+/// The format version of run records, and of a sweep's manifest, chunks and summary. A manifest with a
 /// different major version is rejected.
 pub const RESULT_FORMAT_VERSION: &str = "1.0";
 
@@ -101,7 +101,7 @@ pub struct ViolationRecord {
     pub explanation: Vec<String>,
 }
 
-/// The first event at which two runs of the same plan differ.
+/// The first event at which two runs of the same seed differ.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Divergence {
     /// The event's sequence number.

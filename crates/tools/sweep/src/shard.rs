@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use crate::plan::SweepPlan;
+use crate::manifest::SweepManifest;
 
 /// One machine's or CI job's share of a sweep. The sweep's chunks (batches of seeds) are divided
 /// evenly among the shards.
@@ -84,8 +84,9 @@ impl Shard {
 
     /// Returns this shard's chunk numbers in execution order.
     #[must_use]
-    pub fn chunks(self, plan: &SweepPlan) -> Vec<u64> {
-        plan.execution_order()
+    pub fn chunks(self, manifest: &SweepManifest) -> Vec<u64> {
+        manifest
+            .execution_order()
             .into_iter()
             .filter(|chunk| chunk % self.count == self.index)
             .collect()

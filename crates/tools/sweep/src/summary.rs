@@ -9,7 +9,7 @@ use squall_scenario::RecoveryBounds;
 use squall_trace::{Circumstance, Histogram, Signature, Status, TestVerdict};
 
 use crate::format::format_count;
-use crate::plan::Seeds;
+use crate::manifest::Seeds;
 use crate::record::{CounterDistribution, CoverageTotals};
 use crate::recovery::{AvailabilityStats, RecoveryStats, SlowestRun};
 use crate::run_record::{Divergence, RunId, schema_for};
@@ -51,8 +51,8 @@ pub struct SweepSummary {
     pub kind: String,
     /// The format version.
     pub v: String,
-    /// The ID of the plan.
-    pub plan: String,
+    /// The ID of the manifest.
+    pub manifest: String,
     /// The version of Squall.
     pub squall: String,
     /// The command that starts Squall.
@@ -69,7 +69,7 @@ pub struct SweepSummary {
     pub seeds: Seeds,
     /// The result of the whole sweep.
     pub verdict: TestVerdict,
-    /// The reason the sweep stopped early, if it covers only part of the plan.
+    /// The reason the sweep stopped early, if it covers only part of the manifest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
     /// The system error that has ended the sweep, such as a full disk, if there is one.
@@ -84,7 +84,7 @@ pub struct SweepSummary {
     pub abandoned: Vec<RunId>,
     /// The numbers of expected and missing chunks.
     pub chunks: ChunkStatus,
-    /// The number of runs in the plan.
+    /// The number of runs in the manifest.
     pub planned: u64,
     /// The number of completed runs.
     pub run: u64,
@@ -145,7 +145,7 @@ pub struct PackageCoverage {
 pub struct ChunkStatus {
     /// The number of chunks expected.
     pub planned: u64,
-    /// Whether the plan has further chunks, which belong to other shards.
+    /// Whether the manifest has further chunks, which belong to other shards.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_shard: bool,
     /// The number of expected chunks that are complete.

@@ -118,8 +118,8 @@ pub fn format_percent(share: (u64, u64)) -> String {
 /// Returns labeled lines about the sweep as a whole: its seeds, reruns, recovery times and outages.
 pub(crate) fn statistics(summary: &SweepSummary) -> Vec<(&'static str, String)> {
     let set = summary.set.iter().map(|(key, value)| format!(" with {key}={value}"));
-    let SweepSummary { seeds, plan, digest, .. } = summary;
-    let seeds = format!("{seeds}{}  plan {plan}  digest {digest}", set.collect::<String>());
+    let SweepSummary { seeds, manifest, digest, .. } = summary;
+    let seeds = format!("{seeds}{}  manifest {manifest}  digest {digest}", set.collect::<String>());
 
     let repeated = format_count(summary.repeated, "run was", "runs were");
     let repeated =

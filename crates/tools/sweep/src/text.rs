@@ -6,7 +6,7 @@ use squall_trace::text::shell_quote;
 use squall_trace::{Signature, TestVerdict};
 
 use crate::format::{TEXT_COLUMN, format_thousands, wrap_text};
-use crate::plan::SweepPlan;
+use crate::manifest::SweepManifest;
 use crate::problems::problems;
 use crate::summary::SweepSummary;
 use crate::tables::{self, CoverageRow};
@@ -33,13 +33,13 @@ pub fn format_run_command(
     format!("{program} run {} --seed {seed}{flags}", shell_quote(scenario))
 }
 
-/// Builds the shell command that reproduces one run of a plan.
+/// Builds the shell command that reproduces one run of a manifest.
 #[must_use]
-pub fn format_reproduce_command(plan: &SweepPlan, scenario: &str, seed: u64) -> String {
-    let planned = plan.scenarios.iter().find(|planned| planned.name == scenario);
+pub fn format_reproduce_command(manifest: &SweepManifest, scenario: &str, seed: u64) -> String {
+    let planned = manifest.scenarios.iter().find(|planned| planned.name == scenario);
     let argument = planned.map_or(scenario, |planned| &planned.argument);
-    format_run_command(&plan.program, argument, seed, &plan.set)
-        + &format_known_failures_flag(plan.known_failures.as_deref())
+    format_run_command(&manifest.program, argument, seed, &manifest.set)
+        + &format_known_failures_flag(manifest.known_failures.as_deref())
 }
 
 /// Returns the arguments to append to a command so that it uses the list of known failures at `path`.

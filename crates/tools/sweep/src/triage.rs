@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use squall_trace::text::shell_quote;
 use squall_trace::{CheckCategory, Circumstance, Signature, Status};
 
-use crate::plan::SweepPlan;
+use crate::manifest::SweepManifest;
 use crate::run_record::{RunId, RunRecord, ViolationRecord};
 use crate::summary::{FailureGroup, MAX_EXAMPLE_RUNS, SweepSummary, groups_to_trace};
 use crate::text::{advise_longer_deadline, format_explain_command, format_reproduce_command};
@@ -36,20 +36,20 @@ struct Occurrence<'a> {
 /// A sweep saves the trace of a signature's first run at once, and that of its best example at the
 /// end. If it has stopped before that, a run that `has_trace` serves as the example instead.
 pub(crate) fn group_violations(
-    plan: &SweepPlan,
+    manifest: &SweepManifest,
     runs: &[&RunRecord],
     has_trace: &dyn Fn(&RunId) -> bool,
 ) -> Vec<FailureGroup> {
-    let best = group_with_examples(plan, runs, &|_| true);
+    let best = group_with_examples(manifest, runs, &|_| true);
     if groups_to_trace(&best).iter().all(|group| has_trace(&group.earliest)) {
         return best;
     }
-    group_with_examples(plan, runs, has_trace)
+    group_with_examples(manifest, runs, has_trace)
 }
 
 /// Groups the violations of `runs`. The example of each group is a run that `is_preferred`, if possible.
 fn group_with_examples(
-    plan: &SweepPlan,
+    manifest: &SweepManifest,
     runs: &[&RunRecord],
     is_preferred: &dyn Fn(&RunId) -> bool,
 ) -> Vec<FailureGroup> {
@@ -64,7 +64,7 @@ fn group_with_examples(
     // which is the one that gets a trace.
     let mut groups: Vec<_> = by_signature
         .values()
-        .map(|all| (group(plan, all, is_preferred), always_earlier(all)))
+        .map(|all| (group(manifest, all, is_preferred), always_earlier(all)))
         .collect();
     groups.sort_by_key(|(group, _)| {
         let rank = (severity(group), group.position > 0, Reverse(group.seeds));
@@ -116,7 +116,7 @@ fn always_earlier(occurrences: &[Occurrence<'_>]) -> BTreeSet<String> {
 
 /// Summarizes the `occurrences` of one label and status.
 fn group(
-    plan: &SweepPlan,
+    manifest: &SweepManifest,
     occurrences: &[Occurrence<'_>],
     is_preferred: &dyn Fn(&RunId) -> bool,
 ) -> FailureGroup {
@@ -140,7 +140,7 @@ fn group(
     let selector =
         if is_shadowed { format!("v{}", position + 1) } else { violation.sig.to_string() };
 
-    let reproduce = format_reproduce_command(plan, &earliest.scenario, earliest.seed);
+    let reproduce = format_reproduce_command(manifest, &earliest.scenario, earliest.seed);
     let longer_deadline = match violation.deadline {
         Some(missed) => advise_longer_deadline(&reproduce, missed).to_vec(),
         None => Vec::new(),
@@ -158,8 +158,8 @@ fn group(
         position: *position,
         selector,
         message: violation.message.replace(char::is_control, " "),
-        explain: format_explain_command(&plan.program, &violation.sig)
-            .filter(|_| plan.tests_server()),
+        explain: format_explain_command(&manifest.program, &violation.sig)
+            .filter(|_| manifest.tests_server()),
         explanation: violation.explanation.clone(),
         longer_deadline,
         reproduce,

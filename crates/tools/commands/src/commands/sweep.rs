@@ -1,11 +1,11 @@
 //! The `squall sweep` command, which runs many seeds on a pool of worker processes.
 //!
-//! A sweep plan divides the seeds into batches, called chunks. Their results are saved as they arrive,
+//! A sweep manifest divides the seeds into batches, called chunks. Their results are saved as they arrive,
 //! so rerunning an interrupted sweep resumes it. A sweep on one machine is simply shard 1 of 1, and
 //! uses the same code as a distributed one.
 //!
 //! ```text
-//! plan -> run the seeds -> save the best examples -> summary and reports -> shrink
+//! manifest -> run the seeds -> save the best examples -> summary and reports -> shrink
 //! ```
 //!
 //! A signal or the end of the `--budget` can come in any of these steps. The sweep then abandons what
@@ -13,8 +13,8 @@
 
 mod args;
 mod driver;
+mod manifest;
 mod merge;
-mod plan;
 mod progress;
 mod reports;
 mod result;
@@ -26,11 +26,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use squall_sweep::workers::{CrashRecord, WorkerPool};
-use squall_sweep::{ChunkRecord, MergeScope, RecordSet, Shard, SweepPlan, SweepSummary};
+use squall_sweep::{ChunkRecord, MergeScope, RecordSet, Shard, SweepManifest, SweepSummary};
 
-pub(crate) use args::{MergeArgs, PlanArgs, SweepArgs};
+pub(crate) use args::{ManifestArgs, MergeArgs, SweepArgs};
+pub(crate) use manifest::write as manifest;
 pub(crate) use merge::merge;
-pub(crate) use plan::write as plan;
 
 use crate::context::Context;
 use crate::execution::signals::Signals;
@@ -52,45 +52,46 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
     args.reports.prepare_outputs(args.out.as_deref(), &input_files(args))?;
 
     // From here on, an error or a kill must not leave the reports of an earlier sweep in place.
-    let earlier_results = args.out.as_deref().filter(|out| out.join(store::PLAN_FILE).is_file());
+    let earlier_results =
+        args.out.as_deref().filter(|out| out.join(store::MANIFEST_FILE).is_file());
     args.reports.remove_old_files(earlier_results);
 
-    // Planning includes the trial of a server, which can take minutes.
+    // Creating the manifest includes the trial of a server, which can take minutes.
     let color = context.color;
-    let (plan, description) = stop::bounded(
-        || load_plan(args, context),
+    let (manifest, description) = stop::bounded(
+        || load_manifest(args, context),
         || {
             let is_due = stop.is_overdue() || stop.is_requested() && status::is_in_trial();
-            is_due.then(|| result::report_without_plan(args, &stop, color))
+            is_due.then(|| result::report_without_manifest(args, &stop, color))
         },
     )?;
 
     let shard = shard(args)?;
-    if shard.count() > 1 && args.plan.is_none() && args.what.has_random_seed() {
+    if shard.count() > 1 && args.manifest.is_none() && args.what.has_random_seed() {
         return Err(CommandError::bad_input(
             "a sharded sweep needs the same seeds in every shard; pass --seed, --seeds A..B or \
-             --plan",
+             --manifest",
         ));
     }
 
     let jobs = jobs(args);
     if args.result.format == Format::Json {
-        output::print_result(&result::start_json_line(&plan, shard, jobs))?;
+        output::print_result(&result::start_json_line(&manifest, shard, jobs))?;
     }
     let shown_jobs = args.detail.verbose.then_some(jobs);
-    output::eprint_line(&banner(&plan, &description, shard, shown_jobs, color));
+    output::eprint_line(&banner(&manifest, &description, shard, shown_jobs, color));
 
-    let sink = RecordSink::open(args, &plan)?;
+    let sink = RecordSink::open(args, &manifest)?;
     args.reports.remove_old_files(sink.directory());
-    let chunks = shard.chunks(&plan);
-    let set = load_earlier_results(args, &sink, &plan, &chunks)?;
+    let chunks = shard.chunks(&manifest);
+    let set = load_earlier_results(args, &sink, &manifest, &chunks)?;
     let driver = Driver {
         args,
         stop: &stop,
         sink: &sink,
         pool: WorkerPool::new(context.workers(), &set, &chunks, sink.crash_record(shard), jobs),
-        progress: SweepProgress::begin(args.progress, color, plan.run_count_of(&chunks)),
-        traces: Traces::new(&plan, sink.directory(), args.budget.is_some()),
+        progress: SweepProgress::begin(args.progress, color, manifest.run_count_of(&chunks)),
+        traces: Traces::new(&manifest, sink.directory(), args.budget.is_some()),
         set,
         open_records: BTreeMap::new(),
         error: None,
@@ -98,8 +99,8 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
     let summary = run(driver, &chunks, context);
 
     // If a program changed during the sweep, the results may come from either version.
-    if let Err(changed) = plan::check_same_programs(&plan) {
-        sink.discard(&plan, &chunks)?;
+    if let Err(changed) = manifest::check_same_programs(&manifest) {
+        sink.discard(&manifest, &chunks)?;
         return Err(changed);
     }
 
@@ -108,7 +109,7 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
 
 /// Runs the seeds of `chunks` and saves the traces of their failures. Returns the summary.
 fn run(mut driver: Driver<'_>, chunks: &[u64], context: &Context) -> SweepSummary {
-    let plan = driver.set.plan();
+    let manifest = driver.set.manifest();
     for chunk in chunks {
         if let Some(record) = driver.set.get(*chunk) {
             driver.resume(&record);
@@ -120,11 +121,11 @@ fn run(mut driver: Driver<'_>, chunks: &[u64], context: &Context) -> SweepSummar
     // before it has repeated them as basic tests.
     for failure in context.systems.take_trial_failures() {
         let run = failure.run_id();
-        if let Some(chunk) = plan.chunk_containing(&run.scenario, run.seed)
+        if let Some(chunk) = manifest.chunk_containing(&run.scenario, run.seed)
             && chunks.contains(&chunk)
             && !driver.set.is_complete(chunk)
         {
-            let mut record = plan.empty_record(chunk, 0);
+            let mut record = manifest.empty_record(chunk, 0);
             record.push_unfinished(run.seed, failure);
             driver.add_results(&record);
         }
@@ -135,7 +136,7 @@ fn run(mut driver: Driver<'_>, chunks: &[u64], context: &Context) -> SweepSummar
 
     let directory = driver.sink.directory();
     let resume = match directory {
-        Some(out) => result::resume_command(plan, &out.join(store::PLAN_FILE), out),
+        Some(out) => result::resume_command(manifest, &out.join(store::MANIFEST_FILE), out),
         None => "run the same command again".to_owned(),
     };
     let scope = MergeScope { chunks, early_end, resume };
@@ -160,27 +161,30 @@ fn run(mut driver: Driver<'_>, chunks: &[u64], context: &Context) -> SweepSummar
     summary
 }
 
-/// Reads the `--plan` file, or else creates a plan. Also returns a one-line description.
-fn load_plan(args: &SweepArgs, context: &Context) -> Result<(SweepPlan, String), CommandError> {
-    let Some(path) = &args.plan else {
-        let new = plan::plan(&args.what, context)?;
+/// Reads the `--manifest` file, or else creates a manifest. Also returns a one-line description.
+fn load_manifest(
+    args: &SweepArgs,
+    context: &Context,
+) -> Result<(SweepManifest, String), CommandError> {
+    let Some(path) = &args.manifest else {
+        let new = manifest::manifest(&args.what, context)?;
         let description = new.describe();
-        return Ok((new.plan, description));
+        return Ok((new.manifest, description));
     };
 
-    let plan = store::read_plan_file(path)?;
-    check_same_build(&plan, context)?;
-    plan::check_same_programs(&plan)?;
+    let manifest = store::read_manifest_file(path)?;
+    check_same_build(&manifest, context)?;
+    manifest::check_same_programs(&manifest)?;
 
-    let description = format!("plan {}, {} runs", plan.plan, plan.run_count());
-    Ok((plan, description))
+    let description = format!("manifest {}, {} runs", manifest.id, manifest.run_count());
+    Ok((manifest, description))
 }
 
 /// Returns the files that a report must not overwrite.
 fn input_files(args: &SweepArgs) -> Vec<PathBuf> {
     let mut inputs = args.what.input_files();
-    inputs.extend(args.plan.clone());
-    inputs.extend(args.out.iter().map(|directory| directory.join(store::PLAN_FILE)));
+    inputs.extend(args.manifest.clone());
+    inputs.extend(args.out.iter().map(|directory| directory.join(store::MANIFEST_FILE)));
     inputs
 }
 
@@ -188,14 +192,14 @@ fn input_files(args: &SweepArgs) -> Vec<PathBuf> {
 fn load_earlier_results<'a>(
     args: &SweepArgs,
     sink: &RecordSink,
-    plan: &'a SweepPlan,
+    manifest: &'a SweepManifest,
     chunks: &[u64],
 ) -> Result<RecordSet<'a>, CommandError> {
-    let mut set = RecordSet::new(plan);
+    let mut set = RecordSet::new(manifest);
 
-    // The plan identifies a separate program, but not the files that the program loads.
-    if plan.tests_external_program() && !args.resume {
-        let discarded = sink.discard(plan, chunks)?;
+    // The manifest identifies a separate program, but not the files that the program loads.
+    if manifest.tests_external_program() && !args.resume {
+        let discarded = sink.discard(manifest, chunks)?;
         if discarded > 0 {
             let chunks = format::format_count(discarded, "saved chunk", "saved chunks");
             output::eprint_line(&format!(
@@ -208,20 +212,20 @@ fn load_earlier_results<'a>(
     Ok(set)
 }
 
-/// Checks that a sweep plan was created by this build of Squall, with the same options for the
+/// Checks that a sweep manifest was created by this build of Squall, with the same options for the
 /// system under test. Otherwise, the same seeds could produce different runs.
-fn check_same_build(plan: &SweepPlan, context: &Context) -> Result<(), CommandError> {
-    let build = plan::build_id()?;
-    if plan.build != build {
+fn check_same_build(manifest: &SweepManifest, context: &Context) -> Result<(), CommandError> {
+    let build = manifest::build_id()?;
+    if manifest.build != build {
         return Err(CommandError::bad_input(format!(
-            "the plan was created by build {} of squall {}, but this binary is build {build}; use \
-             the same binary for planning and for every shard",
-            plan.build, plan.squall
+            "the manifest was created by build {} of squall {}, but this binary is build {build}; use \
+             the same binary for the manifest and for every shard",
+            manifest.build, manifest.squall
         )));
     }
 
-    for planned in &plan.scenarios {
-        chunks::check_same_options(planned, &find::planned_scenario(planned, plan, context)?)?;
+    for planned in &manifest.scenarios {
+        chunks::check_same_options(planned, &find::manifest_scenario(planned, manifest, context)?)?;
     }
     Ok(())
 }
@@ -273,17 +277,17 @@ fn jobs(args: &SweepArgs) -> usize {
 
 /// Describes the sweep. The number of `jobs` is only given in verbose output.
 fn banner(
-    plan: &SweepPlan,
+    manifest: &SweepManifest,
     words: &str,
     shard: Shard,
     jobs: Option<usize>,
     color: Color,
 ) -> String {
     let share = if shard == Shard::UNSHARDED { String::new() } else { format!("  shard {shard}") };
-    let mut about = format!("{words}{share}  {} {}", plan.system, plan.system_version);
+    let mut about = format!("{words}{share}  {} {}", manifest.system, manifest.system_version);
     if let Some(jobs) = jobs {
         let jobs = format::format_count(jobs as u64, "job", "jobs");
-        about += &format!("  {jobs}  squall {}", plan.squall);
+        about += &format!("  {jobs}  squall {}", manifest.squall);
     }
 
     let label = output::label("sweep", Style::Plain, color.on_stderr());
@@ -299,7 +303,7 @@ enum RecordSink {
 }
 
 impl RecordSink {
-    fn open(args: &SweepArgs, plan: &SweepPlan) -> Result<Self, CommandError> {
+    fn open(args: &SweepArgs, manifest: &SweepManifest) -> Result<Self, CommandError> {
         if args.out.as_deref() == Some(Path::new("-")) {
             if args.result.format == Format::Json {
                 return Err(CommandError::bad_input(
@@ -309,8 +313,8 @@ impl RecordSink {
             return Ok(RecordSink::Stdout);
         }
 
-        let directory = args.out.clone().unwrap_or_else(|| ResultsDir::default_directory(plan));
-        ResultsDir::open(&directory, plan).map(RecordSink::Store)
+        let directory = args.out.clone().unwrap_or_else(|| ResultsDir::default_directory(manifest));
+        ResultsDir::open(&directory, manifest).map(RecordSink::Store)
     }
 
     /// Loads the results saved by earlier runs of the same sweep, so that it can resume.
@@ -319,7 +323,7 @@ impl RecordSink {
         store::load(store.directory(), set)?;
 
         for refused in set.rejected_records() {
-            if let squall_sweep::record_set::RecordError::OtherPlan(_) = refused.reason {
+            if let squall_sweep::record_set::RecordError::OtherManifest(_) = refused.reason {
                 return Err(CommandError::bad_input(format!(
                     "{refused}; delete it or choose a different --out directory"
                 )));
@@ -338,15 +342,15 @@ impl RecordSink {
     }
 
     /// Deletes the saved results of `chunks` with their traces, and returns how many there were.
-    fn discard(&self, plan: &SweepPlan, chunks: &[u64]) -> Result<u64, CommandError> {
+    fn discard(&self, manifest: &SweepManifest, chunks: &[u64]) -> Result<u64, CommandError> {
         let RecordSink::Store(store) = self else { return Ok(0) };
-        traces::discard(store.directory(), plan, chunks);
+        traces::discard(store.directory(), manifest, chunks);
         store.discard(chunks)
     }
 
-    fn put(&self, record: &ChunkRecord, plan: &SweepPlan) -> Result<(), CommandError> {
+    fn put(&self, record: &ChunkRecord, manifest: &SweepManifest) -> Result<(), CommandError> {
         match self {
-            RecordSink::Store(store) => store.put(record, plan),
+            RecordSink::Store(store) => store.put(record, manifest),
             RecordSink::Stdout => saved_runs::write_atomically(Path::new("-"), |out| {
                 out.write_all(record.to_json_lines().as_bytes())
             }),

@@ -43,11 +43,11 @@ pub(crate) fn worker(context: &Context) -> Result<u8, CommandError> {
     };
 
     let is_closed = Arc::new(AtomicBool::new(false));
-    let mut sweep = Err(CommandError::bad_input("the worker has not received a sweep plan"));
+    let mut sweep = Err(CommandError::bad_input("the worker has not received a sweep manifest"));
     for line in read_lines(Arc::clone(&is_closed)) {
         let runner = sweep.as_ref().map_err(CommandError::clone);
         match serde_json::from_str(&line).map_err(CommandError::bad_input)? {
-            Request::Plan(text) => sweep = ChunkRunner::new(&text, context),
+            Request::Manifest(text) => sweep = ChunkRunner::new(&text, context),
             Request::Seeds(seeds) => {
                 let parent = Parent { send: &send_unless_signaled, has_given_up: &is_closed };
                 let record =

@@ -22,7 +22,7 @@ use squall_sweep::caveats::WORKAROUNDS;
 use squall_sweep::record::{RunTotals, SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER};
 use squall_sweep::text::format_reproduce_command;
 use squall_sweep::workers::protocol::{Job, Reply, SeedsRequest, TraceRequest};
-use squall_sweep::{ChunkRecord, PlannedScenario, RunId, RunRecord, SweepPlan, VerifyPolicy};
+use squall_sweep::{ChunkRecord, ManifestScenario, RunId, RunRecord, SweepManifest, VerifyPolicy};
 use squall_trace::client_history::add_to_history;
 use squall_trace::{Event, EventKind, Phase, Signature, TestVerdict, Verdict, Violation};
 
@@ -37,9 +37,9 @@ use crate::storage::saved_runs;
 use crate::storage::sweep_traces::{difference_marker, page_name, trace_name};
 
 /// Checks that the configuration of the system under test for a scenario hasn't changed since the
-/// sweep plan was created.
+/// sweep manifest was created.
 pub(crate) fn check_same_options(
-    planned: &PlannedScenario,
+    planned: &ManifestScenario,
     loaded: &LoadedScenario,
 ) -> Result<(), CommandError> {
     let now = loaded.sut.config_text(&loaded.scenario);
@@ -48,8 +48,8 @@ pub(crate) fn check_same_options(
     }
 
     Err(CommandError::bad_input(format!(
-        "the system's options have changed since the plan was created: they were {} and are \
-             now {now}; create a new plan, and make sure that the `Debug` output of the options \
+        "the system's options have changed since the manifest was created: they were {} and are \
+             now {now}; create a new manifest, and make sure that the `Debug` output of the options \
              doesn't depend on addresses or hash map order",
         planned.options
     )))
@@ -77,29 +77,29 @@ pub(crate) struct Parent<'a> {
     pub(crate) has_given_up: &'a AtomicBool,
 }
 
-/// A sweep plan whose scenarios are ready to run.
+/// A sweep manifest whose scenarios are ready to run.
 pub(crate) struct ChunkRunner<'a> {
     context: &'a Context,
-    plan: SweepPlan,
+    manifest: SweepManifest,
     scenarios: Vec<LoadedScenario>,
     fault: WorkerFault,
 }
 
 impl<'a> ChunkRunner<'a> {
-    /// Loads a sweep plan from its JSON text.
+    /// Loads a sweep manifest from its JSON text.
     pub(crate) fn new(text: &str, context: &'a Context) -> Result<Self, CommandError> {
-        let plan = SweepPlan::from_json(text).map_err(CommandError::bad_input)?;
+        let manifest = SweepManifest::from_json(text).map_err(CommandError::bad_input)?;
         let load = |planned| {
-            let loaded = find::planned_scenario(planned, &plan, context)?;
+            let loaded = find::manifest_scenario(planned, &manifest, context)?;
             check_same_options(planned, &loaded).map(|()| loaded)
         };
 
         Ok(ChunkRunner {
             context,
-            scenarios: plan.scenarios.iter().map(load).collect::<Result<_, _>>()?,
-            fault: WorkerFault::parse(plan.worker_fault.as_deref())
+            scenarios: manifest.scenarios.iter().map(load).collect::<Result<_, _>>()?,
+            fault: WorkerFault::parse(manifest.worker_fault.as_deref())
                 .map_err(CommandError::bad_input)?,
-            plan,
+            manifest,
         })
     }
 
@@ -112,22 +112,25 @@ impl<'a> ChunkRunner<'a> {
     ) -> Result<ChunkRecord, CommandError> {
         let started = Instant::now();
         let SeedsRequest { chunk, from, to, time_limit } = seeds;
-        let work = self.plan.chunk_spec(chunk).ok_or_else(|| {
-            CommandError::bad_input("the requested chunk of seeds is not part of the sweep plan")
+        let work = self.manifest.chunk_spec(chunk).ok_or_else(|| {
+            CommandError::bad_input(
+                "the requested chunk of seeds is not part of the sweep manifest",
+            )
         })?;
 
-        let mut record = self.plan.empty_record(chunk, from);
+        let mut record = self.manifest.empty_record(chunk, from);
         for index in from..to {
-            let seed = self.plan.seed_at(work, index);
+            let seed = self.manifest.seed_at(work, index);
             let scenario = record.footer.scenario.clone();
             (parent.send)(Reply::Started(RunId { scenario, seed }));
 
-            let planned = self.scenarios[work.scenario].plan(seed, &self.plan.set);
+            let planned = self.scenarios[work.scenario].plan(seed, &self.manifest.set);
             let mut run = self.run(&planned, &record, parent);
             if self.needs_rerun(&run, chunk, index) {
                 // The rerun can take minutes. If the sweep stops meanwhile, it must still
                 // have the violations of the first run.
-                let mut sent = std::mem::replace(&mut record, self.plan.empty_record(chunk, index));
+                let mut sent =
+                    std::mem::replace(&mut record, self.manifest.empty_record(chunk, index));
                 sent.push_unfinished(seed, run.record.clone().expect("the run has completed"));
                 (parent.send)(Reply::Record(sent.to_json_lines()));
                 self.verify(&planned, &mut run)?;
@@ -151,9 +154,9 @@ impl<'a> ChunkRunner<'a> {
         let mut scenarios = self.scenarios.iter();
         let loaded =
             scenarios.find(|loaded| loaded.scenario.name == run.scenario).ok_or_else(|| {
-                CommandError::bad_input("the requested run is not part of the sweep plan")
+                CommandError::bad_input("the requested run is not part of the sweep manifest")
             })?;
-        let planned = loaded.plan(run.seed, &self.plan.set);
+        let planned = loaded.plan(run.seed, &self.manifest.set);
         let Some(directory) = directory.as_ref().map(Path::new) else {
             return Ok(planned.clone().run_to_verdict().hash == *hash);
         };
@@ -164,7 +167,7 @@ impl<'a> ChunkRunner<'a> {
         };
         let pages = positions.iter().map(page).collect();
         let files = FailureFiles { trace: directory.join(trace_name(run)), pages };
-        let reproduce = format_reproduce_command(&self.plan, &run.scenario, run.seed);
+        let reproduce = format_reproduce_command(&self.manifest, &run.scenario, run.seed);
         let expected = (*hash, signature.as_ref());
         let is_same = failures::save(&planned, expected, Some(files), &reproduce).is_same;
 
@@ -221,7 +224,7 @@ impl<'a> ChunkRunner<'a> {
 
             // The runs of a separate program are slow and may not be repeated, so their events are
             // kept to explain a failure. Keeping those of any other system would slow down every seed.
-            let (result, explanation) = if self.plan.tests_external_program() {
+            let (result, explanation) = if self.manifest.tests_external_program() {
                 let (result, summary) = recording::run_and_explain(
                     |observer| planned.sut.simulate_once(plan, observer),
                     &watch,
@@ -240,7 +243,7 @@ impl<'a> ChunkRunner<'a> {
         (examination.report, explanation)
     }
 
-    /// Returns whether to check the determinism of the seed at `index` in the plan, which is in `chunk`.
+    /// Returns whether to check the determinism of the seed at `index` in the manifest, which is in `chunk`.
     ///
     /// Besides the seeds that `--verify` selects, a new failure is rerun, which also yields its
     /// explanation. For a separate program, that would take too long, so only the few runs whose
@@ -255,12 +258,13 @@ impl<'a> ChunkRunner<'a> {
         }
 
         // A sample would include every basic test, because each is a first seed.
-        if chunk < self.plan.basic_tests() && self.plan.verify != VerifyPolicy::All {
+        if chunk < self.manifest.basic_tests() && self.manifest.verify != VerifyPolicy::All {
             return false;
         }
 
         let is_new = record.new_violations().next().is_some();
-        self.plan.verify.should_verify(index) || (is_new && !self.plan.tests_external_program())
+        self.manifest.verify.should_verify(index)
+            || (is_new && !self.manifest.tests_external_program())
     }
 
     /// Repeats a run in a fresh process, and adds the result to its record.

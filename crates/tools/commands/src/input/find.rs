@@ -9,7 +9,7 @@ use squall::internal::planned_run::PlannedRun;
 use squall::internal::seed::Seed;
 use squall_scenario::{Case, Plan, Scenario};
 use squall_server::Server;
-use squall_sweep::{PlannedScenario, SweepPlan};
+use squall_sweep::{ManifestScenario, SweepManifest};
 use squall_trace::TraceHeader;
 
 use crate::context::Context;
@@ -309,15 +309,15 @@ pub(crate) fn recorded_run(
     Ok((PlannedRun { sut, plan, overrides: header.overrides.clone() }, server))
 }
 
-/// Returns a scenario of a sweep plan with its system.
-pub(crate) fn planned_scenario(
-    planned: &PlannedScenario,
-    plan: &SweepPlan,
+/// Returns a scenario of a sweep manifest with its system.
+pub(crate) fn manifest_scenario(
+    planned: &ManifestScenario,
+    manifest: &SweepManifest,
     context: &Context,
 ) -> Result<LoadedScenario, CommandError> {
     let mut scenario = planned.parse().map_err(CommandError::bad_input)?;
     if let Some(server) = context.systems.server(&scenario, context.color)? {
-        server.add_themes(&mut scenario, &plan.set).map_err(CommandError::bad_input)?;
+        server.add_themes(&mut scenario, &manifest.set).map_err(CommandError::bad_input)?;
     }
     let sut = context.systems.select(&scenario, context.color)?;
     Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false, is_custom: true })

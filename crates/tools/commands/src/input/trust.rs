@@ -1,6 +1,6 @@
 //! The decision whether a system that is another program may be started.
 //!
-//! Scenarios, cases, traces and sweep plans can all name such a system, and may come from anyone. The
+//! Scenarios, cases, traces and sweep manifests can all name such a system, and may come from anyone. The
 //! registry therefore calls [`check`] before it starts an adapter or reads a server's description.
 //! The book's page on trust gives the rules.
 //!

@@ -29,7 +29,7 @@ use squall_trace::{InconclusiveCause, Signature, Verdict, Violation};
 use crate::workers::protocol::{Reply, Request, SeedsRequest, TraceRequest};
 use crate::workers::worker::WorkerHandle;
 use crate::workers::{CrashRecord, Death, WorkerLauncher, WorkerUsage};
-use crate::{ChunkRecord, ChunkSpec, RecordSet, RunId, RunRecord, RunTotals, SweepPlan};
+use crate::{ChunkRecord, ChunkSpec, RecordSet, RunId, RunRecord, RunTotals, SweepManifest};
 
 /// The time after which a worker starts no further seed in its turn.
 const TURN: Duration = Duration::from_secs(1);
@@ -98,13 +98,13 @@ type Message = (u32, Option<Reply>);
 #[derive(Debug)]
 pub struct WorkerPool<'a> {
     launcher: WorkerLauncher,
-    plan: &'a SweepPlan,
+    manifest: &'a SweepManifest,
     journal: CrashRecord,
     jobs: usize,
     chunks: VecDeque<OpenChunk>,
     /// The traces to save, which take precedence over the chunks.
     traces: VecDeque<TraceRequest>,
-    /// The scenarios that have had a turn, by their position in the plan.
+    /// The scenarios that have had a turn, by their position in the manifest.
     started_scenarios: BTreeSet<usize>,
     is_abandoning: bool,
     /// The workers, by process ID.
@@ -122,7 +122,7 @@ impl<'a> WorkerPool<'a> {
     ///
     /// # Panics
     ///
-    /// Panics if one of the chunks isn't in the plan.
+    /// Panics if one of the chunks isn't in the manifest.
     #[must_use]
     pub fn new(
         launcher: WorkerLauncher,
@@ -131,10 +131,10 @@ impl<'a> WorkerPool<'a> {
         journal: CrashRecord,
         jobs: usize,
     ) -> Self {
-        let plan = set.plan();
+        let manifest = set.manifest();
         let mut queue = VecDeque::new();
         for &number in chunks.iter().filter(|chunk| !set.is_complete(**chunk)) {
-            let spec = plan.chunk_spec(number).expect("the chunk is in the plan");
+            let spec = manifest.chunk_spec(number).expect("the chunk is in the manifest");
             let completed = set.get(number).map_or(0, |record| record.footer.run);
             let next = spec.from + completed;
             let chunk = OpenChunk {
@@ -152,7 +152,7 @@ impl<'a> WorkerPool<'a> {
         let (sender, messages) = mpsc::channel();
         WorkerPool {
             launcher,
-            plan,
+            manifest,
             journal,
             jobs,
             chunks: queue,
@@ -273,7 +273,7 @@ impl<'a> WorkerPool<'a> {
 
     /// Starts an idle worker, and returns its process ID.
     fn start_worker(&mut self) -> io::Result<u32> {
-        let mut handle = WorkerHandle::for_sweep(self.launcher, self.plan)?;
+        let mut handle = WorkerHandle::for_sweep(self.launcher, self.manifest)?;
         let id = handle.process_id();
         let sender = self.sender.clone();
         handle.forward_replies(move |reply| drop(sender.send((id, reply))));
@@ -341,7 +341,7 @@ impl<'a> WorkerPool<'a> {
                 let seed = worker.current_run.map(|(run, _)| run.seed);
                 self.handle_death(chunk, seed, worker.handle.death()?);
             }
-            // The worker can't load the plan, so no seed can run. The error is also recorded for its
+            // The worker can't load the manifest, so no seed can run. The error is also recorded for its
             // seed, because a merge of the shards only sees records.
             (Some(Task::Turn(chunk)), Some(Reply::Error { is_invalid_input: true, message })) => {
                 self.record_verdict(
@@ -399,7 +399,7 @@ impl<'a> WorkerPool<'a> {
     /// Reports the last results of a turn, and queues the rest of its chunk.
     fn end_turn(&mut self, mut chunk: OpenChunk, record: ChunkRecord) {
         if chunk.is_isolated {
-            let seed = self.plan.seed_at(chunk.spec, chunk.next);
+            let seed = self.manifest.seed_at(chunk.spec, chunk.next);
             chunk.suspect.take_if(|(suspect, _)| *suspect == seed);
             self.journal.end_isolated(chunk.number, chunk.next);
         }
@@ -416,7 +416,7 @@ impl<'a> WorkerPool<'a> {
         }
 
         // The queue alternates between the scenarios, so each other one now has a turn first.
-        let position = self.plan.seeded_scenarios().saturating_sub(1) as usize;
+        let position = self.manifest.seeded_scenarios().saturating_sub(1) as usize;
         self.chunks.insert(position.min(self.chunks.len()), chunk);
     }
 
@@ -458,8 +458,8 @@ impl<'a> WorkerPool<'a> {
         let Some(signature) = signature else {
             return Verdict::inconclusive(InconclusiveCause::RunLimit, cause);
         };
-        let planned = &self.plan.scenarios[chunk.spec.scenario];
-        let scenario = planned.parse().expect("the plan was validated");
+        let planned = &self.manifest.scenarios[chunk.spec.scenario];
+        let scenario = planned.parse().expect("the manifest was validated");
         Verdict::Fail(Judge::new(&scenario).judge(vec![Violation::new(signature, cause)]))
     }
 
@@ -471,8 +471,8 @@ impl<'a> WorkerPool<'a> {
 
     /// Ends a turn with the `verdict` of the next seed of `chunk`, for which no worker has a result.
     fn record_verdict(&mut self, chunk: OpenChunk, verdict: &Verdict) {
-        let seed = self.plan.seed_at(chunk.spec, chunk.next);
-        let mut record = self.plan.empty_record(chunk.number, chunk.next);
+        let seed = self.manifest.seed_at(chunk.spec, chunk.next);
+        let mut record = self.manifest.empty_record(chunk.number, chunk.next);
         let run = Some(RunRecord::new(verdict));
         record.push_run(RunTotals { seed, record: run, ..RunTotals::default() });
         self.end_turn(chunk, record);
@@ -495,7 +495,7 @@ impl<'a> WorkerPool<'a> {
 
         let unfinished = chunk.suspect.or(running.map(|seed| (seed, Verdict::Pass)));
         if let Some((seed, verdict)) = unfinished {
-            let mut record = self.plan.empty_record(chunk.number, chunk.next);
+            let mut record = self.manifest.empty_record(chunk.number, chunk.next);
             record.push_unfinished(seed, RunRecord::new(&verdict));
             self.events.push_back(PoolEvent::Results(Box::new(record)));
         }

@@ -25,9 +25,9 @@ pub const REPLIES_VARIABLE: &str = "_SQUALL_REPLIES";
 /// A message from the parent to a worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// Sets the sweep plan that later requests for seeds refer to. Holds its JSON text, and has no
+    /// Sets the sweep manifest that later requests for seeds refer to. Holds its JSON text, and has no
     /// reply.
-    Plan(String),
+    Manifest(String),
     /// Runs some seeds of a chunk. The replies are a [`Reply::Started`] for each seed, and then a
     /// [`Reply::Record`]. Before a seed is repeated, there is a record that has it as unfinished. If
     /// stdin is closed in the middle of a seed, such a record is the last reply.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-use crate::SweepPlan;
+use crate::SweepManifest;
 use crate::workers::protocol::{REPLIES_VARIABLE, Reply, Request};
 use crate::workers::{Death, WorkerLauncher};
 
@@ -82,12 +82,12 @@ impl WorkerHandle {
     /// # Errors
     ///
     /// Fails if the process can't be started.
-    pub fn for_sweep(program: WorkerLauncher, plan: &SweepPlan) -> io::Result<Self> {
+    pub fn for_sweep(program: WorkerLauncher, manifest: &SweepManifest) -> io::Result<Self> {
         let mut command = (program.command)()?;
         command.process_group(0);
 
         let mut worker = WorkerHandle::serve(command, program.hang_limit)?;
-        worker.send(&Request::Plan(plan.to_json()));
+        worker.send(&Request::Manifest(manifest.to_json()));
         Ok(worker)
     }
 

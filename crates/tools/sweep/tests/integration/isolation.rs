@@ -14,7 +14,7 @@ use squall_sweep::record::RunTotals;
 use squall_sweep::workers::protocol::Reply;
 use squall_sweep::workers::{CrashRecord, PoolEvent, WorkerLauncher, WorkerPool};
 use squall_sweep::{
-    ChunkRecord, PlannedScenario, RecordSet, RunId, Seeds, Shard, SweepPlan, VerifyPolicy,
+    ChunkRecord, ManifestScenario, RecordSet, RunId, Seeds, Shard, SweepManifest, VerifyPolicy,
 };
 use squall_trace::BuildInfo;
 
@@ -22,7 +22,7 @@ use squall_trace::BuildInfo;
 /// a `dies-SEED-*` file exists for a seed, the script deletes that file and aborts instead. For each
 /// seed, it adds a line with the sweep's crash record to the file `seen`.
 const WORKER: &str = r#"
-read -r plan
+read -r manifest
 while read -r request; do
     from=${request#*\"from\":}
     from=${from%%,*}
@@ -48,17 +48,17 @@ fn worker() -> io::Result<Command> {
     Ok(command)
 }
 
-/// Builds a plan with three seeds in one chunk.
-fn plan() -> SweepPlan {
+/// Builds a manifest with three seeds in one chunk.
+fn manifest() -> SweepManifest {
     let scenario = squall_scenario::parse_scenario("calm", "about = 'calm'", &[])
         .expect("the scenario is valid");
-    let planned = PlannedScenario::new("calm", &scenario);
+    let planned = ManifestScenario::new("calm", &scenario);
     let word = || "test".to_owned();
     let version = BuildInfo { squall: word(), system: word(), ..BuildInfo::default() };
     let program = squall_sweep::BinaryInfo { command: word(), version, build: word() };
     let seeds = Seeds::Range { first: 0, end: 3 };
-    SweepPlan::new(&program, vec![planned], &[], seeds, Some(3), VerifyPolicy::None)
-        .expect("the plan is valid")
+    SweepManifest::new(&program, vec![planned], &[], seeds, Some(3), VerifyPolicy::None)
+        .expect("the manifest is valid")
 }
 
 /// Runs a chunk in which the worker for seed 1 dies `deaths` times. Returns the chunk's record, and
@@ -69,18 +69,18 @@ fn run_chunk(deaths: usize) -> (ChunkRecord, String) {
     DIRECTORY.set(directory.to_owned());
     let write = |name: &str, text: &str| fs::write(directory.join(name), text).expect("written");
     (0..deaths).for_each(|death| write(&format!("dies-1-{death}"), ""));
-    let plan = plan();
+    let manifest = manifest();
     for seed in 0..3 {
-        let mut record = ChunkRecord::new(&plan.plan, 0, "calm", seed);
+        let mut record = ChunkRecord::new(&manifest.id, 0, "calm", seed);
         record.push_run(RunTotals { seed, ..RunTotals::default() });
         let run = RunId { scenario: "calm".to_owned(), seed };
         write(&format!("started-{seed}"), &Reply::Started(run).to_line());
         write(&format!("record-{seed}"), &Reply::Record(record.to_json_lines()).to_line());
     }
     let crash_record = CrashRecord::open(directory, Shard::UNSHARDED);
-    let mut pool = WorkerPool::new(PROGRAM, &RecordSet::new(&plan), &[0], crash_record, 1);
+    let mut pool = WorkerPool::new(PROGRAM, &RecordSet::new(&manifest), &[0], crash_record, 1);
 
-    let mut record = plan.empty_record(0, 0);
+    let mut record = manifest.empty_record(0, 0);
     while !pool.is_finished() {
         pool.dispatch().expect("cannot start a worker");
         let event = pool.next_event(Duration::from_secs(60)).expect("a worker has failed");

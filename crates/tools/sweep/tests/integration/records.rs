@@ -8,12 +8,12 @@ use squall_sweep::record::{RunTotals, SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER}
 use squall_sweep::record_set::RecordError;
 use squall_sweep::text::render_summary;
 use squall_sweep::{
-    BinaryInfo, ChunkRecord, ChunkSpec, EarlyEnd, MergeScope, PlannedScenario, RecordSet, RunId,
-    RunRecord, Seeds, Shard, SweepPlan, SweepSummary, VerifyPolicy,
+    BinaryInfo, ChunkRecord, ChunkSpec, EarlyEnd, ManifestScenario, MergeScope, RecordSet, RunId,
+    RunRecord, Seeds, Shard, SweepManifest, SweepSummary, VerifyPolicy,
 };
 use squall_trace::{BuildInfo, Histogram, InconclusiveCause, TestVerdict, Verdict, Violation};
 
-fn planned(name: &str, expect: Expectation) -> PlannedScenario {
+fn planned(name: &str, expect: Expectation) -> ManifestScenario {
     let name = name.to_owned();
     let scenario = Scenario {
         name: name.clone(),
@@ -21,18 +21,18 @@ fn planned(name: &str, expect: Expectation) -> PlannedScenario {
         expect,
         ..Scenario::default()
     };
-    PlannedScenario::new(&name, &scenario)
+    ManifestScenario::new(&name, &scenario)
 }
 
-fn plan(scenarios: &[&str], seeds: Seeds, chunk: u64) -> SweepPlan {
+fn manifest(scenarios: &[&str], seeds: Seeds, chunk: u64) -> SweepManifest {
     let program = BinaryInfo {
         command: "squall".to_owned(),
         version: BuildInfo { squall: "1.2.3".to_owned(), ..BuildInfo::default() },
         build: "0123456789abcdef".to_owned(),
     };
     let scenarios = scenarios.iter().map(|name| planned(name, Expectation::default())).collect();
-    SweepPlan::new(&program, scenarios, &[], seeds, Some(chunk), VerifyPolicy::Sample)
-        .expect("the plan is valid")
+    SweepManifest::new(&program, scenarios, &[], seeds, Some(chunk), VerifyPolicy::Sample)
+        .expect("the manifest is valid")
 }
 
 /// Returns the record of a run that has new violations with these signatures and times.
@@ -45,7 +45,7 @@ fn failure(violations: &[(&str, u64)]) -> RunRecord {
 }
 
 /// Returns a fake run result. Like a real result, it depends only on the scenario and seed.
-fn run(plan: &SweepPlan, scenario: &str, seed: u64) -> RunTotals {
+fn run(manifest: &SweepManifest, scenario: &str, seed: u64) -> RunTotals {
     let found = |signature| failure(&[(signature, 1 + seed % 7)]);
     let record = match seed % 11 {
         3 => Some(found("linearizable/stale-read")),
@@ -64,7 +64,7 @@ fn run(plan: &SweepPlan, scenario: &str, seed: u64) -> RunTotals {
         unreported: Vec::new(),
         seed,
         hash: Some(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
-        repeated: plan.verify.should_verify(seed),
+        repeated: manifest.verify.should_verify(seed),
         counters: vec![("elections", seed % 5), ("events", seed)],
         coverage: if seed.is_multiple_of(3) {
             vec![("two-leaders".to_owned(), seed + 1)]
@@ -87,14 +87,14 @@ fn run(plan: &SweepPlan, scenario: &str, seed: u64) -> RunTotals {
 
 /// Builds a chunk's record by joining two partial records, the first of which has `cut` seeds. If
 /// `cut` is 0, builds the record in one piece.
-fn record_split(plan: &SweepPlan, chunk: u64, cut: u64) -> ChunkRecord {
-    let work = plan.chunk_spec(chunk).expect("the chunk is in the plan");
-    let name = plan.scenarios[work.scenario].name.clone();
+fn record_split(manifest: &SweepManifest, chunk: u64, cut: u64) -> ChunkRecord {
+    let work = manifest.chunk_spec(chunk).expect("the chunk is in the manifest");
+    let name = manifest.scenarios[work.scenario].name.clone();
     let ChunkSpec { from, to, .. } = work;
     let part = |from: u64, to: u64| {
-        let mut record = ChunkRecord::new(&plan.plan, chunk, &name, plan.seed_at(work, from));
+        let mut record = ChunkRecord::new(&manifest.id, chunk, &name, manifest.seed_at(work, from));
         for index in from..to {
-            record.push_run(run(plan, &name, plan.seed_at(work, index)));
+            record.push_run(run(manifest, &name, manifest.seed_at(work, index)));
         }
         record
     };
@@ -106,13 +106,13 @@ fn record_split(plan: &SweepPlan, chunk: u64, cut: u64) -> ChunkRecord {
     whole
 }
 
-fn record(plan: &SweepPlan, chunk: u64) -> ChunkRecord {
-    record_split(plan, chunk, 0)
+fn record(manifest: &SweepManifest, chunk: u64) -> ChunkRecord {
+    record_split(manifest, chunk, 0)
 }
 
 /// Parses serialized records and merges them into a summary.
-fn summarize(plan: &SweepPlan, texts: &[String]) -> SweepSummary {
-    let mut set = RecordSet::new(plan);
+fn summarize(manifest: &SweepManifest, texts: &[String]) -> SweepSummary {
+    let mut set = RecordSet::new(manifest);
     for (number, text) in texts.iter().enumerate() {
         set.read_records(&format!("file {number}"), text.as_bytes())
             .expect("reading from memory cannot fail");
@@ -127,7 +127,7 @@ fn merge(
     reason: Option<&str>,
     has_trace: &dyn Fn(&RunId) -> bool,
 ) -> SweepSummary {
-    let chunks = set.plan().execution_order();
+    let chunks = set.manifest().execution_order();
     let early_end =
         reason.map(|reason| EarlyEnd { reason: reason.to_owned(), counted_chunks: chunks.len() });
     let scope = MergeScope { chunks: &chunks, early_end, resume: "RESUME".to_owned() };
@@ -136,7 +136,7 @@ fn merge(
 
 #[test]
 fn runs_that_miss_an_application_coverage_point_do_not_count_toward_it() {
-    let mut record = ChunkRecord::new("plan", 1, "a", 0);
+    let mut record = ChunkRecord::new("manifest", 1, "a", 0);
     for (seed, hits) in [(0, 0), (1, 2), (2, 0), (3, 1)] {
         let coverage = vec![("app/common".to_owned(), hits), ("app/rare".to_owned(), 0)];
         record.push_run(RunTotals { coverage, seed, ..RunTotals::default() });
@@ -160,23 +160,23 @@ proptest! {
         scenarios in 1..4_usize,
     ) {
         let seeds = Seeds::Range { first, end: first + count };
-        let plan = plan(&["a", "b", "c"][..scenarios], seeds, chunk);
+        let manifest = manifest(&["a", "b", "c"][..scenarios], seeds, chunk);
         let mut owned: Vec<u64> = Vec::new();
         for index in 0..shards {
-            owned.extend(Shard::new(index, shards).expect("the shard is valid").chunks(&plan));
+            owned.extend(Shard::new(index, shards).expect("the shard is valid").chunks(&manifest));
         }
         owned.sort_unstable();
-        prop_assert_eq!(&owned, &(0..plan.chunk_count()).collect::<Vec<_>>());
+        prop_assert_eq!(&owned, &(0..manifest.chunk_count()).collect::<Vec<_>>());
         // The chunks cover each seed of each scenario exactly once.
         let mut runs: Vec<(usize, u64)> = Vec::new();
         for chunk in owned {
-            let work = plan.chunk_spec(chunk).expect("the chunk is in the plan");
-            runs.extend((work.from..work.to).map(|place| (work.scenario, plan.seeds.seed_at(place))));
+            let work = manifest.chunk_spec(chunk).expect("the chunk is in the manifest");
+            runs.extend((work.from..work.to).map(|place| (work.scenario, manifest.seeds.seed_at(place))));
         }
         runs.sort_unstable();
-        let name = plan.scenarios[scenarios - 1].name.clone();
-        let last = plan.chunk_containing(&name, first + count - 1);
-        prop_assert_eq!(last, plan.chunk_count().checked_sub(1));
+        let name = manifest.scenarios[scenarios - 1].name.clone();
+        let last = manifest.chunk_containing(&name, first + count - 1);
+        prop_assert_eq!(last, manifest.chunk_count().checked_sub(1));
         let all = (0..scenarios).flat_map(|s| (first..first + count).map(move |seed| (s, seed)));
         prop_assert_eq!(runs, all.collect::<Vec<_>>());
     }
@@ -186,33 +186,33 @@ proptest! {
         count in 1..200_u64, chunk in 1..40_u64, shards in 1..7_u64, cut in 0..40_u64,
         twice in 0..50_u64, order in any::<u64>(),
     ) {
-        let plan = plan(&["a", "b"], Seeds::Range { first: 5, end: 5 + count }, chunk);
-        let one: String = plan.execution_order().iter().map(|c| record(&plan, *c).to_json_lines()).collect();
+        let manifest = manifest(&["a", "b"], Seeds::Range { first: 5, end: 5 + count }, chunk);
+        let one: String = manifest.execution_order().iter().map(|c| record(&manifest, *c).to_json_lines()).collect();
         let mut texts: Vec<String> = Vec::new();
         for index in 0..shards {
             let shard = Shard::new(index, shards).expect("the shard is valid");
-            for chunk in shard.chunks(&plan) {
-                texts.push(record_split(&plan, chunk, cut).to_json_lines());
+            for chunk in shard.chunks(&manifest) {
+                texts.push(record_split(&manifest, chunk, cut).to_json_lines());
                 // Duplicate some chunks, as if a job that was still alive had been retried.
                 if chunk % 50 == twice {
-                    texts.push(record(&plan, chunk).to_json_lines());
+                    texts.push(record(&manifest, chunk).to_json_lines());
                 }
             }
         }
         texts.sort_by_key(|text| squall_system::Digest::new().add_u64(order).add_bytes(text.as_bytes()).finish());
-        prop_assert_eq!(summarize(&plan, &[one]), summarize(&plan, &texts));
+        prop_assert_eq!(summarize(&manifest, &[one]), summarize(&manifest, &texts));
     }
 
     /// Changing any single byte of a record causes it to be rejected.
     #[test]
     fn corrupt_record_is_rejected(at in any::<prop::sample::Index>(), to in any::<u8>()) {
-        let plan = plan(&["b"], Seeds::Range { first: 0, end: 20 }, 20);
-        let whole = record(&plan, 0);
+        let manifest = manifest(&["b"], Seeds::Range { first: 0, end: 20 }, 20);
+        let whole = record(&manifest, 0);
         let mut bytes = whole.to_json_lines().into_bytes();
         let at = at.index(bytes.len());
         prop_assume!(bytes[at] != to);
         bytes[at] = to;
-        let mut set = RecordSet::new(&plan);
+        let mut set = RecordSet::new(&manifest);
         set.read_records("altered", bytes.as_slice()).expect("reading from memory cannot fail");
         prop_assert_eq!(set.get(0), None);
         prop_assert!(!set.rejected_records().is_empty());
@@ -221,10 +221,10 @@ proptest! {
     /// Truncating a record at any point causes it to be rejected.
     #[test]
     fn truncated_record_is_rejected(at in any::<prop::sample::Index>()) {
-        let plan = plan(&["b"], Seeds::Range { first: 0, end: 20 }, 20);
-        let text = record(&plan, 0).to_json_lines();
+        let manifest = manifest(&["b"], Seeds::Range { first: 0, end: 20 }, 20);
+        let text = record(&manifest, 0).to_json_lines();
         let torn = &text[..at.index(text.len())];
-        let mut set = RecordSet::new(&plan);
+        let mut set = RecordSet::new(&manifest);
         set.read_records("torn", torn.as_bytes()).expect("reading from memory cannot fail");
         prop_assert_eq!(set.get(0), None);
         prop_assert_eq!(set.rejected_records().len(), 1);
@@ -235,23 +235,26 @@ proptest! {
 fn totals_are_independent_of_chunk_size() {
     let seeds = Seeds::Range { first: 0, end: 100 };
     let [small, large] = [7, 100].map(|chunk| {
-        let plan = plan(&["a", "b"], seeds.clone(), chunk);
-        let texts: Vec<String> =
-            plan.execution_order().iter().map(|c| record(&plan, *c).to_json_lines()).collect();
-        summarize(&plan, &texts)
+        let manifest = manifest(&["a", "b"], seeds.clone(), chunk);
+        let texts: Vec<String> = manifest
+            .execution_order()
+            .iter()
+            .map(|c| record(&manifest, *c).to_json_lines())
+            .collect();
+        summarize(&manifest, &texts)
     });
     assert_eq!(small.digest, large.digest);
     assert_eq!(small.signatures, large.signatures);
     assert_eq!(small.scenarios, large.scenarios);
-    assert_ne!(small.plan, large.plan);
+    assert_ne!(small.manifest, large.manifest);
 }
 
 #[test]
 fn failures_are_grouped_by_signature() {
-    let plan = plan(&["a", "b"], Seeds::Range { first: 0, end: 110 }, 10);
+    let manifest = manifest(&["a", "b"], Seeds::Range { first: 0, end: 110 }, 10);
     let texts: Vec<String> =
-        plan.execution_order().iter().map(|c| record(&plan, *c).to_json_lines()).collect();
-    let summary = summarize(&plan, &texts);
+        manifest.execution_order().iter().map(|c| record(&manifest, *c).to_json_lines()).collect();
+    let summary = summarize(&manifest, &texts);
     assert_eq!(summary.verdict, TestVerdict::Fail);
     let counts = (summary.run, summary.pass, summary.fail, summary.inconclusive);
     assert_eq!(counts, (220, 220 - 30 - 20, 30, 20));
@@ -283,7 +286,7 @@ fn failures_are_grouped_by_signature() {
 
 /// Summarizes a sweep of one scenario that expects the signature `expected`.
 fn summarize_expecting(expected: &str) -> SweepSummary {
-    let whole = plan(&["b"], Seeds::Range { first: 0, end: 22 }, 5);
+    let whole = manifest(&["b"], Seeds::Range { first: 0, end: 22 }, 5);
     let signatures = vec![expected.parse().unwrap()];
     let scenario = planned("b", Expectation { must_fail: true, signatures });
     let program = BinaryInfo {
@@ -291,7 +294,7 @@ fn summarize_expecting(expected: &str) -> SweepSummary {
         version: BuildInfo { squall: "1.2.3".to_owned(), ..BuildInfo::default() },
         build: "0123456789abcdef".to_owned(),
     };
-    let plan = SweepPlan::new(
+    let manifest = SweepManifest::new(
         &program,
         vec![scenario],
         &[],
@@ -299,19 +302,19 @@ fn summarize_expecting(expected: &str) -> SweepSummary {
         Some(5),
         VerifyPolicy::Sample,
     );
-    let plan = plan.expect("the plan is valid");
+    let manifest = manifest.expect("the manifest is valid");
 
-    let scenario = plan.scenarios[0].parse().expect("the scenario is valid");
+    let scenario = manifest.scenarios[0].parse().expect("the scenario is valid");
     let mut texts = Vec::new();
-    for chunk in 0..plan.chunk_count() {
-        let mut record = record(&plan, chunk);
+    for chunk in 0..manifest.chunk_count() {
+        let mut record = record(&manifest, chunk);
         for violation in record.runs.iter_mut().flat_map(|run| &mut run.violations) {
             let signature = violation.sig.clone();
             violation.status = Judge::new(&scenario).status(&Violation::new(signature, ""));
         }
         texts.push(record.to_json_lines());
     }
-    summarize(&plan, &texts)
+    summarize(&manifest, &texts)
 }
 
 #[test]
@@ -340,9 +343,9 @@ fn missing_expected_failure_is_reported() {
 
 #[test]
 fn missing_chunks_are_listed_with_resume_command() {
-    let plan = plan(&["a"], Seeds::Range { first: 0, end: 3 }, 1);
-    let texts = [record(&plan, 1).to_json_lines()];
-    let summary = summarize(&plan, &texts);
+    let manifest = manifest(&["a"], Seeds::Range { first: 0, end: 3 }, 1);
+    let texts = [record(&manifest, 1).to_json_lines()];
+    let summary = summarize(&manifest, &texts);
     assert_eq!(summary.verdict, TestVerdict::Incomplete);
     assert_eq!(summary.chunks.missing, [(0, 0), (2, 2)]);
     assert_eq!(summary.chunks.resume.as_deref(), Some("RESUME"));
@@ -354,16 +357,16 @@ fn missing_chunks_are_listed_with_resume_command() {
 
 #[test]
 fn conflicting_records_are_nondeterminism_in_any_order() {
-    let plan = plan(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
-    let mut other = ChunkRecord::new(&plan.plan, 0, "a", 0);
+    let manifest = manifest(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
+    let mut other = ChunkRecord::new(&manifest.id, 0, "a", 0);
     for seed in 0..2 {
         let hash = Some(seed + 1);
-        other.push_run(RunTotals { hash, ..run(&plan, "a", seed) });
+        other.push_run(RunTotals { hash, ..run(&manifest, "a", seed) });
     }
-    let one = record(&plan, 0).to_json_lines();
+    let one = record(&manifest, 0).to_json_lines();
     let other = other.to_json_lines();
-    let there = summarize(&plan, &[one.clone(), other.clone()]);
-    let back = summarize(&plan, &[other, one.clone(), one]);
+    let there = summarize(&manifest, &[one.clone(), other.clone()]);
+    let back = summarize(&manifest, &[other, one.clone(), one]);
     assert_eq!(there, back);
     assert_eq!(there.verdict, TestVerdict::Nondeterministic);
     assert_eq!(there.nondeterminism.len(), 1);
@@ -373,13 +376,13 @@ fn conflicting_records_are_nondeterminism_in_any_order() {
 #[test]
 fn mismatched_records_are_rejected() {
     let seeds = || Seeds::Range { first: 0, end: 4 };
-    let ours = plan(&["a"], seeds(), 2);
-    let theirs = plan(&["b"], seeds(), 2);
+    let ours = manifest(&["a"], seeds(), 2);
+    let theirs = manifest(&["b"], seeds(), 2);
     let mut set = RecordSet::new(&ours);
     set.read_records("theirs", record(&theirs, 0).to_json_lines().as_bytes())
         .expect("reading from memory cannot fail");
-    assert_eq!(set.rejected_records()[0].reason, RecordError::OtherPlan(theirs.plan.clone()));
-    // This record has the right plan ID, but more seeds than its chunk.
+    assert_eq!(set.rejected_records()[0].reason, RecordError::OtherManifest(theirs.id.clone()));
+    // This record has the right manifest ID, but more seeds than its chunk.
     let mut long = record(&ours, 0);
     long.push_run(run(&ours, "a", 2));
     set.read_records("long", long.to_json_lines().as_bytes())
@@ -392,12 +395,12 @@ fn mismatched_records_are_rejected() {
 
 #[test]
 fn complete_record_replaces_a_partial_one_in_either_order() {
-    let plan = plan(&["a"], Seeds::Range { first: 0, end: 4 }, 2);
-    let complete = record(&plan, 0);
-    let mut partial = ChunkRecord::new(&plan.plan, 0, "a", 0);
-    partial.push_run(run(&plan, "a", 0));
+    let manifest = manifest(&["a"], Seeds::Range { first: 0, end: 4 }, 2);
+    let complete = record(&manifest, 0);
+    let mut partial = ChunkRecord::new(&manifest.id, 0, "a", 0);
+    partial.push_run(run(&manifest, "a", 0));
     for records in [[&partial, &complete], [&complete, &partial]] {
-        let mut set = RecordSet::new(&plan);
+        let mut set = RecordSet::new(&manifest);
         set.insert(records[0].clone());
         assert_eq!(set.is_complete(0), records[0] == &complete);
         set.insert(records[1].clone());
@@ -409,8 +412,8 @@ fn complete_record_replaces_a_partial_one_in_either_order() {
 
 #[test]
 fn interleaved_records_are_reassembled() {
-    let plan = plan(&["b"], Seeds::Range { first: 0, end: 40 }, 20);
-    let [one, two] = [0, 1].map(|chunk| record(&plan, chunk).to_json_lines());
+    let manifest = manifest(&["b"], Seeds::Range { first: 0, end: 40 }, 20);
+    let [one, two] = [0, 1].map(|chunk| record(&manifest, chunk).to_json_lines());
     let (mut left, mut right) = (one.lines(), two.lines());
     let mut mixed = String::from("starting up\n{\"type\":\"else\"}\n");
     loop {
@@ -422,20 +425,20 @@ fn interleaved_records_are_reassembled() {
             }),
         }
     }
-    let mut set = RecordSet::new(&plan);
+    let mut set = RecordSet::new(&manifest);
     set.read_records("stream", mixed.as_bytes()).expect("reading from memory cannot fail");
     assert_eq!(set.rejected_records(), []);
     assert!(set.contains(0) && set.contains(1));
 }
 
 #[test]
-fn modified_or_invalid_plan_is_rejected() {
-    let plan = plan(&["a"], Seeds::List(vec![4, 9, 2]), 2);
-    let text = plan.to_json();
-    assert_eq!(SweepPlan::from_json(&text), Ok(plan.clone()));
+fn modified_or_invalid_manifest_is_rejected() {
+    let manifest = manifest(&["a"], Seeds::List(vec![4, 9, 2]), 2);
+    let text = manifest.to_json();
+    assert_eq!(SweepManifest::from_json(&text), Ok(manifest.clone()));
     let changed = text.replace("[4,9,2]", "[4,9,3]");
-    assert!(SweepPlan::from_json(&changed).is_err_and(|p| p.0.contains("has been modified")));
-    assert!(SweepPlan::from_json("{}").is_err_and(|p| p.0.contains("invalid sweep plan")));
+    assert!(SweepManifest::from_json(&changed).is_err_and(|p| p.0.contains("has been modified")));
+    assert!(SweepManifest::from_json("{}").is_err_and(|p| p.0.contains("invalid sweep manifest")));
     let backwards = Seeds::Range { first: 9, end: 3 };
     for (seeds, chunk, problem) in [
         (backwards, 2, "ends before it starts"),
@@ -449,7 +452,8 @@ fn modified_or_invalid_plan_is_rejected() {
             build: String::new(),
         };
         let a = planned("a", Expectation::default());
-        let made = SweepPlan::new(&program, vec![a], &[], seeds, Some(chunk), VerifyPolicy::All);
+        let made =
+            SweepManifest::new(&program, vec![a], &[], seeds, Some(chunk), VerifyPolicy::All);
         assert!(made.as_ref().is_err_and(|found| found.0.contains(problem)), "{made:?}");
     }
 }
@@ -457,15 +461,15 @@ fn modified_or_invalid_plan_is_rejected() {
 #[test]
 fn seeds_of_a_separate_program_are_saved_one_by_one() {
     let chunk_size = |program, end| {
-        let model = plan(&["a"], Seeds::Range { first: 0, end }, 1);
-        let scenarios = vec![PlannedScenario { program, ..model.scenarios[0].clone() }];
+        let model = manifest(&["a"], Seeds::Range { first: 0, end }, 1);
+        let scenarios = vec![ManifestScenario { program, ..model.scenarios[0].clone() }];
         let binary = BinaryInfo {
             command: model.program,
             version: BuildInfo::default(),
             build: model.build,
         };
-        let plan = SweepPlan::new(&binary, scenarios, &[], model.seeds, None, model.verify);
-        plan.expect("the plan is valid").chunk
+        let manifest = SweepManifest::new(&binary, scenarios, &[], model.seeds, None, model.verify);
+        manifest.expect("the manifest is valid").chunk
     };
     assert_eq!(chunk_size(None, 4000), 20);
     assert_eq!(chunk_size(Some([].into()), 4000), 1);
@@ -475,16 +479,16 @@ fn seeds_of_a_separate_program_are_saved_one_by_one() {
 /// Summarizes a sweep with the given `known` failures and `runs`.
 fn summarize_runs(known: &str, runs: Vec<RunRecord>) -> SweepSummary {
     let count = runs.len() as u64;
-    let mut plan = plan(&["a"], Seeds::Range { first: 0, end: count }, count);
-    let mut scenario = plan.scenarios[0].parse().unwrap();
+    let mut manifest = manifest(&["a"], Seeds::Range { first: 0, end: count }, count);
+    let mut scenario = manifest.scenarios[0].parse().unwrap();
     scenario.add_known_failures(KnownFailure::parse_list("list", known.as_bytes()).unwrap());
-    plan.scenarios[0] = PlannedScenario::new("a", &scenario);
+    manifest.scenarios[0] = ManifestScenario::new("a", &scenario);
 
-    let mut record = plan.empty_record(0, 0);
+    let mut record = manifest.empty_record(0, 0);
     for (seed, run) in (0..).zip(runs) {
         record.push_run(RunTotals { seed, record: Some(run), ..RunTotals::default() });
     }
-    summarize(&plan, &[record.to_json_lines()])
+    summarize(&manifest, &[record.to_json_lines()])
 }
 
 #[test]
@@ -544,25 +548,25 @@ fn suggested_entries_avoid_the_names_that_are_taken() {
 
 #[test]
 fn function_is_reached_if_any_chunk_has_reached_it() {
-    let mut plan = plan(&["a"], Seeds::Range { first: 1, end: 3 }, 1);
+    let mut manifest = manifest(&["a"], Seeds::Range { first: 1, end: 3 }, 1);
     let functions = [("wal.Open", 1), ("wal.Sync", 2), ("wal.Repair", 3)];
-    plan.scenarios[0].functions =
+    manifest.scenarios[0].functions =
         functions.map(|(name, id)| ("wal".to_owned(), name.to_owned(), id)).into();
 
-    let chunks = Shard::UNSHARDED.chunks(&plan).into_iter();
-    let texts: Vec<_> = chunks.map(|chunk| record(&plan, chunk).to_json_lines()).collect();
-    let text = squall_sweep::render_unreached_functions(&summarize(&plan, &texts));
+    let chunks = Shard::UNSHARDED.chunks(&manifest).into_iter();
+    let texts: Vec<_> = chunks.map(|chunk| record(&manifest, chunk).to_json_lines()).collect();
+    let text = squall_sweep::render_unreached_functions(&summarize(&manifest, &texts));
     assert!(text.ends_with("66% (2 of 3)  wal\n\nNever reached:\nwal.Repair\n"), "{text}");
 }
 
 #[test]
 fn early_end_is_no_pass_until_every_scenario_has_a_run() {
-    let plan = plan(&["a", "b"], Seeds::Range { first: 0, end: 2 }, 1);
-    let mut set = RecordSet::new(&plan);
+    let manifest = manifest(&["a", "b"], Seeds::Range { first: 0, end: 2 }, 1);
+    let mut set = RecordSet::new(&manifest);
 
     // Chunks 0 and 1 run `a`, and chunks 2 and 3 run `b`.
     for (chunk, not_run) in [(0, &["b"][..]), (1, &["b"]), (2, &[])] {
-        set.insert(record(&plan, chunk));
+        set.insert(record(&manifest, chunk));
         let summary = merge(&set, Some("time is up"), &|_| true);
         assert_eq!(summary.not_run, not_run);
 
@@ -578,19 +582,19 @@ fn early_end_is_no_pass_until_every_scenario_has_a_run() {
 
 #[test]
 fn abandoned_seed_keeps_its_violations_until_it_runs_again() {
-    let plan = plan(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
+    let manifest = manifest(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
     let unfinished = |record: RunRecord| {
-        let mut next = plan.empty_record(0, 1);
+        let mut next = manifest.empty_record(0, 1);
         next.push_unfinished(1, record);
         next
     };
-    let mut partial = plan.empty_record(0, 0);
-    partial.push_run(run(&plan, "a", 0));
+    let mut partial = manifest.empty_record(0, 0);
+    partial.push_run(run(&manifest, "a", 0));
     partial.continue_with(unfinished(failure(&[("sut/halt", 1)])));
 
     // A second attempt is abandoned before it has come that far.
     partial.continue_with(unfinished(RunRecord::new(&Verdict::Pass)));
-    let mut set = RecordSet::new(&plan);
+    let mut set = RecordSet::new(&manifest);
     set.read_records("partial", partial.to_json_lines().as_bytes()).unwrap();
     let summary = merge(&set, Some("time is up"), &|_| true);
     assert_eq!((summary.verdict, summary.run, summary.fail), (TestVerdict::Fail, 1, 0));
@@ -598,19 +602,19 @@ fn abandoned_seed_keeps_its_violations_until_it_runs_again() {
     assert!(text.contains("sut/halt in 1 run") && text.contains("abandoned a seed 1"), "{text}");
 
     // The finished run takes its place.
-    let mut rest = plan.empty_record(0, 1);
-    rest.push_run(run(&plan, "a", 1));
+    let mut rest = manifest.empty_record(0, 1);
+    rest.push_run(run(&manifest, "a", 1));
     partial.continue_with(rest);
-    assert_eq!(partial, record(&plan, 0));
+    assert_eq!(partial, record(&manifest, 0));
     set.insert(partial);
     assert!(set.is_complete(0) && set.conflicting_chunks().count() == 0);
 }
 
 #[test]
 fn run_with_a_trace_is_the_example_unless_the_best_has_one_too() {
-    let plan = plan(&["a"], Seeds::Range { first: 0, end: 22 }, 22);
-    let mut set = RecordSet::new(&plan);
-    set.insert(record(&plan, 0));
+    let manifest = manifest(&["a"], Seeds::Range { first: 0, end: 22 }, 22);
+    let mut set = RecordSet::new(&manifest);
+    set.insert(record(&manifest, 0));
 
     // Seeds 3 and 14 fail, and the second does so earlier.
     for (traced, example) in [(&[][..], 14), (&[3], 3), (&[3, 14], 14)] {
@@ -622,12 +626,12 @@ fn run_with_a_trace_is_the_example_unless_the_best_has_one_too() {
 /// Summarizes a sweep of passing runs, which have these counters.
 fn summarize_counters(runs: &[&[(&'static str, u64)]]) -> SweepSummary {
     let count = runs.len() as u64;
-    let plan = plan(&["a"], Seeds::Range { first: 0, end: count }, count);
-    let mut chunk = plan.empty_record(0, 0);
+    let manifest = manifest(&["a"], Seeds::Range { first: 0, end: count }, count);
+    let mut chunk = manifest.empty_record(0, 0);
     for (seed, counters) in (0..).zip(runs) {
         chunk.push_run(RunTotals { seed, counters: counters.to_vec(), ..RunTotals::default() });
     }
-    summarize(&plan, &[chunk.to_json_lines()])
+    summarize(&manifest, &[chunk.to_json_lines()])
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Arguments of `squall sweep` and its `plan` and `merge` subcommands.
+//! Arguments of `squall sweep` and its `manifest` and `merge` subcommands.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,9 +12,9 @@ use super::reports::SweepReportArgs;
 use crate::args::{DetailArgs, FormatArgs, OverrideArgs, parse_duration};
 use crate::input::known_failures::KnownFailureArgs;
 
-/// The arguments that define a sweep plan.
+/// The arguments that define a sweep manifest.
 #[derive(Debug, ClapArgs)]
-pub(crate) struct PlanContentArgs {
+pub(crate) struct ManifestContentArgs {
     /// Scenario names (see `squall list scenarios`) or scenario files. Defaults to `swarm`, which
     /// samples every option and fault. For a server, the default also includes the basic tests.
     #[arg(value_name = "SCENARIO")]
@@ -45,7 +45,7 @@ pub(crate) struct PlanContentArgs {
     pub(crate) worker_fault: Option<String>,
 }
 
-impl PlanContentArgs {
+impl ManifestContentArgs {
     /// Returns the scenarios that are run with every seed.
     pub(super) fn seeded_scenarios(&self) -> Vec<String> {
         if self.scenarios.is_empty() { vec!["swarm".to_owned()] } else { self.scenarios.clone() }
@@ -95,11 +95,11 @@ impl From<VerifyArg> for VerifyPolicy {
 #[derive(Debug, ClapArgs)]
 pub(crate) struct SweepArgs {
     #[command(flatten)]
-    pub(crate) what: PlanContentArgs,
-    /// Run a plan written by `squall sweep plan`.
+    pub(crate) what: ManifestContentArgs,
+    /// Run a manifest written by `squall sweep manifest`.
     #[arg(long, value_name = "FILE")]
     #[arg(conflicts_with_all = ["scenarios", "seeds", "set", "inject_bug", "sut", "known_failures", "chunk", "worker_fault"])]
-    pub(crate) plan: Option<PathBuf>,
+    pub(crate) manifest: Option<PathBuf>,
     /// The results directory, or `-` for stdout. Rerunning with the same directory resumes the
     /// sweep; see also --resume.
     #[arg(short, long, value_name = "DIR")]
@@ -116,12 +116,12 @@ pub(crate) struct SweepArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) budget: Option<Duration>,
     /// Stop after this many distinct failure signatures, or 0 for no limit. Only the first violation
-    /// of a run counts. Defaults to 10, or to no limit with --plan or --worker.
+    /// of a run counts. Defaults to 10, or to no limit with --manifest or --worker.
     #[arg(long, value_name = "N")]
     pub(crate) max_fail: Option<u64>,
     /// Run only shard M of N, counting from 1. With `auto`, detect the shard from the environment
     /// variables of the job scheduler or CI system; `auto/N` also gives the number of shards.
-    /// Requires --plan, --seed, or a range or file of seeds.
+    /// Requires --manifest, --seed, or a range or file of seeds.
     #[arg(long, value_name = "M/N", value_parser = shard)]
     pub(crate) shard: Option<ShardArg>,
     /// After the sweep, minimize one failure for each signature, as `squall shrink` does. If there is
@@ -147,18 +147,18 @@ impl SweepArgs {
     /// Returns the number of distinct failure signatures after which the sweep stops, or 0 for no
     /// limit.
     pub(super) fn signatures_max(&self) -> u64 {
-        let is_one_of_many = self.worker || self.plan.is_some();
+        let is_one_of_many = self.worker || self.manifest.is_some();
         let default = if is_one_of_many { 0 } else { 10 };
         self.max_fail.unwrap_or(default)
     }
 }
 
-/// Arguments of `squall sweep plan`.
+/// Arguments of `squall sweep manifest`.
 #[derive(Debug, ClapArgs)]
-pub(crate) struct PlanArgs {
+pub(crate) struct ManifestArgs {
     #[command(flatten)]
-    pub(crate) what: PlanContentArgs,
-    /// Write the plan to this file instead of stdout.
+    pub(crate) what: ManifestContentArgs,
+    /// Write the manifest to this file instead of stdout.
     #[arg(short, long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
 }
@@ -169,9 +169,9 @@ pub(crate) struct MergeArgs {
     /// Result directories or files, or `-` for stdin.
     #[arg(value_name = "DIR", required = true)]
     pub(crate) from: Vec<PathBuf>,
-    /// The plan file. Defaults to plan.json in the first directory.
+    /// The manifest file. Defaults to manifest.json in the first directory.
     #[arg(long, value_name = "FILE")]
-    pub(crate) plan: Option<PathBuf>,
+    pub(crate) manifest: Option<PathBuf>,
     /// Report a verdict based on the available results, even if some seeds have not been run.
     #[arg(long)]
     pub(crate) allow_partial: bool,

@@ -124,7 +124,7 @@ impl Driver<'_> {
     }
 
     fn save(&mut self, record: &ChunkRecord) {
-        if let Err(error) = self.sink.put(record, self.set.plan()) {
+        if let Err(error) = self.sink.put(record, self.set.manifest()) {
             self.stop_seeds(error);
         }
     }
@@ -169,7 +169,7 @@ impl Driver<'_> {
 
     /// Adds the next `results` of a chunk to its record, saves that, and then shows them.
     pub(super) fn add_results(&mut self, results: &ChunkRecord) {
-        let plan = self.set.plan();
+        let manifest = self.set.manifest();
         let chunk = results.footer.chunk;
         let record = match self.open_records.remove(&chunk).or_else(|| self.set.get(chunk)) {
             Some(mut record) => {
@@ -180,7 +180,7 @@ impl Driver<'_> {
         };
 
         // A partial record is rewritten after each turn, but a log can't take that many copies.
-        let is_complete = !plan.is_partial(&record);
+        let is_complete = !manifest.is_partial(&record);
         let is_checkpoint = self.sink.directory().is_some() && results.footer.run > 0;
         if is_complete || is_checkpoint || self.progress.has_news(results) {
             self.save(&record);
@@ -191,7 +191,7 @@ impl Driver<'_> {
             self.open_records.insert(chunk, record);
         }
 
-        self.progress.on_results(results, chunk < plan.basic_tests());
+        self.progress.on_results(results, chunk < manifest.basic_tests());
         if let Err(error) = result::print_runs_as_json(self.args, results) {
             self.stop_seeds(error);
         }

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use squall_sweep::{EarlyEnd, MergeScope, RecordSet, SweepPlan};
+use squall_sweep::{EarlyEnd, MergeScope, RecordSet, SweepManifest};
 
 use super::args::MergeArgs;
 use super::{result, store};
@@ -12,32 +12,32 @@ use crate::printing::output::{self, Color, CommandError};
 /// Runs `squall sweep merge` and returns its exit code.
 pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> {
     // An error must not leave the reports of an earlier sweep in place.
-    let path = args.plan.clone().unwrap_or_else(|| args.from[0].join(store::PLAN_FILE));
+    let path = args.manifest.clone().unwrap_or_else(|| args.from[0].join(store::MANIFEST_FILE));
     args.reports.prepare_outputs(None, &[&args.from[..], std::slice::from_ref(&path)].concat())?;
     args.reports.remove_old_files(None);
 
-    if args.plan.is_none() && !path.is_file() {
+    if args.manifest.is_none() && !path.is_file() {
         return Err(CommandError::bad_input(format!(
-            "cannot find {}; specify the plan with --plan",
+            "cannot find {}; specify the manifest with --manifest",
             path.display()
         )));
     }
-    let plan = store::read_plan_file(&path)?;
-    super::plan::check_same_programs(&plan)?;
+    let manifest = store::read_manifest_file(&path)?;
+    super::manifest::check_same_programs(&manifest)?;
 
-    let set = read(&plan, &args.from)?;
+    let set = read(&manifest, &args.from)?;
     for refused in set.rejected_records() {
         output::eprint_line(&format!("warning: {refused}; ignoring it"));
     }
 
-    let chunks = plan.execution_order();
+    let chunks = manifest.execution_order();
     let all = chunks.len();
     let complete = chunks.iter().filter(|chunk| set.is_complete(**chunk)).count();
     let early_end = args.allow_partial.then(|| EarlyEnd {
         reason: format!("only {complete} of {all} chunks are complete (--allow-partial)"),
         counted_chunks: all,
     });
-    let resume = result::resume_command(&plan, &path, &args.from[0]);
+    let resume = result::resume_command(&manifest, &path, &args.from[0]);
     let scope = MergeScope { chunks: &chunks, early_end, resume };
     let summary = result::summarize(&set, &scope, &args.from, &args.reports);
 
@@ -53,9 +53,9 @@ pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> 
 }
 
 /// Reads sweep results from the given directories, files and stdin. Fails if any belong to a
-/// different sweep plan, since that suggests the wrong files were collected.
-fn read<'a>(plan: &'a SweepPlan, from: &[PathBuf]) -> Result<RecordSet<'a>, CommandError> {
-    let mut set = RecordSet::new(plan);
+/// different sweep manifest, since that suggests the wrong files were collected.
+fn read<'a>(manifest: &'a SweepManifest, from: &[PathBuf]) -> Result<RecordSet<'a>, CommandError> {
+    let mut set = RecordSet::new(manifest);
     for path in from {
         if path == Path::new("-") {
             set.read_records("stdin", io::stdin().lock()).map_err(|error| {
@@ -69,11 +69,11 @@ fn read<'a>(plan: &'a SweepPlan, from: &[PathBuf]) -> Result<RecordSet<'a>, Comm
     }
 
     let other = |refused: &&squall_sweep::RejectedRecord| {
-        matches!(refused.reason, squall_sweep::record_set::RecordError::OtherPlan(_))
+        matches!(refused.reason, squall_sweep::record_set::RecordError::OtherManifest(_))
     };
     match set.rejected_records().iter().find(other) {
         Some(refused) => {
-            Err(CommandError::bad_input(format!("{refused} (expected plan {})", plan.plan)))
+            Err(CommandError::bad_input(format!("{refused} (expected manifest {})", manifest.id)))
         }
         None => Ok(set),
     }

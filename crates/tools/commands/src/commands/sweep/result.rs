@@ -6,13 +6,15 @@ use std::time::Duration;
 use serde_json::json;
 use squall_report::why::ExplainTarget;
 use squall_sweep::workers::WorkerUsage;
-use squall_sweep::{ChunkRecord, EarlyEnd, MergeScope, RecordSet, Shard, SweepPlan, SweepSummary};
+use squall_sweep::{
+    ChunkRecord, EarlyEnd, MergeScope, RecordSet, Shard, SweepManifest, SweepSummary,
+};
 use squall_trace::{Status, TestVerdict};
 
 use super::args::SweepArgs;
 use super::reports::{self, SweepReportArgs};
 use super::stop::{self, Stop};
-use super::{plan, store, traces};
+use super::{manifest, store, traces};
 use crate::args::DetailArgs;
 use crate::context::Context;
 use crate::execution::{shrinking, status};
@@ -21,16 +23,16 @@ use crate::printing::output::{self, Color, CommandError, Format};
 use crate::storage::{html, sweep_traces};
 
 /// Returns the first line of JSON output, which describes the sweep.
-pub(crate) fn start_json_line(plan: &SweepPlan, shard: Shard, jobs: usize) -> String {
-    let scenarios: Vec<&str> = plan.scenarios.iter().map(|planned| &*planned.name).collect();
+pub(crate) fn start_json_line(manifest: &SweepManifest, shard: Shard, jobs: usize) -> String {
+    let scenarios: Vec<&str> = manifest.scenarios.iter().map(|planned| &*planned.name).collect();
     let line = json!({
         "type": "sweep_start",
         "v": squall_sweep::RESULT_FORMAT_VERSION,
-        "squall": plan.squall,
-        "plan": plan.plan,
-        "system": { "name": plan.system, "version": plan.system_version },
+        "squall": manifest.squall,
+        "manifest": manifest.id,
+        "system": { "name": manifest.system, "version": manifest.system_version },
         "scenarios": scenarios,
-        "seeds": plan.seeds,
+        "seeds": manifest.seeds,
         "shard": shard.to_string(),
         "jobs": jobs,
     });
@@ -156,17 +158,17 @@ fn publish(
     Ok(verdict.exit_code())
 }
 
-/// Reports a sweep that has been stopped while it was still being planned, and returns its exit code.
+/// Reports a sweep that has been stopped before it had a manifest, and returns its exit code.
 /// Nothing has run, but the report files of an earlier sweep must not remain.
-pub(super) fn report_without_plan(args: &SweepArgs, stop: &Stop, color: Color) -> u8 {
+pub(super) fn report_without_manifest(args: &SweepArgs, stop: &Stop, color: Color) -> u8 {
     status::server::report_interruption();
 
-    let plan = match &args.plan {
-        Some(path) => store::read_plan_file(path),
-        None => plan::outline(&args.what),
+    let manifest = match &args.manifest {
+        Some(path) => store::read_manifest_file(path),
+        None => manifest::outline(&args.what),
     };
-    let published = plan.and_then(|plan| {
-        let chunks = plan.execution_order();
+    let published = manifest.and_then(|manifest| {
+        let chunks = manifest.execution_order();
         let reason = match stop.signals.received() {
             true => "by a signal, before the first seed".to_owned(),
             false => format!("{} before the first seed", stop.describe_budget()),
@@ -175,7 +177,12 @@ pub(super) fn report_without_plan(args: &SweepArgs, stop: &Stop, color: Color) -
         let resume = "the same command, and enough time for the server's trial".to_owned();
 
         let scope = MergeScope { chunks: &chunks, early_end, resume };
-        publish(args, &summarize(&RecordSet::new(&plan), &scope, &[], &args.reports), stop, color)
+        publish(
+            args,
+            &summarize(&RecordSet::new(&manifest), &scope, &[], &args.reports),
+            stop,
+            color,
+        )
     });
 
     if let Err(error) = published {
@@ -244,13 +251,13 @@ pub(crate) fn write_reports(directory: &Path, summary: &SweepSummary, detail: De
 }
 
 /// Returns the command line that resumes an incomplete sweep.
-pub(crate) fn resume_command(plan: &SweepPlan, file: &Path, out: &Path) -> String {
+pub(crate) fn resume_command(manifest: &SweepManifest, file: &Path, out: &Path) -> String {
     format!(
-        "{} sweep --plan {} --out {}{}",
-        plan.program,
+        "{} sweep --manifest {} --out {}{}",
+        manifest.program,
         format::quote_path(file),
         format::quote_path(out),
-        if plan.tests_external_program() { " --resume" } else { "" },
+        if manifest.tests_external_program() { " --resume" } else { "" },
     )
 }
 

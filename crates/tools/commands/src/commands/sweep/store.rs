@@ -1,4 +1,4 @@
-//! The results directory of a sweep: `plan.json` and one file per completed chunk.
+//! The results directory of a sweep: `manifest.json` and one file per completed chunk.
 //!
 //! Each file is written under a temporary name, fsynced and renamed, so a crash never leaves a
 //! torn file. Two processes can safely write the same chunk, because they write identical bytes.
@@ -11,7 +11,7 @@ use std::io::{self, BufReader, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use squall_sweep::{ChunkRecord, RecordSet, SweepPlan};
+use squall_sweep::{ChunkRecord, RecordSet, SweepManifest};
 use squall_trace::TestVerdict;
 
 use crate::input::trust::open_regular;
@@ -21,8 +21,8 @@ use crate::storage::{saved_runs, sweep_traces};
 /// The default parent of results directories, relative to the working directory.
 const DIRECTORY: &str = ".squall/sweeps";
 
-/// The file name of the plan in a results directory.
-pub(crate) const PLAN_FILE: &str = "plan.json";
+/// The file name of the manifest in a results directory.
+pub(crate) const MANIFEST_FILE: &str = "manifest.json";
 
 /// The name prefix of temporary files.
 const PARTIAL: &str = ".tmp-";
@@ -30,7 +30,7 @@ const PARTIAL: &str = ".tmp-";
 /// The age after which a temporary file is assumed to have been left behind by a dead process.
 const MAX_PARTIAL_AGE: Duration = Duration::from_secs(3600);
 
-/// A directory that holds a sweep's plan and one result file per completed chunk (batch of seeds).
+/// A directory that holds a sweep's manifest and one result file per completed chunk (batch of seeds).
 #[derive(Debug)]
 pub(crate) struct ResultsDir {
     directory: PathBuf,
@@ -38,35 +38,35 @@ pub(crate) struct ResultsDir {
 
 impl ResultsDir {
     /// Returns the directory to use when `--out` isn't given.
-    pub(crate) fn default_directory(plan: &SweepPlan) -> PathBuf {
-        Path::new(DIRECTORY).join(&plan.plan[..6])
+    pub(crate) fn default_directory(manifest: &SweepManifest) -> PathBuf {
+        Path::new(DIRECTORY).join(&manifest.id[..6])
     }
 
-    /// Opens or creates the results directory for a plan.
+    /// Opens or creates the results directory for a manifest.
     ///
     /// # Errors
     ///
-    /// Fails if the directory isn't writable or already belongs to a different plan.
-    pub(crate) fn open(directory: &Path, plan: &SweepPlan) -> Result<Self, CommandError> {
+    /// Fails if the directory isn't writable or already belongs to a different manifest.
+    pub(crate) fn open(directory: &Path, manifest: &SweepManifest) -> Result<Self, CommandError> {
         let store = ResultsDir { directory: directory.to_owned() };
-        let path = directory.join(PLAN_FILE);
+        let path = directory.join(MANIFEST_FILE);
         fs::create_dir_all(directory).map_err(|error| write_error(&path, &error))?;
         squall::internal::recording::refuse_links(&directory.join(sweep_traces::DIRECTORY), 0)
             .map_err(CommandError::bad_input)?;
 
         match open_regular(&path).and_then(io::read_to_string) {
-            Ok(text) if text == plan.to_json() => {}
+            Ok(text) if text == manifest.to_json() => {}
             Ok(text) => {
-                let other = SweepPlan::from_json(&text).map_or("(unreadable)".into(), |p| p.plan);
+                let other = SweepManifest::from_json(&text).map_or("(unreadable)".into(), |p| p.id);
                 return Err(CommandError::bad_input(format!(
-                    "{} contains results for a different plan, {other} (expected {}); \
+                    "{} contains results for a different manifest, {other} (expected {}); \
                          delete it or choose a different --out directory",
                     directory.display(),
-                    plan.plan
+                    manifest.id
                 )));
             }
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                store.write_atomically(PLAN_FILE, &plan.to_json())?;
+                store.write_atomically(MANIFEST_FILE, &manifest.to_json())?;
             }
             Err(error) => return Err(write_error(&path, &error)),
         }
@@ -93,10 +93,14 @@ impl ResultsDir {
     }
 
     /// Atomically saves the results of one chunk (batch of seeds).
-    pub(crate) fn put(&self, record: &ChunkRecord, plan: &SweepPlan) -> Result<(), CommandError> {
+    pub(crate) fn put(
+        &self,
+        record: &ChunkRecord,
+        manifest: &SweepManifest,
+    ) -> Result<(), CommandError> {
         let chunk = record.footer.chunk;
 
-        if plan.is_partial(record) {
+        if manifest.is_partial(record) {
             return self.write_atomically(&partial_file_name(chunk), &record.to_json_lines());
         }
         self.write_atomically(&chunk_file_name(chunk), &record.to_json_lines())?;
@@ -215,12 +219,12 @@ fn chunk_file_paths(directory: &Path) -> Result<BTreeSet<PathBuf>, CommandError>
     Ok(found)
 }
 
-/// Reads and validates a plan file.
-pub(crate) fn read_plan_file(path: &Path) -> Result<SweepPlan, CommandError> {
+/// Reads and validates a manifest file.
+pub(crate) fn read_manifest_file(path: &Path) -> Result<SweepManifest, CommandError> {
     let at = path.display();
     let text = open_regular(path)
         .and_then(io::read_to_string)
-        .map_err(|error| CommandError::bad_input(format!("cannot read plan {at}: {error}")))?;
-    SweepPlan::from_json(&text)
+        .map_err(|error| CommandError::bad_input(format!("cannot read manifest {at}: {error}")))?;
+    SweepManifest::from_json(&text)
         .map_err(|problem| CommandError::bad_input(format!("{at}: {problem}")))
 }

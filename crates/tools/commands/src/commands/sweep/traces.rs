@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use squall_sweep::summary::{FailureGroup, NondeterministicRun};
 use squall_sweep::text::format_reproduce_command;
 use squall_sweep::workers::protocol::TraceRequest;
-use squall_sweep::{ChunkRecord, RecordSet, RunId, SweepPlan, SweepSummary};
+use squall_sweep::{ChunkRecord, RecordSet, RunId, SweepManifest, SweepSummary};
 use squall_trace::{Signature, Status, TestVerdict};
 
 use crate::printing::format;
@@ -35,7 +35,7 @@ enum Subject {
 
 /// Chooses the runs whose traces a sweep saves, and remembers those that differed when repeated.
 pub(super) struct Traces<'a> {
-    plan: &'a SweepPlan,
+    manifest: &'a SweepManifest,
     /// The results directory, if there is one.
     directory: Option<&'a Path>,
     /// Whether the sweep has a budget, and so may have no time left for traces at its end.
@@ -49,9 +49,13 @@ pub(super) struct Traces<'a> {
 }
 
 impl<'a> Traces<'a> {
-    pub(super) fn new(plan: &'a SweepPlan, directory: Option<&'a Path>, has_budget: bool) -> Self {
+    pub(super) fn new(
+        manifest: &'a SweepManifest,
+        directory: Option<&'a Path>,
+        has_budget: bool,
+    ) -> Self {
         Traces {
-            plan,
+            manifest,
             directory,
             has_budget,
             subjects: BTreeSet::new(),
@@ -83,7 +87,7 @@ impl<'a> Traces<'a> {
                     Status::Known(name) => vec![Subject::KnownFailure(name.clone())],
                     Status::Expected => continue,
                 };
-                if violation.status == Status::New && chunk < self.plan.basic_tests() {
+                if violation.status == Status::New && chunk < self.manifest.basic_tests() {
                     subjects.push(Subject::BasicTest(results.footer.scenario.clone()));
                 }
 
@@ -199,9 +203,9 @@ pub(super) fn report_differences(
     chunks: &[u64],
     summary: &mut SweepSummary,
 ) {
-    let plan = set.plan();
+    let manifest = set.manifest();
     for run in BTreeSet::from_iter(runs) {
-        let Some(chunk) = plan.chunk_containing(&run.scenario, run.seed) else { continue };
+        let Some(chunk) = manifest.chunk_containing(&run.scenario, run.seed) else { continue };
         if !chunks.contains(&chunk) || summary.nondeterminism.iter().any(|known| known.run == run) {
             continue;
         }
@@ -216,7 +220,7 @@ pub(super) fn report_differences(
             chunk,
             message: "the seed produced a different hash when it was rerun".to_owned(),
             diverged: None,
-            reproduce: format_reproduce_command(plan, &run.scenario, run.seed),
+            reproduce: format_reproduce_command(manifest, &run.scenario, run.seed),
             run,
         });
     }
@@ -260,9 +264,12 @@ pub(super) fn attach(directories: &[PathBuf], summary: &mut SweepSummary) {
 }
 
 /// Deletes the traces and reports of the runs in `chunks` from a results `directory`.
-pub(super) fn discard(directory: &Path, plan: &SweepPlan, chunks: &[u64]) {
+pub(super) fn discard(directory: &Path, manifest: &SweepManifest, chunks: &[u64]) {
     for (run, path) in sweep_traces::list(directory) {
-        if plan.chunk_containing(&run.scenario, run.seed).is_some_and(|own| chunks.contains(&own)) {
+        if manifest
+            .chunk_containing(&run.scenario, run.seed)
+            .is_some_and(|own| chunks.contains(&own))
+        {
             let _ = fs::remove_file(path);
         }
     }

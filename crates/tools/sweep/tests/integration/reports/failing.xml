@@ -66,7 +66,7 @@ squall run lease-read --seed 2417739004</failure>
             <property name="build" value="fedcba9876543210"/>
             <property name="system" value="raft-rs"/>
             <property name="system-version" value="0.7.0"/>
-            <property name="plan" value="0123456789abcdef"/>
+            <property name="manifest" value="0123456789abcdef"/>
             <property name="digest" value="00000000000000bb"/>
         </properties>
         <testcase name="complete" classname="sweep"/>

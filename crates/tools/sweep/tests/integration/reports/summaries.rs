@@ -41,7 +41,7 @@ fn sweep(scenarios: &[serde_json::Value]) -> serde_json::Value {
     let sum = |key: &str| scenarios.iter().map(|s| s[key].as_u64().unwrap()).sum::<u64>();
     let run = sum("run");
     json!({
-        "type": "summary", "v": "1.0", "plan": "0123456789abcdef", "squall": "0.1.0",
+        "type": "summary", "v": "1.0", "manifest": "0123456789abcdef", "squall": "0.1.0",
         "build": "fedcba9876543210", "system": "raft-rs", "system_version": "0.7.0",
         "set": [["limits.duration", "20s"]], "seeds": { "first": 0, "end": 10_000 },
         "verdict": "pass",

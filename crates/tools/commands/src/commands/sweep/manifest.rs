@@ -1,4 +1,4 @@
-//! Builds a sweep plan from command-line arguments.
+//! Builds a sweep manifest from command-line arguments.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use squall::internal::seed::Seed;
 use squall::internal::{lookup, recording};
 use squall_scenario::Scenario;
-use squall_sweep::{BinaryInfo, PlannedScenario, Seeds, SweepPlan};
+use squall_sweep::{BinaryInfo, ManifestScenario, Seeds, SweepManifest};
 use squall_system::Digest;
 use squall_trace::BuildInfo;
 
-use super::args::{PlanArgs, PlanContentArgs};
+use super::args::{ManifestArgs, ManifestContentArgs};
 use crate::context::Context;
 use crate::execution::chunks::WorkerFault;
 use crate::execution::supervisor;
@@ -30,16 +30,16 @@ const DEFAULT_SEED_COUNT: u64 = 1000;
 /// The read buffer size for hashing a file.
 const BUILD_BLOCK: usize = 1 << 16;
 
-/// A newly created plan, with a description of its seeds.
-pub(crate) struct NewPlan {
-    pub(crate) plan: SweepPlan,
+/// A newly created manifest, with a description of its seeds.
+pub(crate) struct NewManifest {
+    pub(crate) manifest: SweepManifest,
     pub(crate) seeds: String,
 }
 
-/// Runs `squall sweep plan`.
-pub(crate) fn write(args: &PlanArgs, context: &Context) -> Result<u8, CommandError> {
-    let asked = plan(&args.what, context)?;
-    let text = asked.plan.to_json();
+/// Runs `squall sweep manifest`.
+pub(crate) fn write(args: &ManifestArgs, context: &Context) -> Result<u8, CommandError> {
+    let asked = manifest(&args.what, context)?;
+    let text = asked.manifest.to_json();
 
     let file = args.out.as_deref().filter(|path| !destination::is_stdio(path));
     let inputs = args.what.input_files();
@@ -52,12 +52,12 @@ pub(crate) fn write(args: &PlanArgs, context: &Context) -> Result<u8, CommandErr
         None => output::print_result(&text)?,
         Some(path) => {
             saved_runs::write_atomically(path, |out| out.write_all(text.as_bytes()))?;
-            let name = &asked.plan.plan;
-            let chunks = asked.plan.chunk_count();
+            let name = &asked.manifest.id;
+            let chunks = asked.manifest.chunk_count();
             output::eprint_line(&format!(
-                "    plan  {name}  {}  {chunks} chunks of {}  {}",
+                "    manifest  {name}  {}  {chunks} chunks of {}  {}",
                 asked.describe(),
-                format::format_count(asked.plan.chunk, "seed", "seeds"),
+                format::format_count(asked.manifest.chunk, "seed", "seeds"),
                 path.display()
             ));
         }
@@ -65,11 +65,12 @@ pub(crate) fn write(args: &PlanArgs, context: &Context) -> Result<u8, CommandErr
     Ok(exit::PASS)
 }
 
-impl NewPlan {
-    /// Returns a one-line description of the plan, such as `2 scenarios x 1000 seeds starting at 17
+impl NewManifest {
+    /// Returns a one-line description of the manifest, such as `2 scenarios x 1000 seeds starting at 17
     /// (random)`.
     pub(crate) fn describe(&self) -> String {
-        let (tests, seeded) = self.plan.scenarios.split_at(self.plan.basic_tests() as usize);
+        let (tests, seeded) =
+            self.manifest.scenarios.split_at(self.manifest.basic_tests() as usize);
         let runs = match seeded {
             [one] => format!("{}  {}", one.name, self.seeds),
             many => format!("{} scenarios x {}", many.len(), self.seeds),
@@ -79,12 +80,15 @@ impl NewPlan {
         }
 
         let tests = format::format_count(tests.len() as u64, "basic test", "basic tests");
-        if self.plan.seeds.count() == 0 { tests } else { format!("{tests}, then {runs}") }
+        if self.manifest.seeds.count() == 0 { tests } else { format!("{tests}, then {runs}") }
     }
 }
 
-/// Loads the scenarios and creates a plan for this build.
-pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan, CommandError> {
+/// Loads the scenarios and creates a manifest for this build.
+pub(crate) fn manifest(
+    what: &ManifestContentArgs,
+    context: &Context,
+) -> Result<NewManifest, CommandError> {
     let set = what.overrides.to_pairs();
     let known_failures = what.known_failures.read(context)?;
 
@@ -96,12 +100,12 @@ pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan,
         loaded.push((argument, scenario));
     }
 
-    // The plan records the build information of the first scenario's system.
+    // The manifest records the build information of the first scenario's system.
     let version = recording::build_info(&loaded[0].1.sut);
     let mut planned = Vec::new();
     for (argument, LoadedScenario { sut, mut scenario, .. }) in loaded {
         add_other_bugs(&mut scenario, known_failures.clone());
-        let mut entry = PlannedScenario::new(&argument, &scenario);
+        let mut entry = ManifestScenario::new(&argument, &scenario);
         entry.options = sut.config_text(&scenario);
         entry.program = program_hashes(&scenario);
         entry.basic = planned.len() < basic_count;
@@ -121,18 +125,19 @@ pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan,
 
     let program = BinaryInfo { command: invocation::command_name(), version, build: build_id()? };
     let verify = what.verify.into();
-    let plan = SweepPlan::new(&program, planned, &set, seeds, what.chunk, verify);
-    let plan = plan.map_err(CommandError::bad_input)?.with_worker_fault(what.worker_fault.clone());
-    let plan = plan.with_known_failures(what.known_failures.path().map(str::to_owned));
-    Ok(NewPlan { plan, seeds: description })
+    let manifest = SweepManifest::new(&program, planned, &set, seeds, what.chunk, verify);
+    let manifest =
+        manifest.map_err(CommandError::bad_input)?.with_worker_fault(what.worker_fault.clone());
+    let manifest = manifest.with_known_failures(what.known_failures.path().map(str::to_owned));
+    Ok(NewManifest { manifest, seeds: description })
 }
 
-/// Returns a plan that only has the names of the scenarios, which needs no system under test.
-pub(super) fn outline(what: &PlanContentArgs) -> Result<SweepPlan, CommandError> {
+/// Returns a manifest that only has the names of the scenarios, which needs no system under test.
+pub(super) fn outline(what: &ManifestContentArgs) -> Result<SweepManifest, CommandError> {
     let named = |argument: &str| {
         let name = lookup::stem(Path::new(argument));
         let scenario = Scenario { description: name.clone(), name, ..Scenario::default() };
-        PlannedScenario::new(argument, &scenario)
+        ManifestScenario::new(argument, &scenario)
     };
     let scenarios = what.seeded_scenarios().iter().map(|argument| named(argument)).collect();
 
@@ -146,14 +151,14 @@ pub(super) fn outline(what: &PlanContentArgs) -> Result<SweepPlan, CommandError>
     let program = BinaryInfo { command: invocation::command_name(), version, build: String::new() };
 
     let (seeds, _) = seeds(what)?;
-    SweepPlan::new(&program, scenarios, &set, seeds, what.chunk, what.verify.into())
+    SweepManifest::new(&program, scenarios, &set, seeds, what.chunk, what.verify.into())
         .map_err(CommandError::bad_input)
 }
 
 /// Loads the basic tests with their names, if this is the default sweep of a server. Any other sweep
 /// only repeats the runs that have failed in the trial, so that it can't pass despite them.
 fn basic_tests(
-    what: &PlanContentArgs,
+    what: &ManifestContentArgs,
     set: &[(String, String)],
     context: &Context,
 ) -> Result<Vec<(String, LoadedScenario)>, CommandError> {
@@ -178,7 +183,7 @@ fn basic_tests(
 }
 
 /// Returns the seeds that the command-line flags select, along with a human-readable description.
-fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
+fn seeds(what: &ManifestContentArgs) -> Result<(Seeds, String), CommandError> {
     let text = what.seeds.as_deref().unwrap_or_default();
     if text.is_empty() {
         return consecutive_seeds(what.seed, DEFAULT_SEED_COUNT);
@@ -283,16 +288,16 @@ fn program_hashes(scenario: &Scenario) -> Option<BTreeMap<String, String>> {
     Some(files)
 }
 
-/// Checks that the files of the tested programs haven't changed since the plan was created. A file
+/// Checks that the files of the tested programs haven't changed since the manifest was created. A file
 /// may be missing, because results can be merged on a machine that doesn't have the program.
-pub(super) fn check_same_programs(plan: &SweepPlan) -> Result<(), CommandError> {
-    let programs = plan.scenarios.iter().filter_map(|planned| planned.program.as_ref());
+pub(super) fn check_same_programs(manifest: &SweepManifest) -> Result<(), CommandError> {
+    let programs = manifest.scenarios.iter().filter_map(|planned| planned.program.as_ref());
     let files: BTreeMap<&String, &String> = programs.flatten().collect();
 
     for (path, hash) in files {
         if hash_file(Path::new(path)).is_ok_and(|now| now != *hash) {
             return Err(CommandError::bad_input(format!(
-                "{path} has changed since the sweep was planned, so the results would not \
+                "{path} has changed since the manifest was written, so the results would not \
                  describe it; start a new sweep"
             )));
         }

@@ -1,8 +1,8 @@
-//! The sweep plan: scenarios, seeds, and their division into chunks.
+//! The sweep manifest: scenarios, seeds, and their division into chunks.
 //!
-//! Every shard and the merge step read the same plan file, so they agree on what each chunk
-//! contains. A plan's ID is a hash of its contents. Each record carries that ID, so results from
-//! different plans can't be mixed.
+//! Every shard and the merge step read the same manifest file, so they agree on what each chunk
+//! contains. A manifest's ID is a hash of its contents. Each record carries that ID, so results from
+//! different manifests can't be mixed.
 //!
 //! Chunks are numbered scenario by scenario. With scenarios `a` and `b`, seeds `0..10` and a chunk
 //! size of 5, chunks 0 and 1 run `a`, and chunks 2 and 3 run `b`. They are executed in the order 0,
@@ -25,7 +25,7 @@ use crate::record::ChunkRecord;
 
 use crate::run_record::RESULT_FORMAT_VERSION;
 
-/// The maximum number of chunks (batches of seeds) in a plan. The number is limited because each
+/// The maximum number of chunks (batches of seeds) in a manifest. The number is limited because each
 /// chunk's results are saved in a separate file.
 pub const MAX_CHUNKS: u64 = 1_000_000;
 
@@ -42,25 +42,25 @@ pub struct BinaryInfo {
 
 /// A complete description of a sweep: the binary, the scenarios, the seeds and the chunk size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SweepPlan {
+pub struct SweepManifest {
     #[serde(rename = "type")]
     kind: String,
     v: String,
-    /// The plan's ID: a hash of all other fields, as 16 hex digits.
-    pub plan: String,
+    /// The manifest's ID: a hash of all other fields, as 16 hex digits.
+    pub id: String,
     /// The command that starts the binary, for use in suggested command lines.
     pub program: String,
     /// The version of Squall.
     pub squall: String,
     /// A hash of the executable. A different build may produce different runs, so it can't run this
-    /// plan.
+    /// manifest.
     pub build: String,
     /// The name of the system under test.
     pub system: String,
     /// The version of the system under test.
     pub system_version: String,
     /// The scenarios: first any basic tests, and then those that are run with every seed.
-    pub scenarios: Vec<PlannedScenario>,
+    pub scenarios: Vec<ManifestScenario>,
     /// The command-line overrides, which have already been applied to the scenarios.
     pub set: Vec<(String, String)>,
     /// The seeds to run for each scenario.
@@ -77,9 +77,9 @@ pub struct SweepPlan {
     pub worker_fault: Option<String>,
 }
 
-/// A scenario as stored in a sweep plan.
+/// A scenario as stored in a sweep manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PlannedScenario {
+pub struct ManifestScenario {
     /// The scenario's name.
     pub name: String,
     /// The scenario's name or path as given on the command line. Used in the commands that
@@ -88,14 +88,14 @@ pub struct PlannedScenario {
     /// The full scenario, as serialized by [`Scenario::to_json_document`].
     pub scenario: Value,
     /// A textual form of the system's configuration for this scenario. It can depend on inputs
-    /// outside the scenario, such as environment variables, so it is included in the plan's ID.
+    /// outside the scenario, such as environment variables, so it is included in the manifest's ID.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub options: String,
     /// The files of a system under test that is a separate program, each with a hash of its
     /// contents. `None` if the system is part of the executable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<BTreeMap<String, String>>,
-    /// Whether this is a basic test of a server, which runs once, whatever the plan's seeds are.
+    /// Whether this is a basic test of a server, which runs once, whatever the manifest's seeds are.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub basic: bool,
     /// The remarks of a server's trial, for example on system calls that Squall doesn't simulate.
@@ -106,21 +106,21 @@ pub struct PlannedScenario {
     pub functions: Vec<(String, String, u64)>,
 }
 
-/// The error returned for an invalid sweep plan.
+/// The error returned for an invalid sweep manifest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct SweepPlanError(pub String);
+pub struct SweepManifestError(pub String);
 
-impl PlannedScenario {
+impl ManifestScenario {
     /// Creates the stored form of a scenario whose overrides have been applied. `argument` is the
     /// scenario's name or path on the command line.
     #[must_use]
     pub fn new(argument: &str, scenario: &Scenario) -> Self {
-        PlannedScenario {
+        ManifestScenario {
             name: scenario.name.clone(),
             argument: argument.to_owned(),
             scenario: scenario.to_json_document(),
-            ..PlannedScenario::default()
+            ..ManifestScenario::default()
         }
     }
 
@@ -128,12 +128,12 @@ impl PlannedScenario {
     ///
     /// # Errors
     ///
-    /// Fails if the scenario is invalid, for example because the plan was edited by hand.
-    pub fn parse(&self) -> Result<Scenario, SweepPlanError> {
+    /// Fails if the scenario is invalid, for example because the manifest was edited by hand.
+    pub fn parse(&self) -> Result<Scenario, SweepManifestError> {
         let text = self.scenario.to_string();
         squall_scenario::parse_scenario(&self.name, &text, &[]).map_err(|problems| {
             let messages: Vec<&str> = problems.list.iter().map(|p| &*p.message).collect();
-            SweepPlanError(format!("scenario {}: {}", self.name, messages.join("; ")))
+            SweepManifestError(format!("scenario {}: {}", self.name, messages.join("; ")))
         })
     }
 }
@@ -141,8 +141,8 @@ impl PlannedScenario {
 /// The seed of every basic test. A server's trial uses it too.
 pub const BASIC_SEED: u64 = 1;
 
-impl SweepPlan {
-    /// Creates a plan and computes its ID. If `chunk` is `None`, the chunk size is derived from the
+impl SweepManifest {
+    /// Creates a manifest and computes its ID. If `chunk` is `None`, the chunk size is derived from the
     /// number of seeds.
     ///
     /// # Errors
@@ -151,19 +151,19 @@ impl SweepPlan {
     /// 0, or there would be too many chunks.
     pub fn new(
         program: &BinaryInfo,
-        scenarios: Vec<PlannedScenario>,
+        scenarios: Vec<ManifestScenario>,
         set: &[(String, String)],
         seeds: Seeds,
         chunk: Option<u64>,
         verify: VerifyPolicy,
-    ) -> Result<SweepPlan, SweepPlanError> {
+    ) -> Result<SweepManifest, SweepManifestError> {
         let is_slow = scenarios.iter().any(|scenario| scenario.program.is_some());
         let chunk = chunk.unwrap_or_else(|| seeds.default_chunk_size(is_slow));
 
-        let mut plan = SweepPlan {
-            kind: "plan".to_owned(),
+        let mut manifest = SweepManifest {
+            kind: "manifest".to_owned(),
             v: RESULT_FORMAT_VERSION.to_owned(),
-            plan: String::new(),
+            id: String::new(),
             program: program.command.clone(),
             squall: program.version.squall.clone(),
             build: program.build.clone(),
@@ -178,82 +178,82 @@ impl SweepPlan {
             worker_fault: None,
         };
 
-        plan.validate()?;
-        plan.plan = plan.hash();
-        Ok(plan)
+        manifest.validate()?;
+        manifest.id = manifest.hash();
+        Ok(manifest)
     }
 
-    /// Sets the fault to inject into the workers, and recomputes the plan's ID.
+    /// Sets the fault to inject into the workers, and recomputes the manifest's ID.
     #[must_use]
     pub fn with_worker_fault(mut self, worker_fault: Option<String>) -> Self {
         self.worker_fault = worker_fault;
-        self.plan = self.hash();
+        self.id = self.hash();
         self
     }
 
-    /// Sets the path of the list of known failures, and recomputes the plan's ID.
+    /// Sets the path of the list of known failures, and recomputes the manifest's ID.
     #[must_use]
     pub fn with_known_failures(mut self, path: Option<String>) -> Self {
         self.known_failures = path;
-        self.plan = self.hash();
+        self.id = self.hash();
         self
     }
 
-    /// Replaces the build ID, and recomputes the plan's ID.
+    /// Replaces the build ID, and recomputes the manifest's ID.
     #[must_use]
     pub fn with_build(mut self, build: &str) -> Self {
         build.clone_into(&mut self.build);
-        self.plan = self.hash();
+        self.id = self.hash();
         self
     }
 
-    /// Parses and validates a plan.
+    /// Parses and validates a manifest.
     ///
     /// # Errors
     ///
-    /// Fails if the text isn't a valid plan of a supported version, or if its ID doesn't match its
+    /// Fails if the text isn't a valid manifest of a supported version, or if its ID doesn't match its
     /// contents.
-    pub fn from_json(text: &str) -> Result<SweepPlan, SweepPlanError> {
-        let plan: SweepPlan = serde_json::from_str(text)
-            .map_err(|error| SweepPlanError(format!("invalid sweep plan: {error}")))?;
+    pub fn from_json(text: &str) -> Result<SweepManifest, SweepManifestError> {
+        let manifest: SweepManifest = serde_json::from_str(text)
+            .map_err(|error| SweepManifestError(format!("invalid sweep manifest: {error}")))?;
 
-        let SweepPlan { kind, v, .. } = &plan;
+        let SweepManifest { kind, v, .. } = &manifest;
         let is_same_major = v.split('.').next() == RESULT_FORMAT_VERSION.split('.').next();
-        if kind != "plan" || !is_same_major {
-            return Err(SweepPlanError(format!(
-                "unsupported plan format: found type `{kind}`, version {v}; create a new plan \
+        if kind != "manifest" || !is_same_major {
+            return Err(SweepManifestError(format!(
+                "unsupported manifest format: found type `{kind}`, version {v}; create a new manifest \
                  with this build"
             )));
         }
 
-        let found = plan.hash();
-        if plan.plan != found {
-            let name = &plan.plan;
+        let found = manifest.hash();
+        if manifest.id != found {
+            let name = &manifest.id;
             let message = format!(
-                "the plan has been modified: its ID is {name}, but its contents hash to {found}"
+                "the manifest has been modified: its ID is {name}, but its contents hash to {found}"
             );
-            return Err(SweepPlanError(message));
+            return Err(SweepManifestError(message));
         }
 
-        plan.validate()?;
-        Ok(plan)
+        manifest.validate()?;
+        Ok(manifest)
     }
 
-    /// Serializes the plan as one newline-terminated line of JSON.
+    /// Serializes the manifest as one newline-terminated line of JSON.
     #[must_use]
     pub fn to_json(&self) -> String {
-        let mut text = serde_json::to_string(self).expect("a plan is serializable");
+        let mut text = serde_json::to_string(self).expect("a manifest is serializable");
         text.push('\n');
         text
     }
 
     fn hash(&self) -> String {
-        let nameless = SweepPlan { plan: String::new(), ..self.clone() };
+        let nameless = SweepManifest { id: String::new(), ..self.clone() };
         format!("{:016x}", Digest::new().add_bytes(nameless.to_json().as_bytes()).finish())
     }
 
-    fn validate(&self) -> Result<(), SweepPlanError> {
-        let problem = |text: String| Err(SweepPlanError(text));
+    fn validate(&self) -> Result<(), SweepManifestError> {
+        let problem = |text: String| Err(SweepManifestError(text));
 
         if let Seeds::Range { first, end } = self.seeds
             && end < first
@@ -272,19 +272,19 @@ impl SweepPlan {
         let chunks = self.chunks_per_scenario().checked_mul(self.seeded_scenarios());
         if chunks.is_none_or(|chunks| chunks > MAX_CHUNKS) {
             return problem(format!(
-                "the plan would have more than {MAX_CHUNKS} chunks; increase --chunk"
+                "the manifest would have more than {MAX_CHUNKS} chunks; increase --chunk"
             ));
         }
 
         // Files are named after the scenarios, whose parser only accepts harmless names.
-        for planned in &self.scenarios {
-            let name = planned.parse()?.name;
-            if name != planned.name {
-                return problem(format!("scenario `{name}` is listed as `{}`", planned.name));
+        for listed in &self.scenarios {
+            let name = listed.parse()?.name;
+            if name != listed.name {
+                return problem(format!("scenario `{name}` is listed as `{}`", listed.name));
             }
         }
 
-        let names: Vec<&str> = self.scenarios.iter().map(|planned| &*planned.name).collect();
+        let names: Vec<&str> = self.scenarios.iter().map(|listed| &*listed.name).collect();
         if let Some(name) = smallest_duplicate(names) {
             return problem(format!("scenario `{name}` is listed twice"));
         }
@@ -292,14 +292,14 @@ impl SweepPlan {
         Ok(())
     }
 
-    /// Returns `true` if the plan tests a separate program. Such a program can load files that the
-    /// plan's ID doesn't cover, so saved results may be stale.
+    /// Returns `true` if the manifest tests a separate program. Such a program can load files that the
+    /// manifest's ID doesn't cover, so saved results may be stale.
     #[must_use]
     pub fn tests_external_program(&self) -> bool {
-        self.scenarios.iter().any(|planned| planned.program.is_some())
+        self.scenarios.iter().any(|listed| listed.program.is_some())
     }
 
-    /// Returns `true` if the plan tests an unmodified server.
+    /// Returns `true` if the manifest tests an unmodified server.
     pub(crate) fn tests_server(&self) -> bool {
         let mut systems = self.scenarios.iter().filter_map(|one| one.scenario["sut"].as_str());
         systems.any(|system| system.starts_with("server:"))
@@ -308,7 +308,7 @@ impl SweepPlan {
     /// Returns the number of basic tests. They are the first scenarios, and the first chunks.
     #[must_use]
     pub fn basic_tests(&self) -> u64 {
-        self.scenarios.iter().take_while(|planned| planned.basic).count() as u64
+        self.scenarios.iter().take_while(|listed| listed.basic).count() as u64
     }
 
     /// Returns the number of scenarios that are run with every seed.
@@ -358,11 +358,11 @@ impl SweepPlan {
         Some(ChunkSpec { scenario, from, to })
     }
 
-    /// Returns the chunk that runs `seed` for `scenario`, or `None` if the plan doesn't include
+    /// Returns the chunk that runs `seed` for `scenario`, or `None` if the manifest doesn't include
     /// that run.
     #[must_use]
     pub fn chunk_containing(&self, scenario: &str, seed: u64) -> Option<u64> {
-        let scenario = self.scenarios.iter().position(|planned| planned.name == scenario)?;
+        let scenario = self.scenarios.iter().position(|listed| listed.name == scenario)?;
         let Some(scenario) = (scenario as u64).checked_sub(self.basic_tests()) else {
             return (seed == BASIC_SEED).then_some(scenario as u64);
         };
@@ -375,7 +375,7 @@ impl SweepPlan {
         Some(self.basic_tests() + scenario * self.chunks_per_scenario() + index / self.chunk)
     }
 
-    /// Returns the seed at `index` in the plan's list of seeds. A basic test has a fixed seed.
+    /// Returns the seed at `index` in the manifest's list of seeds. A basic test has a fixed seed.
     ///
     /// # Panics
     ///
@@ -392,9 +392,9 @@ impl SweepPlan {
     /// Panics if the chunk number or seed index is out of range.
     #[must_use]
     pub fn empty_record(&self, chunk: u64, from: u64) -> ChunkRecord {
-        let work = self.chunk_spec(chunk).expect("the chunk is in the plan");
-        let planned = &self.scenarios[work.scenario];
-        ChunkRecord::new(&self.plan, chunk, &planned.name, self.seed_at(work, from))
+        let work = self.chunk_spec(chunk).expect("the chunk is in the manifest");
+        let listed = &self.scenarios[work.scenario];
+        ChunkRecord::new(&self.id, chunk, &listed.name, self.seed_at(work, from))
     }
 
     /// Returns whether a record covers only the first seeds of its chunk.
@@ -423,13 +423,13 @@ fn smallest_duplicate<T: Copy + Ord>(mut items: Vec<T>) -> Option<T> {
     items.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| pair[0])
 }
 
-/// The runs that make up one chunk, the unit of work in a sweep: a consecutive slice of the plan's
+/// The runs that make up one chunk, the unit of work in a sweep: a consecutive slice of the manifest's
 /// seeds, for one scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChunkSpec {
-    /// The index of the scenario in the plan.
+    /// The index of the scenario in the manifest.
     pub scenario: usize,
-    /// The index of the first seed within the plan's seeds.
+    /// The index of the first seed within the manifest's seeds.
     pub from: u64,
     /// The end of the range of seed indexes (exclusive).
     pub to: u64,
