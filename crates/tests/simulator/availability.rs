@@ -67,8 +67,8 @@ fn outages(report: &RunReport) -> [Nanos; 2] {
         .map(|outage| outage.expect("clients sent reads and writes").duration)
 }
 
-fn is_exercised(report: &RunReport, check: &'static str) -> bool {
-    report.exercised.contains(&(check, true))
+fn is_tested(report: &RunReport, check: &'static str) -> bool {
+    report.tested.contains(&(check, true))
 }
 
 #[test]
@@ -144,26 +144,26 @@ fn final_power_failure_counts_on_damaged_nodes_that_are_still_running() {
 }
 
 #[test]
-fn durability_is_not_exercised_if_no_quorum_can_read_the_writes_back() {
+fn durability_is_not_tested_if_no_quorum_can_read_the_writes_back() {
     let text = "limits.duration = '2s'\nfault = [\
         { destroy = { at = '1s', node = 'n1' } }, { destroy = { at = '1s', node = 'n2' } }]";
-    assert!(is_exercised(&run(text, 1), "durability"), "the disks account for every write");
+    assert!(is_tested(&run(text, 1), "durability"), "the disks account for every write");
     // This profile acknowledges writes without their log index.
     let text = format!(
         "profile = 'raftexample'\nworkload.sessions = false\nworkload.mix = {{ put = 1 }}\n{text}"
     );
     let report = run(&text, 1);
     assert_eq!(report.verdict, Verdict::Pass);
-    assert!(!is_exercised(&report, "durability"));
+    assert!(!is_tested(&report, "durability"));
 }
 
 #[test]
-fn durability_is_not_exercised_if_the_final_power_failure_is_off() {
+fn durability_is_not_tested_if_the_final_power_failure_is_off() {
     for is_on in [true, false] {
         let report =
             run(&format!("limits = {{ duration = '1s', final-power-failure = {is_on} }}"), 1);
         assert_eq!(report.verdict, Verdict::Pass);
-        assert_eq!(is_exercised(&report, "durability"), is_on);
+        assert_eq!(is_tested(&report, "durability"), is_on);
     }
 }
 
@@ -234,8 +234,8 @@ fn losing_the_quorum_requires_no_progress() {
         { destroy = { at = '1s', node = 'n1' } }, { destroy = { at = '1s', node = 'n2' } }]";
     let report = run(text, 1);
     assert_eq!(report.verdict, Verdict::Pass);
-    assert_eq!(crate::gaps(&report)[0], "service not checked (no-quorum)");
-    assert!(!is_exercised(&report, "liveness"));
+    assert_eq!(crate::gaps(&report)[0], "service not tested (no-quorum)");
+    assert!(!is_tested(&report, "liveness"));
 
     let text = "limits.duration = '2s'\nfault = [{ destroy = { at = '1s', target = 'leader' } }]";
     assert_eq!(signature(&run_with(NO_FAILOVER, text)), "liveness/no-leader");
@@ -351,7 +351,7 @@ fn forced_member_takes_over_from_the_lost_nodes() {
         );
         let (report, started) = starts_after(&plan(&text, seed), 0);
         assert_eq!((&report.verdict, started), (&Verdict::Pass, vec![3]), "{earlier}, seed {seed}");
-        assert!(is_exercised(&report, "liveness"));
+        assert!(is_tested(&report, "liveness"));
         assert!(crate::exemptions(&report).contains(&"forced-membership"));
     }
 }
@@ -370,7 +370,7 @@ fn membership_follows_requests_if_the_system_does_not_report_it() {
         { reconfigure = { at = '2s', remove = ['n1', 'n2'] } }]";
     let report = Reticent::run(&plan(text, 1), &[RaftEventKind::Role]);
     assert_eq!(report.verdict, Verdict::Pass);
-    assert!(is_exercised(&report, "liveness") && is_exercised(&report, "durability"));
+    assert!(is_tested(&report, "liveness") && is_tested(&report, "durability"));
 }
 
 #[test]
@@ -392,5 +392,5 @@ fn write_without_an_index_is_read_back_after_a_power_failure() {
             _ => {}
         });
     assert_eq!(report.verdict, Verdict::Pass);
-    assert!(reads > 0 && is_exercised(&report, "durability"));
+    assert!(reads > 0 && is_tested(&report, "durability"));
 }

@@ -119,7 +119,7 @@ fn resources_are_only_checked_for_a_system_that_asks() {
         let contract = Contract { capabilities, ..FULL };
         let (report, _) = run(&scenario, contract, contract, true, 1);
 
-        assert_eq!(report.exercised.contains(&("resources", true)), conserves_resources);
+        assert_eq!(report.tested.contains(&("resources", true)), conserves_resources);
         let is_skipped = report.unsupported.keys().any(|feature| feature.item == "limits.idle");
         assert_eq!(is_skipped, !conserves_resources);
     }

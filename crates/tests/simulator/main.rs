@@ -10,7 +10,6 @@ mod conditions;
 mod contract;
 mod custom_system;
 mod disks;
-mod exercised;
 mod fault_coverage;
 mod faults;
 mod final_keys;
@@ -35,6 +34,7 @@ mod scripted;
 mod settings;
 mod shrink;
 mod swarm;
+mod tested;
 
 /// Multiplies the size of a randomized test by `SQUALL_TEST_SCALE`, which defaults to 1.
 #[expect(clippy::disallowed_methods, reason = "the variable is read outside the simulation")]

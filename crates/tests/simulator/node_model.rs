@@ -219,7 +219,7 @@ fn checker_model_matches_node_state() {
             *sum += count;
         }
     }
-    // Make sure that every kind of log change was exercised.
+    // Make sure that every kind of log change was tested.
     assert!(seen.iter().all(|&count| count >= 5), "{seen:?}");
 }
 

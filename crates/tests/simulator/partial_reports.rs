@@ -220,11 +220,11 @@ fn system_that_omits_optional_fields_passes_every_check() {
 }
 
 #[test]
-fn check_without_its_inputs_is_not_exercised() {
+fn check_without_its_inputs_is_not_tested() {
     use RaftEventKind::{Append, Commit, Role};
 
     let report = Reticent::run(&plan("crashes", 0), &[Role, Append, Commit]);
     assert_eq!(report.verdict, Verdict::Pass);
-    assert!(report.exercised.contains(&("election-safety", true)));
-    assert!(report.exercised.contains(&("log-matching", false)), "truncations are not reported");
+    assert!(report.tested.contains(&("election-safety", true)));
+    assert!(report.tested.contains(&("log-matching", false)), "truncations are not reported");
 }

@@ -214,7 +214,7 @@ fn replica_that_does_not_serve_the_final_reads_fails() {
 fn reads_that_may_have_been_forwarded_compare_nothing() {
     let report = run("", |_| Serve);
     assert_eq!(report.health[0].result, HealthResult::Met);
-    assert_eq!(crate::gaps(&report), ["contents not checked (no-digest)"]);
+    assert_eq!(crate::gaps(&report), ["contents not tested (no-digest)"]);
 }
 
 #[test]
@@ -228,9 +228,9 @@ fn replica_that_refuses_one_kind_of_write_until_it_restarts_fails() {
     let health: Vec<String> = report.health.iter().map(ToString::to_string).collect();
     let expected = [
         "service violated at {n3}",
-        "membership not checked (no-change)",
-        "contents not checked (ended-early)",
-        "upgrade not checked (one-release)",
+        "membership not tested (no-change)",
+        "contents not tested (ended-early)",
+        "upgrade not tested (one-release)",
     ];
     assert_eq!(health, expected);
 }
@@ -376,7 +376,7 @@ fn system_that_reads_only_at_its_leader_passes_with_a_note() {
     ];
     for behavior in behaviors {
         let report = run("", behavior);
-        assert_eq!(crate::gaps(&report)[0], "service not checked (leader-only) at {n2 n3}");
+        assert_eq!(crate::gaps(&report)[0], "service not tested (leader-only) at {n2 n3}");
         assert_eq!(report.verdict, Verdict::Pass);
     }
 }
@@ -389,7 +389,7 @@ fn change_of_leader_during_the_reads_is_not_a_stuck_replica() {
         2 if call.now > 2_000_000_000 => Serve,
         _ => FOLLOWER,
     });
-    assert_eq!(crate::gaps(&report)[0], "service not checked (leader-only) at {n3}");
+    assert_eq!(crate::gaps(&report)[0], "service not tested (leader-only) at {n3}");
     assert_eq!(report.verdict, Verdict::Pass);
 }
 

@@ -19,7 +19,7 @@ fn signatures(bug: InjectionPoint, settings: &str) -> Vec<String> {
     let mut events = Vec::new();
     let report =
         squall_bugs::run_with_injection(bug, &plan, &mut |event| events.push(event.clone()));
-    assert!(report.exercised.contains(&("resources", true)), "{:?}", report.verdict);
+    assert!(report.tested.contains(&("resources", true)), "{:?}", report.verdict);
     let idle =
         events.iter().position(|event| matches!(event.kind, EventKind::Idle { .. })).unwrap();
     let next = events[idle..].iter().find(|event| matches!(event.kind, EventKind::Invoke { .. }));

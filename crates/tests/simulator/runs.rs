@@ -81,7 +81,7 @@ fn different_seeds_give_different_runs() {
 }
 
 #[test]
-fn chaos_exercises_every_counter() {
+fn chaos_tests_every_counter() {
     let chaos =
         scenarios().into_iter().find(|s| s.name == "chaos").expect("the `chaos` scenario exists");
     let mut reached: Vec<(&str, u64)> = Counters::default().entries();

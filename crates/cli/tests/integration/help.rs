@@ -96,10 +96,10 @@ fn list_schema_and_explain_cover_each_topic() {
     assert!(unknown.stderr.contains("`snapshot-installed`"), "{unknown:?}");
     assert!(tmp.run(&["explain", "check/durability"]).stdout.contains("acknowledged"));
     assert_eq!(tmp.run(&["explain", "check/taste"]).code, 2);
-    // Both a check and its signatures explain when the check is not exercised.
+    // Both a check and its signatures explain when the check is not tested.
     for word in ["vote-persistence", "vote-persistence/forgotten"] {
         let explained = tmp.run(&["explain", word]).stdout;
-        let needs = "  needs  a granted vote; otherwise the check is reported as `not exercised`";
+        let needs = "  needs  a granted vote; otherwise the check is reported as `not tested`";
         assert!(explained.contains(needs), "{explained}");
     }
     assert!(tmp.run(&["explain", "liveness"]).stdout.contains("  needs  a quorum that survives"));

@@ -260,14 +260,14 @@ fn default_notes_are_about_what_the_user_asked_for() {
 }
 
 #[test]
-fn disabled_spec_check_is_reported_as_not_exercised() {
+fn disabled_spec_check_is_reported_as_not_tested() {
     let tmp = TestDir::empty("disabled-spec");
     for is_enabled in [true, false] {
         let setting = format!("--set=node.check-spec={is_enabled}");
         let result = tmp.run(&["run", "steady", "--seed=1", "--set=limits.duration=1s", &setting]);
-        let (_, unexercised) =
-            result.stdout.split_once("not exercised:").expect("a list of checks");
-        let mut words = unexercised.split([' ', ',', '\n']);
+        let (_, untested) =
+            result.stdout.split_once("not tested (nothing to check):").expect("a list of checks");
+        let mut words = untested.split([' ', ',', '\n']);
         assert_eq!(words.any(|word| word == "spec"), !is_enabled, "{result:?}");
     }
 }

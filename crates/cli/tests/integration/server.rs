@@ -87,7 +87,7 @@ fn raftkv_survives_power_failures_and_replays_with_its_log() {
     assert!(log.stdout.contains("role changed"), "{log:?}");
 
     // This needs the same slow trial, which is now cached.
-    assert_sweep_says_what_never_happened(&tmp);
+    assert_sweep_names_situations_not_tested(&tmp);
 }
 
 #[test]
@@ -450,12 +450,15 @@ fn sweep_explains_failures_without_running_each_of_them_twice() {
     assert!(explanation.contains("had been written and synced"), "{explanation}");
 }
 
-fn assert_sweep_says_what_never_happened(tmp: &TestDir) {
+fn assert_sweep_names_situations_not_tested(tmp: &TestDir) {
     let sweep = "sweep s.toml --sut server:kv.toml --seeds 1..2 --verify none -v";
     let output = crate::sweep::run(tmp, sweep).stdout;
 
     // The scenario changes the members.
-    assert!(output.contains("never happened: upgrade (see `previous-command`), task"), "{output}");
+    assert!(
+        output.contains("not tested (never occurred): upgrade (see `previous-command`), task"),
+        "{output}"
+    );
     let words = output.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(words.contains("large value, thread stall"), "{output}");
 }

@@ -101,15 +101,17 @@ fn async_system_is_run_and_checked() {
     assert!(result.stdout.contains("linearizable/"), "{result:?}");
 }
 
-/// This system has no log or elections, so those checks must be reported as not exercised rather
+/// This system has no log or elections, so those checks must be reported as not tested rather
 /// than as passed.
 #[test]
-fn unexercised_checks_are_reported() {
+fn untested_checks_are_reported() {
     let tmp = TestDir::empty("idle");
     tmp.write("s.toml", SCENARIO);
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1", "-v"]);
-    let (_, idle) =
-        result.stdout.split_once("not exercised: ").unwrap_or_else(|| panic!("{result:?}"));
+    let (_, idle) = result
+        .stdout
+        .split_once("not tested (nothing to check): ")
+        .unwrap_or_else(|| panic!("{result:?}"));
     let (idle, _) = idle.split_once(" note ").unwrap_or((idle, ""));
     for check in ["config-safety", "log-matching", "commit-quorum", "vote-persistence"] {
         assert!(idle.contains(check), "{check}: {idle}");
@@ -117,14 +119,15 @@ fn unexercised_checks_are_reported() {
     assert!(!idle.contains("linearizable"), "{idle}");
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]);
     let checks = &result.json()["details"]["checks"];
-    assert_eq!(checks["linearizable"], "exercised", "{checks}");
-    assert_eq!(checks["vote-persistence"], "not exercised", "{checks}");
+    assert_eq!(checks["linearizable"], "tested", "{checks}");
+    assert_eq!(checks["vote-persistence"], "not tested", "{checks}");
     let sweep = ["sweep", "s.toml", "--seeds", "3", "--seed", "1", "--junit", "j.xml"];
     let result = run(&tmp, "", &sweep);
     assert_eq!(result.code, 0, "{result:?}");
-    assert!(result.stdout.contains("checks were not exercised: "), "{result:?}");
+    assert!(result.stdout.contains("not tested (nothing to check): "), "{result:?}");
     let junit = std::fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
-    let skipped = "<skipped message=\"not exercised: this check had nothing to verify in any of the 3 runs\"/>";
+    let skipped =
+        "<skipped message=\"not tested: this check had nothing to verify in any of the 3 runs\"/>";
     assert!(junit.contains(skipped), "{junit}");
 }
 
@@ -256,7 +259,7 @@ fn unsupported_setting_is_reported_and_is_an_error_on_the_command_line() {
     let result = run(&tmp, "forget", &["run", "s.toml", "--seed", "1"]);
     assert!(result.code == 100 && result.stdout.contains("node.snapshot-every"), "{result:?}");
     let json = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]).json();
-    assert!(json["details"]["skipped"].to_string().contains("node.snapshot-every"), "{json}");
+    assert!(json["details"]["not_tested"].to_string().contains("node.snapshot-every"), "{json}");
     let result = run(&tmp, "", &["run", "s.toml", "--set", "node.snapshot-every=4"]);
     assert!(result.code == 2 && result.stderr.contains("node.snapshot-every"), "{result:?}");
 }

@@ -34,7 +34,6 @@ use squall_trace::{
 
 use crate::committed::Committed;
 use crate::configuration::InitialMembers;
-use crate::exercised::ExercisedChecks;
 use crate::exit::ExitContext;
 use crate::formation::Formation;
 use crate::invariants::admin_responses::AdminAnswers;
@@ -68,6 +67,7 @@ use crate::replicated::Replicated;
 use crate::requests::Requests;
 use crate::resources::ResourceUsage;
 use crate::state_digests::{Source, StateDigests};
+use crate::tested::TestedChecks;
 use crate::violation_log::{Inputs, NodeEvent, ViolationLog};
 
 /// Checks one run against all invariants.
@@ -481,10 +481,10 @@ impl Checker {
         })
     }
 
-    /// Returns the name of every check and whether it was exercised. A check counts as exercised if
+    /// Returns the name of every check and whether it was tested. A check counts as tested if
     /// its prerequisites are in `seen` and it was able to detect at least one kind of violation.
     #[must_use]
-    pub fn exercise_status_by_check(&self, mut seen: ExercisedChecks) -> Vec<(&'static str, bool)> {
+    pub fn test_status_by_check(&self, mut seen: TestedChecks) -> Vec<(&'static str, bool)> {
         for (comparison, has_happened) in [
             (Prerequisite::StatesCompared, self.states.has_compared_entries()),
             (Prerequisite::SnapshotCompared, self.states.has_compared_snapshot()),

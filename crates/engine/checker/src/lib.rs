@@ -13,7 +13,7 @@
 //! * [`exit`] decides whether a process may exit.
 //! * [`liveness`] measures the outages that clients observe, and the time to recover.
 //! * [`resources`] finds needless use of the network and the disk.
-//! * [`ExercisedChecks`] records which checks had anything to examine, so that a check that passed
+//! * [`TestedChecks`] records which checks had anything to examine, so that a check that passed
 //!   only for lack of data is reported as such.
 //! * [`CoverageTracker`] counts the [coverage points](squall_trace::CoveragePoint) that the run
 //!   reached.
@@ -48,7 +48,6 @@ pub mod checker;
 mod committed;
 mod configuration;
 pub mod coverage;
-pub mod exercised;
 pub mod exit;
 mod formation;
 mod index_table;
@@ -64,6 +63,7 @@ mod replicated;
 mod requests;
 pub mod resources;
 mod state_digests;
+pub mod tested;
 mod violation_log;
 
 /// Returns every check that [`Checker`] performs: linearizability, followed by the Raft invariants.
@@ -74,7 +74,6 @@ pub fn checks() -> impl Iterator<Item = Check> {
 pub use checker::Checker;
 pub use configuration::{Configuration, InitialMembers};
 pub use coverage::{CoverageTracker, ReachedPoint};
-pub use exercised::{ExercisedChecks, checks_by_raft_event, checks_enabled_by};
 pub use formation::Formation;
 pub use invariants::convergence::diverged;
 pub use invariants::event_order::RAFT_EVENT_ORDER;
@@ -83,3 +82,4 @@ pub use invariants::spec::{is_ignored_request, rules_turned_off_by};
 pub use invariants::sut::endless_spin;
 pub use membership::Membership;
 pub use replica::{LastChanged, LogView, Replica};
+pub use tested::{TestedChecks, checks_by_raft_event, checks_enabled_by};

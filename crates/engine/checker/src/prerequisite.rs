@@ -1,7 +1,7 @@
 //! The occurrences that a check needs before it has anything to examine.
 
 squall_system::named! {
-    /// Something that must occur in a run for a check to be exercised. Its name is the noun phrase
+    /// Something that must occur in a run for a check to be tested. Its name is the noun phrase
     /// that `squall explain` uses.
     pub enum Prerequisite {
         /// A node starts for the first time.

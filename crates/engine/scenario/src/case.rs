@@ -52,7 +52,7 @@ pub const CASE_VERSION: &str = "1.2";
 pub struct Case {
     /// A one-sentence summary of the behavior that the case demonstrates.
     pub title: String,
-    /// The checks that a passing run must exercise.
+    /// The checks that a passing run must test.
     pub required_checks: Vec<String>,
     /// The scenario to run, which also has the expected verdict.
     pub scenario: Scenario,

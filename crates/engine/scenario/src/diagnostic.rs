@@ -143,7 +143,7 @@ pub const DIAGNOSTIC_CODES: &[(&str, &str)] = &[
         "S033",
         "This setting would have no effect.\nThe system under test does not support it, or another \
          part of the scenario replaces it. An unsupported setting in a \
-         scenario file is reported and skipped, because one file can run on many systems. With \
+         scenario file is reported as not tested, because one file can run on many systems. With \
          `--set` it is an error, because the run would not test what you asked for.",
     ),
     (

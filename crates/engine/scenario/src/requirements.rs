@@ -30,9 +30,9 @@ impl Evidence {
         self.coverage.insert(point);
     }
 
-    /// Records that a run had the named check enabled, and whether it was exercised.
-    pub fn add_check(&mut self, name: &str, is_exercised: bool) {
-        *self.checks.entry(name.to_owned()).or_default() |= is_exercised;
+    /// Records that a run had the named check enabled, and whether it was tested.
+    pub fn add_check(&mut self, name: &str, is_tested: bool) {
+        *self.checks.entry(name.to_owned()).or_default() |= is_tested;
     }
 
     /// Returns `true` if one of the runs has met `requirement`.
@@ -52,7 +52,7 @@ impl Evidence {
     pub fn merge(&mut self, other: Evidence) {
         self.signatures.extend(other.signatures);
         self.coverage.extend(other.coverage);
-        other.checks.iter().for_each(|(name, is_exercised)| self.add_check(name, *is_exercised));
+        other.checks.iter().for_each(|(name, is_tested)| self.add_check(name, *is_tested));
     }
 }
 

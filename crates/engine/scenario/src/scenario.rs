@@ -97,12 +97,12 @@ impl Scenario {
         self.known_failures.extend(entries);
     }
 
-    /// Returns `true` if a run may pass although it has exercised no check.
+    /// Returns `true` if a run may pass although it has tested no check.
     ///
     /// Shrinking removes every client operation that a failure doesn't need. For example, the case
     /// of a panic during an election has none, and must still pass once the panic is fixed.
     #[must_use]
-    pub fn may_exercise_nothing(&self) -> bool {
+    pub fn may_test_nothing(&self) -> bool {
         !self.expect.signatures.is_empty()
     }
 }

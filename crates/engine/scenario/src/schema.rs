@@ -128,7 +128,7 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
 
     schema["properties"]["expect"]["required"] = json!(["verdict"]);
     schema["properties"]["expect"]["properties"]["checks"] =
-        described(one_or_more(text()), "The checks that a passing run must exercise.");
+        described(one_or_more(text()), "The checks that a passing run must test.");
 
     let failure_rate = properties! {
         /// The number of seeds that had the case's failure.

@@ -15,7 +15,7 @@ pub(crate) mod written_values;
 use std::collections::BTreeSet;
 
 use squall_checker::liveness::AvailabilityMeter;
-use squall_checker::{Checker, CoverageTracker, ExercisedChecks, InitialMembers};
+use squall_checker::{Checker, CoverageTracker, InitialMembers, TestedChecks};
 use squall_history::linearizability::{DetailedVerdict, has_violation, linearizable};
 use squall_history::{History, HistoryBuilder, OpId};
 use squall_scenario::Judge;
@@ -45,7 +45,7 @@ pub(crate) struct Recorder<'a> {
     pub(crate) checker: Checker,
     pub(crate) judge: Judge<'a>,
     pub(crate) coverage: CoverageTracker,
-    pub(crate) exercised: ExercisedChecks,
+    pub(crate) tested: TestedChecks,
     pub(crate) history: HistoryBuilder,
     pub(crate) counters: Counters,
     pub(crate) availability: AvailabilityMeter,
@@ -123,7 +123,7 @@ impl<'a> Recorder<'a> {
             checker: Checker::new(members),
             judge,
             coverage: CoverageTracker::new(members).with_file_prefixes(files),
-            exercised: ExercisedChecks::default(),
+            tested: TestedChecks::default(),
             history: HistoryBuilder::default(),
             counters: Counters::default(),
             availability,
@@ -205,7 +205,7 @@ impl<'a> Recorder<'a> {
         if !matches!(event.kind, EventKind::Send { .. } | EventKind::Receive { .. }) {
             self.availability.set_membership(&event, self.checker.membership());
         }
-        self.exercised.observe(&event);
+        self.tested.observe(&event);
         self.conditions.observe(&event, &self.coverage);
         self.assertions.observe(&event);
         self.judge.observe(&event);

@@ -155,7 +155,7 @@ impl<'a> World<'a> {
         let judge = Judge::new(&plan.scenario);
         let mut recorder = Recorder::new(members, judge, contract.files, meter, observer);
 
-        if plan.scenario.may_exercise_nothing() || cluster.clients == 0 {
+        if plan.scenario.may_test_nothing() || cluster.clients == 0 {
             recorder.checker.allow_zero_successful_ops();
         }
         recorder.misses = MissTracker::new(effective_plan);

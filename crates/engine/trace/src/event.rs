@@ -601,7 +601,7 @@ events! {
             /// The rule, and the behavior that it allows.
             applied: Box<AppliedExemption> = Flatten,
         },
-        /// A health check is met, violated or not checked.
+        /// A health check is met, violated or not tested.
         Health "check.health" {
             /// The health check and its result.
             assessment: Box<Assessment> = Flatten,

@@ -28,7 +28,7 @@ squall_system::named! {
 }
 
 squall_system::named! {
-    /// Whether a [`HealthCheck`] was met or violated, or else the reason why it was not checked.
+    /// Whether a [`HealthCheck`] was met or violated, or else the reason why it was not tested.
     #[non_exhaustive]
     pub enum HealthResult {
         /// The health check was met.
@@ -66,7 +66,44 @@ squall_system::named! {
     }
 }
 
+impl HealthCheck {
+    /// Returns what the check tests, in words that need no glossary.
+    #[must_use]
+    pub fn subject(self) -> &'static str {
+        match self {
+            HealthCheck::Service => "whether the nodes serve clients again",
+            HealthCheck::Membership => "whether membership changes finish",
+            HealthCheck::Contents => "whether the replicas agree",
+            HealthCheck::Upgrade => "whether mixed releases work together",
+            HealthCheck::Join => "whether a new member catches up",
+        }
+    }
+}
+
 impl HealthResult {
+    /// Returns in words why the check was not tested, or `None` if it was.
+    #[must_use]
+    pub fn reason(self) -> Option<&'static str> {
+        let reason = match self {
+            Self::Met | Self::Violated => return None,
+            Self::EndedEarly => "the run ended early",
+            Self::NoQuorum => "faults left no quorum",
+            Self::NoClients => "no clients",
+            Self::LeaderOnly => "only the leader serves reads",
+            Self::NoWrites => "the workload has no writes",
+            Self::NoChange => "no change was requested",
+            Self::LostMember => "a member is lost",
+            Self::Unconfirmed => "a change was not confirmed",
+            Self::NoDigest => "no `digest` of the state",
+            Self::OneReplica => "only one replica",
+            Self::OneRelease => "only one release",
+            Self::ThreadDied => "a thread died",
+            Self::NoSnapshot => "no compaction was seen",
+            Self::NoSpare => "no spare node",
+        };
+        Some(reason)
+    }
+
     /// Returns whether the run, or its cluster, has stopped before the check.
     #[must_use]
     pub fn is_cut_short(self) -> bool {
@@ -91,9 +128,9 @@ fields! {
     Assessment {
         /// The health check.
         check: HealthCheck = Name("name"),
-        /// `met`, `violated`, or the reason why the health check was not checked.
+        /// `met`, `violated`, or the reason why the health check was not tested.
         result: HealthResult = Name,
-        /// The nodes that have violated it, or were not checked. Absent for the whole cluster.
+        /// The nodes that have violated it, or were not tested. Absent for the whole cluster.
         nodes: NodeSet = NonEmptyNodes,
     }
 }
@@ -103,7 +140,7 @@ impl fmt::Display for Assessment {
         write!(f, "{} ", self.check.name())?;
         match self.result {
             HealthResult::Met | HealthResult::Violated => f.write_str(self.result.name())?,
-            reason => write!(f, "not checked ({})", reason.name())?,
+            reason => write!(f, "not tested ({})", reason.name())?,
         }
         if !self.nodes.is_empty() {
             write!(f, " at {}", self.nodes)?;

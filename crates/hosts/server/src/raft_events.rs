@@ -74,7 +74,7 @@ impl ReportedFields {
             (
                 Persisted,
                 self.has_persisted_vote,
-                "`persisted` never had a `vote`, so election-quorum is not checked",
+                "`persisted` never had a `vote`, so election-quorum is not tested",
             ),
             (
                 Append,
@@ -84,7 +84,7 @@ impl ReportedFields {
             (
                 Conf,
                 !self.lacks_conf_index,
-                "`conf` had no `index`, so the steps and the results of membership changes are not checked",
+                "`conf` had no `index`, so the steps and the results of membership changes are not tested",
             ),
             (
                 Apply,
@@ -94,12 +94,12 @@ impl ReportedFields {
             (
                 SnapshotTaken,
                 self.has_snapshot_digest,
-                "`snapshot_taken` never had a `digest`, so the contents of snapshots are not checked",
+                "`snapshot_taken` never had a `digest`, so the contents of snapshots are not tested",
             ),
             (
                 SnapshotInstalled,
                 self.has_installed_digest,
-                "`snapshot_installed` never had a `digest`, so restored states are not checked",
+                "`snapshot_installed` never had a `digest`, so restored states are not tested",
             ),
         ];
 

@@ -107,7 +107,7 @@ func (p *Program) Run(t testing.TB, scenario string, seed uint64, flags ...strin
 }
 
 // Check runs the seeds from 0 up to count, and ends the test at the first one that doesn't pass. It logs
-// the active workarounds, and the settings and faults that were skipped.
+// the active workarounds, and the settings and faults that were not tested.
 func (p *Program) Check(t testing.TB, scenario string, count uint64, flags ...string) {
 	t.Helper()
 	first, count, err := selectSeeds(count, os.Getenv)
@@ -121,7 +121,7 @@ func (p *Program) Check(t testing.TB, scenario string, count uint64, flags ...st
 			t.Fatalf("seed %d did not pass; to repeat it, run SQUALL_SEED=%[1]d go test -run '^%s$'\n%s", first+i, t.Name(), result.Output)
 		}
 		for note := range strings.SplitSeq(result.Output, "    note  ") {
-			if (strings.HasPrefix(note, "avoided: ") || strings.HasPrefix(note, "skipped: ")) && !logged[note] {
+			if (strings.HasPrefix(note, "avoided: ") || strings.HasPrefix(note, "not tested, because ")) && !logged[note] {
 				logged[note] = true
 				t.Log(strings.Join(strings.Fields(note), " "))
 			}

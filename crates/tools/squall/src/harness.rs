@@ -254,7 +254,7 @@ fn save_html(
 #[derive(Default)]
 struct Untested {
     /// One message for each setting or kind of fault that the system doesn't support.
-    skipped: BTreeSet<String>,
+    not_tested: BTreeSet<String>,
     has_skipped_fault: bool,
     /// For each supported kind of fault, whether it had an effect in any run.
     fault_kinds: BTreeMap<String, bool>,
@@ -262,8 +262,8 @@ struct Untested {
 
 impl Untested {
     fn add(&mut self, report: &SimulationReport) {
-        let message = |(item, reason)| format!("`{item}` was skipped, because {reason}");
-        self.skipped.extend(report.skipped().map(message));
+        let message = |(item, reason)| format!("`{item}` was not tested, because {reason}");
+        self.not_tested.extend(report.not_tested().map(message));
         self.has_skipped_fault |= report.counters().outside > 0;
         for (kind, had_effect) in report.fault_kinds() {
             *self.fault_kinds.entry(kind.to_owned()).or_default() |= had_effect;
@@ -274,7 +274,7 @@ impl Untested {
     fn report(mut self, scenario: &Scenario, system: &str) -> Result<(), String> {
         let Scenario { name: scenario, known_failures, .. } = scenario;
         if self.has_skipped_fault && self.fault_kinds.is_empty() {
-            let skipped: Vec<String> = self.skipped.into_iter().collect();
+            let skipped: Vec<String> = self.not_tested.into_iter().collect();
             return Err(format!(
                 "{system} supports none of the faults in scenario `{scenario}`, so none was \
                      injected:\n  {}\nChoose another scenario, or declare support for these \
@@ -284,12 +284,12 @@ impl Untested {
         }
 
         for entry in known_failures.iter().filter(|entry| entry.is_broad()) {
-            self.skipped.insert(format!("the known failure `{}` allows wrong data", entry.name));
+            self.not_tested.insert(format!("the known failure `{}` allows wrong data", entry.name));
         }
 
         let idle = self.fault_kinds.iter().filter(|(_, had_effect)| !**had_effect);
         let idle = idle.map(|(kind, _)| format!("no `{kind}` fault had an effect"));
-        for message in self.skipped.into_iter().chain(idle) {
+        for message in self.not_tested.into_iter().chain(idle) {
             eprintln!("warning: {system}, scenario `{scenario}`: {message}");
         }
         Ok(())

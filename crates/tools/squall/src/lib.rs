@@ -59,7 +59,7 @@
 //! ```
 //!
 //! Faults and operations that the system doesn't support are left out of the run, and
-//! [`SimulationReport::skipped`] lists them. If the scenario scripts them and doesn't mark them as
+//! [`SimulationReport::not_tested`] lists them. If the scenario scripts them and doesn't mark them as
 //! optional, the run is inconclusive.
 //!
 //! To require or forbid certain events in every run, add an [assertion](Simulation::assert).

@@ -99,8 +99,8 @@ impl SimulationReport {
 
     /// Returns the names of the checks that had nothing to examine in this run. Even if the run
     /// passed, the properties that these checks cover were not tested.
-    pub fn unexercised_checks(&self) -> impl Iterator<Item = &'static str> {
-        self.report.exercised.iter().filter(|(_, exercised)| !exercised).map(|(check, _)| *check)
+    pub fn untested_checks(&self) -> impl Iterator<Item = &'static str> {
+        self.report.tested.iter().filter(|(_, tested)| !tested).map(|(check, _)| *check)
     }
 
     /// Returns the keys of the active workarounds for known bugs in the system's Raft library. Set
@@ -112,14 +112,14 @@ impl SimulationReport {
 
     /// Returns the settings and fault kinds that were skipped because the system does not support
     /// them, each with the reason.
-    pub fn skipped(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn not_tested(&self) -> impl Iterator<Item = (&str, &str)> {
         self.report.unsupported.keys().map(|skipped| (&*skipped.item, skipped.reason))
     }
 
     /// Returns each fault kind planned for this run, such as `clog` or `disk/bit-rot`, with a flag
     /// that is true if at least one such fault had an effect.
     ///
-    /// Kinds that the system does not support are listed by [`skipped`](Self::skipped) instead.
+    /// Kinds that the system does not support are listed by [`not_tested`](Self::not_tested) instead.
     pub fn fault_kinds(&self) -> impl Iterator<Item = (&str, bool)> {
         self.report.fault_kinds.iter().map(|(kind, had_effect)| (kind.as_str(), *had_effect))
     }
@@ -274,10 +274,10 @@ impl fmt::Display for SimulationReport {
         write!(f, "scenario `{}`, seed {}: ", self.run.plan.scenario.name, self.seed())?;
         match &self.report.verdict {
             Verdict::Pass => {
-                let skipped: Vec<&str> = self.skipped().map(|(item, _)| item).collect();
+                let skipped: Vec<&str> = self.not_tested().map(|(item, _)| item).collect();
                 write!(f, "passed")?;
                 if !skipped.is_empty() {
-                    write!(f, " (skipped as unsupported: {})", skipped.join(", "))?;
+                    write!(f, " (not tested, because unsupported: {})", skipped.join(", "))?;
                 }
                 if let keys @ [_, ..] = &self.workarounds()[..] {
                     write!(f, " (workarounds: {})", keys.join(", "))?;

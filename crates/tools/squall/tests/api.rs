@@ -167,8 +167,8 @@ fn report_exposes_events_and_what_was_not_tested() {
     let lossy = ScenarioSource::toml("lossy", &format!("net.loss = 0.1\n{SHORT}"));
     let report = Simulation::new(demo::sut(), lossy).run(0).unwrap();
     assert_eq!(report.events().len() as u64, report.event_count());
-    assert!(report.skipped().any(|(setting, _)| setting == "net.loss"));
-    assert!(report.unexercised_checks().any(|check| check == "vote-persistence"));
+    assert!(report.not_tested().any(|(setting, _)| setting == "net.loss"));
+    assert!(report.untested_checks().any(|check| check == "vote-persistence"));
     assert_eq!(report.explain(), None);
 }
 
@@ -221,7 +221,7 @@ fn check_requires_the_coverage_points_that_a_scenario_lists() {
 }
 
 #[test]
-fn case_file_runs_its_own_seed_and_must_exercise_its_checks() {
+fn case_file_runs_its_own_seed_and_must_test_its_checks() {
     let case = |checks: &str| {
         let text = format!(
             "squall-case = '1.1'\ntitle = 'A case.'\nname = 'case'\nseed = 41\n\
@@ -294,7 +294,7 @@ fn misspelled_profile_is_an_error_and_another_systems_profile_is_skipped() {
     };
     let message = run("corect").expect_err("the profile is misspelled").to_string();
     assert!(message.contains("there is a profile named `correct`"), "{message}");
-    assert!(run("legacy").unwrap().skipped().any(|(item, _)| item == "profile"));
+    assert!(run("legacy").unwrap().not_tested().any(|(item, _)| item == "profile"));
 }
 
 #[test]

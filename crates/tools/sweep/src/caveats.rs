@@ -38,7 +38,7 @@ impl Caveat {
 
     /// Describes the workarounds and the unsupported features in `(reason, item)` pairs. The
     /// reasons are only given if `is_verbose` is set.
-    pub fn skipped<'a>(
+    pub fn unsupported<'a>(
         pairs: impl IntoIterator<Item = (&'a str, &'a str)>,
         is_verbose: bool,
     ) -> Vec<Self> {
@@ -47,8 +47,8 @@ impl Caveat {
             let label = match (reason == WORKAROUNDS, is_verbose) {
                 (true, true) => format!("avoided: {reason}"),
                 (true, false) => "library bugs avoided by node.workarounds".to_owned(),
-                (false, true) => format!("skipped: {reason}"),
-                (false, false) => "skipped for this system".to_owned(),
+                (false, true) => format!("not tested, because {reason}"),
+                (false, false) => "not tested (unsupported)".to_owned(),
             };
             lists.entry(label).or_default().insert(item);
         }
@@ -101,12 +101,13 @@ pub fn render_exemptions(exemptions: &[String]) -> String {
     format!("  exempt  {}\n", wrap_text(&exemptions.join(", "), TEXT_COLUMN, TEXT_COLUMN))
 }
 
-/// Formats lines about the health check for a terminal.
+/// Formats lines about the health checks for a terminal. Unless `is_verbose` is set, they only say
+/// what was not tested, so they are notes. Unlike other notes, they are never left out.
 #[must_use]
-pub fn render_health(lines: &[String]) -> String {
+pub fn render_health(lines: &[String], is_verbose: bool) -> String {
+    let label = if is_verbose { "health" } else { "note" };
     let mut text = String::new();
     for line in lines {
-        let label = if text.is_empty() { "health" } else { "" };
         text += &format!("{label:>8}  {}\n", wrap_text(line, TEXT_COLUMN, TEXT_COLUMN));
     }
     text
@@ -181,7 +182,7 @@ pub(crate) fn basic_test_commands(summary: &SweepSummary) -> Vec<String> {
     others.map(|trace| summary.inspect_command(trace)).collect()
 }
 
-/// Returns the known failures, exemptions and unchecked health checks of a sweep as caveats, followed
+/// Returns the known failures, exemptions and untested health checks of a sweep as caveats, followed
 /// by its other caveats.
 pub(crate) fn with_exemptions(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> {
     let known = known_failures_of_sweep(summary).into_iter().map(|(label, _)| label);
@@ -196,7 +197,7 @@ pub(crate) fn with_exemptions(summary: &SweepSummary, is_verbose: bool) -> Vec<C
 }
 
 /// Returns the situations of production that no run of a server's sweep was in.
-pub(crate) fn never_happened(summary: &SweepSummary) -> Vec<String> {
+pub(crate) fn situations_not_tested(summary: &SweepSummary) -> Vec<String> {
     let is_counted = |counter| tables::counter_total(summary, counter) > 0;
     let has_struck = |kind| {
         let mut runs = summary.scenarios.iter().filter_map(|scenario| scenario.faults.get(kind));
@@ -251,7 +252,7 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
 
     let rows = tables::coverage_rows(summary).into_iter().filter(|row| row.seeds == 0);
     let unreached = rows.filter_map(|row| Some(row.name.strip_prefix("app/")?.to_owned()));
-    caveats.extend(Caveat::list("these points were never reached", unreached));
+    caveats.extend(Caveat::list("not tested (never reached)", unreached));
 
     let unmatched = summary.known_failures.iter().filter(|entry| entry.runs == 0);
     caveats.extend(Caveat::list(
@@ -261,7 +262,7 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
 
     let notes = summary.trial_notes.iter().map(|note| format!("trial: {note}"));
     caveats.extend(notes.chain(crate::functions::describe(summary)).map(Caveat::sentence));
-    caveats.extend(Caveat::list("these never happened", &summary.never_happened));
+    caveats.extend(Caveat::list("not tested (never occurred)", &summary.situations_not_tested));
 
     let spins = "a thread spun for over half a second (`thread.spin`)";
     caveats.extend(tables::count_runs(summary, "long-spins", spins).map(Caveat::sentence));
@@ -272,13 +273,13 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
         caveats.extend(tables::unsuccessful_runs(summary).map(Caveat::sentence));
     }
 
-    let skipped = scenarios().flat_map(|scenario| &scenario.skipped);
+    let skipped = scenarios().flat_map(|scenario| &scenario.not_tested);
     let pairs = skipped.flat_map(|(reason, items)| items.keys().map(|item| (&**reason, &**item)));
-    caveats.extend(Caveat::skipped(pairs, is_verbose));
+    caveats.extend(Caveat::unsupported(pairs, is_verbose));
 
     // A basic test doesn't pass unless its fault has had an effect, if only in the health check.
     caveats.extend(scenarios().filter(|scenario| !scenario.basic).filter_map(|scenario| {
-        let label = format!("these faults were without effect in {}", scenario.name);
+        let label = format!("faults not tested (no effect in {})", scenario.name);
         Caveat::list(&label, scenario.ineffective_faults())
     }));
 
@@ -286,14 +287,12 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     let dropped = tables::counter_total(summary, "optional-faults-missed");
     if is_verbose && dropped > 0 {
         let count = format_thousands(dropped);
-        caveats
-            .push(Caveat::sentence(format!("optional or random faults without effect: {count}")));
+        caveats.push(Caveat::sentence(format!(
+            "not tested (no effect): {count} optional or random faults"
+        )));
     }
 
-    caveats.extend(Caveat::list(
-        "these checks were not exercised",
-        tables::unexercised_checks(summary),
-    ));
+    caveats.extend(Caveat::list("not tested (nothing to check)", tables::untested_checks(summary)));
     caveats
 }
 
@@ -304,9 +303,9 @@ mod tests {
     #[test]
     fn brief_caveats_fit_four_lines_and_count_what_they_omit() {
         let names = (0..30).map(|number| format!("check-{number}"));
-        let caveats = vec![Caveat::list("not exercised", names).expect("it has items"); 6];
+        let caveats = vec![Caveat::list("not tested", names).expect("it has items"); 6];
         let line =
-            "    note  not exercised: check-0, check-1, check-2, check-3, check-4 and 25 more\n";
+            "    note  not tested: check-0, check-1, check-2, check-3, check-4 and 25 more\n";
         assert_eq!(render_caveats(&caveats[..4], false), line.repeat(4));
         assert_eq!(render_caveats(&caveats, false), line.repeat(3) + "    note  -v shows 3 more\n");
         assert_eq!(render_caveats(&caveats, true).matches("check-29").count(), 6);

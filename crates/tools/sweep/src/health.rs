@@ -19,7 +19,7 @@ fn results(summary: &SweepSummary, check: HealthCheck) -> BTreeMap<HealthResult,
     counts.into_iter().filter(|(_, runs)| *runs > 0).collect()
 }
 
-/// Returns a sentence for each reason why runs could not check a health check, which weakens their
+/// Returns a sentence for each reason why runs have left a health check untested, which weakens their
 /// pass. If `is_verbose` is set, there is one for every other result too.
 pub(crate) fn describe(summary: &SweepSummary, is_verbose: bool) -> Vec<String> {
     let mut sentences = Vec::new();
@@ -27,12 +27,12 @@ pub(crate) fn describe(summary: &SweepSummary, is_verbose: bool) -> Vec<String> 
         let results = results(summary, check).into_iter();
         for (result, runs) in results.filter(|(result, _)| is_verbose || result.is_gap()) {
             let runs = format_count(runs, "run", "runs");
-            let result = match result {
-                HealthResult::Met => format!("passed in {runs}"),
-                HealthResult::Violated => format!("failed in {runs}"),
-                reason => format!("was skipped in {runs} ({})", reason.name()),
+            let prefix = match result.reason() {
+                Some(reason) => format!("not tested in {runs} ({reason})"),
+                None if result == HealthResult::Met => format!("passed in {runs}"),
+                None => format!("failed in {runs}"),
             };
-            sentences.push(format!("the {} check {result}", check.name()));
+            sentences.push(format!("{prefix}: {}", check.subject()));
         }
     }
     sentences

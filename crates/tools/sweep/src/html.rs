@@ -280,7 +280,7 @@ fn missed_coverage(summary: &SweepSummary) -> String {
         let names = scenario.unreached.iter().map(|name| format!("<code>{}</code>", escape(name)));
         let scenario = escape(&scenario.name);
         let names = names.collect::<Vec<_>>().join(", ");
-        format!("<p><strong>Required coverage not reached in {scenario}:</strong> {names}</p>\n")
+        format!("<p><strong>Required situations not tested in {scenario}:</strong> {names}</p>\n")
     });
     scenarios.collect()
 }

@@ -13,7 +13,7 @@ use crate::summary::{self, FailureGroup, ScenarioSummary, SweepSummary};
 
 /// Renders the summary as JUnit XML, with one suite per scenario and one for the sweep itself.
 ///
-/// Each name in `checks` becomes a test case, which is marked as skipped if no run exercised that
+/// Each name in `checks` becomes a test case, which is marked as skipped if no run tested that
 /// check.
 ///
 /// # Panics
@@ -48,8 +48,8 @@ fn scenario_suite(
     }
 
     if let Some(message) = scenario.ineffective_faults_message() {
-        cases.push(match scenario.skipped_every_fault() {
-            true => test_case("faults", class, summary::ALL_FAULTS_SKIPPED, &[message]),
+        cases.push(match scenario.supports_no_fault() {
+            true => test_case("faults", class, summary::FAULTS_NOT_TESTED, &[message]),
             false => skipped_case("faults", class, &message),
         });
     }
@@ -89,14 +89,14 @@ fn scenario_suite(
     suite.add_property(Property::new("seeds", seeds));
     suite.add_property(Property::new("runs", scenario.run.to_string()));
     suite.add_property(Property::new("digest", &*scenario.digest));
-    for (why, row) in &scenario.skipped {
+    for (why, row) in &scenario.not_tested {
         let what: Vec<&str> = row.keys().map(String::as_str).collect();
-        suite.add_property(Property::new("skipped", format!("{why}: {}", what.join(", "))));
+        suite.add_property(Property::new("not_tested", format!("{why}: {}", what.join(", "))));
     }
     suite
 }
 
-/// Builds the test case for the check `name`. It is skipped if no run exercised the check.
+/// Builds the test case for the check `name`. It is skipped if no run tested the check.
 fn check_case(
     summary: &SweepSummary,
     name: &str,
@@ -105,7 +105,7 @@ fn check_case(
 ) -> TestCase {
     let groups: Vec<_> = failures.iter().filter(|group| group.sig.check_name() == name).collect();
     if groups.is_empty()
-        && let Some(reason) = scenario.unexercised_check_message(name)
+        && let Some(reason) = scenario.untested_check_message(name)
     {
         return skipped_case(name, &scenario.name, &reason);
     }

@@ -156,14 +156,14 @@ fn summarize(
         inconclusive_groups: group_inconclusive(manifest, &records),
         setup_errors: group_setup_errors(manifest, &records, has_trace),
         nondeterminism: nondeterminism(set, requested, &records),
-        never_happened: Vec::new(),
+        situations_not_tested: Vec::new(),
         functions: crate::functions::summarize(manifest, &reached),
         trial_notes: manifest.scenarios.iter().flat_map(|one| one.trial_notes.clone()).collect(),
         chunks: ChunkStatus::default(),
         scenarios,
     };
     if manifest.tests_server() {
-        summary.never_happened = caveats::never_happened(&summary);
+        summary.situations_not_tested = caveats::situations_not_tested(&summary);
     }
     summary
 }
@@ -197,7 +197,7 @@ impl SweepSummary {
             tally.not_reproduced += u64::from(scenario.missed.is_some());
             tally.unmet += scenario.unreached.len() as u64;
             tally.unmet += u64::from(scenario.untimed);
-            tally.unmet += u64::from(scenario.skipped_every_fault());
+            tally.unmet += u64::from(scenario.supports_no_fault());
         }
         tally.verdict(Question::AsDeclared)
     }
@@ -238,7 +238,7 @@ fn summarize_scenario(planned: &ManifestScenario, sum: &ChunkRecord) -> Scenario
         unreachable: unreachable_coverage(&scenario, footer),
         coverage: footer.coverage.clone(),
         checks: footer.checks.clone(),
-        skipped: footer.skipped.clone(),
+        not_tested: footer.not_tested.clone(),
         faults: footer.faults.clone(),
         recovery: RecoveryStats::from_histogram(&recoveries),
         slowest: footer.slowest,

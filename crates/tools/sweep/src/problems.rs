@@ -15,7 +15,7 @@ const MAX_MESSAGE_CHARS: usize = 300;
 /// One reason why a sweep didn't pass.
 #[derive(Default)]
 pub(crate) struct Problem {
-    /// The kind of problem and where it occurred, such as `all faults skipped in chaos`.
+    /// The kind of problem and where it occurred, such as `faults not tested in chaos`.
     pub(crate) title: String,
     /// The scenario that the problem belongs to, if any.
     pub(crate) scenario: String,
@@ -69,7 +69,7 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
         }
         if scenario.untimed {
             let message = "no run timed all of its recoveries";
-            found.push(Problem::new("recovery bound not checked", &scenario.name, message));
+            found.push(Problem::new("recovery bound not tested", &scenario.name, message));
         }
     }
 
@@ -81,9 +81,9 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
         ..Problem::default()
     }));
 
-    for scenario in summary.scenarios.iter().filter(|scenario| scenario.skipped_every_fault()) {
+    for scenario in summary.scenarios.iter().filter(|scenario| scenario.supports_no_fault()) {
         let message = "the system supports none of the faults";
-        found.push(Problem::new("all faults skipped", &scenario.name, message));
+        found.push(Problem::new("faults not tested", &scenario.name, message));
     }
     for gap in crate::health::gaps(summary).into_iter().filter(|gap| gap.is_conclusive) {
         found.push(Problem::new(gap.title, &gap.scenario, &gap.message));
@@ -188,7 +188,7 @@ fn missed_coverage(summary: &SweepSummary) -> Vec<Problem> {
             format_count(scenario.run, "run", "runs"),
             scenario.unreached.join(", "),
         );
-        Problem::new("required coverage not reached", &scenario.name, &message)
+        Problem::new("required situations not tested", &scenario.name, &message)
     });
     scenarios.collect()
 }

@@ -87,12 +87,12 @@ pub struct ChunkFooter {
     /// The IDs of the functions of a server that were reached.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub functions: BTreeSet<u64>,
-    /// The number of runs that exercised each check.
+    /// The number of runs that tested each check.
     pub checks: BTreeMap<String, u64>,
     /// The number of runs that skipped an unsupported fault or operation, keyed by the reason and
     /// then by the name of the fault or operation.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub skipped: BTreeMap<String, BTreeMap<String, u64>>,
+    pub not_tested: BTreeMap<String, BTreeMap<String, u64>>,
     /// The number of runs in which each kind of fault had an effect. Only includes kinds that were
     /// planned and that the system supports.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -200,11 +200,11 @@ impl ChunkRecord {
         for (name, value) in run.counters {
             footer.counters.insert(name.to_owned(), CounterDistribution::from_value(value));
         }
-        for (check, exercised) in run.exercised {
-            footer.checks.insert(check.to_owned(), u64::from(exercised));
+        for (check, tested) in run.tested {
+            footer.checks.insert(check.to_owned(), u64::from(tested));
         }
-        for (what, reason) in run.skipped {
-            footer.skipped.entry(reason.to_owned()).or_default().insert(what.to_string(), 1);
+        for (what, reason) in run.not_tested {
+            footer.not_tested.entry(reason.to_owned()).or_default().insert(what.to_string(), 1);
         }
 
         for (name, hits) in run.coverage {
@@ -267,7 +267,7 @@ impl ChunkRecord {
         add_counts(&mut sum.faults, &footer.faults);
         add_counts(&mut sum.unreported, &footer.unreported);
 
-        merge_maps(&mut sum.skipped, &footer.skipped, add_counts);
+        merge_maps(&mut sum.not_tested, &footer.not_tested, add_counts);
 
         sum.slowest = SlowestRun::slower(sum.slowest, footer.slowest);
         add_counts(&mut sum.recoveries, &footer.recoveries);
@@ -348,10 +348,10 @@ pub struct RunTotals {
     pub coverage: Vec<(String, u64)>,
     /// The IDs of the functions of a server that the run reached.
     pub functions: BTreeSet<u64>,
-    /// The name of each check, and whether the run exercised it.
-    pub exercised: Vec<(&'static str, bool)>,
+    /// The name of each check, and whether the run tested it.
+    pub tested: Vec<(&'static str, bool)>,
     /// The unsupported faults and operations that were skipped, each with the reason.
-    pub skipped: Vec<(std::borrow::Cow<'static, str>, &'static str)>,
+    pub not_tested: Vec<(std::borrow::Cow<'static, str>, &'static str)>,
     /// Whether each kind of fault had an effect in this run. Only includes kinds that were planned
     /// and that the system supports.
     pub faults: BTreeMap<String, bool>,

@@ -25,7 +25,7 @@ pub(crate) const MISSED: &str = "expected/missed";
 pub(crate) const NOT_REACHED: &str = "coverage/not-reached";
 
 /// The failure signature reported when the system supports none of a scenario's faults.
-pub(crate) const ALL_FAULTS_SKIPPED: &str = "faults/all-skipped";
+pub(crate) const FAULTS_NOT_TESTED: &str = "faults/not-tested";
 
 /// The failure signature reported when every run of a scenario has ended at a known failure.
 pub(crate) const ALL_KNOWN: &str = "known/every-run";
@@ -40,7 +40,7 @@ pub const WORKER_FAILURE_SIGNATURES: &[(&str, &str)] = &[
     (NOT_REACHED, "a coverage point listed in `[require]` was not reached by any seed"),
     (ALL_KNOWN, "every run of a scenario ended at a known failure, before its final checks"),
     (NO_WRITE, "the clients sent writes, but none succeeded in any run of a scenario"),
-    (ALL_FAULTS_SKIPPED, "the system supports none of the scenario's faults, so none was injected"),
+    (FAULTS_NOT_TESTED, "the system supports none of the scenario's faults, so none was injected"),
 ];
 
 /// The merged results of a sweep.
@@ -120,7 +120,7 @@ pub struct SweepSummary {
     /// The situations of production that no run of a server was in. Each names the keys of the
     /// description that it needs, if there are any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub never_happened: Vec<String>,
+    pub situations_not_tested: Vec<String>,
     /// The remarks of a server's trial, for example on system calls that Squall doesn't simulate.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub trial_notes: BTreeSet<String>,
@@ -312,12 +312,12 @@ pub struct ScenarioSummary {
     pub unreachable: BTreeMap<String, String>,
     /// Totals for each coverage point that was reached.
     pub coverage: BTreeMap<String, CoverageTotals>,
-    /// The number of runs that exercised each check.
+    /// The number of runs that tested each check.
     pub checks: BTreeMap<String, u64>,
     /// The number of runs that skipped an unsupported fault or operation, keyed by the reason and
     /// then by the name of the fault or operation.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub skipped: BTreeMap<String, BTreeMap<String, u64>>,
+    pub not_tested: BTreeMap<String, BTreeMap<String, u64>>,
     /// The number of runs in which each kind of fault had an effect. Only includes kinds that were
     /// planned and that the system supports.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -353,7 +353,7 @@ impl ScenarioSummary {
 
     /// Returns `true` if the scenario has faults, but the system supports none of them.
     #[must_use]
-    pub fn skipped_every_fault(&self) -> bool {
+    pub fn supports_no_fault(&self) -> bool {
         let sum = |counter| self.counters.get(counter).map_or(0, |counter| counter.sum);
         self.faults.is_empty() && sum("faults-unsupported") > 0
     }
@@ -367,7 +367,7 @@ impl ScenarioSummary {
     /// `None` if there are none.
     #[must_use]
     pub fn ineffective_faults_message(&self) -> Option<String> {
-        if self.skipped_every_fault() {
+        if self.supports_no_fault() {
             return Some(format!("the system supports none of the faults in {}", self.name));
         }
 
@@ -382,15 +382,15 @@ impl ScenarioSummary {
         ))
     }
 
-    /// Returns a message if none of this scenario's runs exercised `check`. Returns `None` if one
+    /// Returns a message if none of this scenario's runs tested `check`. Returns `None` if one
     /// did, or if there were no runs.
     #[must_use]
-    pub fn unexercised_check_message(&self, check: &str) -> Option<String> {
+    pub fn untested_check_message(&self, check: &str) -> Option<String> {
         if self.checks.get(check) != Some(&0) || self.run == 0 {
             return None;
         }
         Some(format!(
-            "not exercised: this check had nothing to verify in any of the {} runs",
+            "not tested: this check had nothing to verify in any of the {} runs",
             self.run
         ))
     }

@@ -32,9 +32,9 @@ pub struct CoverageRow {
     pub needs: Option<String>,
 }
 
-/// Returns the checks that no run of any scenario has exercised.
+/// Returns the checks that no run of any scenario has tested.
 #[must_use]
-pub fn unexercised_checks(summary: &SweepSummary) -> Vec<&str> {
+pub fn untested_checks(summary: &SweepSummary) -> Vec<&str> {
     let scenarios = || summary.scenarios.iter().filter(|scenario| scenario.run > 0);
     let checks: BTreeSet<&str> =
         scenarios().flat_map(|scenario| scenario.checks.keys()).map(String::as_str).collect();

@@ -11,7 +11,7 @@
 //! * It has recovered the vote, or has restarted without reporting what it recovered. It may have
 //!   crashed between the sync and its report.
 //! * It has persisted the term, and no node has ever reported a persisted vote. Some libraries don't
-//!   reveal their votes, and the check is then listed as not exercised.
+//!   reveal their votes, and the check is then listed as not tested.
 //!
 //! A sole voter needs nobody's promise, so it may lead before it has saved anything. A system without
 //! storage never restarts its nodes, and is not checked either.

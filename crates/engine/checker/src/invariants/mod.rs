@@ -105,7 +105,7 @@ macro_rules! checks {
 
 /// Every check, with its prerequisites and its inputs.
 ///
-/// The prerequisites must occur in a run for the check to count as exercised. The inputs are the
+/// The prerequisites must occur in a run for the check to count as tested. The inputs are the
 /// kinds of Raft event needed to detect each kind of violation; that list is empty if the check
 /// reads no Raft events.
 pub(crate) const CHECKS: &[(Check, &[Prerequisite], &[Inputs])] = checks![

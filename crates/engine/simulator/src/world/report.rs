@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use squall_checker::liveness::{Availability, LivenessNote};
-use squall_checker::{ExercisedChecks, ReachedPoint};
+use squall_checker::{ReachedPoint, TestedChecks};
 use squall_environment::StreamKey;
 use squall_history::History;
 use squall_history::linearizability::SearchLimits;
@@ -48,10 +48,10 @@ impl World<'_> {
         let counters = self.final_counters(&availability, &misses.faults);
 
         // Work out which checks had anything to verify.
-        let mut exercised = self.recorder.exercised;
-        exercised.finish(&history);
-        let vacuous = self.assess_coverage(exercised);
-        let mut checks = self.exercised_checks(exercised, &availability);
+        let mut tested = self.recorder.tested;
+        tested.finish(&history);
+        let untested = self.assess_coverage(tested);
+        let mut checks = self.tested_checks(tested, &availability);
         let raft_events = self.recorder.checker.reported_raft_events();
         let undetectable = self.recorder.checker.undetectable_signatures().collect();
 
@@ -73,7 +73,7 @@ impl World<'_> {
             doubt(InconclusiveCause::MissedStep, misses.inconclusive_reason()),
             unchecked,
             doubt(InconclusiveCause::UndecidedAssertion, assertions.undecided),
-            doubt(InconclusiveCause::NothingTested, vacuous),
+            doubt(InconclusiveCause::NothingTested, untested),
             doubt(InconclusiveCause::UnknownOutcomes, unexplained),
         ];
 
@@ -91,7 +91,7 @@ impl World<'_> {
             counters,
             coverage: self.recorder.coverage.reached_points(),
             application_coverage: self.recorder.coverage.application_points().clone(),
-            exercised: checks,
+            tested: checks,
             raft_events,
             undetectable,
             backtrace: self.backtrace,
@@ -126,14 +126,14 @@ impl World<'_> {
         Some(format!("{writes}, under ideal conditions and without any fault"))
     }
 
-    /// Returns the reason for an inconclusive verdict if the run has exercised no check, although it
+    /// Returns the reason for an inconclusive verdict if the run has tested no check, although it
     /// was meant to.
-    fn assess_coverage(&self, exercised: ExercisedChecks) -> Option<String> {
+    fn assess_coverage(&self, tested: TestedChecks) -> Option<String> {
         // Even without clients, an operator tests that the nodes become ready.
         let tests_only_readiness =
             self.checker().has_operator() && self.scenario().cluster.clients == 0;
-        let may_test_nothing = self.scenario().may_exercise_nothing() || tests_only_readiness;
-        if may_test_nothing || !exercised.is_nothing_exercised() {
+        let may_test_nothing = self.scenario().may_test_nothing() || tests_only_readiness;
+        if may_test_nothing || !tested.is_nothing_tested() {
             return None;
         }
         Some(NOTHING_TESTED_MESSAGE.to_owned())
@@ -151,18 +151,18 @@ impl World<'_> {
         counters
     }
 
-    /// Returns the name of each invariant and liveness check, and whether the run exercised it. The
+    /// Returns the name of each invariant and liveness check, and whether the run tested it. The
     /// `recovery` and `resources` checks are only included if the scenario enables them.
-    fn exercised_checks(
+    fn tested_checks(
         &self,
-        seen: ExercisedChecks,
+        seen: TestedChecks,
         availability: &Availability,
     ) -> Vec<(&'static str, bool)> {
-        let mut checks = self.recorder.checker.exercise_status_by_check(seen);
-        for (check, was_exercised) in &mut checks {
-            *was_exercised &= !(self.conclusions.is_durability_unverified
+        let mut checks = self.recorder.checker.test_status_by_check(seen);
+        for (check, was_tested) in &mut checks {
+            *was_tested &= !(self.conclusions.is_durability_unverified
                 && *check == CheckId::Durability.name());
-            *was_exercised &=
+            *was_tested &=
                 self.conclusions.has_compared_members || *check != CheckId::MemberAgreement.name();
         }
 
@@ -227,7 +227,7 @@ pub struct RunReport {
     /// The functions in which a thread of a server has spun for at least half a second.
     pub spins: BTreeSet<String>,
     /// The name of each check, and whether the run produced anything for it to verify.
-    pub exercised: Vec<(&'static str, bool)>,
+    pub tested: Vec<(&'static str, bool)>,
     /// The kinds of Raft event that the system declared or emitted.
     pub raft_events: RaftEventKinds,
     /// The failure signatures that this run could not have detected, because they depend on Raft
@@ -284,8 +284,8 @@ impl RunReport {
         for reached in &self.coverage {
             evidence.add_coverage(reached.point);
         }
-        for (check, was_exercised) in &self.exercised {
-            evidence.add_check(check, *was_exercised);
+        for (check, was_tested) in &self.tested {
+            evidence.add_check(check, *was_tested);
         }
         evidence
     }

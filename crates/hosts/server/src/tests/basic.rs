@@ -47,8 +47,8 @@ fn new_member_must_catch_up_in_an_idle_cluster_if_anything_shows_that() {
 
     // The fixture never compacts its log.
     let correct = defects::description("");
-    assert_eq!(outcome(&correct), "join not checked (no-snapshot)");
-    assert_eq!(outcome(&correct.replace("digest = ", "# ")), "join not checked (no-digest)");
+    assert_eq!(outcome(&correct), "join not tested (no-snapshot)");
+    assert_eq!(outcome(&correct.replace("digest = ", "# ")), "join not tested (no-digest)");
 }
 
 #[test]

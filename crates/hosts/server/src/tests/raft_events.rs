@@ -48,11 +48,11 @@ fn events_reach_the_invariants_and_trigger_faults() {
 }
 
 #[test]
-fn check_that_the_events_enable_is_listed_if_it_is_not_exercised() {
+fn check_that_the_events_enable_is_listed_if_it_is_not_tested() {
     let status = |script: &str, keys: &str| {
-        let checks = run(&reporting(script, keys), 1, "", &[]).report.exercised;
+        let checks = run(&reporting(script, keys), 1, "", &[]).report.tested;
         let check = checks.into_iter().find(|(check, _)| *check == "election-safety");
-        check.map(|(_, is_exercised)| is_exercised)
+        check.map(|(_, is_tested)| is_tested)
     };
     assert_eq!(status("role follower 1", "raft-events = ['role']"), Some(false));
     assert_eq!(status("role leader 1", "raft-events = ['role']"), Some(true));
@@ -571,10 +571,10 @@ fn replicas_must_agree_on_the_members_by_the_deadline() {
 
     let slow = with(2, "'apply', 'conf'");
     assert_eq!(slow.signature(), "Pass");
-    assert!(slow.report.exercised.contains(&("member-agreement", true)));
+    assert!(slow.report.tested.contains(&("member-agreement", true)));
     with(1000, "'apply', 'conf'").assert_fails("member-agreement/diverged");
 
     let blind = with(1000, "'conf'");
     assert_eq!(blind.signature(), "Pass");
-    assert!(blind.report.exercised.contains(&("member-agreement", false)));
+    assert!(blind.report.tested.contains(&("member-agreement", false)));
 }

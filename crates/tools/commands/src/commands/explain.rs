@@ -161,7 +161,7 @@ fn exit_code(word: &str) -> Option<String> {
     Some(format!("exit code {code}{label}: {about}\n"))
 }
 
-/// Returns a line that describes what must happen in a run for `check` to be exercised. Returns an
+/// Returns a line that describes what must happen in a run for `check` to be tested. Returns an
 /// empty string if the check applies to every run.
 fn prerequisites_line(check: &str) -> String {
     let needs = match CheckId::named(check) {
@@ -170,11 +170,11 @@ fn prerequisites_line(check: &str) -> String {
             "a scenario with `expect.recovery.max`, and a run that recovers from a fault"
                 .to_owned(),
         ),
-        _ => squall_checker::exercised::describe_prerequisites(check),
+        _ => squall_checker::tested::describe_prerequisites(check),
     };
 
     needs.map_or(String::new(), |needs| {
-        format!("  needs  {needs}; otherwise the check is reported as `not exercised`\n")
+        format!("  needs  {needs}; otherwise the check is reported as `not tested`\n")
     })
 }
 
@@ -217,7 +217,7 @@ fn signature(word: &str) -> Option<String> {
     let check = signature.check_name();
     let (_, check_about) = squall_simulator::all_checks().find(|(known, _)| *known == check)?;
 
-    let required = squall_checker::exercised::required_raft_events(&signature);
+    let required = squall_checker::tested::required_raft_events(&signature);
     let events: Vec<&str> = squall_system::RaftEventKind::ALL
         .into_iter()
         .filter(|kind| required.is_some_and(|required| required.contains(*kind)))

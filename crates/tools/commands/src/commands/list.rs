@@ -146,10 +146,10 @@ const NAME_WIDTH: usize = 32;
 /// the order in which a node must report events within one step.
 fn raft_events() -> String {
     let about: BTreeMap<&str, String> = EventKind::all().collect();
-    let exercised: Vec<(&str, Vec<&str>)> = squall_checker::checks_by_raft_event().collect();
+    let tested: Vec<(&str, Vec<&str>)> = squall_checker::checks_by_raft_event().collect();
 
     let mut text = String::new();
-    for (name, checks) in &exercised {
+    for (name, checks) in &tested {
         text.push_str(&row(name, &about[name]));
 
         let checks = if checks.is_empty() { "no check".to_owned() } else { checks.join(", ") };
@@ -157,7 +157,7 @@ fn raft_events() -> String {
         text.push_str(&row("", format!("used by {}", format::wrap_text(&checks, column, column))));
     }
 
-    let is_free = |check: &&str| !exercised.iter().any(|(_, checks)| checks.contains(check));
+    let is_free = |check: &&str| !tested.iter().any(|(_, checks)| checks.contains(check));
     let free: Vec<&str> =
         squall_simulator::all_checks().map(|(name, _)| name).filter(is_free).collect();
     let wrap = |text: &str| format::wrap_text(text, NAME_WIDTH + 1, NAME_WIDTH + 1);

@@ -349,7 +349,7 @@ fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Op
     // A limit on the time to recover from a fault means nothing if the run measured no such time.
     let unmet = plan.scenario.unmet_requirements(&report.evidence());
     if unmet.contains(&Requirement::TimedRecovery) {
-        let message = "`expect.recovery.max` was not checked, because a recovery was not timed";
+        let message = "`expect.recovery.max` was not tested, because a recovery was not timed";
         return Some(message.to_owned());
     }
 

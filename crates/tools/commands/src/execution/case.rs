@@ -145,7 +145,7 @@ pub(crate) fn origin(run: &PlannedRun) -> CaseOrigin {
     CaseOrigin::new(if is_file { &file } else { name }, &run.overrides)
 }
 
-/// Returns `true` if the case requires its run to reach any coverage point or to exercise any
+/// Returns `true` if the case requires its run to reach any coverage point or to test any
 /// check.
 pub(crate) fn has_guard(case: &Case) -> bool {
     !case.required_checks.is_empty() || !case.scenario.required_coverage.is_empty()
@@ -153,7 +153,7 @@ pub(crate) fn has_guard(case: &Case) -> bool {
 
 /// Adds requirements to a passing case, so that it keeps testing the same behavior.
 ///
-/// A future run only counts if it reaches every coverage point that this run reached, and exercises
+/// A future run only counts if it reaches every coverage point that this run reached, and tests
 /// the check that used to fail. Does nothing if the case already has requirements.
 pub(crate) fn add_guard(case: &mut Case, report: &RunReport) {
     if has_guard(case) {
@@ -163,7 +163,7 @@ pub(crate) fn add_guard(case: &mut Case, report: &RunReport) {
     case.scenario.required_coverage = report.coverage.iter().map(|hit| hit.point).collect();
     let check = case.scenario.expect.check().map(CheckId::name);
     case.required_checks
-        .extend(check.filter(|check| report.exercised.contains(&(check, true))).map(str::to_owned));
+        .extend(check.filter(|check| report.tested.contains(&(check, true))).map(str::to_owned));
 }
 
 /// Returns `true` if the case has a recorded trace hash, and the run has a different one.

@@ -324,13 +324,14 @@ fn totals(planned: &PlannedRun, report: &RunReport, explanation: Vec<String>) ->
         record: Some(record::of_run(planned, report).with_explanation(explanation)),
         ..RunTotals::default()
     };
-    run.exercised.clone_from(&report.exercised);
+    run.tested.clone_from(&report.tested);
     run.health.clone_from(&report.health);
     run.functions.clone_from(&report.reached_functions);
     run.faults.clone_from(&report.fault_kinds);
-    run.skipped = report.unsupported.keys().map(|left| (left.item.clone(), left.reason)).collect();
+    run.not_tested =
+        report.unsupported.keys().map(|left| (left.item.clone(), left.reason)).collect();
     let workarounds = planned.sut.active_workarounds(&planned.plan.scenario);
-    run.skipped.extend(workarounds.into_iter().map(|key| (key.into(), WORKAROUNDS)));
+    run.not_tested.extend(workarounds.into_iter().map(|key| (key.into(), WORKAROUNDS)));
 
     let built_in = report.coverage.iter().map(|hit| (hit.point.name().to_owned(), hit.hits));
     let points = built_in.chain(report.application_coverage.clone());

@@ -41,7 +41,7 @@ fn render_text(PlannedRun { sut, plan, .. }: &PlannedRun) -> String {
         text.push_str(&format!("\n  {line}"));
     }
     let skipped = scope.unsupported.keys().map(|skipped| (skipped.reason, &*skipped.item));
-    for caveat in Caveat::skipped(skipped, true) {
+    for caveat in Caveat::unsupported(skipped, true) {
         text.push_str(&format!("\n  {}", caveat.full()));
     }
 

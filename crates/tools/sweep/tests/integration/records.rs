@@ -71,9 +71,9 @@ fn run(manifest: &SweepManifest, scenario: &str, seed: u64) -> RunTotals {
         } else {
             Vec::new()
         },
-        exercised: vec![("linearizable", true), ("lease", seed == 2)],
+        tested: vec![("linearizable", true), ("lease", seed == 2)],
         faults: Default::default(),
-        skipped: if seed % 4 == 1 {
+        not_tested: if seed % 4 == 1 {
             vec![("transfer".into(), "not supported")]
         } else {
             Vec::new()

@@ -151,8 +151,8 @@ fn founder_is_only_forgotten_until_it_has_followers() {
 }
 
 #[test]
-fn quorums_are_only_exercised_by_a_leader_that_has_reported_its_voters() {
-    for (reporter, is_exercised) in [(1, true), (2, false)] {
+fn quorums_are_only_tested_by_a_leader_that_has_reported_its_voters() {
+    for (reporter, is_tested) in [(1, true), (2, false)] {
         let mut run = Run::declaring(KINDS);
         run.conf(reporter, 0, &[1, 2, 3], &[]).persist(1, 2, 1).persist(2, 2, 1).lead(1, 2);
         for node in [1, 2] {
@@ -160,7 +160,7 @@ fn quorums_are_only_exercised_by_a_leader_that_has_reported_its_voters() {
         }
         run.commit(1, 1).assert_ok();
 
-        assert_eq!(run.has_exercised("election-quorum"), is_exercised);
-        assert_eq!(run.has_exercised("commit-quorum"), is_exercised);
+        assert_eq!(run.has_tested("election-quorum"), is_tested);
+        assert_eq!(run.has_tested("commit-quorum"), is_tested);
     }
 }

@@ -90,11 +90,11 @@ fn lease_read_requires_no_newer_leader() {
 }
 
 #[test]
-fn read_of_an_unknown_request_exercises_nothing() {
-    for (number, is_exercised) in [(1, true), (7, false)] {
+fn read_of_an_unknown_request_tests_nothing() {
+    for (number, is_tested) in [(1, true), (7, false)] {
         let mut run = committed();
         run.request_read(1, 1).serve_read(1, number, ReadPath::Lease, 2);
-        assert_eq!(run.has_exercised("read-freshness"), is_exercised);
-        assert_eq!(run.has_exercised("lease"), is_exercised);
+        assert_eq!(run.has_tested("read-freshness"), is_tested);
+        assert_eq!(run.has_tested("lease"), is_tested);
     }
 }

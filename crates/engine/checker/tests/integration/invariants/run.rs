@@ -1,6 +1,6 @@
 //! A builder that feeds scripted events to a checker.
 
-use squall_checker::{Checker, ExercisedChecks, InitialMembers};
+use squall_checker::{Checker, InitialMembers, TestedChecks};
 use squall_history::OpId;
 use squall_system::{
     Contract, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, PortableSettings, RaftEvent,
@@ -26,7 +26,7 @@ const DECLARED: RaftEventKinds = RaftEventKinds::of(&[
 /// A scripted run of a three-node cluster.
 pub(crate) struct Run {
     pub(crate) checker: Checker,
-    exercised: ExercisedChecks,
+    tested: TestedChecks,
     declared: RaftEventKinds,
     seq: u64,
 }
@@ -59,7 +59,7 @@ impl Run {
             )),
         };
         checker.observe(&Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind });
-        let mut run = Run { checker, exercised: ExercisedChecks::default(), declared, seq: 0 };
+        let mut run = Run { checker, tested: TestedChecks::default(), declared, seq: 0 };
         for node in 1..=3 {
             run.start(node);
         }
@@ -69,7 +69,7 @@ impl Run {
     pub(crate) fn event(&mut self, kind: EventKind) -> &mut Self {
         let event = Event { seq: self.seq, at: self.seq, cause: Event::NO_CAUSE, kind };
         self.checker.observe(&event);
-        self.exercised.observe(&event);
+        self.tested.observe(&event);
         self.seq += 1;
         self
     }
@@ -257,8 +257,8 @@ impl Run {
         (newest.nodes.clone(), newest.core.clone())
     }
 
-    pub(crate) fn has_exercised(&self, check: &'static str) -> bool {
-        self.checker.exercise_status_by_check(self.exercised).contains(&(check, true))
+    pub(crate) fn has_tested(&self, check: &'static str) -> bool {
+        self.checker.test_status_by_check(self.tested).contains(&(check, true))
     }
 
     pub(crate) fn assert_ok(&self) {

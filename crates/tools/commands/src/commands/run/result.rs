@@ -227,7 +227,7 @@ impl RunResult<'_> {
         let skipped = self.report.unsupported.keys().map(|one| (one.reason, &*one.item));
         let avoided =
             self.workarounds().into_iter().map(|key| -> (&str, &str) { (WORKAROUNDS, key) });
-        let mut caveats = Caveat::skipped(skipped.chain(avoided), self.is_verbose);
+        let mut caveats = Caveat::unsupported(skipped.chain(avoided), self.is_verbose);
 
         if let [first, rest @ ..] = self.report.verdict.violations() {
             let known = rest.iter().filter_map(|other| other.status.known_as());
@@ -244,7 +244,7 @@ impl RunResult<'_> {
 
             caveats.extend(self.dropped_faults());
             caveats.extend(self.unreported_events());
-            caveats.extend(self.unexercised_checks());
+            caveats.extend(self.untested_checks());
             caveats.extend(Caveat::list("evaluated only by a sweep", self.unevaluated_keys()));
         }
 
@@ -260,11 +260,14 @@ impl RunResult<'_> {
             + &render_caveats(&caveats, self.is_verbose)
     }
 
-    /// Lists the health checks that could not be checked or, if the output is verbose, all of them.
+    /// Lists the health checks that were not tested or, if the output is verbose, all of them.
     fn format_health(&self) -> String {
         let assessments = self.report.health.iter();
-        let shown = assessments.filter(|assessment| self.is_verbose || assessment.result.is_gap());
-        render_health(&shown.map(Assessment::to_string).collect::<Vec<_>>())
+        let lines: Vec<String> = match self.is_verbose {
+            true => assessments.map(Assessment::to_string).collect(),
+            false => assessments.filter_map(describe_gap).collect(),
+        };
+        render_health(&lines, self.is_verbose)
     }
 
     /// Names the exemptions that have applied or, if the output is verbose, describes the first
@@ -296,7 +299,7 @@ impl RunResult<'_> {
             |fault: &&MissedFault| fault.optional && !fault.unsupported && !fault.partial;
         let dropped = self.report.missed.iter().filter(is_dropped);
         let names = dropped.map(|fault| format!("{} ({})", fault.id, fault.kind));
-        Caveat::list("faults without effect", names)
+        Caveat::list("faults not tested (no effect)", names)
     }
 
     /// Returns the scenario's keys that apply to a whole sweep, except those that this run satisfies.
@@ -330,25 +333,25 @@ impl RunResult<'_> {
             format_count(undetectable.len() as u64, "kind of violation", "kinds of violation");
         let names: Vec<&str> = raft_events.iter().map(RaftEventKind::name).collect();
         let reason = if !self.is_verbose {
-            "for lack of Raft events".to_owned()
+            "too few Raft events".to_owned()
         } else if names.is_empty() {
-            "because the system reports no Raft events".to_owned()
+            "the system reports no Raft events".to_owned()
         } else {
-            format!("because the system reports only {}", names.join(", "))
+            format!("the system reports only {}", names.join(", "))
         };
-        Some(Caveat::sentence(format!("not checked: {lost}, {reason}")))
+        Some(Caveat::sentence(format!("not tested ({reason}): {lost}")))
     }
 
     /// Lists the checks that had nothing to verify, because the run produced none of the events
     /// that they examine.
-    fn unexercised_checks(&self) -> Vec<Caveat> {
-        let idle = self.report.exercised.iter().filter(|(_, exercised)| !exercised);
+    fn untested_checks(&self) -> Vec<Caveat> {
+        let idle = self.report.tested.iter().filter(|(_, tested)| !tested);
         let shown =
             idle.map(|(check, _)| *check).filter(|check| self.is_verbose || self.is_due(check));
-        Vec::from_iter(Caveat::list("not exercised", shown))
+        Vec::from_iter(Caveat::list("not tested (nothing to check)", shown))
     }
 
-    /// Returns whether this run should have exercised `check`. A check of a feature that the
+    /// Returns whether this run should have tested `check`. A check of a feature that the
     /// scenario doesn't use leaves the user nothing to fix.
     fn is_due(&self, check: &str) -> bool {
         let settings = self.run.plan.scenario.node_settings();
@@ -543,7 +546,7 @@ impl RunResult<'_> {
         json!({
             "missed": report.missed.iter().map(missed_fault_json).collect::<Vec<_>>(),
             "missed_operations": report.missed_operations.iter().map(missed_operation_json).collect::<Vec<_>>(),
-            "skipped": report.unsupported.iter().map(skipped_json).collect::<Vec<_>>(),
+            "not_tested": report.unsupported.iter().map(not_tested_json).collect::<Vec<_>>(),
             "workarounds": self.workarounds(),
             "health": report.health.iter().map(assessment_json).collect::<Vec<_>>(),
             "exemptions": report.applied_exemptions.iter().map(exemption_json).collect::<Vec<_>>(),
@@ -558,11 +561,11 @@ impl RunResult<'_> {
         })
     }
 
-    /// Returns whether each check was exercised.
+    /// Returns whether each check was tested.
     fn check_states(&self) -> BTreeMap<&'static str, String> {
-        let state = |is_exercised| if is_exercised { "exercised" } else { "not exercised" };
-        let checks = self.report.exercised.iter();
-        checks.map(|&(check, is_exercised)| (check, state(is_exercised).to_owned())).collect()
+        let state = |is_tested| if is_tested { "tested" } else { "not tested" };
+        let checks = self.report.tested.iter();
+        checks.map(|&(check, is_tested)| (check, state(is_tested).to_owned())).collect()
     }
 }
 
@@ -623,6 +626,13 @@ fn other_keys(first: &Violation, rest: &[Violation]) -> Vec<String> {
     alike.filter(|other| other.key.is_some()).map(|other| other.subject().to_string()).collect()
 }
 
+/// Says why a health check was not tested, if that weakens the run's pass.
+fn describe_gap(Assessment { check, result, nodes }: &Assessment) -> Option<String> {
+    let reason = result.reason().filter(|_| result.is_gap())?;
+    let place = if nodes.is_empty() { String::new() } else { format!(" at {nodes}") };
+    Some(format!("not tested{place} ({reason}): {}", check.subject()))
+}
+
 fn assessment_json(Assessment { check, result, nodes }: &Assessment) -> Value {
     let nodes: Vec<String> = nodes.iter().map(|node| format!("n{node}")).collect();
     json!({ "name": check.name(), "result": result.name(), "nodes": nodes })
@@ -653,6 +663,6 @@ fn missed_operation_json(operation: &MissedOperation) -> Value {
 }
 
 /// Converts a skipped fault or operation, with its count, to JSON.
-fn skipped_json((left, times): (&UnsupportedFeature, &u64)) -> Value {
+fn not_tested_json((left, times): (&UnsupportedFeature, &u64)) -> Value {
     json!({ "what": left.item, "why": left.reason, "times": times })
 }

@@ -8,10 +8,10 @@
         </properties>
         <testcase name="linearizable" classname="chaos"/>
         <testcase name="election-safety" classname="chaos">
-            <skipped message="not exercised: this check had nothing to verify in any of the 10000 runs"/>
+            <skipped message="not tested: this check had nothing to verify in any of the 10000 runs"/>
         </testcase>
         <testcase name="lease" classname="chaos">
-            <skipped message="not exercised: this check had nothing to verify in any of the 10000 runs"/>
+            <skipped message="not tested: this check had nothing to verify in any of the 10000 runs"/>
         </testcase>
         <testcase name="sut" classname="chaos"/>
         <testcase name="coverage two-leaders-at-once" classname="chaos"/>
@@ -40,10 +40,10 @@ squall shrink traces/lease-read-2417739004.jsonl.zst
 squall run lease-read --seed 2417739004</failure>
         </testcase>
         <testcase name="election-safety" classname="lease-read">
-            <skipped message="not exercised: this check had nothing to verify in any of the 10000 runs"/>
+            <skipped message="not tested: this check had nothing to verify in any of the 10000 runs"/>
         </testcase>
         <testcase name="lease" classname="lease-read">
-            <skipped message="not exercised: this check had nothing to verify in any of the 10000 runs"/>
+            <skipped message="not tested: this check had nothing to verify in any of the 10000 runs"/>
         </testcase>
         <testcase name="sut" classname="lease-read"/>
         <testcase name="simulator" classname="lease-read">

@@ -13,7 +13,7 @@ use squall_sweep::{
     SweepSummary, render_html, render_junit, render_markdown, summary_schema, tables,
 };
 use squall_trace::{Signature, Status, TestVerdict, Verdict, Violation};
-use summaries::{failing, passing, vacuous};
+use summaries::{failing, passing, untested};
 
 const CHECKS: [&str; 5] = ["linearizable", "election-safety", "lease", "sut", "determinism"];
 
@@ -36,7 +36,7 @@ fn annotations(summary: &SweepSummary) -> Vec<String> {
 fn text_report_matches_golden_file() {
     golden("failing.txt", &render_summary(&failing(), "    FAIL", false));
     golden("failing-verbose.txt", &render_summary(&failing(), "    FAIL", true));
-    golden("vacuous.txt", &render_summary(&vacuous(), "UNTESTED", false));
+    golden("untested.txt", &render_summary(&untested(), "UNTESTED", false));
 }
 
 #[test]
@@ -66,7 +66,11 @@ fn notes_are_only_shortened_after_a_failure() {
     for (mut summary, expected) in [(passing(), true), (failing(), false)] {
         summary.trial_notes = (0..9).map(|number| format!("remark {number}")).collect();
         let text = render_summary(&summary, "", false);
-        assert_eq!(text.contains("not exercised: election-safety"), expected, "{text}");
+        assert_eq!(
+            text.contains("not tested (nothing to check): election-safety"),
+            expected,
+            "{text}"
+        );
     }
 }
 
@@ -83,7 +87,7 @@ fn reports(summary: &SweepSummary) -> [String; 4] {
 #[test]
 fn markdown_report_matches_golden_file() {
     golden("failing.md", &render_markdown(&failing()));
-    golden("vacuous.md", &render_markdown(&vacuous()));
+    golden("untested.md", &render_markdown(&untested()));
     assert!(render_markdown(&passing()).lines().count() <= 6);
 }
 
@@ -178,7 +182,7 @@ fn junit_test_names_are_stable() {
         });
         cases.collect()
     };
-    assert_eq!(names(&passing()), names(&vacuous()));
+    assert_eq!(names(&passing()), names(&untested()));
     let failing = names(&failing());
     assert!(failing.iter().all(|name| !name.contains("2417")), "{failing:?}");
     assert!(names(&passing()).iter().all(|name| failing.contains(name)));
@@ -187,7 +191,7 @@ fn junit_test_names_are_stable() {
 #[test]
 fn github_annotations_are_limited_to_ten() {
     golden("failing.github", &(annotations(&failing()).join("\n") + "\n"));
-    golden("vacuous.github", &(annotations(&vacuous()).join("\n") + "\n"));
+    golden("untested.github", &(annotations(&untested()).join("\n") + "\n"));
     assert_eq!(annotations(&passing()), [""; 0]);
     let mut many = failing();
     let one = many.signatures[0].clone();
@@ -206,13 +210,13 @@ fn unchecked_recovery_bound_prevents_a_pass() {
     summary.verdict = summary.conclude();
     assert_eq!(summary.verdict, TestVerdict::Untested);
     let text = render_markdown(&summary);
-    assert!(text.contains("recovery bound not checked in chaos"), "{text}");
+    assert!(text.contains("recovery bound not tested in chaos"), "{text}");
 }
 
 #[test]
-fn one_scenario_suffices_to_exercise_a_check() {
+fn one_scenario_suffices_to_test_a_check() {
     let mut summary = passing();
-    let idle = |summary: &SweepSummary| tables::unexercised_checks(summary).join(" ");
+    let idle = |summary: &SweepSummary| tables::untested_checks(summary).join(" ");
     assert_eq!(idle(&summary), "election-safety lease");
     summary.scenarios[1].checks.insert("election-safety".to_owned(), 1);
     assert_eq!(idle(&summary), "lease");
@@ -221,8 +225,8 @@ fn one_scenario_suffices_to_exercise_a_check() {
 #[test]
 fn required_coverage_determines_the_verdict() {
     assert_eq!(passing().verdict, TestVerdict::Pass);
-    assert_eq!(vacuous().verdict, TestVerdict::Untested);
-    let mut forgiven = vacuous();
+    assert_eq!(untested().verdict, TestVerdict::Untested);
+    let mut forgiven = untested();
     forgiven.clear_required_coverage();
     assert_eq!(forgiven.verdict, TestVerdict::Pass);
     let mut requested = passing();
@@ -236,7 +240,7 @@ fn required_coverage_determines_the_verdict() {
 #[test]
 fn schema_declares_every_summary_field() {
     let schema = summary_schema();
-    for summary in [failing(), vacuous(), passing()] {
+    for summary in [failing(), untested(), passing()] {
         let value = serde_json::to_value(&summary).unwrap();
         validate(&schema, &value, "").unwrap();
         assert_eq!(serde_json::from_value::<SweepSummary>(value).unwrap(), summary);
@@ -313,18 +317,15 @@ fn with_contents(result: &str) -> SweepSummary {
 }
 
 #[test]
-fn health_check_is_only_mentioned_if_it_was_skipped() {
+fn health_check_is_only_mentioned_if_it_was_not_tested() {
     for report in reports(&with_contents("no-digest")) {
-        assert!(
-            report.contains("the contents check was skipped in 7 runs (no-digest)"),
-            "{report}"
-        );
+        assert!(report.contains("not tested in 7 runs (no `digest` of the state)"), "{report}");
     }
     assert!(!render_summary(&with_contents("met"), "", false).contains("contents"));
 }
 
 #[test]
-fn sweep_is_vacuous_if_known_failures_end_every_run_of_one_scenario_before_its_final_checks() {
+fn sweep_is_untested_if_known_failures_end_every_run_of_one_scenario_before_its_final_checks() {
     for (result, verdict) in [("met", TestVerdict::Pass), ("ended-early", TestVerdict::Untested)] {
         let mut summary = with_contents(result);
         summary.scenarios[0].known = summary.scenarios[0].run;

@@ -92,7 +92,7 @@ pub(crate) fn failing() -> SweepSummary {
 }
 
 /// Returns a summary without failures, in which one scenario misses a required coverage point.
-pub(crate) fn vacuous() -> SweepSummary {
+pub(crate) fn untested() -> SweepSummary {
     let mut chaos = scenario("chaos", 10_000, 0, 0);
     chaos["coverage"].as_object_mut().unwrap().remove("joint-survives-leader");
     chaos["unreached"] = json!(["joint-survives-leader"]);

@@ -1,8 +1,8 @@
 //! Tracks which checks had anything to examine in a run.
 //!
-//! A check that receives no relevant events passes vacuously. For example, a system that never
+//! A check that receives no relevant events passes without having tested anything. For example, a system that never
 //! reports its log passes every check on logs. To make this visible, each check declares its
-//! prerequisites, and it counts as *exercised* only if all of them occurred.
+//! prerequisites, and it counts as *tested* only if all of them occurred.
 //!
 //! This says whether a check ran, not how thoroughly the system was tested. For that, see
 //! [`crate::CoverageTracker`].
@@ -20,7 +20,7 @@ use crate::prerequisite::Prerequisite::{
 };
 use crate::prerequisite::mask;
 
-/// Describes what must occur in a run for `check` to be exercised, for example "a served read and a
+/// Describes what must occur in a run for `check` to be tested, for example "a served read and a
 /// committed entry".
 ///
 /// Returns `None` if `check` is not the name of one of [`crate::checks`].
@@ -94,8 +94,8 @@ pub fn checks_enabled_by(kinds: RaftEventKinds) -> Vec<&'static str> {
             continue;
         }
 
-        let can_be_exercised = needed_events & !satisfiable_by_any(kinds) == 0;
-        if can_be_exercised && inputs.iter().any(|inputs| kinds.contains_all(inputs.kinds)) {
+        let can_be_tested = needed_events & !satisfiable_by_any(kinds) == 0;
+        if can_be_tested && inputs.iter().any(|inputs| kinds.contains_all(inputs.kinds)) {
             enabled.push(check.name());
         }
     }
@@ -106,12 +106,12 @@ fn satisfiable_by_any(kinds: RaftEventKinds) -> u32 {
     kinds.iter().fold(0, |mask, kind| mask | satisfiable_by(kind))
 }
 
-/// Records which checks were exercised in a run.
+/// Records which checks were tested in a run.
 ///
 /// Call [`observe`](Self::observe) for every event, and then [`finish`](Self::finish) with the
 /// client history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ExercisedChecks {
+pub struct TestedChecks {
     seen: u32,
     /// A bit set of the nodes that have started at least once.
     started: u64,
@@ -119,7 +119,7 @@ pub struct ExercisedChecks {
     final_power_failure: Option<u64>,
 }
 
-impl ExercisedChecks {
+impl TestedChecks {
     /// Records the prerequisites that `event` satisfies.
     #[inline(always)]
     pub fn observe(&mut self, event: &Event) {
@@ -171,7 +171,7 @@ impl ExercisedChecks {
         self.seen |= mask(&[what]);
     }
 
-    /// Returns the name of every check and whether it was exercised.
+    /// Returns the name of every check and whether it was tested.
     pub fn iter(self) -> impl Iterator<Item = (&'static str, bool)> {
         CHECKS.iter().map(move |(check, needs, _)| (check.name(), mask(needs) & !self.seen == 0))
     }
@@ -180,7 +180,7 @@ impl ExercisedChecks {
     /// a run, nodes did no more than start, report a leader, and either serve reads from an empty
     /// store or accept writes that nobody could read.
     #[must_use]
-    pub fn is_nothing_exercised(&self) -> bool {
+    pub fn is_nothing_tested(&self) -> bool {
         let idle = [
             Start,
             Restart,
@@ -230,13 +230,13 @@ mod tests {
         let of_log_kept = "an appended entry and a report of persisted state and a node restart";
         assert_eq!(describe_prerequisites("log-persistence").as_deref(), Some(of_log_kept));
         assert_eq!(describe_prerequisites("taste"), None);
-        let nothing = ExercisedChecks::default();
-        assert!(nothing.is_nothing_exercised());
+        let nothing = TestedChecks::default();
+        assert!(nothing.is_nothing_tested());
         assert!(nothing.iter().all(|(_, fed)| !fed));
     }
 
-    impl ExercisedChecks {
-        fn was_exercised(self, check: &str) -> bool {
+    impl TestedChecks {
+        fn was_tested(self, check: &str) -> bool {
             self.iter().find(|(name, _)| *name == check).expect("the check exists").1
         }
     }
@@ -246,8 +246,8 @@ mod tests {
     }
 
     #[test]
-    fn check_is_exercised_only_with_all_prerequisites() {
-        let mut seen = ExercisedChecks::default();
+    fn check_is_tested_only_with_all_prerequisites() {
+        let mut seen = TestedChecks::default();
         let start = || {
             event(EventKind::Start {
                 node: 3,
@@ -256,49 +256,49 @@ mod tests {
             })
         };
         seen.observe(&start());
-        let fed = |seen: ExercisedChecks| -> Vec<_> {
+        let fed = |seen: TestedChecks| -> Vec<_> {
             seen.iter().filter_map(|(check, fed)| fed.then_some(check)).collect()
         };
         assert_eq!(fed(seen), ["sut"]);
-        assert!(seen.is_nothing_exercised());
+        assert!(seen.is_nothing_tested());
         seen.observe(&start());
-        assert!(!seen.was_exercised("log-persistence"), "no entry was appended");
+        assert!(!seen.was_tested("log-persistence"), "no entry was appended");
         let raft_event = |raft_event| event(EventKind::Raft { node: 3, raft_event });
         seen.observe(&raft_event(RaftEvent::Role { role: Role::Leader, term: 1, leader: 3 }));
-        assert!(seen.was_exercised("election-safety") && seen.was_exercised("term-monotonic"));
-        assert!(!seen.was_exercised("leader-completeness"), "no entry was committed");
-        assert!(seen.is_nothing_exercised(), "electing a leader is not enough");
+        assert!(seen.was_tested("election-safety") && seen.was_tested("term-monotonic"));
+        assert!(!seen.was_tested("leader-completeness"), "no entry was committed");
+        assert!(seen.is_nothing_tested(), "electing a leader is not enough");
         seen.observe(&raft_event(RaftEvent::Commit { index: 1 }));
-        assert!(seen.was_exercised("commit-monotonic") && !seen.was_exercised("commit-quorum"));
-        assert!(!seen.is_nothing_exercised());
+        assert!(seen.was_tested("commit-monotonic") && !seen.was_tested("commit-quorum"));
+        assert!(!seen.is_nothing_tested());
     }
 
     #[test]
-    fn election_quorum_is_not_exercised_if_no_persisted_state_has_a_vote() {
-        let mut seen = ExercisedChecks::default();
+    fn election_quorum_is_not_tested_if_no_persisted_state_has_a_vote() {
+        let mut seen = TestedChecks::default();
         seen.mark(Leader);
         seen.mark(Members);
         for vote in [0, 2] {
             let raft_event = RaftEvent::Persisted { term: 1, vote, commit: 0, last_index: 0 };
             seen.observe(&event(EventKind::Raft { node: 1, raft_event }));
-            assert_eq!(seen.was_exercised("election-quorum"), vote != 0);
+            assert_eq!(seen.was_tested("election-quorum"), vote != 0);
         }
     }
 
     #[test]
     fn durability_needs_the_final_power_failure() {
-        let mut seen = ExercisedChecks::default();
+        let mut seen = TestedChecks::default();
         seen.mark(Write);
         for name in [Phase::FinalReads, Phase::DurabilityCheck] {
             seen.observe(&event(EventKind::Phase { name }));
         }
-        assert!(!seen.was_exercised("durability"), "a volatile system never loses power");
+        assert!(!seen.was_tested("durability"), "a volatile system never loses power");
         seen.observe(&event(EventKind::DiskContents { node: 1, found: Box::default() }));
-        assert!(seen.was_exercised("durability"));
+        assert!(seen.was_tested("durability"));
     }
 
     #[test]
-    fn failed_operations_do_not_exercise_checks() {
+    fn failed_operations_do_not_test_checks() {
         let id = OpId { client: 1, number: 1 };
         let write = |outcome| Operation {
             id,
@@ -310,26 +310,26 @@ mod tests {
             outcome,
         };
         let is_fed = |outcome| {
-            let mut seen = ExercisedChecks::default();
+            let mut seen = TestedChecks::default();
             seen.mark(Prerequisite::Observation);
             seen.finish(&History { initial: None, operations: vec![write(outcome)] });
-            seen.was_exercised("linearizable")
+            seen.was_tested("linearizable")
         };
         assert!(
             !is_fed(Outcome::Failed("not-leader".into()))
                 && !is_fed(Outcome::Unknown("timeout".into()))
         );
         assert!(is_fed(Outcome::Ok { output: Output::Done, path: ReadPath::Log, index: 1 }));
-        let mut seen = ExercisedChecks::default();
+        let mut seen = TestedChecks::default();
         seen.mark(Write);
         seen.mark(Prerequisite::Observation);
         seen.observe(&event(EventKind::Attempt { id, to: 1, attempt: 1 }));
-        assert!(!seen.was_exercised("exactly-once"), "no request was retried");
+        assert!(!seen.was_tested("exactly-once"), "no request was retried");
         seen.observe(&event(EventKind::Attempt { id, to: 1, attempt: 2 }));
-        assert!(seen.was_exercised("exactly-once"));
+        assert!(seen.was_tested("exactly-once"));
         seen.observe(&event(EventKind::AdminFailed { id, error: "timeout".into() }));
-        assert!(!seen.was_exercised("admin-responses"));
+        assert!(!seen.was_tested("admin-responses"));
         seen.observe(&event(EventKind::AdminDone { id }));
-        assert!(seen.was_exercised("admin-responses"));
+        assert!(seen.was_tested("admin-responses"));
     }
 }

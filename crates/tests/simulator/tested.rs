@@ -1,4 +1,4 @@
-//! Tests that a run correctly reports which checks it exercised. Covers both the reference node and
+//! Tests that a run correctly reports which checks it tested. Covers both the reference node and
 //! a node that emits almost no Raft events.
 
 use std::cell::Cell;
@@ -28,11 +28,11 @@ fn report(text: &str, bug: Option<InjectionPoint>) -> squall_simulator::RunRepor
 }
 
 fn idle(report: &squall_simulator::RunReport) -> Vec<&'static str> {
-    report.exercised.iter().filter(|(_, fed)| !fed).map(|(check, _)| *check).collect()
+    report.tested.iter().filter(|(_, fed)| !fed).map(|(check, _)| *check).collect()
 }
 
 #[test]
-fn faults_exercise_checks_that_fault_free_run_does_not() {
+fn faults_test_checks_that_fault_free_run_does_not() {
     let quiet = report("[limits]\nduration = \"2s\"", None);
     let waits = ["config-safety", "log-persistence", "lease", "admin-responses"];
     assert_eq!(quiet.verdict, Verdict::Pass);
@@ -48,7 +48,7 @@ fn faults_exercise_checks_that_fault_free_run_does_not() {
 }
 
 #[test]
-fn truncated_run_does_not_exercise_liveness() {
+fn truncated_run_does_not_test_liveness() {
     let is_idle =
         |limits: &str| idle(&report(&format!("[limits]\n{limits}"), None)).contains(&"liveness");
     assert!(!is_idle("duration = \"1s\""));
@@ -67,7 +67,7 @@ fn node_without_raft_events_is_checked_by_history() {
 }
 
 #[test]
-fn vacuous_run_is_inconclusive() {
+fn run_that_tests_nothing_is_inconclusive() {
     let text =
         "node.check-spec = false\n[workload]\nmix = { get = 1 }\n[limits]\nduration = \"2s\"";
     let Verdict::Inconclusive(Inconclusive { cause: InconclusiveCause::NothingTested, reason }) =
@@ -80,7 +80,7 @@ fn vacuous_run_is_inconclusive() {
 }
 
 #[test]
-fn refused_reads_exercise_nothing() {
+fn refused_reads_test_nothing() {
     let unreadable = InjectionPoint::Effects(|_, effects| {
         effects.retain(|effect| !matches!(effect, NodeEffect::RaftEvent(_)));
         for effect in effects {
