@@ -99,7 +99,7 @@ struct Mutant {
 }
 
 impl Mutant {
-    /// Returns true if the mutant is in an example application, and not in the reference node.
+    /// Returns true if the mutant is in an example application, and not in the built-in node.
     fn is_in_application(&self) -> bool {
         self.package.ends_with("-kv")
     }

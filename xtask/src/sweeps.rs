@@ -9,10 +9,10 @@ use xshell::{Shell, cmd};
 
 use crate::{fixture, repo};
 
-/// The name by which `soak` selects the reference node.
+/// The name by which `soak` selects the built-in node.
 pub(crate) const REFERENCE: &str = "reference";
 
-/// Sweeps the passing scenarios on each system. The reference node must pass. A third-party library
+/// Sweeps the passing scenarios on each system. The built-in node must pass. A third-party library
 /// may fail with the signatures that its page in the book mentions, if their explanations are true.
 pub(crate) fn soak(sh: &Shell, systems: &[String], seeds: Option<u64>) -> Result<()> {
     let scenarios = &repo::passing_scenarios(sh)?;

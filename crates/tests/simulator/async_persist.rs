@@ -1,4 +1,4 @@
-//! Tests the reference node with asynchronous persistence under crashes and disk faults.
+//! Tests the built-in node with asynchronous persistence under crashes and disk faults.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Checks that the simulator respects a system's contract, and that declaring fewer capabilities
 //! never causes a false alarm.
 //!
-//! The tests run the reference node under various weaker contracts, while a monitor watches the
+//! The tests run the built-in node under various weaker contracts, while a monitor watches the
 //! events for anything that the contract excludes.
 
 mod guard;
@@ -89,7 +89,7 @@ fn built_in() -> Vec<Scenario> {
     paths.iter().map(read).collect()
 }
 
-/// Runs the reference node with `contract` as its declared contract. Returns the report, and a
+/// Runs the built-in node with `contract` as its declared contract. Returns the report, and a
 /// description of the first event that breaches the `monitored` contract, if any.
 fn run(
     scenario: &Scenario,

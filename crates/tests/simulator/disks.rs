@@ -1,5 +1,5 @@
 //! Tests that every disk fault takes effect, that the scenario's limit on data loss is respected,
-//! and that the reference node reacts correctly.
+//! and that the built-in node reacts correctly.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -103,7 +103,7 @@ fn invalid_output_is_a_protocol_error() {
         (|_, e| e.emit(RaftEvent::Transfer { to: 64 }), "refers to node 64"),
         (|_, e| e.push(append("../x")), "not a relative path"),
         (|_, e| e.push(Effect::Rename { from: "a".into(), to: "../a".into() }), "not a relative"),
-        (|_, e| e.submit(1, Vec::new()), "turns without time advancing"),
+        (|_, e| e.submit(1, Vec::new()), "times without time advancing"),
         (|_, e| (0..1 << 17).for_each(|_| e.submit(1, vec![append("a")])), "submissions"),
         (|_, e| (0..u64::MAX).for_each(|_| e.send(1, 0)), "queued more than"),
         (

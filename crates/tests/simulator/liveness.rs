@@ -177,7 +177,7 @@ fn confirmed_stall_ends_with_its_probe() {
     let quiet = scenario("");
     let (signature, message) = found(verdict(NO_VOTES, &quiet, 1));
     assert_eq!(signature, "liveness/no-leader");
-    assert!(message.ends_with("of ideal conditions for {n1 n2 n3 n4 n5}"), "{message}");
+    assert!(message.ends_with("without faults on {n1 n2 n3 n4 n5}"), "{message}");
     assert_eq!(phases(NO_VOTES, &quiet), [(Phase::Faults, 0), (Phase::Probe, 3)]);
     assert_eq!(notes(""), "");
 }
@@ -331,7 +331,7 @@ fn outage_caused_by_the_baseline_conditions_is_a_slow_recovery() {
         ("cluster.cpu-bandwidth = 1000", "`cluster.cpu-bandwidth`"),
     ] {
         let notes = notes(conditions);
-        let expected = format!("ideal conditions instead of {cause}");
+        let expected = format!("were lifted, along with {cause}");
         assert!(
             notes.starts_with("slow recovery") && notes.contains(&expected),
             "{cause}: {notes}"
@@ -518,7 +518,7 @@ fn detects_snapshot_transfer_that_never_ends() {
     let verdict = run(Some(no_acks), &scenario, 1, &mut |event| events.push(event.clone()));
     let (signature, message) = found(verdict.verdict);
     assert!(signature.starts_with("liveness/no-"), "{signature}");
-    assert!(message.ends_with("ideal conditions for {n1 n3}"), "{message}");
+    assert!(message.ends_with("without faults on {n1 n3}"), "{message}");
 
     // The explanation can be verified, although no node installs a snapshot in this run.
     let explanation = squall_verifier::verify_violations(&events).unwrap().remove(0);
@@ -700,7 +700,7 @@ fn no_progress_required_without_quorum() {
     assert_eq!(verdict(NOTHING, &three, 1), Verdict::Pass);
     let (signature, message) = found(verdict(NO_VOTES, &three, 1));
     assert_eq!(signature, "liveness/no-leader");
-    assert!(message.ends_with("ideal conditions for {n1 n2 n3}"), "{message}");
+    assert!(message.ends_with("without faults on {n1 n2 n3}"), "{message}");
 }
 
 #[test]

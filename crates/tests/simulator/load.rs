@@ -137,7 +137,7 @@ const NEEDS_LATER_SNAPSHOT: InjectionPoint = InjectionPoint::Effects(|_, effects
     });
 });
 
-/// Returns a plan for three reference nodes and a spare, with these further `keys`.
+/// Returns a plan for three built-in nodes and a spare, with these further `keys`.
 fn plan_with_spare(snapshot_every: u64, keys: &str) -> Plan {
     plan(&format!(
         "cluster = {{ nodes = 3, spares = 1, clients = 2 }}

@@ -45,7 +45,7 @@ fn plan(name: &str, seed: u64) -> Plan {
     squall_simulator::build_plan(&scenario, seed)
 }
 
-/// A passing run of the reference node.
+/// A passing run of the built-in node.
 struct Recording {
     members: InitialMembers,
     events: Vec<Event>,
@@ -129,7 +129,7 @@ fn declaring_a_kind_without_reporting_it_enables_its_checks() {
     assert!(signatures.any(|signature| signature == "apply-order/uncommitted"), "{verdict:?}");
 }
 
-/// A wrapper around the reference node that reports only some kinds of Raft event, without their
+/// A wrapper around the built-in node that reports only some kinds of Raft event, without their
 /// optional fields. It provides no message summaries, and provides a status only if it reports role
 /// changes.
 pub(crate) struct Reticent {

@@ -564,7 +564,7 @@ fn run_in_which_most_writes_are_unknown_says_so() {
         panic!("no fault explains it")
     };
     assert!(
-        reason.contains("writes succeeded") && reason.contains("without any fault"),
+        reason.contains("writes succeeded") && reason.contains("there was no fault"),
         "{reason}"
     );
 

@@ -1,4 +1,4 @@
-//! Tests that the reference node fails no check in randomly generated scenarios, including harsh
+//! Tests that the built-in node fails no check in randomly generated scenarios, including harsh
 //! ones in which it can make little or no progress.
 
 use squall::scenario::ScenarioSource;
@@ -96,8 +96,8 @@ fn scenario(seed: u64) -> String {
 }
 
 #[test]
-fn reference_node_fails_no_random_scenario() {
-    let sut = squall_bugs::reference_node();
+fn built_in_node_fails_no_random_scenario() {
+    let sut = squall_bugs::built_in_node();
     let count = crate::scaled(30);
     let mut failures = Vec::new();
     let mut passes = 0;

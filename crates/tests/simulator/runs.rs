@@ -1,4 +1,4 @@
-//! Runs every built-in scenario on the reference node, and checks the verdict, determinism and
+//! Runs every built-in scenario on the built-in node, and checks the verdict, determinism and
 //! fault activity.
 
 use std::path::Path;

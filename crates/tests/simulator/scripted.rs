@@ -1,4 +1,4 @@
-//! Helpers for tests that run a short, scripted scenario on the reference node.
+//! Helpers for tests that run a short, scripted scenario on the built-in node.
 
 use squall_scenario::Scenario;
 use squall_simulator::RunReport;

@@ -142,7 +142,7 @@ fn shrinker_confirms_a_stall_with_the_original_deadline() {
 }
 
 #[test]
-fn checked_in_schemas_describe_the_reference_node() {
+fn checked_in_schemas_describe_the_built_in_node() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
 
     // The case schema repeats most of the scenario schema. It can't refer to it instead, because

@@ -29,7 +29,7 @@ const EXCLUDED: &[(&str, &str)] = &[
 const DISK_FAULT: &str = "it would never heal, so a `disk` fault injects it instead";
 
 fn swarm() -> Scenario {
-    ScenarioSource::from("swarm").load(&squall_bugs::reference_node()).expect("valid scenario")
+    ScenarioSource::from("swarm").load(&squall_bugs::built_in_node()).expect("valid scenario")
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn sampled_limits_do_not_starve_the_largest_writes() {
         drawn("workload.value-bytes").max().expect("the size is drawn"),
     );
     let scenario = ScenarioSource::toml("starvation", &text);
-    let scenario = scenario.load(&squall_bugs::reference_node()).expect("valid scenario");
+    let scenario = scenario.load(&squall_bugs::built_in_node()).expect("valid scenario");
     for seed in 0..4 {
         let report = squall_bugs::examine(&squall_simulator::build_plan(&scenario, seed));
         assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
@@ -195,7 +195,7 @@ fn swarm_share_scales_the_number_of_enabled_entries() {
 
 #[test]
 fn given_values_are_not_sampled() {
-    let sut = squall_bugs::reference_node();
+    let sut = squall_bugs::built_in_node();
     let text = include_str!("../../../scenarios/swarm.toml");
     let source = ScenarioSource::toml("s", &format!("{text}\n[node]\nasync-persist = true"));
     let scenario = source.load(&sut).expect("valid scenario");

@@ -1,4 +1,4 @@
-//! Tests that a run correctly reports which checks it tested. Covers both the reference node and
+//! Tests that a run correctly reports which checks it tested. Covers both the built-in node and
 //! a node that emits almost no Raft events.
 
 use std::cell::Cell;

@@ -1,4 +1,4 @@
-//! A custom `squall` binary that includes several example systems alongside the reference node.
+//! A custom `squall` binary that includes several example systems alongside the built-in node.
 //!
 //! Run it with `cargo run --example keeper -- run my-scenario.toml --seed
 //! 1`, and select a system with `--sut NAME`:
@@ -8,8 +8,8 @@
 //! * `quorum`: leaderless replicated registers, written on tokio.
 //! * `chatty`: the keeper, with logging and `println!`.
 //! * `my-raft`: the unmodified template from `squall init --system`.
-//! * `counters`: the reference node with a custom state machine.
-//! * `raft-rs`: the reference node.
+//! * `counters`: the built-in node with a custom state machine.
+//! * `raft-rs`: the built-in node.
 //! * `unruly`: a node that panics. With `KEEPER` set to `hang`, `abort`, `overflow`, `exit`, `print`,
 //!   `socket` or `global`, it misbehaves in that way first.
 //!
@@ -44,7 +44,7 @@ fn main() -> std::process::ExitCode {
     let keeper = Sut::new::<Keeper>("keeper", "1", move |_| options).with_models(&[&bank::Bank]);
     squall_commands::main([
         if makes("cargo") { keeper.with_command("cargo run --") } else { keeper },
-        squall_bugs::reference_node(),
+        squall_bugs::built_in_node(),
         Sut::new::<TokioNode<quorum::Quorum>>("quorum", "1", move |_| quorum::Options {
             skip_write_back: asks_once,
         }),

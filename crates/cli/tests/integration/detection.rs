@@ -246,7 +246,7 @@ fn scenario_key_injects_the_bug() {
 
 #[test]
 fn unknown_bug_is_rejected_with_a_suggestion() {
-    let error = squall_bugs::reference_node().injected_bug("no-fsink").unwrap_err().to_string();
+    let error = squall_bugs::built_in_node().injected_bug("no-fsink").unwrap_err().to_string();
     assert_eq!(error, "unknown bug `no-fsink`; did you mean `no-fsync`?");
 }
 
@@ -356,7 +356,7 @@ fn expected_signatures_exist() {
 
 #[test]
 fn public_api_runs_the_same_events_as_the_engine() {
-    let simulation = squall::Simulation::new(squall_bugs::reference_node(), "network-storm");
+    let simulation = squall::Simulation::new(squall_bugs::built_in_node(), "network-storm");
     let report = simulation.inject_bug("wrong-crc-accepted").run(1).unwrap();
     let plan = squall_simulator::build_plan(report.scenario(), 1);
     assert_eq!(report.hash(), squall_bugs::examine(&plan).hash);

@@ -116,7 +116,7 @@ fn list_schema_and_explain_cover_each_topic() {
 fn rules_and_variations_refer_to_each_other() {
     let tmp = TestDir::empty("variations");
     let explain = |word: &str| tmp.run(&["explain", word]).stdout;
-    assert!(explain("spec/snapshot-redundant").contains("variation `redundant-snapshots`"));
+    assert!(explain("spec/snapshot-redundant").contains("declares `redundant-snapshots`"));
     assert!(!explain("spec/vote-not-durable").contains("variation"));
     assert!(explain("redundant-snapshots").contains("turns off spec/snapshot-redundant"));
 }

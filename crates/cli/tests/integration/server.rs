@@ -99,7 +99,7 @@ fn verbose_run_shows_its_cost_and_has_the_same_hash() {
 
     let verbose = tmp.run(&[&run[..], &["-v"]].concat());
     for part in
-        ["  cpu  ", "formation ", "  programs   replicated-server ", " starts)", "  syscalls  "]
+        ["  cpu  ", "startup ", "  programs   replicated-server ", " starts)", "  syscalls  "]
     {
         assert!(verbose.stdout.contains(part), "{part}: {verbose:?}");
     }

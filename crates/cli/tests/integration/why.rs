@@ -20,11 +20,11 @@ fn suggested_inspect_command_explains_the_failure() {
     let reason = dir.run(&words[2..]);
     let message = reason.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
-        reason.code == 0 && message.contains("op c1.2 returns ok -> absent (local) from n4"),
+        reason.code == 0 && message.contains("op c1.2 returns ok -> absent (local read) from n4"),
         "{reason:?}"
     );
     // The write succeeded on a retry, after the first attempts found no leader.
-    assert!(message.contains("n3 acknowledged op c4.1 in the step in which"), "{reason:?}");
+    assert!(message.contains("n3 acknowledged op c4.1 as soon as"), "{reason:?}");
     // Every kind of reference in the explanation is a valid `--why` target.
     let seq = reason.stdout.split("seq ").nth(1).and_then(|rest| rest.split_whitespace().next());
     for target in [seq.expect("the explanation cites an event"), "n1", "n1@1", "n1>n2#1", "c1.1"] {

@@ -35,7 +35,7 @@ use squall_trace::{Event, EventKind, Histogram, Phase, Violation, check};
 use crate::membership::Membership;
 
 check! {
-    /// a healthy quorum makes progress under ideal conditions
+    /// a healthy quorum makes progress once it is free of faults
     pub enum Liveness: Liveness {
         /// neither reads nor writes succeeded
         NoProgress = "no-progress",
@@ -135,9 +135,9 @@ impl fmt::Display for LivenessNote {
                 if !restarted.is_empty() {
                     return write!(f, "{restarted}, which had been removed, was restarted");
                 }
-                f.write_str("a quorum got ideal conditions")?;
+                f.write_str("the faults of a quorum were lifted")?;
                 if !relaxed.is_empty() {
-                    write!(f, " instead of {}", relaxed.join(", "))?;
+                    write!(f, ", along with {}", relaxed.join(", "))?;
                 }
                 Ok(())
             }

@@ -45,7 +45,7 @@ squall_system::named! {
         /// A node reports its configuration.
         Members = "a reported configuration",
         /// A node sends a message that its summary identifies as a Raft append.
-        AppendMessage = "a message that is summarized as an append",
+        AppendMessage = "a message that Squall can read as an append",
         /// After the final power failure, a node recovers its log or a client reads a key.
         ReadBack = "data that is read back after the final power failure",
         /// A client operation returns a result that depends on the stored data.

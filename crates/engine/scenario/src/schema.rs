@@ -39,7 +39,7 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
         /// A one- or two-sentence description of what the scenario tests.
         "about": text(),
         /// A behavior profile that the system declares, or `correct` for its normal behavior. The
-        /// reference node has the profile `raftexample`, which imitates etcd's raftexample as of
+        /// built-in node has the profile `raftexample`, which imitates etcd's raftexample as of
         /// 2018 and loses acknowledged writes.
         "profile": text(),
         /// For server binaries: the theme of `swarm`, or the one that a case came from.

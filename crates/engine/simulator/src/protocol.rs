@@ -83,7 +83,7 @@ pub(crate) enum ProtocolError {
     #[error("it has more than {MAX_OPEN_CALLS} unfinished storage calls")]
     TooManyCalls,
     #[error(
-        "it took {MAX_TURNS_WITHOUT_WAITING} turns without time advancing, by repeating a file \
+        "it ran {MAX_TURNS_WITHOUT_WAITING} times without time advancing, by repeating a file \
          operation or submission that ends immediately"
     )]
     TooManyTurns,

@@ -221,7 +221,7 @@ coverage_points! {
     CorruptMessageDiscarded = "corrupt-message-discarded", [Corruption],
         "A corrupted message fails its checksum and is discarded.";
     MailboxFull = "mailbox-full", [AnyFault],
-        "A message is dropped because the receiver's mailbox is full.";
+        "A message is dropped because the receiver's input queue is full.";
     ElectedInPause = "elected-in-pause", [Voters(2), Pause] from [Role],
         "A leader is elected while a node is paused.";
     ElectedUnderClockFault = "elected-under-clock-fault", [Voters(2), Clock] from [Role],

@@ -356,7 +356,7 @@ events! {
             /// The message contents as formatted by the system under test, possibly truncated.
             contents: Option<Box<str>> = Annotation,
         },
-        /// A message is delivered to the receiver's mailbox.
+        /// A message is delivered to the receiver's input queue.
         Receive "msg.recv" {
             /// The message ID. `n1>n3#88` is the 88th message from n1 to n3.
             message: MessageId = Received("msg"),
@@ -483,7 +483,7 @@ events! {
             /// Whether the preceding `check.exempt` event exempts it.
             exempt: bool = DeclaredFlag,
         },
-        /// The nemesis injects a planned fault.
+        /// Squall injects a planned fault.
         FaultStart "fault.start" {
             /// The fault ID. `f1` is the first fault in the run's fault schedule.
             fault: FaultId = Fault,
@@ -506,7 +506,7 @@ events! {
             /// The function that the client calls, such as `get` or `put`.
             op: Box<Op> = OpFields("f"),
         },
-        /// A client or the nemesis sends a request to a node. Each retry of an operation is a new
+        /// A client or Squall itself sends a request to a node. Each retry of an operation is a new
         /// attempt.
         Attempt "op.attempt" {
             /// The operation ID. `c2.5` is operation 5 of client 2.
@@ -516,7 +516,7 @@ events! {
             /// The attempt number, starting at 1.
             attempt: u32 = Number,
         },
-        /// A node starts to handle a request from its mailbox.
+        /// A node starts to handle a request from its input queue.
         Request "op.request" {
             /// The node that handles the request.
             node: NodeId = Node,
@@ -544,7 +544,7 @@ events! {
             /// The outcome of the operation.
             outcome: Box<Outcome> = Nested,
         },
-        /// The nemesis requests a membership change or a leadership transfer.
+        /// Squall requests a membership change or a leadership transfer.
         AdminInvoke "admin.invoke" {
             /// The ID of the admin operation.
             id: OpId = OpRef("op"),
@@ -568,8 +568,8 @@ events! {
             /// The phase that begins.
             name: Phase = Name,
         },
-        /// A liveness probe starts: the workload stops, and a quorum gets ideal conditions. The
-        /// event is repeated if the probe needs more nodes, or isolates some.
+        /// A liveness test starts: the workload stops, and a quorum is freed from its faults. The
+        /// event is repeated if the test needs more nodes, or isolates some.
         Probe "probe.start" {
             /// The nodes that are free of faults and connected to each other.
             healthy: NodeSet = NonEmptyNodes,
@@ -655,7 +655,7 @@ fields! {
 squall_system::named! {
     /// A phase of a run. The variants are listed in chronological order.
     pub enum Phase {
-        /// The fault phase: clients run the workload while the nemesis injects faults.
+        /// The fault phase: clients run the workload while Squall injects faults.
         Faults = "faults",
         /// A quorum must serve a client while the faults of the other nodes stay in place.
         Probe = "probe",
@@ -697,7 +697,7 @@ squall_system::named! {
         Partition = "partition",
         /// The receiver was down.
         Down = "down",
-        /// The receiver's mailbox was full.
+        /// The receiver's input queue was full.
         Queue = "queue",
         /// The receiving transport detected a checksum mismatch.
         Corrupt = "corrupt",

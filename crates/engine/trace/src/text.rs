@@ -9,7 +9,7 @@ use squall_history::{OpId, Outcome};
 use squall_system::diagnostics::LogRecord;
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, DiskError, EffectKind, MessageKind, MessageSummary,
-    Nanos, NodeId, Op, Output, RaftEvent, Role,
+    Nanos, NodeId, Op, Output, RaftEvent, ReadPath, Role,
 };
 
 use crate::codec::action_name;
@@ -152,7 +152,9 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::Crash { how, fault, during, lost_bytes, torn_writes, .. } => {
             crash(*how, *fault, *during, *lost_bytes, *torn_writes)
         }
-        EventKind::Halt { reason, detail, .. } => format!("halts ({}): {detail}", reason.name()),
+        EventKind::Halt { reason, detail, .. } => {
+            format!("stops itself ({}): {detail}", reason.name())
+        }
         EventKind::Panic { panic, .. } => {
             format!("panics{}: {}", panic.location_suffix(), panic.message)
         }
@@ -266,7 +268,7 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::AdminDone { id } => format!("admin op {id} succeeds"),
         EventKind::AdminFailed { id, error } => format!("admin op {id} fails: {error}"),
         EventKind::Phase { name: Phase::Probe } => {
-            "phase probe begins: a healthy quorum must make progress".into()
+            "liveness test begins: a healthy quorum must make progress".into()
         }
         EventKind::Phase { name } => format!("phase {} begins", name.name()),
         EventKind::Probe { healthy, patience } => {
@@ -353,7 +355,7 @@ fn drop_reason(reason: DropReason) -> &'static str {
         DropReason::Loss => "packet loss",
         DropReason::Partition => "partition",
         DropReason::Down => "receiver down",
-        DropReason::Queue => "mailbox full",
+        DropReason::Queue => "input queue full",
         DropReason::Corrupt => "bad checksum",
         DropReason::Size => "too large",
     }
@@ -512,7 +514,7 @@ pub fn format_operation(op: &Op) -> String {
     op.describe(format_bytes)
 }
 
-/// Formats the outcome of an operation, for example as `ok -> 3 (lease)`, `fail: not-leader` or
+/// Formats the outcome of an operation, for example as `ok -> 3 (lease read)`, `fail: not-leader` or
 /// `unknown: timeout`.
 #[must_use]
 pub fn format_outcome(outcome: &Outcome) -> String {
@@ -525,10 +527,23 @@ pub fn format_outcome(outcome: &Outcome) -> String {
                 Output::Swapped(true) => " -> swapped".into(),
                 Output::Swapped(false) => " -> not swapped".into(),
             };
-            format!("ok{answer} ({})", path.name())
+            format!("ok{answer} ({})", describe_path(*path))
         }
         Outcome::Failed(why) => format!("fail: {why}"),
         Outcome::Unknown(why) => format!("unknown: {why}"),
+    }
+}
+
+/// Describes how a node has served an operation.
+fn describe_path(path: ReadPath) -> &'static str {
+    match path {
+        ReadPath::Log => "via the log",
+        ReadPath::Session => "cached result",
+        ReadPath::ReadIndex => "ReadIndex",
+        ReadPath::FollowerReadIndex => "follower ReadIndex",
+        ReadPath::Lease => "lease read",
+        ReadPath::Local => "local read",
+        ReadPath::Stale => "may be stale",
     }
 }
 

@@ -1,4 +1,4 @@
-//! Wraps the reference node in a filter that can alter its inputs and effects.
+//! Wraps the built-in node in a filter that can alter its inputs and effects.
 //!
 //! With a filter that changes nothing, a run has exactly the same events as it does with a plain
 //! [`RaftNode`].
@@ -12,14 +12,14 @@ use squall_system::{
 
 use crate::InjectionPoint;
 
-/// The effect queue of the reference node.
+/// The effect queue of the built-in node.
 pub type Effects = squall_system::Effects<Box<Message>>;
-/// An effect of the reference node, such as sending a message or writing a file.
+/// An effect of the built-in node, such as sending a message or writing a file.
 pub type NodeEffect = squall_system::Effect<Box<Message>>;
-/// An input to the reference node, such as a message, timer or client request.
+/// An input to the built-in node, such as a message, timer or client request.
 pub type NodeInput = squall_system::Input<Box<Message>>;
 
-/// Intercepts the calls between the simulator and the reference node, in order to inject a bug.
+/// Intercepts the calls between the simulator and the built-in node, in order to inject a bug.
 ///
 /// The default methods delegate to the node unchanged. Each incarnation of a node gets a new
 /// filter.
@@ -87,7 +87,7 @@ pub(crate) struct BuggyConfig {
     pub(crate) injection: InjectionPoint,
 }
 
-/// The reference node, wrapped in a filter.
+/// The built-in node, wrapped in a filter.
 pub(crate) struct BuggyNode {
     node: RaftNode,
     filter: Box<dyn EffectFilter>,

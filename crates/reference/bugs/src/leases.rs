@@ -25,7 +25,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         id: "vote-within-lease",
         description: "a node grants a vote while the leader's lease is still valid, because the node has \
              restarted or no longer knows the leader",
-        origin: "Squall's reference node before c8c9c58; the check_quorum lease in raft-rs",
+        origin: "Squall's built-in node before c8c9c58; the check_quorum lease in raft-rs",
         trigger: "a node restarts or sees a higher term, and an election follows before the lease \
              expires",
         expected: &[
@@ -42,7 +42,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "lease-over-transfer",
         description: "the leader keeps its lease during a leadership transfer or a membership change",
-        origin: "Squall's reference node before c8c9c58; etcd-io/raft #166",
+        origin: "Squall's built-in node before c8c9c58; etcd-io/raft #166",
         trigger: "the old leader serves reads after transferring leadership, before its lease expires",
         expected: &["spec/lease-expired", "lease", "read-freshness", "linearizable"],
         scenario: "lease-reads",

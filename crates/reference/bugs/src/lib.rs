@@ -1,4 +1,4 @@
-//! A catalog of Raft bugs that can be injected into the reference node, to measure whether Squall
+//! A catalog of Raft bugs that can be injected into the built-in node, to measure whether Squall
 //! detects them.
 //!
 //! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
@@ -43,7 +43,7 @@ use squall_trace::Event;
 use filter::{BuggyConfig, BuggyNode};
 pub use filter::{EffectFilter, Effects, NodeEffect, NodeInput};
 
-/// A way of injecting a bug into the reference node.
+/// A way of injecting a bug into the built-in node.
 #[derive(Clone, Copy, Debug)]
 pub enum InjectionPoint {
     /// Modifies the node's configuration.
@@ -64,10 +64,10 @@ pub enum InjectionPoint {
     Filter(fn() -> Box<dyn EffectFilter>),
 }
 
-/// Returns the reference node as a system under test, with every bug in this crate available for
+/// Returns the built-in node as a system under test, with every bug in this crate available for
 /// injection.
 #[must_use]
-pub fn reference_node() -> Sut {
+pub fn built_in_node() -> Sut {
     // Every header and report shows the version. Nobody must mistake this node for their system.
     Sut::new::<RaftNode>("raft-rs", "0.7.0 (built-in node)", node_config)
         .with_injected_bugs::<BuggyNode, _>(all().copied(), |injection, scenario| {
@@ -118,10 +118,10 @@ pub fn find_by_id(id: &str) -> Option<&'static InjectedBug<InjectionPoint>> {
     all().find(|bug| bug.id == id)
 }
 
-/// Simulates a plan (a scenario resolved for one seed) on the reference node, injecting the bug that the
+/// Simulates a plan (a scenario resolved for one seed) on the built-in node, injecting the bug that the
 /// scenario names, if any.
 ///
-/// This is for tests of the simulation engine. Other code should use [`reference_node`].
+/// This is for tests of the simulation engine. Other code should use [`built_in_node`].
 ///
 /// # Panics
 ///
@@ -148,7 +148,7 @@ pub fn examine(plan: &Plan) -> RunReport {
     squall_simulator::examine(plan, |plan| run(plan, &mut |_| {})).report
 }
 
-/// Simulates a plan (a scenario resolved for one seed) on the reference node, injecting a custom bug
+/// Simulates a plan (a scenario resolved for one seed) on the built-in node, injecting a custom bug
 /// that need not be in the catalog.
 pub fn run_with_injection(
     injection: InjectionPoint,

@@ -27,7 +27,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "removed-node-stops-early",
         description: "a removed node shuts down before sending its last messages",
-        origin: "tikv PR #2184; Squall's reference node before 8918ac0 and 3f69fa5",
+        origin: "tikv PR #2184; Squall's built-in node before 8918ac0 and 3f69fa5",
         trigger: "the leader is removed, or the last message to a member is lost",
         expected: &["liveness"],
         scenario: "membership-storm",
@@ -61,7 +61,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         id: "joiner-knows-nobody",
         description: "a membership change entry omits the previous configuration, so a new node that \
              replays the log believes it is the only member",
-        origin: "Squall's reference node before c8c9c58; raft-rs doesn't log the initial members",
+        origin: "Squall's built-in node before c8c9c58; raft-rs doesn't log the initial members",
         trigger: "a node joins before the log has been compacted",
         expected: &["election-safety", "config-safety", "sut", "log-matching", "liveness"],
         scenario: "grow-and-shrink",

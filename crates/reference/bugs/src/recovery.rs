@@ -136,7 +136,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         id: "doubtful-tail-trusted",
         description: "after a failed fsync, recovery reads the end of the log from the page cache and \
              assumes it is durable, instead of rewriting it",
-        origin: "Squall's reference node before 698394f; Rebello et al., ATC '20",
+        origin: "Squall's built-in node before 698394f; Rebello et al., ATC '20",
         trigger: "a failed fsync drops the dirty pages, the node restarts, and then the power fails",
         expected: &[
             "log-persistence",
@@ -152,7 +152,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "blank-disk-accepted",
         description: "a node that has lost its disk starts from scratch under its old ID",
-        origin: "Squall's reference node before 698394f; etcd requires a new member ID instead",
+        origin: "Squall's built-in node before 698394f; etcd requires a new member ID instead",
         trigger: "a disk is replaced",
         expected: &[
             "vote-persistence",

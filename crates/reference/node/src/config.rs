@@ -1,4 +1,4 @@
-//! The settings of the reference node.
+//! The settings of the built-in node.
 
 use squall_system::options::{MAX_INT_OPTION, OptionKind, OptionValue};
 use squall_system::{
@@ -18,7 +18,7 @@ const MIN_INFLIGHT_ON_TICK: u32 = 8;
 pub(crate) const UNLIMITED: u64 = MAX_INT_OPTION;
 
 system_options! {
-    /// The settings of a reference node. All nodes should normally use the same settings. If a
+    /// The settings of a built-in node. All nodes should normally use the same settings. If a
     /// setting must match across nodes for safety, its documentation says so.
     pub struct Config {
         /// The size in bytes at which the write-ahead log starts a new segment.
@@ -127,7 +127,7 @@ system_options! {
 }
 
 impl Config {
-    /// The scenario settings that the reference node supports: all settings that are common to Raft
+    /// The scenario settings that the built-in node supports: all settings that are common to Raft
     /// implementations, and the node's own options.
     pub const SUPPORT: SettingsSupport = SettingsSupport {
         options: Config::SPECS,

@@ -1,4 +1,4 @@
-//! The reference node: a replicated key-value store built on the `raft` crate.
+//! The built-in node: a replicated key-value store built on the `raft` crate.
 //!
 //! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate
 //! instead.

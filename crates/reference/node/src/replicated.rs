@@ -1,4 +1,4 @@
-//! The reference node with a custom state machine.
+//! The built-in node with a custom state machine.
 
 use std::marker::PhantomData;
 

@@ -12,7 +12,7 @@ use crate::url::Url;
 /// The number of ticks per heartbeat interval.
 pub(crate) const HEARTBEAT_TICKS: u64 = 5;
 
-/// A replicated key-value store that runs Squall's reference Raft node on real files and sockets.
+/// A replicated key-value store that runs Squall's built-in Raft node on real files and sockets.
 #[derive(Debug, Parser)]
 #[command(name = "raftkv", version = crate::VERSION, args_conflicts_with_subcommands = true)]
 #[command(after_help = "\

@@ -1,4 +1,4 @@
-//! A replicated key-value server that runs Squall's reference node on real files, sockets and
+//! A replicated key-value server that runs Squall's built-in node on real files, sockets and
 //! clocks.
 //!
 //! **This crate is internal to Squall.** Its API may change in any release; use the `squall` crate

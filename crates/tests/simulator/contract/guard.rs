@@ -1,4 +1,4 @@
-//! A wrapper that runs the reference node under an arbitrary contract, and a monitor that detects
+//! A wrapper that runs the built-in node under an arbitrary contract, and a monitor that detects
 //! breaches of that contract.
 
 use squall_node::{Config, RaftNode};
@@ -15,7 +15,7 @@ type Message = <RaftNode as System>::Message;
 type Effects = squall_system::Effects<Message>;
 type Input = squall_system::Input<Message>;
 
-/// The reference node's configuration and the contract to declare for it.
+/// The built-in node's configuration and the contract to declare for it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Declared {
     pub(crate) node: Config,
@@ -24,7 +24,7 @@ pub(crate) struct Declared {
     pub(crate) reports_events: bool,
 }
 
-/// A wrapper around the reference node that declares a different contract.
+/// A wrapper around the built-in node that declares a different contract.
 pub(crate) struct Restricted {
     node: RaftNode,
     reports_events: bool,

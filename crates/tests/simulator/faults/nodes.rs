@@ -1,5 +1,5 @@
 //! Tests of crashes, restarts, the limit on unavailable nodes, and randomized fault settings, using
-//! the reference node.
+//! the built-in node.
 
 use std::collections::BTreeSet;
 

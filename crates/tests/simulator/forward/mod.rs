@@ -1,4 +1,4 @@
-//! Support for test systems that wrap the reference node.
+//! Support for test systems that wrap the built-in node.
 
 /// Implements the `System` methods that a wrapper delegates unchanged.
 macro_rules! forward_to_node {

@@ -128,7 +128,9 @@ impl StateTable {
             EventKind::Crash { fault: Some(fault), .. } => {
                 node.down = format!("crashed (f{fault})")
             }
-            EventKind::Halt { reason, .. } => node.down = format!("halted: {}", reason.name()),
+            EventKind::Halt { reason, .. } => {
+                node.down = format!("stopped itself: {}", reason.name())
+            }
             EventKind::Panic { .. } => node.down = "panicked".to_owned(),
             EventKind::Disk { error, .. } => node.disk_error = *error,
             EventKind::Raft { raft_event, .. } => {
@@ -262,7 +264,7 @@ impl StateTable {
             && !self.faults.is_empty()
         {
             out += &format!(
-                "liveness test: {nodes} have ideal conditions, and the other nodes keep their faults\n"
+                "liveness test: {nodes} are free of faults, and the other nodes keep their faults\n"
             );
         }
         out
@@ -385,9 +387,7 @@ fault f1 (partition): {n1 n2}|{n3}
             EventKind::Probe { healthy: NodeSet::first_n(2), patience: 1 },
         ];
         assert!(
-            table(events.clone())
-                .render(0)
-                .contains("liveness test: {n1 n2} have ideal conditions")
+            table(events.clone()).render(0).contains("liveness test: {n1 n2} are free of faults")
         );
         events.push(EventKind::FaultEnd { fault: 1, kind: FaultKind::Links });
         assert!(!table(events).render(0).contains("liveness test"));

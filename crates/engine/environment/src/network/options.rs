@@ -25,7 +25,7 @@ options! {
         /// Whether each link delivers messages in order, like TCP. If set, `reorder` has no effect,
         /// but a `hold` fault still reorders messages.
         pub in_order: bool = false, OptionKind::Flag;
-        /// Maximum number of messages waiting in a node's mailbox. Further messages are dropped.
+        /// Maximum number of messages waiting in a node's input queue. Further messages are dropped.
         pub mailbox: u32 = 4_096, OptionKind::Int(1, 1_000_000);
         /// Probability that a message between nodes has bits flipped in transit.
         pub corrupt: Ppm = 0, OptionKind::Probability;

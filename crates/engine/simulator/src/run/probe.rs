@@ -176,8 +176,8 @@ impl Simulator<'_> {
             _ => "operation",
         };
         let message = format!(
-            "no {class} of the workload has succeeded since {start}, after {waited} of ideal \
-             conditions for all nodes"
+            "no {class} of the workload has succeeded since {start}, after {waited} without \
+             faults on any node"
         );
 
         let evidence = [(0, outage.first_event), (0, self.world.phases.start_event)];

@@ -362,8 +362,7 @@ impl Simulator<'_> {
             "`limits.recovery-deadline`"
         };
         let waited = format_time(waited);
-        let mut text =
-            format!(", after {waited} (the {deadline} deadline) of ideal conditions for {healthy}");
+        let mut text = format!(", after {waited} ({deadline}) without faults on {healthy}");
         let troubled = self.nodes_with_disk_errors();
         if !troubled.is_empty() {
             text += &format!(

@@ -123,7 +123,7 @@ impl World<'_> {
         if self.recorder.counters.faults > 0 || !shortfalls.is_empty() {
             return None;
         }
-        Some(format!("{writes}, under ideal conditions and without any fault"))
+        Some(format!("{writes}, although there was no fault, loss or long delay"))
     }
 
     /// Returns the reason for an inconclusive verdict if the run has tested no check, although it

@@ -8,7 +8,7 @@ use squall_trace::{Event, EventKind, Phase};
 
 use crate::cost::{CallCount, Cost, ProgramCost};
 
-const FORMATION: &str = "formation";
+const STARTUP: &str = "startup";
 
 /// Divides the CPU time of a run among its phases.
 pub(super) struct Stopwatch {
@@ -26,7 +26,7 @@ impl Stopwatch {
             meter: Meter::default(),
             tracer_start: Meter::tracer_time(),
             phases: Vec::new(),
-            phase: FORMATION,
+            phase: STARTUP,
         }
     }
 
@@ -37,7 +37,7 @@ impl Stopwatch {
 
     pub(super) fn observe(&mut self, event: &Event) {
         let phase = match event.kind {
-            EventKind::Formed {} if self.phase == FORMATION => Phase::Faults.name(),
+            EventKind::Formed {} if self.phase == STARTUP => Phase::Faults.name(),
             EventKind::Phase { name } if name != Phase::Faults => name.name(),
             _ => self.phase,
         };

@@ -81,7 +81,7 @@ fn graceful_stop_is_awaited_even_if_the_server_keeps_serving() {
 
 #[test]
 fn cluster_must_replace_a_crashed_leader() {
-    assert_basic_fails(&cluster("", ""), "leader-crash", "`recovery-deadline` deadline");
+    assert_basic_fails(&cluster("", ""), "leader-crash", "(`recovery-deadline`)");
 }
 
 #[test]

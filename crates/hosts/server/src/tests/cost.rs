@@ -37,7 +37,7 @@ fn cost_counts_every_start_and_tells_failed_calls_from_others() {
 fn phases_and_programs_account_for_the_same_time() {
     let run = run(&scripted("exec FIXTURE rename", ""), 1, "", &[]);
     let phases =
-        ["formation", "faults", "recovery", "final-reads", "final-writes", "durability-check"];
+        ["startup", "faults", "recovery", "final-reads", "final-writes", "durability-check"];
     assert_eq!(run.phases(), phases);
 
     let total = run.cost.phases.iter().map(|(_, time)| time).sum();

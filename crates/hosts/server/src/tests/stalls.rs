@@ -13,11 +13,7 @@ fn slow_server(seconds: u32, keys: &str) -> Server {
 fn description_sets_the_deadline_unless_the_scenario_does() {
     let server = slow_server(6, "recovery-deadline = '2s'");
     let late = run(&server, 1, "", &[]);
-    assert!(
-        late.message().contains("after 2.000s (the `recovery-deadline` deadline)"),
-        "{}",
-        late.message()
-    );
+    assert!(late.message().contains("after 2.000s (`recovery-deadline`)"), "{}", late.message());
     assert_eq!(run(&server, 1, "", &[("limits.recovery-deadline", "9s")]).signature(), "Pass");
 
     let error =

@@ -246,7 +246,7 @@ fn variations_line(signature: &Signature) -> String {
     let names: Vec<&str> = variations.map(RaftVariation::name).collect();
     match names.is_empty() {
         true => String::new(),
-        false => format!("  off    with the variation `{}`\n", names.join("` or `")),
+        false => format!("  off    if the system declares `{}`\n", names.join("` or `")),
     }
 }
 

@@ -27,7 +27,7 @@ use crate::storage::saved_runs;
 use workflow::Revision;
 
 /// The opening question of interactive `squall init`, which offers seven numbered choices.
-const FIRST_PROMPT: &str = "What do you want to test?\n  1  Squall's reference Raft node\n  2  your own Raft \
+const FIRST_PROMPT: &str = "What do you want to test?\n  1  Squall's built-in Raft node\n  2  your own Raft \
      implementation, in Rust\n  3  an application on openraft\n  4  an application on raft-rs\n  \
      5  an application on hashicorp/raft, in Go\n  6  a server binary\n  7  an example Raft in \
      Python, as a model for any language";
@@ -76,7 +76,7 @@ pub(crate) struct InitArgs {
 /// The kind of project that `squall init` sets up.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Template<'a> {
-    /// A scenario for Squall's reference node.
+    /// A scenario for Squall's built-in node.
     Reference,
     /// A crate with this name, which contains an adapter.
     Adapter(&'a str),
@@ -153,7 +153,7 @@ struct Usage {
     command: &'static str,
     /// The flags that select the system, with a trailing space.
     flags: &'static str,
-    /// The lines of the scenario that select the system, so that it never runs on the reference node.
+    /// The lines of the scenario that select the system, so that it never runs on the built-in node.
     sut: &'static str,
 }
 
@@ -216,7 +216,7 @@ fn template_files(
         Template::Reference => {
             let revision = squall.map(Revision::head_of).transpose()?;
             Ok(repository_files(
-                revision.as_ref().map(workflow::for_reference_node),
+                revision.as_ref().map(workflow::for_built_in_node),
                 BUILT_IN,
                 options,
             ))
@@ -279,7 +279,7 @@ fn next_steps(template: Template<'_>, directory: &Path, squall: Option<&str>) ->
              {here}squall sweep --sut server:server.toml --seeds 20\n"
         ),
         Template::Reference if squall.is_some() => format!(
-            "    note  the workflow tests Squall's reference node, not your own code\n    \
+            "    note  the workflow tests Squall's built-in node, not your own code\n    \
              next  {here}squall run basic\n"
         ),
         Template::Reference => format!("    next  {here}squall run basic\n"),

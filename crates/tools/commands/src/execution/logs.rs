@@ -69,7 +69,7 @@ pub(crate) fn printing<T>(run: impl FnOnce() -> T) -> T {
     // If the probe of an outage fails, its run is simulated after the original one.
     if HAS_PRINTED.replace(true) && record::log_filter().is_some() {
         output::eprint_line(
-            "note: the log starts over, for a shorter run that probes an outage; the result is \
+            "note: the log starts over, for a shorter run that examines an outage; the result is \
              that of this run",
         );
     }

@@ -1,7 +1,7 @@
 //! Keeps the stock binary from testing its own node in a project that has another system.
 //!
 //! A Rust project compiles its system into a Squall binary of its own. The stock binary can run that
-//! project's scenarios too, but on the reference node, so it would print `PASS` without testing
+//! project's scenarios too, but on the built-in node, so it would print `PASS` without testing
 //! the project. `squall init` therefore records the project's command in `Cargo.toml`:
 //!
 //! ```toml
@@ -18,7 +18,7 @@ use crate::input::trust::open_regular;
 use crate::printing::format;
 use crate::printing::output::CommandError;
 
-/// Fails if `scenario` would run on the reference node only because that is the `default` system,
+/// Fails if `scenario` would run on the built-in node only because that is the `default` system,
 /// although the current directory belongs to a project with its own.
 pub(crate) fn check_system(scenario: &Scenario, default: &Sut) -> Result<(), CommandError> {
     if scenario.sut.is_some() || !default.meets_built_in_expectations() {
@@ -27,8 +27,8 @@ pub(crate) fn check_system(scenario: &Scenario, default: &Sut) -> Result<(), Com
 
     let Some(command) = own_command_line() else { return Ok(()) };
     Err(CommandError::bad_input(format!(
-        "this binary would test Squall's reference node, and not this project's system; run:\n  \
-         {command}\nTo test the reference node anyway, pass `--sut {}`.",
+        "this binary would test Squall's built-in node, and not this project's system; run:\n  \
+         {command}\nTo test the built-in node anyway, pass `--sut {}`.",
         default.name()
     )))
 }

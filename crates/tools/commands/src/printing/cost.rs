@@ -13,7 +13,7 @@ pub(crate) fn describe(cost: &Cost) -> String {
     let share = |name: &str, time| format!("{name} {}%", cost.share_of_time(time));
 
     let total = format::format_wall_time(cost.cpu_time());
-    let phases = cost.phases.iter().map(|(phase, time)| share(phase, *time));
+    let phases = cost.phases.iter().map(|(phase, time)| share(&phase.replace('-', " "), *time));
     let phases = phases.collect::<Vec<_>>().join(", ");
 
     let program = |ProgramCost { name, cpu_time, starts, .. }: &ProgramCost| {

@@ -228,7 +228,7 @@ claims! {
     AnsweredBeforeCommit { op: OpId, index: u64 }
         "acknowledged op {op} at index {index} before any node had committed that index.",
     AnsweredImmediately { op: OpId }
-        "acknowledged op {op} in the step in which it received it, without waiting for another \
+        "acknowledged op {op} as soon as it received it, without waiting for another \
          node to store it.",
     AnsweredDuringSync { op: OpId, writer: NodeId, path: String }
         "acknowledged op {op} while n{writer}'s sync of `{path}` was still in progress. The write \

@@ -1,7 +1,7 @@
 //! The built-in scenarios, which are embedded in the binary so that `squall run chaos` works in any
 //! directory. A local scenario file with the same name takes precedence.
 //!
-//! These scenarios were tuned for the reference node, so their coverage and timing requirements are
+//! These scenarios were tuned for the built-in node, so their coverage and timing requirements are
 //! dropped for other systems.
 
 use squall_scenario::{KnownFailure, RecoveryBounds, Scenario, stretch_scenario};
@@ -23,7 +23,7 @@ pub fn is_built_in_source(bytes: &[u8]) -> bool {
 }
 
 /// Returns whether a built-in scenario has a key with this name. Copies of these scenarios set options
-/// of the reference node, which other systems skip.
+/// of the built-in node, which other systems skip.
 pub fn mentions_key(key: &str) -> bool {
     let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '-';
     let assignments = ALL.iter().flat_map(|(_, text)| text.split('='));
@@ -42,7 +42,7 @@ pub fn stretched(text: &[u8], contract: &Contract) -> Option<Vec<u8>> {
     Some(stretch_scenario(&String::from_utf8_lossy(text), timeout, None).into_bytes())
 }
 
-/// Removes the requirements that only apply to the reference node: coverage points and recovery
+/// Removes the requirements that only apply to the built-in node: coverage points and recovery
 /// time bounds.
 ///
 /// If the scenario expects a failure, it is changed to allow any failure but not to require one.

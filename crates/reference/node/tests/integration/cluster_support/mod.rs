@@ -336,7 +336,7 @@ fn event_text(event: &RaftEvent, all: bool) -> Option<String> {
         RaftEvent::TornTail { bytes } => format!("cut {bytes} bytes"),
         RaftEvent::Truncate { from } => format!("truncates from {from}"),
         RaftEvent::Conf { index, voters, outgoing, learners } => {
-            let index = index.expect("the reference node knows the index");
+            let index = index.expect("the built-in node knows the index");
             let mut text = format!("conf@{index} {voters}");
             if !outgoing.is_empty() {
                 let _ = write!(text, " leaving {outgoing}");

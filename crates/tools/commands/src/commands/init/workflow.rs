@@ -128,8 +128,8 @@ impl Sweep<'_> {
     }
 }
 
-pub(super) fn for_reference_node(squall: &Revision) -> String {
-    let header = "# This workflow tests Squall's reference Raft node, not the code in this repository. \
+pub(super) fn for_built_in_node(squall: &Revision) -> String {
+    let header = "# This workflow tests Squall's built-in Raft node, not the code in this repository. \
                   To test your own\n# system, add `--sut 'exec:PATH'` to the sweeps, or generate a \
                   project with a flag of `squall init`.\n";
     Sweep { header, squall: Some(squall), ..Sweep::DEFAULT }.render()

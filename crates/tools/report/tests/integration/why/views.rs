@@ -108,7 +108,10 @@ fn stall_shows_the_end_of_progress_and_no_later_fault() {
     assert_eq!(marked(&explanation), None);
 
     let summary = explanation.summary(78, 6);
-    assert!(summary.contains("op c1.1 returns ok (log) from n1 (last progress)"), "{summary}");
+    assert!(
+        summary.contains("op c1.1 returns ok (via the log) from n1 (last progress)"),
+        "{summary}"
+    );
     assert!(summary.contains("op c1.2: 503 read-only (first of 28)"), "{summary}");
     assert!(summary.contains("n1  logs: switching to read-only mode"), "{summary}");
     assert!(!explanation.render(None).contains("another node"));
