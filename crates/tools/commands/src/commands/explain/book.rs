@@ -53,6 +53,7 @@ mod tests {
     #[test]
     fn book_defines_the_names_that_results_print() {
         let mut words = vec!["health", "trial", "exempt", "known-failures", "basic test"];
+        words.extend(["observer", "capability", "inconclusive", "not-tested", "plan", "manifest"]);
         words.extend(Exemption::ALL.map(Exemption::name));
         words.extend(HealthCheck::ALL.map(HealthCheck::name));
         words.extend(HealthResult::ALL.map(HealthResult::name));
