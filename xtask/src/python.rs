@@ -103,7 +103,8 @@ impl Table {
 }
 
 impl Variant {
-    /// Returns whether the table allows a sweep on `route` to have this `verdict` and these `signatures`.
+    /// Returns whether the table allows a sweep on `route` to have this `verdict` and these
+    /// `signatures`.
     fn accepts(&self, route: Route, verdict: &Value, signatures: &[&str]) -> bool {
         let may_pass =
             self.finds.is_empty() || route == Route::Server && self.server_misses.is_some();

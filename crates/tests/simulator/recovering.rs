@@ -1,4 +1,5 @@
-//! Tests of the log that a cluster must apply while it recovers, and of the writes that it gets for that.
+//! Tests of the log that a cluster must apply while it recovers, and of the writes that it gets for
+//! that.
 
 use std::cell::Cell;
 use std::rc::Rc;

@@ -29,8 +29,8 @@ fn flag_value<'a>(command: &'a [String], flag: &str) -> &'a str {
     &command[at + 1]
 }
 
-/// Creates a sweep manifest and runs it in a single process. Returns the test directory and the sweep's
-/// summary.
+/// Creates a sweep manifest and runs it in a single process. Returns the test directory and the
+/// sweep's summary.
 fn planned(name: &str, seeds: &str, chunk: &str) -> (TestDir, String) {
     let tmp = TestDir::with_scenarios(name);
     let manifest = [

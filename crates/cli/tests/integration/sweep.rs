@@ -206,7 +206,8 @@ fn corrupt_chunks_are_rerun_and_other_manifests_rejected() {
     let again = run(&tmp, line);
     assert_eq!((again.code, &again.stdout), (100, &first.stdout));
     assert_eq!(chunks(&tmp, "out"), before);
-    // Try a different manifest in the same directory, and then a stray record from a different manifest.
+    // Try a different manifest in the same directory, and then a stray record from a different
+    // manifest.
     let other = run(&tmp, "sweep wrong.toml --seeds 0..13 --chunk 3 --out out");
     assert_eq!(other.code, 2, "{other:?}");
     assert!(other.stderr.contains("contains results for a different manifest"), "{other:?}");

@@ -1,8 +1,8 @@
 //! Tracks which checks had anything to examine in a run.
 //!
-//! A check that receives no relevant events passes without having tested anything. For example, a system that never
-//! reports its log passes every check on logs. To make this visible, each check declares its
-//! prerequisites, and it counts as *tested* only if all of them occurred.
+//! A check that receives no relevant events passes without having tested anything. For example, a
+//! system that never reports its log passes every check on logs. To make this visible, each check
+//! declares its prerequisites, and it counts as *tested* only if all of them occurred.
 //!
 //! This says whether a check ran, not how thoroughly the system was tested. For that, see
 //! [`crate::CoverageTracker`].

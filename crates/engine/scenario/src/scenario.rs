@@ -241,9 +241,10 @@ section! {
         /// The length of the fault phase, during which clients run the workload and faults are
         /// injected.
         pub duration: Nanos = 8 * SECOND, OptionKind::Duration(MILLISECOND);
-        /// How long a healthy quorum may go without progress, once it is free of faults, before the run
-        /// fails. The effective limit is at least twelve election timeouts. 0 selects 200 election
-        /// timeouts, and at least 10 s. For a server, it selects `recovery-deadline` from the description.
+        /// How long a healthy quorum may go without progress, once it is free of faults, before the
+        /// run fails. The effective limit is at least twelve election timeouts. 0 selects 200
+        /// election timeouts, and at least 10 s. For a server, it selects `recovery-deadline` from
+        /// the description.
         pub recovery_deadline: Nanos = 0, OptionKind::Duration(0);
         /// Which nodes are healed when the fault phase ends: all of them, or only a quorum.
         pub heal: HealScope = HealScope::All, Choice::new("heal");
@@ -251,12 +252,12 @@ section! {
         /// effective limit is at least twelve election timeouts. 0 disables all such tests before
         /// healing.
         pub available_within: Nanos = 3 * SECOND, OptionKind::Duration(0);
-        /// The probability that the fault phase ends with a liveness test, in which a quorum must serve a
-        /// client before the other nodes are healed.
+        /// The probability that the fault phase ends with a liveness test, in which a quorum must
+        /// serve a client before the other nodes are healed.
         pub probe: Ppm = 900_000, OptionKind::Probability;
-        /// The time at which a liveness test ends the fault phase early, or 0 for none. Squall sets it in
-        /// the run with which it tests a long outage. The test starts at the next multiple
-        /// of 50 ms, or at `duration` if that is sooner.
+        /// The time at which a liveness test ends the fault phase early, or 0 for none. Squall sets
+        /// it in the run with which it tests a long outage. The test starts at the next multiple of
+        /// 50 ms, or at `duration` if that is sooner.
         pub probe_at: Nanos = 0, OptionKind::Duration(0), if changed;
         /// Whether the test at `probe-at` keeps the workload running. It then only takes place if
         /// the workload is stalled although no fault is in place.

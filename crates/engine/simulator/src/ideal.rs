@@ -13,15 +13,15 @@ use squall_system::{Nanos, NodeSet};
 
 use crate::links::resolve_named_links;
 
-/// The length of a suspicious outage, and the least that `limits.recovery-deadline` can be, in election
-/// timeouts.
+/// The length of a suspicious outage, and the least that `limits.recovery-deadline` can be, in
+/// election timeouts.
 pub(crate) const SUSPICIOUS_TIMEOUTS: u64 = 12;
 
 /// The default of `limits.recovery-deadline`, in election timeouts.
 const PATIENCE_TIMEOUTS: u64 = 200;
 
-/// The least that the default of `limits.recovery-deadline` can be. Some delays, such as the restart of a
-/// node that hit a disk error, don't scale with the election timeout.
+/// The least that the default of `limits.recovery-deadline` can be. Some delays, such as the
+/// restart of a node that hit a disk error, don't scale with the election timeout.
 const MIN_PATIENCE: Nanos = 10 * SECOND;
 
 /// The number of the longest ideal network delays that fit in an election timeout.

@@ -568,7 +568,8 @@ struct Search<'a> {
     last_within_input: Reproduction,
     /// The test that simplifications must pass once the best run fails for many seeds.
     reliability: Option<ReliabilityTest>,
-    /// The `limits.recovery-deadline` that replaces that of every candidate, until the result is confirmed.
+    /// The `limits.recovery-deadline` that replaces that of every candidate, until the result is
+    /// confirmed.
     short_wait: Option<Nanos>,
     /// The name of the current pass, for progress reports.
     pass: &'static str,

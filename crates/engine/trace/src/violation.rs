@@ -157,8 +157,8 @@ impl fmt::Display for Subject {
     }
 }
 
-/// A broken property, as a check reports it: a signature, a [subject](Self::subject), the events that prove it, and a
-/// status.
+/// A broken property, as a check reports it: a signature, a [subject](Self::subject), the events
+/// that prove it, and a status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The check that failed, and the way in which it did.
@@ -171,8 +171,8 @@ pub struct Violation {
     pub key: Option<String>,
     /// A one-sentence description of what happened.
     pub message: String,
-    /// The recovery deadline (`limits.recovery-deadline`) in nanoseconds, if the violation is that the cluster
-    /// has missed it.
+    /// The recovery deadline (`limits.recovery-deadline`) in nanoseconds, if the violation is that
+    /// the cluster has missed it.
     pub deadline: Option<Nanos>,
     /// The virtual time of the last event that proves the violation, in nanoseconds.
     pub at: Nanos,

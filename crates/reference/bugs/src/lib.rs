@@ -118,8 +118,8 @@ pub fn find_by_id(id: &str) -> Option<&'static InjectedBug<InjectionPoint>> {
     all().find(|bug| bug.id == id)
 }
 
-/// Simulates a plan (a scenario resolved for one seed) on the built-in node, injecting the bug that the
-/// scenario names, if any.
+/// Simulates a plan (a scenario resolved for one seed) on the built-in node, injecting the bug that
+/// the scenario names, if any.
 ///
 /// This is for tests of the simulation engine. Other code should use [`built_in_node`].
 ///

@@ -1,7 +1,7 @@
 //! The functions of a server that a sweep has reached.
 //!
-//! The manifest has the names, and each chunk has only the IDs that it has reached, so records stay small
-//! and merge by their union.
+//! The manifest has the names, and each chunk has only the IDs that it has reached, so records stay
+//! small and merge by their union.
 
 use std::collections::{BTreeMap, BTreeSet};
 

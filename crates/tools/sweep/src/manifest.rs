@@ -142,8 +142,8 @@ impl ManifestScenario {
 pub const BASIC_SEED: u64 = 1;
 
 impl SweepManifest {
-    /// Creates a manifest and computes its ID. If `chunk` is `None`, the chunk size is derived from the
-    /// number of seeds.
+    /// Creates a manifest and computes its ID. If `chunk` is `None`, the chunk size is derived from
+    /// the number of seeds.
     ///
     /// # Errors
     ///

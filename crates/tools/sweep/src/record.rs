@@ -151,7 +151,8 @@ impl CounterDistribution {
 }
 
 impl ChunkRecord {
-    /// Creates an empty record for a chunk of the manifest with ID `manifest`, starting at seed `first`.
+    /// Creates an empty record for a chunk of the manifest with ID `manifest`, starting at seed
+    /// `first`.
     #[must_use]
     pub fn new(manifest: &str, chunk: u64, scenario: &str, first: u64) -> Self {
         let footer = ChunkFooter {

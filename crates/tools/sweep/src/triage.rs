@@ -1,4 +1,5 @@
-//! Triage of a sweep's violations: their groups, their order, and the entries that would tolerate them.
+//! Triage of a sweep's violations: their groups, their order, and the entries that would tolerate
+//! them.
 //!
 //! Every signature gets a group, because each may be a bug of its own. But one bug often has several
 //! signatures: a lost write can show as a stale read, and later as diverged replicas. A signature
@@ -47,7 +48,8 @@ pub(crate) fn group_violations(
     group_with_examples(manifest, runs, has_trace)
 }
 
-/// Groups the violations of `runs`. The example of each group is a run that `is_preferred`, if possible.
+/// Groups the violations of `runs`. The example of each group is a run that `is_preferred`, if
+/// possible.
 fn group_with_examples(
     manifest: &SweepManifest,
     runs: &[&RunRecord],

@@ -13,8 +13,8 @@
 //!
 //! [`check_linearizable`] returns only the verdict. [`linearizable`] adds a [`Counterexample`] that
 //! names the anomaly, and [`explain`] does the same with more control over the search. The problem is
-//! NP-complete, so all three take a quota, and report an inconclusive result if it runs out. The [crate
-//! documentation](crate) has an example.
+//! NP-complete, so all three take a quota, and report an inconclusive result if it runs out. The
+//! [crate documentation](crate) has an example.
 //!
 //! # Implementation
 //!

@@ -28,8 +28,8 @@ use crate::world::phase::Phase;
 /// The assumed size of a message in addition to the value that it carries, in bytes.
 const OVERHEAD_BYTES: u64 = 64;
 
-/// How long a snapshot transfer may take, as a multiple of `limits.recovery-deadline`. A trace doesn't show
-/// whether a transfer is advancing or starting over.
+/// How long a snapshot transfer may take, as a multiple of `limits.recovery-deadline`. A trace
+/// doesn't show whether a transfer is advancing or starting over.
 const SNAPSHOT_PATIENCE: u64 = 4;
 
 /// The number of snapshots per healed node whose transfer counts as progress.

@@ -59,10 +59,12 @@ impl Conclusions {
         violations: Vec<Violation>,
         doubts: impl Iterator<Item = Inconclusive>,
     ) -> Verdict {
-        // Keep the order of the trace, so that its readers agree with the verdict on the first violation.
+        // Keep the order of the trace, so that its readers agree with the verdict on the first
+        // violation.
         let violations = self.liveness.into_iter().chain(self.slow_recovery).chain(violations);
 
-        // Whatever has ended the run early takes precedence, because it may have caused the other doubts.
+        // Whatever has ended the run early takes precedence, because it may have caused the other
+        // doubts.
         let unsupported =
             self.setup_error.map(|error| Inconclusive::new(InconclusiveCause::Unsupported, error));
         let doubts = unsupported.into_iter().chain(self.cut_off).chain(doubts);

@@ -158,7 +158,8 @@ pub(super) struct DescriptionFile {
     /// scenarios scale with it. It doesn't configure the server.
     pub(super) election_timeout: Text,
     /// The recovery deadline, such as "400s": how long a healed cluster may go without progress. It is
-    /// the default of a scenario's `limits.recovery-deadline`. Default: 60 s, or more for a slow server.
+    /// the default of a scenario's `limits.recovery-deadline`. Default: 60 s, or more for a slow
+    /// server.
     pub(super) recovery_deadline: Option<Text>,
     /// The time by which an idle thread's timers may be late, such as "20ms". It makes a server with
     /// fast timers cheaper, but slows down one that counts their ticks. Default: none.

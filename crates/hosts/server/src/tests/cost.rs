@@ -82,8 +82,8 @@ fn outage_is_probed_only_if_a_fault_comes_before_its_end() {
 
 #[test]
 fn limit_counts_from_the_suspicion_and_not_from_the_end_of_the_faults() {
-    // The outage ends more than `limits.recovery-deadline` after it became suspicious, but less than that after
-    // the fault phase.
+    // The outage ends more than `limits.recovery-deadline` after it became suspicious, but less
+    // than that after the fault phase.
     let signature = run_with_outage("6.2", "").signature();
     assert!(signature.starts_with("liveness/"), "{signature}");
 }

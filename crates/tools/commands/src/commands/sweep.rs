@@ -1,8 +1,8 @@
 //! The `squall sweep` command, which runs many seeds on a pool of worker processes.
 //!
-//! A sweep manifest divides the seeds into batches, called chunks. Their results are saved as they arrive,
-//! so rerunning an interrupted sweep resumes it. A sweep on one machine is simply shard 1 of 1, and
-//! uses the same code as a distributed one.
+//! A sweep manifest divides the seeds into batches, called chunks. Their results are saved as they
+//! arrive, so rerunning an interrupted sweep resumes it. A sweep on one machine is simply shard 1
+//! of 1, and uses the same code as a distributed one.
 //!
 //! ```text
 //! manifest -> run the seeds -> save the best examples -> summary and reports -> shrink

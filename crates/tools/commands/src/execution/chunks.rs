@@ -243,7 +243,8 @@ impl<'a> ChunkRunner<'a> {
         (examination.report, explanation)
     }
 
-    /// Returns whether to check the determinism of the seed at `index` in the manifest, which is in `chunk`.
+    /// Returns whether to check the determinism of the seed at `index` in the manifest, which is in
+    /// `chunk`.
     ///
     /// Besides the seeds that `--verify` selects, a new failure is rerun, which also yields its
     /// explanation. For a separate program, that would take too long, so only the few runs whose

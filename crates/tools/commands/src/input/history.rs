@@ -132,8 +132,8 @@ pub(crate) fn parse(
     }
 }
 
-/// The verdict on a history. Unlike the verdict of the search, it can be inconclusive for other reasons
-/// than a limit.
+/// The verdict on a history. Unlike the verdict of the search, it can be inconclusive for other
+/// reasons than a limit.
 pub(crate) enum HistoryVerdict {
     Linearizable,
     NotLinearizable(Box<Counterexample>),
@@ -179,12 +179,12 @@ pub(crate) fn check_history(found: &ImportedHistory, effort: CheckLimits) -> His
 /// Time and memory limits for the linearizability search.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct CheckLimits {
-    /// Give up and report INCONCLUSIVE if the linearizability search takes longer than this, such as 60s
-    /// or 5m.
+    /// Give up and report INCONCLUSIVE if the linearizability search takes longer than this, such
+    /// as 60s or 5m.
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
     pub(crate) check_limit: Duration,
-    /// Give up and report INCONCLUSIVE if the history and the search need more memory than this, such as
-    /// 512MiB or 2GiB.
+    /// Give up and report INCONCLUSIVE if the history and the search need more memory than this,
+    /// such as 512MiB or 2GiB.
     #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = parse_size)]
     pub(crate) check_memory: u64,
     /// The size of the input file, if it is in memory.

@@ -1,8 +1,8 @@
 //! The decision whether a system that is another program may be started.
 //!
-//! Scenarios, cases, traces and sweep manifests can all name such a system, and may come from anyone. The
-//! registry therefore calls [`check`] before it starts an adapter or reads a server's description.
-//! The book's page on trust gives the rules.
+//! Scenarios, cases, traces and sweep manifests can all name such a system, and may come from
+//! anyone. The registry therefore calls [`check`] before it starts an adapter or reads a server's
+//! description. The book's page on trust gives the rules.
 //!
 //! An archive can bring its own `.git` or state directory, so no file is believed for its location
 //! or contents alone. Both are tied to an inode number and a change time, which the kernel assigns

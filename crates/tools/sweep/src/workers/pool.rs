@@ -341,8 +341,8 @@ impl<'a> WorkerPool<'a> {
                 let seed = worker.current_run.map(|(run, _)| run.seed);
                 self.handle_death(chunk, seed, worker.handle.death()?);
             }
-            // The worker can't load the manifest, so no seed can run. The error is also recorded for its
-            // seed, because a merge of the shards only sees records.
+            // The worker can't load the manifest, so no seed can run. The error is also recorded
+            // for its seed, because a merge of the shards only sees records.
             (Some(Task::Turn(chunk)), Some(Reply::Error { is_invalid_input: true, message })) => {
                 self.record_verdict(
                     chunk,

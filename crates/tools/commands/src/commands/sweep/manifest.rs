@@ -66,8 +66,8 @@ pub(crate) fn write(args: &ManifestArgs, context: &Context) -> Result<u8, Comman
 }
 
 impl NewManifest {
-    /// Returns a one-line description of the manifest, such as `2 scenarios x 1000 seeds starting at 17
-    /// (random)`.
+    /// Returns a one-line description of the manifest, such as `2 scenarios x 1000 seeds starting
+    /// at 17 (random)`.
     pub(crate) fn describe(&self) -> String {
         let (tests, seeded) =
             self.manifest.scenarios.split_at(self.manifest.basic_tests() as usize);

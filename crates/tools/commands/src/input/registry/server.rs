@@ -156,9 +156,9 @@ fn load(path: &Path, color: Color) -> Result<Server, CommandError> {
     })
 }
 
-/// Reads a description and runs its trial, unless an earlier one still applies. `recovery_deadline` is the
-/// recovery deadline of the scenario that needs the server, or 0 for the default. The
-/// runs that have failed are printed, and added to `failures`.
+/// Reads a description and runs its trial, unless an earlier one still applies. `recovery_deadline`
+/// is the recovery deadline of the scenario that needs the server, or 0 for the default. The runs
+/// that have failed are printed, and added to `failures`.
 fn try_out(
     path: &Path,
     recovery_deadline: Nanos,
