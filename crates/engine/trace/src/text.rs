@@ -153,7 +153,7 @@ pub fn describe_event(kind: &EventKind) -> String {
             crash(*how, *fault, *during, *lost_bytes, *torn_writes)
         }
         EventKind::Halt { reason, detail, .. } => {
-            format!("stops itself ({}): {detail}", reason.name())
+            format!("stops ({}): {detail}", reason.name())
         }
         EventKind::Panic { panic, .. } => {
             format!("panics{}: {}", panic.location_suffix(), panic.message)

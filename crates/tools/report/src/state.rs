@@ -128,9 +128,7 @@ impl StateTable {
             EventKind::Crash { fault: Some(fault), .. } => {
                 node.down = format!("crashed (f{fault})")
             }
-            EventKind::Halt { reason, .. } => {
-                node.down = format!("stopped itself: {}", reason.name())
-            }
+            EventKind::Halt { reason, .. } => node.down = format!("stopped: {}", reason.name()),
             EventKind::Panic { .. } => node.down = "panicked".to_owned(),
             EventKind::Disk { error, .. } => node.disk_error = *error,
             EventKind::Raft { raft_event, .. } => {

@@ -232,7 +232,7 @@ impl HaltCheck {
             _ => "",
         };
 
-        let message = format!("n{node} stopped itself ({}){objection}: {detail}", reason.name());
+        let message = format!("n{node} stopped ({}){objection}: {detail}", reason.name());
         let found = Violation::new(Kind::Halt, message);
         violations.add(found.with_location(summary.unwrap_or(reason.name())).with_events(&events));
     }
