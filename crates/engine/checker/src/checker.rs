@@ -302,6 +302,7 @@ impl Checker {
         *reported = reported.union(event.kind.reported_raft_events());
 
         self.sut.observe(&event.kind);
+        self.refusals.observe(event);
         self.observe_server(event);
 
         // The specification judges a step by the state before it, so it must see the event before
@@ -393,7 +394,6 @@ impl Checker {
 
         self.formation.observe(event);
         self.replicated.observe(event);
-        self.refusals.observe(event);
 
         match event.kind {
             EventKind::Formed {} if self.membership().voters.len() > 1 => {
@@ -598,6 +598,7 @@ impl Checker {
         for counterexample in &counterexamples {
             self.violation_log.add(Violation::from(counterexample));
         }
+        self.refusals.check(history, &mut self.violation_log);
 
         let mut found = std::mem::take(&mut self.violation_log).into_sorted();
         for violation in &mut found {

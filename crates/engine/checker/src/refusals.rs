@@ -1,16 +1,22 @@
-//! The responses that a server's description has counted as refusals.
+//! The check that a refused attempt has no effect, and the responses on which it rests.
 //!
-//! A refusal promises that an attempt has no effect. If the write takes effect all the same, either
-//! the server has a bug, or the description lists a response that makes no such promise, such as a
-//! timeout. Squall can't know which, so the violation quotes the responses.
+//! A refusal promises that an attempt has no effect. If the client gives up, the linearizability check
+//! verifies that promise. But a client that retries until it succeeds leaves an ordinary write in the
+//! history, so this module also looks for a read that has seen the value too soon.
+//!
+//! For a server, either the program has a bug, or its description lists a response that makes no such
+//! promise, such as a timeout. Squall can't know which, so the violation quotes the responses.
 
 use std::collections::BTreeMap;
 
 use squall_history::linearizability::AnomalyKind;
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::diagnostics::format_truncated;
-use squall_system::{NodeId, Output};
+use squall_system::{NodeId, Op, Output};
+use squall_trace::text::format_time;
 use squall_trace::{CheckId, Event, EventKind, ReplyKind, Violation};
+
+use crate::violation_log::ViolationLog;
 
 /// The number of different responses that are kept for one operation, and the length of each.
 const MAX_RESPONSES: usize = 6;
@@ -27,9 +33,15 @@ pub(crate) struct Refusals {
 /// An operation of which at least one attempt was refused.
 #[derive(Debug, Default)]
 struct RefusedOperation {
+    /// The number of refused attempts.
+    count: u32,
+    /// The sequence number of the first refusal.
+    first_refusal: u64,
+    /// The sequence number of the latest retry before which every attempt had been refused, or 0 if
+    /// there was none. The operation can't take effect any earlier.
+    refused_until: u64,
+    /// A server's responses that its description has counted as refusals.
     responses: Vec<String>,
-    /// The sequence number of its latest retry, or 0 if there was none.
-    retried_at: u64,
 }
 
 impl Refusals {
@@ -39,50 +51,86 @@ impl Refusals {
                 self.uninterpreted.insert((*node, *id), format_truncated(text, MAX_RESPONSE_BYTES));
             }
             EventKind::Reply { node, request, result, .. } => {
-                // A text in parentheses is not a response, but the reason why there was none.
                 let id = OpId::from_request_id(*request);
-                if let Some(response) = self.uninterpreted.remove(&(*node, id))
-                    && *result == ReplyKind::Refused
-                    && !response.starts_with('(')
-                {
-                    let responses = &mut self.operations.entry(id).or_default().responses;
-                    if responses.len() < MAX_RESPONSES && !responses.contains(&response) {
-                        responses.push(response);
-                    }
+                let response = self.uninterpreted.remove(&(*node, id));
+                if *result == ReplyKind::Refused {
+                    self.operations.entry(id).or_default().add_refusal(event.seq, response);
                 }
             }
-            EventKind::Attempt { id, .. } => {
-                if let Some(operation) = self.operations.get_mut(id) {
-                    operation.retried_at = event.seq;
+            EventKind::Attempt { id, attempt, .. } => {
+                if let Some(operation) = self.operations.get_mut(id)
+                    && operation.count + 1 == *attempt
+                {
+                    operation.refused_until = event.seq;
                 }
             }
             _ => {}
         }
     }
 
-    /// Adds the refusals on which a violation rests to its message.
+    /// Reports each read that has returned the value of a write while all attempts of that write had
+    /// been refused.
     ///
-    /// Most writes are redirected on their way to the leader, so a refusal is only quoted if it seems
-    /// to have had an effect. The violation itself may show that. So does a read that has returned
-    /// the value before the write's last attempt was sent.
+    /// For example, a leader appends `put x=1`, but answers "not the leader". Another client reads 1,
+    /// and only then does the first one try again. Its write succeeds, so the history is linearizable,
+    /// but the refusal was a lie.
+    pub(crate) fn check(&self, history: &History, violations: &mut ViolationLog) {
+        let operations = &history.operations;
+        let mut reads =
+            Vec::from_iter(operations.iter().filter(|operation| operation.op.is_read()));
+        reads.sort_by_key(|read| read.returned_seq);
+
+        for write in operations.iter().filter(|operation| !operation.op.is_read()) {
+            let Some(refused) = self.operations.get(&write.id) else { continue };
+            let first = reads.partition_point(|read| read.returned_seq < write.invoked_seq);
+            let early =
+                reads[first..].iter().take_while(|r| r.returned_seq < refused.refused_until);
+
+            for read in early.filter(|read| has_observed(read, write)) {
+                // Values can repeat, so the read only proves something if no other write explains it.
+                if operations.iter().any(|other| other.id != write.id && has_observed(read, other))
+                {
+                    continue;
+                }
+
+                let message = format!(
+                    "op {} read the value of op {} at {}, when every attempt of that write had been \
+                     refused",
+                    read.id,
+                    write.id,
+                    format_time(read.returned_at)
+                );
+                let violation = Violation {
+                    ops: vec![write.id],
+                    core: vec![write.invoked_seq, refused.first_refusal],
+                    ..Violation::new(AnomalyKind::DirtyRead, message)
+                };
+                violations.add(violation.with_operations(&[read]));
+            }
+        }
+    }
+
+    /// Adds the responses on which a violation rests to its message.
+    ///
+    /// Most writes are redirected on their way to the leader, so a refusal is only quoted if the
+    /// violation shows that it may have had an effect.
     pub(crate) fn quote(&self, violation: &mut Violation, history: &History) {
         let shows_effect = violation.is(AnomalyKind::DirtyRead)
             || violation.is(AnomalyKind::DuplicateApplication)
             || violation.is_from(CheckId::ExactlyOnce);
+        if !shows_effect {
+            return;
+        }
+
         let operations = &history.operations;
         let cited: Vec<&Operation> =
             operations.iter().filter(|operation| violation.ops.contains(&operation.id)).collect();
 
         for write in operations.iter().filter(|operation| !operation.op.is_read()) {
-            let Some(refused) = self.operations.get(&write.id) else { continue };
-            if !cited.iter().any(|other| other.id == write.id || has_observed(other, write)) {
-                continue;
-            }
-
-            let was_read_early = operations
-                .iter()
-                .any(|read| read.returned_seq < refused.retried_at && has_observed(read, write));
-            if shows_effect || was_read_early {
+            if let Some(refused) = self.operations.get(&write.id)
+                && !refused.responses.is_empty()
+                && cited.iter().any(|other| other.id == write.id || has_observed(other, write))
+            {
                 violation.message += &format!(
                     "; {} was answered with `{}`, which the description counts as a refusal",
                     write.id,
@@ -93,12 +141,34 @@ impl Refusals {
     }
 }
 
-/// Returns whether `read` has returned a value that ends with the one of `write`.
+impl RefusedOperation {
+    /// Counts the refusal in the event `seq`, with the server's `response` if there was one.
+    fn add_refusal(&mut self, seq: u64, response: Option<String>) {
+        if self.count == 0 {
+            self.first_refusal = seq;
+        }
+        self.count += 1;
+
+        // A text in parentheses is not a response, but the reason why there was none.
+        if let Some(response) = response
+            && !response.starts_with('(')
+            && self.responses.len() < MAX_RESPONSES
+            && !self.responses.contains(&response)
+        {
+            self.responses.push(response);
+        }
+    }
+}
+
+/// Returns whether `read` has returned the value of a put, or a value that ends with that of an append.
 fn has_observed(read: &Operation, write: &Operation) -> bool {
     let Outcome::Ok { output: Output::Value(Some(value)), .. } = &read.outcome else {
         return false;
     };
     read.op.key() == write.op.key()
         && write.invoked_seq < read.returned_seq
-        && write.op.value().is_some_and(|written| value.ends_with(written))
+        && write.op.value().is_some_and(|written| match write.op {
+            Op::Append { .. } => !written.is_empty() && value.ends_with(written),
+            _ => value == written,
+        })
 }

@@ -12,6 +12,7 @@ mod evidence;
 mod halts;
 mod members;
 mod reads;
+mod refusals;
 mod retries;
 mod states;
 
