@@ -82,6 +82,12 @@ pub trait Observer {
     /// Records that a TCP socket is about to connect.
     fn connecting(&mut self, _to: SocketAddrV4) {}
 
+    /// Records that a UDP socket has been bound to an address.
+    fn receiving_datagrams(&mut self, _address: SocketAddrV4) {}
+
+    /// Records that a UDP socket has sent a datagram.
+    fn sent_datagram(&mut self, _to: SocketAddrV4) {}
+
     /// Records that a thread is about to run until its next system call.
     fn thread_resumed(&mut self, _thread: i32, _name: &str) {}
 

@@ -114,18 +114,55 @@ pub(crate) struct Awaited {
     pub(crate) text: String,
 }
 
+/// The addresses that the machines have used with one protocol.
+#[derive(Clone, Default)]
+pub(crate) struct Addresses {
+    /// The addresses on which each machine has listened.
+    listeners: BTreeSet<(NodeId, SocketAddrV4)>,
+    /// The machines that have tried to reach each address.
+    destinations: BTreeMap<SocketAddrV4, BTreeSet<NodeId>>,
+}
+
+impl Addresses {
+    pub(crate) fn record_listener(&mut self, machine: NodeId, address: SocketAddrV4) {
+        self.listeners.insert((machine, address));
+    }
+
+    pub(crate) fn record_destination(&mut self, machine: NodeId, to: SocketAddrV4) {
+        if self.destinations.len() < MAX_ENTRIES {
+            self.destinations.entry(to).or_default().insert(machine);
+        }
+    }
+
+    /// Returns whether any socket has listened at the address that `machine` has tried to reach.
+    fn has_listener(&self, machine: NodeId, to: SocketAddrV4) -> bool {
+        self.listeners.iter().any(|&(host, address)| {
+            let is_at_host =
+                *to.ip() == address_of(host) || *to.ip() == Ipv4Addr::LOCALHOST && host == machine;
+            let is_match = address.ip() == to.ip() || address.ip().is_unspecified();
+            is_at_host && is_match && address.port() == to.port()
+        })
+    }
+
+    /// Lists the destinations without a listener, if there are any.
+    fn describe_unanswered(&self) -> Option<String> {
+        list(self.destinations.iter().filter_map(|(to, machines)| {
+            let machine = machines.iter().find(|machine| !self.has_listener(**machine, *to))?;
+            Some(format!("{to} (from {})", machine_name(*machine)))
+        }))
+    }
+}
+
 /// The facts about a run that help to explain why it has failed to make progress.
 #[derive(Clone, Default)]
 pub(crate) struct Clues {
     pub(crate) awaited: Vec<Awaited>,
-    /// The TCP addresses on which each machine has listened.
-    listeners: BTreeSet<(NodeId, SocketAddrV4)>,
-    /// The listeners of the nodes' latest boots.
+    pub(crate) tcp: Addresses,
+    pub(crate) udp: Addresses,
+    /// The TCP listeners of the nodes' latest boots.
     recent_listeners: BTreeSet<(NodeId, SocketAddrV4)>,
     /// The command lines of each machine's processes at the end of the run.
     pub(crate) processes: BTreeMap<NodeId, Vec<String>>,
-    /// The machines that have tried to connect to each address.
-    destinations: BTreeMap<SocketAddrV4, BTreeSet<NodeId>>,
     /// The number of requests for each feature that is not simulated.
     missing_features: BTreeMap<String, u64>,
     /// The read-only paths that a program has tried to change.
@@ -134,7 +171,7 @@ pub(crate) struct Clues {
 
 impl Clues {
     pub(crate) fn record_listener(&mut self, machine: NodeId, address: SocketAddrV4) {
-        self.listeners.insert((machine, address));
+        self.tcp.record_listener(machine, address);
         if machine != OPERATOR {
             self.recent_listeners.insert((machine, address));
         }
@@ -142,12 +179,6 @@ impl Clues {
 
     pub(crate) fn record_boot(&mut self, node: NodeId) {
         self.recent_listeners.retain(|(machine, _)| *machine != node);
-    }
-
-    pub(crate) fn record_connection(&mut self, machine: NodeId, to: SocketAddrV4) {
-        if self.destinations.len() < MAX_ENTRIES {
-            self.destinations.entry(to).or_default().insert(machine);
-        }
     }
 
     pub(crate) fn record_missing_feature(&mut self, feature: &str) {
@@ -162,16 +193,6 @@ impl Clues {
         }
     }
 
-    /// Returns whether any socket has listened for the connections of `machine` to an address.
-    fn has_listener(&self, machine: NodeId, to: SocketAddrV4) -> bool {
-        self.listeners.iter().any(|&(host, address)| {
-            let is_at_host =
-                *to.ip() == address_of(host) || *to.ip() == Ipv4Addr::LOCALHOST && host == machine;
-            let is_match = address.ip() == to.ip() || address.ip().is_unspecified();
-            is_at_host && is_match && address.port() == to.port()
-        })
-    }
-
     /// Lists the addresses on which the servers have listened, and the destinations without a listener.
     pub(crate) fn describe_addresses(&self) -> Vec<String> {
         let addresses =
@@ -181,12 +202,11 @@ impl Clues {
             None => "no server has listened on any TCP port since it started".to_owned(),
         }];
 
-        let unanswered = self.destinations.iter().filter_map(|(to, machines)| {
-            let machine = machines.iter().find(|machine| !self.has_listener(**machine, *to))?;
-            Some(format!("{to} (from {})", machine_name(*machine)))
-        });
-        if let Some(addresses) = list(unanswered) {
+        if let Some(addresses) = self.tcp.describe_unanswered() {
             lines.push(format!("nothing has listened for the connections to {addresses}"));
+        }
+        if let Some(addresses) = self.udp.describe_unanswered() {
+            lines.push(format!("nothing has listened for the datagrams to {addresses}"));
         }
         lines
     }

@@ -266,6 +266,17 @@ impl Trial<'_> {
 
     /// Runs a scenario, and stops it as soon as the trial `has_seen_enough`.
     fn run_until(&mut self, scenario: &Scenario, has_seen_enough: EndCondition<'_>) -> TrialRun {
+        let run = self.simulate(scenario, has_seen_enough);
+
+        // As in any other run, a setup error only counts if it happens again.
+        match &run.report.setup_error {
+            Some(error) if error != crate::ENDED_EARLY => self.simulate(scenario, has_seen_enough),
+            _ => run,
+        }
+    }
+
+    /// Simulates a scenario until the trial `has_seen_enough`, and learns from its events.
+    fn simulate(&mut self, scenario: &Scenario, has_seen_enough: EndCondition<'_>) -> TrialRun {
         let server = self.server();
         let plan = build_plan(scenario, 1);
 
@@ -274,6 +285,7 @@ impl Trial<'_> {
         self.survey.borrow_mut().versions.clear();
         self.survey.borrow_mut().protocols.clear();
         self.survey.borrow_mut().has_seen_enough = false;
+        self.survey.borrow_mut().is_formed = false;
 
         // Run as for a trace, which also lists the run's inputs, and takes the stacks after a stall.
         let mut events = Vec::new();
@@ -282,6 +294,9 @@ impl Trial<'_> {
             server.run_with(&plan, None, survey, &mut |event| {
                 (self.progress)(TrialProgress::Event(event));
                 events.push(event.clone());
+                if let EventKind::Formed {} = event.kind {
+                    self.survey.borrow_mut().is_formed = true;
+                }
                 if has_seen_enough(&events) {
                     self.survey.borrow_mut().has_seen_enough = true;
                 }
@@ -295,7 +310,7 @@ impl Trial<'_> {
         let known = self.calibration.spin_loops.len();
         self.calibration.spin_loops.extend(self.survey.borrow().spin_loops.iter().cloned());
         if (known + 1..=MAX_SPIN_LOOPS).contains(&self.calibration.spin_loops.len()) {
-            return self.run_until(scenario, has_seen_enough);
+            return self.simulate(scenario, has_seen_enough);
         }
 
         // Learn how a healthy server behaves.

@@ -198,12 +198,14 @@ impl EventStream {
     /// Handles the start of a recovery, in which the node may state its own `id`.
     fn begin_recovery(&mut self, process: i32, id: Option<Value>) -> Result<(), InvalidLine> {
         // A process may create its Raft node again, for example after an error, and the checks treat
-        // that as a restart. But the trial has no faults, so if it happens there while the server is
-        // still starting, the process has several groups.
+        // that as a restart. But the trial has no faults, so if it happens there while the server or the
+        // cluster is still starting, the process has several groups.
         let is_repeated = self.recovered_by.replace(process) == Some(process);
-        let is_trial = self.deployment.config.survey.is_some();
         let is_ready = self.deployment.node(self.node).readiness.stage() == ReadinessStage::Ready;
-        if is_repeated && is_trial && !is_ready {
+        if is_repeated
+            && let Some(survey) = &self.deployment.config.survey
+            && !(is_ready && survey.borrow().is_formed)
+        {
             let problem = "one start reported `recovered` twice, but only one Raft group can report \
                            events; see \"Test several Raft groups\" in the book \
                            (guide/several-groups.md)";

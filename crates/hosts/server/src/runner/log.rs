@@ -486,7 +486,15 @@ impl Observer for Log {
     }
 
     fn connecting(&mut self, to: SocketAddrV4) {
-        self.deployment.show(|activity| activity.clues.record_connection(self.node, to));
+        self.deployment.show(|activity| activity.clues.tcp.record_destination(self.node, to));
+    }
+
+    fn receiving_datagrams(&mut self, address: SocketAddrV4) {
+        self.deployment.show(|activity| activity.clues.udp.record_listener(self.node, address));
+    }
+
+    fn sent_datagram(&mut self, to: SocketAddrV4) {
+        self.deployment.show(|activity| activity.clues.udp.record_destination(self.node, to));
     }
 
     fn thread_resumed(&mut self, thread: i32, name: &str) {

@@ -193,6 +193,12 @@ fn stall_after_a_restart_shows_the_current_processes_and_listeners() {
 }
 
 #[test]
+fn stall_names_the_datagrams_that_nothing_has_listened_for() {
+    let script = "exec bash -c \"echo vote > /dev/udp/127.0.0.11/7001; sleep 999\"";
+    assert_rejected(&single_node(script), &["the datagrams to 127.0.0.11:7001 (from n1)"]);
+}
+
+#[test]
 fn monitor_shows_what_a_stuck_trial_is_waiting_for() {
     let script = "FIXTURE request 127.0.0.11 'GET /x'; sleep 1; echo no peer; exit 1";
     let monitor = Monitor::default();

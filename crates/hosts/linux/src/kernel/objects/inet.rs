@@ -170,7 +170,7 @@ impl InetSocket {
         address: SocketAddrV4,
         options: &Options,
     ) -> CallResult<()> {
-        let Kernel { net, bindings, .. } = kernel;
+        let Kernel { net, bindings, observer, .. } = kernel;
         if self.binding.is_some() || self.end().is_some() {
             return errno(EINVAL);
         }
@@ -198,6 +198,7 @@ impl InetSocket {
         // A TCP socket only needs its queue once it listens.
         if self.protocol == Protocol::Udp {
             bindings.open_queue(net, &binding)?;
+            observer.borrow_mut().receiving_datagrams(binding.address);
         }
         bindings.all.push(Rc::downgrade(&binding));
         self.binding = Some(binding);
@@ -462,6 +463,8 @@ impl InetSocket {
         if !net.send_datagram(from, to, bytes) {
             return errno(ENETUNREACH);
         }
+
+        kernel.observer.borrow_mut().sent_datagram(to);
 
         let is_local = net.owner(*to.ip()) == net.owner(Ipv4Addr::LOCALHOST);
         self.was_refused = peer == Some(to) && is_local && net.datagrams.route(to).is_none();

@@ -480,6 +480,8 @@ impl Kernel {
                 [registers.rsp, registers.rip] = fault.place
             }
             _ if matches!(exit, Exit::Signal(SIGABRT | SIGPIPE)) => {}
+            // The thread has raised the signal of a fault itself.
+            _ if matches!(exit, Exit::Signal(signal) if FAULTS.contains(signal)) => {}
             _ => return None,
         }
         let frame = Frame { instruction: registers.rip, stack: registers.rsp, base: registers.rbp };
