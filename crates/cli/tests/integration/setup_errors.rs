@@ -114,3 +114,21 @@ fn sweep_that_cannot_start_leaves_no_earlier_report() {
     assert_eq!(test(&tmp, &format!("sweep s.toml --seeds 1..2 {flags}")).code, 2);
     assert!(reports.iter().all(|name| !tmp.path(name).exists()));
 }
+
+#[test]
+fn failure_before_the_error_fails_the_sweep_and_both_are_named() {
+    // n1 crashes in every run, and the host kills the node that starts next.
+    let command =
+        "if [ -e crashed ]; then rm crashed; kill -KILL $$; else touch crashed; exit 3; fi";
+    let tmp = directory("setup-error-after-failure", command);
+    for line in ["run s.toml --seed 1", "sweep s.toml --seeds 1..2 -j1"] {
+        let result = test(&tmp, &format!("{line} --set cluster.nodes=2"));
+        assert_eq!(result.code, 100, "{result:?}");
+        for part in ["sut/panic", "setup error", "has killed"] {
+            assert!(
+                result.stdout.replace("\n          ", " ").contains(part),
+                "{part}: {result:?}"
+            );
+        }
+    }
+}

@@ -100,7 +100,7 @@ fn header(summary: &SweepSummary, word: &str) -> String {
         ("fail", "failed", summary.fail),
         ("known", "with known failures", summary.known),
         ("known", "with expected failures", summary.expected),
-        ("open", "with a setup error", summary.invalid_runs().count() as u64),
+        ("open", "with a setup error", summary.invalid()),
         ("open", "inconclusive", summary.inconclusive),
         ("none", "not run", summary.planned.saturating_sub(summary.run)),
     ];
@@ -190,12 +190,11 @@ fn triage(summary: &SweepSummary, group: &FailureGroup) -> String {
 /// Renders a stacked bar with the verdicts of each scenario.
 fn verdicts(summary: &SweepSummary) -> String {
     let rows = summary.scenarios.iter().map(|one| {
-        let invalid = summary.invalid_runs().filter(|run| run.scenario == one.name);
         let parts = [
             ("fail", "failed", one.fail),
             ("known", "with known failures", one.known),
             ("known", "with expected failures", one.expected),
-            ("open", "with a setup error", invalid.count() as u64),
+            ("open", "with a setup error", one.invalid),
             ("open", "inconclusive", one.inconclusive),
             ("pass", "passed", one.pass),
         ];

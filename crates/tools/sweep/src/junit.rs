@@ -135,7 +135,8 @@ fn setup_errors(summary: &SweepSummary, scenario: &ScenarioSummary) -> Vec<Strin
     for group in &summary.setup_errors {
         if group.runs.iter().any(|run| run.scenario == scenario.name) {
             let Problem { title, message, lines, .. } = setup_error(summary, group);
-            messages.push(format!("{title}\n{message}\n{}", lines.join("\n")));
+            let runs = Vec::from_iter(group.runs.iter().map(ToString::to_string)).join(", ");
+            messages.push(format!("{title}\n{message}\n{}\nall runs: {runs}", lines.join("\n")));
         }
     }
     messages

@@ -179,7 +179,7 @@ impl SweepSummary {
             inconclusive: self.inconclusive,
             nondeterministic: self.nondeterminism.len() as u64,
             unfinished: (self.chunks.missing.len() + self.not_run.len()) as u64,
-            invalid: self.invalid_runs().count() as u64,
+            invalid: self.setup_errors.len() as u64,
             ..Tally::default()
         };
 
@@ -231,6 +231,7 @@ fn summarize_scenario(planned: &ManifestScenario, sum: &ChunkRecord) -> Scenario
         known: count_runs(sum, |status| status.known_as().is_some()),
         missed: missed_failure(&planned.name, sum, &unmet),
         inconclusive: footer.inconclusive,
+        invalid: sum.runs.iter().filter(|run| run.verdict == TestVerdict::Invalid).count() as u64,
         digest: add_digests(&footer.digest, ""),
         counters: footer.counters.clone(),
         require: scenario.required_coverage.iter().map(|known| known.name().to_owned()).collect(),
@@ -400,8 +401,12 @@ fn group_setup_errors(
     has_trace: &dyn Fn(&RunId) -> bool,
 ) -> Vec<SetupErrorGroup> {
     let mut by_reason: BTreeMap<String, Vec<&RunRecord>> = BTreeMap::new();
-    for run in records.iter().filter(|run| run.verdict == TestVerdict::Invalid) {
-        by_reason.entry(run.reason.clone().unwrap_or_default()).or_default().push(run);
+    for run in records {
+        // A run that has failed before its setup error has that error as its reason too.
+        if let (TestVerdict::Invalid | TestVerdict::Fail, Some(reason)) = (run.verdict, &run.reason)
+        {
+            by_reason.entry(reason.clone()).or_default().push(run);
+        }
     }
 
     let mut groups = Vec::new();

@@ -112,7 +112,8 @@ pub struct SweepSummary {
     pub signatures: Vec<FailureGroup>,
     /// The inconclusive runs, grouped by reason, most frequent first.
     pub inconclusive_groups: Vec<InconclusiveGroup>,
-    /// The setup errors that have ended single runs. Those runs have neither passed nor failed.
+    /// The setup errors that have ended single runs. None of those runs has passed, but one may have
+    /// failed before the error.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub setup_errors: Vec<SetupErrorGroup>,
     /// The runs and chunks that produced different results when repeated.
@@ -299,6 +300,9 @@ pub struct ScenarioSummary {
     pub missed: Option<String>,
     /// The number of inconclusive runs.
     pub inconclusive: u64,
+    /// The number of runs that a setup error has ended before they could fail.
+    #[serde(default)]
+    pub invalid: u64,
     /// An order-independent hash of this scenario's runs.
     pub digest: String,
     /// The distribution of each per-run counter, such as elections or crashes.
@@ -402,9 +406,10 @@ impl SweepSummary {
         self.signatures.iter().filter(|group| group.status == Status::New)
     }
 
-    /// Returns the runs that a setup error has ended.
-    pub fn invalid_runs(&self) -> impl Iterator<Item = &RunId> {
-        self.setup_errors.iter().flat_map(|group| &group.runs)
+    /// Returns the number of runs that a setup error has ended before they could fail.
+    #[must_use]
+    pub fn invalid(&self) -> u64 {
+        self.scenarios.iter().map(|scenario| scenario.invalid).sum()
     }
 
     /// Returns the groups that should have a trace: each new one, and one for each known failure.

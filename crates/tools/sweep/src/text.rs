@@ -125,7 +125,7 @@ pub(crate) fn format_totals(summary: &SweepSummary) -> String {
     for (runs, result) in [
         (summary.expected, "with expected failures"),
         (summary.known, "with known failures"),
-        (summary.invalid_runs().count() as u64, "with a setup error"),
+        (summary.invalid(), "with a setup error"),
         (summary.inconclusive, "inconclusive"),
         (summary.differed, "nondeterministic"),
         (abandoned, if has_violations { "abandoned (with violations)" } else { "abandoned" }),

@@ -38,6 +38,9 @@ use crate::printing::output::{self, detail};
 /// Maximum number of characters shown of a violation message.
 const MAX_MESSAGE_CHARS: usize = 400;
 
+/// Maximum number of characters shown of a setup error that has followed a violation.
+const MAX_SETUP_ERROR_CHARS: usize = 140;
+
 /// The width of the signature's column in the first line of a failure.
 const SIGNATURE_CHARS: usize = 40;
 
@@ -232,8 +235,11 @@ impl RunResult<'_> {
         if let [first, rest @ ..] = self.report.verdict.violations() {
             let known = rest.iter().filter_map(|other| other.status.known_as());
             let known = known.filter(|name| first.status.known_as() != Some(name));
-            let errors = self.report.setup_error.iter().map(|error| format::one_line(error));
-            caveats.extend(Caveat::list("a setup error ended the run early", errors));
+            if let Some(error) = &self.report.setup_error {
+                let error = format::truncate(&format::one_line(error), MAX_SETUP_ERROR_CHARS);
+                caveats
+                    .insert(0, Caveat::sentence(format!("a setup error ended the run: {error}")));
+            }
             caveats.extend(Caveat::list("also affected", other_keys(first, rest)));
             caveats.extend(Caveat::list("known", BTreeSet::from_iter(known)));
         } else {
