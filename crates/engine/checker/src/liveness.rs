@@ -97,7 +97,7 @@ impl Outage {
     }
 }
 
-/// A violation of the liveness check that doesn't fail the run.
+/// An observation of the liveness check that doesn't fail the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LivenessNote {
@@ -166,7 +166,7 @@ pub struct Availability {
     /// A histogram of how long the cluster took to serve clients again after regaining a quorum or
     /// electing a leader.
     pub recoveries: Histogram,
-    /// The violations that don't fail the run.
+    /// The observations that don't fail the run.
     pub notes: Vec<LivenessNote>,
 }
 
@@ -465,7 +465,7 @@ impl AvailabilityMeter {
         waits.into_iter().flatten().max_by_key(|(_, outage)| outage.duration)
     }
 
-    /// Adds a violation to the measurements, unless it is already there.
+    /// Adds an observation to the measurements, unless it is already there.
     pub fn note(&mut self, note: LivenessNote) {
         if !self.measured.notes.contains(&note) {
             self.measured.notes.push(note);

@@ -207,7 +207,7 @@ impl ClusterOptions {
 
 options! {
     /// Limits on the combined damage that faults can cause. A fault that would exceed a limit is
-    /// skipped.
+    /// not injected.
     pub struct FaultLimits {
         /// The maximum number of nodes that can be down, paused or cut off from a majority at the
         /// same time. Default: unlimited.

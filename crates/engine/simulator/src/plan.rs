@@ -99,7 +99,8 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
     knobs.sort();
     faults.sort_by_cached_key(|fault| fault.at);
     for fault in faults.iter_mut().filter(|fault| fault.until.is_some()) {
-        // Without `for`, the fault may last until the time for faults is up.
+        // A fault that ends at an event (`until`) and has no `for` may last until the time for faults
+        // is up.
         fault.duration = fault.duration.min(scenario.limits.duration);
     }
     assign_unique_ids(&mut faults);
@@ -107,7 +108,8 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
 }
 
 /// Creates the plan for a scenario whose settings and `[[swarm]]` entries are chosen by code, the
-/// `sampler`. Server binaries have one, because their runs are too slow to leave everything to chance.
+/// `sampler`. Server binaries have one, because their runs are slow. It makes each seed concentrate on
+/// one group of related faults.
 fn build_plan_with_sampler(scenario: &Scenario, sampler: &Sampler, seed: u64) -> Plan {
     let mut plan = build_plan(&sampler.complete(scenario, seed), seed);
 

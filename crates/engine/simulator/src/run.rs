@@ -29,7 +29,8 @@
 //!
 //! A later fault, such as a restart, could rescue a stuck cluster too. The simulation therefore notes
 //! the time of each long outage. [`examine`](crate::examine()) then repeats the run up to that time, and
-//! performs the experiment there.
+//! performs the experiment there. If the clients were stuck although no fault was in place, their
+//! load may be the cause. The repeated run then leaves the workload on and starts no further fault.
 
 mod ending;
 mod goals;
@@ -238,8 +239,8 @@ impl<'a> Simulator<'a> {
                 clients[client_index(client)].release_operation(world, operation);
             }
 
-            // Faults start and end, which may change the nodes' connectivity. None starts while we test
-            // whether the workload alone keeps the cluster stuck.
+            // Faults start and end, which may change the nodes' connectivity. None starts during an
+            // experiment in which the cluster must recover under its workload (see the module's docs).
             ScheduledEvent::Admin { index } => self.injector().wake_admin(index),
             ScheduledEvent::Backup(fault) => self.injector().back_up(fault),
             ScheduledEvent::FaultStart(_) if self.probe.loaded.is_some() => {}
@@ -327,7 +328,8 @@ impl<'a> Simulator<'a> {
             return self.world.fail_liveness(failure);
         }
 
-        // No event marks the moment at which a cluster should have formed.
+        // Servers get a limited time to set up their cluster, after which an outage counts. No event
+        // marks the end of that time, so we poll.
         if self.is_forming() {
             self.update_availability();
         }

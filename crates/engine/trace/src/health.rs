@@ -71,7 +71,7 @@ impl HealthCheck {
     #[must_use]
     pub fn subject(self) -> &'static str {
         match self {
-            HealthCheck::Service => "whether the nodes serve clients again",
+            HealthCheck::Service => "whether every node serves clients again",
             HealthCheck::Membership => "whether membership changes finish",
             HealthCheck::Contents => "whether the replicas agree",
             HealthCheck::Upgrade => "whether mixed releases work together",

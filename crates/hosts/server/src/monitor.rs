@@ -446,7 +446,7 @@ impl Activity {
             Progress::UnderWay => format!("{step}: under way"),
             Progress::Waiting(failure) => format!("{step}: waiting, as {}", failure.message),
             Progress::Done => format!("{step}: done"),
-            Progress::Skipped(reason) => format!("{step}: skipped, as {reason}"),
+            Progress::Skipped(reason) => format!("{step}: not tested ({reason})"),
         });
         lines.collect()
     }

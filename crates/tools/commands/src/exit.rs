@@ -42,10 +42,7 @@ pub(crate) const EXIT_CODES: &[ExitCodeInfo] = &[
         TestVerdict::Inconclusive,
         "inconclusive: a limit was reached, or there was nothing to check",
     ),
-    result(
-        TestVerdict::Untested,
-        "untrustworthy pass: missed a known bug, a requirement or coverage",
-    ),
+    result(TestVerdict::Untested, "untested: nothing failed, but the runs missed a requirement"),
     result(TestVerdict::NoRepro, "an expected failure or a recorded trace does not reproduce"),
     result(
         TestVerdict::Nondeterministic,

@@ -124,7 +124,7 @@ impl SimulationReport {
         self.report.fault_kinds.iter().map(|(kind, had_effect)| (kind.as_str(), *had_effect))
     }
 
-    /// Returns the violations of the liveness check that didn't fail the run, such as a slow recovery.
+    /// Returns the observations of the liveness check that didn't fail the run, such as a slow recovery.
     pub fn liveness_notes(&self) -> impl Iterator<Item = &LivenessNote> {
         self.report.availability.notes.iter()
     }

@@ -119,7 +119,7 @@ pub fn format_percent(share: (u64, u64)) -> String {
 pub(crate) fn statistics(summary: &SweepSummary) -> Vec<(&'static str, String)> {
     let set = summary.set.iter().map(|(key, value)| format!(" with {key}={value}"));
     let SweepSummary { seeds, manifest, digest, .. } = summary;
-    let seeds = format!("{seeds}{}  manifest {manifest}  digest {digest}", set.collect::<String>());
+    let seeds = format!("{seeds}{}  manifest {manifest}  hash {digest}", set.collect::<String>());
 
     let repeated = format_count(summary.repeated, "run was", "runs were");
     let repeated =

@@ -176,7 +176,8 @@ fn load_manifest(
     check_same_build(&manifest, context)?;
     manifest::check_same_programs(&manifest)?;
 
-    let description = format!("manifest {}, {} runs", manifest.id, manifest.run_count());
+    let runs = format::format_count(manifest.run_count(), "run", "runs");
+    let description = format!("manifest {}, {runs}", manifest.id);
     Ok((manifest, description))
 }
 

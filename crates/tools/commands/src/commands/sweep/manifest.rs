@@ -53,9 +53,9 @@ pub(crate) fn write(args: &ManifestArgs, context: &Context) -> Result<u8, Comman
         Some(path) => {
             saved_runs::write_atomically(path, |out| out.write_all(text.as_bytes()))?;
             let name = &asked.manifest.id;
-            let chunks = asked.manifest.chunk_count();
+            let chunks = format::format_count(asked.manifest.chunk_count(), "chunk", "chunks");
             output::eprint_line(&format!(
-                "    manifest  {name}  {}  {chunks} chunks of {}  {}",
+                "manifest  {name}  {}  {chunks} of {}  {}",
                 asked.describe(),
                 format::format_count(asked.manifest.chunk, "seed", "seeds"),
                 path.display()
