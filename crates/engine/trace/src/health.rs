@@ -104,12 +104,6 @@ impl HealthResult {
         Some(reason)
     }
 
-    /// Returns whether the run, or its cluster, has stopped before the check.
-    #[must_use]
-    pub fn is_cut_short(self) -> bool {
-        matches!(self, Self::EndedEarly | Self::NoQuorum | Self::ThreadDied)
-    }
-
     /// Returns whether a run has reached its end with something to check, but could not test it.
     #[must_use]
     pub fn is_gap(self) -> bool {

@@ -245,6 +245,8 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
         caveats
             .push(Caveat::sentence(format!("{title} in {scenario}, but not all seeds have run")));
     }
+    caveats
+        .extend(crate::health::describe_early_endings(summary).into_iter().map(Caveat::sentence));
 
     let broad = summary.known_failures.iter().filter(|entry| entry.hides_wrong_data);
     let label = "without `events`, these entries hide any wrong data";

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use squall_trace::{HealthCheck, HealthResult};
 
 use crate::format::format_count;
-use crate::record::{SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER, health_counter};
+use crate::record::{
+    KNOWN_COMPLETE_COUNTER, SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER, health_counter,
+};
 use crate::summary::{ALL_KNOWN, NO_WRITE, ScenarioSummary, SweepSummary};
 use crate::tables::counter_total;
 
@@ -74,7 +76,6 @@ fn gaps_of(
     planned: u64,
 ) -> Vec<Gap> {
     let runs: u64 = scenarios.iter().map(|scenario| scenario.run).sum();
-    let known: u64 = scenarios.iter().map(|scenario| scenario.known).sum();
 
     // A shard sees only some of the seeds, so it leaves the decision to the merge. If the budget has
     // left only a seed or two, one unlucky seed must not turn the job red.
@@ -85,13 +86,9 @@ fn gaps_of(
     };
     let mut gaps = Vec::new();
 
-    // The contents are compared last, so their result shows whether a run has reached its end.
-    let mut late_results = HealthResult::ALL.into_iter().filter(|one| !one.is_cut_short());
-    let has_reached_end = late_results
-        .any(|result| total(scenarios, &health_counter(HealthCheck::Contents, result)) > 0);
-    if runs > 0 && known == runs && !has_reached_end {
+    if runs > 0 && ended_by_known_failures(scenarios) == runs {
         let message =
-            "no run reached its final checks; fix the failure, so that the runs go further";
+            "no run completed its final checks; fix the failure, so that the runs go further";
         gaps.push(gap(ALL_KNOWN, "every run ended at a known failure", message.to_owned()));
     }
 
@@ -103,6 +100,27 @@ fn gaps_of(
         gaps.push(gap(NO_WRITE, "no write succeeded", message));
     }
     gaps
+}
+
+/// Returns a sentence for each seeded scenario in which known failures have ended most runs early. If
+/// they have ended all, the scenario has a [`Gap`] instead.
+pub(crate) fn describe_early_endings(summary: &SweepSummary) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for scenario in summary.scenarios.iter().filter(|scenario| !scenario.basic) {
+        let ended = ended_by_known_failures(&[scenario]);
+        let ScenarioSummary { name, run: runs, .. } = scenario;
+        if ended > runs / 2 && ended < *runs {
+            sentences.push(format!("known failures ended {ended} of {runs} runs of {name} early"));
+        }
+    }
+    sentences
+}
+
+/// Returns the number of runs of `scenarios` that have a known failure, and have not completed their
+/// final checks.
+fn ended_by_known_failures(scenarios: &[&ScenarioSummary]) -> u64 {
+    let known: u64 = scenarios.iter().map(|scenario| scenario.known).sum();
+    known.saturating_sub(total(scenarios, KNOWN_COMPLETE_COUNTER))
 }
 
 /// Returns the sum of a counter over all runs of `scenarios`.

@@ -26,6 +26,9 @@ pub const WRITES_COUNTER: &str = "writes";
 /// The name of the counter for a run's write operations that have succeeded.
 pub const SUCCESSFUL_WRITES_COUNTER: &str = "writes-ok";
 
+/// The name of the counter for the runs that have completed their final checks despite a known failure.
+pub const KNOWN_COMPLETE_COUNTER: &str = "known-complete";
+
 /// Totals for one coverage point across many runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CoverageTotals {

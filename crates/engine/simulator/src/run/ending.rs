@@ -188,6 +188,8 @@ pub(super) struct Ending {
     /// The highest index that a voter had applied before the last writes. The log up to it has every
     /// membership change that the run has requested.
     converged_index: Option<u64>,
+    /// Whether a check was left out because the cluster could no longer serve.
+    has_abandoned_check: bool,
 }
 
 impl Ending {
@@ -210,6 +212,7 @@ impl Simulator<'_> {
     /// Starts the next step, or finishes the run after the last.
     fn start_next_step(&mut self) {
         let Some((phase, step)) = self.ending.remaining.pop_front() else {
+            self.world.conclusions.has_reached_end = !self.ending.has_abandoned_check;
             return self.world.phases.enter(Phase::Finished);
         };
         if phase != self.world.phases.phase() {
@@ -246,6 +249,7 @@ impl Simulator<'_> {
     /// Abandons the rest of the health check or of the durability check, for `reason`. The steps
     /// after it may still show whether the data has survived.
     pub(super) fn abandon_check(&mut self, reason: HealthResult) {
+        self.ending.has_abandoned_check = true;
         if self.world.phases.phase() == Phase::DurabilityCheck {
             self.world.conclusions.mark_durability_unverified();
             self.ending.skip_to(Step::ReadDisks);
@@ -754,6 +758,7 @@ fn cut_power(run: &mut Simulator<'_>) -> Progress {
         node.is_intact() || node.lifecycle == NodeLifecycle::Up && healed.contains(node.id)
     });
     if !run.world.checker().membership().is_quorum(can_serve) {
+        run.ending.has_abandoned_check = true;
         run.world.conclusions.mark_durability_unverified();
         run.ending.skip_to(Step::ReadDisks);
         return Progress::Skipped("no quorum is left");

@@ -22,6 +22,8 @@ pub(crate) struct Conclusions {
     pub(super) is_durability_unverified: bool,
     /// Whether the configurations of two replicas have been compared after they converged.
     pub(crate) has_compared_members: bool,
+    /// Whether the run has completed all the final checks that apply to it.
+    pub(crate) has_reached_end: bool,
     /// The result so far of each health check.
     assessments: [Option<Assessment>; HealthCheck::ALL.len()],
     /// Why a node can't be simulated, if one has said so. This ends the run.

@@ -82,6 +82,7 @@ impl World<'_> {
             suspects: std::mem::take(&mut self.conclusions.suspects),
             probe: std::mem::take(&mut self.conclusions.probe),
             setup_error: self.conclusions.setup_error.clone(),
+            has_reached_end: self.conclusions.has_reached_end,
             verdict: self.conclusions.into_verdict(judged, doubts.into_iter().flatten()),
             hash: self.recorder.events.hash(),
             events: self.recorder.events.count(),
@@ -200,6 +201,9 @@ pub struct RunReport {
     pub verdict: Verdict,
     /// The setup error that has ended the run early, even if an earlier violation decides the verdict.
     pub setup_error: Option<String>,
+    /// Whether the run has completed all the final checks that apply to it, including those after the
+    /// final power failure. A stall, a limit or the loss of the quorum prevents that.
+    pub has_reached_end: bool,
     /// The hash of all events. Identical runs have identical hashes.
     pub hash: u64,
     /// The number of events recorded.

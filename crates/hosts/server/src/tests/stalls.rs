@@ -21,6 +21,20 @@ fn description_sets_the_deadline_unless_the_scenario_does() {
     assert!(error.contains("invalid recovery deadline `soon`"), "{error}");
 }
 
+#[test]
+fn run_that_stalls_after_the_final_power_failure_has_not_reached_its_end() {
+    let has_reached_end = |restart: &str, power_failure: &str| {
+        let script = format!("[ -e once ] && {restart}\n: > once; sync\nexec FIXTURE proxy {{id}}");
+        let settings =
+            [("limits.recovery-deadline", "2s"), ("limits.final-power-failure", power_failure)];
+        run(&scripted(&script, ""), 1, "", &settings).report.has_reached_end
+    };
+    assert!(has_reached_end("true", "true"));
+    assert!(has_reached_end("exec sleep 3600", "false"));
+    assert!(!has_reached_end("exec sleep 3600", "true"));
+    assert!(!has_reached_end("exit 1", "true"));
+}
+
 /// Runs three nodes that execute `script` in each start, with these `faults` and a restart of all
 /// nodes after 6 s.
 fn run_until_restart(script: &str, faults: &str) -> Run {

@@ -19,7 +19,9 @@ use squall_scenario::Plan;
 use squall_scenario::judge::decide;
 use squall_simulator::{EffectivePlan, RunReport};
 use squall_sweep::caveats::WORKAROUNDS;
-use squall_sweep::record::{RunTotals, SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER};
+use squall_sweep::record::{
+    KNOWN_COMPLETE_COUNTER, RunTotals, SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER,
+};
 use squall_sweep::text::format_reproduce_command;
 use squall_sweep::workers::protocol::{Job, Reply, SeedsRequest, TraceRequest};
 use squall_sweep::{ChunkRecord, ManifestScenario, RunId, RunRecord, SweepManifest, VerifyPolicy};
@@ -348,6 +350,10 @@ fn totals(planned: &PlannedRun, report: &RunReport, explanation: Vec<String>) ->
     run.counters.push((SUCCESSFUL_WRITES_COUNTER, successes.count() as u64));
     if !report.spins.is_empty() {
         run.counters.push(("long-spins", 1));
+    }
+    let mut violations = report.verdict.violations().iter();
+    if report.has_reached_end && violations.any(|violation| violation.status.known_as().is_some()) {
+        run.counters.push((KNOWN_COMPLETE_COUNTER, 1));
     }
     run.counters.extend(report.exemptions().into_keys().map(|exemption| (exemption.counter(), 1)));
 

@@ -469,11 +469,9 @@ fn deviation(case: &Case, report: &RunReport) -> Option<String> {
 /// doesn't if it ended before its last check. Nor does it if the known failure has the case's own
 /// signature, because that may be the same bug with misleading evidence.
 fn obstructing_known_failure<'a>(expect: &Expectation, report: &'a RunReport) -> Option<&'a str> {
-    let is_cut_short = report.health.iter().any(|check| check.result.is_cut_short());
     for violation in report.verdict.violations() {
-        let ends_run = is_cut_short || violation.is_from(CheckId::Liveness);
         if let Status::Known(name) = &violation.status
-            && (ends_run || expect.is_about(&violation.signature))
+            && (!report.has_reached_end || expect.is_about(&violation.signature))
         {
             return Some(name);
         }
@@ -586,7 +584,7 @@ fn sample(
 
 #[cfg(test)]
 mod tests {
-    use squall_trace::{AppliedExemption, HealthResult, Signature};
+    use squall_trace::{AppliedExemption, Signature};
 
     use super::*;
 
@@ -638,16 +636,14 @@ mod tests {
         let mut report =
             PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]).run_to_verdict();
 
-        for (kind, health, counts) in [
-            ("halt", HealthResult::Met, true),
-            ("halt", HealthResult::EndedEarly, false),
-            ("panic", HealthResult::Met, false),
-        ] {
+        for (kind, has_reached_end, counts) in
+            [("halt", true, true), ("halt", false, false), ("panic", true, false)]
+        {
             let mut violation = Violation::new(Signature::new("sut", kind), "");
             violation.status = Status::Known("other".to_owned());
             report.verdict = Verdict::Fail(vec![violation]);
-            report.health[0].result = health;
-            assert_eq!(deviation(&case, &report).is_none(), counts, "{kind}, {health:?}");
+            report.has_reached_end = has_reached_end;
+            assert_eq!(deviation(&case, &report).is_none(), counts, "{kind}, {has_reached_end}");
         }
     }
 

@@ -326,14 +326,34 @@ fn health_check_is_only_mentioned_if_it_was_not_tested() {
 
 #[test]
 fn sweep_is_untested_if_known_failures_end_every_run_of_one_scenario_before_its_final_checks() {
-    for (result, verdict) in [("met", TestVerdict::Pass), ("ended-early", TestVerdict::Untested)] {
-        let mut summary = with_contents(result);
-        summary.scenarios[0].known = summary.scenarios[0].run;
+    // The health checks have passed, but a run may still stall after the final power failure.
+    for (complete, verdict) in [(1, TestVerdict::Pass), (0, TestVerdict::Untested)] {
+        let summary = with_known_failures(17, complete);
         assert_eq!(summary.conclude(), verdict);
 
         let is_reported = render_junit(&summary, &CHECKS).contains("known/every-run");
         assert_eq!(is_reported, verdict == TestVerdict::Untested);
     }
+}
+
+/// Returns a summary whose first scenario has had 17 runs. Of the `known` ones with a known failure,
+/// `complete` have completed their final checks.
+fn with_known_failures(known: u64, complete: u64) -> SweepSummary {
+    let counter =
+        squall_sweep::CounterDistribution { sum: complete, least: 1, most: 1, bits: [].into() };
+    let mut summary = with_contents("met");
+    summary.scenarios[0].run = 17;
+    summary.scenarios[0].known = known;
+    summary.scenarios[0].counters.insert("known-complete".to_owned(), counter);
+    summary
+}
+
+#[test]
+fn sweep_notes_that_known_failures_have_ended_most_runs_early() {
+    let text = |known, complete| render_summary(&with_known_failures(known, complete), "", false);
+    assert!(text(16, 1).contains("known failures ended 15 of 17 runs of chaos early"));
+    assert!(!text(8, 0).contains("known failures ended"));
+    assert!(!text(17, 17).contains("known failures ended"));
 }
 
 /// Returns a summary whose first scenario has had `runs` runs, which a known failure has ended early.
