@@ -277,7 +277,7 @@ impl Checker {
         if !self.violation_log.is_enabled(member_agreement::Kind::Diverged) {
             return MemberComparison::Impossible;
         }
-        member_agreement::compare(nodes, index, &self.replicas, self.unstarted_nodes())
+        member_agreement::compare(nodes, index, &self.replicas)
     }
 
     /// Returns `true` if the nodes' recovered logs are enough to verify that every acknowledged

@@ -36,14 +36,8 @@ pub enum MemberComparison {
     Different(Box<Violation>),
 }
 
-/// Compares the configurations of those `nodes` that have applied the log up to `index`. `unstarted`
-/// has the IDs under which no node has ever started.
-pub(crate) fn compare(
-    nodes: NodeSet,
-    index: u64,
-    replicas: &PerNode<Replica>,
-    unstarted: NodeSet,
-) -> MemberComparison {
+/// Compares the configurations of those `nodes` that have applied the log up to `index`.
+pub(crate) fn compare(nodes: NodeSet, index: u64, replicas: &PerNode<Replica>) -> MemberComparison {
     let mut settled: Vec<(NodeId, Configuration)> = nodes
         .iter()
         .filter(|node| replicas[*node].applied >= index.max(1))
@@ -61,7 +55,7 @@ pub(crate) fn compare(
         if !expected.members().contains(node) && replicas[node].applied < replicas[first].applied {
             continue;
         }
-        if may_be_equal(expected, actual, unstarted) {
+        if have_same_members(expected, actual) {
             result = MemberComparison::Equal;
             continue;
         }
@@ -91,13 +85,7 @@ fn applied_configuration(replica: &Replica) -> Option<Configuration> {
     (replica.live && !may_be_pending).then_some(configuration)
 }
 
-/// Returns whether two configurations may have the same members. A server's member that has not
-/// started yet has an `unstarted` ID, which may stand for any node.
-fn may_be_equal(a: Configuration, b: Configuration, unstarted: NodeSet) -> bool {
-    let pairs = [(a.voters, b.voters), (a.outgoing, b.outgoing), (a.learners, b.learners)];
-    pairs.into_iter().all(|(a, b)| {
-        let only_in_a = a.difference(b).difference(unstarted);
-        let only_in_b = b.difference(a).difference(unstarted);
-        a.len() == b.len() && (only_in_a.is_empty() || only_in_b.is_empty())
-    })
+/// Returns whether two configurations have the same members in the same roles.
+fn have_same_members(a: Configuration, b: Configuration) -> bool {
+    a.voters == b.voters && a.outgoing == b.outgoing && a.learners == b.learners
 }

@@ -243,7 +243,8 @@ impl EventStream {
         let event = line.get_mut("raft").and_then(Value::as_object_mut);
         let translation = match event.and_then(|event| event.values_mut().next()) {
             Some(Value::Object(fields)) => {
-                self.deployment.own_ids.borrow().translate(fields, self.deployment.config.nodes)?
+                let mut own_ids = self.deployment.own_ids.borrow_mut();
+                own_ids.translate(fields, self.deployment.config.nodes)?
             }
             _ => Translation::Complete,
         };
@@ -370,6 +371,12 @@ impl EventStream {
     /// Takes the events that are due at the end of a turn, in which the node may have `sent_data` to
     /// a peer.
     pub(super) fn take_due(&mut self, sent_data: bool) -> Vec<RaftEvent> {
+        // A member may have started since the node's last event. If the node is idle, it would keep
+        // that member's placeholder, and seem to disagree with the others.
+        if self.has_conf && self.error.is_none() {
+            self.error = self.update_partial_conf().err();
+        }
+
         match self.recovery_start {
             Some(start) if !sent_data => {
                 self.recovery_start = Some(0);

@@ -6,7 +6,8 @@
 //! An ID is unknown until its node has started. For example, a leader may add the member 81 to the
 //! voters 17 and 52, and only then is n3 started as 81. Meanwhile, 81 is translated to a
 //! *placeholder*, which is a node ID that the cluster doesn't have. The checks thus count it as a
-//! member that has stored nothing and has never voted, which is true.
+//! member that has stored nothing and has never voted, which is true. An ID has the same placeholder
+//! in every node's events, so that their configurations can be compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +24,8 @@ use super::event_stream::InvalidLine;
 pub(super) struct OwnIds {
     nodes: BTreeMap<String, NodeId>,
     current: BTreeMap<NodeId, String>,
+    /// The placeholder of each ID that a configuration has named before any node stated it.
+    placeholders: BTreeMap<String, NodeId>,
 }
 
 /// The result of translating an event.
@@ -50,12 +53,11 @@ impl OwnIds {
 
     /// Replaces the servers' IDs in the fields of an event with Squall's, in a cluster of `size` nodes.
     pub(super) fn translate(
-        &self,
+        &mut self,
         fields: &mut Map<String, Value>,
         size: NodeId,
     ) -> Result<Translation, InvalidLine> {
         let mut translation = Translation::Complete;
-        let mut placeholders = BTreeMap::new();
         for (name, value) in fields {
             match (name.as_str(), &mut *value) {
                 ("voters" | "outgoing" | "learners", Value::Array(members)) => {
@@ -69,8 +71,8 @@ impl OwnIds {
 
                         // If the placeholders run out, the quorums are counted among the others.
                         translation = Translation::Partial;
-                        let next = NodeSet::MAX.saturating_sub(placeholders.len() as u64);
-                        let placeholder = *placeholders.entry(id).or_insert(next);
+                        let next = NodeSet::MAX.saturating_sub(self.placeholders.len() as u64);
+                        let placeholder = *self.placeholders.entry(id).or_insert(next);
                         if placeholder > size {
                             nodes.insert(placeholder);
                         }

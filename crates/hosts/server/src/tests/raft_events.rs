@@ -315,7 +315,7 @@ fn member_may_be_named_before_it_states_its_id() {
     assert_eq!(run.signature(), "Pass");
     assert_eq!(
         configurations_of_n1(&run),
-        [(Some(0), vec![1, 2]), (None, vec![1, 2, 63]), (Some(4), vec![1, 2, 3])]
+        [(Some(0), vec![1, 2]), (None, vec![1, 2, 62]), (Some(4), vec![1, 2, 3])]
     );
 }
 
@@ -577,4 +577,24 @@ fn replicas_must_agree_on_the_members_by_the_deadline() {
     let blind = with(1000, "'conf'");
     assert_eq!(blind.signature(), "Pass");
     assert!(blind.report.tested.contains(&("member-agreement", false)));
+}
+
+#[test]
+fn replicas_must_agree_on_ids_that_no_node_has_stated() {
+    // n3 states its ID after the last event of the others.
+    let with = |common: &str, of_n3: &str| {
+        let script = format!(
+            r#"members() {{ state {{id}}0; report conf '"voters":['$1']'; report apply '"index":1'; }}
+            case {{id}} in 3) sleep 0.1; members {of_n3} ;; *) members {common} ;; esac"#
+        );
+        let server = reporting(&script, "raft-events = ['apply', 'conf']\nfirst = []");
+        run(&server, 1, "", &[THREE_NODES, ("limits.recovery-deadline", "3s")])
+    };
+
+    let reordered = with("10,20,30,40,50", "50,40,30,20,10");
+    assert_eq!(reordered.signature(), "Pass");
+    assert!(reordered.report.tested.contains(&("member-agreement", true)));
+
+    with("10,20,30", "10,77,30").assert_fails("member-agreement/diverged");
+    with("10,20,30,40", "10,20,30,50").assert_fails("member-agreement/diverged");
 }

@@ -59,7 +59,9 @@ fn configuration_may_be_used_before_it_is_committed() {
 }
 
 #[test]
-fn member_that_has_not_started_may_be_any_node() {
-    assert_eq!(compare(&with_voters(&[&[1, 2, 3], &[1, 2, 63]]), 1), Equal);
-    assert!(matches!(compare(&with_voters(&[&[1, 2], &[1, 2, 63]]), 1), Different(_)));
+fn member_that_has_not_started_is_only_equal_to_itself() {
+    assert_eq!(compare(&with_voters(&[&[1, 2, 63], &[1, 2, 63]]), 1), Equal);
+    for other in [3, 62] {
+        assert!(matches!(compare(&with_voters(&[&[1, 2, other], &[1, 2, 63]]), 1), Different(_)));
+    }
 }
