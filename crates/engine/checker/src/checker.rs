@@ -280,6 +280,15 @@ impl Checker {
         member_agreement::compare(nodes, index, &self.replicas)
     }
 
+    /// Returns those of `nodes` that [`Self::compare_members`] can compare at `index`. The others are
+    /// down, are behind, or have a configuration that may not be committed.
+    #[must_use]
+    pub fn comparable_members(&self, nodes: NodeSet, index: u64) -> NodeSet {
+        let configuration =
+            |node| member_agreement::applied_configuration(&self.replicas[node], index);
+        nodes.iter().filter(|node| configuration(*node).is_some()).collect()
+    }
+
     /// Returns `true` if the nodes' recovered logs are enough to verify that every acknowledged
     /// write is durable. Otherwise, clients have to read the data back after a power failure.
     #[must_use]

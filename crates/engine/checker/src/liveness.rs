@@ -121,6 +121,8 @@ pub enum LivenessNote {
         /// The number of these operations that ended.
         total: u64,
     },
+    /// These members had not caught up, so their configurations were not compared with the others.
+    MembersNotCompared(NodeSet),
 }
 
 impl fmt::Display for LivenessNote {
@@ -149,6 +151,9 @@ impl fmt::Display for LivenessNote {
             ),
             LivenessNote::MostlyUnsuccessful { class, succeeded, total } => {
                 write!(f, "only {succeeded} of {total} {class} succeeded")
+            }
+            LivenessNote::MembersNotCompared(nodes) => {
+                write!(f, "not tested (did not catch up): whether {nodes} agreed on the members")
             }
         }
     }
@@ -193,7 +198,7 @@ impl Availability {
         self.notes.retain(|other| match other {
             LivenessNote::SlowRecovery { .. } => false,
             LivenessNote::LongOutage(long) => !long.overlaps(outage),
-            LivenessNote::MostlyUnsuccessful { .. } => true,
+            LivenessNote::MostlyUnsuccessful { .. } | LivenessNote::MembersNotCompared(_) => true,
         });
         self.notes.insert(0, note);
     }

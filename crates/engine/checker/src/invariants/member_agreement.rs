@@ -40,8 +40,7 @@ pub enum MemberComparison {
 pub(crate) fn compare(nodes: NodeSet, index: u64, replicas: &PerNode<Replica>) -> MemberComparison {
     let mut settled: Vec<(NodeId, Configuration)> = nodes
         .iter()
-        .filter(|node| replicas[*node].applied >= index.max(1))
-        .filter_map(|node| Some((node, applied_configuration(&replicas[node])?)))
+        .filter_map(|node| Some((node, applied_configuration(&replicas[node], index)?)))
         .collect();
     settled.sort_by_key(|(node, _)| Reverse(replicas[*node].applied));
 
@@ -76,13 +75,14 @@ pub(crate) fn compare(nodes: NodeSet, index: u64, replicas: &PerNode<Replica>) -
     result
 }
 
-/// Returns the configuration of a running replica, unless it may come from an entry that the replica
-/// has not applied. Some libraries use such an entry at once (Raft §6), and it may never be committed.
-fn applied_configuration(replica: &Replica) -> Option<Configuration> {
+/// Returns the configuration of a running replica that has applied the log up to `index`, unless it may
+/// come from an entry that the replica has not applied. Some libraries use such an entry at once
+/// (Raft §6), and it may never be committed.
+pub(crate) fn applied_configuration(replica: &Replica, index: u64) -> Option<Configuration> {
     let configuration = replica.configuration?;
     let may_be_pending = configuration.index > Some(replica.applied)
         || replica.log.first_change_after(replica.applied).is_some();
-    (replica.live && !may_be_pending).then_some(configuration)
+    (replica.live && replica.applied >= index.max(1) && !may_be_pending).then_some(configuration)
 }
 
 /// Returns whether two configurations have the same members in the same roles.

@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 
 use squall_checker::MemberComparison;
-use squall_checker::liveness::Liveness;
+use squall_checker::liveness::{Liveness, LivenessNote};
 use squall_checker::resources::IDLE_TIMEOUTS;
 use squall_scenario::{CrashMode, JoinAs};
 use squall_system::{Nanos, NodeSet, Op, OpKind};
@@ -188,6 +188,10 @@ pub(super) struct Ending {
     /// The highest index that a voter had applied before the last writes. The log up to it has every
     /// membership change that the run has requested.
     converged_index: Option<u64>,
+    /// The members whose configurations were compared in the latest [`Step::CompareMembers`].
+    compared_members: NodeSet,
+    /// The time until which that step waits for members that have restarted.
+    members_due_at: Nanos,
     /// Whether a check was left out because the cluster could no longer serve.
     has_abandoned_check: bool,
 }
@@ -495,10 +499,13 @@ impl Step {
             Step::CompareReplicas => {
                 run.begin_job(Job::Compare(run.required_voters()), "there is no `digest`")
             }
-            Step::CompareMembers => match compare_members(run) {
-                Some(_) => Progress::UnderWay,
-                None => Progress::Done,
-            },
+            Step::CompareMembers => {
+                run.ending.members_due_at = run.world.now().saturating_add(run.patience());
+                match compare_members(run) {
+                    Some(_) => Progress::UnderWay,
+                    None => await_restarted_members(run),
+                }
+            }
             Step::RecordHealth => {
                 run.assess_service();
                 run.assess_contents();
@@ -541,6 +548,7 @@ impl Step {
             Step::RepeatChanges => run.injector().assess_changes(),
             Step::Idle if Some(now) < run.world.phases.idle_until => return Progress::UnderWay,
             Step::FillLog => return run.fill_log(),
+            Step::CompareMembers => return await_restarted_members(run),
             Step::WriteAtReplicas(_) => {
                 let reads = run.tours.take_read_back();
                 if !reads.is_empty() {
@@ -597,14 +605,46 @@ fn lagging_server(run: &Simulator<'_>) -> Option<Violation> {
     goals::unapplied(run.world.checker(), run.required_voters(), run.ending.target_index?)
 }
 
+/// Returns the healed nodes that are certain to be members, and have all their data.
+fn intact_members(run: &Simulator<'_>) -> NodeSet {
+    let members = run.members().difference(run.world.checker().membership().uncertain);
+    let intact = run.cluster.ids(SimNode::is_intact).intersection(run.world.phases.healed);
+    members.intersection(intact).difference(run.world.tier_nodes())
+}
+
+/// Waits until the members that were compared before the power failure can be compared again.
+///
+/// A quorum is enough to serve the final reads, so a follower may still be replaying its log. But it
+/// need not ever finish, because an idle cluster may not apply its log again without a write. At the
+/// recovery deadline, the step therefore ends with a note instead of a violation.
+fn await_restarted_members(run: &mut Simulator<'_>) -> Progress {
+    let Some(index) = run.ending.converged_index else { return Progress::Done };
+    if !run.world.conclusions.has_compared_members {
+        return Progress::Done;
+    }
+
+    let members = intact_members(run);
+    let compared = run.world.checker().comparable_members(members, index);
+    let missing = members.difference(compared);
+    if !missing.intersection(run.ending.compared_members).is_empty() {
+        if run.world.now() < run.ending.members_due_at {
+            return Progress::UnderWay;
+        }
+        // Sweeps don't show a run's notes, but they count the checks that it has not tested.
+        run.world.conclusions.has_compared_members = false;
+    }
+
+    if !missing.is_empty() {
+        run.world.availability_mut().note(LivenessNote::MembersNotCompared(missing));
+    }
+    run.ending.compared_members = compared;
+    Progress::Done
+}
+
 /// Returns a violation if two members that have converged disagree about the members.
 fn compare_members(run: &mut Simulator<'_>) -> Option<Box<Violation>> {
-    let checker = run.world.checker();
-    let members = run.members().difference(checker.membership().uncertain);
-    let intact = run.cluster.ids(SimNode::is_intact).intersection(run.world.phases.healed);
-
-    let comparison =
-        checker.compare_members(members.intersection(intact), run.ending.converged_index?);
+    let index = run.ending.converged_index?;
+    let comparison = run.world.checker().compare_members(intact_members(run), index);
     run.world.conclusions.has_compared_members |= comparison != MemberComparison::Impossible;
     match comparison {
         MemberComparison::Impossible | MemberComparison::Equal => None,

@@ -20,7 +20,8 @@ pub(crate) struct Conclusions {
     /// Whether the final durability check was unable to verify some acknowledged writes, either on
     /// the disks or by reading them back.
     pub(super) is_durability_unverified: bool,
-    /// Whether the configurations of two replicas have been compared after they converged.
+    /// Whether the configurations of two replicas have been compared after they converged, and again
+    /// if they restarted after the final power failure.
     pub(crate) has_compared_members: bool,
     /// Whether the run has completed all the final checks that apply to it.
     pub(crate) has_reached_end: bool,

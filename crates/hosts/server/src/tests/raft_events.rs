@@ -598,3 +598,32 @@ fn replicas_must_agree_on_ids_that_no_node_has_stated() {
     with("10,20,30", "10,77,30").assert_fails("member-agreement/diverged");
     with("10,20,30,40", "10,20,30,50").assert_fails("member-agreement/diverged");
 }
+
+#[test]
+fn follower_that_catches_up_late_after_the_power_failure_is_compared() {
+    let with = |seconds: u64, voters: &str| {
+        let script = format!(
+            r#"members() {{ report conf '"voters":['$1']'; report apply '"index":1'; }}
+            recovered 0 0
+            if first_start || [ {{id}} != 3 ]; then members 1,2,3
+            else (sleep {seconds}; members {voters}) & fi"#
+        );
+        let server = reporting(&script, "raft-events = ['recovered', 'apply', 'conf']\nfirst = []");
+        let settings = [
+            THREE_NODES,
+            ("limits.recovery-deadline", "4s"),
+            ("limits.final-power-failure", "true"),
+        ];
+        run(&server, 1, "", &settings)
+    };
+    with(3, "1,3").assert_fails("member-agreement/diverged");
+
+    for (seconds, is_compared) in [(3, true), (1000, false)] {
+        let run = with(seconds, "1,2,3");
+        assert_eq!(run.signature(), "Pass");
+        assert!(run.report.tested.contains(&("member-agreement", is_compared)));
+
+        let mut notes = run.report.availability.notes.iter().map(ToString::to_string);
+        assert_eq!(notes.any(|note| note.contains("n3") && note.contains("agreed")), !is_compared);
+    }
+}
