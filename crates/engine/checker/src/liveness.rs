@@ -123,6 +123,8 @@ pub enum LivenessNote {
     },
     /// These members had not caught up, so their configurations were not compared with the others.
     MembersNotCompared(NodeSet),
+    /// The cluster had not formed and lacked an initial node until this time, so no outage counted.
+    UnformedUntil(Nanos),
 }
 
 impl fmt::Display for LivenessNote {
@@ -155,6 +157,12 @@ impl fmt::Display for LivenessNote {
             LivenessNote::MembersNotCompared(nodes) => {
                 write!(f, "not tested (did not catch up): whether {nodes} agreed on the members")
             }
+            LivenessNote::UnformedUntil(time) => write!(
+                f,
+                "outages were not measured while an initial node was unavailable before the \
+                 cluster had formed, until {}",
+                format_time(*time)
+            ),
         }
     }
 }
@@ -198,7 +206,9 @@ impl Availability {
         self.notes.retain(|other| match other {
             LivenessNote::SlowRecovery { .. } => false,
             LivenessNote::LongOutage(long) => !long.overlaps(outage),
-            LivenessNote::MostlyUnsuccessful { .. } | LivenessNote::MembersNotCompared(_) => true,
+            LivenessNote::MostlyUnsuccessful { .. }
+            | LivenessNote::MembersNotCompared(_)
+            | LivenessNote::UnformedUntil(_) => true,
         });
         self.notes.insert(0, note);
     }

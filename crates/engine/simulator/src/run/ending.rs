@@ -209,6 +209,7 @@ impl Ending {
 impl Simulator<'_> {
     /// Lists the steps, and starts the first.
     pub(super) fn begin_ending(&mut self) {
+        self.note_late_formation();
         self.ending.remaining = list_steps(&self.world).into();
         self.start_next_step();
     }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use squall_checker::liveness::Liveness;
+use squall_checker::liveness::{Liveness, LivenessNote};
 use squall_environment::StreamKey;
 use squall_scenario::{Plan, TierName};
 use squall_system::{Contract, Nanos, NodeId, NodeSet, System};
@@ -48,6 +48,8 @@ pub(super) struct Operating {
     compared: NodeSet,
     /// The cluster's current chance to form, unless it has formed or an initial node is unavailable.
     attempt: Option<FormationAttempt>,
+    /// The latest time at which a fault kept an initial node from a cluster that had yet to form.
+    incomplete_until: Nanos,
 }
 
 /// A period in which all initial nodes are running and connected, so that the cluster can form.
@@ -249,6 +251,9 @@ impl Simulator<'_> {
         self.world.availability_mut().hold_clients(now, are_clients_held);
 
         if !self.is_forming() || !self.are_initial_nodes_available() {
+            if self.is_forming() && self.world.phases.is_fault_phase() {
+                self.operating.incomplete_until = now;
+            }
             self.operating.attempt = None;
             return;
         }
@@ -256,6 +261,14 @@ impl Simulator<'_> {
         let starts = self.initial_nodes().iter().map(|id| self.cluster[id].incarnation).sum();
         if self.operating.attempt.is_none_or(|attempt| attempt.starts != starts) {
             self.operating.attempt = Some(FormationAttempt { since: now, starts });
+        }
+    }
+
+    /// Adds a note if outages went unmeasured for long, because the cluster lacked a node to form.
+    pub(super) fn note_late_formation(&mut self) {
+        let until = self.operating.incomplete_until;
+        if until >= self.suspicious_outage() {
+            self.world.availability_mut().note(LivenessNote::UnformedUntil(until));
         }
     }
 

@@ -75,5 +75,17 @@ fn cluster_need_not_form_without_one_of_its_initial_nodes() {
         let run = run_until_restart(&delay_first_start("1", 3600), fault);
         assert_eq!(run.signature(), "Pass", "{fault}");
         assert_eq!(run.simulations, 1, "{fault}");
+        assert!(has_unmeasured_outages(&run), "{fault}");
     }
+}
+
+#[test]
+fn loss_of_a_node_after_the_cluster_has_formed_needs_no_note() {
+    let crash = "{ crash = { at = '2s', for = '3900ms', node = 'n3' } }";
+    assert!(!has_unmeasured_outages(&run_until_restart("", crash)));
+}
+
+fn has_unmeasured_outages(run: &Run) -> bool {
+    let mut notes = run.report.availability.notes.iter();
+    notes.any(|note| note.to_string().starts_with("outages were not measured"))
 }
