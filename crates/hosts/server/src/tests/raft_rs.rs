@@ -4,7 +4,7 @@ use squall_system::RaftEventKind;
 use squall_trace::{EventKind, Verdict};
 
 use super::basic::run_basic;
-use super::{Run, example_path, load, run};
+use super::{Run, example_path, load, run, simulate, swarm_plans};
 use crate::Server;
 
 const DESCRIPTION: &str = r#"
@@ -85,6 +85,17 @@ fn correct_loop_survives_the_removal_of_any_member() {
     });
     for removal in removals {
         assert_eq!(run_cluster("plain", 1, &removal).report.verdict, Verdict::Pass, "{removal}");
+    }
+}
+
+#[test]
+#[ignore = "sweeps a real server"]
+fn nightly_correct_loop_passes_a_sweep_of_procedures() {
+    // The fixture sends a snapshot as one datagram, so all values together must fit in 64 KiB.
+    let server = server("plain", "max-value-bytes = 500").try_out(None).unwrap();
+    for plan in swarm_plans(&server, &[("theme", "procedures")], 20) {
+        let result = squall_simulator::examine(&plan, |plan| simulate(&server, plan).report);
+        assert_eq!(result.report.verdict, Verdict::Pass, "seed {}", plan.seed);
     }
 }
 
