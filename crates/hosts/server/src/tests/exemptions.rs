@@ -28,6 +28,16 @@ impl Run {
     pub(super) fn assert_fails(&self, signature: &str) {
         assert_eq!(self.signature(), signature, "{:#?}", self.log);
     }
+
+    /// Checks that the run has failed because a script sent itself `signal`. The signature goes on
+    /// with a place in the host's shell, and ends with the `circumstances`.
+    #[track_caller]
+    fn assert_raised(&self, signal: i32, circumstances: &str) {
+        let signature = self.signature();
+        let place = signature.strip_prefix(&format!("sut/halt#signal-{signal}-in-"));
+        let place = place.and_then(|rest| rest.strip_suffix(circumstances));
+        assert!(place.is_some_and(|place| !place.contains(' ')), "{signature}: {:#?}", self.log);
+    }
 }
 
 /// Returns a script whose first start serves requests while it runs `steps`.
@@ -82,11 +92,14 @@ fn crash_is_named_after_the_innermost_function_of_the_server() {
 #[test]
 fn disk_error_exempts_no_memory_fault_or_runtime_error() {
     let named = "echo 'fatal: No space left on device'";
+    after_disk_error(&format!("{named}; kill -SEGV $$"), "").assert_raised(11, " (disk-error)");
+
+    // Neither a launch script nor a signal handler can hide the fault.
+    let script = format!("sh -c 'kill -SEGV $$'; {named}; exit 1");
+    after_disk_error(&script, "").assert_raised(11, " (disk-error)");
+
     let in_handler = "signal-4-in-server-fixture-linux-exit-from-fault-handler";
     for (reaction, summary) in [
-        (format!("{named}; kill -SEGV $$"), "signal-11"),
-        // Neither a launch script nor a signal handler can hide the fault.
-        (format!("sh -c 'kill -SEGV $$'; {named}; exit 1"), "signal-11"),
         (format!("{named}; exec FIXTURE handled-fault"), in_handler),
         (format!("{named}; exec FIXTURE handled-fault unblocked"), in_handler),
         (format!("{NIL_DEREFERENCE}; {named}; exit 2"), "runtime-nil-dereference"),
@@ -131,7 +144,7 @@ fn script_that_outlives_its_child_hides_no_crash() {
         let steps = format!("sleep 0.11; ({child}); wait");
         run(&scripted(&first_start(&steps), ""), 1, "", &[])
     };
-    with("sh -c 'kill -SEGV $$'").assert_fails("sut/halt#signal-11");
+    with("sh -c 'kill -SEGV $$'").assert_raised(11, "");
     with("echo 'panic: bad index'; exit 2").assert_fails("sut/halt#bad-index");
 
     let exception = "echo 'kv.NoTermException: bad term'; echo '  at kv.Log.get(Log.java:7)'";
@@ -150,7 +163,7 @@ fn child_may_only_crash_in_a_restart_as_it_did_in_the_first_start() {
         run(&scripted(&script, ""), 1, "", &[])
     };
     restarting_with("ILL").assert_exempt(Exemption::EarlyChildCrash);
-    restarting_with("SEGV").assert_fails("sut/halt#signal-11");
+    restarting_with("SEGV").assert_raised(11, "");
 }
 
 #[test]
@@ -172,12 +185,12 @@ fn crash_can_be_declared_only_for_a_child() {
         assert!(!run.events.iter().any(|event| matches!(event, EventKind::Halt { .. })));
     }
 
-    with("sh -c 'echo FATAL retiring; kill -ILL $$'").assert_fails("sut/halt#signal-4");
+    with("sh -c 'echo FATAL retiring; kill -ILL $$'").assert_raised(4, "");
     for [first, second] in [["SEGV", "ABRT"], ["ABRT", "SEGV"]] {
         let both = with(&format!("sh -c 'kill -{first} $$' & sh -c 'kill -{second} $$'"));
         assert!(both.signature().starts_with("sut/halt"), "{first} first: {}", both.signature());
     }
-    with("kill -SEGV $$").assert_fails("sut/halt#signal-11");
+    with("kill -SEGV $$").assert_raised(11, "");
 
     // This child is the server. Rust's handler for stack overflows ignores the first signal.
     with("kill -SEGV $!; sleep 0.001; kill -SEGV $!; wait; FIXTURE mmap")
@@ -356,7 +369,7 @@ fn damage_exempts_an_exit_only_until_the_server_has_recovered() {
     );
     with("exec sleep 999").assert_fails("liveness/not-ready");
     with("read x < data; FIXTURE rename & sleep 0.15; kill -SEGV $$")
-        .assert_fails("sut/halt#signal-11 (damage)");
+        .assert_raised(11, " (damage)");
     with("read x < data; exec FIXTURE loop").assert_fails("sut/hung#endless-loop (damage)");
 }
 
