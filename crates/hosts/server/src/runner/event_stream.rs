@@ -27,15 +27,15 @@ use serde::Deserialize;
 use serde_json::Value;
 use squall_subprocess::parse_raft_event;
 use squall_system::RaftEventKind::{Append, Apply, Commit};
-use squall_system::{Halt, HaltReason, NodeId, NodeSet, RaftEvent, Role};
+use squall_system::{Halt, NodeId, NodeSet, RaftEvent, Role};
 use squall_trace::EventKind;
 
-use self::InvalidLine::{Impossible, Malformed};
 use super::assertions;
 use super::deployment::Deployment;
 use super::lifecycle::Lifecycle;
 use super::own_ids::{Translation, text_of};
 use super::readiness::ReadinessStage;
+use crate::raft_events::InvalidLine::{self, Impossible, Malformed};
 
 /// The length of the longest valid event. A real one has at most a few hundred bytes.
 const MAX_EVENT_BYTES: usize = 4096;
@@ -64,26 +64,6 @@ pub(super) struct EventStream {
     recovery_start: Option<usize>,
     /// The problem with the first invalid line.
     error: Option<InvalidLine>,
-}
-
-/// The reason why a line can't be passed on to the checks.
-pub(super) enum InvalidLine {
-    Malformed(String),
-    Impossible(String),
-}
-
-impl From<&InvalidLine> for Halt {
-    fn from(invalid: &InvalidLine) -> Halt {
-        match invalid {
-            Malformed(problem) => Halt {
-                reason: HaltReason::Unsupported,
-                detail: format!("its Raft events can't be used: {problem}"),
-            },
-            Impossible(problem) => {
-                Halt { reason: HaltReason::ProtocolError, detail: problem.clone() }
-            }
-        }
-    }
 }
 
 struct PartialConf {

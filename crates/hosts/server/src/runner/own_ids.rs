@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 use squall_system::{NodeId, NodeSet};
 
-use super::event_stream::InvalidLine;
+use crate::raft_events::InvalidLine;
 
 /// The IDs that the nodes of a run have stated.
 ///
