@@ -144,6 +144,11 @@ impl Addresses {
         })
     }
 
+    /// Returns whether `machine` has tried to reach any address.
+    pub(crate) fn has_destination(&self, machine: NodeId) -> bool {
+        self.destinations.values().any(|machines| machines.contains(&machine))
+    }
+
     /// Lists the destinations without a listener, if there are any.
     fn describe_unanswered(&self) -> Option<String> {
         list(self.destinations.iter().filter_map(|(to, machines)| {

@@ -45,6 +45,9 @@ const MAX_TIER_NODES: u64 = 9;
 
 const NO_PROGRAM: &str = "cannot find the program";
 
+const NO_FILES_ON_NODES: &str = "a node can't see the operator's files; let a `wrapper` fetch the \
+    value over the network, as in \"Local sockets and join tokens\" in the book (guide/observe.md)";
+
 /// The location of an error that concerns the whole file.
 const WHOLE_FILE: Range<usize> = 0..0;
 
@@ -810,7 +813,12 @@ impl Reader {
         }
 
         let near = squall_trace::closest_match(unknown, &names);
-        let help = near.map(|near| format!("did you mean `{{{near}}}`?"));
+        let is_file_for_node = unknown.starts_with("file:") && extras == Extras::Settings;
+        let help = if is_file_for_node {
+            Some(NO_FILES_ON_NODES.to_owned())
+        } else {
+            near.map(|near| format!("did you mean `{{{near}}}`?"))
+        };
         let label = if names.is_empty() {
             "this text cannot have placeholders".to_owned()
         } else {

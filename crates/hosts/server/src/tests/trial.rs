@@ -157,6 +157,45 @@ fn client_programs_must_not_all_depend_on_one_node() {
 }
 
 #[test]
+fn program_that_never_connects_is_told_that_it_cannot_see_the_files_of_a_node() {
+    let error_with = |script: &str, keys: &str| {
+        let text = format!(
+            "command = ['sh', '-c', '{script}']\nelection-timeout = '100ms'\nsingle-node = true\n\
+             recovery-deadline = '1s'\nlog.ready = 'ready'\n{keys}"
+        );
+        trial_error(&text.replace("FIXTURE", &fixture_path()))
+    };
+    let idle = "echo ready; exec sleep 999";
+    let advice = "has not connected to any node. It runs on another machine";
+
+    for (keys, program) in [
+        ("client.command = ['sh', '-c', 'cat /run/control']", "the client program"),
+        ("client.command = ['sh', '-c', 'cat > /dev/null']", "the client program"),
+        ("ready.command = ['test', '-e', '/run/control']", "the program of [ready]"),
+    ] {
+        let error = error_with("echo ready; exec FIXTURE mmap", keys);
+        assert!(error.contains(&format!("{program} {advice}")), "{error}");
+    }
+
+    // These programs do use the network, or the server is at fault.
+    for (script, keys) in [
+        (idle, "client.command = ['FIXTURE', 'client']"),
+        ("exec FIXTURE refuse", "ready.command = ['sh', '-c', 'FIXTURE request {ip} x; false']"),
+        ("echo ready; sleep 0.5; exit 1", "client.command = ['sleep', '999']"),
+    ] {
+        let error = error_with(script, keys);
+        assert!(!error.contains(advice), "{error}");
+    }
+}
+
+#[test]
+fn file_of_the_operator_in_the_arguments_of_a_node_points_to_the_wrapper() {
+    let error = |keys: &str| load(&(cluster() + keys)).unwrap_err().to_string();
+    assert!(error("join = ['{file:token}']").contains("let a `wrapper` fetch"));
+    assert!(!error("join = ['{token}']").contains("`wrapper`"));
+}
+
+#[test]
 fn failure_shows_the_log_and_the_refused_files_of_the_failing_node() {
     let script = "[ {id} = 2 ] || exec sleep 999; echo no licence; : > /var/licence; exit 1";
     let text = single_node(script).replace("single-node = true", "");

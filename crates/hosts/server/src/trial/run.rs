@@ -13,7 +13,7 @@ use squall_trace::{
 };
 
 use crate::calibration::{Protocol, Survey};
-use crate::description::{Description, Interface};
+use crate::description::{Action, Actions, Description, Interface};
 use crate::monitor::{Clues, machine_name};
 use crate::operations::{Meaning, table_name};
 use crate::stacks::Stacks;
@@ -306,6 +306,34 @@ impl TrialRun {
         operations.iter().any(|operation| is_in_response(&operation.op)).then_some(exchange)
     }
 
+    /// Names a program that has had work to do for a node, but has never tried to reach one over the
+    /// network.
+    fn unconnected_program(&self, description: &Description, survey: &Survey) -> Option<String> {
+        // A server that exits may not have left the program any time to connect.
+        if matches!(self.obstacle(), Some(Obstacle::Exit(..))) && !self.violations().is_empty() {
+            return None;
+        }
+
+        let has_client = matches!(description.interface, Interface::Program(..));
+        let has_request = self.last_exchange(|_| true).is_some();
+        if has_client && has_request && survey.borrow().contacted.is_empty() {
+            return Some("the client program".to_owned());
+        }
+
+        let Clues { tcp, udp, .. } = &self.clues;
+        if tcp.has_destination(OPERATOR) || udp.has_destination(OPERATOR) {
+            return None;
+        }
+
+        let Actions { init, on_start, ready, digest, .. } = &description.actions;
+        let actions =
+            [("init", init), ("on-start", on_start), ("ready", ready), ("digest", digest)];
+        let (name, _) = actions.into_iter().find(|(name, action)| {
+            matches!(action, Some(Action::Program(_))) && self.persistent_failure(name).is_some()
+        })?;
+        Some(format!("the program of [{name}]"))
+    }
+
     /// Returns the node whose server has exited last, if any.
     fn exited_node(&self) -> Option<NodeId> {
         self.events.iter().rev().find_map(|event| match &event.kind {
@@ -488,7 +516,15 @@ impl Problem {
         self
     }
 
-    pub(super) fn into_error(self, description: &Description, survey: &Survey) -> Error {
+    pub(super) fn into_error(mut self, description: &Description, survey: &Survey) -> Error {
+        if let Some(program) = self.run.unconnected_program(description, survey) {
+            self.notes.push(format!(
+                "{program} has not connected to any node. It runs on another machine, and can't see \
+                 a node's files or Unix sockets. To reach those, start a relay from a TCP port in \
+                 `wrapper`, as in \"Local sockets and join tokens\" in the book (guide/observe.md)"
+            ));
+        }
+
         // Nothing else can work with TLS, so the other evidence would only mislead.
         let protocols = &survey.borrow().protocols;
         let problem = match protocols.iter().find(|(_, protocol)| **protocol == Protocol::Tls) {
