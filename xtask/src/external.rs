@@ -62,9 +62,11 @@ pub(crate) fn projects(sh: &Shell) -> Result<()> {
 
     // Inside the repository, Cargo would treat a project as a member of the workspace.
     let temp = sh.create_temp_dir()?;
-    for (name, template) in
-        [("openraft", "--openraft"), ("raft-rs", "--raft-rs"), ("system", "--system=my-raft")]
-    {
+    for (name, template) in [
+        ("openraft", "--in-process=openraft"),
+        ("raft-rs", "--in-process=raft-rs"),
+        ("system", "--system=my-raft"),
+    ] {
         let dir = temp.path().join(name);
         cmd!(sh, "{squall} init {dir} {template} --squall {root}").run()?;
         let _dir = sh.push_dir(&dir);
@@ -77,7 +79,7 @@ pub(crate) fn projects(sh: &Shell) -> Result<()> {
 
     repo::require(sh, "go")?;
     let dir = temp.path().join("hashicorp");
-    cmd!(sh, "{squall} init {dir} --hashicorp --squall {root}").run()?;
+    cmd!(sh, "{squall} init {dir} --in-process hashicorp-raft --squall {root}").run()?;
     cmd!(sh, "go -C {dir} mod tidy").run()?;
     Ok(cmd!(sh, "go -C {dir} test").env("SQUALL", &squall).run()?)
 }

@@ -24,7 +24,7 @@ const PROJECTS: [(&str, &[&str], Bug); 7] = [
     ("python", &["--python"], ("adapter.py", r#"self.emit("sync", path="wal")"#, "1 / 0")),
     (
         "hashicorp",
-        &["--hashicorp"],
+        &["--in-process=hashicorp-raft"],
         ("fsm.go", "f.data[key] = command.Value", "delete(f.data, key)"),
     ),
     (
@@ -32,8 +32,8 @@ const PROJECTS: [(&str, &[&str], Bug); 7] = [
         &["--system", "my-system"],
         ("src/lib.rs", "state.term) + 1", "state.term - 1) + 1"),
     ),
-    ("openraft", &["--openraft"], NO_SYNC),
-    ("raft-rs", &["--raft-rs"], NO_SYNC),
+    ("openraft", &["--in-process=openraft"], NO_SYNC),
+    ("raft-rs", &["--in-process=raft-rs"], NO_SYNC),
 ];
 
 /// The exit code of a command that has found a failure.

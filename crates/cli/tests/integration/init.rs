@@ -28,7 +28,7 @@ fn generated_scenario_passes() {
 }
 
 /// Creates a git repository with one commit and returns its URL.
-fn repository(tmp: &TestDir) -> String {
+pub(crate) fn repository(tmp: &TestDir) -> String {
     let git = |arguments: &str| {
         let mut command = tmp.command("git");
         command.args(["-c", "user.name=a", "-c", "user.email=a@b", "-C", "origin"]);
@@ -162,8 +162,8 @@ fn comment_commands(tmp: &TestDir, workflow: &Yaml) -> Vec<String> {
 #[test]
 fn stock_binary_does_not_test_its_own_node_in_a_rust_project() {
     for (flag, command) in [
-        ("--raft-rs", "cargo run --profile test -F cli --example squall --"),
-        ("--openraft", "cargo run --profile test -F cli --example squall --"),
+        ("--in-process=raft-rs", "cargo run --profile test -F cli --example squall --"),
+        ("--in-process=openraft", "cargo run --profile test -F cli --example squall --"),
         ("--system=mine", "cargo run --profile test -F cli --"),
     ] {
         let tmp = TestDir::empty("init-stock");
@@ -183,7 +183,7 @@ fn stock_binary_does_not_test_its_own_node_in_a_rust_project() {
 #[test]
 fn scenario_of_a_subprocess_project_names_its_system() {
     let tmp = TestDir::empty("init-names-system");
-    assert_eq!(tmp.run(&["init", "--hashicorp", "--squall", CHECKOUT]).code, 0);
+    assert_eq!(tmp.run(&["init", "--in-process=hashicorp-raft", "--squall", CHECKOUT]).code, 0);
 
     // The node has not been built.
     let result = tmp.run(&["sweep", "basic", "--seeds", "1"]);
@@ -239,7 +239,9 @@ fn templates_with_a_contract_of_their_own_are_held_to_every_rule() {
 
 #[test]
 fn application_templates_have_every_file_of_the_tested_example() {
-    for (flag, example) in [("--openraft", "openraft-kv"), ("--raft-rs", "raft-rs-kv")] {
+    for (flag, example) in
+        [("--in-process=openraft", "openraft-kv"), ("--in-process=raft-rs", "raft-rs-kv")]
+    {
         let tmp = TestDir::empty(example);
         let result = tmp.run(&["init", flag]);
         assert_eq!(result.code, 0, "{result:?}");
@@ -267,7 +269,7 @@ fn application_templates_have_every_file_of_the_tested_example() {
 fn directory_that_is_named_like_a_keyword_does_not_name_the_crate() {
     let tmp = TestDir::empty("init-keyword");
     for (directory, name) in [("gen", "openraft_kv"), ("generator", "generator")] {
-        let result = tmp.run(&["init", "--openraft", directory]);
+        let result = tmp.run(&["init", "--in-process=openraft", directory]);
         assert_eq!(result.code, 0, "{result:?}");
         let sut = fs::read_to_string(tmp.path(directory).join("tests/simulation/sut.rs")).unwrap();
         assert!(sut.contains(&format!("use {name}::")), "{sut}");
@@ -277,7 +279,7 @@ fn directory_that_is_named_like_a_keyword_does_not_name_the_crate() {
 #[test]
 fn go_template_has_every_file_of_the_tested_example() {
     let tmp = TestDir::empty("init-go");
-    let result = tmp.run(&["init", "--hashicorp", "my-store"]);
+    let result = tmp.run(&["init", "--in-process=hashicorp-raft", "my-store"]);
     assert_eq!(result.code, 0, "{result:?}");
     for file in fs::read_dir(format!("{CHECKOUT}/crates/sdk/go/examples/kv")).unwrap() {
         let path = file.unwrap().path();
@@ -289,7 +291,7 @@ fn go_template_has_every_file_of_the_tested_example() {
         manifest.starts_with("module my-store") && manifest.contains("=> ./third_party/squall")
     );
     assert!(tmp.path("my-store/third_party/squall/hashiraft/store.go").is_file());
-    let result = tmp.run(&["init", "--hashicorp", "--squall", "1.0"]);
+    let result = tmp.run(&["init", "--in-process=hashicorp-raft", "--squall", "1.0"]);
     assert!(result.code == 2 && result.stderr.contains("a local checkout"), "{result:?}");
 }
 
@@ -300,9 +302,9 @@ fn every_project_has_a_workflow_and_no_local_path() {
     let address = repository(&tmp);
     let kinds = [
         ("--server", "squall sweep --sut server:server.toml"),
-        ("--hashicorp", "--sut exec:./node"),
-        ("--openraft", "--example squall -- sweep"),
-        ("--raft-rs", "--example squall -- sweep"),
+        ("--in-process=hashicorp-raft", "--sut exec:./node"),
+        ("--in-process=openraft", "--example squall -- sweep"),
+        ("--in-process=raft-rs", "--example squall -- sweep"),
         ("--system=oar", "-F cli -- sweep"),
         ("--python", "--sut 'exec:python3 -S adapter.py'"),
     ];
@@ -391,7 +393,7 @@ fn gitignore_entry_is_appended_once() {
 
 #[test]
 fn workflow_of_a_rust_project_sweeps_with_its_optimized_profile() {
-    for template in ["--system=mine", "--openraft", "--raft-rs"] {
+    for template in ["--system=mine", "--in-process=openraft", "--in-process=raft-rs"] {
         let tmp = TestDir::empty("init-profile");
         assert_eq!(tmp.run(&["init", template, "--squall", CHECKOUT, "."]).code, 0);
         let manifest = fs::read_to_string(tmp.path("Cargo.toml")).unwrap();
@@ -408,9 +410,9 @@ fn workflow_of_a_rust_project_sweeps_with_its_optimized_profile() {
 fn scenario_gives_the_command_that_tests_the_project() {
     for (template, command) in [
         ("--system=mine", "cargo run --profile test -F cli -- sweep basic"),
-        ("--openraft", "--example squall -- sweep basic"),
-        ("--raft-rs", "--example squall -- sweep basic"),
-        ("--hashicorp", "squall sweep basic --sut exec:./node"),
+        ("--in-process=openraft", "--example squall -- sweep basic"),
+        ("--in-process=raft-rs", "--example squall -- sweep basic"),
+        ("--in-process=hashicorp-raft", "squall sweep basic --sut exec:./node"),
     ] {
         let tmp = TestDir::empty("init-command");
         assert_eq!(tmp.run(&["init", template, "--squall", CHECKOUT, "."]).code, 0);
@@ -421,19 +423,4 @@ fn scenario_gives_the_command_that_tests_the_project() {
         let search = tmp.shell("grep -rE 'cargo (run|test).*--release' .").output().unwrap();
         assert_eq!(String::from_utf8_lossy(&search.stdout), "");
     }
-}
-
-#[test]
-fn observer_is_the_only_file_that_an_existing_server_gets() {
-    let tmp = TestDir::empty("init-observer");
-    let result = tmp.run(&["init", "--raft-rs-observer"]);
-    assert_eq!(result.code, 0, "{result:?}");
-    assert!(!tmp.path(".gitignore").exists() && !tmp.path("scenarios").exists());
-
-    // The file may use nothing but `std` and the user's raft-rs, which it names once.
-    let source = fs::read_to_string(tmp.path("src/squall_observer.rs")).unwrap();
-    let mut imports = source.lines().filter(|line| line.starts_with("use "));
-    assert_eq!(imports.next(), Some("use ::raft as raft_rs;"));
-    assert!(imports.all(|line| line.starts_with("use std::") || line.starts_with("use raft_rs::")));
-    assert!(!["crate::", "super::", "squall_"].iter().any(|path| source.contains(path)));
 }

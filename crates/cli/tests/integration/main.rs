@@ -15,6 +15,7 @@ mod detection;
 mod help;
 mod html_report;
 mod init;
+mod init_observe;
 mod interrupt;
 #[cfg(unix)]
 mod known_failures;

@@ -9,7 +9,7 @@
 //! * Raft events for the invariant checks, which it derives from openraft's calls to your storage.
 //!
 //! Most users depend on the `squall` crate instead, and enable its `openraft` feature.
-//! `squall init --openraft` generates a complete example.
+//! `squall init --in-process openraft` generates a complete example.
 //!
 //! # Terms and indexes
 //!

@@ -6,7 +6,7 @@
 //! [`summarize`] describes a message for traces and for faults that target one kind of message.
 //!
 //! This crate works with either of the library's codecs. Most users depend on the `squall` crate
-//! instead, and enable its `raft-rs` feature. `squall init --raft-rs` generates a complete example.
+//! instead, and enable its `raft-rs` feature. `squall init --in-process raft-rs` generates a complete example.
 //!
 //! [raft-rs]: https://docs.rs/raft
 

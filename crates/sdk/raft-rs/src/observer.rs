@@ -1,6 +1,6 @@
 //! Reports the steps of a raft-rs node to Squall, which checks them against Raft's invariants.
 //!
-//! `squall init --raft-rs-observer` copies this file into an application. It needs only `std` and
+//! `squall init --observe raft-rs` copies this file into an application. It needs only `std` and
 //! raft-rs 0.7 or later, with either codec. Outside Squall, each hook is a single branch, so the hooks
 //! can stay in the binary that you ship. Start with [`Observer`].
 

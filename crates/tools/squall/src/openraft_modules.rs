@@ -25,7 +25,7 @@ macro_rules! integration {
 /// Implement [`Application`](openraft::Application), and pass the result of
 /// [`sut`](openraft::sut) to [`test()`](crate::test). Squall
 /// provides the network, bootstraps the cluster and changes its membership. It also wraps the
-/// storage, so that the invariant checks run without any instrumentation. `squall init --openraft`
+/// storage, so that the invariant checks run without any instrumentation. `squall init --in-process openraft`
 /// generates a complete example.
 ///
 /// | openraft | Feature of `squall` | Module |

@@ -2,7 +2,7 @@
 //!
 //! The application keeps its own storage and `Ready` loop. It exchanges messages with [`send`] and
 //! [`RaftMessage`], and calls the [`Observer`] from [`observe`] at a few points in the loop.
-//! `squall init --raft-rs` generates a complete example.
+//! `squall init --in-process raft-rs` generates a complete example.
 //!
 //! This module works with either of the library's codecs, and doesn't enable one.
 //!

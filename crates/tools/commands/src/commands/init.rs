@@ -1,22 +1,24 @@
 //! The `squall init` command, which sets up a project.
 //!
-//! By default it writes a scenario, the scenario schema and a `.gitignore` entry. `--openraft`,
-//! `--raft-rs` and `--hashicorp` add an example application with simulation tests, and `--system`
-//! adds a crate with an adapter template. `--python` adds a complete Raft with a subprocess adapter
-//! and a server. `--server` writes a server description instead, and `--raft-rs-observer` adds one
-//! source file to an existing server. Given a git URL of Squall, every project also gets a GitHub workflow.
-//! On a terminal, the command asks interactively if none of these flags is given.
+//! By default it writes a scenario, the scenario schema and a `.gitignore` entry. `--in-process`
+//! adds an example application with simulation tests, and `--system` adds a crate with an adapter
+//! template. `--python` adds a complete Raft with a subprocess adapter and a server. `--server` writes a
+//! server description instead, and [`--observe`](observe) adds one to an existing service, together
+//! with its observer. Given a git URL of Squall, every project also gets a GitHub workflow. On a
+//! terminal, the command asks interactively if none of these flags is given.
 //!
 //! Existing files are never overwritten. If any of them differs from its template, nothing is
-//! written.
+//! written, except that `--observe` keeps that file and writes the others.
 
+mod cargo;
+mod observe;
 mod workflow;
 
 use std::io::{BufRead, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use clap::{ArgGroup, Args};
+use clap::{ArgGroup, Args, ValueEnum};
 use squall_system::OptionSpec;
 
 use crate::context::Context;
@@ -24,37 +26,30 @@ use crate::exit;
 use crate::printing::output::{self, Color, CommandError, Style};
 use crate::printing::{format, invocation};
 use crate::storage::saved_runs;
+use observe::Library;
 use workflow::Revision;
 
-/// The opening question of interactive `squall init`, which offers seven numbered choices.
+/// The opening question of interactive `squall init`, which offers six numbered choices.
 const FIRST_PROMPT: &str = "What do you want to test?\n  1  Squall's built-in Raft node\n  2  your own Raft \
-     implementation, in Rust\n  3  an application on openraft\n  4  an application on raft-rs\n  \
-     5  an application on hashicorp/raft, in Go\n  6  a server binary\n  7  an example Raft in \
-     Python, as a model for any language";
+     implementation, in Rust\n  3  your service on raft-rs, etcd-io/raft, openraft or hashicorp/raft\n  \
+     4  an example application on such a library, in process\n  5  another server binary\n  6  an example \
+     Raft in Python, as a model for any language";
 
 /// Arguments of `squall init`.
 #[derive(Clone, Debug, Default, Args)]
-#[command(group = ArgGroup::new("template").args(["openraft", "raft_rs", "raft_rs_observer", "hashicorp", "system", "python", "server"]))]
+#[command(group = ArgGroup::new("template").args(["observe", "in_process", "system", "python", "server"]))]
 pub(crate) struct InitArgs {
     /// The project directory. Defaults to the current directory. With --system, defaults to a new
     /// directory named after the crate.
     #[arg(value_name = "DIR")]
     directory: Option<PathBuf>,
-    /// Also create an openraft application with its own storage and state machine, and simulation
-    /// tests for it.
-    #[arg(long)]
-    openraft: bool,
-    /// Also create a raft-rs application on tokio with its own storage and `Ready` loop, and
-    /// simulation tests for it.
-    #[arg(long)]
-    raft_rs: bool,
-    /// Only create src/squall_observer.rs, with which an existing server on raft-rs reports Raft
-    /// events.
-    #[arg(long, conflicts_with = "squall")]
-    raft_rs_observer: bool,
-    /// Also create a Go application on hashicorp/raft, and simulation tests for it.
-    #[arg(long)]
-    hashicorp: bool,
+    /// Add an observer, which reports Raft events, and a server description to your existing service
+    /// on this library.
+    #[arg(long, value_name = "LIBRARY")]
+    observe: Option<Library>,
+    /// Also create an example application on this library, and tests that simulate it in process.
+    #[arg(long, value_name = "LIBRARY")]
+    in_process: Option<InProcessLibrary>,
     /// Also create a crate with this name, containing an adapter template for your Raft library and
     /// a test.
     #[arg(long, value_name = "NAME", value_parser = parse_crate_name)]
@@ -73,7 +68,15 @@ pub(crate) struct InitArgs {
     squall: Option<String>,
 }
 
-/// The kind of project that `squall init` sets up.
+/// A Raft library whose applications can run inside a test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum InProcessLibrary {
+    RaftRs,
+    Openraft,
+    HashicorpRaft,
+}
+
+/// The kind of new project that `squall init` sets up.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Template<'a> {
     /// A scenario for Squall's built-in node.
@@ -82,7 +85,6 @@ enum Template<'a> {
     Adapter(&'a str),
     Openraft,
     RaftRs,
-    RaftRsObserver,
     Hashicorp,
     Python,
     Server,
@@ -90,12 +92,14 @@ enum Template<'a> {
 
 impl InitArgs {
     fn template(&self) -> Template<'_> {
-        match &self.system {
-            Some(name) => Template::Adapter(name),
-            None if self.openraft => Template::Openraft,
-            None if self.raft_rs => Template::RaftRs,
-            None if self.raft_rs_observer => Template::RaftRsObserver,
-            None if self.hashicorp => Template::Hashicorp,
+        if let Some(name) = &self.system {
+            return Template::Adapter(name);
+        }
+
+        match self.in_process {
+            Some(InProcessLibrary::RaftRs) => Template::RaftRs,
+            Some(InProcessLibrary::Openraft) => Template::Openraft,
+            Some(InProcessLibrary::HashicorpRaft) => Template::Hashicorp,
             None if self.python => Template::Python,
             None if self.server => Template::Server,
             None => Template::Reference,
@@ -107,7 +111,11 @@ const SCENARIO: &str = "scenarios/basic.toml";
 
 const WORKFLOW: &str = ".github/workflows/squall.yml";
 
-const OBSERVER: &str = "src/squall_observer.rs";
+const DESCRIPTION: &str = "server.toml";
+
+const KNOWN_FAILURES: &str = "known-failures.toml";
+
+const WORKFLOW_HINT: &str = "      CI  add `--squall GIT_URL` to get a GitHub workflow\n";
 
 /// The `.gitignore` entry for saved runs and sweeps.
 const IGNORED: &str = "/.squall";
@@ -184,14 +192,15 @@ pub(crate) fn init(args: InitArgs, context: &Context) -> Result<u8, CommandError
         (None, _) => Path::new("."),
     };
 
+    if let Some(library) = args.observe {
+        output::print_result(&observe::set_up(library, directory, squall, context.color)?)?;
+        return Ok(exit::PASS);
+    }
+
     let files = template_files(template, directory, squall, context.systems.declared_options())?;
     let files = missing_files(files, directory)?;
     let mut text = write_all(directory, &files, context.color)?;
-
-    // The observer goes into a crate, which may not be where Squall runs.
-    if template != Template::RaftRsObserver {
-        text += &ignore_output(directory, &files, context.color)?;
-    }
+    text += &ignore_output(directory, &files, context.color)?;
 
     text.push_str(&next_steps(template, directory, squall));
     text.extend(ci_hint(template, squall));
@@ -209,7 +218,6 @@ fn template_files(
         Template::Adapter(name) => system_files(name, squall, options),
         Template::Openraft => application_files(OPENRAFT, directory, squall, options),
         Template::RaftRs => application_files(RAFT_RS, directory, squall, options),
-        Template::RaftRsObserver => Ok(vec![file(OBSERVER, include_str!("init/observer.rs"))]),
         Template::Hashicorp => go_files(directory, squall, options),
         Template::Python => python_files(squall, options),
         Template::Server => server_files(squall),
@@ -225,16 +233,8 @@ fn template_files(
 }
 
 /// Returns the `files` that `directory` doesn't have yet. Fails if it has one with other contents.
-fn missing_files(mut files: Files, directory: &Path) -> Result<Files, CommandError> {
-    files.retain(|(name, text)| {
-        !fs::read(directory.join(name)).is_ok_and(|present| present == text.as_bytes())
-    });
-
-    let conflicts: Vec<&str> = files
-        .iter()
-        .map(|(name, _)| &**name)
-        .filter(|name| directory.join(name).exists())
-        .collect();
+fn missing_files(files: Files, directory: &Path) -> Result<Files, CommandError> {
+    let (files, conflicts) = separate_conflicts(files, directory);
     if !conflicts.is_empty() {
         let is = if conflicts.len() == 1 { "is" } else { "are" };
         let names = conflicts.join(", ");
@@ -246,12 +246,34 @@ fn missing_files(mut files: Files, directory: &Path) -> Result<Files, CommandErr
     Ok(files)
 }
 
-/// Returns the lines that tell the user how to try out the new project.
-fn next_steps(template: Template<'_>, directory: &Path, squall: Option<&str>) -> String {
-    let here = match directory == Path::new(".") {
+/// Returns the `files` that `directory` doesn't have yet, and the names of those that it has with other
+/// contents.
+fn separate_conflicts(files: Files, directory: &Path) -> (Files, Vec<String>) {
+    let mut missing = Vec::new();
+    let mut conflicts = Vec::new();
+    for (name, text) in files {
+        // A link is the user's file too, even if its target is missing.
+        let path = directory.join(&name);
+        if path.symlink_metadata().is_err() {
+            missing.push((name, text));
+        } else if !fs::read(&path).is_ok_and(|present| present == text.as_bytes()) {
+            conflicts.push(name);
+        }
+    }
+    (missing, conflicts)
+}
+
+/// Returns the start of a command line that must run in `directory`.
+fn change_to(directory: &Path) -> String {
+    match directory == Path::new(".") {
         true => String::new(),
         false => format!("cd {} && ", format::quote_path(directory)),
-    };
+    }
+}
+
+/// Returns the lines that tell the user how to try out the new project.
+fn next_steps(template: Template<'_>, directory: &Path, squall: Option<&str>) -> String {
+    let here = change_to(directory);
 
     match template {
         Template::Adapter(_) => format!(
@@ -260,11 +282,6 @@ fn next_steps(template: Template<'_>, directory: &Path, squall: Option<&str>) ->
         ),
         Template::Openraft | Template::RaftRs => {
             format!("    next  {here}cargo test\n          then read tests/simulation/sut.rs\n")
-        }
-        Template::RaftRsObserver => {
-            "    next  add `mod squall_observer;` and its four hooks, as in\n          \
-             \"Observe a server on raft-rs\" in the book (guide/observe-raft-rs.md)\n"
-                .to_owned()
         }
         Template::Hashicorp => {
             format!("    next  {here}go mod tidy && go test\n          then read main.go\n")
@@ -289,10 +306,8 @@ fn next_steps(template: Template<'_>, directory: &Path, squall: Option<&str>) ->
 /// Returns a line of advice, if the new project can't run in CI without a git URL of Squall.
 fn ci_hint(template: Template<'_>, squall: Option<&str>) -> Option<&'static str> {
     let is_crate = matches!(template, Template::Adapter(_) | Template::Openraft | Template::RaftRs);
-    if template == Template::RaftRsObserver {
-        None
-    } else if !is_crate && !squall.is_some_and(workflow::is_url) {
-        Some("      CI  add `--squall GIT_URL` to get a GitHub workflow\n")
+    if !is_crate && !squall.is_some_and(workflow::is_url) {
+        Some(WORKFLOW_HINT)
     } else if is_crate && squall.is_none_or(|source| find_package(source).is_some()) {
         Some("      CI  Cargo.toml has local paths; CI needs `--squall GIT_URL`\n")
     } else {
@@ -334,10 +349,14 @@ fn ignore_output(directory: &Path, files: &Files, color: Color) -> Result<String
 }
 
 fn wrote_line(directory: &Path, name: &str, color: Color) -> String {
-    // Omit the `./` prefix for the current directory.
-    let shown = if directory == Path::new(".") { Path::new("") } else { directory };
     let label = output::label("wrote", Style::Success, color.on_stdout());
-    format!("{label}  {}\n", shown.join(name).display())
+    format!("{label}  {}\n", shown_path(directory, name))
+}
+
+/// Formats the path of a project's file, without a `./` for the current directory.
+fn shown_path(directory: &Path, name: &str) -> String {
+    let directory = if directory == Path::new(".") { Path::new("") } else { directory };
+    directory.join(name).display().to_string()
 }
 
 fn repository_files(workflow: Option<String>, usage: Usage, options: &[OptionSpec]) -> Files {
@@ -358,7 +377,7 @@ fn repository_files(workflow: Option<String>, usage: Usage, options: &[OptionSpe
 }
 
 fn known_failures_file() -> (String, String) {
-    file("known-failures.toml", include_str!("init/known-failures.toml"))
+    file(KNOWN_FAILURES, include_str!("init/known-failures.toml"))
 }
 
 /// Returns the files for `--python`: the default ones, plus the example.
@@ -377,16 +396,20 @@ fn python_files(squall: Option<&str>, options: &[OptionSpec]) -> Result<Files, C
 
 /// Returns the files for `--server`.
 fn server_files(squall: Option<&str>) -> Result<Files, CommandError> {
-    let schema = format!("{:#}\n", squall_server::description_schema());
     let mut files = vec![
-        file("server.toml", squall_server::EXAMPLE),
-        file("server.schema.json", schema),
+        file(DESCRIPTION, squall_server::EXAMPLE),
+        description_schema_file(),
         known_failures_file(),
     ];
     if let Some(url) = squall {
-        files.push(file(WORKFLOW, workflow::for_server(&Revision::head_of(url)?)));
+        let install = include_str!("init/workflow/install-etcd.yml");
+        files.extend(workflow::for_server(&Revision::head_of(url)?, DESCRIPTION, install));
     }
     Ok(files)
+}
+
+fn description_schema_file() -> (String, String) {
+    file("server.schema.json", format!("{:#}\n", squall_server::description_schema()))
 }
 
 /// Returns the files for `--system`: the default ones, plus a crate named `name`.
@@ -412,7 +435,7 @@ fn system_files(
     Ok(files)
 }
 
-/// Returns the files for `--openraft` or `--raft-rs`: the default ones, plus the application.
+/// Returns the files for `--in-process` in Rust: the default ones, plus the application.
 fn application_files(
     (example, manifest, sources): Application,
     directory: &Path,
@@ -429,7 +452,7 @@ fn application_files(
     Ok(files.into_iter().map(|(path, text)| (path, rename_crate(&text, example, &name))).collect())
 }
 
-/// Returns the files for `--hashicorp`: the default ones, plus a Go module.
+/// Returns the files for `--in-process hashicorp-raft`: the default ones, plus a Go module.
 fn go_files(
     directory: &Path,
     squall: Option<&str>,
@@ -443,7 +466,7 @@ fn go_files(
         None => {
             let package = source.and_then(find_package).ok_or_else(|| {
                 CommandError::bad_input(
-                    "--hashicorp needs --squall <SOURCE>: a git URL or a local checkout of Squall",
+                    "a Go module needs --squall <SOURCE>: a git URL or a local checkout of Squall",
                 )
             })?;
             read_go_sdk(&crate_path(&package, "sdk/go"))?
@@ -637,7 +660,8 @@ fn add_to_gitignore(path: &Path, entry: &str) -> Result<bool, CommandError> {
 /// Prompts for the arguments if none were given and the terminal is interactive. Otherwise, returns
 /// `args` unchanged.
 fn prompt_if_interactive(args: InitArgs) -> Result<InitArgs, CommandError> {
-    let has_flags = args.template() != Template::Reference || args.squall.is_some();
+    let has_flags =
+        args.template() != Template::Reference || args.observe.is_some() || args.squall.is_some();
     if has_flags || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(args);
     }
@@ -671,15 +695,15 @@ fn prompt(
     };
 
     let message_of = |error: CommandError| error.message;
-    let is_subject = |text: &str| match ["1", "2", "3", "4", "5", "6", "7"].contains(&text) {
+    let is_subject = |text: &str| match ["1", "2", "3", "4", "5", "6"].contains(&text) {
         true => Ok(()),
-        false => Err("Enter a number from 1 to 7.".to_owned()),
+        false => Err("Enter a number from 1 to 6.".to_owned()),
     };
     let is_repository = |text: &str| Revision::head_of(text).map(drop).map_err(message_of);
     let is_source = |text: &str| dependency_source(Some(text), "kit").map(drop).map_err(message_of);
     let source_question = "Source of the squall dependency (local path, git URL or version)";
 
-    match &*ask(&format!("{FIRST_PROMPT}\n1 to 7"), &is_subject)? {
+    match &*ask(&format!("{FIRST_PROMPT}\n1 to 6"), &is_subject)? {
         "2" => {
             let is_name = |text: &str| match text {
                 "" => Ok(()),
@@ -689,21 +713,29 @@ fn prompt(
             args.system = Some(if name.is_empty() { NAME.to_owned() } else { name });
             args.squall = Some(ask(source_question, &is_source)?);
         }
-        choice @ ("3" | "4") => {
-            args.openraft = choice == "3";
-            args.raft_rs = choice == "4";
-            args.squall = Some(ask(source_question, &is_source)?);
-        }
-        "5" => {
-            args.hashicorp = true;
+        "4" => {
+            let answer =
+                ask(&library_question::<InProcessLibrary>(), &is_library::<InProcessLibrary>)?;
+            args.in_process = InProcessLibrary::from_str(&answer, false).ok();
+
             let is_checkout = |text: &str| {
                 go_files(Path::new("."), Some(text), &[]).map(drop).map_err(message_of)
             };
-            args.squall = Some(ask("Source of the Go SDK (git URL or local path)", &is_checkout)?);
+            args.squall = Some(match args.template() {
+                Template::Hashicorp => {
+                    ask("Source of the Go SDK (git URL or local path)", &is_checkout)?
+                }
+                _ => ask(source_question, &is_source)?,
+            });
         }
         choice => {
-            args.server = choice == "6";
-            args.python = choice == "7";
+            if choice == "3" {
+                let answer = ask(&library_question::<Library>(), &is_library::<Library>)?;
+                args.observe = Library::from_str(&answer, false).ok();
+            }
+            args.server = choice == "5";
+            args.python = choice == "6";
+
             let question = "Git URL that CI installs squall from [leave empty for no CI]";
             let address = ask(question, &|text| match text {
                 "" => Ok(()),
@@ -716,19 +748,35 @@ fn prompt(
     Ok(args)
 }
 
+/// Returns the name of a library on the command line.
+fn library_name(library: &impl ValueEnum) -> String {
+    library.to_possible_value().expect("no library is hidden").get_name().to_owned()
+}
+
+fn library_question<L: ValueEnum>() -> String {
+    let names = Vec::from_iter(L::value_variants().iter().map(library_name));
+    format!("Library ({})", names.join(", "))
+}
+
+fn is_library<L: ValueEnum>(text: &str) -> Result<(), String> {
+    L::from_str(text, false).map(drop).map_err(|_| "Enter one of these names.".to_owned())
+}
+
 /// Returns the command-line flags that are equivalent to `args`.
 fn flags(args: &InitArgs) -> String {
     let mut flags = match args.template() {
         Template::Reference => String::new(),
         Template::Adapter(name) => format!(" --system {}", format::shell_quote(name)),
-        Template::Openraft => " --openraft".to_owned(),
-        Template::RaftRs => " --raft-rs".to_owned(),
-        Template::RaftRsObserver => " --raft-rs-observer".to_owned(),
-        Template::Hashicorp => " --hashicorp".to_owned(),
+        Template::Openraft => " --in-process openraft".to_owned(),
+        Template::RaftRs => " --in-process raft-rs".to_owned(),
+        Template::Hashicorp => " --in-process hashicorp-raft".to_owned(),
         Template::Python => " --python".to_owned(),
         Template::Server => " --server".to_owned(),
     };
 
+    if let Some(library) = &args.observe {
+        flags += &format!(" --observe {}", library_name(library));
+    }
     if let Some(source) = &args.squall {
         flags += &format!(" --squall {}", format::shell_quote(source));
     }
@@ -752,14 +800,17 @@ mod tests {
     #[test]
     fn answers_become_flags() {
         assert_eq!(flags(&asked("1\n\n").0.expect("answered")), "");
-        assert_eq!(flags(&asked("6\n\n").0.expect("answered")), " --server");
-        assert_eq!(flags(&asked("7\n\n").0.expect("answered")), " --python");
+        assert_eq!(flags(&asked("5\n\n").0.expect("answered")), " --server");
+        assert_eq!(flags(&asked("6\n\n").0.expect("answered")), " --python");
         let (args, printed) = asked("2\nMy Raft\noar-raft\n1.2\n");
         assert_eq!(flags(&args.expect("answered")), " --system oar-raft --squall 1.2");
         assert!(printed.contains("expected a crate name"), "{printed}");
-        assert_eq!(flags(&asked("4\n1.2\n").0.expect("answered")), " --raft-rs --squall 1.2");
+        assert_eq!(flags(&asked("3\netcd-raft\n\n").0.expect("answered")), " --observe etcd-raft");
+        let (args, printed) = asked("4\netcd-raft\nraft-rs\n1.2\n");
+        assert_eq!(flags(&args.expect("answered")), " --in-process raft-rs --squall 1.2");
+        assert!(printed.contains("Enter one of these names"), "{printed}");
         let (args, printed) = asked("9\n1\nnowhere\n");
         assert!(args.is_err_and(|error| error.message.contains("nothing was written")));
-        assert!(printed.contains("from 1 to 7") && printed.contains("not a URL"), "{printed}");
+        assert!(printed.contains("from 1 to 6") && printed.contains("not a URL"), "{printed}");
     }
 }

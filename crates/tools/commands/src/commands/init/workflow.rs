@@ -7,6 +7,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use super::{Files, WORKFLOW, file};
 use crate::printing::output::CommandError;
 
 const INSTALL_SQUALL: &str = include_str!("workflow/install-squall.yml");
@@ -180,19 +181,23 @@ pub(super) fn for_python(squall: &Revision) -> String {
     sweep.render()
 }
 
-pub(super) fn for_server(squall: &Revision) -> String {
+/// Returns the files of the workflow for the server in `description`, which the steps in `build` put
+/// into `.squall/bin`.
+pub(super) fn for_server(squall: &Revision, description: &str, build: &str) -> Files {
+    let header = format!(
+        "# This workflow tests the server that {description} describes. A run's hash depends on the \
+         server's binary\n# and libraries, so only the verdicts of the saved cases are verified.\n"
+    );
     let sweep = Sweep {
-        header: "# This workflow tests the server that server.toml describes. A run's hash depends on \
-                 the server's binary\n# and libraries, so only the verdicts of the saved cases \
-                 are verified.\n",
+        header: &header,
         squall: Some(squall),
-        setup: include_str!("workflow/install-server.yml"),
+        setup: build,
         // Naming a scenario would leave out the basic tests.
-        subject: "--sut server:server.toml",
+        subject: &format!("--sut server:{description}"),
         command: "PATH=\"$PWD/.squall/bin:$PATH\" squall",
-        pack: include_str!("workflow/pack-server.yml"),
+        pack: &include_str!("workflow/pack-server.yml").replace("DESCRIPTION", description),
         artifact: "squall.tar",
         ..Sweep::DEFAULT
     };
-    sweep.render()
+    vec![file(WORKFLOW, sweep.render())]
 }

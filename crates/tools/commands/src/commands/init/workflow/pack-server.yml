@@ -4,4 +4,4 @@
         if: ${{ failure() }}
         run: |
           install -D "$(command -v squall)" .squall/bin/squall
-          tar -cf squall.tar .squall server.toml known-failures.toml
+          tar -cf squall.tar .squall DESCRIPTION known-failures.toml

@@ -1,0 +1,337 @@
+//! `squall init --observe`, which prepares an existing service to be tested with an observer.
+//!
+//! The observer goes next to the code that uses the library. The description, the known failures and
+//! the workflow go to the root of the Cargo workspace or Go module, because they concern the whole
+//! binary. Any of these files may exist already, so the command keeps those and writes the rest.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use clap::ValueEnum;
+
+use super::cargo::{Manifest, Version};
+use super::workflow::{self, Revision};
+use super::{
+    DESCRIPTION, Files, KNOWN_FAILURES, WORKFLOW, WORKFLOW_HINT, change_to,
+    description_schema_file, file, ignore_output, known_failures_file, library_name,
+    separate_conflicts, shown_path, write_all,
+};
+use crate::printing::format;
+use crate::printing::output::{self, Color, CommandError, Style};
+
+/// The name of the description if the service has a `server.toml` for another purpose.
+const OTHER_DESCRIPTION: &str = "squall-server.toml";
+
+/// A Raft library that has an observer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Library {
+    RaftRs,
+    EtcdRaft,
+    Openraft,
+    HashicorpRaft,
+}
+
+/// The versions of openraft that share their storage traits.
+enum OpenraftSeries {
+    V0_9,
+    V0_10,
+}
+
+/// The parts of a project that depend on its library.
+struct Observer {
+    /// The canonical path of the Cargo workspace or Go module.
+    root: PathBuf,
+    /// The observer's source code, relative to `root`.
+    sources: Files,
+    /// The lines that a description needs for this library.
+    keys: &'static str,
+    /// The list of the library's own bugs, if every service can meet them.
+    known_failures: Option<&'static str>,
+    /// The workflow's steps that build the service.
+    build: String,
+    /// The instruction that gets the observer into the binary.
+    first_step: &'static str,
+}
+
+/// Writes the files for the service in `directory`, and returns the text to print.
+pub(super) fn set_up(
+    library: Library,
+    directory: &Path,
+    squall: Option<&str>,
+    color: Color,
+) -> Result<String, CommandError> {
+    let canonical = directory.canonicalize().map_err(|error| {
+        CommandError::bad_input(format!(
+            "cannot open {}: {error}; --observe needs the directory of an existing service",
+            directory.display()
+        ))
+    })?;
+    let observer = match library {
+        Library::RaftRs => for_raft_rs(&canonical)?,
+        Library::EtcdRaft => for_etcd_raft(&canonical)?,
+        Library::Openraft => for_openraft(&canonical)?,
+        Library::HashicorpRaft => for_hashicorp_raft(&canonical)?,
+    };
+    let root = &from_current_directory(&observer.root);
+    let description = description_name(root);
+
+    // Prepare all files first, so that an error leaves the project as it was.
+    let mut files = observer.sources;
+    let text = include_str!("observe/server.toml")
+        .replace("DESCRIPTION", description)
+        .replace("# KEYS\n", observer.keys);
+    let known_failures = match observer.known_failures {
+        Some(entries) => file(KNOWN_FAILURES, entries),
+        None => known_failures_file(),
+    };
+    files.extend([file(description, text), description_schema_file(), known_failures]);
+    if let Some(url) = squall {
+        files.extend(workflow::for_server(&Revision::head_of(url)?, description, &observer.build));
+    }
+
+    let (files, kept) = separate_conflicts(files, root);
+    let mut text = write_all(root, &files, color)?;
+    text += &ignore_output(root, &files, color)?;
+    text += &describe_kept(root, &kept, color);
+
+    let is_below_repository = observer.root.ancestors().skip(1).any(is_repository);
+    if squall.is_some() && is_below_repository && !is_repository(&observer.root) {
+        let note = format!(
+            "GitHub only runs {WORKFLOW} at the root of the repository, so move it there and set \
+             its `working-directory`"
+        );
+        text += &format!("    note  {}\n", format::wrap_after_label(&note));
+    }
+
+    text += &next_steps(library, observer.first_step, root, description);
+    if squall.is_none() {
+        text += WORKFLOW_HINT;
+    }
+    Ok(text)
+}
+
+fn for_raft_rs(directory: &Path) -> Result<Observer, CommandError> {
+    let package = find_package(directory, Library::RaftRs, "raft")?;
+    let root = package.workspace_root()?;
+
+    let path = source_path(&package, &root, "squall_observer.rs");
+    Ok(Observer {
+        root: root.directory,
+        sources: vec![(path, include_str!("observe/raft-rs.rs").to_owned())],
+        keys: include_str!("observe/raft-rs.toml"),
+        known_failures: None,
+        build: include_str!("workflow/build-rust-server.yml").to_owned(),
+        first_step: "add `mod squall_observer;`, and call its four hooks",
+    })
+}
+
+fn for_openraft(directory: &Path) -> Result<Observer, CommandError> {
+    let package = find_package(directory, Library::Openraft, "openraft")?;
+    let root = package.workspace_root()?;
+    let (wrappers, known_failures) = match openraft_series(package.version_of("openraft", &root)?)?
+    {
+        OpenraftSeries::V0_9 => (
+            include_str!("observe/openraft/v0_9.rs").to_owned(),
+            Some(include_str!("observe/openraft/known-failures-0.9.toml")),
+        ),
+        OpenraftSeries::V0_10 => {
+            (with_stream_of(&package, include_str!("observe/openraft/v0_10.rs")), None)
+        }
+    };
+
+    let source = |name: &str, text: &str| file(&source_path(&package, &root, name), text);
+    let sources = vec![
+        source("squall_observer/mod.rs", &wrappers),
+        source("squall_observer/tracker.rs", include_str!("observe/openraft/tracker.rs")),
+    ];
+    Ok(Observer {
+        root: root.directory,
+        sources,
+        keys: include_str!("observe/openraft.toml"),
+        known_failures,
+        build: include_str!("workflow/build-rust-server.yml").to_owned(),
+        first_step: "add `mod squall_observer;`, and wrap your log and state machine",
+    })
+}
+
+fn for_etcd_raft(directory: &Path) -> Result<Observer, CommandError> {
+    let install = include_str!("workflow/install-squall-go.yml");
+    Ok(Observer {
+        root: find_module(directory)?,
+        sources: Vec::new(),
+        keys: include_str!("observe/etcd-raft.toml"),
+        known_failures: None,
+        build: go_steps(install, "squall-go observe"),
+        first_step: "install `squall-go`, and build with `squall-go observe`",
+    })
+}
+
+fn for_hashicorp_raft(directory: &Path) -> Result<Observer, CommandError> {
+    Ok(Observer {
+        root: find_module(directory)?,
+        sources: vec![file("squallobserver/observer.go", include_str!("observe/hashicorp.go.txt"))],
+        keys: include_str!("observe/hashicorp-raft.toml"),
+        known_failures: Some(include_str!("observe/hashicorp-known-failures.toml")),
+        build: go_steps("", "go build"),
+        first_step: "replace `raft.NewRaft` with `squallobserver.NewRaft`",
+    })
+}
+
+/// Returns the workflow's steps that `install` any tools, and build a Go module with `command`.
+fn go_steps(install: &str, command: &str) -> String {
+    let steps = include_str!("workflow/build-go-server.yml");
+    steps.replace("      # INSTALL\n", install).replace("BUILD", command)
+}
+
+/// Returns the root of the Go module that contains `directory`.
+fn find_module(directory: &Path) -> Result<PathBuf, CommandError> {
+    let root = directory.ancestors().find(|ancestor| ancestor.join("go.mod").is_file());
+    root.map(Path::to_owned).ok_or_else(|| {
+        CommandError::bad_input(format!(
+            "cannot find go.mod in or above {}; run this in your service's Go module",
+            directory.display()
+        ))
+    })
+}
+
+/// Returns the package that gets the observer: the only one in or below `directory` that has the
+/// `dependency`, or else the one that contains `directory`.
+fn find_package(
+    directory: &Path,
+    library: Library,
+    dependency: &str,
+) -> Result<Manifest, CommandError> {
+    let mut dependents = Manifest::dependents(directory, dependency);
+    if dependents.len() > 1 {
+        let mut message = format!(
+            "several packages depend on `{dependency}`; choose the one that creates the Raft node:"
+        );
+        for package in &dependents {
+            let path = format::quote_path(&from_current_directory(&package.directory));
+            message += &format!("\n  squall init --observe {} {path}", library_name(&library));
+        }
+        return Err(CommandError::bad_input(message));
+    }
+    if let Some(package) = dependents.pop() {
+        return Ok(package);
+    }
+
+    // A package may get the library from another one, or as a fork with a name of its own.
+    for ancestor in directory.ancestors() {
+        if let Some(manifest) = Manifest::read(ancestor)?
+            && manifest.package_name().is_some()
+        {
+            return Ok(manifest);
+        }
+    }
+    Err(CommandError::bad_input(format!(
+        "no package in {} depends on `{dependency}`; run this in the package that creates the Raft \
+         node",
+        directory.display()
+    )))
+}
+
+/// Returns the path of a source file of `package`, relative to the `root` of its workspace.
+fn source_path(package: &Manifest, root: &Manifest, name: &str) -> String {
+    let member = package.directory.strip_prefix(&root.directory);
+    let member = member.expect("a workspace contains its packages");
+    member.join("src").join(name).to_string_lossy().into_owned()
+}
+
+/// Returns the series of a `version` of openraft. Fails if the observer doesn't support it.
+fn openraft_series(version: Option<Version>) -> Result<OpenraftSeries, CommandError> {
+    let unknown = || {
+        CommandError::bad_input(
+            "cannot tell the version of openraft from Cargo.lock or Cargo.toml; run `cargo \
+             generate-lockfile`, or run this in the package that depends on openraft",
+        )
+    };
+
+    // Unless a requirement is exact, Cargo takes the latest release of its series.
+    let (number, is_exact, origin) = match &version {
+        Some(Version::Locked(number)) => (number.as_str(), true, "Cargo.lock"),
+        Some(Version::Required(text)) => {
+            (text.trim_start_matches(['^', '~', '=', ' ']), text.starts_with('='), "Cargo.toml")
+        }
+        None => return Err(unknown()),
+    };
+
+    // The wrappers don't support the first releases of 0.10, or their alphas.
+    let release = number.split_once('-').map_or(number, |(release, _)| release);
+    let is_prerelease = release != number;
+    let is_early = (is_exact || is_prerelease) && ["0.10.0", "0.10.1"].contains(&release);
+
+    match Vec::from_iter(release.split('.'))[..] {
+        ["0", "9", ..] => Ok(OpenraftSeries::V0_9),
+        ["0", "10", ..] if !is_early => Ok(OpenraftSeries::V0_10),
+        [major, minor, ..] if major.parse::<u64>().is_ok() && minor != "*" => {
+            Err(CommandError::bad_input(format!(
+                "{origin} has openraft {number}, but the observer needs 0.9 with `storage-v2`, or a \
+                 release of 0.10 from 0.10.2; upgrade it, or test without the observer with `squall \
+                 init --server`"
+            )))
+        }
+        _ => Err(unknown()),
+    }
+}
+
+/// Makes the `wrappers` import `Stream` from a crate that `package` has. openraft 0.10 uses that trait,
+/// but doesn't export it.
+fn with_stream_of(package: &Manifest, wrappers: &str) -> String {
+    let candidates = ["futures", "futures-util", "futures-core", "futures-lite", "tokio-stream"];
+    let name = candidates.into_iter().find(|name| package.depends_on(name)).unwrap_or("futures");
+    wrappers.replace("use futures::Stream;", &format!("use {}::Stream;", name.replace('-', "_")))
+}
+
+/// Returns the name for the description. Many services call their own configuration `server.toml`.
+fn description_name(root: &Path) -> &'static str {
+    let Ok(text) = fs::read_to_string(root.join(DESCRIPTION)) else { return DESCRIPTION };
+    let table: toml::Table = toml::from_str(&text).unwrap_or_default();
+    let is_description = table.contains_key("command") && table.contains_key("election-timeout");
+    if is_description { DESCRIPTION } else { OTHER_DESCRIPTION }
+}
+
+fn is_repository(directory: &Path) -> bool {
+    directory.join(".git").exists()
+}
+
+/// Returns a canonical path relative to the current directory, if one of them contains the other.
+fn from_current_directory(path: &Path) -> PathBuf {
+    let Ok(current) = Path::new(".").canonicalize() else { return path.to_owned() };
+    if path == current {
+        PathBuf::from(".")
+    } else if let Ok(below) = path.strip_prefix(&current) {
+        below.to_owned()
+    } else if let Ok(above) = current.strip_prefix(path) {
+        above.components().map(|_| "..").collect()
+    } else {
+        path.to_owned()
+    }
+}
+
+/// Lists the files that differ from their templates, and says how to get those.
+fn describe_kept(root: &Path, kept: &[String], color: Color) -> String {
+    let label = output::label("kept", Style::Warning, color.on_stdout());
+    let mut text = String::new();
+    for name in kept {
+        text += &format!("{label}  {}\n", shown_path(root, name));
+    }
+
+    if !kept.is_empty() {
+        text += "          to get the template of a kept file, rename yours and run this again\n";
+    }
+    text
+}
+
+fn next_steps(library: Library, first_step: &str, root: &Path, description: &str) -> String {
+    let page = format!("guide/observe-{}.md", library_name(&library));
+    let path = shown_path(root, description);
+    let here = change_to(root);
+    format!(
+        "    next  1. {first_step}\n             \
+         (see {page} in the book)\n          \
+         2. describe your server's command and requests in {path}\n          \
+         3. add a digest, and make sure that snapshots happen (guide/observe.md)\n          \
+         4. {here}squall sweep --sut server:{description} --known-failures {KNOWN_FAILURES} --seeds 17\n"
+    )
+}

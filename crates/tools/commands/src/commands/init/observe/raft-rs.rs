@@ -1,0 +1,1 @@
+../../../../../../sdk/raft-rs/src/observer.rs

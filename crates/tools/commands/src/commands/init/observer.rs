@@ -1,1 +1,0 @@
-../../../../../sdk/raft-rs/src/observer.rs

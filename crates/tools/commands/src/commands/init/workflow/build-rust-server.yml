@@ -1,0 +1,6 @@
+      # Add the packages that your build needs, such as protobuf-compiler, and its features.
+      - name: Build the server
+        run: |
+          cargo build --release --workspace --bins
+          mkdir -p .squall/bin
+          find target/release -maxdepth 1 -type f -executable -exec cp {} .squall/bin \;
