@@ -647,6 +647,30 @@ fn abandoned_seed_of_a_correct_system_has_no_violation() {
 }
 
 #[test]
+#[ignore = "needs Python and socat"]
+fn wrapper_in_the_guide_relays_a_socket_and_fetches_a_token() {
+    let guide = include_str!("../../../book/src/guide/observe.md");
+    let mut blocks = guide.split("```").filter_map(|block| block.strip_prefix("toml,ignore\n"));
+    let recipe = blocks.find(|block| block.contains("wrapper = ")).expect("the guide has a recipe");
+
+    let tmp = TestDir::empty("server-recipe");
+    let keys = "election-timeout = '100ms'\nrecovery-deadline = '2s'\nstale-reads = false";
+    tmp.write("server.toml", format!("{recipe}{keys}"));
+    tmp.write(
+        "s.toml",
+        "about = 'Short.'\ncluster = { nodes = 3, clients = 1 }\nlimits.duration = '100ms'",
+    );
+    for name in ["my-server", "my-client"] {
+        tmp.write(name, concat!("#!/usr/bin/env python3\n", include_str!("../token-server.py")));
+    }
+
+    let line =
+        "chmod +x my-* && PATH=$PWD:$PATH squall run s.toml --seed 1 --sut server:server.toml";
+    let output = tmp.shell(line).output().expect("cannot start a shell");
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
 fn generated_workflow_runs_the_basic_tests() {
     let edit = |text: String| {
         let text = text.replace("1000", "70_000");
