@@ -1,7 +1,7 @@
 //! Runs the shell commands of GitHub workflows against a local clone of the repository's `HEAD`.
 //!
 //! Actions are skipped, and so are the jobs that publish something. The workflow of each generated
-//! project must pass, and must fail once a bug has been planted.
+//! project must pass, and must fail once a bug has been planted. The job of a server needs Docker.
 
 use std::path::Path;
 use std::process::Command;
@@ -70,6 +70,10 @@ pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
     for (name, arguments, (file, from, to)) in
         PROJECTS.into_iter().filter(|project| project.0.contains(filter))
     {
+        if name == "server" {
+            repo::require(sh, "docker")?;
+        }
+
         // The project must be outside this workspace, and must install its own `squall`.
         let temporary = sh.create_temp_dir()?;
         let project = temporary.path().join("project");
@@ -127,8 +131,17 @@ fn run_script(sh: &Shell, workflow: &Yaml, script: &str) -> Result<Option<i32>> 
 
     let variables = workflow["env"].as_hash().into_iter().flatten();
     let variables = variables.filter_map(|(name, value)| name.as_str().zip(value.as_str()));
-    let github =
-        [("GITHUB_RUN_NUMBER", "1"), ("GITHUB_REF_NAME", "v0.0.0"), ("GITHUB_OUTPUT", "outputs")];
+    let summary = sh.current_dir().join("summary.md");
+    let github = [
+        ("GITHUB_RUN_NUMBER", "1"),
+        ("GITHUB_SHA", "0123456789abcdef0123456789abcdef01234567"),
+        ("GITHUB_REF_NAME", "v0.0.0"),
+        ("GITHUB_OUTPUT", "outputs"),
+        ("GITHUB_STEP_SUMMARY", summary.to_str().context("the path is not UTF-8")?),
+    ];
+
+    // As on GitHub, each step gets an empty summary. Docker would create a missing one as a directory.
+    sh.write_file(&summary, "")?;
 
     eprintln!("$ {script}");
     let command = cmd!(sh, "bash -e -o pipefail -c {script}").envs(variables.chain(github));
@@ -157,6 +170,11 @@ fn run_failing_job(sh: &Shell, file: &Path, job: &str) -> Result<()> {
         let code = run_script(sh, &workflow, script)?;
         let must_fail = script.contains(" --budget ");
         ensure!(!must_fail || code == FAILED, "this step exited with {code:?}: {script}");
+
+        let summary = sh.read_file("summary.md")?;
+        if summary.contains("To replay a failure") {
+            replay_from_artifact(sh, &workflow, &summary)?;
+        }
     }
 
     if !workflow["jobs"]["comment"].is_badvalue() {
@@ -165,6 +183,19 @@ fn run_failing_job(sh: &Shell, file: &Path, job: &str) -> Result<()> {
         let command = command.context("the comment would have no command")?;
         ensure!(run_script(sh, &workflow, command)? == FAILED, "`{command}` has not failed");
     }
+    Ok(())
+}
+
+/// Follows the commands in the `summary` of a server's job, up to the first replay, in a new directory.
+fn replay_from_artifact(sh: &Shell, workflow: &Yaml, summary: &str) -> Result<()> {
+    let elsewhere = sh.create_temp_dir()?;
+    sh.copy_file("squall.tar", elsewhere.path())?;
+    let _directory = sh.push_dir(elsewhere.path());
+
+    // The copy has replaced the download, which comes first.
+    let commands = summary.lines().skip_while(|line| !line.starts_with("tar "));
+    let script = Vec::from_iter(commands.take(2)).join("\n");
+    ensure!(run_script(sh, workflow, &script)? == FAILED, "the failure has not replayed: {script}");
     Ok(())
 }
 

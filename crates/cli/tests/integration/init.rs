@@ -74,7 +74,7 @@ fn workflow_pins_an_existing_revision() {
             let (manifest, _) = arguments.split_once(" --budget").expect("the sweep has a budget");
             let line = format!("squall sweep manifest {manifest}");
             let result = CompletedProcess::from_output(
-                tmp.shell(&line.replace("git", "7")).output().expect("sh"),
+                tmp.shell(&line.replace("$GITHUB_SHA", "7")).output().expect("sh"),
             );
             assert_eq!(result.code, 0, "{line}: {result:?}");
         }
@@ -118,24 +118,25 @@ pub(crate) fn generate_workflow(tmp: &TestDir, flags: &[&str]) -> Yaml {
     YamlLoader::load_from_str(&text).expect("YAML").remove(0)
 }
 
-fn step_script<'a>(job: &'a Yaml, name: &str) -> &'a str {
+pub(crate) fn step_script<'a>(job: &'a Yaml, name: &str) -> &'a str {
     let mut steps = job["steps"].as_vec().expect("the job has steps").iter();
     let step = steps.find(|step| step["name"].as_str() == Some(name)).expect(name);
     step["run"].as_str().expect("the step has a script")
 }
 
-/// Runs a script as GitHub does.
-fn run_step(tmp: &TestDir, script: &str) -> CompletedProcess {
-    let mut shell = tmp.shell("bash -e -o pipefail -c \"$SCRIPT\"");
-    let output = shell.env("SCRIPT", script).env("GITHUB_OUTPUT", "outputs").output();
-    CompletedProcess::from_output(output.expect("cannot start a shell"))
+/// Runs a script as GitHub does. The directory `tools` comes first in its `PATH`.
+pub(crate) fn run_step(tmp: &TestDir, script: &str) -> CompletedProcess {
+    let mut shell = tmp.shell("PATH=$PWD/tools:$PATH bash -e -o pipefail -c \"$SCRIPT\"");
+    shell.env("SCRIPT", script).env("GITHUB_SHA", "17").env("GITHUB_OUTPUT", "outputs");
+    shell.env("GITHUB_STEP_SUMMARY", "summary.md");
+    CompletedProcess::from_output(shell.output().expect("cannot start a shell"))
 }
 
 /// Runs the sweep of a pull request with fewer `seeds`, and checks that it fails. Returns the commands
 /// for its comment, each of which must reproduce a failure.
 pub(crate) fn fail_pull_request(tmp: &TestDir, workflow: &Yaml, seeds: &str) -> Vec<String> {
     let script = step_script(&workflow["jobs"]["sweep"], "Sweep seeds derived from the commit");
-    let script = script.replace("--seed git --seeds 100000", &format!("--seed 17 {seeds}"));
+    let script = script.replace("--seeds 100000", seeds);
     let sweep = run_step(tmp, &script.replace(" --shrink", ""));
     assert_eq!(sweep.code, 100, "{sweep:?}");
 

@@ -1,5 +1,6 @@
 //! Tests of `--sut server:FILE`, mostly on the small replicated fixture, which is cheap to run.
 
+use crate::init::{run_step, step_script};
 use crate::test_dir::{TestDir, example, scenarios};
 
 /// A short run in which a node is replaced, and the leader and then every node loses power.
@@ -670,8 +671,15 @@ fn wrapper_in_the_guide_relays_a_socket_and_fetches_a_token() {
     assert!(output.status.success(), "{output:?}");
 }
 
+/// A stand-in for `docker`, which logs the options of `run`, and runs its command on the host.
+const DOCKER: &str = r#"#!/bin/sh
+case $1 in
+  image) echo "image@sha256:1234" ;;
+  run) echo "$*" >> docker.log; while [ "$1" != -- ]; do shift; done; shift 2; exec sh "$@" ;;
+esac"#;
+
 #[test]
-fn generated_workflow_runs_the_basic_tests() {
+fn generated_workflow_runs_the_basic_tests_in_an_image_and_prints_how_to_replay_them() {
     let edit = |text: String| {
         let text = text.replace("1000", "70_000");
         format!("single-node = true\nenv.DEFECTS = 'truncates-values'\n{text}")
@@ -679,9 +687,35 @@ fn generated_workflow_runs_the_basic_tests() {
     let tmp = directory("server-workflow", edit);
     let workflow = crate::init::generate_workflow(&tmp, &["--server"]);
     std::fs::rename(tmp.path("kv.toml"), tmp.path("server.toml")).unwrap();
+    tmp.write("docker", DOCKER);
+    let prepare = "install -D docker tools/docker; git init -q; git add .github server.toml";
+    assert_eq!(run_step(&tmp, prepare).code, 0);
 
+    let step = |name: &str| {
+        let result = run_step(&tmp, step_script(&workflow["jobs"]["sweep"], name));
+        assert_eq!(result.code, 0, "{name}: {result:?}");
+        result.stdout
+    };
+    step("Pin the image");
     let commands = crate::init::fail_pull_request(&tmp, &workflow, "--seeds 0");
     assert!(commands[0].starts_with("squall run large-values "), "{commands:?}");
+
+    let options = std::fs::read_to_string(tmp.path("docker.log")).unwrap();
+    for option in ["--cap-drop ALL", "seccomp=.github/squall/seccomp.json", "-- image@sha256:1234"]
+    {
+        assert!(options.contains(option), "{options}");
+    }
+
+    // The archive is enough to follow the printed commands in another directory.
+    step("Pack the traces, the programs and the sources");
+    let printed = step("Print the replay commands");
+    let lines = printed.lines().skip_while(|line| !line.starts_with("tar "));
+    let script = Vec::from_iter(lines.take(2)).join("\n");
+    let replay = run_step(&tmp, &format!("mkdir new; mv squall.tar new; cd new\n{script}"));
+    assert!(replay.code == 100 && replay.stdout.contains("same hash"), "{printed}{replay:?}");
+    for file in ["docker.log", ".squall/bin/squall", ".github/squall/seccomp.json"] {
+        assert!(tmp.path("new").join(file).is_file(), "{file}");
+    }
 }
 
 #[test]

@@ -3,6 +3,9 @@
 //! All simulated projects share one workflow. It verifies the saved cases on every push, sweeps for a
 //! few minutes on a pull request, and sweeps for longer every night. They differ in the steps that
 //! prepare the system under test, and in the arguments that select it.
+//!
+//! A server's trace depends on its shared libraries, and GitHub's runners change every week. Its job
+//! therefore builds on the runner, but runs Squall in a container image, which a developer can get too.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,6 +15,18 @@ use crate::printing::output::CommandError;
 
 const INSTALL_SQUALL: &str = include_str!("workflow/install-squall.yml");
 const TEST_CRATE: &str = include_str!("workflow/test-crate.yml");
+
+/// The script that runs a command in a server's image.
+const DOCKER_RUN: &str = ".github/squall/docker-run.sh";
+
+/// The runner that builds a server. It must have the same release of Ubuntu as [`IMAGE_VARIABLE`].
+const SERVER_RUNNER: &str = "ubuntu-24.04";
+
+const IMAGE_VARIABLE: &str = "  # The image in which the server runs. It has the runner's release of Ubuntu, so that programs which are
+  # built there find their libraries. If you need more, name a published image that is based on it. To
+  # keep one version for all runs, paste the digest that the step \"Pin the image\" prints.
+  IMAGE: buildpack-deps:noble
+";
 
 /// A commit in a git repository of Squall.
 pub(super) struct Revision {
@@ -62,7 +77,7 @@ impl Revision {
         let Revision { url, commit } = self;
         format!(
             "env:\n  # The repository and revision to install squall from. Seeds only reproduce with \
-             the same revision.\n  SQUALL_GIT: {url}\n  SQUALL_REV: \"{commit}\"\n\n"
+             the same revision.\n  SQUALL_GIT: {url}\n  SQUALL_REV: \"{commit}\"\n"
         )
     }
 }
@@ -82,6 +97,9 @@ struct Sweep<'a> {
     header: &'a str,
     /// The revision to install, unless Cargo builds Squall as a dependency.
     squall: Option<&'a Revision>,
+    /// The entries of `env` that follow those of the revision.
+    variables: &'a str,
+    runner: &'a str,
     /// The steps that build and test the system.
     setup: &'a str,
     /// The command that runs the sweeps.
@@ -94,18 +112,23 @@ struct Sweep<'a> {
     pack: &'a str,
     /// The path to upload after a failure.
     artifact: &'a str,
+    /// The text before the commands in the comment on a pull request.
+    advice: &'a str,
 }
 
 impl Sweep<'_> {
     const DEFAULT: Sweep<'static> = Sweep {
         header: "",
         squall: None,
+        variables: "",
+        runner: "ubuntu-latest",
         setup: "",
         command: "squall",
         printed: "squall",
         subject: "swarm scenarios/*.toml",
         pack: "",
         artifact: ".squall",
+        advice: "To reproduce:",
     };
 
     fn render(&self) -> String {
@@ -114,9 +137,14 @@ impl Sweep<'_> {
         let trust = sut.map(|(_, sut)| format!("--trust {sut} ")).unwrap_or_default();
 
         let install = if self.squall.is_some() { INSTALL_SQUALL } else { "" };
-        let variables = self.squall.map(Revision::variables).unwrap_or_default();
+        let variables = match self.squall {
+            Some(revision) => format!("{}{}\n", revision.variables(), self.variables),
+            None => String::new(),
+        };
 
         include_str!("workflow/sweep.yml")
+            .replace("RUNNER", self.runner)
+            .replace("ADVICE", self.advice)
             .replace("TRUST", &trust)
             .replace("COMMAND ", &format!("{} ", self.command))
             .replace("PRINTED", self.printed)
@@ -188,16 +216,29 @@ pub(super) fn for_server(squall: &Revision, description: &str, build: &str) -> F
         "# This workflow tests the server that {description} describes. A run's hash depends on the \
          server's binary\n# and libraries, so only the verdicts of the saved cases are verified.\n"
     );
+    let in_image = format!("sh {DOCKER_RUN}");
+    let pack = include_str!("workflow/pack-server.yml")
+        .replace("IN_IMAGE", &in_image)
+        .replace("DESCRIPTION", description);
+
     let sweep = Sweep {
         header: &header,
         squall: Some(squall),
-        setup: build,
+        variables: IMAGE_VARIABLE,
+        runner: SERVER_RUNNER,
+        setup: &format!("{build}{}", include_str!("workflow/pin-image.yml")),
         // Naming a scenario would leave out the basic tests.
         subject: &format!("--sut server:{description}"),
-        command: "PATH=\"$PWD/.squall/bin:$PATH\" squall",
-        pack: &include_str!("workflow/pack-server.yml").replace("DESCRIPTION", description),
+        command: &format!("{in_image} squall"),
+        pack: &pack,
         artifact: "squall.tar",
+        advice: "These runs depend on the binary and its libraries, so see the summary of the job to \
+                 replay them:",
         ..Sweep::DEFAULT
     };
-    vec![file(WORKFLOW, sweep.render())]
+    vec![
+        file(WORKFLOW, sweep.render()),
+        file(DOCKER_RUN, include_str!("workflow/docker-run.sh")),
+        file(".github/squall/seccomp.json", include_str!("workflow/seccomp.json")),
+    ]
 }

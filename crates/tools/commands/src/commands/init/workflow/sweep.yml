@@ -20,7 +20,7 @@ defaults:
 # ENV
 jobs:
   sweep:
-    runs-on: ubuntu-latest
+    runs-on: RUNNER
     outputs:
       again: ${{ steps.again.outputs.commands }}
     timeout-minutes: 200
@@ -34,10 +34,10 @@ jobs:
         run: COMMAND corpus verify TRUST--known-failures known-failures.toml
       - name: Sweep seeds derived from the commit
         if: ${{ github.event_name == 'pull_request' }}
-        run: COMMAND sweep SUBJECT --known-failures known-failures.toml --seed git --seeds 100000 --budget 3m --shrink | tee sweep.txt
+        run: COMMAND sweep SUBJECT --known-failures known-failures.toml --seed "$GITHUB_SHA" --seeds 100000 --budget 3m --shrink | tee sweep.txt
       - name: Sweep a new range of seeds
         if: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
-        run: COMMAND sweep SUBJECT --known-failures known-failures.toml --seed $((GITHUB_RUN_NUMBER * 10000000)) --seeds 10000000 --budget 2h --shrink
+        run: COMMAND sweep SUBJECT --known-failures known-failures.toml --seed $((GITHUB_RUN_NUMBER * 10000000)) --seeds 10000000 --budget 2h --shrink | tee sweep.txt
       # PACK
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         if: ${{ failure() }}
@@ -71,5 +71,6 @@ jobs:
           PULL_REQUEST: ${{ github.event.pull_request.html_url }}
           COMMANDS: ${{ needs.sweep.outputs.again }}
         run: |
-          printf 'The Squall sweep failed for this revision. To reproduce:\n\n```text\n%s\n```\n' "$COMMANDS" |
+          # shellcheck disable=SC2016 # The backticks are Markdown.
+          printf 'The Squall sweep failed for this revision. ADVICE\n\n```text\n%s\n```\n' "$COMMANDS" |
             gh pr comment "$PULL_REQUEST" --body-file -
