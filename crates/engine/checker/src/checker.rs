@@ -24,12 +24,12 @@ use squall_history::linearizability::{SearchLimits, explain_each_key};
 use squall_history::{History, OpId, Outcome};
 use squall_system::{
     DiskFault, EntryFingerprint, HaltReason, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
-    RaftEvent, RaftEventKinds, RaftStatus, RaftVariation,
+    RaftEvent, RaftEventKinds, RaftStatus, RaftVariation, Role,
 };
 use squall_trace::text::format_time;
 use squall_trace::{
-    CheckId, CrashKind, Event, EventKind, FaultKind, Inconclusive, InconclusiveCause, Phase,
-    SystemContract, Verdict, Violation,
+    CheckId, CrashKind, Event, EventKind, Exemption, FaultKind, Inconclusive, InconclusiveCause,
+    Phase, SystemContract, Verdict, Violation,
 };
 
 use crate::committed::Committed;
@@ -97,6 +97,8 @@ pub struct Checker {
     has_compared_replicas: bool,
     /// Whether any read that a node has reported could be matched with its request.
     has_matched_read: bool,
+    /// The nodes that have declared that their next role continues a leadership from before a restart.
+    resuming: NodeSet,
     pending_configs: PendingConfigs,
     config_safety: ConfigSafety,
     admin_responses: AdminAnswers,
@@ -409,6 +411,9 @@ impl Checker {
                 self.election_safety.reveal_leaders();
             }
             EventKind::Launch { node, .. } => self.recovered.remove(node),
+            EventKind::Exempt { ref applied } if applied.exemption == Exemption::ResumedLeader => {
+                self.resuming = self.resuming.union(applied.nodes);
+            }
             EventKind::Raft {
                 raft_event: RaftEvent::Conf { voters, outgoing, learners, .. },
                 ..
@@ -729,6 +734,7 @@ impl Checker {
         let known = self.violation_log.found().len();
         self.event_order.before(event, &self.replicas[event.node], &mut self.violation_log);
 
+        self.resume_leadership(event);
         self.check_before_update(event);
         self.replicas[event.node].observe(event);
         self.check_after_update(event);
@@ -740,6 +746,24 @@ impl Checker {
         }
 
         self.event_order.after(event, known, &mut self.violation_log);
+    }
+
+    /// Restores a restarted leader's role if it has declared that it resumes its term, so that the
+    /// checks don't take `event` for an election. The node must have won and recovered that term.
+    fn resume_leadership(&mut self, event: NodeEvent<'_>) {
+        let RaftEvent::Role { role, term, .. } = *event.raft_event else { return };
+        if !self.resuming.contains(event.node) {
+            return;
+        }
+
+        self.resuming.remove(event.node);
+        let replica = &mut self.replicas[event.node];
+        if role == Role::Leader
+            && term == replica.term
+            && self.election_safety.resume(event.node, term)
+        {
+            replica.role = Role::Leader;
+        }
     }
 
     /// Runs the checks that examine the node's state as it was before `event`.
@@ -763,6 +787,9 @@ impl Checker {
             RaftEvent::Recovered { term, .. } => {
                 let durable = self.log_durability.durable_index(event.node);
                 self.log_matching.recovered(event, term.unwrap_or(0), durable);
+                if !self.log_durability.is_damaged(event.node) {
+                    snapshot_prefix::check_recovery(event, replica, violations);
+                }
             }
             RaftEvent::Truncate { .. } => {
                 leader_append_only::observe(event, replica, violations);

@@ -80,6 +80,9 @@ pub struct Replica {
     pub commit: u64,
     /// The last index included in the node's latest snapshot.
     pub snapshot: u64,
+    /// The value of `snapshot` in the last incarnation that recovered, and the sequence number of the
+    /// event that set it.
+    pub(crate) previous_snapshot: (u64, u64),
     /// The node's configuration, or `None` until it reports one in this incarnation.
     pub configuration: Option<Configuration>,
     /// The configuration in which the node last reported a role other than leader.
@@ -115,6 +118,11 @@ impl Replica {
 
     /// Begins a new incarnation at the event `seq`, discarding all volatile state.
     pub(crate) fn start(&mut self, seq: u64) {
+        let previous_snapshot = match self.recovered {
+            true => (self.snapshot, self.since.snapshot),
+            false => self.previous_snapshot,
+        };
+
         // An interrupted recovery reported only part of the log, so keep the log from before it.
         let is_whole = !self.is_recovering && !self.log.is_blank();
         let old = if is_whole { &mut self.log } else { &mut self.previous_log };
@@ -133,6 +141,7 @@ impl Replica {
             previous_log: std::mem::take(old),
             log: LogView::new(seq),
             durable: self.durable,
+            previous_snapshot,
             had_progress: self.had_progress || self.has_progress(),
             ..Replica::default()
         };

@@ -751,8 +751,6 @@ fields! {
         is_expensive: bool = DeclaredFlag("expensive"),
         /// Whether the nodes can only be observed from the outside. See [`Contract::is_black_box`].
         is_black_box: bool = DeclaredFlag("opaque"),
-        /// Whether the last two digits of a term are the ID of its candidate or leader.
-        has_leader_in_term: bool = DeclaredFlag("leader-in-term"),
     }
 }
 
@@ -775,7 +773,6 @@ impl SystemContract {
             tick: requested.tick,
             is_expensive: contract.is_expensive,
             is_black_box: contract.is_black_box,
-            has_leader_in_term: contract.has_leader_in_term,
             ..SystemContract::default()
         }
     }

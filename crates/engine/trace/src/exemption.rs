@@ -63,6 +63,8 @@ exemptions! {
     ForcedMembership = "forced-membership",
     /// A final read stays stale, so a client writes before the value counts as lost.
     WriteAfterStaleRead = "write-after-stale-read",
+    /// A server's leader continues in its term after a restart, as the server has declared.
+    ResumedLeader = "resumed-leader",
 }
 
 fields! {

@@ -33,7 +33,7 @@ use std::sync::LazyLock;
 use squall_history::OpId;
 use squall_history::line::{parse_op_id, parse_prefixed_number};
 use squall_system::diagnostics::LogRecord;
-use squall_system::{EntryKind, MessageKind, MessageName, Named, RaftEvent, Role};
+use squall_system::{EntryKind, MessageKind, MessageName, Named, RaftEvent, RaftTerm, Role};
 
 use crate::codec::{KindName, KindTable};
 use crate::event::{Event, EventKind};
@@ -349,7 +349,9 @@ impl Predicate {
             ),
             Predicate::Number(Number::Seq, range) => range.contains(Some(event.seq)),
             Predicate::Number(Number::Time, range) => range.contains(Some(event.at)),
-            Predicate::Number(Number::Term, range) => range.contains(about().term),
+            Predicate::Number(Number::Term, range) => {
+                range.contains(about().term.map(|term| RaftTerm(term).number()))
+            }
             Predicate::Number(Number::Index, range) => range.contains(about().index),
             Predicate::Text(text) => {
                 format_event_line(event).to_lowercase().contains(text.as_str())

@@ -9,7 +9,7 @@ use squall_history::{OpId, Outcome};
 use squall_system::diagnostics::LogRecord;
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, DiskError, EffectKind, MessageKind, MessageSummary,
-    Nanos, NodeId, Op, Output, RaftEvent, ReadPath, Role,
+    Nanos, NodeId, Op, Output, RaftEvent, RaftTerm, ReadPath, Role,
 };
 
 use crate::codec::action_name;
@@ -223,7 +223,9 @@ pub fn describe_event(kind: &EventKind) -> String {
         }
         EventKind::Raft { raft_event, .. } => format_raft_event(raft_event),
         EventKind::Role { role, term: None, .. } => format!("is {}", role.name()),
-        EventKind::Role { role, term: Some(n), .. } => format!("is {} in term {n}", role.name()),
+        EventKind::Role { role, term: Some(n), .. } => {
+            format!("is {} in term {n}", role.name(), n = RaftTerm(*n))
+        }
         EventKind::Timer { timer, .. } => format!("timer {timer} fires"),
         EventKind::Send { message, summary, .. } => send(*message, summary),
         EventKind::Receive { message, kind, name } => {
@@ -392,19 +394,29 @@ fn format_raft_event(event: &RaftEvent) -> String {
     match *event {
         RaftEvent::Recovered { term, vote, commit, first_index, snapshot_index, .. } => format!(
             "recovers {}commit {commit}, {}, log from index {first_index}",
-            term.map_or(String::new(), |term| format!("term {term}, {}, ", vote_text(vote))),
+            term.map_or(String::new(), |term| format!(
+                "term {term}, {}, ",
+                vote_text(vote),
+                term = RaftTerm(term)
+            )),
             snapshot_text(snapshot_index),
         ),
         RaftEvent::TornTail { bytes } => format!("discards a torn log tail{}", size_suffix(bytes)),
         // Fault triggers match on role names, so each of these mentions exactly one role.
-        RaftEvent::Role { role: Role::Leader, term, .. } => format!("is leader in term {term}"),
-        RaftEvent::Role { role, term, leader: 0 } => format!("is {} in term {term}", role.name()),
-        RaftEvent::Role { role, term, leader } => {
-            format!("is {} of n{leader} in term {term}", role.name())
+        RaftEvent::Role { role: Role::Leader, term, .. } => {
+            format!("is leader in term {term}", term = RaftTerm(term))
         }
-        RaftEvent::Vote { term, candidate } => format!("votes for n{candidate} in term {term}"),
+        RaftEvent::Role { role, term, leader: 0 } => {
+            format!("is {} in term {term}", role.name(), term = RaftTerm(term))
+        }
+        RaftEvent::Role { role, term, leader } => {
+            format!("is {} of n{leader} in term {term}", role.name(), term = RaftTerm(term))
+        }
+        RaftEvent::Vote { term, candidate } => {
+            format!("votes for n{candidate} in term {term}", term = RaftTerm(term))
+        }
         RaftEvent::Append { index, term, kind, .. } => {
-            format!("appends entry {index} (term {term}, {})", kind.name())
+            format!("appends entry {index} (term {term}, {})", kind.name(), term = RaftTerm(term))
         }
         RaftEvent::Truncate { from } => format!("truncates its log from index {from}"),
         RaftEvent::Persisted { term, vote, commit, last_index } => {
@@ -412,7 +424,8 @@ fn format_raft_event(event: &RaftEvent) -> String {
             let commit = if commit == 0 { String::new() } else { format!(", commit {commit}") };
             format!(
                 "persists term {term}, {}{commit}, log up to index {last_index}",
-                vote_text(vote)
+                vote_text(vote),
+                term = RaftTerm(term)
             )
         }
         RaftEvent::Commit { index } => format!("commits up to index {index}"),
@@ -465,7 +478,7 @@ fn format_raft_event(event: &RaftEvent) -> String {
 }
 
 fn term_suffix(term: Option<u64>) -> String {
-    term.map_or(String::new(), |term| format!(" (term {term})"))
+    term.map_or(String::new(), |term| format!(" (term {term})", term = RaftTerm(term)))
 }
 
 fn vote_text(candidate: NodeId) -> String {
@@ -494,12 +507,14 @@ fn message_fields(summary: &MessageSummary) -> String {
 
     // In a rejection, raft-rs and etcd send the term of their hint, not of the rejected index.
     let log_term = match (summary.kind, log_term) {
-        (MessageKind::AppendResponse, Some(term)) => format!(", log term {term}"),
+        (MessageKind::AppendResponse, Some(term)) => {
+            format!(", log term {term}", term = RaftTerm(term))
+        }
         _ => term_suffix(log_term),
     };
 
     let fields = [
-        summary.term.map(|term| format!("term {term}")),
+        summary.term.map(|term| format!("term {term}", term = RaftTerm(term))),
         index.map(|index| format!("index {index}{log_term}")),
         entries.map(|entries| quantity(entries, "entry", "entries")),
         commit.map(|commit| format!("commit {commit}")),
@@ -568,7 +583,7 @@ fn disk_contents(disk: &DiskContents) -> String {
     let DiskContents { term, commit, first_index, .. } = disk;
     format!(
         "disk holds {}commit {commit}, {}, {} from index {first_index}",
-        term.map_or(String::new(), |term| format!("term {term}, ")),
+        term.map_or(String::new(), |term| format!("term {term}, ", term = RaftTerm(term))),
         snapshot_text(disk.snapshot_index),
         quantity(disk.entries.len() as u64, "entry", "entries"),
     )

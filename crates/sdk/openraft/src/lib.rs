@@ -17,7 +17,7 @@
 //!
 //! * Log indexes start at 1, so entry 7 in a trace is openraft's entry 6.
 //! * By default, openraft lets several nodes lead the same term in succession, and only the pair of
-//!   term and node is unique. The pair is reported as one number: term 3 on n2 becomes 302. With
+//!   term and node is unique. Term 3 with n2 as its candidate is shown as `3/n2`. With
 //!   openraft's standard Raft leader IDs, terms are reported unchanged, and votes are not reported.
 //!
 //! [openraft]: https://docs.rs/openraft
@@ -28,7 +28,13 @@
 
 mod calls;
 mod envelope;
+#[allow(dead_code, unreachable_pub, reason = "some parts are only for a real server")]
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "as above")]
+#[path = "observer/tracker.rs"]
+mod observer;
 mod settings;
+#[cfg(test)]
+mod tests;
 mod tracker;
 #[cfg(feature = "v0-10")]
 pub mod v0_10;

@@ -128,7 +128,8 @@ fn initial_vote<C: SupportedTypes>(node: NodeId) -> Vote<C> {
 
 fn ballot<C: SupportedTypes>(vote: &Vote<C>) -> Ballot {
     let leader = vote.leader_id();
-    Ballot::new(leader.term(), *leader.node_id(), vote.is_committed(), has_unique_terms::<C>())
+    let term = convert::term::<C>(leader.term(), *leader.node_id());
+    Ballot::new(term, Some(*leader.node_id()), vote.is_committed())
 }
 
 /// Monitors openraft's metrics for two changes that cause no storage calls: a removed leader

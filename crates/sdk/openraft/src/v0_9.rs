@@ -98,9 +98,9 @@ fn initial_vote<C: SupportedTypes>(_: NodeId) -> Vote<C> {
 }
 
 fn ballot<C: SupportedTypes>(vote: &Vote<C>) -> Ballot {
-    let term = vote.leader_id.get_term();
-    let candidate = vote.leader_id.voted_for().unwrap_or(0);
-    Ballot::new(term, candidate, vote.committed, has_unique_terms::<C>())
+    let candidate = vote.leader_id.voted_for();
+    let term = convert::term::<C>(vote.leader_id.get_term(), candidate.unwrap_or(0));
+    Ballot::new(term, candidate, vote.committed)
 }
 
 /// Monitors openraft's metrics for two changes that cause no storage calls: a removed leader

@@ -57,9 +57,6 @@ pub struct Contract {
     /// Whether nodes read their files through a page cache. Bit rot then only counts from the moment
     /// at which a restarted node reads the damaged bytes.
     pub has_page_cache: bool,
-    /// Whether each reported term is 100 times the library's term, plus the ID of its candidate or
-    /// leader. Explanations then mention this.
-    pub has_leader_in_term: bool,
     /// The requests and guarantees that the system supports.
     pub capabilities: Capabilities,
     /// The bytes that the system accepts in a value.
@@ -287,7 +284,6 @@ impl Contract {
         is_expensive: false,
         is_black_box: false,
         has_page_cache: false,
-        has_leader_in_term: false,
         capabilities: Capabilities::NONE,
         values: ValueAlphabet::Plain,
         max_value_bytes: None,

@@ -91,6 +91,7 @@ pub mod request;
 pub mod settings;
 pub mod status;
 pub mod summary;
+pub mod term;
 pub mod value;
 
 pub use contents::FileContents;
@@ -122,6 +123,7 @@ pub use settings::{
 };
 pub use status::{EntryFingerprint, NodeStatus, RaftStatus};
 pub use summary::{MessageKind, MessageName, MessageSummary};
+pub use term::RaftTerm;
 pub use value::{Key, Value, ValueChange};
 
 use std::fmt;

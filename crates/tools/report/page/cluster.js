@@ -55,7 +55,7 @@ function cellsOf(state) {
   const disk = !state.up ? state.down : state.error ? `failed: ${state.error}`
     : state.unsynced_vote ? 'vote unsynced'
     : missing > 0 ? `${missing} unsynced` : missing === undefined ? '' : 'synced';
-  return [state.removed ? `${role} (removed)` : role, ...[state.term, state.commit, state.applied, state.last?.[0]].map((value) => String(value ?? '?')), disk];
+  return [state.removed ? `${role} (removed)` : role, ...[termText(state.term), state.commit, state.applied, state.last?.[0]].map((value) => String(value ?? '?')), disk];
 }
 
 /** The number of log indexes to show. */
@@ -95,7 +95,7 @@ function renderLogs({ run, cursor, followsViolation }) {
     indexes.forEach((index, at) => {
       const term = terms.get(id)[at];
       const isCompacted = !term && index <= state.snapshot;
-      const cell = element('td', term ? `T${term}` : isCompacted ? '·' : '', isCompacted ? { class: 'compacted' } : {});
+      const cell = element('td', term ? `T${termNumber(term)}` : isCompacted ? '·' : '', isCompacted ? { class: 'compacted' } : {});
       if (term) cell.style.background = termColor(term);
       cell.classList.toggle('committed', Boolean(term) && index <= state.commit);
       cell.classList.toggle('pending', Boolean(term) && index > (state.synced ?? Infinity));

@@ -100,3 +100,12 @@ function element(name, text, attributes = {}) {
 }
 
 const find = (selector) => document.querySelector(selector);
+
+/** Returns whether a term packs a number and a node, as described for `squall_system::RaftTerm`. */
+const isTermPair = (term) => term >= 2 ** 52 && term < 2 ** 53;
+
+/** Returns the number by which the library knows a term. */
+const termNumber = (term) => (isTermPair(term) ? Math.floor((term - 2 ** 52) / 2 ** 30) : term);
+
+/** Formats a term, as in `3` or `3/n2`. An unknown term stays unknown. */
+const termText = (term) => (isTermPair(term) ? `${termNumber(term)}/n${term % 64}` : term);

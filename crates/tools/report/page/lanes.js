@@ -75,13 +75,13 @@ function labelRole(pen, part, from, to, y, shown) {
   if (state.role === 'leader' && !state.term) {
     pen.label('★', from + 5, y, { color: '#10131a', rank: 60, bare: true });
   } else if (state.role === 'leader') {
-    const text = room > 120 ? `★ leader, term ${state.term}` : room > 34 ? `★T${state.term}` : '';
+    const text = room > 120 ? `★ leader, term ${termNumber(state.term)}` : room > 34 ? `★T${termNumber(state.term)}` : '';
     // Leave room for the number of a step.
     const indent = room > 60 && part.from >= pen.left && pen.axis.run.steps.some(({ pos }) => Math.abs(pen.xOf(pos) - from) < 12) ? 16 : 5;
     if (text) pen.label(text, from + indent, y, { color: '#10131a', bold: true, rank: 60, bare: true });
-    else pen.label(`★T${state.term}`, from, y - 15, { rank: 40, bold: true });
+    else pen.label(`★T${termNumber(state.term)}`, from, y - 15, { rank: 40, bold: true });
   } else if (state.term !== shown && state.term) {
-    pen.label(`T${state.term}`, from + 2, y - 11, { rank: 10, color: pen.ink.soft });
+    pen.label(`T${termNumber(state.term)}`, from + 2, y - 11, { rank: 10, color: pen.ink.soft });
   }
   if (state.inc && part.from >= pen.left && state.pos && isStart(pen, state.pos)) {
     pen.label(`restart ${state.inc}`, from + 2, y + 14, { rank: 12, color: pen.ink.soft });

@@ -65,7 +65,7 @@ function labelMessages(pen, lanes, shown) {
 
 /** Returns the name of a message, followed by its most telling detail. */
 function messageLabel({ name, type, term, d = {} }) {
-  const detail = d.reject ? 'rejected' : d.entries ? `+${d.entries}` : type.includes('Vote') && term ? `T${term}` : '';
+  const detail = d.reject ? 'rejected' : d.entries ? `+${d.entries}` : type.includes('Vote') && term ? `T${termNumber(term)}` : '';
   return `${name ?? type} ${detail}`.trim();
 }
 

@@ -166,7 +166,7 @@ function operationSummary(run, operation) {
   const [before, after] = [begin, end].map(pos => node && stateAfter(run, node, pos));
   // If the node's role changed during the operation, it could have served it in either one.
   const isSteady = after?.role && before?.role === after.role && before.term === after.term;
-  const by = after ? `, served by ${node}${isSteady ? ` (${after.role}${after.term ? ` in term ${after.term}` : ''})` : ''}` : '';
+  const by = after ? `, served by ${node}${isSteady ? ` (${after.role}${after.term ? ` in term ${termText(after.term)}` : ''})` : ''}` : '';
   const times = end < 0 ? `${shortTime(run.time[begin])}, never returned`
     : `${shortTime(run.time[begin])} to ${shortTime(run.time[end])}, ${outcome}${by}`;
   return [element('strong', `${id} ${formatCall(operation)}${formatResult(operation)}`), element('br'), element('time', times)];

@@ -86,7 +86,7 @@ function parseTerm(run, word) {
     return event(({ entry }) => entry === value);
   }
   const read = key === 't' ? parseDuration : parseNumber;
-  const number = { __proto__: null, seq: (event) => event.seq, t: (event) => event.t, term: (event) => event.term,
+  const number = { __proto__: null, seq: (event) => event.seq, t: (event) => event.t, term: (event) => termNumber(event.term),
     index: logIndexOf }[key];
   if (!number) {
     throw new Error(`unknown key ${key}; expected one of: node, from, to, client, op, msg, fault, k, type, name, role, entry, term, index, seq, t`);

@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_system::{NodeId, RaftEvent, Role};
+use squall_system::{NodeId, RaftEvent, RaftTerm, Role};
 use squall_trace::{Event, EventKind, MessageId, Query, text};
 
 /// The default maximum number of rows in a text timeline.
@@ -107,7 +107,7 @@ fn is_significant(kind: &EventKind) -> bool {
 }
 
 fn role_symbol(role: Role, term: Option<u64>) -> String {
-    let term = term.map_or(String::new(), |term| term.to_string());
+    let term = term.map_or(String::new(), |term| RaftTerm(term).number().to_string());
     match role {
         Role::Leader => format!("L{term}"),
         Role::Candidate | Role::PreCandidate => format!("?{term}"),

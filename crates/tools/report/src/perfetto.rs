@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use serde_json::{Value, json};
-use squall_system::{MessageKind, Nanos, NodeId, RaftEvent};
+use squall_system::{MessageKind, Nanos, NodeId, RaftEvent, RaftTerm};
 use squall_trace::{Event, EventKind, MessageId, text};
 
 /// The process ID of all tracks. Viewers group tracks by process.
@@ -84,8 +84,11 @@ impl Timeline<'_> {
         match &event.kind {
             EventKind::Raft { node, raft_event: RaftEvent::Role { role, term, .. } } => {
                 self.end_role(*node, at)?;
-                self.roles.insert(*node, (at, format!("{} in term {term}", role.name())));
-                self.count(*node, at, "term", *term)
+                self.roles.insert(
+                    *node,
+                    (at, format!("{} in term {term}", role.name(), term = RaftTerm(*term))),
+                );
+                self.count(*node, at, "term", RaftTerm(*term).number())
             }
             EventKind::Role { node, role, .. } => {
                 self.end_role(*node, at)?;

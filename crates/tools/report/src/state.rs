@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use squall_checker::{Configuration, Replica};
 use squall_system::{
-    DiskError, Nanos, NodeId, NodeSet, RaftEvent, RaftEventKind, RaftEventKinds, Role,
+    DiskError, Nanos, NodeId, NodeSet, RaftEvent, RaftEventKind, RaftEventKinds, RaftTerm, Role,
 };
 use squall_trace::{Event, EventKind, FaultDetail, FaultId, FaultKind, text};
 
@@ -290,9 +290,11 @@ impl NodeState {
             (None, Some(index)) => format!("synced to {index}"),
             (None, None) => "?".to_owned(),
         };
-        let last =
-            self.last.map_or("?".to_owned(), |(index, term)| format!("{index} (term {term})"));
-        let [term, commit, applied] = [self.term, self.commit, self.applied].map(show);
+        let last = self.last.map_or("?".to_owned(), |(index, term)| {
+            format!("{index} (term {term})", term = RaftTerm(term))
+        });
+        let term = self.term.map_or("?".to_owned(), |term| RaftTerm(term).to_string());
+        let [commit, applied] = [self.commit, self.applied].map(show);
         let id = format!("n{id}");
         let restarts = self.inc.to_string();
         [id, self.condition(), term, commit, applied, last, disk, restarts, side.to_string()]

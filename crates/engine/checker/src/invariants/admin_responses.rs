@@ -11,7 +11,7 @@
 //! [`super::config_safety`] checks that the individual steps were safe.
 
 use squall_history::OpId;
-use squall_system::{AdminRequest, ConfChange, NodeId, RaftEvent, Role};
+use squall_system::{AdminRequest, ConfChange, NodeId, RaftEvent, RaftTerm, Role};
 
 use crate::configuration::Configuration;
 use crate::per_node::PerNode;
@@ -228,7 +228,8 @@ impl AdminAnswers {
                 "n{} reported that its leadership transfer to n{to} in term {term} succeeded, \
                  but {}",
                 event.node,
-                describe_last_leadership(to, best)
+                describe_last_leadership(to, best),
+                term = RaftTerm(term)
             );
             violations.report(
                 Kind::NotMoved,
@@ -272,7 +273,7 @@ fn describe_last_leadership(node: NodeId, term: u64) -> String {
     if term == 0 {
         format!("n{node} was never leader")
     } else {
-        format!("n{node} has not been leader since term {term}")
+        format!("n{node} has not been leader since term {term}", term = RaftTerm(term))
     }
 }
 

@@ -19,7 +19,7 @@
 //! A commit index that a node recovers from disk isn't checked, up to the end of its recovered log,
 //! because the node may have crashed before it could report the commit.
 
-use squall_system::{NodeId, NodeSet, RaftEvent, Role};
+use squall_system::{NodeId, NodeSet, RaftEvent, RaftTerm, Role};
 
 use crate::configuration::{Configuration, voter_list};
 use crate::per_node::PerNode;
@@ -155,7 +155,9 @@ fn check_earlier_term(
         format!(
             "n{}, the leader of term {}, committed index {index} from term {term} \
              without committing an entry from its own term",
-            event.node, reporter.term
+            event.node,
+            RaftTerm(reporter.term),
+            term = RaftTerm(term)
         ),
     );
 }

@@ -19,7 +19,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_history::{History, OpId, Operation, Outcome};
-use squall_system::{ClientId, Key, NodeId, NodeSet, Op, Output};
+use squall_system::{ClientId, Key, NodeId, NodeSet, Op, Output, RaftTerm};
 use squall_trace::{DiskContents, Violation};
 
 use crate::committed::{Committed, CommittedEntry};
@@ -193,7 +193,7 @@ impl Durability {
             return None;
         }
 
-        let place = format!("index {index} (term {})", entry.term);
+        let place = format!("index {index} (term {})", RaftTerm(entry.term));
         if configuration.is_durable_on(holders.union(refused)) {
             let message = format!(
                 "{place}, but at the end it can be recovered on {}; recovery fails on {} \

@@ -16,7 +16,7 @@
 //! A sole voter needs nobody's promise, so it may lead before it has saved anything. A system without
 //! storage never restarts its nodes, and is not checked either.
 
-use squall_system::{NodeId, NodeSet, RaftEvent, Role};
+use squall_system::{NodeId, NodeSet, RaftEvent, RaftTerm, Role};
 
 use crate::configuration::voter_list;
 use crate::per_node::PerNode;
@@ -134,7 +134,8 @@ impl ElectionQuorum {
         let message = format!(
             "n{leader} became leader in term {term} without a quorum of durable votes: {} had not \
              persisted a vote for it ({configuration})",
-            voter_list(missing)
+            voter_list(missing),
+            term = RaftTerm(term)
         );
         violations.report(Kind::NotDurable, &evidence, message);
     }

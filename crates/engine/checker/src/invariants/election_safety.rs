@@ -11,11 +11,13 @@
 //! A leader of several voters is never forgotten. It must have exchanged votes with the others, even
 //! if the events show no message, as those of a server never do. Neither is a sole voter that has
 //! since gained followers, which shows when one of them names it, or when the cluster has formed.
+//!
+//! A server may declare that a leader resumes its term after a restart, which is then no election.
 
 use std::collections::BTreeMap;
 
 use squall_system::MessageKind::{Other, PreVote, PreVoteResponse};
-use squall_system::{MessageSummary, NodeId, RaftEvent, Role};
+use squall_system::{MessageSummary, NodeId, RaftEvent, RaftTerm, Role};
 
 use crate::per_node::PerNode;
 use crate::requests::HighWaterMark;
@@ -95,6 +97,16 @@ impl ElectionSafety {
         forgotten
     }
 
+    /// Lets a restarted `node` continue as the leader of `term`. Returns `false` if it has not won that
+    /// term.
+    pub(crate) fn resume(&mut self, node: NodeId, term: u64) -> bool {
+        let has_won = self.leaders.get(&term).is_some_and(|election| election.leader == node);
+        if has_won {
+            self.leads[node] = term;
+        }
+        has_won
+    }
+
     /// Checks that a node that has just become leader is the first leader of its term. `may_be_alone`
     /// says whether that node may be the only voter.
     pub(crate) fn observe(
@@ -124,10 +136,15 @@ impl ElectionSafety {
         };
         let evidence = [(first, seq), (event.node, event.seq)];
         if first == event.node {
-            let message = format!("n{first} became leader twice in term {term}");
+            let message =
+                format!("n{first} became leader twice in term {term}", term = RaftTerm(term));
             violations.report(Kind::LedTwice, &evidence, message);
         } else {
-            let message = format!("n{first} and n{} both became leader in term {term}", event.node);
+            let message = format!(
+                "n{first} and n{} both became leader in term {term}",
+                event.node,
+                term = RaftTerm(term)
+            );
             violations.report(Kind::TwoLeaders, &evidence, message);
         }
     }

@@ -1,6 +1,6 @@
 //! Leader append-only: a leader never overwrites or deletes entries in its own log (Raft §5.3).
 
-use squall_system::{RaftEvent, Role};
+use squall_system::{RaftEvent, RaftTerm, Role};
 
 use crate::replica::Replica;
 use crate::violation_log::{NodeEvent, ViolationLog};
@@ -23,7 +23,7 @@ pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, violations: &mut 
             format!(
                 "n{}, the leader of term {}, truncated entries {from} to {} from its own log",
                 event.node,
-                replica.term,
+                RaftTerm(replica.term),
                 replica.log.last_index()
             ),
         );

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use squall_system::{NodeId, RaftEvent, Role};
+use squall_system::{NodeId, RaftEvent, RaftTerm, Role};
 
 use super::log_matching::LogMatching;
 use crate::committed::{Committed, CommittedEntry};
@@ -124,7 +124,9 @@ fn report_missing_entry(
     violations: &mut ViolationLog,
 ) {
     let instead = match held {
-        Some(other) => format!("its entry at that index is from term {other}"),
+        Some(other) => {
+            format!("its entry at that index is from term {other}", other = RaftTerm(other))
+        }
         None => format!("its log ends at index {}", election.last_index),
     };
     violations.report(
@@ -133,7 +135,9 @@ fn report_missing_entry(
         format!(
             "n{leader} became leader in term {term} without the committed entry {} (term {}): \
              {instead}",
-            entry.index, entry.term
+            entry.index,
+            RaftTerm(entry.term),
+            term = RaftTerm(term)
         ),
     );
 }

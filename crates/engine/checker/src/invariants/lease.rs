@@ -4,7 +4,7 @@
 //! Leases rely on bounded clock drift. A scenario that exceeds the bound should expect this
 //! violation.
 
-use squall_system::{RaftEvent, ReadPath};
+use squall_system::{RaftEvent, RaftTerm, ReadPath};
 
 use crate::replica::Replica;
 use crate::requests::ReceivedRequest;
@@ -36,7 +36,10 @@ pub(crate) fn observe(
             format!(
                 "n{} served a lease read in term {}, but n{} had become leader in term {} before \
                  the request arrived",
-                event.node, replica.term, led.node, led.value
+                event.node,
+                RaftTerm(replica.term),
+                led.node,
+                RaftTerm(led.value)
             ),
         );
     }

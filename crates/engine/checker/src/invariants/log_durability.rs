@@ -7,7 +7,7 @@
 //!
 //! A node is exempt once a disk fault may have destroyed its durable data.
 
-use squall_system::{NodeId, NodeSet, RaftEvent};
+use squall_system::{NodeId, NodeSet, RaftEvent, RaftTerm};
 
 use crate::per_node::PerNode;
 use crate::replica::Replica;
@@ -101,7 +101,9 @@ impl LogKept {
                 format!(
                     "n{} had persisted entry {index} (term {old_term}), but recovered a \
                      different entry (term {term}) at that index",
-                    event.node
+                    event.node,
+                    old_term = RaftTerm(old_term),
+                    term = RaftTerm(term)
                 ),
             );
         }

@@ -9,7 +9,7 @@
 //! A sole voter may then win the same term again and append something else at that index. If the
 //! crash also lost the term, another node may do so.
 
-use squall_system::NodeId;
+use squall_system::{NodeId, RaftTerm};
 
 use crate::index_table::IndexTable;
 use crate::per_node::PerNode;
@@ -107,7 +107,8 @@ impl LogMatching {
         if previous_term.is_some_and(|previous| previous > term) {
             let message = format!(
                 "n{} has entry {index} (term {term}) in its log after an entry from a later term",
-                event.node
+                event.node,
+                term = RaftTerm(term)
             );
             let evidence = [(event.node, log.seq_at(index - 1)), (event.node, event.seq)];
             violations.report(Kind::TermDecreased, &evidence, message);
@@ -175,7 +176,9 @@ impl LogMatching {
         };
         let message = format!(
             "n{} and n{} both have entry {index} (term {}), but {what}",
-            old.node, new.node, new.term
+            old.node,
+            new.node,
+            RaftTerm(new.term)
         );
         violations.report(Kind::Diverged, &evidence, message);
     }

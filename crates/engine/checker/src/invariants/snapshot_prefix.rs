@@ -1,7 +1,8 @@
 //! A snapshot is equivalent to the log prefix that it replaces (Raft §7).
 //!
 //! Its state equals the result of applying the log up to its index, and a node compacts only
-//! entries that its snapshot covers.
+//! entries that its snapshot covers. After a restart, its state must therefore reach the start of its
+//! log.
 
 use squall_system::RaftEvent;
 
@@ -18,6 +19,8 @@ invariant! {
         Ahead = "ahead" from [SNAPSHOT_TAKEN, APPLY, RECOVERED, SNAPSHOT_INSTALLED],
         /// a node compacted entries that its snapshot does not cover
         CompactedBeyond = "compacted-beyond" from [COMPACT, SNAPSHOT_TAKEN, RECOVERED, SNAPSHOT_INSTALLED],
+        /// a node restarted without the snapshot that had replaced the start of its log
+        Lost = "lost" from [SNAPSHOT_TAKEN, RECOVERED, SNAPSHOT_INSTALLED],
     }
 }
 
@@ -68,4 +71,39 @@ pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, violations: &mut 
     };
 
     violations.report(kind, &[(event.node, since), (event.node, event.seq)], message);
+}
+
+/// Checks that no entries are missing between a recovered state machine and the recovered log.
+///
+/// Such a gap has two causes, which are usually in different code. Either the node has lost a snapshot
+/// that it had completed, or it had discarded the entries before it had that snapshot.
+pub(crate) fn check_recovery(
+    event: NodeEvent<'_>,
+    replica: &Replica,
+    violations: &mut ViolationLog,
+) {
+    let RaftEvent::Recovered { first_index, snapshot_index, .. } = *event.raft_event else {
+        return;
+    };
+    let compacted = first_index.saturating_sub(1);
+    if snapshot_index >= compacted {
+        return;
+    }
+
+    let node = event.node;
+    let gap = format!(
+        "n{node} restarted with its state at index {snapshot_index} and a log that begins at index \
+         {first_index}"
+    );
+    let (completed, since) = replica.previous_snapshot;
+    if completed >= compacted {
+        let message = format!(
+            "{gap}, although it had completed a snapshot at index {completed}; that snapshot was not \
+             durable, or was not restored"
+        );
+        violations.report(Kind::Lost, &[(node, since), (node, event.seq)], message);
+    } else {
+        let message = format!("{gap}; it had compacted its log before a snapshot covered it");
+        violations.report(Kind::CompactedBeyond, &[(node, event.seq)], message);
+    }
 }

@@ -5,6 +5,7 @@
 
 use crate::state_digests::Mismatch;
 use crate::violation_log::ViolationLog;
+use squall_system::RaftTerm;
 
 invariant! {
     /// all nodes apply the same entry at each index (Raft §5.4.3)
@@ -20,7 +21,10 @@ pub(crate) fn report(mismatch: &Mismatch, violations: &mut ViolationLog) {
     let what = if let Some((old_term, new_term)) = mismatch.different_terms() {
         format!(
             "n{} applied an entry from term {old_term}, and n{} an entry from term {new_term}",
-            old.node, new.node
+            old.node,
+            new.node,
+            old_term = RaftTerm(old_term),
+            new_term = RaftTerm(new_term)
         )
     } else if old.node == new.node {
         format!("n{} applied the same entry again and reached a different state", new.node)

@@ -1,7 +1,7 @@
 //! A node's term never decreases within an incarnation, and a restart never takes it below the
 //! persisted term (Raft §5.1, figure 2).
 
-use squall_system::{NodeId, RaftEvent};
+use squall_system::{NodeId, RaftEvent, RaftTerm};
 
 use crate::per_node::PerNode;
 use crate::violation_log::{NodeEvent, ViolationLog};
@@ -65,7 +65,9 @@ impl TermMonotonic {
                 &[(event.node, bound.1), (event.node, event.seq)],
                 format!(
                     "n{} was in term {}, but then {how} the lower term {term}",
-                    event.node, bound.0
+                    event.node,
+                    RaftTerm(bound.0),
+                    term = RaftTerm(term)
                 ),
             );
         }

@@ -3,7 +3,7 @@
 //! A vote becomes *binding* once it is persisted or sent to another node. A vote that existed only
 //! in memory may be lost in a crash, after which the node is free to vote differently.
 
-use squall_system::{MessageKind, MessageSummary, NodeId, RaftEvent};
+use squall_system::{MessageKind, MessageSummary, NodeId, RaftEvent, RaftTerm};
 
 use crate::per_node::PerNode;
 use crate::violation_log::{NodeEvent, ViolationLog};
@@ -94,7 +94,7 @@ impl VoteKept {
                         "n{node} voted for both {} and {} in term {}",
                         candidate_name(node, old.candidate),
                         candidate_name(node, new.candidate),
-                        new.term
+                        RaftTerm(new.term)
                     ),
                 );
                 return;
@@ -121,7 +121,8 @@ impl VoteKept {
                  {recovered}",
                 event.node,
                 candidate_name(event.node, old.candidate),
-                old.term
+                RaftTerm(old.term),
+                term = RaftTerm(term)
             );
             let evidence = [(event.node, old.seq), (event.node, event.seq)];
             violations.report(Kind::Forgotten, &evidence, message);

@@ -24,11 +24,11 @@
 use std::rc::Rc;
 
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use squall_subprocess::parse_raft_event;
 use squall_system::RaftEventKind::{Append, Apply, Commit};
 use squall_system::{Halt, NodeId, NodeSet, RaftEvent, Role};
-use squall_trace::EventKind;
+use squall_trace::{AppliedExemption, EventKind, Exemption};
 
 use super::assertions;
 use super::deployment::Deployment;
@@ -158,7 +158,14 @@ impl EventStream {
         }
 
         if let Some(Value::Object(fields)) = line.pointer_mut("/raft/recovered") {
-            self.begin_recovery(process, fields.remove("id"))?;
+            self.begin_recovery(process, fields)?;
+        }
+        if let Some(Value::Object(fields)) = line.pointer_mut("/raft/role")
+            && fields.get("resumed") == Some(&Value::Bool(true))
+        {
+            fields.remove("resumed");
+            self.declare_resumed_leader();
+            return self.read_line(process, line.to_string().as_bytes());
         }
         if !self.has_own_id {
             return self.accept(plain.map_err(|problem| classify(&line, problem))?);
@@ -175,8 +182,20 @@ impl EventStream {
         }
     }
 
-    /// Handles the start of a recovery, in which the node may state its own `id`.
-    fn begin_recovery(&mut self, process: i32, id: Option<Value>) -> Result<(), InvalidLine> {
+    /// Tells the checks that the node's next role continues its leadership from before a restart.
+    fn declare_resumed_leader(&self) {
+        let node = self.node;
+        let detail = format!("n{node} resumed its term as leader after a restart");
+        let applied = AppliedExemption::new(Exemption::ResumedLeader, [node], detail);
+        self.deployment.report(applied.into());
+    }
+
+    /// Handles the start of a recovery, and removes the node's own ID from the event's `fields`.
+    fn begin_recovery(
+        &mut self,
+        process: i32,
+        fields: &mut Map<String, Value>,
+    ) -> Result<(), InvalidLine> {
         // A process may create its Raft node again, for example after an error, and the checks treat
         // that as a restart. But the trial has no faults, so if it happens there while the server or the
         // cluster is still starting, the process has several groups.
@@ -194,9 +213,17 @@ impl EventStream {
 
         self.has_conf = false;
         self.partial_conf = None;
-        self.has_own_id = id.is_some();
-        if let Some(id) = id {
-            self.state_own_id(&text_of(&id)?);
+        self.has_own_id = fields.contains_key("id");
+        let Some(id) = fields.remove("id") else { return Ok(()) };
+
+        let id = text_of(&id)?;
+        self.state_own_id(&id);
+        match fields.remove("sort_key") {
+            Some(Value::String(key)) => {
+                self.deployment.own_ids.borrow_mut().state_sort_key(&id, &key);
+            }
+            Some(key) => return Err(Malformed(format!("the `sort_key` {key} is not a string"))),
+            None => {}
         }
         Ok(())
     }

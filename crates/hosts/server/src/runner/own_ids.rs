@@ -8,11 +8,19 @@
 //! *placeholder*, which is a node ID that the cluster doesn't have. The checks thus count it as a
 //! member that has stored nothing and has never voted, which is true. An ID has the same placeholder
 //! in every node's events, so that their configurations can be compared.
+//!
+//! # Terms with several leaders
+//!
+//! A term may be a pair of a number and an ID, which is translated to one [`RaftTerm`]. That needs a *rank*
+//! for the ID among the candidates with the same number. The candidates appear one by one, in any order,
+//! and a rank can't change once the checks have seen it. Each therefore gets the middle of the gap
+//! between its neighbors, by the sort keys that the nodes have stated. With ranks up to 100, the
+//! candidates "m", "z" and "p" would get 50, 75 and 62. The real range fits any 24 candidates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
-use squall_system::{NodeId, NodeSet};
+use squall_system::{NodeId, NodeSet, RaftTerm};
 
 use crate::raft_events::InvalidLine;
 
@@ -26,6 +34,16 @@ pub(super) struct OwnIds {
     current: BTreeMap<NodeId, String>,
     /// The placeholder of each ID that a configuration has named before any node stated it.
     placeholders: BTreeMap<String, NodeId>,
+    /// The sort key of each ID that was stated with one.
+    sort_keys: BTreeMap<String, String>,
+    /// The candidates for each term's number, by their sort keys.
+    candidates: BTreeMap<u64, BTreeMap<String, Candidate>>,
+}
+
+#[derive(Clone, Copy)]
+struct Candidate {
+    rank: u64,
+    term: RaftTerm,
 }
 
 /// The result of translating an event.
@@ -49,6 +67,11 @@ impl OwnIds {
         self.current.insert(node, id.to_owned());
         let previous = self.nodes.insert(id.to_owned(), node)?;
         (previous != node && self.current(previous) == Some(id)).then_some(previous)
+    }
+
+    /// Records the text by which `id` is ordered in terms.
+    pub(super) fn state_sort_key(&mut self, id: &str, key: &str) {
+        self.sort_keys.insert(id.to_owned(), key.to_owned());
     }
 
     /// Replaces the servers' IDs in the fields of an event with Squall's, in a cluster of `size` nodes.
@@ -84,6 +107,9 @@ impl OwnIds {
                     }
                     *value = nodes.into_iter().collect();
                 }
+                ("term" | "base_term", Value::Array(pair)) => {
+                    *value = self.translate_term(pair)?.0.into();
+                }
                 ("vote" | "candidate", id) => {
                     let Some(node) = self.node_or_nobody(id)? else {
                         let problem = format!("it has voted for {id}, but no node has that `id`");
@@ -101,6 +127,44 @@ impl OwnIds {
             }
         }
         Ok(translation)
+    }
+
+    /// Returns the term that stands for a `pair` of a number and an ID.
+    fn translate_term(&mut self, pair: &[Value]) -> Result<RaftTerm, InvalidLine> {
+        let (Some(number), [_, id]) = (pair.first().and_then(Value::as_u64), pair) else {
+            let problem = "a term must be a number, or a pair of a number and an ID";
+            return Err(InvalidLine::Malformed(problem.to_owned()));
+        };
+        let id = text_of(id)?;
+        let Some(&node) = self.nodes.get(&id) else {
+            let problem = format!("it has a term of {id}, but no node has that `id`");
+            return Err(InvalidLine::Impossible(problem));
+        };
+        let Some(key) = self.sort_keys.get(&id) else {
+            let problem = format!("a term names {id}, whose `recovered` had no `sort_key`");
+            return Err(InvalidLine::Malformed(problem));
+        };
+
+        let candidates = self.candidates.entry(number).or_default();
+        if let Some(known) = candidates.get(key) {
+            return Ok(known.term);
+        }
+
+        // Rank the new candidate between its neighbors.
+        let below = candidates.range(..key.clone()).next_back();
+        let above = candidates.range(key.clone()..).next();
+        let low = below.map_or(0, |(_, neighbor)| neighbor.rank);
+        let high = above.map_or(RaftTerm::RANKS, |(_, neighbor)| neighbor.rank);
+        let rank = low.midpoint(high);
+        if rank == low {
+            return Err(InvalidLine::Malformed(format!("term {number} has too many candidates")));
+        }
+
+        let Some(term) = RaftTerm::pair(number, rank, node) else {
+            return Err(InvalidLine::Impossible(format!("its term {number} is out of range")));
+        };
+        candidates.insert(key.clone(), Candidate { rank, term });
+        Ok(term)
     }
 
     /// Returns the node with this ID, 0 if it stands for nobody, or `None` if it is unknown.

@@ -301,6 +301,59 @@ fn quorums_are_counted_in_own_ids_and_violations_show_both_names() {
     assert!(found[0].message.contains("n2 has the ID 18446744073709551615"), "{found:?}");
 }
 
+/// Returns the label and the message of each violation, in a run in which the nodes have the IDs `a`, `b`
+/// and `c` in descending order, and then each executes `script`.
+fn violations_with_pairs(script: &str) -> Vec<String> {
+    let script = format!(
+        r#"first_start || exec FIXTURE proxy {{id}}
+        case {{id}} in 1) id=a ;; 2) id=b ;; 3) id=c ;; esac
+        state '"'$id'","sort_key":"'$((9 - {{id}}))'"'
+        term() {{ role $1 '['$2',"'$3'"]'; }}
+        (sleep 0.1; {script}) &"#
+    );
+    let run = run(&reporting(&script, "raft-events = ['role']"), 1, "", &[THREE_NODES]);
+    let violations = run.report.verdict.violations().iter();
+    violations.map(|found| format!("{}: {}", found.label(), found.message)).collect()
+}
+
+#[test]
+fn terms_with_the_same_number_are_ordered_by_sort_keys() {
+    let ascending = "term follower 1 a; term follower 2 c; term follower 2 a; term follower 3 c";
+    assert_eq!(violations_with_pairs(ascending), [""; 0]);
+    assert_eq!(violations_with_pairs("term leader 2 $id"), [""; 0]);
+
+    let found = violations_with_pairs("term follower 2 c; term follower 2 a; term follower 2 b");
+    assert!(found[0].contains("in term 2/n1, but then moved to the lower term 2/n2"), "{found:?}");
+    let found = violations_with_pairs("term leader 2 b");
+    assert!(found[0].starts_with("election-safety/two-leaders-one-term"), "{found:?}");
+    for impossible in ["term follower 2 z", "term follower 99999999 a"] {
+        let found = violations_with_pairs(impossible);
+        assert!(found[0].starts_with("sut/protocol-error"), "{found:?}");
+    }
+}
+
+#[test]
+fn leader_may_resume_only_a_term_that_it_has_won_and_recovered() {
+    let signature = |winner: u64, recovered: u64, is_declared: bool| {
+        let script = format!(
+            r#"if first_start; then
+                recovered 0 0; if [ {{id}} = {winner} ]; then role leader 2; fi
+            elif [ {{id}} = 1 ] && [ ! -e resumed ]; then
+                : > resumed; sync; recovered {recovered} 1
+                report role '"leader":1,"role":"leader","term":2{}'
+            fi"#,
+            if is_declared { r#","resumed":true"# } else { "" }
+        );
+        let server = reporting(&script, "raft-events = ['recovered', 'role']");
+        let crash = "fault = [{ crash = { at = '100ms', for = '10ms', target = 'n1' } }]";
+        run(&server, 1, crash, &[THREE_NODES]).signature()
+    };
+    assert_eq!(signature(1, 2, true), "Pass");
+    assert_eq!(signature(1, 2, false), "election-safety/led-twice");
+    assert_eq!(signature(1, 1, true), "election-safety/led-twice");
+    assert_eq!(signature(2, 2, true), "election-safety/two-leaders-one-term");
+}
+
 #[test]
 fn member_may_be_named_before_it_states_its_id() {
     let script = r#"first_start || exec FIXTURE proxy {id}

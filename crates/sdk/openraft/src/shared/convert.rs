@@ -1,12 +1,16 @@
 //! Converts openraft's log IDs, memberships and entries to the version-independent types that are
 //! used to track a node's state.
 
-use squall_kit::ClusterConfig;
-use squall_system::{NodeId, NodeSet};
+use squall_system::NodeId;
 
 use super::openraft::{EntryPayload, Membership, RaftTypeConfig};
 use super::{Application, LogId, SupportedTypes, committed_leader};
-use crate::tracker::{IndexedConfig, LogEntry, MachineState, Position, TERM_FACTOR};
+use crate::observer::Config;
+use crate::tracker::{LogEntry, MachineState, Members, Position, Term};
+
+/// The multiplier with which [`position`] enumerates the pairs of a term and a node ID. It is greater
+/// than any node ID.
+const TERM_FACTOR: u64 = 100;
 
 /// Returns `true` if openraft identifies a leader by both its term and its node ID, which allows
 /// several leaders in one term. This is openraft's default.
@@ -14,8 +18,13 @@ pub(super) fn has_unique_terms<C: SupportedTypes>() -> bool {
     committed_leader::<C>(1, 1) != committed_leader::<C>(1, 2)
 }
 
+/// Returns the term with this `number`, in which `node` is the candidate or leader.
+pub(super) fn term<C: SupportedTypes>(number: u64, node: NodeId) -> Term {
+    Term::new(number, has_unique_terms::<C>().then_some(node))
+}
+
 pub(super) fn position<C: SupportedTypes>(id: Option<&LogId<C>>) -> Position {
-    let Some(id) = id else { return Position::default() };
+    let Some(id) = id else { return Position::START };
 
     // The fields of a leader ID depend on openraft's features and on the application's types, but
     // every kind can be constructed and compared. Search for the lowest equal one.
@@ -39,20 +48,12 @@ pub(super) fn position<C: SupportedTypes>(id: Option<&LogId<C>>) -> Position {
         }
     }
 
-    let term = if has_unique_terms::<C>() { low } else { low / TERM_FACTOR };
+    let term = term::<C>(low / TERM_FACTOR, low % TERM_FACTOR);
     Position { index: id.index.saturating_add(1), term }
 }
 
-/// Converts an openraft membership to a cluster configuration. In a joint configuration, openraft
-/// lists the outgoing voters first.
-fn members<C: SupportedTypes>(membership: &Membership<NodeId, C::Node>) -> ClusterConfig {
-    let mut halves = membership.get_joint_config().iter().rev();
-    let mut half = || halves.next().into_iter().flatten().copied().collect();
-    let voters = half();
-    let outgoing = half();
-
-    let nodes: NodeSet = membership.nodes().map(|(id, _)| *id).collect();
-    ClusterConfig { voters, outgoing, learners: nodes.difference(voters).difference(outgoing) }
+fn members<C: SupportedTypes>(membership: &Membership<NodeId, C::Node>) -> Members {
+    Members::new(membership.get_joint_config(), membership.nodes().map(|(id, _)| *id))
 }
 
 pub(super) fn log_entry<A: Application>(entry: &<A::Types as RaftTypeConfig>::Entry) -> LogEntry {
@@ -74,6 +75,6 @@ pub(super) fn machine_state<C: SupportedTypes>(
     digest: Option<u64>,
 ) -> MachineState {
     let index = position::<C>(membership.log_id().as_ref()).index;
-    let config = IndexedConfig { index, members: members::<C>(membership.membership()) };
+    let config = Config { index, members: members::<C>(membership.membership()) };
     MachineState { applied: position::<C>(applied), config, digest }
 }

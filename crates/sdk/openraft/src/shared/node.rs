@@ -46,7 +46,6 @@ impl<A: Application> squall_tokio::Application for OpenraftSystem<A> {
                 ..Capabilities::NONE
             },
             stops_on_disk_error: true,
-            has_leader_in_term: super::has_unique_terms::<A::Types>(),
             settings: settings_support(&settings.portable, &config::<A>(settings)),
             raft_events: RaftEventKinds::ALL.difference(unreported),
             storage_methods: METHOD_NAMES,

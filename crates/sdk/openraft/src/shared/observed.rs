@@ -18,6 +18,7 @@ use super::openraft::{LogIdOptionExt, RaftLogReader};
 use super::storage::{self, CurrentSnapshot, Data, Meta, StorageResult};
 use super::{Application, LogId, Vote, ballot, position};
 use crate::calls::Method;
+use crate::observer;
 use crate::tracker::{MachineState, Position, Recovered, Tracker};
 
 /// Reads the recovered Raft state from the application's log storage and state machine.
@@ -51,11 +52,13 @@ pub(super) async fn recover<A: Application>(
 
     let (applied, membership) = machine.applied_state().await?;
     let digest = application.digest().await;
-    let recovered = Recovered {
+    let entries: Vec<_> = entries.iter().map(log_entry::<A>).collect();
+    let sizes = entries.iter().map(|sized| (sized.entry.position.index, sized.bytes)).collect();
+    let recovered = observer::Recovered {
         ballot: ballot::<A::Types>(&vote),
         commit: log.read_committed().await?.next_index(),
         purged: position::<A::Types>(state.last_purged_log_id.as_ref()),
-        entries: entries.iter().map(log_entry::<A>).collect(),
+        entries: entries.into_iter().map(|sized| sized.entry).collect(),
         machine: machine_state::<A::Types>(applied.as_ref(), &membership, digest),
     };
     recovered.validate()?;
@@ -75,7 +78,7 @@ pub(super) async fn recover<A: Application>(
             .into());
         }
     }
-    Ok(recovered)
+    Ok(Recovered { state: recovered, sizes })
 }
 
 /// Wraps the log storage of the application `A`.
@@ -87,9 +90,9 @@ pub(super) struct ObservedLog<A: Application> {
 impl<A: Application> ObservedLog<A> {
     pub(super) async fn save_vote(&mut self, vote: &Vote<A::Types>) -> StorageResult<()> {
         let _call = self.tracker.begin_log_call();
-        self.tracker.vote(ballot::<A::Types>(vote));
+        self.tracker.track(|raft| raft.vote(ballot::<A::Types>(vote)));
         Method::SaveVote.call(&self.tracker, self.inner.save_vote(vote)).await?;
-        self.tracker.vote_saved();
+        self.tracker.track(|raft| raft.vote_saved());
 
         let found = storage::read_vote::<A>(&mut self.inner).await?;
         always!(
@@ -125,13 +128,13 @@ impl<A: Application> ObservedLog<A> {
 
         Method::SaveCommitted.call(&self.tracker, self.inner.save_committed(committed)).await?;
         // No client can observe the commit on this node any earlier.
-        self.tracker.commit(index);
+        self.tracker.track(|raft| raft.commit(index));
         Ok(())
     }
 
     pub(super) async fn purge(&mut self, last: LogId<A::Types>) -> StorageResult<()> {
         let _call = self.tracker.begin_log_call();
-        if !self.tracker.purge(last.index + 1).await {
+        if !self.tracker.purge(position::<A::Types>(Some(&last))).await {
             return Ok(());
         }
 
@@ -198,7 +201,8 @@ impl<A: Application> ObservedStateMachine<A> {
 
     /// Reports that a batch of entries has been applied, and checks that the state machine agrees.
     pub(super) async fn applied(&mut self, batch: &[Position]) -> StorageResult<()> {
-        self.tracker.applied(batch, self.application.digest().await);
+        let digest = self.application.digest().await;
+        self.tracker.track(|raft| raft.applied(batch, digest));
 
         let Some(last) = batch.last() else { return Ok(()) };
         let (found, _) = self.inner.applied_state().await?;
@@ -217,7 +221,7 @@ impl<A: Application> ObservedStateMachine<A> {
         meta: &Meta<A>,
         data: Data<A>,
     ) -> StorageResult<()> {
-        self.tracker.begin_apply(meta.last_log_id.next_index());
+        self.tracker.track(|raft| raft.begin_apply(meta.last_log_id.next_index()));
         let result = Method::InstallSnapshot
             .call(&self.tracker, self.inner.install_snapshot(meta, data))
             .await;
@@ -226,18 +230,18 @@ impl<A: Application> ObservedStateMachine<A> {
         let last = meta.last_log_id.as_ref();
         let digest = self.application.digest().await;
         let state = machine_state::<A::Types>(last, &meta.last_membership, digest);
-        self.tracker.snapshot_installed(state);
+        self.tracker.snapshot_installed(state.clone());
 
         let (applied, membership) = self.inner.applied_state().await?;
         let actual = machine_state::<A::Types>(applied.as_ref(), &membership, None);
-        let indexes = |state: MachineState| (state.applied.index, state.config.index);
+        let indexes = |state: &MachineState| (state.applied.index, state.config.index);
         always!(
-            indexes(actual) == indexes(state),
+            indexes(&actual) == indexes(&state),
             "snapshot-is-installed",
             "after `install_snapshot`, `applied_state` returned (applied index, membership index) = \
              {:?}, but the snapshot has {:?}",
-            indexes(actual),
-            indexes(state)
+            indexes(&actual),
+            indexes(&state)
         );
         self.read_back_snapshot().await
     }

@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use super::openraft::error::{ChangeMembershipError, ClientWriteError};
 use super::openraft::{ChangeMembers, RaftTypeConfig};
 use super::{Application, Raft};
-use crate::tracker::{IndexedConfig, State, Tracker};
+use crate::tracker::{State, Tracker};
 
 /// The request timeout, as a multiple of the maximum election timeout.
 const REQUEST_TIMEOUTS: u32 = 7;
@@ -100,9 +100,9 @@ impl<A: Application> Server<A> {
         }
 
         // Leave the refusal to openraft. Its error is only definite if the node cannot have led meanwhile.
-        let term = self.tracker.read(|state| state.ballot.term);
+        let term = self.tracker.read(|state| state.raft.ballot.term);
         let result = self.submit(request).await;
-        if result.is_err() && self.tracker.read(|state| state.ballot.term) == term {
+        if result.is_err() && self.tracker.read(|state| state.raft.ballot.term) == term {
             self.require_leader()?;
         }
         result
@@ -149,7 +149,7 @@ impl<A: Application> Server<A> {
 
         // The exact index at which the application read its state is unknown. An upper bound can
         // hide a stale read from the index-based checks, but never makes a correct read fail them.
-        let index = self.tracker.read(|state| state.applying);
+        let index = self.tracker.read(|state| state.raft.applying);
         let path = self.read_path;
         if !is_exempt {
             self.tracker.node.emit(RaftEvent::Read { request, path, index });
@@ -169,7 +169,7 @@ impl<A: Application> Server<A> {
     }
 
     fn members(&self) -> ClusterConfig {
-        self.tracker.read(|state| state.config.members)
+        self.tracker.read(State::members)
     }
 
     /// Performs a membership change, and returns the log index of the final configuration.
@@ -180,7 +180,8 @@ impl<A: Application> Server<A> {
     /// that entry might never be committed.
     async fn reconfigure(&self, changes: &[ConfChange]) -> Result<u64, Reply> {
         let all = |members: ClusterConfig| members.voters.union(members.learners);
-        let IndexedConfig { mut index, members: old } = self.tracker.read(|state| state.config);
+        let old = self.members();
+        let mut index = self.tracker.read(|state| state.raft.config.index);
         if !old.outgoing.is_empty() {
             return Err(Reply::Failed(Refusal::ChangePending));
         }
@@ -246,10 +247,10 @@ impl<A: Application> Server<A> {
             StartMode::Join => NodeSet::EMPTY,
         };
         let next_step = move |state: &State| {
-            let ClusterConfig { voters, outgoing, .. } = state.config.members;
+            let ClusterConfig { voters, outgoing, .. } = state.members();
             if state.role() != Role::Leader {
                 None
-            } else if state.config.index == 1 && !learners.is_empty() {
+            } else if state.raft.config.index == 1 && !learners.is_empty() {
                 Some(ChangeMembers::AddNodes(Self::nodes(learners)))
             } else if !outgoing.is_empty() {
                 Some(ChangeMembers::ReplaceAllVoters(voters.iter().collect()))

@@ -4,7 +4,7 @@ use squall_system::{MessageKind, MessageSummary, Role};
 
 use super::openraft::raft::AppendEntriesRequest;
 use super::{LogId, SupportedTypes, Vote, ballot, position};
-use crate::tracker::Tracker;
+use crate::tracker::{Tracker, reported_term};
 
 /// Returns the trace summary of a message whose sender had the given `vote`.
 pub(super) fn message<C: SupportedTypes>(
@@ -12,7 +12,7 @@ pub(super) fn message<C: SupportedTypes>(
     name: &str,
     vote: &Vote<C>,
 ) -> MessageSummary {
-    MessageSummary::new(kind).with_name(name).with_term(ballot::<C>(vote).term)
+    MessageSummary::new(kind).with_name(name).with_term(reported_term(ballot::<C>(vote).term))
 }
 
 /// Returns the summary of a request that refers to the log entry `id`.
@@ -23,7 +23,9 @@ pub(super) fn request<C: SupportedTypes>(
     id: Option<&LogId<C>>,
 ) -> MessageSummary {
     let position = position::<C>(id);
-    message::<C>(kind, name, vote).with_index(position.index).with_log_term(position.term)
+    message::<C>(kind, name, vote)
+        .with_index(position.index)
+        .with_log_term(reported_term(position.term))
 }
 
 /// Returns the estimated size of a request that carries `data_bytes` bytes of a snapshot.
@@ -42,7 +44,8 @@ pub(super) fn append<C: SupportedTypes>(
 
     // A leader that has removed itself steps down without a new vote.
     let term = ballot::<C>(vote).term;
-    let is_stale = tracker.read(|state| term < state.ballot.term || state.role() != Role::Leader);
+    let is_stale =
+        tracker.read(|state| term < state.raft.ballot.term || state.role() != Role::Leader);
     if is_stale && tracker.workarounds.drop_stale_appends {
         return None;
     }

@@ -94,7 +94,7 @@ impl<A: Application> RaftLogStorage<A::Types> for ObservedLog<A> {
             // openraft doesn't notice a dropped callback either.
             let Ok(result) = flushed.await else { return };
             if result.is_ok() {
-                tracker.flushed(append);
+                tracker.track(|raft| raft.flushed(append));
             }
             callback.io_completed(result);
         });
@@ -112,7 +112,7 @@ impl<A: Application> RaftLogStorage<A::Types> for ObservedLog<A> {
 
     async fn truncate_after(&mut self, last: Option<LogId<A::Types>>) -> io::Result<()> {
         let end = last.next_index();
-        self.tracker.truncate_after(end);
+        self.tracker.track(|raft| raft.truncate_after(end));
         Method::Truncate.call(&self.tracker, self.inner.truncate_after(last)).await?;
         self.check_end("truncate_after", end).await
     }
@@ -147,7 +147,7 @@ impl<A: Application> RaftStateMachine<A::Types> for ObservedStateMachine<A> {
         let tracker = &self.tracker;
         let entries = entries.inspect_ok(|(entry, _)| {
             let position = position::<A::Types>(Some(&entry.log_id));
-            tracker.begin_apply(position.index);
+            tracker.track(|raft| raft.begin_apply(position.index));
             batch.push(position);
         });
 
@@ -182,7 +182,7 @@ impl<C: SupportedTypes, B: RaftSnapshotBuilder<C>> RaftSnapshotBuilder<C>
         let snapshot =
             Method::BuildSnapshot.call(&self.tracker, self.inner.build_snapshot()).await?;
         let last = position::<C>(snapshot.meta.last_log_id.as_ref());
-        self.tracker.snapshot_taken(last).await;
+        self.tracker.snapshot_taken(last);
         Ok(snapshot)
     }
 }

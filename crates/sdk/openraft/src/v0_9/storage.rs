@@ -62,7 +62,7 @@ impl<A: Application> ObservedLog<A> {
         let append = self.tracker.append(entries.iter().map(log_entry::<A>));
         let last = entries.last().map(|entry| entry.log_id.index);
         Method::Append.call(&self.tracker, self.inner.blocking_append(entries)).await?;
-        self.tracker.flushed(append);
+        self.tracker.track(|raft| raft.flushed(append));
 
         if let Some(last) = last {
             self.check_end("append", last + 1).await?;
@@ -74,7 +74,7 @@ impl<A: Application> ObservedLog<A> {
         let _call = self.tracker.begin_log_call();
 
         // openraft's index of the first removed entry is Squall's index of the last remaining one.
-        self.tracker.truncate_after(first.index);
+        self.tracker.track(|raft| raft.truncate_after(first.index));
         Method::Truncate.call(&self.tracker, self.inner.truncate(first)).await?;
         self.check_end("truncate", first.index).await
     }
@@ -90,7 +90,7 @@ impl<A: Application> ObservedStateMachine<A> {
         let batch: Vec<_> =
             entries.iter().map(|entry| position::<A::Types>(Some(&entry.log_id))).collect();
         if let Some(last) = batch.last() {
-            self.tracker.begin_apply(last.index);
+            self.tracker.track(|raft| raft.begin_apply(last.index));
         }
 
         let responses = Method::Apply.call(&self.tracker, self.inner.apply(entries)).await?;
@@ -106,7 +106,7 @@ impl<C: SupportedTypes, B: RaftSnapshotBuilder<C>> RaftSnapshotBuilder<C>
         let snapshot =
             Method::BuildSnapshot.call(&self.tracker, self.inner.build_snapshot()).await?;
         let last = position::<C>(snapshot.meta.last_log_id.as_ref());
-        self.tracker.snapshot_taken(last).await;
+        self.tracker.snapshot_taken(last);
         Ok(snapshot)
     }
 }

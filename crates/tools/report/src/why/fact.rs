@@ -3,7 +3,7 @@
 use std::fmt;
 
 use squall_history::OpId;
-use squall_system::{Nanos, NodeId, NodeSet};
+use squall_system::{Nanos, NodeId, NodeSet, RaftTerm};
 use squall_trace::{Event, text};
 
 use crate::state::NodeState;
@@ -163,15 +163,15 @@ claims! {
          went on to later values.",
 
     // Log entries.
-    AcknowledgedUnstored { to: NodeId, index: u64, term: u64 }
+    AcknowledgedUnstored { to: NodeId, index: u64, term: RaftTerm }
         "acknowledged entry {index} of term {term} to n{to} without having stored it.",
     SentBeforeStoring { to: NodeId, index: u64 }
         "had appended entry {index}, but not persisted it, when it sent the message after which \
          n{to} committed it. The trace doesn't show what that message said.",
-    SentBeforeVoting { to: NodeId, term: u64 }
+    SentBeforeVoting { to: NodeId, term: RaftTerm }
         "had not persisted a vote for n{to} in term {term} when it sent the message after which \
          n{to} became the leader. The trace doesn't show what that message said.",
-    AcceptedMismatch { index: u64, own: u64, theirs: u64 }
+    AcceptedMismatch { index: u64, own: RaftTerm, theirs: RaftTerm }
         "accepted entries that follow entry {index} of term {theirs}, although its own entry {index} \
          has term {own}.",
     PersistedEarly { what: String }
@@ -241,7 +241,7 @@ claims! {
          write was still not synced when the power failed.",
     AnsweredBeforeWriting { op: OpId }
         "acknowledged op {op} before any node had written it to disk.",
-    AnsweredAfterReplacing { op: OpId, index: u64, term: u64 }
+    AnsweredAfterReplacing { op: OpId, index: u64, term: RaftTerm }
         "acknowledged op {op} at index {index}, after it had replaced that entry with one of term \
          {term}.",
     AnsweredBeforeReplicating { op: OpId, writer: NodeId }
@@ -303,10 +303,10 @@ impl fmt::Display for NodeState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts = [
             Some(self.condition()),
-            self.term.map(|term| format!("term {term}")),
+            self.term.map(|term| format!("term {term}", term = RaftTerm(term))),
             self.last.map(|(index, term)| match term {
                 0 => format!("last entry {index}"),
-                _ => format!("last entry {index} (term {term})"),
+                _ => format!("last entry {index} (term {term})", term = RaftTerm(term)),
             }),
             self.commit.map(|commit| format!("commit {commit}")),
             self.applied.map(|applied| format!("applied {applied}")),

@@ -11,7 +11,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_history::OpId;
-use squall_system::{EffectKind, EntryKind, MessageKind, NodeId, NodeSet, RaftEvent, Role};
+use squall_system::{
+    EffectKind, EntryKind, MessageKind, NodeId, NodeSet, RaftEvent, RaftTerm, Role,
+};
 use squall_trace::{Event, EventKind, ReplyKind};
 
 use super::fact::{Claim, Fact};
@@ -245,7 +247,7 @@ impl<'a> Subject<'a> {
             return None;
         }
 
-        let claim = Claim::AnsweredAfterReplacing { op: write.id, index, term };
+        let claim = Claim::AnsweredAfterReplacing { op: write.id, index, term: RaftTerm(term) };
         Some(Fact::new(write.replied, claim).citing([own, replacement]))
     }
 }
@@ -366,7 +368,7 @@ pub(super) fn false_acknowledgment(trace: Trace<'_>, commit: &Event) -> Option<F
             })
     })?;
 
-    let claim = Claim::AcknowledgedUnstored { to: leader, index, term };
+    let claim = Claim::AcknowledgedUnstored { to: leader, index, term: RaftTerm(term) };
     Some(Fact::new(acknowledgment, claim).citing([commit]))
 }
 
@@ -406,7 +408,10 @@ pub(super) fn unpersisted_sender(trace: Trace<'_>, step: &Event) -> Option<Fact>
             if report.is_some_and(|report| report.seq < send.seq) {
                 return None;
             }
-            Some(Fact::new(send, Claim::SentBeforeVoting { to, term }).citing(report))
+            Some(
+                Fact::new(send, Claim::SentBeforeVoting { to, term: RaftTerm(term) })
+                    .citing(report),
+            )
         }
         _ => None,
     }
@@ -430,7 +435,11 @@ pub(super) fn accepted_mismatch(trace: Trace<'_>, nodes: NodeSet, end: u64) -> O
             return None;
         }
 
-        let claim = Claim::AcceptedMismatch { index: previous, own, theirs };
+        let claim = Claim::AcceptedMismatch {
+            index: previous,
+            own: RaftTerm(own),
+            theirs: RaftTerm(theirs),
+        };
         Some(Fact::new(event, claim).citing([send]).citing(trace.event(log.seq_at(previous))))
     })
 }
@@ -451,7 +460,7 @@ pub(super) fn persisted_early(trace: Trace<'_>, report: &Event, recovery: &Event
             Some(RaftEvent::Role { term: entered, .. }) => entered == term,
             _ => false,
         };
-        (earlier.find(enters)?, format!("term {term}"))
+        (earlier.find(enters)?, format!("term {term}", term = RaftTerm(term)))
     } else {
         let appends =
             |event: &&Event| appended(event).is_some_and(|(index, ..)| index == last_index);

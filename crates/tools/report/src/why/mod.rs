@@ -612,7 +612,7 @@ impl<'a> Builder<'a> {
         let cited: Vec<&Event> = cited.filter_map(|seq| self.trace.event(*seq)).collect();
         let recovered = cited.iter().filter(|event| self.trace.is_recovered_entry(event));
         let recovered_entries = recovered.map(|event| event.seq).collect();
-        let notation = explain_terms(self.trace, &cited).or_else(|| explain_tiers(self.trace));
+        let notation = explain_tiers(self.trace);
         let events = cited.into_iter().map(|event| (event.seq, event.clone())).collect();
 
         let about = explanation::abbreviate(&self.explanation.about);
@@ -638,22 +638,6 @@ fn explain_tiers(trace: Trace<'_>) -> Option<String> {
     let tiers: Vec<String> =
         tiers.iter().map(|(tier, nodes)| format!("{} {nodes}", tier.escape_debug())).collect();
     Some(format!("Tiers: {}.", tiers.join(", ")))
-}
-
-/// Explains the first term in the `cited` events, if the system's terms include their leader.
-fn explain_terms(trace: Trace<'_>, cited: &[&Event]) -> Option<String> {
-    let EventKind::Contract { contract } = &trace.0.first()?.kind else { return None };
-    if !contract.has_leader_in_term {
-        return None;
-    }
-
-    let term =
-        cited.iter().filter_map(|event| event.kind.subject().term).find(|term| *term > 100)?;
-    Some(format!(
-        "Term {term} means term {} with n{} as candidate or leader.",
-        term / 100,
-        term % 100
-    ))
 }
 
 /// Returns the events that prove `facts`.

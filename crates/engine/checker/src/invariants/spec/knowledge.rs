@@ -15,7 +15,7 @@ use squall_system::MessageKind::{
     Append, AppendResponse, Heartbeat, HeartbeatResponse, Other, PreVote, PreVoteResponse, Propose,
     ReadIndex, ReadIndexResponse, Snapshot, TimeoutNow, TransferLeader, Vote, VoteResponse,
 };
-use squall_system::{MessageKind, MessageSummary, Nanos, NodeId, NodeSet, Role};
+use squall_system::{MessageKind, MessageSummary, Nanos, NodeId, NodeSet, RaftTerm, Role};
 use squall_trace::{Event, FaultId, MessageId};
 
 use super::{Settings, element};
@@ -64,7 +64,7 @@ impl Position {
 
 impl std::fmt::Display for Position {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "entry {} (term {})", self.index, self.term)
+        write!(f, "entry {} (term {})", self.index, RaftTerm(self.term))
     }
 }
 

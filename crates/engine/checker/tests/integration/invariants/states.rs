@@ -114,3 +114,28 @@ fn snapshot_index_is_between_compacted_and_applied() {
     let message = &run.checker.violations()[0].message;
     assert!(message.ends_with("but it has no snapshot of those entries"), "{message}");
 }
+
+#[test]
+fn recovered_state_must_reach_the_start_of_the_log() {
+    let restart = |taken, snapshot_index| {
+        let mut run = Run::declaring(squall_system::RaftEventKinds::ALL);
+        run.recover(1, 1, 0).append(1, 1, 1).append(1, 2, 1).commit(1, 2);
+        run.apply(1, 1, 1, 10).apply(1, 2, 1, 20);
+        run.report(1, RaftEvent::SnapshotTaken { index: taken, term: Some(1), digest: None });
+
+        let recovered = RaftEvent::Recovered {
+            term: Some(1),
+            vote: 0,
+            commit: snapshot_index,
+            first_index: 3,
+            base_term: 1,
+            snapshot_index,
+            snapshot_digest: None,
+        };
+        run.crash(1).start(1).report(1, recovered);
+        run
+    };
+    restart(2, 2).assert_ok();
+    restart(2, 1).assert_violation("snapshot-prefix/lost");
+    restart(1, 1).assert_violation("snapshot-prefix/compacted-beyond");
+}

@@ -12,7 +12,7 @@ use squall_report::why::{
     Claim, DisplayTime, ExplainError, ExplainTarget, Explanation, Fact, explain_failure,
 };
 use squall_system::{
-    EffectKind, MessageKind, MessageSummary, NodeId, NodeSet, Output, RaftEvent, Role,
+    EffectKind, MessageKind, MessageSummary, NodeId, NodeSet, Output, RaftEvent, RaftTerm, Role,
 };
 use squall_trace::{CrashKind, Event, EventKind, Phase, ReplyKind, TraceError};
 
@@ -783,7 +783,7 @@ impl<'a> Check<'a> {
             })
         };
         Some(match self.fact.claim {
-            Claim::AcknowledgedUnstored { to, index, term } => {
+            Claim::AcknowledgedUnstored { to, index, term: RaftTerm(term) } => {
                 let message = self.message(self.step)?;
                 (message.to, message.fields.reject) == (to, Some(false))
                     && message.fields.index? >= index
@@ -793,7 +793,7 @@ impl<'a> Check<'a> {
                 self.message(self.step)?.to == to
                     && (model.log.contains_key(&index) && model.persisted < index)
             }
-            Claim::SentBeforeVoting { to, term } => {
+            Claim::SentBeforeVoting { to, term: RaftTerm(term) } => {
                 let is_the_vote = |(node, event)| {
                     matches!(event, RaftEvent::Persisted { term: saved, vote, .. }
                         if (node, saved, vote) == (self.node, term, to))
@@ -801,13 +801,13 @@ impl<'a> Check<'a> {
                 self.message(self.step)?.to == to
                     && !self.before(self.step.seq).filter_map(raft).any(is_the_vote)
             }
-            Claim::AcceptedMismatch { index, own, theirs } => {
+            Claim::AcceptedMismatch { index, own: RaftTerm(own), theirs: RaftTerm(theirs) } => {
                 let send = self.evidence().find(|event| event.kind.name() == "msg.send")?;
                 let fields = self.message(send)?.fields;
                 (fields.index, fields.log_term) == (Some(index), Some(theirs))
                     && (model.log.get(&index) == Some(&own) && own != theirs)
             }
-            Claim::AnsweredAfterReplacing { op, index, term } => {
+            Claim::AnsweredAfterReplacing { op, index, term: RaftTerm(term) } => {
                 self.step.kind.subject().op == Some(op)
                     && appends(index).next()?.0 != term
                     && appends(index).last()?.0 == term
