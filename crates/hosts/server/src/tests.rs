@@ -7,6 +7,7 @@ mod exemptions;
 mod functions;
 mod host;
 mod log;
+mod openraft;
 mod operator;
 mod portable;
 mod procedures;

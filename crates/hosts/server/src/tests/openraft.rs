@@ -1,0 +1,151 @@
+//! Tests of the observer for openraft 0.9, in a real server with correct and incorrect storage.
+
+use squall_system::{RaftEvent, RaftEventKind, RaftTerm};
+use squall_trace::{EventKind, Exemption, Status, Verdict};
+
+use super::{Run, example_path, load, run};
+use crate::Server;
+
+const DESCRIPTION: &str = include_str!("../../examples/openraft-fixture/fixture.toml");
+
+const KNOWN_FAILURES: &str =
+    include_str!("../../../../sdk/openraft/src/observer/known-failures-0.9.toml");
+
+/// Faults that cause an election, a truncation, a snapshot from the leader and recoveries.
+const FAULTS: &str = "fault = [
+    { partition = { at = '500ms', for = '1500ms', shape = 'isolate-leader' } },
+    { crash = { at = '2800ms', for = '100ms', target = 'all' } },
+]";
+
+const CHANGES: &str = "fault = [
+    { reconfigure = { at = '500ms', for = '60m', add = ['n4'] } },
+    { reconfigure = { at = '1500ms', for = '60m', remove = ['n1'] } },
+    { reconfigure = { at = '2500ms', for = '60m', remove = ['n3'] } },
+]";
+
+fn server(options: &str, keys: &str) -> Server {
+    let program = example_path("openraft-fixture");
+    let options: String = options.split(' ').map(|option| format!(", '{option}'")).collect();
+    let command = format!("command = ['{program}', '{{ip}}', '{{cluster}}'{options}]");
+    let description = DESCRIPTION.lines().filter(|line| !line.starts_with("command"));
+    let description = description.collect::<Vec<_>>().join("\n");
+    load(&format!("{command}\n{description}\n{keys}")).unwrap_or_else(|error| panic!("{error}"))
+}
+
+fn run_cluster(options: &str, seed: u64, faults: &str) -> Run {
+    let settings = [
+        ("cluster.nodes", "3"),
+        ("cluster.spares", "1"),
+        ("cluster.clients", "2"),
+        ("limits.duration", "3500ms"),
+        ("workload.value-bytes", "12"),
+        ("workload.pace.closed.think", "40ms"),
+        ("workload.attempt-timeout", "150ms"),
+        ("disk.survive", "0"),
+        ("node.snapshot-entries", "5"),
+        ("limits.recovery-deadline", "10s"),
+    ];
+    run(&server(options, ""), seed, faults, &settings)
+}
+
+fn raft_events(run: &Run) -> impl Iterator<Item = RaftEvent> {
+    run.events.iter().filter_map(|event| match event {
+        EventKind::Raft { raft_event, .. } => Some(*raft_event),
+        _ => None,
+    })
+}
+
+fn has_reported(run: &Run, kind: RaftEventKind) -> bool {
+    raft_events(run).any(|event| event.kind() == kind)
+}
+
+fn labels(run: &Run) -> Vec<String> {
+    run.report.verdict.violations().iter().map(|violation| violation.label()).collect()
+}
+
+#[test]
+fn correct_storage_raises_no_alarm() {
+    for option in ["plain", "durable-state"] {
+        let run = run_cluster(option, 1, FAULTS);
+        assert_eq!(run.report.verdict, Verdict::Pass, "{option}");
+        for kind in [RaftEventKind::SnapshotInstalled, RaftEventKind::Compact] {
+            assert!(has_reported(&run, kind), "{option}: {kind:?}");
+        }
+
+        let has_resumed = run.events.iter().any(|event| {
+            matches!(event, EventKind::Exempt { applied } if applied.exemption == Exemption::ResumedLeader)
+        });
+        assert!(has_resumed, "{option}");
+    }
+}
+
+#[test]
+fn members_can_change() {
+    let run = run_cluster("plain", 1, CHANGES);
+    assert_eq!(run.report.verdict, Verdict::Pass);
+    let changes = run.events.iter().filter(|event| matches!(event, EventKind::AdminDone { .. }));
+    assert!(changes.count() >= 3);
+
+    // All founders campaign in the first term, so the run has tested the order of their IDs.
+    let mut first_terms = std::collections::BTreeSet::new();
+    for event in raft_events(&run) {
+        if let RaftEvent::Vote { term, .. } = event
+            && RaftTerm(term).number() == 1
+        {
+            first_terms.insert(RaftTerm(term).to_string());
+        }
+    }
+    assert_eq!(Vec::from_iter(first_terms), ["1/n1", "1/n2", "1/n3"]);
+}
+
+#[test]
+fn mistakes_in_the_storage_are_found() {
+    for (option, expected) in [
+        ("forget-vote", "vote-persistence/forgotten"),
+        ("no-sync", "log-persistence/forgotten"),
+        ("forget-members", "sut/assertion#storage-contract"),
+        ("keep-state", "snapshot-prefix/differs"),
+    ] {
+        let found = labels(&run_cluster(option, 1, FAULTS));
+        assert!(found.iter().any(|label| label.contains(expected)), "{option}: {found:?}");
+    }
+}
+
+#[test]
+fn known_failures_cover_an_early_purge_but_not_a_lost_snapshot() {
+    // The former leader needs a snapshot when it returns, and crashes while it installs that.
+    let faults = format!(
+        "fault = [
+            {{ partition = {{ at = '500ms', for = '1500ms', shape = 'isolate-leader' }} }},
+            {{ crash = {{ at = '2400ms', for = '100ms', target = 'all' }} }},
+        ]\n{KNOWN_FAILURES}"
+    );
+    let new_violations = |options| {
+        let run = run_cluster(options, 1, &faults);
+        assert!(labels(&run).contains(&"snapshot-prefix/compacted-beyond".to_owned()), "{options}");
+        let violations = run.report.verdict.violations().iter();
+        let new = violations.filter(|violation| violation.status == Status::New);
+        new.map(|violation| violation.label()).collect::<Vec<_>>()
+    };
+
+    assert_eq!(new_violations("slow-install"), [""; 0]);
+    let found = new_violations("slow-install forget-snapshot");
+    assert!(found.contains(&"snapshot-prefix/lost".to_owned()), "{found:?}");
+}
+
+#[test]
+fn snapshots_stay_off_if_the_application_has_disabled_them() {
+    let run = run_cluster("no-snapshots", 1, "");
+    assert!(!has_reported(&run, RaftEventKind::SnapshotTaken));
+    run.assert_logged("squall observer: snapshots stay off, because `snapshot_policy` is `Never`");
+}
+
+#[test]
+fn one_of_several_groups_can_be_observed() {
+    for (group, has_entries) in [("values", true), ("idle", false)] {
+        let server = server("two-groups", &format!("env.SQUALL_RAFT_GROUP = '{group}'"));
+        let run = run(&server, 1, "", &[]);
+        assert!(has_reported(&run, RaftEventKind::Recovered), "{group}");
+        assert_eq!(has_reported(&run, RaftEventKind::Append), has_entries, "{group}");
+    }
+}
