@@ -20,7 +20,11 @@
 //! The first invalid line halts the node. A line that is *malformed* is a mistake in the way that the
 //! server reports its events, and so a setup error. A well-formed event that is *impossible*, such as
 //! the commit of entry -1, shows the server's state, and is a violation as on every other route.
+//!
+//! A process that dies may leave a line unfinished. That is no mistake, so the line is never read, and
+//! doesn't become the start of another process's line.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use serde::Deserialize;
@@ -58,7 +62,8 @@ pub(super) struct EventStream {
     has_conf: bool,
     /// The latest `conf` line, if some of its members have been unknown so far.
     partial_conf: Option<PartialConf>,
-    unfinished_line: Vec<u8>,
+    /// The start of the line that each process is writing.
+    unfinished_lines: BTreeMap<i32, Vec<u8>>,
     pending: Vec<RaftEvent>,
     /// The start of an unfinished recovery in `pending`.
     recovery_start: Option<usize>,
@@ -91,7 +96,7 @@ impl EventStream {
             has_own_id: false,
             has_conf: false,
             partial_conf: None,
-            unfinished_line: Vec::new(),
+            unfinished_lines: BTreeMap::new(),
             pending: Vec::new(),
             recovery_start: None,
             error: None,
@@ -110,15 +115,16 @@ impl EventStream {
     }
 
     fn extend_line(&mut self, process: i32, piece: &[u8]) -> Result<(), InvalidLine> {
-        if self.unfinished_line.ends_with(b"}") && piece.starts_with(b"{") {
+        let mut line = self.unfinished_lines.remove(&process).unwrap_or_default();
+        if line.ends_with(b"}") && piece.starts_with(b"{") {
             let problem = "two events are on one line; end each with a newline";
             return Err(Malformed(problem.to_owned()));
         }
 
-        self.unfinished_line.extend_from_slice(piece);
-        let key = self.unfinished_line.split(|byte| *byte == b'"').nth(1);
+        line.extend_from_slice(piece);
+        let key = line.split(|byte| *byte == b'"').nth(1);
         let limit = if key == Some(b"assertion") { MAX_ASSERTION_BYTES } else { MAX_EVENT_BYTES };
-        if self.unfinished_line.len() > limit {
+        if line.len() > limit {
             let problem = format!("a line exceeds {limit} bytes; end each with a newline");
             return Err(Malformed(problem));
         }
@@ -126,10 +132,10 @@ impl EventStream {
             return Err(Malformed(format!("there are over {MAX_PENDING_EVENTS} events at once")));
         }
         if !piece.ends_with(b"\n") {
+            self.unfinished_lines.insert(process, line);
             return Ok(());
         }
 
-        let line = std::mem::take(&mut self.unfinished_line);
         self.read_line(process, line.trim_ascii())
     }
 

@@ -159,7 +159,7 @@ impl System for ServerNode {
         self.service.test_readiness(machine);
         self.service.run(machine);
         if let Err(halt) = machine.report_raft_events(effects) {
-            return effects.halt(halt);
+            return effects.halt(halt::mention_exit(machine, halt));
         }
 
         // Deal with the failures that don't end the main process.

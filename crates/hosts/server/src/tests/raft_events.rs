@@ -121,6 +121,36 @@ fn malformed_line_does_not_hide_the_events_before_it() {
 }
 
 #[test]
+fn line_that_a_dying_process_cuts_short_does_not_hide_its_crash() {
+    // After a restart, a child dies in the middle of a line, and its parent reports an event.
+    let outcome = |child: &str| {
+        let script = format!(
+            r#"if ! first_start; then
+                sh -c 'printf %s "$0" >> $SQUALL_RAFT_EVENTS; {child}' '{{"raft":'
+                role follower 1
+            fi"#
+        );
+        let crash = "fault = [{ crash = { at = '100ms', for = '1ms', target = 'n1' } }]";
+        run(&reporting(&script, "raft-events = ['role']"), 1, crash, &[]).signature()
+    };
+
+    let crashed = outcome("kill -SEGV $$");
+    assert!(crashed.starts_with("sut/"), "{crashed}");
+    let malformed = outcome("echo >> $SQUALL_RAFT_EVENTS");
+    assert!(malformed.contains("its Raft events can't be used"), "{malformed}");
+}
+
+#[test]
+fn malformed_line_names_an_exit_in_the_same_turn() {
+    let script = "echo hello > $SQUALL_RAFT_EVENTS; echo out of cheese; exit 3";
+    let run = run(&reporting(script, "raft-events = ['role']"), 1, "", &[]);
+    assert!(run.report.verdict.is_setup_error(), "{}", run.signature());
+    for expected in ["in `hello`", "status 3", "out of cheese"] {
+        assert!(run.signature().contains(expected), "{}", run.signature());
+    }
+}
+
+#[test]
 fn commit_counts_a_follower_that_is_still_reporting_its_log() {
     let signature = |stored: u64| {
         let script = format!(

@@ -49,6 +49,17 @@ pub(super) fn halt_for(machine: &mut NodeMachine, exit: Exit) -> Halt {
     Halt { reason: facts.reason, detail }
 }
 
+/// Adds the server's exit to the `halt` for an invalid Raft event, if it has exited in the same turn.
+///
+/// The invalid line came first, so it decides the verdict, as it would in a turn of its own. But the
+/// exit may be its cause, or a bug that the user would otherwise not hear of.
+pub(super) fn mention_exit(machine: &mut NodeMachine, mut halt: Halt) -> Halt {
+    if let Some(exit) = machine.kernel.exit().cloned() {
+        halt.detail += &format!("; then {}", machine.kernel.explain(exit));
+    }
+    halt
+}
+
 /// Returns the halt for a process that Squall cannot run.
 pub(super) fn runner_error(exit: Exit) -> Halt {
     let detail = match exit.is_imposed() {
