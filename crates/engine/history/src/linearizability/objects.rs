@@ -54,7 +54,7 @@ pub(super) fn decide(
     progress: &mut Progress<'_>,
 ) -> Decision {
     if let Some(set) = GrowingSet::new(initial, operations) {
-        return set.decide();
+        return set.decide(progress);
     }
 
     let is_relevant = |pos: &usize| !is_irrelevant(operations[*pos]);

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use squall_history::formats::{self, FormatHints};
 use squall_history::linearizability::{
-    BriefVerdict, DetailedVerdict, SearchLimits, check_linearizable, linearizable, linearizations,
+    BriefVerdict, DetailedVerdict, SearchLimits, check_linearizable, explain, linearizable,
+    linearizations,
 };
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{ModelCall, Op, Output, Random, ReadPath, model};
@@ -277,6 +278,38 @@ fn set_with_many_timeouts_is_decided_without_a_search() {
     // The same read is right if the set starts with that element, and then it must not lack it.
     assert_eq!(check_from(Some("1000"), 4, "1000"), DetailedVerdict::Yes);
     assert!(matches!(check_from(Some("1000"), 4, ""), DetailedVerdict::No(_)));
+}
+
+#[test]
+fn check_of_a_set_can_be_cancelled_at_any_step() {
+    let call = |f: &str, value: &str| {
+        format!(
+            "{{:process 1 :type :invoke :f :{f} :value {value}}}\n\
+             {{:process 1 :type :ok :f :{f} :value {value}}}\n"
+        )
+    };
+
+    for (last_read, is_valid) in [("#{1 2}", true), ("#{2}", false)] {
+        let calls = [("add", "1"), ("read", "#{1}"), ("add", "2"), ("read", last_read)];
+        let text = String::from_iter(calls.map(|(f, value)| call(f, value)));
+        let parsed = formats::parse_history(text.as_bytes(), &FormatHints::default()).unwrap();
+        let check = |steps_max: u64| {
+            let mut steps = 0;
+            let verdict = explain(&parsed.history, SearchLimits::new(0), &mut |_, _| {
+                steps += 1;
+                steps <= steps_max
+            });
+            (verdict, steps)
+        };
+
+        let (verdict, steps) = check(u64::MAX);
+        assert!(steps > 0 && (verdict == DetailedVerdict::Yes) == is_valid, "{verdict:?}");
+        for steps_max in 0..steps {
+            let (verdict, taken) = check(steps_max);
+            assert!(matches!(verdict, DetailedVerdict::Inconclusive(_)), "{verdict:?}");
+            assert_eq!(taken, steps_max + 1);
+        }
+    }
 }
 
 #[test]

@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use squall_system::{Output, Value};
 
 use super::Decision;
-use crate::linearizability::limits::SearchResult;
+use crate::linearizability::limits::{Progress, SearchResult};
 use crate::{Operation, Outcome};
 
 /// The effect or the observation of a call.
@@ -43,6 +43,9 @@ struct Call<'a> {
     operation: &'a Operation,
     action: Action<'a>,
 }
+
+/// The error with which the check stops when its progress callback returns `false`.
+struct Cancelled;
 
 /// The calls on a set that has no removals, in invocation order.
 pub(in crate::linearizability) struct GrowingSet<'a> {
@@ -89,25 +92,46 @@ impl<'a> GrowingSet<'a> {
         Some(GrowingSet { initial, calls })
     }
 
-    /// Decides whether the calls are linearizable.
-    pub(in crate::linearizability) fn decide(&self) -> Decision {
-        if let Some(order) = self.linearize(u64::MAX) {
-            return Decision { result: SearchResult::Yes, order, blocked_at: u64::MAX };
+    /// Decides whether the calls are linearizable, unless `progress` cancels the check.
+    pub(in crate::linearizability) fn decide(&self, progress: &mut Progress<'_>) -> Decision {
+        self.try_decide(progress).unwrap_or(Decision {
+            result: SearchResult::Cancelled,
+            order: Vec::new(),
+            blocked_at: 0,
+        })
+    }
+
+    fn try_decide(&self, progress: &mut Progress<'_>) -> Result<Decision, Cancelled> {
+        if let Some(order) = self.linearize(u64::MAX, progress)? {
+            return Ok(Decision { result: SearchResult::Yes, order, blocked_at: u64::MAX });
         }
 
         // A wrong read holds up additions long before it, so the place where the steps got stuck
-        // doesn't identify it. Find the first response that the history up to there can't explain.
+        // doesn't identify it. Bisect for the first response that the history up to there can't explain.
         let mut returns = Vec::from_iter(self.calls.iter().map(|call| call.operation.returned_seq));
         returns.retain(|seq| *seq != u64::MAX);
         returns.sort_unstable();
-        let blocked_at = returns[returns.partition_point(|seq| self.linearize(seq + 1).is_some())];
 
-        let order = self.linearize(blocked_at).expect("the earlier responses are explained");
-        Decision { result: SearchResult::No, order, blocked_at }
+        let mut candidates = &returns[..];
+        while candidates.len() > 1 {
+            let (earlier, later) = candidates.split_at(candidates.len() / 2);
+            let end = earlier[earlier.len() - 1] + 1;
+            let is_explained = self.linearize(end, progress)?.is_some();
+            candidates = if is_explained { later } else { earlier };
+        }
+
+        let blocked_at = candidates[0];
+        let order = self.linearize(blocked_at, progress)?;
+        let order = order.expect("the earlier responses are explained");
+        Ok(Decision { result: SearchResult::No, order, blocked_at })
     }
 
     /// Returns the positions of a linearization of the history before the event `end`, if it has one.
-    fn linearize(&self, end: u64) -> Option<Vec<usize>> {
+    fn linearize(
+        &self,
+        end: u64,
+        progress: &mut Progress<'_>,
+    ) -> Result<Option<Vec<usize>>, Cancelled> {
         // A call that is still in flight at the end has an unknown outcome.
         let has_returned = |call: &Call<'_>| call.operation.returned_seq < end;
         let mut remaining: Vec<&Call<'_>> = self
@@ -126,6 +150,10 @@ impl<'a> GrowingSet<'a> {
         // were invoked after its return.
         let mut order = Vec::new();
         while remaining.iter().any(|call| has_returned(call)) {
+            if !progress(order.len() as u64, self.calls.len() as u64) {
+                return Err(Cancelled);
+            }
+
             let applied = order.len();
             let mut earliest_return = u64::MAX;
             remaining.retain(|call| {
@@ -138,10 +166,10 @@ impl<'a> GrowingSet<'a> {
             });
 
             if order.len() == applied {
-                return None;
+                return Ok(None);
             }
         }
-        Some(order)
+        Ok(Some(order))
     }
 
     /// Returns an addition that had completed before the read `last` was invoked, and whose element the
