@@ -355,8 +355,9 @@ impl Translator<'_> {
             (_, Some(kind)) => kind.to_op(key, None, Value::new()),
             (_, None) => {
                 return Err(format!(
-                    "unknown operation `:{f}`: expected read, write, delete, cas, append, acquire \
-                     or release"
+                    "unknown operation `:{f}`: expected read, write, delete, cas or append; \
+                     acquire or release for a mutex; add or contains for a set; add or next for a \
+                     counter; or enqueue or dequeue for a queue"
                 ));
             }
         };
