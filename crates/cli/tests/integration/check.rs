@@ -91,6 +91,30 @@ fn stale_read_is_reported_with_its_operations() {
     assert_eq!(result.code, 0, "{result:?}");
 }
 
+#[test]
+fn every_key_that_fails_is_named() {
+    let tmp = TestDir::empty("check-several-keys");
+    let op = |f: &str, key: &str, value: u64| {
+        let line = |kind| format!("{{:process 1 :type :{kind} :f :{f} :value [{key} {value}]}}\n");
+        line("invoke") + &line("ok")
+    };
+    let mut history = String::new();
+    for (key, read) in [("10", 1), ("11", 2), ("12", 1), ("13", 9), ("14", 1)] {
+        history += &(op("write", key, 1) + &op("write", key, 2) + &op("read", key, read));
+    }
+    tmp.write("h.edn", history);
+
+    let result = tmp.run(&["check", "h.edn"]);
+    let others = "  also       linearizable/stale-read on keys 12, 14\n  \
+                  also       linearizable/value-never-written on key 13\n";
+    assert!(result.stdout.contains("read 10 and") && result.stdout.contains(others), "{result:?}");
+
+    let record = tmp.run(&["check", "h.edn", "--format=json"]).json();
+    let violations = record["violations"].as_array().expect("expected an array");
+    let subjects: Vec<_> = violations.iter().map(|violation| &violation["subject"]).collect();
+    assert_eq!(subjects, ["key 10", "key 12", "key 13", "key 14"]);
+}
+
 /// Builds a lock history with a long counterexample. Twenty clients acquire and release the lock in
 /// overlapping operations, and then two clients acquire it without a release in between. Any
 /// release could be linearized slightly later, so the proof needs all of them.

@@ -56,10 +56,11 @@ pub(crate) fn check(args: &CheckArgs, context: &Context) -> Result<u8, CommandEr
             violations.retain(|found| !found.is_from(CheckId::Linearizable));
         }
     }
-    if let HistoryVerdict::NotLinearizable(proof) = &explained
+    if let HistoryVerdict::NotLinearizable { proof, others, .. } = &explained
         && violations.iter().all(|found| !found.is_from(CheckId::Linearizable))
     {
-        violations.insert(0, Violation::from(&**proof));
+        let proofs = std::iter::once(&**proof).chain(others);
+        violations.splice(..0, proofs.map(Violation::from));
     }
 
     let result =
@@ -98,10 +99,10 @@ fn with_run_verdict(
 ) -> HistoryVerdict {
     let is_linearizable = violations.iter().all(|found| !found.is_from(CheckId::Linearizable));
     match (explained, run.cause) {
-        (HistoryVerdict::NotLinearizable(_), None) if is_linearizable => {
+        (HistoryVerdict::NotLinearizable { .. }, None) if is_linearizable => {
             HistoryVerdict::Linearizable
         }
-        (failure @ HistoryVerdict::NotLinearizable(_), _) => failure,
+        (failure @ HistoryVerdict::NotLinearizable { .. }, _) => failure,
         // The search has just been repeated, possibly with higher limits.
         (explained, Some(InconclusiveCause::SearchLimit)) => explained,
         (_, Some(cause)) => HistoryVerdict::Inconclusive(Inconclusive::new(cause, &run.reason)),

@@ -1,7 +1,7 @@
 //! Reads a client history in any supported format, checks it for linearizability, and formats the
 //! result.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,8 @@ use squall_history::formats::{
     OPERATION_BYTES,
 };
 use squall_history::linearizability::{
-    AnomalyKind, Counterexample, DetailedVerdict, OperationTerminology, SearchLimits, explain,
+    AnomalyKind, Counterexample, DetailedVerdict, OperationTerminology, SearchLimits,
+    explain_each_key,
 };
 use squall_history::{History, OpId, Operation, Outcome, UNTIMED_FLAG, formats};
 use squall_sweep::RunRecord;
@@ -136,7 +137,14 @@ pub(crate) fn parse(
 /// reasons than a limit.
 pub(crate) enum HistoryVerdict {
     Linearizable,
-    NotLinearizable(Box<Counterexample>),
+    NotLinearizable {
+        /// The earliest violation.
+        proof: Box<Counterexample>,
+        /// The violations on the other keys.
+        others: Vec<Counterexample>,
+        /// The reason why a further key could not be checked, if there is one.
+        undecided: Option<String>,
+    },
     Inconclusive(Inconclusive),
 }
 
@@ -144,7 +152,7 @@ impl From<HistoryVerdict> for DetailedVerdict {
     fn from(verdict: HistoryVerdict) -> Self {
         match verdict {
             HistoryVerdict::Linearizable => DetailedVerdict::Yes,
-            HistoryVerdict::NotLinearizable(proof) => DetailedVerdict::No(proof),
+            HistoryVerdict::NotLinearizable { proof, .. } => DetailedVerdict::No(proof),
             HistoryVerdict::Inconclusive(why) => DetailedVerdict::Inconclusive(why.reason),
         }
     }
@@ -162,15 +170,20 @@ pub(crate) fn check_history(found: &ImportedHistory, effort: CheckLimits) -> His
     }
 
     let started = Instant::now();
-    let searched = explain(history, effort.search_limits(history), &mut |done, all| {
+    let limits = effort.search_limits(history);
+    let (mut proofs, undecided) = explain_each_key(history, limits, &mut |done, all| {
         progress::CHECKED.set(done, all);
         started.elapsed() < effort.check_limit
     });
 
-    match searched {
-        DetailedVerdict::Yes => HistoryVerdict::Linearizable,
-        DetailedVerdict::No(proof) => HistoryVerdict::NotLinearizable(proof),
-        DetailedVerdict::Inconclusive(reason) => {
+    if !proofs.is_empty() {
+        proofs.sort_by_cached_key(|proof| proof.events().pop());
+        let proof = Box::new(proofs.remove(0));
+        return HistoryVerdict::NotLinearizable { proof, others: proofs, undecided };
+    }
+    match undecided {
+        None => HistoryVerdict::Linearizable,
+        Some(reason) => {
             HistoryVerdict::Inconclusive(Inconclusive::new(InconclusiveCause::SearchLimit, reason))
         }
     }
@@ -372,10 +385,12 @@ impl CheckResult<'_> {
                 let reason = format::wrap_text(&text, column, format::TEXT_COLUMN);
                 format!("{label}  {reason}\n{hint}")
             }
-            HistoryVerdict::NotLinearizable(proof) => self.format_failure(proof, color),
+            HistoryVerdict::NotLinearizable { proof, undecided, .. } => {
+                self.format_failure(proof, undecided.as_deref(), color)
+            }
         };
 
-        let has_proof = matches!(self.explained, HistoryVerdict::NotLinearizable(_));
+        let has_proof = matches!(self.explained, HistoryVerdict::NotLinearizable { .. });
         for violation in self
             .violations
             .iter()
@@ -389,7 +404,12 @@ impl CheckResult<'_> {
         out
     }
 
-    fn format_failure(&self, proof: &Counterexample, color: bool) -> String {
+    fn format_failure(
+        &self,
+        proof: &Counterexample,
+        undecided: Option<&str>,
+        color: bool,
+    ) -> String {
         let violation = Violation::from(proof);
         let mut out = format!(
             "{}  {}   wall {}\n\n  {}\n\n",
@@ -412,6 +432,12 @@ impl CheckResult<'_> {
         }
         out.push('\n');
 
+        out += &self.format_other_keys(&violation);
+        if let Some(reason) = undecided {
+            let note = format!("more keys may fail, because the check is incomplete: {reason}");
+            out += &detail("note", &format::wrap_detail(&note));
+        }
+
         let is_object = matches!(self.input.model, HistoryModel::Object(_));
         if self.input.history.initial.is_none()
             && !is_object
@@ -424,10 +450,29 @@ impl CheckResult<'_> {
         out + &detail("explain", &meaning)
     }
 
+    /// Names the keys that are not linearizable, except that of the `first` violation. Each signature
+    /// gets one entry.
+    fn format_other_keys(&self, first: &Violation) -> String {
+        let mut keys: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+        for other in &self.violations {
+            if other.is_from(CheckId::Linearizable) && other.key != first.key {
+                keys.entry(&other.signature).or_default().extend(other.key.as_deref());
+            }
+        }
+
+        let mut out = String::new();
+        for (signature, keys) in keys {
+            let noun = if keys.len() == 1 { "key" } else { "keys" };
+            let line = format!("{signature} on {noun} {}", keys.join(", "));
+            out += &detail("also", &format::wrap_detail(&line));
+        }
+        out
+    }
+
     /// Returns the record of the run that the history comes from.
     pub(crate) fn to_record(&self) -> RunRecord {
         let proof = match &self.explained {
-            HistoryVerdict::NotLinearizable(proof) => {
+            HistoryVerdict::NotLinearizable { proof, .. } => {
                 json!({
                     "key": text::format_bytes(&proof.key),
                     "explained": proof.explained_response_count,
