@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::run::failing;
-use crate::test_dir::TestDir;
+use crate::test_dir::{CompletedProcess, TestDir};
 
 #[test]
 fn failure_replays_from_trace_alone() {
@@ -69,6 +69,25 @@ fn changed_run_that_repeats_is_not_nondeterministic() {
     forge(&tmp, "t.jsonl", "\"value-bytes\":16", "\"value-bytes\":17");
     let result = tmp.run(&["replay", "forged.jsonl"]);
     assert!(result.code == 100 && result.stdout.contains("has changed"), "{result:?}");
+}
+
+#[test]
+fn changed_run_can_be_reproduced_without_its_scenario_file() {
+    let tmp = TestDir::empty("replay-reproduce");
+    tmp.write("mine.toml", "about = 'Short.'\nlimits.duration = '200ms'");
+    tmp.run(&["run", "./mine.toml", "--seed", "4", "--trace", "t.jsonl"]);
+    fs::remove_file(tmp.path("mine.toml")).expect("removed");
+    forge(&tmp, "t.jsonl", "\"seed\":4,", "\"seed\":5,");
+
+    let record = tmp.run(&["replay", "forged.jsonl", "--format=json"]).json();
+    let result = tmp.run(&["replay", "forged.jsonl"]);
+    let (_, command) = result.stdout.split_once("  reproduce  ").expect("there is a command");
+    assert_eq!(record["reproduce"], command.trim_end());
+    assert!(!result.stdout.contains("container image"), "this is no server: {result:?}");
+
+    let repeated = CompletedProcess::from_output(tmp.shell(command).output().expect("it starts"));
+    let hash = &record["hash"].as_str().expect("there is a hash")[..12];
+    assert!(repeated.code == 0 && repeated.stdout.contains(hash), "{hash}: {repeated:?}");
 }
 
 #[test]

@@ -371,11 +371,12 @@ fn moved_trace_replays_without_a_trial_or_names_the_changed_file() {
     tmp.write("motd", "howdy\n");
     let result = tmp.run(&replay);
     assert!(result.code == 0 && result.stdout.contains("/motd: was 6 bytes, mode"), "{result:?}");
+    assert!(!result.stdout.contains("container image"), "{result:?}");
 
     tmp.write("motd", "hello\nagain\n");
     for flag in ["--on=n1", "--exec=echo answer"] {
         let result = tmp.run(&[&replay[..], &["--break-at=300ms", flag]].concat());
-        for part in ["  recorded   {", "  now        {", "/motd: was 6 bytes"] {
+        for part in ["  recorded   {", "  now        {", "/motd: was 6 bytes", "container image"] {
             assert!(result.code == 7 && result.stdout.contains(part), "{part}: {result:?}");
         }
         assert!(!tmp.path(".squall/cores").exists() && !result.stdout.contains("answer"));

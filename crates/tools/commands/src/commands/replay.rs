@@ -28,7 +28,7 @@ use squall_simulator::operator::{Moment, OPERATOR};
 use squall_sweep::RunRecord;
 use squall_sweep::workers::protocol::Job;
 use squall_system::NodeId;
-use squall_trace::{Event, Question, Status, Tally, TestVerdict, TraceHeader, Verdict};
+use squall_trace::{Event, Question, Status, Tally, TestVerdict, Verdict};
 
 use self::server::Stop;
 use crate::args::OutputArgs;
@@ -202,7 +202,6 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
         result.tally = others.tally;
         json = RunRecord {
             verdict: result.verdict(),
-            reproduce: Some(format!("{} replay {DIVERGED_TRACE}", invocation::command_name())),
             diverged: json.diverged,
             details: json.details,
             ..case::to_record(&others, &case, &recorded.run, &path)
@@ -214,17 +213,43 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
         );
     }
 
-    // Describe the result, and keep a trace of the run that it rests on.
+    print_replay(args, &path, &result, verified, json, context)?;
+    Ok(result.verdict().exit_code())
+}
+
+/// Prints the `result` of replaying the trace at `path`, or its record `json`. If the replay has
+/// diverged, this also saves a trace of the run that the result rests on. `verified` is the search of
+/// other seeds, if there was one.
+fn print_replay(
+    args: &ReplayArgs,
+    path: &Path,
+    result: &ReplayResult<'_>,
+    verified: Option<CaseResult>,
+    mut json: RunRecord,
+    context: &Context,
+) -> Result<(), CommandError> {
     let mut text = result.to_text(verified.as_ref(), context.color.on_stdout());
     if result.difference.is_some() {
-        let run = match &verified {
-            Some(CaseResult { failed: Some(failed), .. }) => &failed.run,
-            _ => &result.run,
-        };
-        match record::run_traced_to_file(Path::new(DIVERGED_TRACE), run) {
+        let failed = verified.as_ref().and_then(|others| others.failed.as_ref());
+        let run = failed.map_or(&result.run, |failed| &failed.run);
+        let mut replayed = Path::new(DIVERGED_TRACE);
+        match record::run_traced_to_file(replayed, run) {
             Ok(_) => text += &detail("new trace", DIVERGED_TRACE),
-            Err(error) => error.warn(),
+            Err(error) => {
+                error.warn();
+                replayed = path;
+            }
         }
+
+        // A trace has only the name of its scenario, which may find no file here, or a different one.
+        // The command therefore replays the new trace, or else repeats this replay.
+        let program = invocation::command_name();
+        let reproduce = format!("{program} replay {}", format::quote_path(replayed));
+        match verified.as_ref().and_then(|others| others.sweep_command(&program)) {
+            Some(sweep) if failed.is_none() => text += &detail("sweep", &sweep),
+            _ => text += &detail("reproduce", &reproduce),
+        }
+        json.reproduce = Some(reproduce);
     }
     if let Some(advice) = verified
         .and_then(|result| case::advise_on_other_failure(&result, &json, Some(DIVERGED_TRACE)))
@@ -235,8 +260,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     output::print_result(&match args.output.result.format {
         Format::Human => text,
         Format::Json => json.to_line(),
-    })?;
-    Ok(result.verdict().exit_code())
+    })
 }
 
 /// Verifies the `case` for a trace's failure, with the user's `known_failures`.
@@ -263,15 +287,6 @@ fn describe_verification(was: &str, result: &CaseResult) -> String {
     text + &result.other_seeds_note()
 }
 
-/// Returns the command that repeats the failure of another seed of a trace, or else sweeps its origin.
-fn next_command(result: &CaseResult) -> Option<String> {
-    let program = invocation::command_name();
-    match result.failed {
-        Some(_) => Some(format!("{program} replay {DIVERGED_TRACE}")),
-        None => result.sweep_command(&program),
-    }
-}
-
 impl ReplayResult<'_> {
     fn to_text(&self, verified: Option<&CaseResult>, color: bool) -> String {
         let ReplayResult { tally, recorded, report, difference, .. } = self;
@@ -295,8 +310,9 @@ impl ReplayResult<'_> {
         if let Some(change) = describe_build_change(recorded) {
             inputs += &detail("differs", &change);
         }
-        let TraceHeader { name, seed, overrides, .. } = &recorded.header;
-        let again = detail("reproduce", &invocation::reproduce_command(name, *seed, overrides));
+        if verdict != TestVerdict::Nondeterministic {
+            inputs += &recorded.advise_on_divergence();
+        }
 
         if verdict == TestVerdict::Fail && recorded.has_panic_moved(report) {
             return format!(
@@ -311,20 +327,13 @@ impl ReplayResult<'_> {
         let evidence = format!("{}{}{inputs}", detail("recorded", old), detail("now", new));
         if let Some(result) = verified {
             let head = describe_verification(was, result);
-            let mut text =
-                format::wrap_lines(&format!("{label}  {head}\n          {changed}\n")) + &evidence;
-            if let Some(command) = next_command(result) {
-                text +=
-                    &detail(if result.failed.is_some() { "reproduce" } else { "sweep" }, &command);
-            }
-            return text;
+            return format::wrap_lines(&format!("{label}  {head}\n          {changed}\n"))
+                + &evidence;
         }
 
         if verdict == TestVerdict::Nondeterministic {
             let head = record::format_divergence(difference, color);
-            return format!(
-                "{head}          the verdict was {was} and is now {now}\n{inputs}{again}"
-            );
+            return format!("{head}          the verdict was {was} and is now {now}\n{inputs}");
         }
 
         let head = if tally.not_reproduced == 0 {
@@ -334,7 +343,7 @@ impl ReplayResult<'_> {
         } else {
             format!("does not reproduce: expected {was}, but the verdict is now {now}")
         };
-        format::wrap_lines(&format!("{label}  {head}\n          {changed}\n")) + &evidence + &again
+        format::wrap_lines(&format!("{label}  {head}\n          {changed}\n")) + &evidence
     }
 }
 

@@ -17,6 +17,7 @@ use crate::context::Context;
 use crate::execution::record;
 use crate::execution::{case, rerun};
 use crate::input::find;
+use crate::printing::format;
 use crate::printing::output::{self, CommandError};
 
 use squall::Sut;
@@ -98,6 +99,19 @@ impl RecordedRun {
             text += &output::detail("differs", &more);
         }
         text
+    }
+
+    /// Returns the remedy for a server's replay that has diverged, or an empty string for any other
+    /// system.
+    pub(crate) fn advise_on_divergence(&self) -> String {
+        if self.server.is_none() {
+            return String::new();
+        }
+
+        let remedy = "a server's run only repeats with the same programs and libraries. To get the \
+                      recorded run, replay the trace in the container image or on the system that \
+                      recorded it; see \"Run in CI\" in the book (guide/ci.md)";
+        output::detail("hint", &format::wrap_detail(remedy))
     }
 
     pub(crate) fn has_panic_moved(&self, report: &RunReport) -> bool {
@@ -222,7 +236,10 @@ pub(crate) fn judge<'a>(
         replayed.into_unchecked()
     };
     if let Err(error) = squall::internal::check_setup(&report) {
-        let message = format!("{error}\n{}", recorded.describe_changed_inputs(&report));
+        let mut message = format!("{error}\n{}", recorded.describe_changed_inputs(&report));
+        if difference.is_some() {
+            message += &recorded.advise_on_divergence();
+        }
         return Err(CommandError::bad_input(message.trim_end()));
     }
 
