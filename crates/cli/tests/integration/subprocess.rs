@@ -36,6 +36,7 @@ fn subprocess_adapter_is_run_and_checked() {
     let result = tmp.run(&run);
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stderr.contains("  primary 1\n"), "{result:?}");
+    assert_eq!(tmp.entries(), ["s.toml"], "a passing run is recorded, but saves nothing");
     let result = tmp.run(&[&run[..], &["--inject-bug", "stale"]].concat());
     assert_eq!(result.code, 100, "{result:?}");
     assert!(
@@ -44,6 +45,36 @@ fn subprocess_adapter_is_run_and_checked() {
     );
     // The trace records the adapter's command line, so it can be replayed.
     assert_eq!(tmp.run(&["replay", "latest"]).code, 100);
+}
+
+#[test]
+fn failure_is_simulated_once_before_it_is_shown_and_once_to_verify_it() {
+    let tmp = TestDir::empty("exec-simulations");
+    tmp.write("s.toml", "about = 'One node.'\ncluster.nodes = 1\nlimits.duration = '1s'");
+
+    // At each start, the node notes whether the failure has been printed.
+    write_script(&tmp, "grep -c FAIL out.txt >> starts; exit 3");
+    let line = "squall run s.toml --seed 1 --sut 'exec:sh node.sh' --stop-on-violation > out.txt";
+    let status = tmp.shell(line).output().expect("cannot start the shell").status;
+    assert_eq!(status.code(), Some(100));
+    assert_eq!(std::fs::read_to_string(tmp.path("starts")).expect("it has started"), "0\n1\n");
+    assert!(tmp.run(&["replay", "latest"]).stdout.contains("same hash"));
+}
+
+#[test]
+fn verification_overrules_a_failure_that_has_been_shown() {
+    let tmp = TestDir::empty("exec-nondeterministic");
+    tmp.write("s.toml", "about = 'One node.'\ncluster.nodes = 1\nlimits.duration = '1s'");
+    write_script(&tmp, "if [ -e odd ]; then rm odd; exit 3; fi; : > odd; echo garbage");
+    let run = ["run", "s.toml", "--seed=1", "--sut=exec:sh node.sh", "--stop-on-violation"];
+
+    let result = tmp.run(&run);
+    let (failure, verdict) = result.stdout.split_once("\nNONDETERMINISTIC").expect("it differs");
+    assert!(result.code == 8 && failure.starts_with("    FAIL  sut/"), "{result:?}");
+    assert!(verdict.contains("the failure above did occur"), "{result:?}");
+
+    let record = tmp.run(&[&run[..], &["--format=json"]].concat()).json();
+    assert!(record["verdict"] == "nondeterministic" && record["verified"] == false, "{record}");
 }
 
 #[test]

@@ -30,9 +30,9 @@ fn custom_system_is_run_and_checked() {
     assert!(result.stderr.contains("keeper 1"), "{result:?}");
     let result = run(&tmp, "forget", &["run", "s.toml", "--seed", "1", "-v"]);
     assert_eq!(result.code, 100, "{result:?}");
-    assert!(result.stdout.contains("same hash"), "{result:?}");
-    let last = result.stdout.lines().last().expect("the output is not empty");
-    assert!(last.ends_with("keeper run s.toml --seed 1"), "{last}");
+    let ending =
+        "keeper run s.toml --seed 1\n  verified   reproduced in a fresh process, same hash";
+    assert!(result.stdout.contains(ending), "{result:?}");
 }
 
 #[test]

@@ -4,13 +4,16 @@
 //! everything that it leaves to chance. The command also accepts a *case*, which is a saved scenario
 //! with a fixed seed and an expected verdict.
 //!
-//! A passing seed saves nothing. A failing seed is rerun twice: to save its events as a *trace* and
-//! explain the failure, and then to verify it in a fresh process. If either rerun differs from
-//! the first run, the command reports nondeterminism, and tries to save a rerun that fails alike.
+//! A passing seed saves nothing. A failing seed saves its events as a *trace*, from which the failure
+//! is explained. The failure is printed, and then verified by a rerun in a fresh process. If a rerun
+//! differs from the first run, the command reports nondeterminism.
+//!
+//! Recording would slow down a system that runs in this process noticeably, so only its failures are
+//! recorded, in one more rerun. For a system that is another program, a simulation costs far more
+//! than the recording, so the events of the first one are kept in memory until the verdict is known.
 
 mod result;
 
-use std::io;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -18,11 +21,12 @@ use std::time::Instant;
 use clap::Args as ClapArgs;
 use squall::internal::lookup;
 use squall::internal::planned_run::PlannedRun;
-use squall::internal::recording::FailureSummary;
+use squall::internal::recording::{BufferedRun, FailureSummary};
 use squall::internal::seed::Seed;
 use squall::internal::verification;
 use squall_scenario::{Case, Plan, Requirement};
 use squall_simulator::RunReport;
+use squall_sweep::Divergence;
 use squall_trace::{Tally, TestVerdict, Verdict};
 
 use crate::args::{DetailArgs, OutputArgs, OverrideArgs, SeedArgs};
@@ -35,8 +39,8 @@ use crate::input::known_failures::{KnownFailureArgs, add_other_bugs};
 use crate::input::registry::server::recall_failures;
 use crate::input::{find, project, trust};
 use crate::printing::output::{self, Color, CommandError, Format, Style};
-use crate::printing::{dry_run, format, invocation};
-use crate::storage::failures::{self, SavedFailure};
+use crate::printing::{dry_run, format, invocation, progress};
+use crate::storage::failures::{SavedFailure, UnsavedTrace};
 use crate::storage::{destination, saved_runs};
 
 use result::{RunResult, Verification};
@@ -113,6 +117,15 @@ enum TraceOutput<'a> {
     Path(&'a Path),
 }
 
+/// The recording of the simulation that has decided a run's verdict.
+enum Recorded {
+    /// The simulation was not recorded.
+    Nothing,
+    /// The trace was written to the path in `--trace`, and has this explanation.
+    Written(FailureSummary),
+    Buffered(Box<BufferedRun>),
+}
+
 /// Runs `squall run` and returns its exit code.
 pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError> {
     args.log.activate()?;
@@ -144,10 +157,17 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     let is_unchanged = overrides.is_empty() && args.known_failures.path().is_none();
     let case = loaded.case.filter(|case| is_unchanged && case.seed == seed.value);
 
-    // Run the seed, and print the verdict.
-    let result = run_and_verify(args, &mut run, case.as_ref(), loaded.is_custom, &cost, context)?;
+    // Run the seed. Verifying a failure takes as long again, so the user can read about it meanwhile.
+    let mut result = run_and_record(args, &mut run, case.as_ref(), loaded.is_custom, &cost)?;
+    let color = context.color.on_stdout();
+    if args.output.result.format == Format::Human {
+        output::print_result(&result.to_text(color))?;
+    }
+
+    // The exit code and the JSON record have to wait, because the run may be nondeterministic.
+    verify(&mut result, context)?;
     output::print_result(&match args.output.result.format {
-        Format::Human => result.to_text(context.color.on_stdout()),
+        Format::Human => result.format_verification(color),
         Format::Json => result.to_record().to_line(),
     })?;
 
@@ -188,19 +208,18 @@ fn load_scenario(args: &RunArgs, context: &Context) -> Result<LoadedScenario, Co
     Ok(loaded)
 }
 
-/// Simulates `run`, and reruns a failure to record and verify it. `case` is the case that the run
+/// Simulates `run`, and records a failure, but doesn't verify it. `case` is the case that the run
 /// repeats without changes, if any. A server's run fills in `cost`.
-fn run_and_verify<'a>(
+fn run_and_record<'a>(
     args: &RunArgs,
     run: &'a mut PlannedRun,
     case: Option<&Case>,
     is_custom: bool,
     cost: &OnceLock<String>,
-    context: &Context,
 ) -> Result<RunResult<'a>, CommandError> {
     // Simulate the seed.
     let started = Instant::now();
-    let (report, explanation) = execute(run, args.trace_path())?;
+    let (report, recorded) = execute(run, args.trace_path())?;
     saved_runs::mark_unsaved();
     let wall = started.elapsed();
     logs::print_backtrace(&report);
@@ -208,12 +227,12 @@ fn run_and_verify<'a>(
     // Save the trace of a run that went wrong, and explain any failure.
     let reproduce = invocation::reproduce_command(&args.scenario, run.plan.seed, &run.overrides)
         + &squall_sweep::text::format_known_failures_flag(args.known_failures.path());
-    let saved = gather_evidence(args.trace_output(), run, &report, explanation, &reproduce);
+    let saved = gather_evidence(args.trace_output(), run, &report, recorded, &reproduce);
 
-    // Check that the failure is reproducible. If it isn't, look for where the runs diverge.
+    // Only a failure is verified. If a rerun to record it has differed, the answer is already known.
     let verified = match report.verdict {
-        Verdict::Fail(_) if !saved.is_same => divergence(run, context)?,
-        Verdict::Fail(_) if !args.no_verify => verify(run, report.hash, context)?,
+        Verdict::Fail(_) if !saved.is_same => Verification::Diverged(Divergence::default()),
+        Verdict::Fail(_) if !args.no_verify => Verification::Pending,
         _ => Verification::Skipped,
     };
 
@@ -225,7 +244,6 @@ fn run_and_verify<'a>(
     };
     let unmet = unmet_expectation(&run.plan, case, &report);
     tally.unmet += u64::from(unmet.is_some());
-    tally.nondeterministic = u64::from(matches!(verified, Verification::Diverged(_)));
 
     Ok(RunResult {
         run,
@@ -246,52 +264,67 @@ fn run_and_verify<'a>(
 
 /// Returns the saved files of a run and the explanation of its failure, if any.
 ///
-/// If the run has written its trace to a path, it has also produced the `explanation`. Any other
-/// failure is rerun to record it. So is a run in which the system did something that Squall can't
-/// simulate, if its trace should be saved.
+/// A failure that has not been `recorded` yet is rerun to record it. So is a run in which the system
+/// did something that Squall can't simulate, if its trace should be saved.
 fn gather_evidence(
     destination: TraceOutput<'_>,
     run: &PlannedRun,
     report: &RunReport,
-    explanation: FailureSummary,
+    recorded: Recorded,
     reproduce: &str,
 ) -> SavedFailure {
-    match (destination, report.verdict.signature()) {
-        (TraceOutput::Path(path), _) => {
-            let trace = (!destination::is_stdio(path)).then(|| path.to_owned());
-            SavedFailure { is_same: true, explanation, trace, page: None }
+    let signature = report.verdict.signature();
+    let expected = (report.hash, signature.as_ref());
+    let is_saved = matches!(destination, TraceOutput::SavedRuns)
+        && (signature.is_some() || report.verdict.is_setup_error());
+
+    let unsaved = match recorded {
+        Recorded::Written(explanation) => {
+            let trace = match destination {
+                TraceOutput::Path(path) if !destination::is_stdio(path) => Some(path.to_owned()),
+                _ => None,
+            };
+            return SavedFailure { is_same: true, explanation, trace, page: None };
         }
-        (TraceOutput::SavedRuns, signature)
-            if signature.is_some() || report.verdict.is_setup_error() =>
-        {
-            failures::save(run, (report.hash, signature.as_ref()), None, reproduce)
+        _ if signature.is_none() && !is_saved => {
+            return SavedFailure { is_same: true, ..SavedFailure::default() };
         }
-        (TraceOutput::SavedRuns, _) | (_, None) => {
-            SavedFailure { is_same: true, ..SavedFailure::default() }
+        Recorded::Buffered(buffered) if buffered.result.hash() == report.hash => {
+            UnsavedTrace::from_buffer(run, *buffered).or_else(|| UnsavedTrace::rerun(run, expected))
         }
-        (TraceOutput::Nowhere, Some(signature)) => {
-            let rerun =
-                run.record_failure(None, (report.hash, Some(&signature)), || Ok(io::sink()));
-            let Ok(Some((recording, _))) = rerun else { return SavedFailure::default() };
-            let explanation = recording.explanation();
-            SavedFailure { is_same: !recording.has_diverged, explanation, trace: None, page: None }
-        }
+        // A nondeterministic system has taken another course in the repetition of a probe.
+        Recorded::Buffered(_) => UnsavedTrace::rerun(run, expected).map(UnsavedTrace::diverged),
+        Recorded::Nothing => UnsavedTrace::rerun(run, expected),
+    };
+
+    match unsaved {
+        Some(unsaved) if is_saved => unsaved.save(report.hash, None, reproduce),
+        Some(unsaved) => unsaved.explain(),
+        None => SavedFailure::default(),
     }
 }
 
-/// Checks that `run` has the same `hash` in a fresh process.
-fn verify(run: &PlannedRun, hash: u64, context: &Context) -> Result<Verification, CommandError> {
-    if rerun::hash_in_child(run, context)? == hash {
-        Ok(Verification::FreshProcess)
-    } else {
-        divergence(run, context)
+/// Checks that a failure has the same hash in a fresh process, if that check is pending. If any two
+/// simulations have differed, this also looks for the first event at which they do.
+fn verify(result: &mut RunResult<'_>, context: &Context) -> Result<(), CommandError> {
+    if result.verified == Verification::Skipped {
+        return Ok(());
     }
-}
+    if !progress::is_silenced() {
+        progress::show("verifying the failure in a fresh process; Ctrl-C skips this".to_owned());
+    }
 
-/// Looks for the first event at which two executions of a nondeterministic `run` differ.
-fn divergence(run: &PlannedRun, context: &Context) -> Result<Verification, CommandError> {
-    let difference = rerun::first_difference_from_child(run, context)?;
-    Ok(Verification::Diverged(difference.unwrap_or_default()))
+    if result.verified == Verification::Pending
+        && rerun::hash_in_child(result.run, context)? == result.report.hash
+    {
+        result.verified = Verification::FreshProcess;
+        return Ok(());
+    }
+
+    let difference = rerun::first_difference_from_child(result.run, context)?;
+    result.verified = Verification::Diverged(difference.unwrap_or_default());
+    result.tally.nondeterministic = 1;
+    Ok(())
 }
 
 /// Reduces the failure in `trace` to a minimal case, and prints the result.
@@ -307,18 +340,24 @@ fn shrink(trace: &Path, args: OutputArgs, context: &Context) -> Result<(), Comma
     Ok(())
 }
 
-/// Runs the seed to its verdict, and returns the report. With a `trace` to write, it also returns the
-/// explanation of a failure.
+/// Runs the seed to its verdict, and returns the report. The run is recorded if there is a `trace` to
+/// write, or if the system is another program.
 fn execute(
     run: &mut PlannedRun,
     trace: Option<&Path>,
-) -> Result<(RunReport, FailureSummary), CommandError> {
-    let simulate = |run: &PlannedRun| {
-        let Some(path) = trace else {
-            return Ok((logs::printing(|| run.simulate_once(&mut |_| {})), FailureSummary::Empty));
-        };
-        let recording = logs::printing(|| record::run_traced_to_file(path, run))?;
-        Ok((recording.result.clone(), recording.explanation()))
+) -> Result<(RunReport, Recorded), CommandError> {
+    let simulate = |run: &PlannedRun| match trace {
+        Some(path) => {
+            let recording = logs::printing(|| record::run_traced_to_file(path, run))?;
+            Ok((recording.result.clone(), Recorded::Written(recording.explanation())))
+        }
+        None if run.plan.scenario.sut.as_deref().is_some_and(trust::is_program) => {
+            let buffered = logs::printing(|| {
+                BufferedRun::new(record::log_filter(), &|observer| run.simulate_once(observer))
+            });
+            Ok((buffered.result.clone(), Recorded::Buffered(Box::new(buffered))))
+        }
+        None => Ok((logs::printing(|| run.simulate_once(&mut |_| {})), Recorded::Nothing)),
     };
 
     // A verdict may take several simulations, and the trace must show the one that decided it. A file
@@ -327,8 +366,8 @@ fn execute(
         return run.run_to_verdict_with(simulate);
     }
     let report = run.run_to_verdict();
-    let (_, explanation) = simulate(run)?;
-    Ok((report, explanation))
+    let (_, recorded) = simulate(run)?;
+    Ok((report, recorded))
 }
 
 /// Returns a message if a passing run missed, or couldn't evaluate, an expectation that applies to a

@@ -34,7 +34,7 @@ use crate::exit;
 use crate::input::find::{self, LoadedScenario};
 use crate::printing::format;
 use crate::printing::output::CommandError;
-use crate::storage::failures::{self, FailureFiles};
+use crate::storage::failures::{FailureFiles, UnsavedTrace};
 use crate::storage::saved_runs;
 use crate::storage::sweep_traces::{difference_marker, page_name, trace_name};
 
@@ -171,7 +171,8 @@ impl<'a> ChunkRunner<'a> {
         let files = FailureFiles { trace: directory.join(trace_name(run)), pages };
         let reproduce = format_reproduce_command(&self.manifest, &run.scenario, run.seed);
         let expected = (*hash, signature.as_ref());
-        let is_same = failures::save(&planned, expected, Some(files), &reproduce).is_same;
+        let is_same = UnsavedTrace::rerun(&planned, expected)
+            .is_some_and(|unsaved| unsaved.save(expected.0, Some(files), &reproduce).is_same);
 
         // The host can cause a setup error, so a rerun without it doesn't show nondeterminism.
         if !is_same && signature.is_none() {

@@ -16,7 +16,7 @@ use squall_system::{Model, OptionSpec};
 
 use crate::execution::{logs, supervisor};
 use crate::input::project;
-use crate::input::trust::{EXEC_PREFIX, SERVER_PREFIX};
+use crate::input::trust::{EXEC_PREFIX, SERVER_PREFIX, is_program};
 use crate::printing::output::{Color, CommandError};
 use crate::printing::progress;
 
@@ -121,7 +121,7 @@ impl Systems {
     /// Returns the system that a scenario's `sut` key names, or else the default system.
     fn resolve(&self, scenario: &Scenario, color: Color) -> Result<Sut, CommandError> {
         let Some(name) = &scenario.sut else { return Ok(self.default_sut().clone()) };
-        if name.starts_with(SERVER_PREFIX) || name.starts_with(EXEC_PREFIX) {
+        if is_program(name) {
             return self.resolve_program(name, scenario, color);
         }
         self.find(name).cloned().map_err(CommandError::bad_input)

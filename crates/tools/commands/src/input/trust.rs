@@ -28,6 +28,11 @@ pub(crate) const SERVER_PREFIX: &str = "server:";
 /// The prefix that marks a system name as a command line.
 pub(crate) const EXEC_PREFIX: &str = "exec:";
 
+/// Returns whether the system with this `name` is another program.
+pub(crate) fn is_program(name: &str) -> bool {
+    name.starts_with(SERVER_PREFIX) || name.starts_with(EXEC_PREFIX)
+}
+
 /// The variable in which a worker receives the identities of its parent's systems, one on each line.
 const WORKER_VARIABLE: &str = "__SQUALL_CHOSEN";
 

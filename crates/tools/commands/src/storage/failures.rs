@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use squall::internal::planned_run::PlannedRun;
-use squall::internal::recording::FailureSummary;
+use squall::internal::recording::{BufferedRun, FailureSummary, Recording};
 use squall_report::why::ExplainTarget;
 use squall_trace::Signature;
 
@@ -17,7 +17,7 @@ pub(crate) struct FailureFiles {
     pub(crate) pages: Vec<(ExplainTarget, PathBuf)>,
 }
 
-/// The result of [`save`].
+/// The explanation of a failure, and the files in which it has been saved.
 #[derive(Default)]
 pub(crate) struct SavedFailure {
     /// Whether the rerun had the same events as the original run.
@@ -27,47 +27,83 @@ pub(crate) struct SavedFailure {
     pub(crate) page: Option<PathBuf>,
 }
 
-/// Reruns a failure that has the given hash and signature, and saves its trace and its HTML report
-/// at the `paths`, or else in a new run directory. A setup error has no signature, and gets no report.
-/// A file that can't be written is only a warning.
-pub(crate) fn save(
-    run: &PlannedRun,
-    (hash, signature): (u64, Option<&Signature>),
-    paths: Option<FailureFiles>,
-    reproduce: &str,
-) -> SavedFailure {
-    let create = || squall_trace::zstd_encoder(Vec::new());
-    let recorded = run.record_failure(record::log_filter(), (hash, signature), create);
-    let Ok(Some((recording, encoder))) = recorded else { return SavedFailure::default() };
-    let is_same = !recording.has_diverged;
-    let explanation = recording.explanation();
+/// A recorded simulation whose compressed trace is still in memory.
+pub(crate) struct UnsavedTrace {
+    recording: Recording,
+    compressed: Vec<u8>,
+}
 
-    let directory = saved_runs::directory(hash);
-    let is_run = paths.is_none();
-    let FailureFiles { trace, pages } = paths.unwrap_or_else(|| FailureFiles {
-        trace: directory.join(format!("{}.zst", saved_runs::TRACE)),
-        pages: vec![(ExplainTarget::Violation(None), directory.join(html::PAGE))],
-    });
-
-    let written = saved_runs::write_atomically(&trace, |out| out.write_all(&encoder.finish()?));
-    if let Err(error) = written {
-        error.warn();
-        return SavedFailure { is_same, explanation, trace: None, page: None };
-    }
-    if is_run {
-        saved_runs::remove_old();
+impl UnsavedTrace {
+    /// Records the `buffered` simulation of `run`. Returns `None` if that was too long to keep.
+    pub(crate) fn from_buffer(run: &PlannedRun, buffered: BufferedRun) -> Option<Self> {
+        let mut encoder = squall_trace::zstd_encoder(Vec::new()).ok()?;
+        let recording = buffered.write(&run.header(), &mut encoder).ok()??;
+        Some(UnsavedTrace { recording, compressed: encoder.finish().ok()? })
     }
 
-    let mut page = None;
-    if signature.is_some()
-        && let Some(mut input) = recording.into_report(html::commands(&trace, Some(reproduce)))
-    {
-        for (target, file) in pages {
-            // The rerun of a nondeterministic system may lack some of the violations.
-            if input.focus_on(&target).is_ok() {
-                page = html::save(&input, file);
-            }
+    /// Reruns a failure that has the `expected` hash and signature, and records it. A setup error has
+    /// no signature. Returns `None` if the system is nondeterministic, and no rerun fails alike.
+    pub(crate) fn rerun(run: &PlannedRun, expected: (u64, Option<&Signature>)) -> Option<Self> {
+        let create = || squall_trace::zstd_encoder(Vec::new());
+        let (recording, encoder) =
+            run.record_failure(record::log_filter(), expected, create).ok()??;
+        Some(UnsavedTrace { recording, compressed: encoder.finish().ok()? })
+    }
+
+    /// Notes that an earlier rerun had different events than the original run.
+    pub(crate) fn diverged(mut self) -> Self {
+        self.recording.has_diverged = true;
+        self
+    }
+
+    /// Explains the failure, without saving any file.
+    pub(crate) fn explain(&self) -> SavedFailure {
+        SavedFailure {
+            is_same: !self.recording.has_diverged,
+            explanation: self.recording.explanation(),
+            trace: None,
+            page: None,
         }
     }
-    SavedFailure { is_same, explanation, trace: Some(trace), page }
+
+    /// Saves the trace and its HTML report at the `paths`, or else in a new directory for the run with
+    /// this `hash`. A setup error gets no report. A file that can't be written is only a warning.
+    pub(crate) fn save(
+        self,
+        hash: u64,
+        paths: Option<FailureFiles>,
+        reproduce: &str,
+    ) -> SavedFailure {
+        let explained = self.explain();
+
+        let directory = saved_runs::directory(hash);
+        let is_run = paths.is_none();
+        let FailureFiles { trace, pages } = paths.unwrap_or_else(|| FailureFiles {
+            trace: directory.join(format!("{}.zst", saved_runs::TRACE)),
+            pages: vec![(ExplainTarget::Violation(None), directory.join(html::PAGE))],
+        });
+
+        let written = saved_runs::write_atomically(&trace, |out| out.write_all(&self.compressed));
+        if let Err(error) = written {
+            error.warn();
+            return explained;
+        }
+        if is_run {
+            saved_runs::remove_old();
+        }
+
+        let mut page = None;
+        if self.recording.result.signature().is_some()
+            && let Some(mut input) =
+                self.recording.into_report(html::commands(&trace, Some(reproduce)))
+        {
+            for (target, file) in pages {
+                // The rerun of a nondeterministic system may lack some of the violations.
+                if input.focus_on(&target).is_ok() {
+                    page = html::save(&input, file);
+                }
+            }
+        }
+        SavedFailure { trace: Some(trace), page, ..explained }
+    }
 }

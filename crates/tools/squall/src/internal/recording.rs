@@ -1,5 +1,6 @@
 //! Writes the trace of a run.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
@@ -59,6 +60,65 @@ pub fn trace_header(sut: &Sut, plan: &Plan, overrides: &[(String, String)]) -> T
 /// A function that simulates one plan, and passes every event to its argument.
 pub type Simulate<'a> = &'a dyn Fn(&mut dyn FnMut(&Event)) -> Provisional;
 
+/// An event or a log record of a trace.
+enum Line<'a> {
+    Event(Cow<'a, Event>),
+    Log(LogRecord),
+}
+
+/// Performs `run` with all the details that a trace has, and passes its lines to `sink` in the
+/// trace's order. These include the log records that match `logs`.
+fn produce_lines(
+    logs: Option<&LogFilter>,
+    run: Simulate<'_>,
+    sink: &mut dyn FnMut(Line<'_>),
+) -> Provisional {
+    let (session, records) = logging::collecting(logs);
+    let result = session.with_message_contents().scope(|| {
+        run(&mut |event| {
+            records.try_iter().for_each(|record| sink(Line::Log(record)));
+            sink(Line::Event(Cow::Borrowed(event)));
+        })
+    });
+
+    records.try_iter().for_each(|record| sink(Line::Log(record)));
+    result
+}
+
+/// A run whose events are in memory, so that its trace can be written once the verdict is known.
+///
+/// Formatting and compressing the events is most of the cost of a trace, and a pass needs neither.
+pub struct BufferedRun {
+    pub result: Provisional,
+    /// The lines of the trace, or `None` if there are more than [`MAX_BUFFERED_EVENTS`].
+    lines: Option<Vec<Line<'static>>>,
+}
+
+impl BufferedRun {
+    /// Performs `run`, and keeps its events and the log records that match `logs`.
+    pub fn new(logs: Option<&LogFilter>, run: Simulate<'_>) -> Self {
+        let mut lines = Some(Vec::new());
+        let result = produce_lines(logs, run, &mut |line| match &mut lines {
+            Some(kept) if (kept.len() as u64) < MAX_BUFFERED_EVENTS => kept.push(match line {
+                Line::Event(event) => Line::Event(Cow::Owned(event.into_owned())),
+                Line::Log(record) => Line::Log(record),
+            }),
+            _ => lines = None,
+        });
+        BufferedRun { result, lines }
+    }
+
+    /// Writes the trace to `out`. Returns `None` if the run was too long to keep.
+    pub fn write(self, header: &TraceHeader, out: impl Write) -> io::Result<Option<Recording>> {
+        let Some(lines) = self.lines else { return Ok(None) };
+        let recording = Recording::write(header, out, |sink| {
+            lines.into_iter().for_each(sink);
+            self.result
+        })?;
+        Ok(Some(recording))
+    }
+}
+
 /// A run whose trace has been written.
 pub struct Recording {
     /// Whether a rerun of a failure had different events.
@@ -76,6 +136,15 @@ impl Recording {
         out: impl Write,
         run: Simulate<'_>,
     ) -> io::Result<Recording> {
+        Self::write(header, out, |sink| produce_lines(logs, run, sink))
+    }
+
+    /// Writes a trace to `out`, with the lines that `produce` passes to its argument.
+    fn write(
+        header: &TraceHeader,
+        out: impl Write,
+        produce: impl FnOnce(&mut dyn FnMut(Line<'_>)) -> Provisional,
+    ) -> io::Result<Recording> {
         let mut writer = TraceWriter::new(out, header)?;
         let mut trace = LoadedTrace {
             header: header.clone(),
@@ -84,36 +153,32 @@ impl Recording {
             footer: None,
         };
 
-        // This writes the pending log records, followed by `event` if there is one.
-        let (session, records) = logging::collecting(logs);
-        let mut write = |event: Option<&Event>| {
-            for record in records.try_iter() {
+        let mut counts = BTreeMap::new();
+        let mut write = |line: Line<'_>| match line {
+            Line::Log(record) => {
                 if record.turn.events <= MAX_BUFFERED_EVENTS {
                     trace.logs.push(record.clone());
                 }
-                writer.write_log(record)?;
+                writer.write_log(record)
             }
-
-            let Some(event) = event else { return Ok(()) };
-            if event.seq < MAX_BUFFERED_EVENTS {
-                trace.events.push(event.clone());
+            Line::Event(event) => {
+                squall_trace::increment_event_count(&mut counts, &event);
+                writer.write_event(&event)?;
+                if event.seq < MAX_BUFFERED_EVENTS {
+                    trace.events.push(event.into_owned());
+                }
+                Ok(())
             }
-            writer.write_event(event)
         };
 
         // An observer can't stop the run, so the first error is kept until the run has ended.
         let mut written = Ok(());
-        let mut counts = BTreeMap::new();
-        let result = session.with_message_contents().scope(|| {
-            run(&mut |event| {
-                squall_trace::increment_event_count(&mut counts, event);
-                if written.is_ok() {
-                    written = write(Some(event));
-                }
-            })
+        let result = produce(&mut |line| {
+            if written.is_ok() {
+                written = write(line);
+            }
         });
         written?;
-        write(None)?;
 
         // A trace describes a single simulation, and so does the verdict in its footer.
         let report = result.into_unchecked();
@@ -266,7 +331,40 @@ pub fn create_file(path: &std::path::Path) -> io::Result<std::fs::File> {
 
 #[cfg(test)]
 mod tests {
+    use squall_system::diagnostics::{self, DiagnosticsContext, Level, Turn};
+
     use super::*;
+    use crate::internal::planned_run::PlannedRun;
+
+    #[test]
+    fn buffered_run_has_the_same_trace_unless_it_is_too_long() {
+        let text = "about = 'Short.'\nlimits.duration = '300ms'";
+        let scenario = squall_scenario::parse_scenario("s.toml", text, &[]).unwrap();
+        let run = PlannedRun::new(&crate::demo::sut(), &scenario, 1, &[]);
+        let logs: LogFilter = "debug".parse().unwrap();
+        let simulate: Simulate<'_> = &|observer| {
+            run.simulate_once(&mut |event| {
+                observer(event);
+                let turn = Turn { node: 1, at: event.at, events: event.seq + 1 };
+                DiagnosticsContext::current().begin_turn(turn);
+                diagnostics::log(Level::Info, "test", format_args!("after {}", event.seq));
+            })
+        };
+
+        let mut direct = Vec::new();
+        let recording = Recording::new(&run.header(), Some(&logs), &mut direct, simulate).unwrap();
+        assert!(!recording.trace.logs.is_empty());
+
+        let mut buffered = Vec::new();
+        BufferedRun::new(Some(&logs), simulate).write(&run.header(), &mut buffered).unwrap();
+        assert!(buffered == direct);
+
+        let long = BufferedRun::new(None, &|observer| {
+            (0..=MAX_BUFFERED_EVENTS).for_each(|_| observer(&recording.trace.events[1]));
+            recording.result.clone()
+        });
+        assert!(long.write(&run.header(), io::sink()).unwrap().is_none());
+    }
 
     #[test]
     fn difference_is_shown_wherever_it_is() {

@@ -1,7 +1,8 @@
 //! Formats the result of a run as text or JSON.
 //!
 //! Without `--verbose`, a pass fits in 6 lines and a failure in 25, including the banner. A failure
-//! ends with the command that reproduces it.
+//! ends with the command that reproduces it. It is printed before it is verified, so the result of
+//! the verification comes afterwards, if there is anything to say.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -58,6 +59,8 @@ const MAX_FAILURE_LINES: usize = 24;
 pub(crate) enum Verification {
     /// The run was not repeated.
     Skipped,
+    /// The run has yet to be repeated.
+    Pending,
     /// A second run in a new process produced the same events.
     FreshProcess,
     /// The second run produced different events.
@@ -97,7 +100,7 @@ impl RunResult<'_> {
         self.run.sut.injected_bug(self.run.plan.scenario.injected_bug.as_ref()?).ok()
     }
 
-    /// Formats the result as human-readable text.
+    /// Formats the result as human-readable text, without the result of its verification.
     pub(crate) fn to_text(&self, color: bool) -> String {
         let Some(reason) = self.describe_unreproduced() else { return self.format_verdict(color) };
 
@@ -400,11 +403,8 @@ impl RunResult<'_> {
     fn format_failure(&self, first: &Violation, color: bool) -> String {
         let mut head = self.format_failure_head(first, color);
 
-        let mut tail = String::new();
-        if let Verification::Diverged(difference) = &self.verified {
-            tail += &format!("\n{}\n", record::format_divergence(difference, color).trim_end());
-        }
-        tail += &format!("\n{}{}", self.format_other_violations(first), self.format_caveats());
+        let mut tail =
+            format!("\n{}{}", self.format_other_violations(first), self.format_caveats());
         tail += &self.format_failure_details(first);
         tail += &self.format_explain_step(first);
         tail += &self.format_next_steps();
@@ -455,20 +455,34 @@ impl RunResult<'_> {
         signatures.iter().map(|signature| format!("    also  {signature}\n")).collect()
     }
 
-    /// Formats the result of the rerun and the evidence. Unless the output is
-    /// verbose, only the lines that qualify the result are included.
-    fn format_failure_details(&self, violation: &Violation) -> String {
-        let verified = match self.verified {
-            Verification::FreshProcess if !self.is_verbose => return String::new(),
-            Verification::FreshProcess => {
+    /// Formats the result of a failure's verification, which follows [the text](Self::to_text). A
+    /// confirmation is only shown if the output is verbose.
+    pub(crate) fn format_verification(&self, color: bool) -> String {
+        match &self.verified {
+            Verification::FreshProcess if self.is_verbose => {
                 let hash = squall_trace::format_hash(self.report.hash);
-                format!("reproduced in a fresh process, same hash {hash}")
+                detail("verified", &format!("reproduced in a fresh process, same hash {hash}"))
             }
-            Verification::Skipped => "no (--no-verify)".to_owned(),
-            Verification::Diverged(_) => "no, the system is nondeterministic".to_owned(),
-        };
+            Verification::Diverged(difference) => {
+                let consequence = "no; the failure above did occur, but the system is \
+                                   nondeterministic, so the seed may not repeat it";
+                let divergence = record::format_divergence(difference, color);
+                format!("\n{divergence}{}", detail("verified", &format::wrap_detail(consequence)))
+            }
+            Verification::Skipped | Verification::Pending | Verification::FreshProcess => {
+                String::new()
+            }
+        }
+    }
 
-        let mut text = detail("verified", &verified);
+    /// Formats the evidence. Unless the output is verbose, only the lines that qualify the result are
+    /// included.
+    fn format_failure_details(&self, violation: &Violation) -> String {
+        let mut text = String::new();
+        if self.verified == Verification::Skipped {
+            text += &detail("verified", "no (--no-verify)");
+        }
+
         if self.is_verbose {
             text += &self.format_missed_faults();
             text += &evidence(violation);
@@ -523,7 +537,7 @@ impl RunResult<'_> {
     /// Returns the record of the run.
     pub(crate) fn to_record(&self) -> RunRecord {
         let (verified, diverged) = match &self.verified {
-            Verification::Skipped => (None, None),
+            Verification::Skipped | Verification::Pending => (None, None),
             Verification::FreshProcess => (Some(true), None),
             Verification::Diverged(difference) => (Some(false), Some(difference.clone())),
         };
