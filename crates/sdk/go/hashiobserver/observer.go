@@ -216,8 +216,10 @@ func (o *observer) adjustSnapshots(config interface{}, store raft.SnapshotStore)
 	if *interval > o.interval+shortestInterval {
 		*interval = o.interval + shortestInterval
 	}
-	if *trailing > o.snapshotEntries && *trailing < neverEntries {
-		*trailing = o.snapshotEntries
+
+	// A short outage only leaves a follower a few entries behind, and it should then need a snapshot.
+	if few := o.snapshotEntries/4 + 1; *trailing > few && *trailing < neverEntries {
+		*trailing = few
 	}
 	return true
 }
