@@ -1,0 +1,121 @@
+//go:build go1.26 && linux && amd64
+
+package squallobserver
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// Whether -short skips a test.
+const (
+	short = false
+	long  = true
+)
+
+// newModule returns the directory of a module that has the observer, as `squall init` leaves it.
+func newModule(t *testing.T, goVersion string, requirements ...string) string {
+	dir := t.TempDir()
+	source, err := os.ReadFile("observer.go")
+	check(t, err)
+	check(t, os.Mkdir(filepath.Join(dir, "squallobserver"), 0o700))
+	check(t, os.WriteFile(filepath.Join(dir, "squallobserver", "observer.go"), source, 0o600))
+
+	module := "module program\ngo " + goVersion + "\nrequire (\n" + strings.Join(requirements, "\n") + "\n)\n"
+	check(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte(module), 0o600))
+	return dir
+}
+
+// build builds a package. The path of the temporary directory must not get into the binary, where it could
+// change a schedule.
+func build(t *testing.T, dir, pkg string) {
+	output, err := exec.Command("go", "-C", dir, "build", "-mod=mod", "-trimpath", pkg).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, output)
+	}
+}
+
+func TestObserverCompilesWithOldAndNewReleases(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short")
+	}
+	for version, goVersion := range map[string]string{"v1.1.0": "1.12", "v1.3.11": "1.12", "v1.8.0": "1.25.0"} {
+		t.Run(version, func(t *testing.T) {
+			build(t, newModule(t, goVersion, "github.com/hashicorp/raft "+version), "./squallobserver")
+		})
+	}
+}
+
+// TestServiceInSquall runs correct and incorrect variations of the service in testdata/server.
+func TestServiceInSquall(t *testing.T) {
+	squall, err := exec.LookPath(cmp.Or(os.Getenv("SQUALL"), "squall"))
+	if err != nil {
+		t.Fatalf("cannot find Squall; put it on the PATH or set SQUALL to its path: %v", err)
+	}
+
+	dir := newModule(t, "1.26", "github.com/hashicorp/raft v1.7.0", "github.com/hashicorp/raft-boltdb/v2 v2.3.0")
+	check(t, os.CopyFS(dir, os.DirFS("testdata/server")))
+	build(t, dir, ".")
+
+	// These select alternatives of the description's settings.
+	const (
+		frequentSnapshots = "--set=node.snapshot-entries=2"
+		noSnapshots       = "--set=node.snapshot-entries=4"
+		pauses            = "--set=node.pauses=2"
+	)
+	tests := []struct {
+		variations, scenario string
+		flags                []string
+		output               string
+		isLong               bool
+	}{
+		{"correct", "changes.toml", []string{frequentSnapshots, pauses}, "PASS", short},
+		{"correct", "lag.toml", []string{frequentSnapshots, pauses}, "PASS", long},
+		{"correct", "recover-quorum", []string{frequentSnapshots}, "PASS", long},
+		{"batches", "changes.toml", []string{frequentSnapshots, pauses}, "PASS", long},
+		{"on-disk skips-applied", "lag.toml", []string{frequentSnapshots}, "PASS", long},
+
+		// Without a snapshot, the library replays the whole log on top of the database.
+		{"on-disk idempotent", "lag.toml", []string{noSnapshots}, "PASS", long},
+		{"on-disk", "lag.toml", []string{noSnapshots}, "state-machine-safety/apply-mismatch", long},
+
+		{"reads-clock", "lag.toml", nil, "state-machine-safety/apply-mismatch", long},
+		{"omits-table", "lag.toml", []string{frequentSnapshots}, "snapshot-prefix/differs", long},
+		{"merges-snapshot", "lag.toml", []string{frequentSnapshots}, "snapshot-prefix/differs", long},
+		{"persists-live-state", "lag.toml", []string{frequentSnapshots, pauses}, "snapshot-prefix/differs", short},
+		{"trusts-applied-index", "lag.toml", []string{pauses}, "linearizable/stale-read", long},
+	}
+
+	// The variations are a setting, so that all tests share one trial.
+	description, err := os.ReadFile("testdata/server/server.toml")
+	check(t, err)
+	var variations []string
+	for _, test := range tests {
+		variations = append(variations, strconv.Quote(test.variations))
+	}
+	description = fmt.Appendf(description, "settings.variations = [%s]\n", strings.Join(variations, ", "))
+	check(t, os.WriteFile(filepath.Join(dir, "server.toml"), description, 0o600))
+
+	for index, test := range tests {
+		t.Run(test.variations+"/"+test.scenario, func(t *testing.T) {
+			if test.isLong && testing.Short() {
+				t.Skip("skipped with -short")
+			}
+
+			variation := fmt.Sprintf("--set=node.variations=%d", index+1)
+			arguments := []string{"run", test.scenario, "--seed=1", "--no-verify", "--sut=server:server.toml", variation}
+			run := exec.Command(squall, append(arguments, test.flags...)...)
+			run.Dir = dir
+			output, err := run.CombinedOutput()
+			if (err == nil) != (test.output == "PASS") || !strings.Contains(string(output), test.output) {
+				t.Errorf("want %q, got %v:\n%s", test.output, err, output)
+			}
+		})
+	}
+}
