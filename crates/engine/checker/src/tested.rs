@@ -68,7 +68,15 @@ fn satisfied_by(raft_event: &RaftEvent) -> u32 {
         RaftEvent::Read { path, .. } if path != ReadPath::Lease => &[LeaseRead],
         _ => &[],
     });
-    satisfiable_by(raft_event.kind()) & !unmet | mask(&[Prerequisite::AnyRaftEvent])
+
+    // A start from a snapshot tests that snapshot, even if the system doesn't report taking any.
+    let restored = match raft_event {
+        RaftEvent::Recovered { snapshot_index: 1.., snapshot_digest: Some(_), .. } => {
+            mask(&[Snapshot])
+        }
+        _ => 0,
+    };
+    satisfiable_by(raft_event.kind()) & !unmet | restored | mask(&[Prerequisite::AnyRaftEvent])
 }
 
 /// Returns the name of each kind of Raft event, with the checks that depend on it. A check may
@@ -223,6 +231,24 @@ mod tests {
         assert_eq!(of("raft.vote"), &["spec", "term-monotonic", "vote-persistence"]);
         assert!(of("raft.persisted").contains(&"commit-quorum"));
         assert!(of("raft.torn-tail").is_empty());
+    }
+
+    #[test]
+    fn recovery_counts_as_a_snapshot_unless_it_starts_empty() {
+        let has_snapshot = |snapshot_index| {
+            let recovered = RaftEvent::Recovered {
+                term: None,
+                vote: 0,
+                commit: snapshot_index,
+                first_index: snapshot_index + 1,
+                base_term: 0,
+                snapshot_index,
+                snapshot_digest: Some(7),
+            };
+            satisfied_by(&recovered) & mask(&[Snapshot]) != 0
+        };
+        assert!(has_snapshot(20));
+        assert!(!has_snapshot(0));
     }
 
     #[test]
