@@ -65,10 +65,13 @@ impl ReportedFields {
 
     /// Describes each field that has never had a useful value, and the check that this weakens.
     fn gaps(&self) -> Vec<&'static str> {
+        // A recovered term could only be compared with one that another event has reported.
+        let reports_terms = [Role, Vote, Persisted].iter().any(|kind| self.kinds.contains(*kind));
+
         let fields = [
             (
                 Recovered,
-                self.has_recovered_term,
+                self.has_recovered_term || !reports_terms,
                 "`recovered` never had a `term`, so lost terms and votes go unnoticed",
             ),
             (
@@ -89,7 +92,8 @@ impl ReportedFields {
             (
                 Apply,
                 self.state_digests.len() > 1,
-                "`apply` never had a changing `digest`, so the replicas' states are not compared",
+                "`apply` never had a changing `digest`, so the replicas' states are not compared \
+                 with each other or with their snapshots",
             ),
             (
                 SnapshotTaken,

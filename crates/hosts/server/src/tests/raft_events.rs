@@ -552,6 +552,24 @@ fn advice_claims_all_invariants_only_if_every_field_has_a_useful_value() {
 }
 
 #[test]
+fn advice_for_state_machine_events_asks_for_a_digest_but_not_for_a_term() {
+    let mut fields = ReportedFields::default();
+    for line in [
+        r#"{"raft":{"recovered":{"vote":0,"commit":0,"first_index":1,"base_term":0,"snapshot_index":0}}}"#,
+        r#"{"raft":{"apply":{"index":1}}}"#,
+    ] {
+        let raft_event = parse_raft_event(line.as_bytes()).unwrap();
+        let kind = EventKind::Raft { node: 1, raft_event };
+        fields.observe(&Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind });
+    }
+
+    let keys = "raft-events = ['recovered', 'apply', 'snapshot_installed']";
+    let notes = reporting("", keys).description.raft_events.advice(&fields);
+    assert!(notes[0].contains("`digest`") && notes[0].contains("snapshots"), "{notes:?}");
+    assert!(!notes.concat().contains("`term`"), "{notes:?}");
+}
+
+#[test]
 fn description_rejects_events_that_a_server_cannot_report() {
     for name in ["leader", "read"] {
         let error = load(&format!("{}raft-events = ['{name}']", description(&[]))).unwrap_err();
