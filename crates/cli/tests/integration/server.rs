@@ -108,6 +108,23 @@ fn verbose_run_shows_its_cost_and_has_the_same_hash() {
 }
 
 #[test]
+fn results_show_the_values_of_settings() {
+    let tmp = with_single_node("server-settings");
+    let read = |path| std::fs::read_to_string(tmp.path(path)).unwrap();
+    let settings = "settings.entries = [20, 50]\nenv.ENTRIES = '{entries}'";
+    tmp.write("kv.toml", format!("{settings}\n{}", read("kv.toml")));
+    let run = ["run", "s.toml", "--sut=server:kv.toml", "--seed=1", "--set=node.entries=2"];
+
+    let result = tmp.run(&[&run[..], &["--format=json", "--trace=t.jsonl"]].concat());
+    let field = r#""settings":{"entries":"50"}"#;
+    assert!(result.stdout.contains(field), "{result:?}");
+    assert!(read("t.jsonl").contains(field));
+
+    let verbose = tmp.run(&[&run[..], &["-v"]].concat());
+    assert!(verbose.stderr.contains(r#"settings  entries = "50""#), "{verbose:?}");
+}
+
+#[test]
 fn trial_shows_its_steps_unless_it_is_cached_or_quiet() {
     let plan = ["run", "s.toml", "--sut=server:kv.toml", "--dry-run"];
     let tmp = with_single_node("server-progress");

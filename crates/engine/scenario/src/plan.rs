@@ -1,5 +1,7 @@
 //! Plans: scenarios whose random choices have been resolved for one seed.
 
+use std::collections::BTreeMap;
+
 use squall_trace::{BuildInfo, TraceHeader};
 
 use crate::diagnostic::Diagnostics;
@@ -61,6 +63,7 @@ impl Plan {
             overrides: overrides.to_vec(),
             build,
             trial: None,
+            settings: BTreeMap::new(),
         }
     }
 

@@ -61,6 +61,9 @@ pub struct TraceHeader {
     pub build: BuildInfo,
     /// The results of a server's trial, which `squall_server` interprets.
     pub trial: Option<Value>,
+    /// The value of each of a server's settings, for which the scenario only has a position.
+    /// Informational only.
+    pub settings: BTreeMap<String, String>,
 }
 
 /// The first line of a trace.
@@ -83,6 +86,9 @@ pub(crate) struct HeaderWire {
     /// The results of a server's trial, with which a replay needs no new one.
     #[serde(skip_serializing_if = "Option::is_none")]
     trial: Option<Value>,
+    /// The value of each of a server's settings in this run.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    settings: BTreeMap<String, String>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -137,6 +143,7 @@ impl TraceHeader {
             inputs: self.inputs(),
             build: self.build.clone(),
             trial: self.trial.clone(),
+            settings: self.settings.clone(),
             cluster: Cluster { nodes, clients: (1..=self.clients).map(ClientText).collect() },
         };
         Line::write(out, |line| line.field(FLAT, &wire));
@@ -151,7 +158,7 @@ impl TraceHeader {
 
     /// Parses a header and verifies its input hash.
     pub(crate) fn parse(line: &Value) -> Result<TraceHeader, String> {
-        let HeaderWire { run, inputs, build, cluster, trial, .. } = read(FLAT, line)?;
+        let HeaderWire { run, inputs, build, cluster, trial, settings, .. } = read(FLAT, line)?;
         let Inputs { name, scenario, seed, plan, overrides, injected_bug } = inputs;
         let header = TraceHeader {
             name,
@@ -165,6 +172,7 @@ impl TraceHeader {
             overrides,
             build,
             trial,
+            settings,
         };
 
         match header.run_id() {

@@ -428,6 +428,7 @@ mod tests {
             seed: u64::MAX,
             overrides: vec![("workload.keys".into(), "3".into())],
             trial: Some(json!({ "epoch": 7 })),
+            settings: [("pauses".into(), "on".into())].into(),
             build: BuildInfo {
                 squall: "0.1.0".into(),
                 system: "raft-rs".into(),

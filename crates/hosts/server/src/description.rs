@@ -6,6 +6,7 @@ mod reader;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use squall_scenario::Scenario;
 use squall_scenario::{ClusterOptions, TierName};
 use squall_simulator::operator::Replacement;
 use squall_system::options::OptionValue;
@@ -120,6 +121,12 @@ pub(crate) struct Setting {
 }
 
 impl Setting {
+    /// Returns the alternative that a scenario selects, which is the first by default.
+    pub(crate) fn value_in(&self, scenario: &Scenario) -> String {
+        let chosen = self.alternative(scenario.system_options.get(&self.name));
+        chosen.unwrap_or(&self.alternatives[0]).clone()
+    }
+
     /// Returns the alternative at a `position` from 1, or `None` if there is no such alternative.
     pub(crate) fn alternative(&self, position: Option<OptionValue>) -> Option<&String> {
         match position? {

@@ -11,7 +11,8 @@ function renderHeader({ run }) {
   const [headline, rest] = splitSentence(collapsePadding(about.sentence));
   find('#sentence').replaceChildren(headline, element('span', rest));
   const bug = about.injected_bug && `injected bug: ${about.injected_bug}`;
-  find('#inputs').textContent = [about.name, about.seed && `seed ${about.seed}`, about.system, bug,
+  const settings = Object.entries(about.settings ?? {}).map(([name, value]) => `${name} = ${JSON.stringify(value)}`);
+  find('#inputs').textContent = [about.name, about.seed && `seed ${about.seed}`, about.system, ...settings, bug,
     about.history && `model ${about.history.model}`,
     about.history ? quantity(run.operations.size, 'operation') : !about.elided && quantity(run.count, 'event'), about.hash && `hash ${about.hash}`].filter(Boolean).join(' · ');
   find('#reproduce').textContent = about.reproduce;

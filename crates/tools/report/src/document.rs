@@ -130,6 +130,7 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
         "name": input.name,
         "seed": header.map(|header| header.seed.to_string()),
         "system": build.map(|build| format!("{} {}", build.system, build.system_version)),
+        "settings": header.map(|header| &header.settings),
         "injected_bug": header.and_then(|header| header.injected_bug.clone()),
         "hash": input.hash.map(|hash| format_hash(hash)[..12].to_owned()),
         "nodes": (1..=header.map_or(0, |header| header.nodes)).map(|id| format!("n{id}")).collect::<Vec<_>>(),

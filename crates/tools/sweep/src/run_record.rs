@@ -1,6 +1,7 @@
 //! The record of one run, which every command prints for `--format json`, and which a sweep saves
 //! for each seed that didn't pass.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
@@ -33,6 +34,9 @@ pub struct RunRecord {
     pub scenario: Option<String>,
     /// The seed of the run.
     pub seed: Option<u64>,
+    /// The value of each of a server's settings in the run. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, String>,
     /// The violations that the checks found. New ones come first, and known ones last.
     pub violations: Vec<ViolationRecord>,
     /// The hash of the run's events, as 16 hex digits.
@@ -137,6 +141,7 @@ impl RunRecord {
             },
             scenario: None,
             seed: None,
+            settings: BTreeMap::new(),
             violations: verdict.violations().iter().map(ViolationRecord::from).collect(),
             hash: None,
             events: None,

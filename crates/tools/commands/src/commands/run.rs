@@ -422,6 +422,9 @@ fn banner(
         if !sampled.is_empty() {
             lines.push(banner_line("sampled", &sampled, color));
         }
+        if let Some(values) = format::format_setting_values(run) {
+            lines.push(banner_line("settings", &format::wrap_after_label(&values), color));
+        }
     }
 
     lines.join("\n")

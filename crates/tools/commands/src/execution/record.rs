@@ -55,6 +55,7 @@ pub(crate) fn of_run(run: &PlannedRun, report: &RunReport) -> RunRecord {
         reason: record.reason.clone().or(report.setup_error.clone()),
         scenario: Some(run.plan.scenario.name.clone()),
         seed: Some(run.plan.seed),
+        settings: run.sut.setting_values(&run.plan.scenario),
         hash: Some(format!("{:016x}", report.hash)),
         events: Some(report.events),
         ..record

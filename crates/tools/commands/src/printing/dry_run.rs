@@ -28,7 +28,8 @@ pub(crate) fn print_dry_run(format: Format, run: &PlannedRun) -> Result<u8, Comm
     Ok(exit::PASS)
 }
 
-fn render_text(PlannedRun { sut, plan, .. }: &PlannedRun) -> String {
+fn render_text(run: &PlannedRun) -> String {
+    let PlannedRun { sut, plan, .. } = run;
     let scope = EffectivePlan::new(plan, sut.contract(&plan.scenario));
     let plan = &*scope.plan;
     let faults = format::format_count(plan.faults.len() as u64, "fault", "faults");
@@ -39,6 +40,9 @@ fn render_text(PlannedRun { sut, plan, .. }: &PlannedRun) -> String {
 
     for line in format::format_sampled_settings(plan) {
         text.push_str(&format!("\n  {line}"));
+    }
+    if let Some(values) = format::format_setting_values(run) {
+        text.push_str(&format!("\n  settings: {values}"));
     }
     let skipped = scope.unsupported.keys().map(|skipped| (skipped.reason, &*skipped.item));
     for caveat in Caveat::unsupported(skipped, true) {

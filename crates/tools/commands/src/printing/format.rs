@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use serde_json::Value;
+use squall::internal::planned_run::PlannedRun;
 
 pub(crate) use squall_sweep::format::{
     COLUMNS, TEXT_COLUMN, format_count, format_thousands, truncate, width, wrap_text,
@@ -218,6 +219,20 @@ pub(crate) fn format_sampled_settings(plan: &squall_scenario::Plan) -> Vec<Strin
         }
     }
     lines
+}
+
+/// Formats the values of a server's settings, as in `pauses = "on", snapshot-entries = "20"`. Returns
+/// `None` if it has no settings.
+///
+/// A scenario selects each value by its position, so the sampled `node.snapshot-entries=1` doesn't show it.
+pub(crate) fn format_setting_values(run: &PlannedRun) -> Option<String> {
+    let values = run.sut.setting_values(&run.plan.scenario);
+    if values.is_empty() {
+        return None;
+    }
+
+    let pairs = values.iter().map(|(name, value)| format!("{name} = {value:?}"));
+    Some(pairs.collect::<Vec<_>>().join(", "))
 }
 
 #[cfg(test)]

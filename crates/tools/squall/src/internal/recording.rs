@@ -53,6 +53,7 @@ pub fn trace_header(sut: &Sut, plan: &Plan, overrides: &[(String, String)]) -> T
     // A reader of the trace may not have this system, so record the effective cluster size.
     TraceHeader {
         trial: sut.recorded_trial(),
+        settings: sut.setting_values(&plan.scenario),
         ..sut.with_minimum_voters(plan).to_trace_header(overrides, build_info(sut))
     }
 }

@@ -138,13 +138,17 @@ fn sut_with(
     let for_contract = server.clone();
     let for_runs = server.clone();
     let for_traces = server.clone();
+    let for_results = server.clone();
     let sut = Sut::with_runner(
         server.name(),
         &server.version(),
         move |scenario| for_contract.contract(scenario),
         move |plan, observer| run(&for_runs, plan, observer),
     );
-    supervised(sut.with_recorded_trial(move || for_traces.recorded_trial()))
+    let sut = sut
+        .with_recorded_trial(move || for_traces.recorded_trial())
+        .with_setting_values(move |scenario| for_results.setting_values(scenario));
+    supervised(sut)
 }
 
 /// Reads a description, if the user has chosen it.
