@@ -32,6 +32,20 @@ fn some_seeds_do_not_retry_refused_writes() {
 }
 
 #[test]
+fn short_sweep_spreads_the_alternatives_of_settings_evenly() {
+    let server = cluster("settings.mode = [1, 2, 3, 4]\nenv.MODE = '{mode}'");
+    let plans = swarm_plans(&server, &[("theme", "mixed")], 100);
+    let values: Vec<_> = plans.iter().map(|plan| server.setting_values(&plan.scenario)).collect();
+
+    for sweep in values.windows(17) {
+        let count = |name, value| sweep.iter().filter(|values| values[name] == value).count();
+        assert!((8..=9).contains(&count("size", "2")), "{sweep:?}");
+        assert!((3..=5).contains(&count("mode", "4")), "{sweep:?}");
+    }
+    assert_eq!(BTreeSet::from_iter(values).len(), 2 * 4);
+}
+
+#[test]
 fn short_sweep_has_every_theme_that_the_description_allows() {
     let all = swarm_plans(&cluster(""), &[], 50);
     for plans in all.windows(17).chain([&all[..8]]) {

@@ -24,6 +24,9 @@ const BURST: Nanos = 2 * SECOND;
 /// The total length of the values of a run. It fills the 64 MB of a common log segment.
 const MAX_TOTAL_BYTES: u64 = 100_000_000;
 
+/// The random stream of a seed's choices. The scenario's entries use lower ones, and the settings higher ones.
+const SEED_STREAM: u64 = u16::MAX as u64;
+
 /// The Raft events that faults are aimed at. They are so rare that a fault at a random time misses them.
 const RARE_RAFT_EVENTS: RaftEventKinds = RaftEventKinds::of(&[
     RaftEventKind::Vote,
@@ -39,6 +42,7 @@ pub(super) struct Seed<'a> {
     scenario: &'a mut Scenario,
     /// The keys that the user has set.
     fixed_keys: &'a [String],
+    number: u64,
     random: RngStream,
     /// The number of earlier seeds in this rotation that were dealt the same theme. A fault that
     /// depends on the turn, instead of on chance, is part of every rotation.
@@ -81,7 +85,7 @@ impl<'a> Seed<'a> {
         turn: usize,
     ) -> Self {
         let calibration = &*server.calibration;
-        let mut random = KeyedRng::new(number).stream(StreamKey::Swarm(u64::from(u16::MAX)));
+        let mut random = KeyedRng::new(number).stream(StreamKey::Swarm(SEED_STREAM));
 
         // Large values are slow, so few seeds have them.
         let value_bytes = match random.uniform_below(100) {
@@ -111,6 +115,7 @@ impl<'a> Seed<'a> {
             starts_on_previous: false,
             scenario,
             fixed_keys,
+            number,
             random,
             turn,
             share: 100,
@@ -285,9 +290,9 @@ impl<'a> Seed<'a> {
         if self.starts_on_previous {
             self.set("node.release", 1);
         }
-        for setting in &self.description.settings {
+        for (index, setting) in self.description.settings.iter().enumerate() {
             let count = if self.has_default_settings { 1 } else { setting.alternatives.len() };
-            let position = 1 + self.below(count);
+            let position = 1 + self.deal_alternative(index as u64, count as u64);
             self.set(&format!("node.{}", setting.name), position);
         }
         self.draw_ending();
@@ -296,6 +301,17 @@ impl<'a> Seed<'a> {
         // leader that is hard to find.
         let retries = self.chance(50);
         self.set("workload.retry-refused", retries);
+    }
+
+    /// Returns one of the `count` alternatives of the setting at index `setting`, counting from 0.
+    ///
+    /// A sweep has few seeds, and independent draws could give "on" to only three of 17. So the seeds form
+    /// blocks of `count`, in which each alternative occurs once. Every setting starts each block at a
+    /// random alternative, so all combinations occur.
+    fn deal_alternative(&self, setting: u64, count: u64) -> u64 {
+        let block = KeyedRng::new(self.number / count);
+        let first = block.stream(StreamKey::Swarm(SEED_STREAM + 1 + setting)).uniform_below(count);
+        (first + self.number % count) % count
     }
 
     /// Chooses the optional steps of the health check. A load hides some stalls, and causes others.
