@@ -213,6 +213,13 @@ impl Description {
         reader::read(path, directory.components().collect(), text)
     }
 
+    /// Returns whether there are tasks, and events that would show their effects on the replicated state.
+    ///
+    /// Such tasks may be the only writers of a table, which is not tested unless they succeed.
+    pub(crate) fn tasks_change_observed_state(&self) -> bool {
+        !self.actions.tasks.is_empty() && self.raft_events.listed.contains(RaftEventKind::Apply)
+    }
+
     /// Returns a checksum of the description's values, which ignores its comments and its layout.
     pub(crate) fn checksum(&self) -> u32 {
         let table: toml::Table = self.text.parse().unwrap_or_default();

@@ -78,6 +78,7 @@ func TestServiceInSquall(t *testing.T) {
 		{"correct", "changes.toml", []string{frequentSnapshots, pauses}, "PASS", short},
 		{"correct", "lag.toml", []string{frequentSnapshots, pauses}, "PASS", long},
 		{"correct", "recover-quorum", []string{frequentSnapshots}, "PASS", long},
+		{"correct", "tasks", nil, "PASS", long},
 		{"batches", "changes.toml", []string{frequentSnapshots, pauses}, "PASS", long},
 		{"on-disk skips-applied", "lag.toml", []string{frequentSnapshots}, "PASS", long},
 
@@ -87,6 +88,7 @@ func TestServiceInSquall(t *testing.T) {
 
 		{"reads-clock", "lag.toml", nil, "state-machine-safety/apply-mismatch", long},
 		{"omits-table", "lag.toml", []string{frequentSnapshots}, "snapshot-prefix/differs", long},
+		{"omits-session", "tasks", nil, "snapshot-prefix/differs", long},
 		{"merges-snapshot", "lag.toml", []string{frequentSnapshots}, "snapshot-prefix/differs", long},
 		{"persists-live-state", "lag.toml", []string{frequentSnapshots, pauses}, "snapshot-prefix/differs", short},
 		{"trusts-applied-index", "lag.toml", []string{pauses}, "linearizable/stale-read", long},

@@ -19,7 +19,7 @@ const CHANGE_TIME: Nanos = 5 * SECOND;
 const SLOW_SYNC: Nanos = 40 * MILLISECOND;
 
 /// The name and the purpose of each basic test, from easy to hard.
-pub const BASIC_TESTS: [(&str, &str); 15] = [
+pub const BASIC_TESTS: [(&str, &str); 16] = [
     ("leader-crash", "The leader is killed, and another node must take over."),
     ("partition", "The leader is cut off from its peers for a while."),
     ("graceful-stop", "The leader stops gracefully, and starts again."),
@@ -29,6 +29,7 @@ pub const BASIC_TESTS: [(&str, &str); 15] = [
     ("one-voter", "A cluster of one starts and restarts, and takes in a second voter if it can."),
     ("five-voters", "A cluster of five loses two nodes for good."),
     ("settings-N", "Each setting has its Nth alternative, from 2 on."),
+    ("tasks", "Each task runs on every node, and its effects must survive a restart."),
     ("add-node", "A fourth voter joins the idle cluster, and must catch up."),
     ("remove-node", "A follower is removed."),
     ("promote-learner", "A learner joins the idle cluster, and becomes a voter."),
@@ -39,7 +40,11 @@ pub const BASIC_TESTS: [(&str, &str); 15] = [
 
 /// The tests that finish with a power failure of all nodes. In the rest, it would
 /// double the cost, and one bug in the recovery would fail them all.
-const RESTARTING_TESTS: [&str; 4] = ["power-failure", "lost-node", "large-values", "one-voter"];
+const RESTARTING_TESTS: [&str; 5] =
+    ["power-failure", "lost-node", "large-values", "one-voter", "tasks"];
+
+/// The time for which the client keeps writing after the tasks, in multiples of the timescale.
+const TIME_AFTER_TASKS: u64 = 15;
 
 /// The parts in which the tests differ.
 #[derive(Default)]
@@ -103,7 +108,8 @@ impl Server {
         let timescale = self.calibration.timescale;
         let nodes = test.nodes.unwrap_or(self.description.usual_nodes());
         let tiers = self.description.tier_counts();
-        let think = format_duration(timescale);
+        // The effects of the tasks only get into a snapshot if dozens of entries follow.
+        let think = format_duration(if name == "tasks" { timescale / 4 } else { timescale });
         let timeout = format_duration(2 * timescale);
         let keys = &test.keys;
 
@@ -235,6 +241,9 @@ impl Server {
         let timescale = self.calibration.timescale;
 
         Some(match name {
+            "tasks" if description.tasks_change_observed_state() && !description.is_volatile => {
+                self.task_test()
+            }
             "add-node" if changes_members && description.has_clients() => Test::joining("voter", 1),
             // A workload can't be paused.
             "add-node" if changes_members => {
@@ -273,6 +282,20 @@ impl Server {
             }
             _ => return None,
         })
+    }
+
+    /// Returns a test in which the tasks take turns. Each runs on every node, because only one may accept it.
+    fn task_test(&self) -> Test {
+        let mut keys = String::new();
+        let mut turn = 0;
+        for name in self.description.actions.tasks.keys() {
+            for node in 1..=self.description.usual_nodes() {
+                turn += 1;
+                keys += &self.fault(turn, "task", &format!("name = '{name}', node = 'n{node}'"));
+                keys += "optional = true\n";
+            }
+        }
+        Test::lasting((turn + TIME_AFTER_TASKS) * self.calibration.timescale, keys)
     }
 
     /// Returns a test in which each of these membership `changes` must succeed. They are optional as

@@ -141,6 +141,7 @@ impl Server {
             let theme = selected.unwrap_or(dealt);
             let mut seed = Seed::draw(&server, scenario, &fixed_keys, number, turn);
             theme.apply(&mut seed);
+            themes::start_with_tasks(&mut seed);
             seed.finish(theme.name());
         }));
         Ok(())

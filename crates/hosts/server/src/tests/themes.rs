@@ -46,6 +46,20 @@ fn short_sweep_spreads_the_alternatives_of_settings_evenly() {
 }
 
 #[test]
+fn tasks_run_in_every_seed_and_in_a_basic_test_if_the_state_is_observed() {
+    let always_has_task =
+        |server| swarm_plans(server, &[], 17).iter().all(|plan| has(plan, "\"compact\""));
+
+    let observed = cluster("raft-events = ['apply']");
+    assert!(always_has_task(&observed));
+    let test = parse_scenario("tasks.toml", &observed.basic_test("tasks").unwrap(), &[]).unwrap();
+    assert!(test.faults.len() == 3 && test.limits.final_power_failure);
+
+    let unobserved = cluster("");
+    assert!(!always_has_task(&unobserved) && unobserved.basic_test("tasks").is_none());
+}
+
+#[test]
 fn short_sweep_has_every_theme_that_the_description_allows() {
     let all = swarm_plans(&cluster(""), &[], 50);
     for plans in all.windows(17).chain([&all[..8]]) {

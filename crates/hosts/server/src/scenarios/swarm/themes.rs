@@ -230,6 +230,16 @@ fn add_lagging_nodes(seed: &mut Seed<'_>, partition_percent: u32, crash_percent:
     }
 }
 
+/// Runs each task on the first leader, so that every theme tests the state that only tasks write.
+pub(super) fn start_with_tasks(seed: &mut Seed<'_>) {
+    if !seed.description.tasks_change_observed_state() {
+        return;
+    }
+    for (turn, name) in (1..).zip(seed.tasks()) {
+        seed.add(100, task(name, &[Leader]).once_at(turn * seed.timeout() / 4));
+    }
+}
+
 /// Starts tasks at important lines. One run can repair the harm of another, so a seed has few.
 fn add_tasks_at_log_events(seed: &mut Seed<'_>) {
     for name in seed.tasks() {

@@ -124,6 +124,12 @@ func (s *store) Snapshot() (raft.FSMSnapshot, error) {
 	if has("omits-table") {
 		contents = must(json.Marshal(tables{Values: s.Values}))
 	}
+	if has("omits-session") {
+		saved := s.tables
+		saved.Values = maps.Clone(s.Values)
+		delete(saved.Values, "session")
+		contents = must(json.Marshal(saved))
+	}
 	return snapshot(func() []byte { return contents }), nil
 }
 
