@@ -17,7 +17,9 @@ use squall_system::MessageKind::{
     ReadIndexResponse, Snapshot, TimeoutNow, Vote, VoteResponse,
 };
 use squall_system::options::MILLISECOND;
-use squall_system::{MessageKind, NodeId, NodeSet, RaftEvent, RaftVariation, ReadPath, Role};
+use squall_system::{
+    MessageKind, NodeId, NodeSet, RaftEvent, RaftTerm, RaftVariation, ReadPath, Role,
+};
 use squall_trace::Event;
 
 use super::knowledge::{
@@ -230,7 +232,8 @@ impl Step<'_> {
                 LeaderUnjustified,
                 [self.state.since.role],
                 "regarded n{leader} as the leader of term {term}, although n{leader} had not been \
-                 elected in that term"
+                 elected in that term",
+                term = RaftTerm(term)
             );
         }
     }
@@ -258,7 +261,9 @@ impl Step<'_> {
                 TermUnjustified,
                 [self.state.since.role],
                 "became a follower in term {term}, although the latest term that it knew of was \
-                 {known}"
+                 {known}",
+                term = RaftTerm(term),
+                known = RaftTerm(known)
             );
         }
     }
@@ -291,9 +296,9 @@ impl Step<'_> {
             [state.since.role, pending.seq],
             "remained a {} in term {} after it received a message from n{} in term {}",
             state.role.name(),
-            state.term,
+            RaftTerm(state.term),
             pending.from,
-            pending.term
+            RaftTerm(pending.term)
         );
     }
 
@@ -338,7 +343,8 @@ impl Step<'_> {
                 RequestIgnored,
                 [seq],
                 "never responded to {} that it received from n{from} for term {term}",
-                describe(kind)
+                describe(kind),
+                term = RaftTerm(term)
             );
         }
     }
@@ -365,7 +371,9 @@ impl Step<'_> {
                 self,
                 TermNotDurable,
                 [seq],
-                "sent n{to} a message in term {term} while its durable term was still {durable}"
+                "sent n{to} a message in term {term} while its durable term was still {durable}",
+                term = RaftTerm(term),
+                durable = RaftTerm(durable)
             );
         }
     }
@@ -396,7 +404,8 @@ impl Step<'_> {
                 self,
                 VoteRevoked,
                 [old_seq],
-                "cleared its durable vote for n{old_vote} while it was still in term {term}"
+                "cleared its durable vote for n{old_vote} while it was still in term {term}",
+                term = RaftTerm(term)
             );
         }
 
@@ -408,7 +417,8 @@ impl Step<'_> {
                 SyncSkipped,
                 [vote_changed],
                 "reported its vote and term {term} as durable, but has synced no file since they \
-                 changed"
+                 changed",
+                term = RaftTerm(term)
             );
         }
     }
@@ -487,7 +497,8 @@ impl Step<'_> {
                 PreVoteSkipped,
                 [state.since.role, state.since.configuration],
                 "started an election for term {term} without a quorum of pre-votes: it had \
-                 received no pre-vote for that term from {missing}"
+                 received no pre-vote for that term from {missing}",
+                term = RaftTerm(term)
             );
         }
     }
@@ -615,7 +626,8 @@ impl Step<'_> {
                 self,
                 CandidacyNotDurable,
                 [seq, self.knowledge.vote_changed.max(seq)],
-                "requested votes for term {term} before its own vote was durable"
+                "requested votes for term {term} before its own vote was durable",
+                term = RaftTerm(term)
             );
         }
     }
@@ -638,7 +650,8 @@ impl Step<'_> {
                 [request.seq],
                 "granted n{to} a pre-vote in a response with term {term}, although n{to} had \
                  proposed term {}",
-                request.term
+                RaftTerm(request.term),
+                term = RaftTerm(term)
             );
         } else {
             self.grant(to, term, "pre-vote", request);
@@ -660,7 +673,8 @@ impl Step<'_> {
                 self,
                 VoteNotDurable,
                 [seq, self.knowledge.vote_changed.max(seq)],
-                "sent n{to} its vote for term {term} before the vote was durable"
+                "sent n{to} its vote for term {term} before the vote was durable",
+                term = RaftTerm(term)
             );
         }
 
@@ -686,7 +700,8 @@ impl Step<'_> {
                 VoteUnsolicited,
                 [self.state.since.role],
                 "granted n{to} a {ballot} for term {term} without a request that was current when \
-                 it arrived"
+                 it arrived",
+                term = RaftTerm(term)
             );
         }
 
@@ -696,7 +711,8 @@ impl Step<'_> {
                 VoteForStaleLog,
                 [seq, request.seq],
                 "granted n{to} a {ballot} for term {term}, although n{to}'s log ends with \
-                 {theirs} and its own with {ours}"
+                 {theirs} and its own with {ours}",
+                term = RaftTerm(term)
             ),
             Some(Objection::LiveLeader { contact, age }) => violation!(
                 self,
@@ -705,7 +721,8 @@ impl Step<'_> {
                 "granted n{to} a {ballot} for term {term}, although it had heard from its leader \
                  n{} only {} ms before the request",
                 contact.from,
-                age / MILLISECOND
+                age / MILLISECOND,
+                term = RaftTerm(term)
             ),
             Some(Objection::RecentRestart { contact, started, age }) => violation!(
                 self,
@@ -714,7 +731,8 @@ impl Step<'_> {
                 "granted n{to} a {ballot} for term {term}, although it had restarted only {} ms \
                  before the request and could not know whether n{} still held a lease",
                 age / MILLISECOND,
-                contact.from
+                contact.from,
+                term = RaftTerm(term)
             ),
             None => {}
         }
@@ -742,7 +760,8 @@ impl Step<'_> {
                 VoteRefused,
                 [state.log.seq_at(ours.index), request.seq],
                 "refused to vote for n{to} in term {term}, although it had voted for no other node \
-                 and n{to}'s log was up to date: n{to} had {theirs}, and the voter had {ours}"
+                 and n{to}'s log was up to date: n{to} had {theirs}, and the voter had {ours}",
+                term = RaftTerm(term)
             );
         }
     }
@@ -814,7 +833,8 @@ impl Step<'_> {
                 ElectedWithoutQuorum,
                 [state.since.role, state.since.configuration],
                 "became leader in term {term} without a quorum of votes: it had received no vote \
-                 for that term from {missing}"
+                 for that term from {missing}",
+                term = RaftTerm(term)
             );
         }
 
@@ -837,7 +857,8 @@ impl Step<'_> {
                 NotLeader,
                 [state.since.role],
                 "sent n{to} {} for term {term}, although it was not that term's leader",
-                describe(message.kind)
+                describe(message.kind),
+                term = RaftTerm(term)
             );
         }
 
@@ -878,7 +899,8 @@ impl Step<'_> {
                 self,
                 ReplicationWrong,
                 [log.seq_at(claimed.index)],
-                "sent n{to} {what} that refers to {claimed}, but that entry is from term {actual}"
+                "sent n{to} {what} that refers to {claimed}, but that entry is from term {actual}",
+                actual = RaftTerm(actual)
             );
         }
     }
@@ -912,7 +934,7 @@ impl Step<'_> {
                 [state.since.role],
                 "sent n{to} a heartbeat with commit index {commit}, but had received no \
                  acknowledgment from n{to} beyond index {matched} in term {}",
-                state.term
+                RaftTerm(state.term)
             );
         }
 
@@ -1014,7 +1036,9 @@ impl Step<'_> {
                 AckMismatch,
                 [log.seq_at(index)],
                 "acknowledged index {index} to n{to}, but its entry is from term {ours} and the \
-                 leader's is from term {theirs}"
+                 leader's is from term {theirs}",
+                ours = RaftTerm(ours),
+                theirs = RaftTerm(theirs)
             );
         } else if index > verified && ours != Some(term) && !is_opaque {
             violation!(
@@ -1022,7 +1046,8 @@ impl Step<'_> {
                 AckUnjustified,
                 [log.seq_at(index)],
                 "acknowledged index {index} to n{to} in term {term}, but its log was known to \
-                 match n{to}'s only up to index {verified}"
+                 match n{to}'s only up to index {verified}",
+                term = RaftTerm(term)
             );
         } else if index > state.durable {
             violation!(
@@ -1095,7 +1120,7 @@ impl Step<'_> {
                 "acknowledged index {} to the leader of term {}, but then truncated its log to \
                  index {last}",
                 acknowledged.index,
-                acknowledged.term
+                RaftTerm(acknowledged.term)
             );
         } else if let Some(Truncation { leader, leader_term, last_match, evidence }) = truncation
             && last < last_match.index
@@ -1106,7 +1131,8 @@ impl Step<'_> {
                 TruncationUnjustified,
                 evidence,
                 "removed {last_match} from its log, although n{leader}, the leader of term \
-                 {leader_term}, has the same entry"
+                 {leader_term}, has the same entry",
+                leader_term = RaftTerm(leader_term)
             );
         }
     }
@@ -1318,7 +1344,7 @@ impl Step<'_> {
                 [state.since.role, state.since.commit],
                 "adopted the configuration at index {index} ({new}) before it had committed an \
                  entry in its term {}",
-                state.term
+                RaftTerm(state.term)
             );
         }
     }
@@ -1360,7 +1386,8 @@ impl Step<'_> {
                 TransferUnrequested,
                 [self.state.since.role],
                 "told n{to} to take over as leader in term {term}, although no transfer to n{to} was \
-                 in progress"
+                 in progress",
+                term = RaftTerm(term)
             );
         }
 
@@ -1521,7 +1548,8 @@ impl Step<'_> {
                 ReadPremature,
                 [self.state.log.seq_at(inherited), elected, request],
                 "allowed a read at index {index} as the leader of term {term}, although an \
-                 earlier leader may have committed entries up to index {inherited}"
+                 earlier leader may have committed entries up to index {inherited}",
+                term = RaftTerm(term)
             );
         }
     }
