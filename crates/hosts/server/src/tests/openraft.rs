@@ -42,7 +42,8 @@ fn run_cluster(options: &str, seed: u64, faults: &str) -> Run {
         ("workload.pace.closed.think", "40ms"),
         ("workload.attempt-timeout", "150ms"),
         ("disk.survive", "0"),
-        ("node.snapshot-entries", "5"),
+        // The second alternative takes a snapshot every 5 entries.
+        ("node.snapshot-entries", "2"),
         ("limits.recovery-deadline", "10s"),
     ];
     run(&server(options, ""), seed, faults, &settings)
@@ -117,7 +118,7 @@ fn known_failures_cover_an_early_purge_but_not_a_lost_snapshot() {
     let faults = format!(
         "fault = [
             {{ partition = {{ at = '500ms', for = '1500ms', shape = 'isolate-leader' }} }},
-            {{ crash = {{ at = '2400ms', for = '100ms', target = 'all' }} }},
+            {{ crash = {{ at = '2600ms', for = '100ms', target = 'all' }} }},
         ]\n{KNOWN_FAILURES}"
     );
     let new_violations = |options| {

@@ -341,7 +341,7 @@ fn violations_with_pairs(script: &str) -> Vec<String> {
         term() {{ role $1 '['$2',"'$3'"]'; }}
         (sleep 0.1; {script}) &"#
     );
-    let run = run(&reporting(&script, "raft-events = ['role']"), 1, "", &[THREE_NODES]);
+    let run = run(&reporting(&script, "raft-events = ['role']\nfirst = []"), 1, "", &[THREE_NODES]);
     let violations = run.report.verdict.violations().iter();
     violations.map(|found| format!("{}: {}", found.label(), found.message)).collect()
 }
@@ -374,7 +374,7 @@ fn leader_may_resume_only_a_term_that_it_has_won_and_recovered() {
             fi"#,
             if is_declared { r#","resumed":true"# } else { "" }
         );
-        let server = reporting(&script, "raft-events = ['recovered', 'role']");
+        let server = reporting(&script, "raft-events = ['recovered', 'role']\nfirst = []");
         let crash = "fault = [{ crash = { at = '100ms', for = '10ms', target = 'n1' } }]";
         run(&server, 1, crash, &[THREE_NODES]).signature()
     };
