@@ -102,10 +102,6 @@ pub(crate) struct State {
     recovered: (Ballot, u64),
     /// Whether openraft's main task is waiting for the log storage.
     pub(crate) is_in_log_call: bool,
-    /// The number of snapshots that this process has built or installed.
-    pub(crate) snapshots: u64,
-    /// The highest index of those snapshots, or 0 if there are none.
-    pub(crate) newest_snapshot: u64,
     /// Whether the state machine has failed to install a snapshot.
     has_failed_install: bool,
 }
@@ -143,11 +139,6 @@ impl State {
         sizes.fold(APPEND_OVERHEAD_BYTES, |sum, bytes| {
             sum.saturating_add(ENTRY_OVERHEAD_BYTES).saturating_add(bytes)
         })
-    }
-
-    fn add_snapshot(&mut self, index: u64) {
-        self.snapshots += 1;
-        self.newest_snapshot = self.newest_snapshot.max(index);
     }
 
     fn fingerprint(&self, index: u64) -> Option<EntryFingerprint> {
@@ -200,8 +191,6 @@ impl Tracker {
             raft,
             sizes,
             is_in_log_call: false,
-            snapshots: 0,
-            newest_snapshot: 0,
             has_failed_install: false,
         };
         let tracker = Tracker { node, workarounds, state: Arc::new(Watched::new(state)) };
@@ -235,8 +224,11 @@ impl Tracker {
     }
 
     /// Runs a step of the observer's tracker.
-    pub(crate) fn track(&self, step: impl FnOnce(&mut observer::Tracker<NodeId, Node>)) {
-        self.state.update(|state| step(&mut state.raft));
+    pub(crate) fn track<T>(
+        &self,
+        step: impl FnOnce(&mut observer::Tracker<NodeId, Node>) -> T,
+    ) -> T {
+        self.state.update(|state| step(&mut state.raft))
     }
 
     /// Records that this node has stepped down as leader, even though its vote is still `ballot`.
@@ -251,14 +243,12 @@ impl Tracker {
     /// Records that entries are about to be appended to the log. Returns a sequence number to pass
     /// to [`observer::Tracker::flushed`] once they are durable.
     pub(crate) fn append(&self, entries: impl Iterator<Item = LogEntry>) -> u64 {
-        let mut number = 0;
         self.state.update(|State { raft, sizes, .. }| {
-            number = raft.append(entries.map(|LogEntry { entry, bytes }| {
+            raft.append(entries.map(|LogEntry { entry, bytes }| {
                 sizes.insert(entry.position.index, bytes);
                 entry
-            }));
-        });
-        number
+            }))
+        })
     }
 
     /// Records that the entries up to and including `last` are about to be removed.
@@ -285,22 +275,6 @@ impl Tracker {
     /// Records that the state machine has failed to install a snapshot.
     pub(crate) fn install_failed(&self) {
         self.state.update(|state| state.has_failed_install = true);
-    }
-
-    /// Records that the state machine has built a snapshot.
-    pub(crate) fn snapshot_taken(&self, last: Position) {
-        self.state.update(|state| {
-            state.add_snapshot(last.index);
-            state.raft.snapshot_taken(last);
-        });
-    }
-
-    /// Records that the state machine has installed a snapshot from the leader.
-    pub(crate) fn snapshot_installed(&self, machine: MachineState) {
-        self.state.update(|state| {
-            state.add_snapshot(machine.applied.index);
-            state.raft.snapshot_installed(machine);
-        });
     }
 }
 

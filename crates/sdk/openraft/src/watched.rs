@@ -37,10 +37,11 @@ impl<T> Watched<T> {
     }
 
     /// Changes the value, and wakes the tasks whose conditions now hold.
-    pub(crate) fn update(&self, change: impl FnOnce(&mut T)) {
+    pub(crate) fn update<R>(&self, change: impl FnOnce(&mut T) -> R) -> R {
         let Inner { value, waiters } = &mut *self.lock();
-        change(value);
+        let result = change(value);
         waiters.retain(|waiter| !waiter.wake.is_closed() && !(waiter.condition)(value));
+        result
     }
 
     /// Waits until the value satisfies `condition`.

@@ -15,7 +15,9 @@
 //! * `forget-snapshot`: snapshots are only kept in memory.
 //! * `forget-members`: the state machine's membership is not restored.
 //! * `keep-state`: a leader's snapshot doesn't replace the values.
+//! * `discard-installed`: a leader's snapshot doesn't become the current one.
 //!
+//! With `reversed-ids`, the IDs have an order that the observer can't derive.
 //! With `join`, the node waits to be added. With `two-groups`, it also observes an idle group.
 
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, clippy::result_large_err)]
@@ -25,10 +27,12 @@ mod squall_observer;
 mod store;
 mod wire;
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::Cursor;
 use std::net::Ipv4Addr;
+use std::sync::LazyLock;
 
 use openraft::error::{InstallSnapshotError, RPCError, RaftError, Unreachable};
 use openraft::network::RPCOption;
@@ -54,9 +58,7 @@ fn has_option(name: &str) -> bool {
 }
 
 /// A node ID whose order differs from those of its text and of Squall's IDs.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Id {
     zone: u16,
     serial: u64,
@@ -66,6 +68,20 @@ impl Id {
     fn of(address: &str) -> Id {
         let host = u64::from(address.parse::<Ipv4Addr>().unwrap().to_bits());
         Id { zone: (host % 2) as u16, serial: host.wrapping_mul(0x9e37_79b9_7f4a_7c15) }
+    }
+}
+
+impl Ord for Id {
+    fn cmp(&self, other: &Id) -> Ordering {
+        static IS_REVERSED: LazyLock<bool> = LazyLock::new(|| has_option("reversed-ids"));
+        let order = (self.zone, self.serial).cmp(&(other.zone, other.serial));
+        if *IS_REVERSED { order.reverse() } else { order }
+    }
+}
+
+impl PartialOrd for Id {
+    fn partial_cmp(&self, other: &Id) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

@@ -244,7 +244,9 @@ impl RaftStateMachine<Types> for StateMachine {
         if has_option("keep-state") {
             received.values = self.lock().values.clone();
         }
-        self.save_snapshot(&received)?;
+        if !has_option("discard-installed") {
+            self.save_snapshot(&received)?;
+        }
         *self.lock() = received;
         Ok(())
     }

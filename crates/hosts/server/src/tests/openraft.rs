@@ -105,6 +105,7 @@ fn mistakes_in_the_storage_are_found() {
         ("forget-vote", "vote-persistence/forgotten"),
         ("no-sync", "log-persistence/forgotten"),
         ("forget-members", "sut/assertion#storage-contract"),
+        ("discard-installed", "sut/assertion#snapshot-is-current"),
         ("keep-state", "snapshot-prefix/differs"),
     ] {
         let found = labels(&run_cluster(option, 1, FAULTS));
@@ -132,6 +133,12 @@ fn known_failures_cover_an_early_purge_but_not_a_lost_snapshot() {
     assert_eq!(new_violations("slow-install"), [""; 0]);
     let found = new_violations("slow-install forget-snapshot");
     assert!(found.contains(&"snapshot-prefix/lost".to_owned()), "{found:?}");
+}
+
+#[test]
+fn ids_with_an_unknown_order_are_a_setup_error() {
+    let error = server("reversed-ids", "").try_out(None).unwrap_err().to_string();
+    assert!(error.contains("`sort_key`"), "{error}");
 }
 
 #[test]

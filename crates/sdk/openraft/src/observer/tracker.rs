@@ -177,6 +177,21 @@ impl<N: Ord + Display> Recovered<N> {
     }
 }
 
+/// Checks the index that was `found` in the current snapshot, or 0 if there was none. It must reach the
+/// `newest` snapshot from before the call, because openraft may have purged the log up to there.
+pub(crate) fn validate_snapshot(found: u64, newest: u64) -> Result<(), String> {
+    if found >= newest {
+        return Ok(());
+    }
+    Err(format!(
+        "`get_current_snapshot` returned the last index {:?}, although `build_snapshot` or \
+         `install_snapshot` had completed a snapshot up to index {}",
+        found.checked_sub(1),
+        newest - 1
+    ))
+}
+
+/// The role that follows from a node's vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     Follower,
@@ -235,6 +250,10 @@ pub(crate) struct Tracker<N, S> {
     snapshot: u64,
     /// A snapshot that includes entries which have not been reported as applied yet.
     early_snapshot: Option<Position<N>>,
+    /// The highest index of the snapshots that this process has built or installed, or 0.
+    pub(crate) newest_snapshot: u64,
+    /// Whether a snapshot has been built or installed since the current one was last read back.
+    pub(crate) has_unread_snapshot: bool,
 }
 
 impl<N: Clone + Ord, S: Sink<N>> Tracker<N, S> {
@@ -269,6 +288,8 @@ impl<N: Clone + Ord, S: Sink<N>> Tracker<N, S> {
             applying: applied,
             snapshot: applied,
             early_snapshot: None,
+            newest_snapshot: 0,
+            has_unread_snapshot: false,
         };
         tracker.report_log();
 
@@ -431,6 +452,16 @@ impl<N: Clone + Ord, S: Sink<N>> Tracker<N, S> {
 
     /// Records that the state machine has built a snapshot.
     pub(crate) fn snapshot_taken(&mut self, last: Position<N>) {
+        self.add_snapshot(last.index);
+        self.report_snapshot(last);
+    }
+
+    fn add_snapshot(&mut self, index: u64) {
+        self.newest_snapshot = self.newest_snapshot.max(index);
+        self.has_unread_snapshot = true;
+    }
+
+    fn report_snapshot(&mut self, last: Position<N>) {
         // The builder runs in another task, and may have seen a batch that is still being applied.
         if self.machine.applied.index < last.index && last.index <= self.applying {
             self.early_snapshot = Some(last);
@@ -447,6 +478,7 @@ impl<N: Clone + Ord, S: Sink<N>> Tracker<N, S> {
         self.discard_up_to(machine.applied.clone());
         self.machine = machine;
         self.snapshot = index;
+        self.add_snapshot(index);
         self.commit = self.commit.max(index);
         self.durable = self.durable.max(index);
 
@@ -458,7 +490,7 @@ impl<N: Clone + Ord, S: Sink<N>> Tracker<N, S> {
 
     fn report_early_snapshot(&mut self) {
         if let Some(last) = self.early_snapshot.take() {
-            self.snapshot_taken(last);
+            self.report_snapshot(last);
         }
     }
 
@@ -512,10 +544,7 @@ impl<N: Clone + Ord + Hash + Display> Reporter<N> {
         let validity = state.validate();
         let mut tracker = Tracker::new(id, state, resumes_term, file);
         tracker.report_role(tracker.role() == Role::Leader);
-        if let Err(problem) = validity {
-            let fields = format!(r#""name":"storage-contract","message":{}"#, quoted(problem));
-            tracker.sink.add_line("assertion", &fields);
-        }
+        tracker.sink.assert("storage-contract", validity);
         tracker.sink.flush();
         Reporter(Some(Arc::new(Mutex::new(tracker))))
     }
@@ -541,6 +570,12 @@ impl<N: Clone + Ord + Hash + Display> Reporter<N> {
                 tracker.step_down();
             }
         });
+    }
+
+    /// Reports a failed assertion if [`validate_snapshot`] rejects these arguments.
+    pub(crate) fn check_snapshot(&self, found: u64, newest: u64) {
+        let validity = validate_snapshot(found, newest);
+        self.track(|tracker| tracker.sink.assert("snapshot-is-current", validity));
     }
 
     /// Reports a purge, unless the snapshot that replaces the entries is still on its way.
@@ -580,6 +615,10 @@ pub(crate) struct EventFile {
     file: File,
     /// The events of the current step, which share one write.
     lines: String,
+    /// Whether the node has been in a term that includes its candidate.
+    orders_ids: bool,
+    /// Whether the sort keys of some members have had another order than their IDs.
+    has_wrong_keys: bool,
 }
 
 impl EventFile {
@@ -591,15 +630,41 @@ impl EventFile {
             return None;
         }
 
-        let file = File::options().append(true).open(path);
-        Some(EventFile {
-            file: file.expect("cannot open $SQUALL_RAFT_EVENTS"),
-            lines: String::new(),
-        })
+        let file =
+            File::options().append(true).open(path).expect("cannot open $SQUALL_RAFT_EVENTS");
+        Some(EventFile { file, lines: String::new(), orders_ids: false, has_wrong_keys: false })
+    }
+
+    /// Checks that the sort keys have the order of the IDs, before any term depends on that.
+    fn check_sort_keys<N: Clone + Ord + Hash>(&mut self, event: &Event<'_, N>) {
+        match event {
+            Event::Conf(config) => {
+                let ids: BTreeSet<_> = config.members.all().collect();
+                let keys: Vec<_> = ids.into_iter().map(sort_key).collect();
+                self.has_wrong_keys |= keys.windows(2).any(|pair| pair[0] >= pair[1]);
+            }
+            Event::Vote { term, .. } | Event::Role { term, .. } => {
+                self.orders_ids |= term.node.is_some();
+            }
+            _ => {}
+        }
+
+        if self.orders_ids && self.has_wrong_keys {
+            report_mistake("change `sort_key` in the observer to match the order of the node IDs");
+        }
     }
 
     fn add_line(&mut self, kind: &str, fields: &str) {
         writeln!(self.lines, r#"{{"{kind}":{{{fields}}}}}"#).expect("a string accepts every write");
+    }
+
+    fn assert(&mut self, name: &str, validity: Result<(), String>) {
+        if let Err(problem) = validity {
+            self.add_line(
+                "assertion",
+                &format!(r#""name":"{name}","message":{}"#, quoted(problem)),
+            );
+        }
     }
 
     fn flush(&mut self) {
@@ -610,17 +675,7 @@ impl EventFile {
 
 impl<N: Clone + Ord + Hash + Display> Sink<N> for EventFile {
     fn report(&mut self, event: Event<'_, N>) {
-        // Terms with several leaders are only checked correctly if the keys have the order of the IDs.
-        if let Event::Append { entry: Entry { members: Some(members), position, .. }, .. } = event {
-            let ids: BTreeSet<_> = members.all().collect();
-            let keys: Vec<_> = ids.into_iter().map(sort_key).collect();
-            if position.term.node.is_some() && keys.windows(2).any(|pair| pair[0] >= pair[1]) {
-                report_mistake(
-                    "`sort_key` in the observer doesn't match the order of the node IDs",
-                );
-            }
-        }
-
+        self.check_sort_keys(&event);
         let (kind, fields) = to_json(event);
         self.add_line("raft", &format!(r#""{kind}":{{{fields}}}"#));
     }

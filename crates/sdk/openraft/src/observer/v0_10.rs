@@ -267,7 +267,18 @@ impl<C: Types, M> DerefMut for StateMachine<C, M> {
     }
 }
 
-impl<C: Types, M> StateMachine<C, M> {
+impl<C: Types, M: RaftStateMachine<C>> StateMachine<C, M> {
+    /// Checks the current snapshot if there has been a new one. openraft itself only reads it when a
+    /// follower has fallen behind.
+    async fn read_back_snapshot(&mut self) -> io::Result<()> {
+        let is_due =
+            self.reporter.track(|tracker| std::mem::take(&mut tracker.has_unread_snapshot));
+        if is_due == Some(true) {
+            self.get_current_snapshot().await?;
+        }
+        Ok(())
+    }
+
     async fn state_digest(&self) -> Option<u64> {
         Some(self.digest.as_ref()?(&self.inner).await)
     }
@@ -306,6 +317,7 @@ impl<C: Types, M: RaftStateMachine<C>> RaftStateMachine<C> for StateMachine<C, M
 
         let digest = self.state_digest().await;
         self.reporter.track(|tracker| tracker.applied(&batch, digest));
+        self.read_back_snapshot().await?;
         Ok(())
     }
 
@@ -329,12 +341,17 @@ impl<C: Types, M: RaftStateMachine<C>> RaftStateMachine<C> for StateMachine<C, M
         if self.reporter.is_active() {
             let state = self.describe(&meta.last_log_id, &meta.last_membership).await;
             self.reporter.track(|tracker| tracker.snapshot_installed(state));
+            self.read_back_snapshot().await?;
         }
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<C, M::SnapshotData>>> {
-        self.inner.get_current_snapshot().await
+        let newest = self.reporter.track(|tracker| tracker.newest_snapshot).unwrap_or(0);
+        let snapshot = self.inner.get_current_snapshot().await?;
+        let found = snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.last_log_id.next_index());
+        self.reporter.check_snapshot(found, newest);
+        Ok(snapshot)
     }
 }
 

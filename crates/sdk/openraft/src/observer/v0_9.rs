@@ -253,7 +253,18 @@ pub struct StateMachine<C: RaftTypeConfig, M> {
     digest: Option<StateDigest<M>>,
 }
 
-impl<C: RaftTypeConfig, M> StateMachine<C, M> {
+impl<C: RaftTypeConfig, M: RaftStateMachine<C>> StateMachine<C, M> {
+    /// Checks the current snapshot if there has been a new one. openraft itself only reads it when a
+    /// follower has fallen behind.
+    async fn read_back_snapshot(&mut self) -> StorageResult<C> {
+        let is_due =
+            self.reporter.track(|tracker| std::mem::take(&mut tracker.has_unread_snapshot));
+        if is_due == Some(true) {
+            self.get_current_snapshot().await?;
+        }
+        Ok(())
+    }
+
     async fn state_digest(&self) -> Option<u64> {
         Some(self.digest.as_ref()?(&self.inner).await)
     }
@@ -298,6 +309,7 @@ impl<C: RaftTypeConfig, M: RaftStateMachine<C>> RaftStateMachine<C> for StateMac
         let responses = self.inner.apply(entries).await?;
         let digest = self.state_digest().await;
         self.reporter.track(|tracker| tracker.applied(&batch, digest));
+        self.read_back_snapshot().await?;
         Ok(responses)
     }
 
@@ -320,12 +332,17 @@ impl<C: RaftTypeConfig, M: RaftStateMachine<C>> RaftStateMachine<C> for StateMac
         if self.reporter.is_active() {
             let state = self.describe(&meta.last_log_id, &meta.last_membership).await;
             self.reporter.track(|tracker| tracker.snapshot_installed(state));
+            self.read_back_snapshot().await?;
         }
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> StorageResult<C, Option<Snapshot<C>>> {
-        self.inner.get_current_snapshot().await
+        let newest = self.reporter.track(|tracker| tracker.newest_snapshot).unwrap_or(0);
+        let snapshot = self.inner.get_current_snapshot().await?;
+        let found = snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.last_log_id.next_index());
+        self.reporter.check_snapshot(found, newest);
+        Ok(snapshot)
     }
 }
 

@@ -111,7 +111,6 @@ async fn run<A: Application>(
         inner: machine,
         tracker: tracker.clone(),
         application: Arc::clone(&application),
-        verified_snapshots: 0,
     };
     let raft = storage::start(Arc::new(config), log, machine).await.map_err(inconsistent)?;
 

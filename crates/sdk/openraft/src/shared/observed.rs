@@ -156,8 +156,6 @@ pub struct ObservedStateMachine<A: Application> {
     pub(super) inner: A::StateMachine,
     pub(super) tracker: Tracker,
     pub(super) application: Arc<A>,
-    /// The number of snapshots that had been built or installed at the last read-back.
-    pub(super) verified_snapshots: u64,
 }
 
 impl<A: Application> ObservedStateMachine<A> {
@@ -169,7 +167,7 @@ impl<A: Application> ObservedStateMachine<A> {
     /// Returns the current snapshot, and checks that it is not older than any that this process has
     /// built or installed.
     pub(super) async fn get_current_snapshot(&mut self) -> StorageResult<CurrentSnapshot<A>> {
-        let newest = self.tracker.read(|state| state.newest_snapshot);
+        let newest = self.tracker.read(|state| state.raft.newest_snapshot);
         let call = self.inner.get_current_snapshot();
         let snapshot = Method::GetCurrentSnapshot.call(&self.tracker, call).await?;
         Self::check_snapshot(&snapshot, newest);
@@ -179,24 +177,17 @@ impl<A: Application> ObservedStateMachine<A> {
     /// Checks the current snapshot if there has been a new one. openraft itself only reads it when a
     /// follower has fallen behind.
     async fn read_back_snapshot(&mut self) -> StorageResult<()> {
-        let snapshots = self.tracker.read(|state| state.snapshots);
-        if snapshots > self.verified_snapshots {
-            self.verified_snapshots = snapshots;
-            let newest = self.tracker.read(|state| state.newest_snapshot);
+        if self.tracker.track(|raft| std::mem::take(&mut raft.has_unread_snapshot)) {
+            let newest = self.tracker.read(|state| state.raft.newest_snapshot);
             Self::check_snapshot(&self.inner.get_current_snapshot().await?, newest);
         }
         Ok(())
     }
 
     fn check_snapshot(snapshot: &CurrentSnapshot<A>, newest: u64) {
-        let found = snapshot.as_ref().and_then(|snapshot| snapshot.meta.last_log_id.index());
-        always!(
-            found >= newest.checked_sub(1),
-            "snapshot-is-current",
-            "`get_current_snapshot` returned the last index {found:?}, although `build_snapshot` or \
-             `install_snapshot` had completed a snapshot up to index {}",
-            newest - 1
-        );
+        let found = snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.last_log_id.next_index());
+        let problem = observer::validate_snapshot(found, newest).err();
+        always!(problem.is_none(), "snapshot-is-current", "{}", problem.unwrap_or_default());
     }
 
     /// Reports that a batch of entries has been applied, and checks that the state machine agrees.
@@ -230,7 +221,7 @@ impl<A: Application> ObservedStateMachine<A> {
         let last = meta.last_log_id.as_ref();
         let digest = self.application.digest().await;
         let state = machine_state::<A::Types>(last, &meta.last_membership, digest);
-        self.tracker.snapshot_installed(state.clone());
+        self.tracker.track(|raft| raft.snapshot_installed(state.clone()));
 
         let (applied, membership) = self.inner.applied_state().await?;
         let actual = machine_state::<A::Types>(applied.as_ref(), &membership, None);

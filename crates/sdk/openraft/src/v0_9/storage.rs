@@ -106,7 +106,7 @@ impl<C: SupportedTypes, B: RaftSnapshotBuilder<C>> RaftSnapshotBuilder<C>
         let snapshot =
             Method::BuildSnapshot.call(&self.tracker, self.inner.build_snapshot()).await?;
         let last = position::<C>(snapshot.meta.last_log_id.as_ref());
-        self.tracker.snapshot_taken(last);
+        self.tracker.track(|raft| raft.snapshot_taken(last));
         Ok(snapshot)
     }
 }
