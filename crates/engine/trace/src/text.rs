@@ -394,26 +394,20 @@ fn format_raft_event(event: &RaftEvent) -> String {
     match *event {
         RaftEvent::Recovered { term, vote, commit, first_index, snapshot_index, .. } => format!(
             "recovers {}commit {commit}, {}, log from index {first_index}",
-            term.map_or(String::new(), |term| format!(
-                "term {term}, {}, ",
-                vote_text(vote),
-                term = RaftTerm(term)
-            )),
+            term.map(RaftTerm)
+                .map_or(String::new(), |term| format!("term {term}, {}, ", vote_text(vote))),
             snapshot_text(snapshot_index),
         ),
         RaftEvent::TornTail { bytes } => format!("discards a torn log tail{}", size_suffix(bytes)),
         // Fault triggers match on role names, so each of these mentions exactly one role.
-        RaftEvent::Role { role: Role::Leader, term, .. } => {
-            format!("is leader in term {term}", term = RaftTerm(term))
-        }
-        RaftEvent::Role { role, term, leader: 0 } => {
-            format!("is {} in term {term}", role.name(), term = RaftTerm(term))
+        RaftEvent::Role { role, term, leader } if role == Role::Leader || leader == 0 => {
+            format!("is {} in term {}", role.name(), RaftTerm(term))
         }
         RaftEvent::Role { role, term, leader } => {
-            format!("is {} of n{leader} in term {term}", role.name(), term = RaftTerm(term))
+            format!("is {} of n{leader} in term {}", role.name(), RaftTerm(term))
         }
         RaftEvent::Vote { term, candidate } => {
-            format!("votes for n{candidate} in term {term}", term = RaftTerm(term))
+            format!("votes for n{candidate} in term {}", RaftTerm(term))
         }
         RaftEvent::Append { index, term, kind, .. } => {
             format!("appends entry {index} (term {term}, {})", kind.name(), term = RaftTerm(term))

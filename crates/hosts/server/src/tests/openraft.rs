@@ -136,6 +136,26 @@ fn known_failures_cover_an_early_purge_but_not_a_lost_snapshot() {
 }
 
 #[test]
+fn known_failures_cover_a_removal_that_blocks_elections() {
+    // The leader is cut off just as it appends the configuration that it is no longer part of.
+    let faults = format!(
+        "fault = [
+            {{ reconfigure = {{ at = '300ms', for = '60m', remove = ['n1'] }} }},
+            {{ partition = {{ when = 'k:raft.conf index:4', for = '1s', shape = 'isolate-n1' }} }},
+        ]\n{KNOWN_FAILURES}"
+    );
+    let settings = [
+        ("cluster.nodes", "2"),
+        ("cluster.clients", "0"),
+        ("limits.duration", "2s"),
+        ("limits.recovery-deadline", "3s"),
+    ];
+    let run = run(&server("plain", ""), 1, &faults, &settings);
+    let [violation] = run.report.verdict.violations() else { panic!("{:?}", labels(&run)) };
+    assert_eq!(violation.status.known_as(), Some("openraft-uncommitted-removal-blocks-elections"));
+}
+
+#[test]
 fn ids_with_an_unknown_order_are_a_setup_error() {
     let error = server("reversed-ids", "").try_out(None).unwrap_err().to_string();
     assert!(error.contains("`sort_key`"), "{error}");
