@@ -98,7 +98,7 @@ impl ReportedFields {
             (
                 SnapshotTaken,
                 self.has_snapshot_digest,
-                "`snapshot_taken` never had a `digest`, so the contents of snapshots are not tested",
+                "`snapshot_taken` never had a `digest`, so a snapshot is only tested if a node restores it",
             ),
             (
                 SnapshotInstalled,

@@ -1,8 +1,8 @@
 //! Tests of the observer's tracker. They are in a file of their own, because applications copy that one.
 
 use crate::observer::{
-    Ballot, Config, Entry, Event, MachineState, Members, Position, Recovered, Role, Sink, Term,
-    Tracker, sort_key,
+    Ballot, Config, Entry, Event, EventFile, MachineState, Members, Position, Recovered, Reporter,
+    Role, Sink, Term, Tracker, sort_key,
 };
 
 fn position(term: u64, index: u64) -> Position<u64> {
@@ -150,4 +150,28 @@ fn sort_keys_have_the_order_of_their_ids() {
     check(&[[0_u8, 255], [1, 0]]);
     check(&[("a", 300_u16), ("ab", 2), ("ab", 256)]);
     check(&[None, Some(1_u32), Some(256)]);
+}
+
+#[test]
+#[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "it needs a real file")]
+fn late_commit_of_an_inherited_entry_waits_for_the_leaders_own_or_its_step_down() {
+    let kinds = |next: fn(&Reporter<u64>)| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let ballot = Ballot::new(Term::new(3, None), Some(1), true);
+        let state = Recovered { ballot, ..recovered(&[2, 3], position(2, 2), 1) };
+        let reporter = Reporter::start(1, state, true, EventFile::new(file.reopen().unwrap()));
+        let start = std::fs::read_to_string(file.path()).unwrap().len();
+
+        reporter.commit_late(3);
+        reporter.track(|tracker| tracker.applied(&[position(2, 3)], None));
+        reporter.track(|tracker| tracker.vote_saved());
+        next(&reporter);
+
+        let lines = std::fs::read_to_string(file.path()).unwrap();
+        let kinds = lines[start..].lines().filter_map(|line| line.split('"').nth(3));
+        kinds.collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(kinds(|_| {}), "persisted");
+    assert_eq!(kinds(|node| node.commit_late(4)), "persisted commit apply commit");
+    assert_eq!(kinds(|node| _ = node.track(Tracker::step_down)), "persisted role commit apply");
 }

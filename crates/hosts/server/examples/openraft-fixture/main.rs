@@ -12,6 +12,7 @@
 //!
 //! * `forget-vote`: the vote is not restored.
 //! * `no-sync`: the directory is not synced after a write.
+//! * `purge-more`: one entry too many is purged.
 //! * `forget-snapshot`: snapshots are only kept in memory.
 //! * `forget-members`: the state machine's membership is not restored.
 //! * `keep-state`: a leader's snapshot doesn't replace the values.

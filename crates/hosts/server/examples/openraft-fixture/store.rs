@@ -138,7 +138,8 @@ impl RaftLogStorage<Types> for LogStore {
         self.change(|log| log.entries.retain(|index, _| *index < first.index))
     }
 
-    async fn purge(&mut self, last: LogId<Id>) -> Result {
+    async fn purge(&mut self, mut last: LogId<Id>) -> Result {
+        last.index += u64::from(has_option("purge-more"));
         self.change(|log| {
             log.entries.retain(|index, _| *index > last.index);
             log.purged = Some(last);

@@ -105,6 +105,7 @@ fn mistakes_in_the_storage_are_found() {
         ("forget-vote", "vote-persistence/forgotten"),
         ("no-sync", "log-persistence/forgotten"),
         ("forget-members", "sut/assertion#storage-contract"),
+        ("purge-more", "sut/assertion#storage-contract"),
         ("discard-installed", "sut/assertion#snapshot-is-current"),
         ("keep-state", "snapshot-prefix/differs"),
     ] {

@@ -4,7 +4,7 @@
 //! which start at 1, and so are one higher than openraft's.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt::{self, Display, Write as _};
+use std::fmt::{self, Display};
 use std::fs::File;
 use std::hash::{Hash, Hasher};
 use std::io::Write as _;
@@ -247,7 +247,7 @@ pub(crate) struct Tracker<N, S> {
     /// The latest configuration, which openraft uses even if it is uncommitted.
     pub(crate) config: Config<N>,
     /// The highest index that has been reported as recovered or as part of a snapshot.
-    snapshot: u64,
+    pub(crate) snapshot: u64,
     /// A snapshot that includes entries which have not been reported as applied yet.
     early_snapshot: Option<Position<N>>,
     /// The highest index of the snapshots that this process has built or installed, or 0.
@@ -544,9 +544,11 @@ impl<N: Clone + Ord + Hash + Display> Reporter<N> {
         let validity = state.validate();
         let mut tracker = Tracker::new(id, state, resumes_term, file);
         tracker.report_role(tracker.role() == Role::Leader);
-        tracker.sink.assert("storage-contract", validity);
         tracker.sink.flush();
-        Reporter(Some(Arc::new(Mutex::new(tracker))))
+
+        let reporter = Reporter(Some(Arc::new(Mutex::new(tracker))));
+        reporter.assert("storage-contract", validity);
+        reporter
     }
 
     pub(crate) fn is_active(&self) -> bool {
@@ -572,10 +574,31 @@ impl<N: Clone + Ord + Hash + Display> Reporter<N> {
         });
     }
 
-    /// Reports a failed assertion if [`validate_snapshot`] rejects these arguments.
-    pub(crate) fn check_snapshot(&self, found: u64, newest: u64) {
-        let validity = validate_snapshot(found, newest);
-        self.track(|tracker| tracker.sink.assert("snapshot-is-current", validity));
+    /// Does the same as [`commit`](Self::commit), for a commit that may have been decided long ago.
+    ///
+    /// openraft 0.10 can postpone `save_committed` across an election. A new leader would then seem to
+    /// commit an earlier term's entry by itself, which is unsafe (Raft §5.4.2). Such a commit and its
+    /// consequences are therefore held back, until the leader commits its own entry or steps down.
+    pub(crate) fn commit_late(&self, index: u64) {
+        self.track(|tracker| {
+            let entry = tracker.entries_after(index.saturating_sub(1)).next();
+            let is_inherited =
+                entry.is_some_and(|entry| entry.position.term != tracker.ballot.term);
+            if is_inherited && tracker.role() == Role::Leader {
+                tracker.sink.held.get_or_insert_with(String::new);
+            } else {
+                tracker.sink.release();
+            }
+        });
+        self.commit(index);
+    }
+
+    /// Fails the run with the assertion `name` if `validity` is an error.
+    pub(crate) fn assert(&self, name: &str, validity: Result<(), String>) {
+        if let Err(problem) = validity {
+            let fields = format!(r#""name":"{name}","message":{}"#, quoted(problem));
+            self.track(|tracker| tracker.sink.lines += &line("assertion", &fields));
+        }
     }
 
     /// Reports a purge, unless the snapshot that replaces the entries is still on its way.
@@ -605,7 +628,7 @@ pub(crate) fn snapshot_entries() -> Option<u64> {
 /// Tells Squall that the events of this server can't be used.
 pub(crate) fn report_mistake(problem: &str) {
     if let Some(mut file) = EventFile::open(None) {
-        file.add_line("error", &format!(r#""message":{}"#, quoted(problem)));
+        file.lines = line("error", &format!(r#""message":{}"#, quoted(problem)));
         file.flush();
     }
 }
@@ -615,6 +638,8 @@ pub(crate) struct EventFile {
     file: File,
     /// The events of the current step, which share one write.
     lines: String,
+    /// The events that [`Reporter::commit_late`] is holding back, if it is.
+    held: Option<String>,
     /// Whether the node has been in a term that includes its candidate.
     orders_ids: bool,
     /// Whether the sort keys of some members have had another order than their IDs.
@@ -622,6 +647,11 @@ pub(crate) struct EventFile {
 }
 
 impl EventFile {
+    pub(crate) fn new(file: File) -> Self {
+        let lines = String::new();
+        EventFile { file, lines, held: None, orders_ids: false, has_wrong_keys: false }
+    }
+
     /// Opens the file, unless the server runs outside Squall or another `group` is observed.
     pub(crate) fn open(group: Option<&str>) -> Option<Self> {
         let path = std::env::var_os("SQUALL_RAFT_EVENTS")?;
@@ -630,9 +660,8 @@ impl EventFile {
             return None;
         }
 
-        let file =
-            File::options().append(true).open(path).expect("cannot open $SQUALL_RAFT_EVENTS");
-        Some(EventFile { file, lines: String::new(), orders_ids: false, has_wrong_keys: false })
+        let file = File::options().append(true).open(path);
+        Some(EventFile::new(file.expect("cannot open $SQUALL_RAFT_EVENTS")))
     }
 
     /// Checks that the sort keys have the order of the IDs, before any term depends on that.
@@ -654,17 +683,9 @@ impl EventFile {
         }
     }
 
-    fn add_line(&mut self, kind: &str, fields: &str) {
-        writeln!(self.lines, r#"{{"{kind}":{{{fields}}}}}"#).expect("a string accepts every write");
-    }
-
-    fn assert(&mut self, name: &str, validity: Result<(), String>) {
-        if let Err(problem) = validity {
-            self.add_line(
-                "assertion",
-                &format!(r#""name":"{name}","message":{}"#, quoted(problem)),
-            );
-        }
+    /// Stops holding events back.
+    fn release(&mut self) {
+        self.lines.extend(self.held.take());
     }
 
     fn flush(&mut self) {
@@ -677,8 +698,19 @@ impl<N: Clone + Ord + Hash + Display> Sink<N> for EventFile {
     fn report(&mut self, event: Event<'_, N>) {
         self.check_sort_keys(&event);
         let (kind, fields) = to_json(event);
-        self.add_line("raft", &format!(r#""{kind}":{{{fields}}}"#));
+        let line = line("raft", &format!(r#""{kind}":{{{fields}}}"#));
+        match (&mut self.held, kind) {
+            (Some(held), "commit" | "apply" | "snapshot_taken" | "compact") => *held += &line,
+            _ => self.lines += &line,
+        }
+        if kind == "role" {
+            self.release();
+        }
     }
+}
+
+fn line(kind: &str, fields: &str) -> String {
+    format!("{{\"{kind}\":{{{fields}}}}}\n")
 }
 
 /// Returns the kind of an event, and its fields as JSON.

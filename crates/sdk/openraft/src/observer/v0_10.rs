@@ -193,7 +193,7 @@ impl<C: Types, L: RaftLogStorage<C>> RaftLogStorage<C> for Log<C, L> {
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> io::Result<()> {
-        self.reporter.commit(committed.next_index());
+        self.reporter.commit_late(committed.next_index());
         self.inner.save_committed(committed).await
     }
 
@@ -350,7 +350,7 @@ impl<C: Types, M: RaftStateMachine<C>> RaftStateMachine<C> for StateMachine<C, M
         let newest = self.reporter.track(|tracker| tracker.newest_snapshot).unwrap_or(0);
         let snapshot = self.inner.get_current_snapshot().await?;
         let found = snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.last_log_id.next_index());
-        self.reporter.check_snapshot(found, newest);
+        self.reporter.assert("snapshot-is-current", tracker::validate_snapshot(found, newest));
         Ok(snapshot)
     }
 }

@@ -241,8 +241,23 @@ impl<C: RaftTypeConfig, L: RaftLogStorage<C>> RaftLogStorage<C> for Log<C, L> {
     }
 
     async fn purge(&mut self, last: LogId<C::NodeId>) -> StorageResult<C> {
+        if !self.reporter.is_active() {
+            return self.inner.purge(last).await;
+        }
+
+        let index = last.index;
+        self.reporter.track(|tracker| note_early_purge(tracker, index + 1));
         self.reporter.purge(position(Some(&last)));
-        self.inner.purge(last).await
+        self.inner.purge(last).await?;
+
+        // After a restart, a storage that purges too much would look like openraft's early purge.
+        let found = self.inner.get_log_state().await?.last_purged_log_id.index();
+        if found > Some(index) {
+            let problem =
+                format!("after `purge` up to index {index}, the last purged index is {found:?}");
+            self.reporter.assert("storage-contract", Err(problem));
+        }
+        Ok(())
     }
 }
 
@@ -341,7 +356,7 @@ impl<C: RaftTypeConfig, M: RaftStateMachine<C>> RaftStateMachine<C> for StateMac
         let newest = self.reporter.track(|tracker| tracker.newest_snapshot).unwrap_or(0);
         let snapshot = self.inner.get_current_snapshot().await?;
         let found = snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.last_log_id.next_index());
-        self.reporter.check_snapshot(found, newest);
+        self.reporter.assert("snapshot-is-current", tracker::validate_snapshot(found, newest));
         Ok(snapshot)
     }
 }
@@ -363,8 +378,16 @@ impl<C: RaftTypeConfig, B: RaftSnapshotBuilder<C>> RaftSnapshotBuilder<C>
     }
 }
 
-// The next three functions log the evidence for bugs in openraft 0.9, which the entries in
+// The next four functions log the evidence for bugs in openraft 0.9, which the entries in
 // `known-failures.toml` refer to. They only run under Squall.
+
+fn note_early_purge<N>(tracker: &Tracker<N, EventFile>, index: u64) {
+    if index > tracker.snapshot {
+        eprintln!(
+            "squall observer: openraft purges up to entry {index} before a snapshot covers it"
+        );
+    }
+}
 
 fn note_missing_entries<N>(recovered: &Recovered<N>) {
     if recovered.machine.applied.index < recovered.purged.index {
