@@ -1,8 +1,9 @@
 //! Membership changes never allow two disjoint quorums (Raft §6; thesis §4.1-4.3).
 //!
 //! * All nodes agree on the configuration at each index.
-//! * Each change keeps all quorums overlapping, enters a joint configuration from the current
-//!   voters, or leaves a joint configuration for its incoming voters.
+//! * Every quorum after a change overlaps every quorum before it. Raft ensures that by changing one voter
+//!   at a time, or by passing through a joint configuration. But openraft may also repeat a joint
+//!   configuration, or go from one to another that keeps either of its sets of voters.
 //! * A leader appends a change only after the previous one is committed.
 //!
 //! The first configuration is the first that any node reports, and need not have all of the scenario's
@@ -13,7 +14,7 @@
 
 use std::collections::BTreeMap;
 
-use squall_system::{EntryKind, NodeId, RaftEvent, Role};
+use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent, Role};
 
 use crate::configuration::Configuration;
 use crate::replica::Replica;
@@ -26,14 +27,8 @@ invariant! {
         Diverged = "diverged" from [CONF_INDEX],
         /// a new configuration appeared at a lower index than the latest one
         OutOfOrder = "out-of-order" from [CONF_INDEX],
-        /// a change without joint consensus allowed disjoint old and new quorums
+        /// a change allowed disjoint old and new quorums
         Jumped = "jumped" from [CONF_INDEX],
-        /// a joint configuration's outgoing voters differ from the previous voters
-        JointFromElsewhere = "joint-from-elsewhere" from [CONF_INDEX],
-        /// the voters after a joint configuration differ from its incoming voters
-        LeftToElsewhere = "left-to-elsewhere" from [CONF_INDEX],
-        /// a joint configuration directly followed another joint configuration
-        JointFromJoint = "joint-from-joint" from [CONF_INDEX],
         /// a leader appended a membership change before the previous one was committed
         TwoAtOnce = "two-at-once" from [LOG, COMMIT, ROLE],
     }
@@ -119,8 +114,11 @@ impl ConfigSafety {
             self.known.insert(index, (new, Some(new_event)));
             return;
         };
-        let wrong =
-            if index < old_index { Some(Kind::OutOfOrder) } else { unsafe_transition(old, &new) };
+        let wrong = if index < old_index {
+            Some(Kind::OutOfOrder)
+        } else {
+            (!quorums_overlap(old, &new)).then_some(Kind::Jumped)
+        };
         if let Some(kind) = wrong {
             let message = format!(
                 "n{} adopted the configuration at index {index} ({new}), which cannot safely \
@@ -157,18 +155,20 @@ fn check_one_change_at_a_time(
     violations.report(Kind::TwoAtOnce, &evidence, message);
 }
 
-/// Returns the kind of violation if going directly from `old` to `new` is unsafe.
-fn unsafe_transition(old: &Configuration, new: &Configuration) -> Option<Kind> {
-    match (old.outgoing.is_empty(), new.outgoing.is_empty()) {
-        // A change of one voter always keeps the majorities overlapping, and so do some larger ones,
-        // such as replacing one of four voters.
-        (true, true) => {
-            let majorities = old.voters.len() / 2 + new.voters.len() / 2 + 2;
-            let may_be_disjoint = majorities <= old.voters.union(new.voters).len();
-            may_be_disjoint.then_some(Kind::Jumped)
-        }
-        (true, false) => (new.outgoing != old.voters).then_some(Kind::JointFromElsewhere),
-        (false, true) => (new.voters != old.voters).then_some(Kind::LeftToElsewhere),
-        (false, false) => Some(Kind::JointFromJoint),
-    }
+/// Returns whether each quorum of `old` overlaps each quorum of `new`.
+///
+/// A quorum includes a majority of each set of voters in its configuration, so it is enough that this
+/// holds for one old and one new set.
+fn quorums_overlap(old: &Configuration, new: &Configuration) -> bool {
+    let sets = |config: &Configuration| {
+        let outgoing = Some(config.outgoing).filter(|outgoing| !outgoing.is_empty());
+        [config.voters].into_iter().chain(outgoing)
+    };
+    sets(old).any(|old| sets(new).any(|new| majorities_overlap(old, new)))
+}
+
+/// Returns whether each majority of `old` overlaps each majority of `new`. That holds for a change of
+/// one voter, and for some larger ones, such as replacing one of four voters.
+fn majorities_overlap(old: NodeSet, new: NodeSet) -> bool {
+    old.len() / 2 + new.len() / 2 + 2 > old.union(new).len()
 }

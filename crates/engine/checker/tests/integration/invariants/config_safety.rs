@@ -87,15 +87,20 @@ fn simple_change_keeps_all_quorums_overlapping() {
 fn joint_configuration_connects_old_and_new_voters() {
     let (old, new) = ([1, 2, 3], [1, 4, 5]);
     cluster().conf(1, 5, &new, &old).conf(1, 6, &new, &[]).assert_ok();
-    cluster().conf(1, 5, &new, &[1, 2]).assert_violation("config-safety/joint-from-elsewhere");
-    cluster()
-        .conf(1, 5, &new, &old)
-        .conf(1, 6, &[1, 4], &[])
-        .assert_violation("config-safety/left-to-elsewhere");
-    cluster()
-        .conf(1, 5, &new, &old)
-        .conf(1, 6, &[1, 2], &new)
-        .assert_violation("config-safety/joint-from-joint");
+    cluster().conf(1, 5, &new, &[1, 4]).assert_violation("config-safety/jumped");
+
+    // A joint configuration may be followed by any that keeps one of its sets of voters.
+    let after_joint = |voters: &[u64], outgoing: &[u64]| {
+        let mut run = cluster();
+        run.conf(1, 5, &new, &old).conf(1, 6, voters, outgoing);
+        run
+    };
+    after_joint(&new, &old).assert_ok();
+    after_joint(&old, &[]).assert_ok();
+    after_joint(&[2, 4], &new).assert_ok();
+    after_joint(&[2, 4], &old).assert_ok();
+    after_joint(&[2, 4], &[]).assert_violation("config-safety/jumped");
+    after_joint(&[2, 4], &[3, 5]).assert_violation("config-safety/jumped");
 }
 
 #[test]
