@@ -195,8 +195,12 @@ async fn run(address: &str, founders: &str) -> Result {
         idle.group("idle").start().await?;
     }
 
+    let config = config();
+    let network = Network;
+    let log = LogStore::open()?;
     let machine = StateMachine::open()?;
-    let (config, log, observed) = Observer::new(id, config(), LogStore::open()?, machine.clone())
+    let reader = machine.clone();
+    let (config, log, machine) = Observer::new(id, config, log, machine)
         .group("values")
         .digest(|machine| Box::pin(async { digest(&machine.lock().values) }))
         .entry_digest(|entry| match &entry.payload {
@@ -205,7 +209,7 @@ async fn run(address: &str, founders: &str) -> Result {
         })
         .start()
         .await?;
-    let raft = Raft::new(id, config, Network, log, observed).await?;
+    let raft = Raft::new(id, config, network, log, machine).await?;
 
     if !has_option("join") {
         let nodes = founders.split(',').map(|address| (Id::of(address), BasicNode::new(address)));
@@ -217,7 +221,7 @@ async fn run(address: &str, founders: &str) -> Result {
     let for_peers = raft.clone();
     let peers = wire::serve_peers(move |request| answer_peer(for_peers.clone(), request));
     let clients =
-        wire::serve_clients(move |request| answer_client(raft.clone(), machine.clone(), request));
+        wire::serve_clients(move |request| answer_client(raft.clone(), reader.clone(), request));
     tokio::select! {
         error = peers => Err(error.into()),
         error = clients => Err(error.into()),
