@@ -102,17 +102,17 @@ mod linux {
         if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 
-    /// Stores to the second page of a mapping that has been idle for many packets. Then removes that
+    /// Stores to the last page of a mapping that has been idle for many packets. Then removes that
     /// page from the page table as `ending` says, and sends one more packet.
     fn store_late(file: &File, ending: &str) -> io::Result<()> {
-        const LEN: usize = 8192;
+        let len = file.metadata()?.len() as usize;
         let access = libc::PROT_READ | libc::PROT_WRITE;
         let replacement = libc::MAP_FIXED | libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
         let fd = file.as_raw_fd();
 
-        // SAFETY: The file has two pages, and the program has one thread.
+        // SAFETY: The file is not empty, and the program has one thread.
         unsafe {
-            let at = libc::mmap(std::ptr::null_mut(), LEN, access, libc::MAP_SHARED, fd, 0);
+            let at = libc::mmap(std::ptr::null_mut(), len, access, libc::MAP_SHARED, fd, 0);
             at.cast::<u8>().write_volatile(b'm');
             send_packets(20)?;
 
@@ -120,12 +120,12 @@ mod linux {
                 libc::wait(std::ptr::null_mut());
                 return send_packets(1);
             }
-            at.cast::<u8>().add(LEN - 1).write_volatile(b'n');
+            at.cast::<u8>().add(len - 1).write_volatile(b'n');
             match ending {
                 "exit" => libc::_exit(0),
-                "madvise" => _ = libc::madvise(at, LEN, libc::MADV_DONTNEED),
-                "mmap" => _ = libc::mmap(at, LEN, access, replacement, -1, 0),
-                "munmap" => _ = libc::munmap(at, LEN),
+                "madvise" => _ = libc::madvise(at, len, libc::MADV_DONTNEED),
+                "mmap" => _ = libc::mmap(at, len, access, replacement, -1, 0),
+                "munmap" => _ = libc::munmap(at, len),
                 _ => {}
             }
         }

@@ -73,6 +73,13 @@ fn store_to_an_idle_mapping_survives_a_kill_even_if_its_page_has_been_unmapped()
 }
 
 #[test]
+fn store_after_a_large_hole_in_a_mapping_survives_a_kill() {
+    let kill = "[[fault]]\ncrash = { at = '200ms', for = '1ms', node = 'n1', how = 'kill' }";
+    let run = perform(&format!("{OLD_FILE}, resize a 9000000, store-late a none"), 1, kill, &[]);
+    assert_eq!(found(&run), "a=m*1,o*8191,0*8991807,n*1");
+}
+
+#[test]
 fn length_and_contents_change_in_order() {
     let commands = format!("{OLD_FILE}, replace a n*100");
     let outcome =

@@ -106,6 +106,15 @@ impl FileSystem {
         Ok(change)
     }
 
+    /// Returns the first offset from `offset` on at which a file's [memory](Self::memory) has a page.
+    ///
+    /// A store allocates its page, so none has happened in between.
+    #[must_use]
+    pub fn next_allocated(&self, id: InodeId, offset: u64) -> Option<u64> {
+        let memory = self.inode(id).memory.as_ref()?;
+        rustix::fs::seek(memory, SeekFrom::Data(offset)).ok()
+    }
+
     /// Removes whole pages of a file from the page table of every process, until it next uses them.
     /// Their contents stay the same, provided that no process runs in the meantime.
     ///
@@ -165,12 +174,10 @@ impl FileSystem {
     pub(super) fn modified_pages(&self, id: InodeId, range: Range<u64>) -> io::Result<Vec<Page>> {
         let inode = self.inode(id);
         let mut pages = Vec::new();
-        let Some(memory) = &inode.memory else { return Ok(pages) };
 
-        // A store allocates its page, so the holes in the memory need no comparison.
         let end = range.end.min(inode.contents.len());
         let mut next = range.start;
-        while let Ok(start) = rustix::fs::seek(memory, SeekFrom::Data(next))
+        while let Some(start) = self.next_allocated(id, next)
             && start < end
         {
             next = end.min(start + CHUNK_BYTES);

@@ -23,6 +23,9 @@ use crate::ptrace::sys::{self, PAGE_BYTES};
 /// comparisons, and is wasted on a page that is in constant use.
 const SEARCHES_PER_UNMAPPING: u64 = 8;
 
+/// The number of bytes of a mapping whose entries are read from a page table at a time.
+const SCANNED_BYTES: u64 = 4 << 20;
+
 /// Pages, each as a file and an offset.
 type Pages = BTreeSet<(InodeId, u64)>;
 
@@ -88,10 +91,19 @@ impl Kernel {
         let mut pages = Pages::new();
         for Mapper { table, regions } in &self.disk.stores.mappers {
             for (file, region) in regions.iter().filter(|(file, _)| self.fs.is_watched(*file)) {
-                let rest = self.fs.metadata(*file).len.saturating_sub(region.offset);
-                let len = rest.min(region.end - region.start);
-                let offsets = table.used_pages(region.start, len).ok()?;
-                pages.extend(offsets.into_iter().map(|offset| (*file, region.offset + offset)));
+                let mapped_end = region.offset + (region.end - region.start);
+                let end = mapped_end.min(self.fs.metadata(*file).len);
+
+                // Skip the holes, because a storage engine may map gigabytes and use a few pages.
+                let mut next = region.offset;
+                while let Some(start) = self.fs.next_allocated(*file, next)
+                    && start < end
+                {
+                    next = end.min(start + SCANNED_BYTES);
+                    let address = region.start + (start - region.offset);
+                    let offsets = table.used_pages(address, next - start).ok()?;
+                    pages.extend(offsets.into_iter().map(|offset| (*file, start + offset)));
+                }
             }
         }
         Some(pages)
