@@ -9,6 +9,7 @@ use squall_trace::Event;
 
 use super::fact::{Claim, Fact};
 use super::index::{Trace, node_of, node_set, raft};
+use super::storage::{failed_operation, noun};
 
 /// The events that report a state, by its index and then by its digest.
 type Reports<'a> = BTreeMap<u64, BTreeMap<u64, Vec<&'a Event>>>;
@@ -63,8 +64,9 @@ pub(super) fn explain_state_divergence(trace: Trace<'_>, step: u64) -> Option<Ve
     }
 
     let snapshot = diverged_after_snapshot(trace, first, index);
+    let error = diverged_after_error(trace, first, index);
     let other_index = state_of_other_index(&reports, first, index, digest);
-    Some(snapshot.into_iter().chain([conflict]).chain(other_index).collect())
+    Some(snapshot.into_iter().chain([conflict]).chain(error).chain(other_index).collect())
 }
 
 /// Returns a fact about the first of the `suspect` reports for `index`, which contradict the
@@ -131,6 +133,18 @@ fn diverged_after_snapshot(trace: Trace<'_>, report: &Event, index: u64) -> Opti
     }
 
     Some(Fact::new(base, Claim::DivergedAfterSnapshot { snapshot, index }).citing([report]))
+}
+
+/// Returns a fact if one of the node's disk operations has failed between its previous report of a
+/// state and the diverging `report` for `index`. A state machine that ignores the error lacks a change.
+fn diverged_after_error(trace: Trace<'_>, report: &Event, index: u64) -> Option<Fact> {
+    let latest = trace
+        .at(node_of(report)?, 0..report.seq)
+        .rfind(|event| failed_operation(event).is_some() || reported_state(event).is_some())?;
+    let (act, path) = failed_operation(latest)?;
+
+    let claim = Claim::DivergedAfterError { index, operation: noun(act), path: path.to_owned() };
+    Some(Fact::new(report, claim).citing([latest]))
 }
 
 /// Returns the term of the entry that `report` applies. If the event omits the term, it is looked

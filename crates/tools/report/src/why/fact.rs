@@ -59,6 +59,7 @@ impl Fact {
             | Claim::AnsweredWithoutSync { writer, .. } => self.node == Some(writer),
             Claim::StatesTied { .. }
             | Claim::DivergedAfterSnapshot { .. }
+            | Claim::DivergedAfterError { .. }
             | Claim::StateOfOtherIndex { .. } => false,
             _ => self.is_cause(),
         }
@@ -156,6 +157,9 @@ claims! {
     DivergedAfterSnapshot { snapshot: u64, index: u64 }
         "restored its state from the snapshot at index {snapshot}. The first state that it \
          reported afterwards, at index {index}, already diverged.",
+    DivergedAfterError { index: u64, operation: &'static str, path: String }
+        "reported its state at index {index} after a failed {operation} `{path}`, which happened \
+         since its previous report.",
     StateOfOtherIndex { index: u64, other: u64 }
         "reported a state for index {index} that equals the state reported for index {other}.",
     StoredBySome { op: OpId, holders: NodeSet, others: NodeSet, path: String }

@@ -308,6 +308,22 @@ fn wrong_snapshot_is_traced_to_the_node_where_it_went_wrong() {
     }
 }
 
+#[test]
+fn disk_error_is_mentioned_only_if_it_directly_precedes_the_divergence() {
+    for (failed_at, expected) in
+        [(2, &["StateDiverged", "DivergedAfterError"][..]), (1, &["StateDiverged"])]
+    {
+        let mut trace = TraceBuilder::cluster(3);
+        for (node, index, digest) in [(1, 1, 1), (1, 2, 2), (3, 2, 2), (2, 1, 1), (2, 2, 9)] {
+            if (node, index) == (2, failed_at) {
+                trace.failed(node, EffectKind::Append, "database");
+            }
+            trace.raft_event(node, RaftEvent::Apply { index, term: None, digest: Some(digest) });
+        }
+        assert_eq!(claims(&trace.explain(&[])), expected);
+    }
+}
+
 /// Reports a violation of `check` that cites `core`, and returns its explanation.
 fn explain_as(mut trace: TraceBuilder, (check, kind): (&str, &str), core: &[u64]) -> Explanation {
     trace.violation(check, kind, core, &[]);

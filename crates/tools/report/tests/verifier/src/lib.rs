@@ -454,6 +454,14 @@ impl<'a> Check<'a> {
                     && other != index
                     && reports().any(|report| (report.0, report.1) == (other, digest))
             }
+            Claim::DivergedAfterError { index, .. } => {
+                let failed = self.evidence().next()?;
+                let EventKind::Disk { node, error: Some(_), .. } = failed.kind else { return None };
+                let mut later = self.events[failed.seq as usize..].iter().filter_map(state);
+                let (at, digest, _) = later.find(|report| report.2 == self.node)?;
+                (node, at) == (self.node, index)
+                    && reports().any(|report| report.0 == index && report.1 != digest)
+            }
             Claim::DivergedAfterSnapshot { snapshot, index } => {
                 let (RaftEvent::SnapshotInstalled { index: restored, .. }
                 | RaftEvent::Recovered { snapshot_index: restored, .. }) = raft(self.step)?.1
