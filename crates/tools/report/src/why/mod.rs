@@ -309,6 +309,12 @@ impl<'a> Builder<'a> {
         if violation.category() != Some(CheckCategory::Protocol) || !ops.is_empty() {
             diverged = divergence::explain_state_divergence(trace, last.seq).unwrap_or_default();
         }
+
+        // Nor does one node crash because of another node's state.
+        if violation.category() == Some(CheckCategory::Crash) {
+            diverged.retain(|fact| fact.node.is_some_and(|node| actors.contains(node)));
+        }
+
         let suspects = node_set(evidence(trace, &diverged).filter_map(node_of)).union(actors);
         if let Some(ignored) = calls::ignored_error(trace, suspects, last.seq) {
             // The error breaks the tie between two states.

@@ -324,6 +324,19 @@ fn disk_error_is_mentioned_only_if_it_directly_precedes_the_divergence() {
     }
 }
 
+#[test]
+fn divergence_only_explains_a_crash_of_the_node_that_diverged() {
+    for (crashed, expected) in [(2, &["StateDiverged"][..]), (3, &[])] {
+        let mut trace = TraceBuilder::cluster(3);
+        for (node, digest) in [(1, 1), (3, 1), (2, 9)] {
+            trace.raft_event(node, RaftEvent::Apply { index: 1, term: None, digest: Some(digest) });
+        }
+        let panic = PanicInfo { place: String::new(), message: "no such key".into() };
+        let panicked = trace.add(EventKind::Panic { node: crashed, panic: Box::new(panic) });
+        assert_eq!(claims(&explain_as(trace, ("sut", "panic"), &[panicked])), expected);
+    }
+}
+
 /// Reports a violation of `check` that cites `core`, and returns its explanation.
 fn explain_as(mut trace: TraceBuilder, (check, kind): (&str, &str), core: &[u64]) -> Explanation {
     trace.violation(check, kind, core, &[]);
