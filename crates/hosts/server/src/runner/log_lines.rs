@@ -50,6 +50,9 @@ const RUNTIME_ERRORS: &[&str] = &[
 /// The start of the line with which libstdc++ names the class of an uncaught exception.
 pub(super) const CPP_BANNER: &str = "terminate called after throwing an instance of ";
 
+/// The banners of Go's servers for HTTP/1 and HTTP/2, which follow the prefix of their logger.
+const GO_BANNERS: [&str; 2] = ["http: panic serving ", "http2: panic serving "];
+
 /// The words that mark the line that explains an exit, starting with the most telling.
 const FAILURE_WORDS: [&str; 6] = ["panic", "fatal", "assertion", "error", "exception", "fail"];
 
@@ -112,6 +115,13 @@ pub(super) fn is_runtime_error(line: &str) -> bool {
     RUNTIME_ERRORS.iter().any(|phrase| line.contains(phrase))
 }
 
+/// Returns the message in the banner of a Go handler's panic, which follows the client's address.
+pub(super) fn go_message(line: &str) -> Option<&str> {
+    let (_, rest) = GO_BANNERS.iter().find_map(|banner| line.split_once(banner))?;
+    let (_, message) = rest.split_once(": ")?;
+    Some(message)
+}
+
 pub(super) fn is_goroutine_heading(line: &str) -> bool {
     line.starts_with("goroutine ") && line.ends_with("]:")
 }
@@ -157,9 +167,10 @@ pub(super) fn python_causes(lines: &[String]) -> impl Iterator<Item = &String> {
         .map(|pair| &pair[0])
 }
 
-/// Returns whether `line` could be the reason for an exit, unlike "INFO stopped" or "exiting with 1".
+/// Returns whether `line` could be the reason for an exit, unlike "INFO stopped", "exiting with 1" or a
+/// panic from which Go's `net/http` has recovered.
 pub(super) fn may_be_reason(line: &str) -> bool {
-    Level::of(line) != Some(Level::Harmless) && !is_farewell(line)
+    Level::of(line) != Some(Level::Harmless) && !is_farewell(line) && go_message(line).is_none()
 }
 
 /// Returns the position of the line that most likely explains an exit, among the last `lines`.
@@ -232,8 +243,8 @@ pub(super) fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Opti
 
 /// Returns whether `line` mentions `word`, or has a level that means the same.
 fn is_marked_as(line: &str, word: &str) -> bool {
-    // A stack frame may name a function such as `runtime.sigpanic`.
-    if frame_function(line).is_some() {
+    // A stack frame may name a function such as `runtime.sigpanic`, or Go's own `panic`.
+    if frame_function(line).is_some() || line.starts_with("panic(") {
         return false;
     }
     mentions(&line.to_lowercase(), word) || word == "fatal" && Level::of(line) == Some(Level::Fatal)
@@ -436,6 +447,14 @@ mod tests {
                    File \"kv.py\", line 4, in undo\n    del self.log[7]\nKeyError: 7";
         assert_eq!(guess_fatal_line(log.lines()), Some(5));
         assert_eq!(signature(&log.lines().collect::<Vec<_>>(), 5), "keyerror-in-undo");
+    }
+
+    #[test]
+    fn recovered_panic_is_not_the_reason_for_a_later_exit() {
+        let log = "http: panic serving 10.0.0.1:7: runtime error: nil dereference\n\
+                   goroutine 22 [running]:\npanic({0x1, 0x2})\n\truntime/panic.go:860 +0x13a\n\
+                   failed to open the store: input/output error";
+        assert_eq!(guess_fatal_line(log.lines()), Some(4));
     }
 
     #[test]

@@ -14,7 +14,9 @@ use std::collections::VecDeque;
 use squall_system::Nanos;
 
 use super::exit::LastWords;
-use super::log_lines::{EXPLANATION_WINDOW, first_record, python_function, signature, top_frame};
+use super::log_lines::{
+    EXPLANATION_WINDOW, first_record, go_message, python_function, signature, top_frame,
+};
 
 /// The number of panics that are held back at once, and the number of lines of each.
 const MAX_PANICS: usize = 16;
@@ -22,9 +24,6 @@ const MAX_LINES: usize = 256;
 
 /// The start of the banners of Java and Python.
 pub(super) const EXCEPTION_BANNER: &str = "Exception in thread ";
-
-/// The banners of Go's servers for HTTP/1 and HTTP/2, which follow the prefix of their logger.
-const GO_BANNERS: [&str; 2] = ["http: panic serving ", "http2: panic serving "];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Runtime {
@@ -52,13 +51,6 @@ impl Runtime {
             None
         }
     }
-}
-
-/// Returns the message in the banner of a Go handler's panic, which follows the client's address.
-fn go_message(line: &str) -> Option<&str> {
-    let (_, rest) = GO_BANNERS.iter().find_map(|banner| line.split_once(banner))?;
-    let (_, message) = rest.split_once(": ")?;
-    Some(message)
 }
 
 /// The output with which a thread has died.
