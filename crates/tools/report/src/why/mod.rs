@@ -356,6 +356,11 @@ impl<'a> Builder<'a> {
         let lines = server::log_lines(trace, node, last.seq).take(MAX_EVENTS);
         self.list("Last lines of the log", sorted(lines));
 
+        // A server that fails as it shuts down might have recovered, had it been left running.
+        if server::was_asked_to_stop(trace, node, last.seq) {
+            return Vec::new();
+        }
+
         let Some(restart) = server::failed_restart(trace, node, last.seq) else {
             return Vec::new();
         };

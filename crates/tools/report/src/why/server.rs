@@ -149,6 +149,15 @@ pub(super) fn failed_restart(trace: Trace<'_>, node: NodeId, end: u64) -> Option
     Some(fact.citing(ongoing_stall(trace, node, stop.seq)).citing([start]))
 }
 
+/// Returns whether the process that `node` is running at the event `end` has been asked to stop.
+pub(super) fn was_asked_to_stop(trace: Trace<'_>, node: NodeId, end: u64) -> bool {
+    let started = trace.last_start(node, end).map_or(0, |start| start.seq);
+    trace.between(started..end).iter().any(|event| {
+        matches!(&event.kind, EventKind::FaultStart { detail, .. }
+            if detail.is_graceful_stop() && detail.nodes.contains(node))
+    })
+}
+
 /// Returns the stall of a thread of `node` that has not resumed before the event `end`.
 fn ongoing_stall(trace: Trace<'_>, node: NodeId, end: u64) -> Option<&Event> {
     let earlier = trace.at(node, 0..end).rev();

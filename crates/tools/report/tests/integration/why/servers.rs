@@ -4,7 +4,8 @@ use squall_history::{OpId, Outcome};
 use squall_report::why::Explanation;
 use squall_system::{DiskFault, EffectKind, HaltReason, Op, Output, RaftEvent, ReadPath, Role};
 use squall_trace::{
-    CrashKind, EventKind, FaultKind, Phase, ReplyKind, Signature, SystemContract, Violation,
+    CrashKind, EventKind, FaultDetail, FaultKind, Phase, ReplyKind, Signature, SystemContract,
+    Violation,
 };
 
 use crate::why::builder::TraceBuilder;
@@ -367,6 +368,22 @@ fn failed_start_is_not_blamed_on_a_directory() {
     let detail = "file meta is corrupt".into();
     trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
     assert_eq!(claims(&trace.explain(&[])), ["FirstStartInterrupted"]);
+}
+
+#[test]
+fn failed_shutdown_is_not_blamed_on_an_earlier_crash() {
+    for (stopped, expected) in [(1, &[][..]), (2, &["FirstStartInterrupted"])] {
+        let mut trace = servers(2);
+        trace.crash(1, CrashKind::Kill);
+        trace.start(1, 1);
+
+        let nodes = [stopped].into_iter().collect();
+        let detail = Box::new(FaultDetail::for_nodes(FaultDetail::GRACEFUL_STOP, nodes));
+        trace.add(EventKind::FaultStart { fault: 1, kind: FaultKind::Crash, detail });
+        let detail = "the join was canceled".into();
+        trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
+        assert_eq!(claims(&trace.explain(&[])), expected);
+    }
 }
 
 #[test]
