@@ -47,6 +47,9 @@ const RUNTIME_ERRORS: &[&str] = &[
     "stack smashing detected",
 ];
 
+/// The summaries of a failed assertion whose message doesn't say which one it is.
+const BARE_ASSERTIONS: [&str; 3] = ["assert-failed", "assertion-failed", "assertion-failure"];
+
 /// The start of the line with which libstdc++ names the class of an uncaught exception.
 pub(super) const CPP_BANNER: &str = "terminate called after throwing an instance of ";
 
@@ -307,12 +310,30 @@ pub(super) fn signature(lines: &[&str], position: usize) -> String {
 
     let class = exception_without_message(line);
     let summary = class.map_or_else(|| summarize(line), words_of);
+    if BARE_ASSERTIONS.contains(&summary.as_str())
+        && let Some(function) = asserting_function(&lines[position + 1..])
+    {
+        return format!("{summary}-in-{}", words_of(&function));
+    }
     if (class.is_some() || is_runtime_error(line))
         && let Some(function) = following.find_map(own_function)
     {
         return format!("{summary}-in-{}", words_of(function));
     }
     summary
+}
+
+/// Returns the function that has called an assertion, given the `stack` trace of its failure.
+fn asserting_function(stack: &[&str]) -> Option<String> {
+    // The stacks of Go's pkg/errors omit the arguments, by which other frames are recognized.
+    let mut frames = Vec::new();
+    for (line, next) in stack.iter().zip(stack.iter().skip(1)) {
+        let is_bare_frame = next.starts_with('\t') && !line.ends_with(')');
+        frames.push(if is_bare_frame { format!("{line}()") } else { (*line).to_owned() });
+    }
+
+    frames.retain(|frame| !frame.to_lowercase().contains("assert"));
+    top_frame(frames.iter().map(String::as_str)).map(str::to_owned)
 }
 
 /// Removes the thread's name from Java's banner, because any thread of a pool may meet the same bug.
@@ -424,6 +445,22 @@ mod tests {
         let error = "java.lang.StackOverflowError\n\tat kv.Tree.walk(Tree.java:9)";
         assert_eq!(of(error), "stackoverflowerror-in-kv-tree-walk");
         assert!(of("panic: cannot encode *net.OpError").starts_with("cannot-encode"));
+    }
+
+    #[test]
+    fn assertions_without_a_message_are_told_apart_by_their_place() {
+        let of = |log: &str| signature(&log.lines().collect::<Vec<_>>(), 0);
+        let wrapped = "Assert failed\nexample.com/kv/x.AssertTrue\n\tx/error.go:85\n\
+                       example.com/kv/wal.(*Log).Save\n\twal/log.go:7";
+        assert_eq!(of(wrapped), "assert-failed-in-wal-log-save");
+        let panic = "panic: assertion failed\ngoroutine 1 [running]:\nmain.assert(0x0)\n\tmain.go:3\n\
+                     main.vote(0x1)\n\tmain.go:9";
+        assert_eq!(of(panic), "assertion-failed-in-main-vote");
+        assert_eq!(of("Assert failed"), "assert-failed");
+        assert_eq!(
+            of("assertion failed: no vote\nmain.vote(0x1)\n\tmain.go:9"),
+            "assertion-failed-no-vote"
+        );
     }
 
     #[test]
