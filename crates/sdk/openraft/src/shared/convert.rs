@@ -20,7 +20,10 @@ pub(super) fn has_unique_terms<C: SupportedTypes>() -> bool {
 
 /// Returns the term with this `number`, in which `node` is the candidate or leader.
 pub(super) fn term<C: SupportedTypes>(number: u64, node: NodeId) -> Term {
-    Term::new(number, has_unique_terms::<C>().then_some(node))
+    // The node matters even in term 0. In 0.10, each node that initializes the cluster puts its own ID into
+    // the founding entry, and a follower replaces that entry with its leader's. In 0.9, the ID is always 0.
+    let has_node = has_unique_terms::<C>() && (number, node) != (0, 0);
+    Term { number, node: has_node.then_some(node) }
 }
 
 pub(super) fn position<C: SupportedTypes>(id: Option<&LogId<C>>) -> Position {
