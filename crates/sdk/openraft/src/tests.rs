@@ -73,6 +73,7 @@ impl Sink<u64> for &mut Vec<String> {
             Event::Persisted { last_index, .. } => format!("persisted {last_index}"),
             Event::Apply { position, digest } => format!("apply {} {digest:?}", position.index),
             Event::SnapshotTaken(last) => format!("snapshot {}", last.index),
+            Event::Compact { first_index } => format!("compact {first_index}"),
             _ => return,
         });
     }
@@ -122,6 +123,24 @@ fn snapshot_of_an_unfinished_batch_is_reported_after_it() {
         node.applied(&[position(2, 3), position(2, 4)], Some(7));
     });
     assert_eq!(events[3..], ["snapshot 5", "apply 3 None", "apply 4 Some(7)", "snapshot 3"]);
+}
+
+#[test]
+fn purge_is_reported_after_the_unfinished_batch_only_if_a_snapshot_covers_it() {
+    let covered = events(recovered(&[2, 2], position(2, 2), 1), |node| {
+        node.begin_apply(3);
+        node.snapshot_taken(position(2, 3));
+        node.purge(position(2, 3));
+        node.applied(&[position(2, 3)], None);
+    });
+    assert_eq!(covered[3..], ["apply 3 None", "snapshot 3", "compact 4"]);
+
+    let beyond = events(recovered(&[2, 2], position(2, 2), 1), |node| {
+        node.begin_apply(3);
+        node.snapshot_taken(position(2, 3));
+        node.purge(position(2, 4));
+    });
+    assert_eq!(beyond[3..], ["compact 5"]);
 }
 
 #[test]

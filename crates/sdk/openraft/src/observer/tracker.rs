@@ -247,9 +247,11 @@ pub(crate) struct Tracker<N, S> {
     /// The latest configuration, which openraft uses even if it is uncommitted.
     pub(crate) config: Config<N>,
     /// The highest index that has been reported as recovered or as part of a snapshot.
-    pub(crate) snapshot: u64,
+    snapshot: u64,
     /// A snapshot that includes entries which have not been reported as applied yet.
     early_snapshot: Option<Position<N>>,
+    /// A purge that relies on `early_snapshot`, and so must be reported after it.
+    early_purge: Option<Position<N>>,
     /// The highest index of the snapshots that this process has built or installed, or 0.
     pub(crate) newest_snapshot: u64,
     /// Whether a snapshot has been built or installed since the current one was last read back.
@@ -288,6 +290,7 @@ impl<N: Clone + Ord, S: Sink<N>> Tracker<N, S> {
             applying: applied,
             snapshot: applied,
             early_snapshot: None,
+            early_purge: None,
             newest_snapshot: 0,
             has_unread_snapshot: false,
         };
@@ -408,10 +411,18 @@ impl<N: Clone + Ord, S: Sink<N>> Tracker<N, S> {
 
     /// Records that the entries up to and including `last` are about to be removed.
     pub(crate) fn purge(&mut self, last: Position<N>) {
-        if last.index > self.base.index {
+        if last.index > self.snapshot && self.has_snapshot_of(last.index) {
+            self.early_purge = Some(last);
+        } else if last.index > self.base.index {
             self.sink.report(Event::Compact { first_index: last.index + 1 });
             self.discard_up_to(last);
         }
+    }
+
+    /// Returns whether a completed snapshot includes the entry at `index`, even if that is not reported yet.
+    pub(crate) fn has_snapshot_of(&self, index: u64) -> bool {
+        let early = self.early_snapshot.as_ref().map_or(0, |last| last.index);
+        index <= self.snapshot.max(early)
     }
 
     fn discard_up_to(&mut self, last: Position<N>) {
@@ -491,6 +502,9 @@ impl<N: Clone + Ord, S: Sink<N>> Tracker<N, S> {
     fn report_early_snapshot(&mut self) {
         if let Some(last) = self.early_snapshot.take() {
             self.report_snapshot(last);
+        }
+        if let Some(last) = self.early_purge.take() {
+            self.purge(last);
         }
     }
 
@@ -607,7 +621,7 @@ impl<N: Clone + Ord + Hash + Display> Reporter<N> {
     /// harm if the node stops in between, and Squall then finds the gap in the recovered state.
     pub(crate) fn purge(&self, last: Position<N>) {
         self.track(|tracker| {
-            if last.index <= tracker.snapshot {
+            if tracker.has_snapshot_of(last.index) {
                 tracker.purge(last);
             }
         });

@@ -381,8 +381,8 @@ impl<C: RaftTypeConfig, B: RaftSnapshotBuilder<C>> RaftSnapshotBuilder<C>
 // The next four functions log the evidence for bugs in openraft 0.9, which the entries in
 // `known-failures.toml` refer to. They only run under Squall.
 
-fn note_early_purge<N>(tracker: &Tracker<N, EventFile>, index: u64) {
-    if index > tracker.snapshot {
+fn note_early_purge<N: NodeId>(tracker: &Tracker<N, EventFile>, index: u64) {
+    if !tracker.has_snapshot_of(index) {
         eprintln!(
             "squall observer: openraft purges up to entry {index} before a snapshot covers it"
         );
