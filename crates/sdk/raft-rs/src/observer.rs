@@ -164,6 +164,8 @@ impl fmt::Debug for Observer {
 /// A hash of the whole state machine, with which Squall notices at once if two replicas diverge.
 ///
 /// Pass a closure such as `|| digest(&state)`, which is only called under Squall, or `None`.
+/// If the state may be unreadable, as a database is after a disk error, the closure can return an
+/// `Option`.
 pub trait StateDigest {
     /// Returns the hash, if there is one.
     fn compute(self) -> Option<u64>;
@@ -175,9 +177,9 @@ impl StateDigest for Option<u64> {
     }
 }
 
-impl<F: FnOnce() -> u64> StateDigest for F {
+impl<F: FnOnce() -> D, D: Into<Option<u64>>> StateDigest for F {
     fn compute(self) -> Option<u64> {
-        Some(self())
+        self().into()
     }
 }
 

@@ -6,7 +6,7 @@ use raft::eraftpb::{ConfChange, ConfChangeType, Entry, Message, MessageType};
 use raft::storage::MemStorage;
 use raft::RawNode;
 
-use crate::observer::{Event, Observer, Sink};
+use crate::observer::{Event, Observer, Sink, StateDigest};
 
 /// Node 1 of a cluster, with its observer.
 struct Observed {
@@ -86,9 +86,16 @@ impl Observed {
 #[test]
 fn observer_outside_squall_does_not_compute_a_digest() {
     let Observed { node, .. } = Observed::new(&[1]);
-    let observer = Observer::start(&node, || unreachable!());
-    observer.on_applied(&node, &Entry::default(), || unreachable!());
+    let observer = Observer::start(&node, || -> u64 { unreachable!() });
+    observer.on_applied(&node, &Entry::default(), || -> u64 { unreachable!() });
     assert_eq!(format!("{observer:?}"), "Observer { is_active: false }");
+}
+
+#[test]
+fn closure_reports_no_digest_for_an_unreadable_state() {
+    assert_eq!((|| 7).compute(), Some(7));
+    assert_eq!((|| Some(7)).compute(), Some(7));
+    assert_eq!((|| None).compute(), None);
 }
 
 #[test]

@@ -47,7 +47,7 @@ pub trait Types: RaftTypeConfig<Membership = MembershipOf<Self>> {}
 impl<C: RaftTypeConfig<Membership = MembershipOf<C>>> Types for C {}
 
 type MembershipOf<C> = Membership<<C as RaftTypeConfig>::NodeId, <C as RaftTypeConfig>::Node>;
-type StateDigest<M> = Box<dyn Fn(&M) -> BoxFuture<'_, u64> + Send + Sync>;
+type StateDigest<M> = Box<dyn Fn(&M) -> BoxFuture<'_, Option<u64>> + Send + Sync>;
 
 /// Wraps a node's log storage and state machine. Use it directly before `Raft::new`:
 ///
@@ -75,11 +75,16 @@ impl<C: Types, L: RaftLogStorage<C>, M: RaftStateMachine<C>> Observer<C, L, M> {
     /// `|machine| Box::pin(async { digest(&*machine.data.read().await) })`.
     ///
     /// It is only called under Squall: at the start, and after each batch of entries or snapshot.
-    pub fn digest<F>(mut self, digest: F) -> Self
+    /// If the state may be unreadable, as a database is after a disk error, return an `Option`.
+    pub fn digest<F, D>(mut self, digest: F) -> Self
     where
-        F: Fn(&M) -> BoxFuture<'_, u64> + Send + Sync + 'static,
+        F: Fn(&M) -> BoxFuture<'_, D> + Send + Sync + 'static,
+        D: Into<Option<u64>> + 'static,
     {
-        self.machine.digest = Some(Box::new(digest));
+        self.machine.digest = Some(Box::new(move |machine| {
+            let future = digest(machine);
+            Box::pin(async { future.await.into() })
+        }));
         self
     }
 
@@ -280,7 +285,7 @@ impl<C: Types, M: RaftStateMachine<C>> StateMachine<C, M> {
     }
 
     async fn state_digest(&self) -> Option<u64> {
-        Some(self.digest.as_ref()?(&self.inner).await)
+        self.digest.as_ref()?(&self.inner).await
     }
 
     async fn describe(

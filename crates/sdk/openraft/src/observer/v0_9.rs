@@ -37,11 +37,12 @@ use tracker::{
 type StorageResult<C, T = ()> = Result<T, StorageError<<C as RaftTypeConfig>::NodeId>>;
 
 /// A future that computes the digest of a state machine.
-pub trait DigestFuture: Future<Output = u64> + OptionalSend {}
+pub trait DigestFuture: Future + OptionalSend {}
 
-impl<F: Future<Output = u64> + OptionalSend> DigestFuture for F {}
+impl<F: Future + OptionalSend> DigestFuture for F {}
 
-type StateDigest<M> = Box<dyn Fn(&M) -> Pin<Box<dyn DigestFuture + '_>> + Send + Sync>;
+type BoxFuture<'a, D> = Pin<Box<dyn DigestFuture<Output = D> + 'a>>;
+type StateDigest<M> = Box<dyn Fn(&M) -> BoxFuture<'_, Option<u64>> + Send + Sync>;
 
 /// Wraps a node's log storage and state machine. Use it directly before `Raft::new`:
 ///
@@ -69,11 +70,16 @@ impl<C: RaftTypeConfig, L: RaftLogStorage<C>, M: RaftStateMachine<C>> Observer<C
     /// `|machine| Box::pin(async { digest(&*machine.data.read().await) })`.
     ///
     /// It is only called under Squall: at the start, and after each batch of entries or snapshot.
-    pub fn digest<F>(mut self, digest: F) -> Self
+    /// If the state may be unreadable, as a database is after a disk error, return an `Option`.
+    pub fn digest<F, D>(mut self, digest: F) -> Self
     where
-        F: Fn(&M) -> Pin<Box<dyn DigestFuture + '_>> + Send + Sync + 'static,
+        F: Fn(&M) -> BoxFuture<'_, D> + Send + Sync + 'static,
+        D: Into<Option<u64>> + 'static,
     {
-        self.machine.digest = Some(Box::new(digest));
+        self.machine.digest = Some(Box::new(move |machine| {
+            let future = digest(machine);
+            Box::pin(async { future.await.into() })
+        }));
         self
     }
 
@@ -281,7 +287,7 @@ impl<C: RaftTypeConfig, M: RaftStateMachine<C>> StateMachine<C, M> {
     }
 
     async fn state_digest(&self) -> Option<u64> {
-        Some(self.digest.as_ref()?(&self.inner).await)
+        self.digest.as_ref()?(&self.inner).await
     }
 
     async fn describe(
