@@ -53,6 +53,9 @@ const BARE_ASSERTIONS: [&str; 3] = ["assert-failed", "assertion-failed", "assert
 /// The start of the line with which libstdc++ names the class of an uncaught exception.
 pub(super) const CPP_BANNER: &str = "terminate called after throwing an instance of ";
 
+/// The words before the error in a panic of Rust's `Result::unwrap`.
+const UNWRAP_BANNER: &str = "called `Result::unwrap()` on an `Err` value: ";
+
 /// The banners of Go's servers for HTTP/1 and HTTP/2, which follow the prefix of their logger.
 const GO_BANNERS: [&str; 2] = ["http: panic serving ", "http2: panic serving "];
 
@@ -67,6 +70,9 @@ const FAREWELLS: [&str; 3] = ["exiting", "exit code", "shutting down"];
 
 /// The number of words of a fatal message that its summary keeps.
 const SUMMARY_WORDS: usize = 8;
+
+/// The number of words of a wrapped error's cause that its summary keeps.
+const CAUSE_WORDS: usize = 4;
 
 /// The number of words at the start of a line among which its level is.
 const HEADING_WORDS: usize = 3;
@@ -296,9 +302,9 @@ pub(super) fn signature(lines: &[&str], position: usize) -> String {
 
     // Rust prints the file first, and the message on the next line.
     if let Some((_, place)) = line.split_once(" panicked at ") {
-        let file = place.split(".rs").next().and_then(|path| path.rsplit('/').next());
-        let message = summarize(following.next().unwrap_or_default());
-        return format!("{message}-in-{}", words_of(file.unwrap_or_default()));
+        let message = following.next().unwrap_or_default();
+        let message = summarize(message.strip_prefix(UNWRAP_BANNER).unwrap_or(message));
+        return format!("{message}-in-{}", words_of(rust_module(place)));
     }
 
     // C++ prints the class first. A message follows if it is derived from `std::exception`.
@@ -321,6 +327,13 @@ pub(super) fn signature(lines: &[&str], position: usize) -> String {
         return format!("{summary}-in-{}", words_of(function));
     }
     summary
+}
+
+/// Returns the name of the module at a `place` such as `src/store/mod.rs:70:6`.
+fn rust_module(place: &str) -> &str {
+    let path = place.split(".rs").next().unwrap_or_default();
+    let path = path.strip_suffix("/mod").unwrap_or(path);
+    path.rsplit('/').next().unwrap_or_default()
 }
 
 /// Returns the function that has called an assertion, given the `stack` trace of its failure.
@@ -399,10 +412,34 @@ fn message_of(line: &str) -> &str {
 }
 
 /// Reduces a fatal line to the first few constant words of its message.
+///
+/// Unrelated bugs share those words if their errors were wrapped by the same callers, as in
+/// "cannot start: cannot open the store: cannot read the log: bad checksum". The summary
+/// therefore also has the first words of the [cause](cause_of).
 fn summarize(line: &str) -> String {
-    let mut words = constant_words(message_of(line));
-    words.truncate(SUMMARY_WORDS);
-    words.join("-").replace(['.', '_'], "-")
+    let message = message_of(line);
+    let words = constant_words(message);
+    let cause_start = words.len().saturating_sub(constant_words(cause_of(message)).len());
+
+    let mut summary = Vec::new();
+    for (position, word) in words.into_iter().enumerate() {
+        let starts_cause = (cause_start..cause_start + CAUSE_WORDS).contains(&position);
+        if position < SUMMARY_WORDS || starts_cause {
+            summary.push(word);
+        }
+    }
+    summary.join("-").replace(['.', '_'], "-")
+}
+
+/// Returns the end of `message`, from the last phrase that follows a colon. A single word is not a
+/// phrase, because it is usually a path or the value of a field, as in `backtrace: None`.
+fn cause_of(message: &str) -> &str {
+    let starts_with_phrase = |text: &&str| {
+        let start = text.split([':', ',']).next().unwrap_or_default();
+        constant_words(start).len() > 1
+    };
+    let mut endings = message.rmatch_indices(": ").map(|(at, colon)| &message[at + colon.len()..]);
+    endings.find(starts_with_phrase).unwrap_or(message)
 }
 
 /// Returns the words of a message, without the time, level, numbers, IDs and paths that differ
@@ -574,6 +611,33 @@ mod tests {
         ] {
             assert_eq!(summarize(line), summary);
         }
+    }
+
+    #[test]
+    fn wrapped_errors_are_told_apart_by_their_cause() {
+        let of =
+            |cause| summarize(&format!("cannot start the node: cannot open its store: {cause}"));
+        let context = "cannot-start-the-node-cannot-open-its-store";
+
+        assert_eq!(of("read 7.log: bad checksum: 0x1f"), format!("{context}-bad-checksum"));
+        assert_eq!(of("no snapshot at 12 or later"), format!("{context}-no-snapshot-at-or"));
+        assert_eq!(
+            summarize("panic: a long message that wraps no other one is simply cut off"),
+            "long-message-that-wraps-no-other-one-is"
+        );
+    }
+
+    #[test]
+    fn unwrap_is_named_after_its_error_and_its_module() {
+        let panic = [
+            "thread 'main' panicked at src/store/mod.rs:70:6:",
+            "called `Result::unwrap()` on an `Err` value: Io { source: Storage { subject: Store, \
+             verb: Write, source: Sqlite: no such table: meta, backtrace: None } }",
+        ];
+        assert_eq!(
+            signature(&panic, 0),
+            "io-source-storage-subject-store-verb-write-source-no-such-table-meta-in-store"
+        );
     }
 
     #[test]
