@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddrV4;
 use std::rc::Rc;
 
+use anstream::adapter::strip_str;
 use squall_linux::volumes::DATA;
 use squall_linux::{Exit, Observer, PathUse, ReportDevice, StallPlace, Stream};
 use squall_simulator::exit::MAX_SHUTDOWN_TIME;
@@ -107,7 +108,10 @@ impl Log {
     }
 
     fn end_line(&mut self, now: Nanos) {
-        let line = String::from_utf8_lossy(&std::mem::take(&mut self.unfinished)).into_owned();
+        // Some loggers use colors even without a terminal. Their escape sequences would hide the
+        // level, and break the patterns that a user has copied from the screen.
+        let bytes = std::mem::take(&mut self.unfinished);
+        let line = strip_str(&String::from_utf8_lossy(&bytes)).to_string();
         if line.trim().is_empty() {
             return;
         }

@@ -34,6 +34,17 @@ fn forbidden_line_fails_unless_the_node_has_read_damage() {
 }
 
 #[test]
+fn colors_are_removed_from_a_line_before_it_is_matched() {
+    let server = preceded_by(r"printf '\033[31mERROR\033[0m\tit is \033[1mcorrupt\033[0m\n'");
+    let outcome = run(&server, 1, "", &[]);
+
+    outcome.assert_fails("sut/assertion#corrupt");
+    assert!(outcome.events.iter().any(
+        |event| matches!(event, EventKind::Log { text, .. } if &**text == "ERROR\tit is corrupt")
+    ));
+}
+
+#[test]
 fn only_lines_that_the_trial_never_saw_are_unusual() {
     let fault =
         "[[fault]]\ndisk = { at = '100ms', for = '190ms', node = 'n1', what = 'full', room = 0 }";
