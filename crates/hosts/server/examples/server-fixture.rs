@@ -51,6 +51,10 @@ mod linux {
             "client" => {
                 return perform_operations(if other.is_empty() { "127.0.0.1" } else { other });
             }
+            "retrying-client" => {
+                retry_for_a_second();
+                return perform_operations("127.0.0.1");
+            }
             "chatter" => {
                 println!("hello");
                 thread::sleep(Duration::from_secs(3600));
@@ -478,6 +482,21 @@ mod linux {
             let value = Some(body).filter(|body| !body.is_empty());
             println!("{}", serde_json::json!({ "id": id, "type": "ok", "value": value }));
         }
+    }
+
+    /// Sends requests to the local server without any delay, and prints how many it has sent.
+    fn retry_for_a_second() {
+        let start = Instant::now();
+        let mut attempts = 0;
+        while start.elapsed() < Duration::from_secs(1) {
+            if let Ok(mut stream) = TcpStream::connect("127.0.0.1:80") {
+                let _ = writeln!(stream, "GET /leader");
+                let _ = stream.shutdown(Shutdown::Write);
+                let _ = io::read_to_string(stream);
+            }
+            attempts += 1;
+        }
+        eprintln!("attempts: {attempts}");
     }
 
     /// Lines of the form `KEY=VALUE`, in a file that is replaced or in one mapped sector.

@@ -457,6 +457,20 @@ fn client_program_keeps_its_timers_after_a_clock_jump_and_a_restart() {
 }
 
 #[test]
+fn client_program_that_retries_without_a_delay_is_slowed_down() {
+    let path = fixture_path();
+    let server = load(&format!(
+        "command = ['{path}', 'rename']\nelection-timeout = '100ms'\nsingle-node = true\n\
+         client.command = ['{path}', 'retrying-client']"
+    ));
+    let run = run(&server.unwrap(), 1, "", &[("limits.recovery-deadline", "5s")]);
+    assert_eq!(run.report.verdict, Verdict::Pass);
+
+    let attempts = run.log.iter().find_map(|line| line.strip_prefix("attempts: ")?.parse().ok());
+    assert!(matches!(attempts, Some(300..1100_u32)), "{attempts:?}");
+}
+
+#[test]
 fn client_program_performs_the_operations() {
     let description = |server: &str, client: &str| {
         let path = fixture_path();

@@ -12,6 +12,7 @@ use squall_linux::{Exit, Kernel, Machine, Pipes};
 use squall_posix::net::{Network, address_of};
 use squall_simulator::operator::OPERATOR;
 use squall_system::diagnostics::format_truncated;
+use squall_system::options::MILLISECOND;
 use squall_system::{Nanos, Op, Output, Refusal, Reply, RequestId};
 use squall_trace::present;
 
@@ -26,6 +27,13 @@ const MAX_LINE_BYTES: usize = 64 << 20;
 
 /// The length at which an error message truncates an invalid line.
 const MAX_SHOWN_BYTES: usize = 200;
+
+/// The number of times that the program may send packets in quick succession, without a successful
+/// operation, before it is slowed down.
+const MAX_QUICK_SENDS: u32 = 1000;
+
+/// The gap from which two sends are not in quick succession, and the pause that slows a program down.
+const SEND_PAUSE: Nanos = 20 * MILLISECOND;
 
 /// A line that the program writes.
 #[derive(Deserialize)]
@@ -61,6 +69,10 @@ pub(super) struct ClientProgram {
     last_abandoned: u64,
     /// The requests in flight, each with its operation unless it is a membership change.
     pending: BTreeMap<u64, (RequestId, Option<Op>)>,
+    /// The number of sends in quick succession since the last successful operation.
+    quick_sends: u32,
+    /// The monotonic time of the latest send, or of the end of the pause after it.
+    sent_at: Nanos,
 }
 
 impl ClientProgram {
@@ -94,6 +106,8 @@ impl ClientProgram {
             last_id: 0,
             last_abandoned: 0,
             pending: BTreeMap::new(),
+            quick_sends: 0,
+            sent_at: 0,
         })
     }
 
@@ -170,6 +184,25 @@ impl ClientProgram {
                 usage.contacted.insert(self.wire.node);
             }
         });
+
+        if net.outgoing.len() > sent || net.packets_received > delivered {
+            self.slow_down_retries();
+        }
+    }
+
+    /// Counts a send, and pauses the program if it seems to be retrying without a delay.
+    ///
+    /// Some client libraries ask for the leader again and again until there is one. A round trip to
+    /// the program's own node takes a few microseconds of virtual time, so one election could then
+    /// take hours to simulate. A real client can be descheduled for as long as this pause.
+    fn slow_down_retries(&mut self) {
+        let is_quick = self.kernel.now() < self.sent_at + SEND_PAUSE;
+        self.quick_sends = if is_quick { self.quick_sends + 1 } else { 0 };
+
+        if self.quick_sends > MAX_QUICK_SENDS {
+            self.kernel.clock.advance(SEND_PAUSE);
+        }
+        self.sent_at = self.kernel.now();
     }
 
     /// Returns the answers that the program has written, or the reason why it has failed.
@@ -204,6 +237,10 @@ impl ClientProgram {
             self.pending.remove(&result.id).ok_or("no operation with this `id` is pending")?;
         if result.id <= self.last_abandoned {
             return Ok(None);
+        }
+
+        if matches!(result.outcome, Outcome::Ok) {
+            self.quick_sends = 0;
         }
 
         self.wire.response(id, line);
