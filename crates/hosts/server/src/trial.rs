@@ -632,7 +632,14 @@ impl Trial<'_> {
         for name in self.description.actions.tasks.keys() {
             if let Some(failure) = run.persistent_failure(name) {
                 let text = format!("[tasks.{name}] did not succeed at any node: {failure}");
-                return Err(Problem::new(text, run).with_either_at_fault());
+                let problem = Problem::new(text, run).with_either_at_fault();
+                if self.description.actions.tasks.len() == 1 {
+                    return Err(problem);
+                }
+
+                let order = "the trial runs the tasks in alphabetical order, so if this one \
+                             depends on a later one, rename it";
+                return Err(problem.with_note(order));
             }
         }
         Ok(run)

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_system::EffectKind;
+use squall_system::{EffectKind, NodeId};
 use squall_trace::{Event, EventKind};
 
 /// The number of different file operations of a first start at which crashes are aimed.
@@ -24,15 +24,25 @@ pub(super) fn steps<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<String> 
     steps.filter(|step| seen.insert(step.clone())).take(MAX_STEPS).collect()
 }
 
-/// Returns patterns for the files that are written most often.
+/// Returns patterns for the files that are written most often. A temporary file counts under the name
+/// to which it is renamed, because only that one exists while the server is down.
 pub(super) fn most_written<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<String> {
-    let mut writes = BTreeMap::<String, usize>::new();
+    let mut by_file = BTreeMap::<(NodeId, &str), usize>::new();
     for event in events {
-        if let EventKind::Disk { act: EffectKind::Write | EffectKind::Append, path, .. } =
-            &event.kind
-        {
-            *writes.entry(pattern(path)).or_default() += 1;
+        let EventKind::Disk { node, act, path, source, .. } = &event.kind else { continue };
+        let count = match (act, source) {
+            (EffectKind::Write | EffectKind::Append, _) => Some(1),
+            (EffectKind::Rename, Some(source)) => by_file.remove(&(*node, &**source)),
+            _ => None,
+        };
+        if let Some(count) = count {
+            *by_file.entry((*node, &**path)).or_default() += count;
         }
+    }
+
+    let mut writes = BTreeMap::<String, usize>::new();
+    for ((_, path), count) in by_file {
+        *writes.entry(pattern(path)).or_default() += count;
     }
 
     let mut patterns: Vec<String> = writes.keys().cloned().collect();
@@ -67,6 +77,29 @@ fn filter(act: EffectKind, path: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn renamed_file_counts_under_its_final_name() {
+        let disk = |act, path: &str, source: Option<&str>| {
+            let kind = EventKind::Disk {
+                node: 1,
+                act,
+                path: path.into(),
+                source: source.map(Into::into),
+                bytes: 0,
+                values: Vec::new(),
+                error: None,
+            };
+            Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind }
+        };
+        let events = [
+            disk(EffectKind::Append, "log", None),
+            disk(EffectKind::Append, "state.tmp", None),
+            disk(EffectKind::Append, "state.tmp", None),
+            disk(EffectKind::Rename, "state", Some("state.tmp")),
+        ];
+        assert_eq!(most_written(events.iter()), ["state", "log"]);
+    }
 
     #[test]
     fn variable_parts_of_a_path_are_left_out() {
