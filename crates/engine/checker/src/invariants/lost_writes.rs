@@ -23,21 +23,24 @@ type KeyOperations<'a> = Vec<&'a Operation>;
 
 /// Reports a violation for each key whose final value doesn't reflect its last acknowledged write.
 ///
-/// Only operations invoked before sequence number `end` are considered.
+/// The write and the read must have been invoked before sequence number `end`.
 pub(crate) fn find(history: &History, end: u64, violations: &mut ViolationLog) {
     let mut keys: BTreeMap<&Key, KeyOperations<'_>> = BTreeMap::new();
     for operation in &history.operations {
-        if operation.invoked_seq < end && !matches!(operation.outcome, Outcome::Failed(_)) {
+        if !matches!(operation.outcome, Outcome::Failed(_)) {
             keys.entry(operation.op.key()).or_default().push(operation);
         }
     }
 
-    for violation in keys.values().filter_map(|operations| find_lost_write(operations)) {
+    for violation in keys.values().filter_map(|operations| find_lost_write(operations, end)) {
         violations.add(violation);
     }
 }
 
-fn find_lost_write(operations: &KeyOperations<'_>) -> Option<Violation> {
+fn find_lost_write(operations: &KeyOperations<'_>, end: u64) -> Option<Violation> {
+    let (operations, later): (KeyOperations<'_>, KeyOperations<'_>) =
+        operations.iter().partition(|operation| operation.invoked_seq < end);
+
     let write =
         operations.iter().filter(|o| is_acknowledged_overwrite(o)).max_by_key(|o| o.invoked_seq)?;
     let (read, value) = operations
@@ -45,6 +48,11 @@ fn find_lost_write(operations: &KeyOperations<'_>) -> Option<Violation> {
         .filter_map(|o| Some((o, read_value(o)?)))
         .max_by_key(|(read, _)| read.invoked_seq)?;
     if read.invoked_seq < write.returned_seq {
+        return None;
+    }
+
+    // If the value comes back, it was never lost. The linearizability check reports the stale read.
+    if later.iter().any(|operation| read_value(operation) == Some(written_value(&write.op))) {
         return None;
     }
 
@@ -162,6 +170,20 @@ mod tests {
         assert!(found[0].message.contains("the put to key x (op c1.2)"), "{}", found[0].message);
         let found = check(vec![put(1, "a", (0, 1)), read(2, None, (4, 5))]);
         assert_eq!(found.len(), 1);
+    }
+
+    #[test]
+    fn write_that_a_later_read_returns_is_not_lost() {
+        let is_reported = |last_value| {
+            let operations =
+                vec![put(1, "a", (0, 1)), read(2, None, (2, 3)), read(3, last_value, (5, 6))];
+            let mut violations = ViolationLog::default();
+            find(&History { initial: None, operations }, 4, &mut violations);
+            !violations.into_sorted().is_empty()
+        };
+
+        assert!(is_reported(None));
+        assert!(!is_reported(Some("a")));
     }
 
     #[test]
