@@ -99,6 +99,8 @@ pub struct Checker {
     has_matched_read: bool,
     /// The nodes that have declared that their next role continues a leadership from before a restart.
     resuming: NodeSet,
+    /// The servers that have been forced to be the only member, and have not worked since.
+    forcing: NodeSet,
     pending_configs: PendingConfigs,
     config_safety: ConfigSafety,
     admin_responses: AdminAnswers,
@@ -203,10 +205,13 @@ impl Checker {
         // The servers' logs use their own IDs.
         let mut names = Vec::new();
         for node in &violation.nodes {
-            let mut stated = self.own_ids.iter().rev();
-            if let Some((.., id)) = stated.find(|(at, by, _)| by == node && *at <= violation.at) {
-                names.push(format!("n{node} has the ID {id}"));
-            }
+            let stated = self.own_ids.iter().rev();
+            let mut stated = stated.filter(|(at, by, _)| by == node && *at <= violation.at);
+            let Some((.., id)) = stated.next() else { continue };
+            names.push(match stated.next() {
+                Some((.., earlier)) => format!("n{node} has the ID {id} (formerly {earlier})"),
+                None => format!("n{node} has the ID {id}"),
+            });
         }
         for node in self.unstarted_nodes().iter() {
             let name = format!("n{node}");
@@ -386,7 +391,7 @@ impl Checker {
                     convergence::compare(seq, members, &self.replicas, &mut self.violation_log);
             }
             EventKind::Phase { name: Phase::Finished } => self.stopped = true,
-            EventKind::OwnId { node, id } => self.own_ids.push((event.at, *node, id.to_string())),
+            EventKind::OwnId { node, id } => self.observe_own_id(event.at, *node, id),
             EventKind::Contract { contract } => self.adopt(contract),
             EventKind::DiskContents { node, found } => self.durability.observe(seq, *node, found),
             _ => {}
@@ -411,6 +416,12 @@ impl Checker {
                 self.election_safety.reveal_leaders();
             }
             EventKind::Launch { node, .. } => self.recovered.remove(node),
+            EventKind::Ready { node } => self.forcing.remove(node),
+            EventKind::Return { node, ref outcome, .. }
+                if matches!(**outcome, Outcome::Ok { .. }) =>
+            {
+                self.forcing.remove(node);
+            }
             EventKind::Exempt { ref applied } if applied.exemption == Exemption::ResumedLeader => {
                 self.resuming = self.resuming.union(applied.nodes);
             }
@@ -426,6 +437,24 @@ impl Checker {
             }
             _ => {}
         }
+    }
+
+    /// Records the ID that a server has stated, which differs from its previous one.
+    fn observe_own_id(&mut self, at: Nanos, node: NodeId, id: &str) {
+        // A removed server may discard its state and come back under a new ID. It is then another
+        // member, which has promised nothing. A current member has no right to do that.
+        let had_id = self.own_ids.iter().any(|(_, stated_by, _)| *stated_by == node);
+        if had_id && !self.is_member(node) {
+            self.observe_disk_fault(node, DiskFault::Wipe);
+        }
+
+        self.own_ids.push((at, node, id.to_owned()));
+    }
+
+    /// Returns whether `node` is a learner, or may be a voter.
+    fn is_member(&self, node: NodeId) -> bool {
+        let membership = self.membership.membership();
+        membership.possible_voters().union(membership.learners).contains(node)
     }
 
     /// Treats a second recovery as a restart, whether or not the server has a new process.
@@ -460,9 +489,7 @@ impl Checker {
 
         // Wiping a removed node is how an operator prepares its ID for reuse. The node may have been
         // down, and never have learned of its removal.
-        let membership = self.membership.membership();
-        let is_member = membership.possible_voters().union(membership.learners).contains(node);
-        if fault == DiskFault::Wipe && (self.removed.contains(node) || !is_member) {
+        if fault == DiskFault::Wipe && (self.removed.contains(node) || !self.is_member(node)) {
             self.term_monotonic.replace(node);
             self.vote_durability.replace(node);
         }
@@ -703,6 +730,12 @@ impl Checker {
     fn start(&mut self, seq: u64, node: NodeId) {
         if let Some(voters) = self.membership.take_forced(node) {
             self.force_membership(seq, voters);
+            if self.has_operator {
+                self.forcing.insert(node);
+            }
+        } else if self.forcing.contains(node) {
+            // The operator repeats the procedure in every start, until it has worked.
+            self.force_membership(seq, NodeSet::from_iter([node]));
         }
 
         self.removed.remove(node);

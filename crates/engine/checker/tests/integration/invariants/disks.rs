@@ -365,3 +365,22 @@ fn wiped_node_is_a_new_node_if_it_was_removed_while_it_was_down() {
     assert_eq!(wiped(&[1, 2]), [""; 0]);
     assert!(wiped(&[1, 2, 3]).contains(&"vote-persistence/forgotten".to_owned()));
 }
+
+#[test]
+fn only_a_removed_server_may_come_back_empty_under_a_new_id() {
+    let returning = |voters: &[u64], new_id: Option<&'static str>| {
+        let mut run = Run::new();
+        run.event(EventKind::OwnId { node: 3, id: "old".into() });
+        run.follow(3, 1).vote(3, 1, 1).persist(3, 1, 1).send_vote(3, 1, 1).crash(3);
+        run.append(1, 1, 1).sync(1, 1).append(2, 1, 1).sync(2, 1);
+        run.commit(1, 1).conf(1, 1, voters, &[]).start(3);
+        if let Some(id) = new_id {
+            run.event(EventKind::OwnId { node: 3, id: id.into() });
+        }
+        run.recover(3, 0, 0);
+        run.checker.violations().iter().any(|found| found.signature == "vote-persistence/forgotten")
+    };
+    assert!(!returning(&[1, 2], Some("new")));
+    assert!(returning(&[1, 2], None));
+    assert!(returning(&[1, 2, 3], Some("new")));
+}

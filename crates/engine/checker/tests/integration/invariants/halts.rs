@@ -5,7 +5,9 @@ use squall_system::options::OptionValue;
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, ConfigOverrides, HaltReason, NodeId, NodeSet,
 };
-use squall_trace::{AppliedExemption, EventKind, Exemption, FaultDetail, FaultKind};
+use squall_trace::{
+    AppliedExemption, EventKind, Exemption, FaultDetail, FaultKind, SystemContract,
+};
 
 use super::run::Run;
 
@@ -86,22 +88,42 @@ fn node_of_a_tier_cannot_be_removed() {
     removed("proxy").assert_violation(REMOVED);
 }
 
+/// Returns a run in which the next start of n1 makes it the only voter.
+fn forced() -> Run {
+    let voters = NodeSet::first_n(1);
+    let members = (ConfigOverrides::MEMBERS_KEY.into(), OptionValue::Int(voters.bits()));
+    let detail = FaultDetail::for_nodes("", voters).with_overrides(&ConfigOverrides(vec![members]));
+
+    let mut run = Run::new();
+    run.event(EventKind::FaultStart {
+        fault: 1,
+        kind: FaultKind::Restart,
+        detail: Box::new(detail),
+    });
+    run
+}
+
+#[test]
+fn server_is_forced_again_in_every_start_until_it_has_been_ready() {
+    let loses_entry = |was_ready: bool| {
+        let mut run = forced();
+        let contract = SystemContract { has_operator: true, ..SystemContract::default() };
+        run.event(EventKind::Contract { contract: Box::new(contract) });
+        run.crash(1).start(1).recover(1, 0, 0).append(1, 1, 1).commit(1, 1).apply(1, 1, 1, 7);
+        if was_ready {
+            run.event(EventKind::Ready { node: 1 });
+        }
+
+        run.crash(1).start(1).recover(1, 0, 0).append(1, 1, 2).commit(1, 1).apply(1, 1, 2, 8);
+        let mut signatures = run.checker.violations().iter().map(|found| &found.signature);
+        signatures.any(|signature| *signature == "state-machine-safety/apply-mismatch")
+    };
+    assert!(!loses_entry(false));
+    assert!(loses_entry(true));
+}
+
 #[test]
 fn forced_membership_only_removes_the_nodes_that_it_leaves_out() {
-    let forced = || {
-        let voters = NodeSet::first_n(1);
-        let members = (ConfigOverrides::MEMBERS_KEY.into(), OptionValue::Int(voters.bits()));
-        let detail =
-            FaultDetail::for_nodes("", voters).with_overrides(&ConfigOverrides(vec![members]));
-
-        let mut run = Run::new();
-        run.event(EventKind::FaultStart {
-            fault: 1,
-            kind: FaultKind::Restart,
-            detail: Box::new(detail),
-        });
-        run
-    };
     forced().halt(2, HaltReason::Removed).assert_ok();
     forced().halt(1, HaltReason::Removed).assert_violation(REMOVED);
 }
