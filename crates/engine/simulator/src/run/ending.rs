@@ -303,7 +303,7 @@ impl Simulator<'_> {
     }
 
     /// Returns the members that have stopped for good without an exemption.
-    fn crashed_members(&self) -> NodeSet {
+    pub(super) fn crashed_members(&self) -> NodeSet {
         let crashed = self.cluster.ids(|node| {
             node.lifecycle == NodeLifecycle::Halted
                 && !node.is_destroyed

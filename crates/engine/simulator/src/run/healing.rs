@@ -210,6 +210,13 @@ impl Simulator<'_> {
     /// Returns `true` if the nodes that can run with all their data form a quorum, and include
     /// all nodes of the tiers. Otherwise, the cluster is not required to make progress.
     pub(super) fn has_intact_quorum(&self) -> bool {
+        // Servers may need every founder to form their cluster, such as the one that the others join.
+        let checker = self.world.checker();
+        let is_forming = checker.has_operator() && !checker.formation().is_formed();
+        if is_forming && !self.crashed_members().is_empty() {
+            return false;
+        }
+
         let eligible = self.eligible_nodes();
         self.world.checker().membership().is_quorum(eligible)
             && self.world.tier_nodes().difference(eligible).is_empty()

@@ -479,6 +479,30 @@ fn joining_server_is_started_again_unless_it_has_panicked_or_crashed() {
 }
 
 #[test]
+fn only_a_joining_server_may_give_up_when_it_is_asked_to_stop() {
+    let with = |keys: &str| {
+        let script = "[ {id} = 1 -o -e once ] || { : > once; sync
+            trap 'echo interrupted; exit 1' TERM; sleep 9 & wait; }; exec FIXTURE proxy {id}";
+        let stop = "fault = [{ crash = { at = '50ms', for = '10ms', node = 'n2', how = 'stop' } }]";
+        let settings = [("cluster.nodes", "2"), ("limits.recovery-deadline", "2s")];
+        run(&scripted(script, keys), 1, stop, &settings)
+    };
+    with("first = []").assert_exempt(Exemption::JoinRetry);
+    with("").assert_fails("sut/halt#interrupted");
+}
+
+#[test]
+fn nodes_that_wait_for_a_failed_founder_are_not_reported_as_stuck() {
+    let script = "[ {id} = 1 ] && { echo bad identity; exit 1; }; exec sleep 999";
+    let settings = [("cluster.nodes", "3"), ("limits.recovery-deadline", "2s")];
+    let run = run(&scripted(script, "first = []"), 1, "", &settings);
+
+    let labels: Vec<_> =
+        run.report.verdict.violations().iter().map(|found| found.label()).collect();
+    assert_eq!(labels, ["sut/halt#bad-identity"]);
+}
+
+#[test]
 fn line_of_a_leader_proves_a_join_but_that_of_a_follower_does_not() {
     let exiting_after = |lines: &str| {
         let script = format!(

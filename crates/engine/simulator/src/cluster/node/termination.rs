@@ -266,6 +266,11 @@ impl SimNode {
         let reason = match judgment {
             Judgment::Finished => HaltReason::Stopped,
             Judgment::Exempt(Exemption::DeclaredExit) if stopping.is_some() => HaltReason::Stopped,
+            Judgment::Exempt(Exemption::JoinRetry)
+                if stopping.is_some() && halt.reason != HaltReason::Removed =>
+            {
+                HaltReason::Stopped
+            }
             Judgment::Removed => HaltReason::Removed,
             Judgment::Unsupported => HaltReason::Unsupported,
             Judgment::Exempt(Exemption::DiskErrorExit) => HaltReason::DiskFailed,

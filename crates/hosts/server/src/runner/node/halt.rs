@@ -9,6 +9,7 @@ use squall_trace::{AppliedExemption, EventKind, Exemption};
 
 use super::machine::{NodeMachine, Phase};
 use crate::runner::exit::{is_success, shell_status};
+use crate::runner::lifecycle::Lifecycle;
 use crate::runner::log_lines::{MAX_EXPLANATION_BYTES, words_of};
 use crate::runner::readiness::Milestone;
 
@@ -28,7 +29,13 @@ pub(super) fn halt_for(machine: &mut NodeMachine, exit: Exit) -> Halt {
     }
 
     // Collect the evidence.
-    let stage = if machine.phase == Phase::Stopping { Stage::Stopping } else { Stage::Running };
+    let has_failed_to_join =
+        matches!(machine.lifecycle(), Lifecycle::Joining(_)) && !is_success(shell_status(&exit));
+    let stage = match machine.phase {
+        Phase::Stopping if has_failed_to_join => Stage::Joining,
+        Phase::Stopping => Stage::Stopping,
+        _ => Stage::Running,
+    };
     let facts = exit_facts(machine, &exit, machine.kernel.fatal_fault(), stage, 0);
 
     // Describe the exit, with the function in which a crash or a panic has occurred.

@@ -53,6 +53,10 @@ pub(super) fn advance(machine: &mut NodeMachine, service: &mut Service) -> Resul
         // Let the node halt, unless the server has merely failed to join. Being a follower proves
         // nothing, because hashicorp/raft, for example, logs that in every start.
         let has_joined = machine.log.borrow().has_led || machine.has(Milestone::Served);
+        if !has_joined && machine.phase == Phase::Stopping {
+            // It halts as requested, and its exit is judged like that of a failed attempt.
+            return Ok(());
+        }
         if has_joined
             || machine.phase != Phase::Running
             || !halt::exempt_failed_join(machine, &exit)
