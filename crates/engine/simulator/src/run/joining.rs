@@ -75,13 +75,17 @@ impl Simulator<'_> {
     /// Starts another round of writes, unless the leader's log is compacted or the bound is reached.
     pub(super) fn fill_log(&mut self) -> Progress {
         let leader = self.cluster.leader_of(self.world.phases.healed);
-        self.joining.is_compacted =
-            leader.is_some_and(|leader| self.world.checker().node_status(leader).first_index > 1);
+        self.joining.is_compacted = leader.is_some_and(|leader| self.lacks_first_entry(leader));
 
         if self.joining.is_compacted || self.joining.rounds == MAX_ROUNDS {
             return Progress::Done;
         }
         self.write_round()
+    }
+
+    /// Returns whether a compaction or a snapshot has replaced the start of the log of `node`.
+    fn lacks_first_entry(&self, node: NodeId) -> bool {
+        self.world.checker().node_status(node).first_index > 1
     }
 
     fn write_round(&mut self) -> Progress {
@@ -115,11 +119,14 @@ impl Simulator<'_> {
             }
         };
 
+        // Not every system reports its compactions, but it may report the new member's snapshot.
+        let has_needed_snapshot = self.joining.is_compacted || self.lacks_first_entry(spare);
+
         let result = if !self.required_voters().contains(spare) {
             HealthResult::Unconfirmed
         } else if !is_observed {
             HealthResult::NoDigest
-        } else if !self.joining.is_compacted {
+        } else if !has_needed_snapshot {
             HealthResult::NoSnapshot
         } else {
             HealthResult::Met

@@ -1,7 +1,7 @@
 //! Tests of the observer for raft-rs, in a real server with correct and incorrect `Ready` loops.
 
 use squall_system::RaftEventKind;
-use squall_trace::{EventKind, Verdict};
+use squall_trace::{EventKind, HealthCheck, HealthResult, Verdict};
 
 use super::basic::run_basic;
 use super::{Run, example_path, load, run, simulate, swarm_plans};
@@ -32,6 +32,18 @@ const CHANGES: &str = "fault = [
     { membership = { at = '1200ms', for = '60m', kind = 'remove', voters = [2, 3] } },
 ]";
 
+const SETTINGS: [(&str, &str); 9] = [
+    ("cluster.nodes", "3"),
+    ("cluster.spares", "1"),
+    ("cluster.clients", "2"),
+    ("limits.duration", "2s"),
+    ("workload.value-bytes", "12"),
+    ("workload.pace.closed.think", "20ms"),
+    ("workload.attempt-timeout", "150ms"),
+    ("disk.survive", "0"),
+    ("limits.recovery-deadline", "5s"),
+];
+
 fn server(option: &str, keys: &str) -> Server {
     let program = example_path("raft-rs-fixture");
     let command = format!("command = ['{program}', '{{ip}}', '{{cluster}}', '{option}']");
@@ -39,18 +51,7 @@ fn server(option: &str, keys: &str) -> Server {
 }
 
 fn run_cluster(option: &str, seed: u64, faults: &str) -> Run {
-    let settings = [
-        ("cluster.nodes", "3"),
-        ("cluster.spares", "1"),
-        ("cluster.clients", "2"),
-        ("limits.duration", "2s"),
-        ("workload.value-bytes", "12"),
-        ("workload.pace.closed.think", "20ms"),
-        ("workload.attempt-timeout", "150ms"),
-        ("disk.survive", "0"),
-        ("limits.recovery-deadline", "5s"),
-    ];
-    run(&server(option, ""), seed, faults, &settings)
+    run(&server(option, ""), seed, faults, &SETTINGS)
 }
 
 fn has_reported(run: &Run, kind: RaftEventKind) -> bool {
@@ -74,6 +75,16 @@ fn correct_loops_raise_no_alarm() {
             changed.events.iter().filter(|event| matches!(event, EventKind::AdminDone { .. }));
         assert!(changes.count() >= 2, "{option}");
     }
+}
+
+#[test]
+fn snapshot_of_a_new_member_completes_the_join_without_compaction_events() {
+    let settings = [&SETTINGS[..], &[("limits.join", "voter")]].concat();
+    let joined = run(&server("plain", ""), 1, "", &settings);
+    assert!(!has_reported(&joined, RaftEventKind::Compact));
+
+    let join = joined.report.health.iter().find(|found| found.check == HealthCheck::Join);
+    assert_eq!(join.map(|found| found.result), Some(HealthResult::Met));
 }
 
 #[test]
