@@ -612,8 +612,11 @@ impl Client {
         // Remember each node's reply to a required operation, to explain a stall.
         if let Some(latest) = operation.replies.get_mut(&from) {
             match &reply {
+                // This refusal also stands for a node that is down, or that is not a member.
+                Reply::Failed(Refusal::Stopping) => *latest = "unavailable",
                 Reply::Failed(refusal) => *latest = refusal.name(),
                 Reply::Unknown(_) => *latest = "unknown",
+                Reply::Ok { path: ReadPath::Stale, .. } => *latest = "possibly stale",
                 Reply::Ok { .. } => {}
             }
         }

@@ -528,7 +528,7 @@ pub fn format_operation(op: &Op) -> String {
 #[must_use]
 pub fn format_outcome(outcome: &Outcome) -> String {
     match outcome {
-        Outcome::Ok { output, path, .. } => {
+        Outcome::Ok { output, path, index } => {
             let answer = match output {
                 Output::Value(Some(value)) => format!(" -> {}", format_bytes(value)),
                 Output::Value(None) => " -> absent".into(),
@@ -536,6 +536,11 @@ pub fn format_outcome(outcome: &Outcome) -> String {
                 Output::Swapped(true) => " -> swapped".into(),
                 Output::Swapped(false) => " -> not swapped".into(),
             };
+
+            // The log is only the default for a system that doesn't say how it serves operations.
+            if *path == ReadPath::Log && *index == 0 {
+                return format!("ok{answer}");
+            }
             format!("ok{answer} ({})", describe_path(*path))
         }
         Outcome::Failed(why) => format!("fail: {why}"),

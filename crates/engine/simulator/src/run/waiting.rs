@@ -225,7 +225,7 @@ impl Simulator<'_> {
 
         if let Some(client) = writer {
             if !must_commit {
-                let detail = "a final read was stale, so a client wrote another key";
+                let detail = "a final read may have been stale, so a client wrote another key";
                 self.world.exempt(AppliedExemption::new(
                     Exemption::WriteAfterStaleRead,
                     [],

@@ -71,6 +71,12 @@ pub(super) fn is_problem(line: &str) -> bool {
     constant_words(line).iter().any(|word| PROBLEM_WORDS.split(' ').any(|mark| mark == word))
 }
 
+/// Returns whether `event` is a log line with the level of a warning.
+pub(super) fn is_warning(event: &Event) -> bool {
+    let EventKind::Log { text, .. } = &event.kind else { return false };
+    constant_words(text).iter().any(|word| ["warn", "warning", "wrn", "w"].contains(&word.as_str()))
+}
+
 /// Returns the text of `event` if it is a server's exit, or a log line about a problem.
 pub(super) fn complaint(event: &Event) -> Option<&str> {
     match &event.kind {

@@ -220,7 +220,9 @@ pub(super) fn unreadable_file(trace: Trace<'_>, crash: &Event, end: u64) -> Opti
         suspects.extend(writes.into_iter().map(|(path, (write, _))| (path, write)));
     }
 
-    let mut later = trace.at(node, crash.seq..end.saturating_add(1)).rev();
+    // A server goes on after a warning, such as one about the lock file that the crash has left.
+    let later = trace.at(node, crash.seq..end.saturating_add(1)).rev();
+    let mut later = later.filter(|event| !super::server::is_warning(event));
     let (path, change, complaint) = later.find_map(|event| {
         let (path, change) = suspects.iter().find(|(path, _)| complains_about(event, path))?;
         Some((*path, *change, event))

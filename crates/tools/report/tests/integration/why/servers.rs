@@ -314,6 +314,7 @@ fn failed_start_is_traced_to_the_unsynced_file_that_the_log_complains_about() {
         ("ERROR cannot parse /data/state/node-id: EOF", Some("FileNeverSynced")),
         ("ERROR bad checksum in state/wal", Some("FileTorn")),
         ("INFO opening state/wal", None),
+        ("WARN repairing state/wal", None),
         ("ERROR the wal is broken", None),
         ("ERROR cannot parse state/meta.json", None),
     ] {

@@ -108,10 +108,7 @@ fn stall_shows_the_end_of_progress_and_no_later_fault() {
     assert_eq!(marked(&explanation), None);
 
     let summary = explanation.summary(78, 6);
-    assert!(
-        summary.contains("op c1.1 returns ok (via the log) from n1 (last progress)"),
-        "{summary}"
-    );
+    assert!(summary.contains("op c1.1 returns ok from n1 (last progress)"), "{summary}");
     assert!(summary.contains("op c1.2: 503 read-only (first of 28)"), "{summary}");
     assert!(summary.contains("n1  logs: switching to read-only mode"), "{summary}");
     assert!(!explanation.render(None).contains("another node"));
@@ -169,7 +166,7 @@ fn summary_fits_into_any_number_of_lines() {
         let summary = explanation.summary(60, max_lines);
         assert!(summary.lines().count() <= max_lines, "{summary}");
         assert!(summary.lines().all(|line| line.len() <= 60), "{summary}");
-        assert_eq!(summary.contains("progress"), max_lines >= 3, "{summary}");
+        assert_eq!(summary.contains("progress"), max_lines >= 2, "{summary}");
     }
 }
 
