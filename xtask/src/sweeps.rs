@@ -22,7 +22,7 @@ pub(crate) fn soak(sh: &Shell, systems: &[String], seeds: Option<u64>) -> Result
         let out = repo::scratch(sh, &format!("soak/{sut}"))?;
         let seeds = seeds.unwrap_or(if sut == REFERENCE { 1000 } else { 56 });
         let range = format!("--seeds=0..{seeds}");
-        let flags = &[&range, "--no-require-coverage", "--max-fail=0"];
+        let flags = &[&range, "--no-require-coverage"];
 
         if sut == REFERENCE {
             let squall = repo::squall(sh)?;

@@ -203,7 +203,7 @@ pub(crate) fn rerun(sh: &Shell, filter: &str) -> Result<()> {
         let mut run = sh.cmd(program).args(&words[1..]);
         if words.contains(&"sweep") {
             let out = repo::scratch(sh, "track-record")?;
-            run = run.args(["--max-fail=0", "--no-require-coverage", "--out"]).arg(out);
+            run = run.args(["--no-require-coverage", "--out"]).arg(out);
         }
 
         let summary = repo::summary(run)?;

@@ -126,7 +126,7 @@ fn results_are_independent_of_jobs_and_shards() {
     let what = "wrong.toml short.toml --seeds 100..115 --chunk 2";
     let mut results = Vec::new();
     for jobs in [1, 2, 4] {
-        let result = run(&tmp, &format!("sweep {what} --max-fail 0 -j {jobs} --out j{jobs}"));
+        let result = run(&tmp, &format!("sweep {what} -j {jobs} --out j{jobs}"));
         assert_eq!(result.code, 100, "{result:?}");
         results.push((without_trace_paths(&result.stdout), chunks(&tmp, &format!("j{jobs}"))));
     }

@@ -53,7 +53,7 @@ fn nightly_repeatedly_killed_sweep_gives_same_result() {
     let kills = std::env::var("SQUALL_KILLS").ok().and_then(|text| text.parse().ok());
     let kills: u64 = kills.unwrap_or(KILLS);
     let seeds = kills * SEEDS_PER_KILL;
-    let what = format!("wrong.toml short.toml --seeds 0..{seeds} --chunk 3 --max-fail 0 -j 2");
+    let what = format!("wrong.toml short.toml --seeds 0..{seeds} --chunk 3 -j 2");
     let whole = run(&tmp, &format!("sweep {what} --out whole"));
     assert_eq!(whole.code, 100, "{whole:?}");
     let mut resumed = 0;
@@ -87,9 +87,9 @@ fn nightly_repeatedly_killed_sweep_gives_same_result() {
 fn fatal_chunk_is_isolated_and_fatal_seed_is_skipped() {
     let tmp = sweep_dir("inflight");
     let seeds = "wrong.toml short.toml --seeds 0..12 --chunk 3";
-    let whole = run(&tmp, &format!("sweep {seeds} --max-fail 0 -j 2 --out whole"));
+    let whole = run(&tmp, &format!("sweep {seeds} -j 2 --out whole"));
     // Fake the crash record of earlier attempts that died in chunk 2, and later in seed 7.
-    let line = format!("sweep {seeds} --max-fail 0 -j 2 --out out");
+    let line = format!("sweep {seeds} -j 2 --out out");
     let manifest = run(&tmp, &format!("sweep manifest {seeds} --out manifest.json"));
     assert_eq!(manifest.code, 0, "{manifest:?}");
     fs::create_dir(tmp.path("out")).expect("cannot create directory");
@@ -358,12 +358,12 @@ fn sweep_that_cannot_save_its_results_still_reports_them() {
 #[test]
 fn file_size_limit_leaves_no_torn_chunks() {
     let tmp = sweep_dir("full");
-    let whole = run(&tmp, "sweep wrong.toml --seeds 0..40 --chunk 20 --max-fail 0 --out whole");
+    let whole = run(&tmp, "sweep wrong.toml --seeds 0..40 --chunk 20 --out whole");
     let largest = chunks(&tmp, "whole").iter().map(|(_, bytes)| bytes.len()).max();
     // Choose a file size limit below the largest chunk, whether `ulimit` counts blocks of 512 or
     // 1024 bytes.
     let blocks = largest.expect("the sweep wrote chunks") / 1024 - 1;
-    let line = "sweep wrong.toml --seeds 0..40 --chunk 20 --max-fail 0 --out out";
+    let line = "sweep wrong.toml --seeds 0..40 --chunk 20 --out out";
     let result = run_with_file_size_limit(&tmp, blocks, line);
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stderr.contains("not enough space to write out/chunk-"), "{result:?}");
@@ -457,7 +457,7 @@ fn concurrent_writers_of_one_chunk_are_safe() {
     use std::os::unix::fs::MetadataExt;
     let tmp = sweep_dir("twins");
     // With a single chunk, both processes must work on the same one.
-    let line = "sweep wrong.toml --seeds 0..30 --chunk 30 --max-fail 0 --shard 1/1";
+    let line = "sweep wrong.toml --seeds 0..30 --chunk 30 --shard 1/1";
     let whole = run(&tmp, &format!("{line} --out whole"));
     let number_of = |path: &str| fs::metadata(tmp.path(path)).ok().map(|file| file.ino());
     // Observing the file between the two renames depends on timing, so allow five attempts.

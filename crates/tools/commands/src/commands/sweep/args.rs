@@ -116,9 +116,9 @@ pub(crate) struct SweepArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) budget: Option<Duration>,
     /// Stop after this many distinct failure signatures, or 0 for no limit. Only the first violation
-    /// of a run counts. Defaults to 10, or to no limit with --manifest or --worker.
-    #[arg(long, value_name = "N")]
-    pub(crate) max_fail: Option<u64>,
+    /// of a run counts.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub(crate) max_fail: u64,
     /// Run only shard M of N, counting from 1. With `auto`, detect the shard from the environment
     /// variables of the job scheduler or CI system; `auto/N` also gives the number of shards.
     /// Requires --manifest, --seed, or a range or file of seeds.
@@ -141,16 +141,6 @@ pub(crate) struct SweepArgs {
     pub(crate) result: FormatArgs,
     #[command(flatten)]
     pub(crate) detail: DetailArgs,
-}
-
-impl SweepArgs {
-    /// Returns the number of distinct failure signatures after which the sweep stops, or 0 for no
-    /// limit.
-    pub(super) fn signatures_max(&self) -> u64 {
-        let is_one_of_many = self.worker || self.manifest.is_some();
-        let default = if is_one_of_many { 0 } else { 10 };
-        self.max_fail.unwrap_or(default)
-    }
 }
 
 /// Arguments of `squall sweep manifest`.

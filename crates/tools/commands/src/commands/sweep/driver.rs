@@ -45,7 +45,7 @@ impl Driver<'_> {
     /// Runs the seeds of `chunks` until they are complete or the sweep has to stop. Returns the reason
     /// for an early end that still allows a verdict.
     pub(super) fn run_seeds(&mut self, chunks: &[u64]) -> Option<EarlyEnd> {
-        let mut limit = FailureLimit::new(self.args.signatures_max(), chunks);
+        let mut limit = FailureLimit::new(self.args.max_fail, chunks);
         while self.error.is_none() {
             if let Some(end) = limit.check(&self.set) {
                 self.pool.kill_seeds();

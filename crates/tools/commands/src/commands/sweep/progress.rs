@@ -298,7 +298,7 @@ impl SweepProgress {
             if summary.failures().all(|group| group.sig != *signature) {
                 output::eprint_line(&format!(
                     "warning: {signature} occurred in a seed that doesn't count, because of \
-                     --max-fail; pass --max-fail 0 to include it"
+                     --max-fail; omit that flag to include it"
                 ));
             }
         }
