@@ -441,14 +441,22 @@ impl Checker {
 
     /// Records the ID that a server has stated, which differs from its previous one.
     fn observe_own_id(&mut self, at: Nanos, node: NodeId, id: &str) {
-        // A removed server may discard its state and come back under a new ID. It is then another
-        // member, which has promised nothing. A current member has no right to do that.
-        let had_id = self.own_ids.iter().any(|(_, stated_by, _)| *stated_by == node);
-        if had_id && !self.is_member(node) {
+        if self.may_start_over(node) {
             self.observe_disk_fault(node, DiskFault::Wipe);
         }
 
         self.own_ids.push((at, node, id.to_owned()));
+    }
+
+    /// Returns whether a new ID would release the server on `node` from its votes and its log.
+    ///
+    /// A removed server may discard its state and come back under a new ID. It is then another
+    /// member, which has promised nothing. A current member has no right to do that, and a server
+    /// that has lost its data to a fault has no promises left.
+    #[must_use]
+    pub fn may_start_over(&self, node: NodeId) -> bool {
+        let had_id = self.own_ids.iter().any(|(_, stated_by, _)| *stated_by == node);
+        had_id && !self.is_member(node) && !self.log_durability.is_damaged(node)
     }
 
     /// Returns whether `node` is a learner, or may be a voter.

@@ -28,8 +28,9 @@ use squall_system::{
 };
 use squall_trace::text::format_time;
 use squall_trace::{
-    AppliedExemption, Assessment, DropReason, Event, EventKind, FaultDetail, FaultId, FaultKind,
-    Inconclusive, InconclusiveCause, MessageId, PanicInfo, ReplyKind, SystemContract, Violation,
+    AppliedExemption, Assessment, DropReason, Event, EventKind, Exemption, FaultDetail, FaultId,
+    FaultKind, Inconclusive, InconclusiveCause, MessageId, PanicInfo, ReplyKind, SystemContract,
+    Violation,
 };
 
 use crate::erased::Message;
@@ -319,6 +320,13 @@ impl<'a> World<'a> {
     #[cold]
     fn record_instrumentation(&mut self, cause: u64) {
         for event in self.instrumentation.take_events() {
+            if let EventKind::OwnId { node, id } = &event
+                && self.checker().may_start_over(*node)
+            {
+                let detail = format!("n{node} was not a member, and took the new ID {id}");
+                self.exempt(AppliedExemption::new(Exemption::NewId, [*node], detail));
+            }
+
             self.record(cause, event);
         }
     }

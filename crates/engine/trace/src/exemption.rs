@@ -65,6 +65,8 @@ exemptions! {
     WriteAfterStaleRead = "write-after-stale-read",
     /// A server's leader continues in its term after a restart, as the server has declared.
     ResumedLeader = "resumed-leader",
+    /// A removed server comes back under a new ID, and need not remember its votes or its log.
+    NewId = "new-id",
 }
 
 fields! {

@@ -3,7 +3,7 @@
 use squall_subprocess::{parse_raft_event, raft_event_name};
 use squall_system::{NodeId, RaftEvent, RaftEventKind};
 use squall_trace::{
-    Event, EventKind, HealthCheck, HealthResult, InconclusiveCause, Phase, Verdict,
+    Event, EventKind, Exemption, HealthCheck, HealthResult, InconclusiveCause, Phase, Verdict,
 };
 
 use super::operator::{THREE_NODES, scripted};
@@ -329,6 +329,26 @@ fn quorums_are_counted_in_own_ids_and_violations_show_both_names() {
 
     let found = violations("null");
     assert!(found[0].message.contains("n2 has the ID 18446744073709551615"), "{found:?}");
+}
+
+#[test]
+fn new_id_of_a_removed_server_is_reported_as_an_exemption() {
+    let is_exempt = |voters: &str| {
+        let script = format!(
+            r#"first_start || exec FIXTURE proxy {{id}}
+            state '"old{{id}}"'
+            case {{id}} in
+            1) (sleep 0.1; report conf '"index":1,"voters":[{voters}]') & ;;
+            3) (sleep 0.2; state '"new"') & ;;
+            esac"#
+        );
+        let run = run(&reporting(&script, "raft-events = ['conf']"), 1, "", &[THREE_NODES]);
+        run.events.iter().any(|event| {
+            matches!(event, EventKind::Exempt { applied } if applied.exemption == Exemption::NewId)
+        })
+    };
+    assert!(is_exempt(r#""old1","old2""#));
+    assert!(!is_exempt(r#""old1","old2","old3""#));
 }
 
 /// Returns the label and the message of each violation, in a run in which the nodes have the IDs `a`, `b`
