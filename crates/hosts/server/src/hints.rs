@@ -102,6 +102,7 @@ impl Observations {
     fn describe_change(&self, theme: &str) -> Option<String> {
         let tables = match theme {
             "add-node" => "[add]",
+            "one-voter" => "[add], [add-learner] or [promote]",
             "remove-node" => "[remove]",
             "promote-learner" => "[add-learner] or [promote]",
             _ => return None,

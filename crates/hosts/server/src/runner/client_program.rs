@@ -20,7 +20,7 @@ use super::files;
 use super::launch::Launch;
 use super::log::Log;
 use super::requests::{Answer, Wire};
-use crate::operations::{CHANGED, MemberChange, escape, success, unescape, unknown};
+use crate::operations::{CHANGED, ChangeKind, MemberChange, escape, success, unescape, unknown};
 
 /// The length at which an unfinished line is an error.
 const MAX_LINE_BYTES: usize = 64 << 20;
@@ -58,6 +58,14 @@ enum Outcome {
     Info,
 }
 
+/// A request that the program has yet to answer.
+enum Pending {
+    Operation(Op),
+    Change,
+    /// The addition of a node that joins by itself, so that the program only looks for it.
+    AutomaticJoin,
+}
+
 pub(super) struct ClientProgram {
     /// The program's machine. It has an empty network, except while it borrows the node's.
     pub(super) kernel: Kernel,
@@ -67,8 +75,8 @@ pub(super) struct ClientProgram {
     last_id: u64,
     /// The last ID before the node's latest crash. Nobody waits for these results.
     last_abandoned: u64,
-    /// The requests in flight, each with its operation unless it is a membership change.
-    pending: BTreeMap<u64, (RequestId, Option<Op>)>,
+    /// The requests in flight, by the IDs that the program sees.
+    pending: BTreeMap<u64, (RequestId, Pending)>,
     /// The number of sends in quick succession since the last successful operation.
     quick_sends: u32,
     /// The monotonic time of the latest send, or of the end of the pause after it.
@@ -125,20 +133,26 @@ impl ClientProgram {
         if let Some(expect) = op.expected_value() {
             line["expect"] = expect.map(|expect| escape(expect)).into();
         }
-        self.send(line, (id, Some(op)))
+        self.send(line, (id, Pending::Operation(op)))
     }
 
     /// Like [`perform`](Self::perform), for a membership change.
     pub(super) fn change(&mut self, id: RequestId, change: MemberChange) -> Option<Reply> {
         let f = change.kind.name();
         let ip = address_of(change.node);
-        self.send(json!({ "f": f, "node": change.node, "ip": ip }), (id, None))
+        let pending = match change.kind {
+            ChangeKind::Add if self.wire.deployment.config.description.joins_automatically => {
+                Pending::AutomaticJoin
+            }
+            _ => Pending::Change,
+        };
+        self.send(json!({ "f": f, "node": change.node, "ip": ip }), (id, pending))
     }
 
     fn send(
         &mut self,
         mut line: serde_json::Value,
-        request: (RequestId, Option<Op>),
+        request: (RequestId, Pending),
     ) -> Option<Reply> {
         self.last_id += 1;
         line["id"] = self.last_id.into();
@@ -233,7 +247,7 @@ impl ClientProgram {
 
     fn answer(&mut self, line: &str) -> Result<Option<Answer>, String> {
         let result: ResultLine = serde_json::from_str(line).map_err(|error| error.to_string())?;
-        let (id, op) =
+        let (id, pending) =
             self.pending.remove(&result.id).ok_or("no operation with this `id` is pending")?;
         if result.id <= self.last_abandoned {
             return Ok(None);
@@ -244,19 +258,21 @@ impl ClientProgram {
         }
 
         self.wire.response(id, line);
-        Ok(Some(Answer { id, reply: result.reply(op)? }))
+        Ok(Some(Answer { id, reply: result.reply(pending)? }))
     }
 }
 
 impl ResultLine {
-    fn reply(self, op: Option<Op>) -> Result<Reply, String> {
+    fn reply(self, pending: Pending) -> Result<Reply, String> {
         use serde_json::Value::{Bool, Null, String};
 
-        let Some(op) = op else {
-            let reply = match self.outcome {
-                Outcome::Ok => CHANGED,
-                Outcome::Fail => Reply::Failed(Refusal::Overloaded),
-                Outcome::Info => squall_simulator::UNRECOGNIZED_ERROR,
+        let Pending::Operation(op) = pending else {
+            let reply = match (self.outcome, pending) {
+                (Outcome::Ok, _) => CHANGED,
+                (Outcome::Fail, _) => Reply::Failed(Refusal::Overloaded),
+                // An error may mean that an earlier attempt has made the change, but a lookup can't.
+                (Outcome::Info, Pending::AutomaticJoin) => Reply::Unknown("not a voter yet"),
+                (Outcome::Info, _) => squall_simulator::UNRECOGNIZED_ERROR,
             };
             return Ok(reply);
         };

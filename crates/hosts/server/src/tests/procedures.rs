@@ -82,6 +82,40 @@ fn client_program_adds_and_promotes_a_learner() {
 }
 
 #[test]
+fn client_program_may_wait_until_the_deadline_for_a_node_that_joins_by_itself() {
+    let join = |lookups: u32| {
+        let fixture = fixture_path();
+        let text = format!(
+            r#"command = ['{fixture}', 'proxy', '{{id}}']
+            election-timeout = '100ms'
+            log.leader = 'leading'
+            auto-join = true
+            client = {{ command = ['sh', '/squall/config/client'], operations = ['membership'] }}
+            files.client = '''
+            exec 3>&1
+            while read -r line; do
+                case $line in *'"f":"add"'*) ;; *) echo "$line"; continue ;; esac
+                [ $((seen += 1)) -gt {lookups} ] && type=ok || type=info
+                echo "$line" | sed 's/"f":"add",//; s/"ip".*/"type":"'$type'"}}/' >&3
+            done | {fixture} client'''"#
+        );
+        let settings = [
+            THREE_NODES,
+            ("cluster.spares", "1"),
+            ("limits.join", "voter"),
+            ("limits.recovery-deadline", "10s"),
+        ];
+        run(&load(&text).unwrap(), 1, "", &settings)
+    };
+
+    let slow = join(12);
+    assert_eq!(slow.signature(), "Pass");
+    assert!(slow.events.iter().any(|event| matches!(event, EventKind::AdminDone { .. })));
+
+    join(1000).assert_fails("liveness/no-member-change");
+}
+
+#[test]
 fn wiped_node_is_kept_down_without_a_way_to_replace_it() {
     let run = operate(&cluster("", CHANGES), WIPE);
     run.assert_exempt(Exemption::DamagedNode);
