@@ -633,7 +633,7 @@ impl Trial<'_> {
             if let Some(failure) = run.persistent_failure(name) {
                 let text = format!("[tasks.{name}] did not succeed at any node: {failure}");
                 let problem = Problem::new(text, run).with_either_at_fault();
-                if self.description.actions.tasks.len() == 1 {
+                if self.description.actions.tasks.keys().next_back() == Some(name) {
                     return Err(problem);
                 }
 

@@ -280,6 +280,16 @@ fn broken_script_is_a_mistake() {
 }
 
 #[test]
+fn order_of_tasks_is_only_mentioned_if_a_later_one_exists() {
+    let error = |failing: &str| {
+        let tasks = format!("tasks.{failing}.command = ['false']\ntasks.flush.command = ['true']");
+        trial_error(&(single_node("exec FIXTURE rename") + &tasks))
+    };
+    assert!(error("compact").contains("alphabetical order"));
+    assert!(!error("vacuum").contains("alphabetical order"));
+}
+
+#[test]
 fn task_must_not_change_the_keys() {
     let text = single_node("exec FIXTURE rename") + "tasks.flush.request = 'DELETE /t12'";
     assert_rejected(&text, &["one of the `tasks` has changed a key"]);
