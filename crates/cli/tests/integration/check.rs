@@ -170,6 +170,25 @@ fn time_limit_is_inconclusive() {
 }
 
 #[test]
+fn time_limit_on_one_key_does_not_hide_an_obvious_violation_on_a_later_one() {
+    let tmp = TestDir::empty("check-limit-keys");
+    let done = |key, f, value| {
+        let event = |kind| format!("{{:process 1 :type :{kind} :f :{f} :value [{key} {value}]}}\n");
+        event("invoke") + &event("ok")
+    };
+
+    // Repeated values need a search, which has no time.
+    let repeated = |key| done(key, "write", 1).repeat(2) + &done(key, "read", 1);
+    let stale = done(2, "write", 1) + &done(2, "write", 2) + &done(2, "read", 1);
+    tmp.write("h.edn", repeated(0) + &repeated(1) + &stale);
+
+    let result = tmp.run(&["check", "h.edn", "--keyed", "--check-limit", "0ms"]);
+    assert_eq!(result.code, 100, "{result:?}");
+    assert!(result.stdout.contains("the check is incomplete: key 0"), "{result:?}");
+    assert!(result.stdout.contains("(2 keys are undecided)"), "{result:?}");
+}
+
+#[test]
 fn keyed_history_is_detected_and_can_be_overridden() {
     let tmp = TestDir::empty("check-keys");
     let op = |kind, f, value| format!("{{:process 1 :type :{kind} :f :{f} :value {value}}}\n");

@@ -356,8 +356,8 @@ impl Translator<'_> {
             (_, None) => {
                 return Err(format!(
                     "unknown operation `:{f}`: expected read, write, delete, cas or append; \
-                     acquire or release for a mutex; add or contains for a set; add or next for a \
-                     counter; or enqueue or dequeue for a queue"
+                     acquire or release for a mutex; add, remove or contains for a set; add or \
+                     next for a counter; or enqueue or dequeue for a queue"
                 ));
             }
         };

@@ -194,7 +194,7 @@ fn check_keys<'a>(
     let initial = history.initial.as_deref();
     let mut quota = limits.quota();
     let mut failed_keys = Vec::new();
-    let mut unknown = None;
+    let mut undecided = Vec::new();
     for (number, operations) in by_key(history, decisions.as_deref()) {
         // Objects have their own search. A plain value only needs a search if neither the zone
         // test nor the order of the log decides it.
@@ -221,8 +221,8 @@ fn check_keys<'a>(
             }
         };
 
-        // Note the result. Running out of quota doesn't end the loop, because a later key may
-        // still have a violation.
+        // Note the result. Running out of quota or time doesn't end the loop, because a later key
+        // may have a violation that needs no search.
         match result {
             SearchResult::Yes => {}
             SearchResult::No => {
@@ -231,20 +231,25 @@ fn check_keys<'a>(
             SearchResult::OutOfStates => {
                 let spent = limits.search_states_max;
                 let why = format!("gave up after exploring {spent} states");
-                unknown = Some(undecided_reason(&operations, &why));
+                undecided.push(undecided_reason(&operations, &why));
             }
             SearchResult::Cancelled => {
-                unknown = Some(undecided_reason(&operations, "reached its time limit"));
-                break;
+                undecided.push(undecided_reason(&operations, "reached its time limit"));
             }
             SearchResult::OutOfMemory | SearchResult::OutOfSlots => {
                 let mib = limits.bytes_max >> 20;
                 let why = format!("reached its memory limit of {mib} MiB");
-                unknown = Some(undecided_reason(&operations, &why));
+                undecided.push(undecided_reason(&operations, &why));
             }
         }
     }
 
+    // The first undecided key is the one to look at, as it may have left nothing for the others.
+    let unknown = match undecided.as_slice() {
+        [] => None,
+        [only] => Some(only.clone()),
+        [first, ..] => Some(format!("{first} ({} keys are undecided)", undecided.len())),
+    };
     (failed_keys, unknown)
 }
 

@@ -41,7 +41,11 @@ fn unsupported_text_is_rejected_with_advice() {
         ),
         (&op("push", "7"), "line 2: `:push` is an operation on stacks", "Porcupine"),
         (&op("drain", "nil"), "line 2: `:drain` is an operation on queues", "total-queue checker"),
-        (&op("swap", "7"), "line 2: unknown operation `:swap`", "add or contains for a set"),
+        (
+            &op("swap", "7"),
+            "line 2: unknown operation `:swap`",
+            "add, remove or contains for a set",
+        ),
         (
             "0\t:invoke\t:txn\t[[:r 1 nil]]\n",
             "line 1: `:txn` is an operation on transactions",
