@@ -129,15 +129,18 @@ fn report_missing_entry(
         }
         None => format!("its log ends at index {}", election.last_index),
     };
+    let elected = format!("n{leader} became leader in term {}", RaftTerm(term));
+    let missing = format!("entry {} (term {})", entry.index, RaftTerm(entry.term));
+
+    // If the election came first, it may have been correct, and the commit wrong.
+    let message = if election.seq < entry.seq {
+        format!("n{} committed {missing} after {elected} without it: {instead}", entry.node)
+    } else {
+        format!("{elected} without the committed {missing}: {instead}")
+    };
     violations.report(
         Kind::MissingCommitted,
         &[(entry.node, entry.seq), (leader, election.last_seq), (leader, election.seq)],
-        format!(
-            "n{leader} became leader in term {term} without the committed entry {} (term {}): \
-             {instead}",
-            entry.index,
-            RaftTerm(entry.term),
-            term = RaftTerm(term)
-        ),
+        message,
     );
 }

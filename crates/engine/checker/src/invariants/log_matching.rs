@@ -174,12 +174,12 @@ impl LogMatching {
         } else {
             "its contents differ"
         };
-        let message = format!(
-            "n{} and n{} both have entry {index} (term {}), but {what}",
-            old.node,
-            new.node,
-            RaftTerm(new.term)
-        );
+        let entry = format!("entry {index} (term {})", RaftTerm(new.term));
+        let message = if old.node == new.node {
+            format!("n{} has had {entry} twice, but {what}", new.node)
+        } else {
+            format!("n{} and n{} both have {entry}, but {what}", old.node, new.node)
+        };
         violations.report(Kind::Diverged, &evidence, message);
     }
 }

@@ -165,6 +165,17 @@ fn leader_has_entries_committed_in_earlier_terms() {
 }
 
 #[test]
+fn missing_entry_is_described_in_the_order_of_the_commit_and_the_election() {
+    let message = |run: &Run| run.checker.violations()[0].message.clone();
+
+    let early = message(Run::new().lead(1, 1).append(1, 1, 1).commit(1, 1).lead(3, 2));
+    assert!(early.starts_with("n3 became leader in term 2 without the committed"), "{early}");
+
+    let late = message(Run::new().lead(1, 1).append(1, 1, 1).lead(3, 2).commit(1, 1));
+    assert!(late.starts_with("n1 committed entry 1 (term 1) after n3 became leader"), "{late}");
+}
+
+#[test]
 fn late_commit_is_checked_against_later_leaders() {
     let missing = "leader-completeness/missing-committed";
     // n1 reports a commit from term 1 only after n3 has become leader of term 3.
