@@ -64,7 +64,11 @@ pub(super) fn explain_state_divergence(trace: Trace<'_>, step: u64) -> Option<Ve
     }
 
     let snapshot = diverged_after_snapshot(trace, first, index);
-    let error = diverged_after_error(trace, first, index);
+    let mut error = diverged_after_error(trace, first, index);
+    if matches!(conflict.claim, Claim::StatesTied { .. }) {
+        // Without a majority, the node that reported first may just as well be the wrong one.
+        error = error.or_else(|| diverged_after_error(trace, reference[0], index));
+    }
     let other_index = state_of_other_index(&reports, first, index, digest);
     Some(snapshot.into_iter().chain([conflict]).chain(error).chain(other_index).collect())
 }

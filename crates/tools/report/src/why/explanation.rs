@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use squall_system::diagnostics::LogRecord;
 use squall_system::{MessageKind, NodeId};
 use squall_trace::text::STACKS_TARGET;
@@ -342,7 +342,7 @@ impl Explanation {
                 clip(&described, MAX_WIRE_CHARS)
             }
             EventKind::Log { ref text, ref program, .. } if program.is_empty() => {
-                format!("logs: {}", clip(without_timestamp(text), MAX_LOG_CHARS))
+                describe_log_line(without_timestamp(text))
             }
             _ => abbreviate(&described.replacen(&id, "", 1)),
         };
@@ -358,9 +358,7 @@ impl Explanation {
                 .map(|row| Row { text: format!("{} ({})", row.text, fact.claim), ..row }),
             Claim::State { .. } | Claim::Stack { .. } | Claim::Logged { .. } => {
                 let (time, text) = match &fact.claim {
-                    Claim::Logged { at, text } => {
-                        (at.to_string(), format!("logs: {}", clip(text, MAX_LOG_CHARS)))
-                    }
+                    Claim::Logged { at, text } => (at.to_string(), describe_log_line(text)),
                     claim => (String::new(), text::escape_controls(&claim.to_string())),
                 };
                 Some(Row { seq: None, time, actor: format!("n{}", fact.node?), text })
@@ -392,6 +390,33 @@ fn wrap(text: &str, first: &str, rest: &str, columns: usize) -> String {
     let options = textwrap::Options::new(columns).initial_indent(first).subsequent_indent(rest);
     let options = options.word_splitter(textwrap::WordSplitter::NoHyphenation);
     textwrap::fill(&text, options).replace(NO_BREAK_SPACE, " ")
+}
+
+/// Returns the text of the row for a log line.
+fn describe_log_line(line: &str) -> String {
+    let line = flatten_json_line(line).unwrap_or_else(|| line.to_owned());
+    format!("logs: {}", clip(&line, MAX_LOG_CHARS))
+}
+
+/// Rewrites a structured log line as `LEVEL MESSAGE KEY=VALUE ...`, or returns `None` for any other.
+///
+/// A long row loses its middle, which is just where such a line has its message. So the message comes
+/// first and the error last, and the time and the place in the source are left out.
+fn flatten_json_line(line: &str) -> Option<String> {
+    const OMITTED: [&str; 5] = ["ts", "time", "timestamp", "caller", "stacktrace"];
+
+    let mut fields: Map<String, Value> = serde_json::from_str(line).ok()?;
+    let message = fields.remove("msg").or_else(|| fields.remove("message"))?;
+    let level = fields.remove("level");
+    let error = fields.remove_entry("error");
+    fields.retain(|name, _| !OMITTED.contains(&name.as_str()));
+
+    let unquoted = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let mut words = Vec::from_iter(level.into_iter().chain([message]).map(unquoted));
+    for (name, value) in fields.into_iter().chain(error) {
+        words.push(format!("{name}={}", unquoted(value)));
+    }
+    Some(words.join(" "))
 }
 
 /// Returns a log line without its leading date and time.

@@ -260,7 +260,7 @@ pub(super) fn file_history<'a>(trace: Trace<'a>, failure: &Event) -> Vec<&'a Eve
             EventKind::Disk { act: EffectKind::SyncDir, .. } => false,
             EventKind::Disk { path, .. }
             | EventKind::DiskFault { path, .. }
-            | EventKind::DamageRead { path, .. } => names_file(&error, path, true),
+            | EventKind::DamageRead { path, .. } => names_file(&error, path),
             _ => false,
         });
 

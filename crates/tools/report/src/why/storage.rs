@@ -250,19 +250,18 @@ fn has_lost_data(crash: &Event) -> bool {
 
 /// Returns `true` if `event` is a server's exit or a log line about a problem, and names `path`.
 fn complains_about(event: &Event, path: &str) -> bool {
-    super::server::complaint(event)
-        .is_some_and(|text| names_file(text, path, event.kind.terminates_node()))
+    super::server::complaint(event).is_some_and(|text| names_file(text, path))
 }
 
-/// Returns `true` if `text`, which is an error if `is_fatal` or else a log line, names `path`.
-pub(super) fn names_file(text: &str, path: &str, is_fatal: bool) -> bool {
+/// Returns `true` if `text`, which is an error or a log line, names `path`.
+pub(super) fn names_file(text: &str, path: &str) -> bool {
     let name = file_name(path);
     let words = text.split(|c: char| !c.is_alphanumeric() && !"._-/".contains(c));
     let mut words = words.map(|word| word.trim_end_matches('.'));
 
-    // A name such as `db` or `log` is also an ordinary word. In a log line, that is too weak a hint
-    // unless it comes with its directory.
-    let needs_directory = !name.contains(['.', '-', '_']) && !is_fatal;
+    // A name such as `db` or `log` is also an ordinary word, which is too weak a hint unless it
+    // comes with its directory.
+    let needs_directory = !name.contains(['.', '-', '_']);
     !name.is_empty()
         && words.any(|word| file_name(word) == name && (word.contains('/') || !needs_directory))
 }

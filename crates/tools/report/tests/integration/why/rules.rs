@@ -325,6 +325,18 @@ fn disk_error_is_mentioned_only_if_it_directly_precedes_the_divergence() {
 }
 
 #[test]
+fn disk_error_of_either_node_is_mentioned_if_two_states_are_tied() {
+    for failed in [1, 2] {
+        let mut trace = TraceBuilder::cluster(3);
+        trace.failed(failed, EffectKind::Append, "database");
+        for (node, digest) in [(1, 1), (2, 9)] {
+            trace.raft_event(node, RaftEvent::Apply { index: 1, term: None, digest: Some(digest) });
+        }
+        assert!(claims(&trace.explain(&[])).contains(&"DivergedAfterError"));
+    }
+}
+
+#[test]
 fn divergence_only_explains_a_crash_of_the_node_that_diverged() {
     for (crashed, expected) in [(2, &["StateDiverged"][..]), (3, &[])] {
         let mut trace = TraceBuilder::cluster(3);

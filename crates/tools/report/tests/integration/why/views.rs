@@ -348,8 +348,13 @@ fn stall_shows_how_far_the_first_unserved_write_got() {
 }
 
 #[test]
-fn log_line_only_loses_its_date_and_time() {
+fn log_line_keeps_its_message_but_not_its_date_and_time() {
     for (line, shown) in [
+        (
+            r#"{"level":"error","ts":7.5,"msg":"no wal","error":"EIO","id":3,"stacktrace":"main"}"#,
+            "logs: error no wal id=3 error=EIO\n",
+        ),
+        (r#"{"event":"no wal"}"#, r#"logs: {"event":"no wal"}"#),
         ("2027/01/01 00:00:03.5 n3 is gone", "logs: n3 is gone"),
         ("[2027-01-01T00:00:03Z] 10.0.0.1:80 refused", "logs: 10.0.0.1:80 refused"),
         ("applied(59) is out of range", "logs: applied(59) is out of range"),
