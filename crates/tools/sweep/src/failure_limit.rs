@@ -6,6 +6,7 @@
 //! finished, so the result doesn't depend on the number of workers.
 
 use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
 
 use squall_trace::SignaturePattern;
 
@@ -20,25 +21,23 @@ pub struct FailureLimit<'a> {
     examined: usize,
     /// The new failures in those chunks.
     signatures: BTreeSet<SignaturePattern>,
-    signatures_max: u64,
+    signatures_max: Option<NonZeroUsize>,
 }
 
 impl<'a> FailureLimit<'a> {
-    /// Creates a limit of `signatures_max` distinct new signatures, or none if that is 0, for the
+    /// Creates a limit of `signatures_max` distinct new signatures, if there is one, for the
     /// chunks in `order`.
     #[must_use]
-    pub fn new(signatures_max: u64, order: &'a [u64]) -> Self {
+    pub fn new(signatures_max: Option<NonZeroUsize>, order: &'a [u64]) -> Self {
         FailureLimit { order, examined: 0, signatures: BTreeSet::new(), signatures_max }
     }
 
     /// Examines the chunks that have been completed since the last call. Returns the end of the
     /// sweep if they reach the limit.
     pub fn check(&mut self, set: &RecordSet<'_>) -> Option<EarlyEnd> {
-        if self.signatures_max == 0 {
-            return None;
-        }
+        let signatures_max = self.signatures_max?.get();
 
-        while (self.signatures.len() as u64) < self.signatures_max || self.is_within_round(set) {
+        while self.signatures.len() < signatures_max || self.is_within_round(set) {
             let chunk = self.order.get(self.examined).filter(|chunk| set.is_complete(**chunk))?;
             self.examined += 1;
 
@@ -49,8 +48,8 @@ impl<'a> FailureLimit<'a> {
             self.signatures.extend(violations.map(|violation| violation.sig.same_failure()));
         }
 
-        let noun = if self.signatures_max == 1 { "signature" } else { "signatures" };
-        let reason = format!("after {} {noun} (--max-fail)", self.signatures_max);
+        let noun = if signatures_max == 1 { "signature" } else { "signatures" };
+        let reason = format!("after {signatures_max} {noun} (--max-fail)");
         Some(EarlyEnd { reason, counted_chunks: self.examined })
     }
 

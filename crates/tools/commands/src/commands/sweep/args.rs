@@ -1,5 +1,6 @@
 //! Arguments of `squall sweep` and its `manifest` and `merge` subcommands.
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -115,10 +116,9 @@ pub(crate) struct SweepArgs {
     /// abandoned, and all results are saved for resuming or merging.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) budget: Option<Duration>,
-    /// Stop after this many distinct failure signatures, or 0 for no limit. Only the first violation
-    /// of a run counts.
-    #[arg(long, value_name = "N", default_value_t = 0)]
-    pub(crate) max_fail: u64,
+    /// Stop after this many distinct failure signatures. Only the first violation of a run counts.
+    #[arg(long, value_name = "N")]
+    pub(crate) max_fail: Option<NonZeroUsize>,
     /// Run only shard M of N, counting from 1. With `auto`, detect the shard from the environment
     /// variables of the job scheduler or CI system; `auto/N` also gives the number of shards.
     /// Requires --manifest, --seed, or a range or file of seeds.
