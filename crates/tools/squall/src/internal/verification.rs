@@ -321,8 +321,8 @@ impl CaseResult {
         } else if !is_basic_test {
             let missing = std::mem::replace(&mut origin.scenario, DEFAULT_ORIGIN.to_owned());
             self.notes.push(format!(
-                "cannot find its origin `{missing}`; using `{DEFAULT_ORIGIN}` until \
-                 `origin.scenario` names a file"
+                "cannot find its origin `{missing}`, so `{DEFAULT_ORIGIN}` stands in for it (a case \
+                 can name the file in `origin.scenario`)"
             ));
         }
 
