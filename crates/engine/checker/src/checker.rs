@@ -172,6 +172,10 @@ impl Checker {
         self.is_volatile = contract.is_volatile;
         self.spec = Specification::new(contract);
         self.is_black_box = contract.is_black_box;
+        if contract.has_auto_join {
+            self.requested_membership.allow_auto_join();
+        }
+
         self.has_operator = contract.has_operator;
         if self.has_operator {
             self.formation = Formation::pending();

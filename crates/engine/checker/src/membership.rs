@@ -29,6 +29,11 @@ pub struct Membership {
     /// The nodes that may or may not be voters, because the outcome of a membership change is
     /// unknown. Always empty for a system that reports its configurations.
     pub uncertain: NodeSet,
+    /// The removed nodes that the cluster may have added back by itself, and that then count
+    /// toward the size of a quorum. See [`SystemContract::has_auto_join`].
+    ///
+    /// [`SystemContract::has_auto_join`]: squall_trace::SystemContract::has_auto_join
+    pub may_be_back: NodeSet,
 }
 
 impl Membership {
@@ -42,7 +47,9 @@ impl Membership {
     #[must_use]
     pub fn is_quorum(&self, nodes: NodeSet) -> bool {
         // In the worst case, exactly the uncertain nodes outside `nodes` are voters.
-        let voters = self.voters.union(self.uncertain.difference(nodes));
+        // A node that has been added back has also been switched off, so it never helps.
+        let nodes = nodes.difference(self.may_be_back);
+        let voters = self.voters.union(self.uncertain.difference(nodes)).union(self.may_be_back);
         voters.has_majority_in(nodes) && self.outgoing.has_majority_in(nodes)
     }
 }
@@ -58,6 +65,9 @@ impl From<InitialMembers> for Membership {
 pub(crate) struct MembershipTracker {
     configuration: Configuration,
     uncertain: NodeSet,
+    /// Whether the cluster adds the nodes that it discovers, even those that have been removed.
+    has_auto_join: bool,
+    may_be_back: NodeSet,
     /// Whether the membership is taken from the configurations that nodes report. If false, it is
     /// inferred from membership change requests.
     is_reported: bool,
@@ -83,6 +93,12 @@ impl MembershipTracker {
         MembershipTracker { configuration: members.into(), unjoined, ..Self::default() }
     }
 
+    /// Allows for a cluster that undoes a removal. For example, gossip takes a node that has just been
+    /// switched off for alive, so a new leader may add it again.
+    pub(crate) fn allow_auto_join(&mut self) {
+        self.has_auto_join = true;
+    }
+
     /// Returns the initial voters that a cluster which started without them has yet to add.
     pub(crate) fn unjoined(&self) -> NodeSet {
         if self.is_reported { self.unjoined } else { NodeSet::EMPTY }
@@ -97,7 +113,8 @@ impl MembershipTracker {
     #[inline]
     pub(crate) fn membership(&self) -> Membership {
         let Configuration { voters, outgoing, learners, .. } = self.configuration;
-        Membership { voters, outgoing, learners, uncertain: self.uncertain }
+        let may_be_back = self.may_be_back.difference(voters);
+        Membership { voters, outgoing, learners, uncertain: self.uncertain, may_be_back }
     }
 
     /// Returns `true` if a forced membership change has replaced the configuration at `index`. A
@@ -143,6 +160,10 @@ impl MembershipTracker {
 
         for change in changes {
             let node = change.node();
+            if self.has_auto_join && matches!(change, ConfChange::Remove(_)) {
+                self.may_be_back.insert(node);
+            }
+
             let voters = &mut self.configuration.voters;
             if voters.contains(node) != matches!(change, ConfChange::AddVoter(_)) {
                 voters.remove(node);
@@ -197,6 +218,7 @@ impl MembershipTracker {
     /// committed log.
     pub(crate) fn force(&mut self, voters: NodeSet, kept: u64) {
         self.unjoined = NodeSet::EMPTY;
+        self.may_be_back = NodeSet::EMPTY;
         let forced = Configuration { index: Some(kept.max(1)), voters, ..Configuration::default() };
         let index = self.configuration.index;
         if index > Some(kept) || self.configuration != (Configuration { index, ..forced }) {
@@ -246,6 +268,25 @@ mod tests {
 
         report(&mut tracker, 2, &[1, 2, 3]);
         assert_eq!(tracker.unjoined(), NodeSet::EMPTY);
+    }
+
+    #[test]
+    fn removed_node_only_counts_toward_a_quorum_if_it_could_have_joined_again() {
+        let is_quorum = |has_auto_join: bool, nodes: &[NodeId]| {
+            let members = InitialMembers { voters: set(&[1, 2, 3, 4]), learners: set(&[]) };
+            let mut tracker = MembershipTracker::new(members);
+            if has_auto_join {
+                tracker.allow_auto_join();
+            }
+
+            let removal = request(&mut tracker, 1, ConfChange::Remove(4));
+            tracker.confirm(removal);
+            tracker.membership().is_quorum(set(nodes))
+        };
+        assert!(is_quorum(false, &[1, 2]));
+        assert!(!is_quorum(true, &[1, 2]));
+        assert!(!is_quorum(true, &[1, 2, 4]), "n4 has been switched off");
+        assert!(is_quorum(true, &[1, 2, 3]));
     }
 
     #[test]

@@ -115,6 +115,10 @@ impl<S: System + 'static> Operator<Message> for TypedOperator<S> {
         self.0.serving_tier()
     }
 
+    fn has_auto_join(&self) -> bool {
+        self.0.has_auto_join()
+    }
+
     fn replacement(&self) -> Option<crate::operator::Replacement> {
         self.0.replacement()
     }

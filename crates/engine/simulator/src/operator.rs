@@ -47,6 +47,9 @@ pub trait Operator<M> {
     /// Returns the nodes that have last started with the previous release.
     fn previous_release(&self) -> NodeSet;
 
+    /// Returns whether the cluster adds the nodes that it discovers, without being asked.
+    fn has_auto_join(&self) -> bool;
+
     /// Returns the way to replace a voter that has lost its disk, if there is one.
     fn replacement(&self) -> Option<Replacement>;
 

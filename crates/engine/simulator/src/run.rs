@@ -186,7 +186,7 @@ impl<'a> Simulator<'a> {
     /// fault phase.
     fn begin(&mut self) {
         let world = &mut self.world;
-        world.begin(self.cluster.operator.is_some());
+        world.begin(self.cluster.operator.as_deref());
         world.update_availability(NodeSet::EMPTY);
 
         // Start the initial members and the clients. Server binaries also need a machine that sets up

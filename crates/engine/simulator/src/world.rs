@@ -35,7 +35,7 @@ use squall_trace::{
 
 use crate::erased::Message;
 use crate::links::client_endpoint;
-use crate::operator::OPERATOR;
+use crate::operator::{OPERATOR, Operator};
 use crate::plan::contract::EffectivePlan;
 use crate::plan::initial_members;
 use crate::protocol::Bounds;
@@ -203,13 +203,14 @@ impl<'a> World<'a> {
     }
 
     /// Records the assumptions that the checks may make, and starts the fault phase.
-    pub(crate) fn begin(&mut self, has_operator: bool) {
+    pub(crate) fn begin(&mut self, operator: Option<&dyn Operator<Message>>) {
         let scenario = self.scenario();
         let disk @ DiskOptions { write, sync, sector_bytes, survive, tear, .. } = scenario.disk;
         let contract = Box::new(SystemContract {
             cpu_bandwidth: scenario.cluster.cpu_bandwidth,
             disk_errors: disk != DiskOptions::fault_free(write, sync, sector_bytes, survive, tear),
-            has_operator,
+            has_operator: operator.is_some(),
+            has_auto_join: operator.is_some_and(|operator| operator.has_auto_join()),
             ..SystemContract::new(&self.effective_plan.contract, &scenario.node)
         });
         self.record(Event::NO_CAUSE, EventKind::Contract { contract });

@@ -747,6 +747,8 @@ fields! {
         disk_errors: bool = Flag,
         /// Whether an operator's machine forms the cluster, and decides when a node is ready.
         has_operator: bool = DeclaredFlag("operator"),
+        /// Whether the cluster adds the nodes that it discovers, so that it may undo a removal.
+        has_auto_join: bool = DeclaredFlag("auto_join"),
         /// Whether requests and runs take much real time.
         is_expensive: bool = DeclaredFlag("expensive"),
         /// Whether the nodes can only be observed from the outside. See [`Contract::is_black_box`].

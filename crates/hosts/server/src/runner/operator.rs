@@ -887,6 +887,10 @@ impl Operator<Packet> for OperatorMachine {
         self.deployment.nodes_on(Release::Previous)
     }
 
+    fn has_auto_join(&self) -> bool {
+        self.deployment.config.description.joins_automatically
+    }
+
     fn replacement(&self) -> Option<Replacement> {
         self.deployment.config.description.replacement
     }
