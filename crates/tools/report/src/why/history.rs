@@ -19,7 +19,7 @@ use squall_trace::{Event, EventKind, ReplyKind};
 use super::fact::{Claim, Fact};
 use super::index::{Trace, node_of, raft, sent};
 use super::operations::Completed;
-use super::storage::{disk_operation, failed_operation, names_file, persisted_after_error};
+use super::storage::{disk_operation, failed_operation, may_name_file, persisted_after_error};
 use super::timeline::group;
 use crate::state::StateTable;
 
@@ -260,7 +260,7 @@ pub(super) fn file_history<'a>(trace: Trace<'a>, failure: &Event) -> Vec<&'a Eve
             EventKind::Disk { act: EffectKind::SyncDir, .. } => false,
             EventKind::Disk { path, .. }
             | EventKind::DiskFault { path, .. }
-            | EventKind::DamageRead { path, .. } => names_file(&error, path),
+            | EventKind::DamageRead { path, .. } => may_name_file(&error, path),
             _ => false,
         });
 

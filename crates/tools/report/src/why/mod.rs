@@ -317,8 +317,12 @@ impl<'a> Builder<'a> {
 
         let suspects = node_set(evidence(trace, &diverged).filter_map(node_of)).union(actors);
         if let Some(ignored) = calls::ignored_error(trace, suspects, last.seq) {
-            // The error breaks the tie between two states.
-            diverged.retain(|fact| !matches!(fact.claim, Claim::StatesTied { .. }));
+            // The error breaks the tie between two states, and need not be mentioned twice.
+            diverged.retain(|fact| match fact.claim {
+                Claim::StatesTied { .. } => false,
+                Claim::DivergedAfterError { .. } => fact.node != ignored.node,
+                _ => true,
+            });
             clues.push(ignored);
         }
         clues.extend(diverged);
@@ -356,8 +360,10 @@ impl<'a> Builder<'a> {
         let lines = server::log_lines(trace, node, last.seq).take(MAX_EVENTS);
         self.list("Last lines of the log", sorted(lines));
 
-        // A server that fails as it shuts down might have recovered, had it been left running.
-        if server::was_asked_to_stop(trace, node, last.seq) {
+        // A server that fails as it shuts down, or after an I/O error, might otherwise have recovered.
+        if server::was_asked_to_stop(trace, node, last.seq)
+            || server::latest_io_error(trace, node, last.seq).is_some()
+        {
             return Vec::new();
         }
 
@@ -733,6 +739,11 @@ fn data_history<'a>(
 
     if last.kind.terminates_node() || matches!(last.kind, EventKind::DiskContents { .. }) {
         histories.push(history::file_history(trace, last));
+    }
+
+    // A server's exit need not name the error that has led to it.
+    if let Some(node) = node_of(last).filter(|_| last.kind.terminates_node()) {
+        histories.push(Vec::from_iter(server::latest_io_error(trace, node, last.seq)));
     }
 
     // A replica that differs may have stopped storing values.

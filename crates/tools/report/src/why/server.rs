@@ -164,6 +164,14 @@ pub(super) fn was_asked_to_stop(trace: Trace<'_>, node: NodeId, end: u64) -> boo
     })
 }
 
+/// Returns the latest I/O error of the process that `node` is running at the event `end`.
+pub(super) fn latest_io_error(trace: Trace<'_>, node: NodeId, end: u64) -> Option<&Event> {
+    let started = trace.last_start(node, end).map_or(0, |start| start.seq);
+    trace
+        .at(node, started..end)
+        .rfind(|event| matches!(event.kind, EventKind::DiskFault { what: DiskFault::IoError, .. }))
+}
+
 /// Returns the stall of a thread of `node` that has not resumed before the event `end`.
 fn ongoing_stall(trace: Trace<'_>, node: NodeId, end: u64) -> Option<&Event> {
     let earlier = trace.at(node, 0..end).rev();

@@ -185,7 +185,8 @@ pub(super) fn only_damaged_file(trace: Trace<'_>, crash: &Event, exit: &Event) -
     let mut unsynced = UnsyncedChanges::before(trace, node, crash.seq);
     let (path, (write, _)) = unsynced.writes.pop_first()?;
     let mut files = trace.at(node, 0..crash.seq).filter_map(disk_operation);
-    let blames_another = files.any(|(_, file)| file != path && complains_about(exit, file));
+    let error = super::server::complaint(exit).unwrap_or_default();
+    let blames_another = files.any(|(_, file)| file != path && may_name_file(error, file));
     if !unsynced.writes.is_empty() || blames_another {
         return None;
     }
@@ -253,17 +254,24 @@ fn complains_about(event: &Event, path: &str) -> bool {
     super::server::complaint(event).is_some_and(|text| names_file(text, path))
 }
 
-/// Returns `true` if `text`, which is an error or a log line, names `path`.
-pub(super) fn names_file(text: &str, path: &str) -> bool {
+/// Returns `true` if `text` clearly names `path`. A name such as `db` or `log` is also an ordinary
+/// word, so it only counts with its directory.
+fn names_file(text: &str, path: &str) -> bool {
+    let is_distinctive = file_name(path).contains(['.', '-', '_']);
+    mentions(text, path).any(|word| is_distinctive || word.contains('/'))
+}
+
+/// Returns `true` if `text` has the name of `path`, even as an ordinary word.
+pub(super) fn may_name_file(text: &str, path: &str) -> bool {
+    mentions(text, path).next().is_some()
+}
+
+/// Returns the words of `text` that end with the same file name as `path`.
+fn mentions<'a>(text: &'a str, path: &'a str) -> impl Iterator<Item = &'a str> {
     let name = file_name(path);
     let words = text.split(|c: char| !c.is_alphanumeric() && !"._-/".contains(c));
-    let mut words = words.map(|word| word.trim_end_matches('.'));
-
-    // A name such as `db` or `log` is also an ordinary word, which is too weak a hint unless it
-    // comes with its directory.
-    let needs_directory = !name.contains(['.', '-', '_']);
-    !name.is_empty()
-        && words.any(|word| file_name(word) == name && (word.contains('/') || !needs_directory))
+    let words = words.map(|word| word.trim_end_matches('.'));
+    words.filter(move |word| !name.is_empty() && file_name(word) == name)
 }
 
 fn file_name(path: &str) -> &str {

@@ -343,30 +343,50 @@ fn failed_start_is_traced_to_the_unsynced_file_that_the_log_complains_about() {
 
 #[test]
 fn failed_start_is_not_blamed_on_another_file_than_the_one_that_its_exit_names() {
-    for (last, expected) in [
-        (EffectKind::Create, &["FileUnfinished", "FirstStartInterrupted"][..]),
-        (EffectKind::Sync, &["FirstStartInterrupted"]),
+    for (last, name, expected) in [
+        (EffectKind::Create, "meta.db", &["FileUnfinished", "FirstStartInterrupted"][..]),
+        (EffectKind::Sync, "meta.db", &["FirstStartInterrupted"]),
+        // This may be an empty directory, and the message may only use the same word.
+        (EffectKind::Create, "snapshot", &["FirstStartInterrupted"]),
     ] {
         let mut trace = servers(1);
         trace.disk(1, EffectKind::Write, "wal");
-        trace.disk(1, last, "meta");
+        trace.disk(1, last, name);
         trace.crash(1, CrashKind::Power);
         trace.start(1, 1);
-        let detail = "file meta is corrupt".into();
+        let detail = format!("{name} is corrupt").into();
         trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
         assert_eq!(claims(&trace.explain(&[])), expected);
     }
 }
 
 #[test]
+fn start_that_fails_after_an_io_error_is_not_blamed_on_an_earlier_crash() {
+    for has_error in [true, false] {
+        let mut trace = servers(1);
+        trace.crash(1, CrashKind::Kill);
+        trace.start(1, 1);
+        if has_error {
+            trace.disk_fault(1, DiskFault::IoError);
+        }
+
+        let detail = "invalid page".into();
+        trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
+        let explanation = trace.explain(&[]);
+        assert_eq!(claims(&explanation).is_empty(), has_error);
+        assert_eq!(explanation.render(None).contains("io-error"), has_error);
+    }
+}
+
+#[test]
 fn failed_start_is_not_blamed_on_a_directory() {
     let mut trace = servers(1);
-    trace.disk(1, EffectKind::Create, "meta");
-    trace.disk(1, EffectKind::Sync, "meta/id");
+    trace.disk(1, EffectKind::Create, "meta.d");
+    trace.disk(1, EffectKind::Sync, "meta.d/id");
     trace.crash(1, CrashKind::Kill);
     trace.start(1, 1);
 
-    let detail = "file meta is corrupt".into();
+    let detail = "meta.d is corrupt".into();
     trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
     assert_eq!(claims(&trace.explain(&[])), ["FirstStartInterrupted"]);
 }
