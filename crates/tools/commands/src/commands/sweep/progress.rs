@@ -286,7 +286,8 @@ impl SweepProgress {
             kinds => format!(
                 "{} in {}",
                 format::format_count(kinds, "signature", "signatures"),
-                format::format_count(self.failing, "seed", "seeds")
+                // A seed's signatures are known before the seed is finished and counted.
+                format::format_count(self.failing.max(1), "seed", "seeds")
             ),
         }
     }
