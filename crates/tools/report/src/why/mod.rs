@@ -558,8 +558,11 @@ impl<'a> Builder<'a> {
         self.explanation.is_stall = true;
 
         let mut clues = Vec::from_iter(calls::ignored_error(trace, nodes, end.seq));
+        let mut attempt = None;
         if violation.is(Liveness::NotReady) {
             clues.extend(failed_start(trace, nodes, violation, end.seq));
+            let unready = violation.nodes.first();
+            attempt = unready.and_then(|node| server::failed_attempt(trace, *node, end.seq));
         }
         clues.extend(stall.clues());
         clues.extend(earlier);
@@ -570,7 +573,7 @@ impl<'a> Builder<'a> {
         let mut suspects = clues.clone();
         suspects
             .retain(|fact| fact.node.is_some() && !matches!(fact.claim, Claim::TimedOut { .. }));
-        timeline.show(marked.into_iter().chain(evidence(trace, &suspects)));
+        timeline.show(marked.into_iter().chain(attempt).chain(evidence(trace, &suspects)));
         stall.fill(&mut timeline, states(self.trace, end));
         timeline.show(evidence(trace, &clues));
 

@@ -155,6 +155,25 @@ pub(super) fn failed_restart(trace: Trace<'_>, node: NodeId, end: u64) -> Option
     Some(fact.citing(ongoing_stall(trace, node, stop.seq)).citing([start]))
 }
 
+/// Returns the result of the operator's last program or request for the process that `node` is running at
+/// the event `end`, if it has failed. For a node that isn't ready, that is `on-start` or `ready`.
+pub(super) fn failed_attempt(trace: Trace<'_>, node: NodeId, end: u64) -> Option<&Event> {
+    let started = trace.last_start(node, end)?.seq;
+    let result_of = |attempt: &Event| {
+        match &attempt.kind {
+        EventKind::ProgramStart { program: name, about } if *about == node => {
+            trace.between(attempt.seq..end).iter().find(|later| {
+                matches!(&later.kind, EventKind::ProgramExit { program, .. } if program == name)
+            })
+        }
+        _ => None,
+    }
+    };
+
+    let result = trace.between(started..end).iter().rev().find_map(result_of)?;
+    matches!(result.kind, EventKind::ProgramExit { succeeded: false, .. }).then_some(result)
+}
+
 /// Returns whether the process that `node` is running at the event `end` has been asked to stop.
 pub(super) fn was_asked_to_stop(trace: Trace<'_>, node: NodeId, end: u64) -> bool {
     let started = trace.last_start(node, end).map_or(0, |start| start.seq);

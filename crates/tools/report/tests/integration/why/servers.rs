@@ -235,6 +235,33 @@ fn exit_during_recovery_is_traced_to_the_crash_but_not_to_unsynced_files() {
 }
 
 #[test]
+fn node_that_is_not_ready_is_shown_with_its_last_response() {
+    let mut trace = servers(2);
+    trace.crash(1, CrashKind::Kill);
+    trace.start(1, 1);
+    let start = |about| EventKind::ProgramStart { program: "ready".into(), about };
+    for (node, detail) in [(1, "503 starting"), (1, "500 no active node"), (2, "503 sealed")] {
+        trace.add(start(node));
+        trace.add(EventKind::ProgramExit {
+            node: 0,
+            program: "ready".into(),
+            succeeded: false,
+            summary: "".into(),
+            detail: detail.into(),
+        });
+    }
+
+    let pending = trace.add(start(1));
+    let found = Violation::new(Signature::new("liveness", "not-ready"), "n1 is not ready");
+    let found = Violation { at: pending * 1_000_000, nodes: vec![1], ..found };
+    trace.add(EventKind::Violation { found: Box::new(found) });
+
+    let text = trace.verified().summary(80, 8);
+    assert!(text.contains("ready fails: 500 no active node"), "{text}");
+    assert!(!text.contains("503"), "{text}");
+}
+
+#[test]
 fn exit_during_recovery_shows_a_thread_that_was_stalled_at_the_crash() {
     for has_resumed in [false, true] {
         let mut trace = servers(1);
