@@ -18,7 +18,7 @@ pub(crate) const SWEEPS: &[Sweep] = &[
     ("etcd", "swarm --set=theme=mixed", "1..21", &[]),
     ("consul", "steady", "1..3", &[]),
     ("nats", "swarm --set=theme=mixed", "1..3", &[]),
-    ("vault", "swarm --set=theme=pauses", "13..14", &["deposed-node-stays-active"]),
+    ("vault", "swarm --set=theme=pauses", "15..19", &["deposed-node-stays-active"]),
     ("nomad", "swarm --set=theme=long-outages", "0..4", &["empty-node-id"]),
     ("ovsdb", "swarm --set=theme=first-start", "0..24", &["stopped-while-joining"]),
     ("dqlite", "swarm", "0..8", &["half-written-identity"]),
