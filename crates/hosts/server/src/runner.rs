@@ -1,31 +1,21 @@
 //! The runner, which puts each node and the operator on a simulated Linux machine, and connects
 //! those to the simulator.
+//!
+//! * [`node`] is a node's life, from its boot to its halt.
+//! * [`operator`] runs the description's actions, such as `init`, the tasks and the final check.
+//! * [`deployment`] holds the records that the nodes and the operator share.
+//! * [`programs`] prepares the commands that either of them starts, and [`output`] reads what those
+//!   write.
+//! * [`clients`] sends requests to a server.
+//! * [`stopwatch`] measures what all of this costs.
 
-mod assertions;
-mod binaries;
-mod client_program;
+mod clients;
 mod deployment;
-mod event_stream;
-mod exit;
-mod files;
-mod guest;
-mod host;
-mod http;
-mod launch;
-mod lifecycle;
-mod log;
-mod log_lines;
-mod membership;
 mod node;
 mod operator;
-mod own_ids;
-mod readiness;
-mod repeats;
-mod requests;
-mod stall;
+mod output;
+mod programs;
 mod stopwatch;
-mod thread_panics;
-mod tls;
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -43,11 +33,11 @@ use squall_trace::{Event, RunHash};
 use crate::config::Config;
 use crate::core_file::{CoreError, CoreFile, CoreRequest};
 use crate::cost::Cost;
-pub(crate) use binaries::Binaries;
 use deployment::Deployment;
-pub(crate) use host::describe_inputs;
 use node::{NodeConfig, ServerNode};
 use operator::OperatorMachine;
+pub(crate) use programs::binaries::Binaries;
+pub(crate) use programs::host::describe_inputs;
 use stopwatch::Stopwatch;
 
 /// Runs a plan on the server in `config`.

@@ -1,5 +1,10 @@
 //! The state that the operator and the nodes of one simulation share.
 
+pub(super) mod lifecycle;
+mod membership;
+pub(super) mod readiness;
+mod stall;
+
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,12 +14,12 @@ use squall_simulator::operator::Reporter;
 use squall_system::{NodeId, NodeSet};
 use squall_trace::{AppliedExemption, EventKind};
 
-use super::files;
-use super::lifecycle::{Lifecycle, Release};
-use super::membership::Membership;
-use super::own_ids::OwnIds;
-use super::readiness::{Milestone, Readiness};
-use super::stall::StallControl;
+use self::lifecycle::{Lifecycle, Release};
+use self::membership::Membership;
+use self::readiness::{Milestone, Readiness};
+use self::stall::StallControl;
+use super::output::own_ids::OwnIds;
+use super::programs::files;
 use crate::calibration::Usage;
 use crate::config::Config;
 use crate::monitor::Activity;
@@ -24,7 +29,7 @@ use crate::template::Variables;
 const MAX_VARIABLE_BYTES: u64 = 64 << 10;
 
 /// The configuration of one simulation, and the records that its machines keep together.
-pub(super) struct Deployment {
+pub(crate) struct Deployment {
     pub(super) config: Config,
     pub(super) reporter: Reporter,
     pub(super) meter: Meter,

@@ -8,10 +8,10 @@ use squall_system::{Halt, HaltReason, Nanos};
 use squall_trace::{AppliedExemption, EventKind, Exemption};
 
 use super::machine::{NodeMachine, Phase};
-use crate::runner::exit::{is_success, shell_status};
-use crate::runner::lifecycle::Lifecycle;
-use crate::runner::log_lines::{MAX_EXPLANATION_BYTES, words_of};
-use crate::runner::readiness::Milestone;
+use crate::runner::deployment::lifecycle::Lifecycle;
+use crate::runner::deployment::readiness::Milestone;
+use crate::runner::output::exit::{is_success, shell_status};
+use crate::runner::output::log_lines::{MAX_EXPLANATION_BYTES, words_of};
 
 /// Returns the halt for a server's end, and gives the simulator the evidence to judge it.
 pub(super) fn halt_for(machine: &mut NodeMachine, exit: Exit) -> Halt {

@@ -12,8 +12,8 @@ use squall_system::{NodeId, NodeSet};
 use super::halt;
 use super::machine::{NodeMachine, Phase};
 use super::service::Service;
-use crate::runner::lifecycle::{JoinAttempts, Lifecycle};
-use crate::runner::readiness::Milestone;
+use crate::runner::deployment::lifecycle::{JoinAttempts, Lifecycle};
+use crate::runner::deployment::readiness::Milestone;
 
 /// The number of unanswered questions after which a joining node starts anyway. The cluster may need
 /// that node before it can answer.

@@ -16,13 +16,13 @@ use squall_trace::EventKind;
 use super::outbox::Outbox;
 use crate::description::{CommandLine, Description, Start, Subject};
 use crate::exec::EXEC_RESPONSE_TIME;
-use crate::runner::binaries::Binaries;
+use crate::runner::deployment::lifecycle::{Lifecycle, Release};
+use crate::runner::deployment::readiness::Milestone;
 use crate::runner::deployment::{Deployment, NodeRecord};
-use crate::runner::files;
-use crate::runner::launch::Launch;
-use crate::runner::lifecycle::{Lifecycle, Release};
-use crate::runner::log::Log;
-use crate::runner::readiness::Milestone;
+use crate::runner::output::log::Log;
+use crate::runner::programs::binaries::Binaries;
+use crate::runner::programs::files;
+use crate::runner::programs::launch::Launch;
 use crate::template::{MissingFile, Variables};
 
 /// The length up to which a trial examines a temporary file.

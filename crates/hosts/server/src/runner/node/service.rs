@@ -11,9 +11,9 @@ use squall_system::{AdminRequest, Nanos, NodeId, Op, Refusal, Reply, Request, Re
 use super::machine::NodeMachine;
 use crate::description::Interface;
 use crate::operations::{ChangeKind, MemberChange};
-use crate::runner::client_program::ClientProgram;
-use crate::runner::readiness::Milestone;
-use crate::runner::requests::{Answer, READINESS_READ, Requests, Wire, as_stale};
+use crate::runner::clients::client_program::ClientProgram;
+use crate::runner::clients::requests::{Answer, READINESS_READ, Requests, Wire, as_stale};
+use crate::runner::deployment::readiness::Milestone;
 
 /// The key whose read shows that a node has joined. It is never written.
 const READINESS_KEY: &str = "ready";

@@ -10,8 +10,8 @@ use super::machine::{NodeMachine, Phase};
 use super::service::Service;
 use crate::monitor::Awaited;
 use crate::runner::deployment::Deployment;
-use crate::runner::lifecycle::{Lifecycle, Release};
-use crate::runner::readiness::Milestone;
+use crate::runner::deployment::lifecycle::{Lifecycle, Release};
+use crate::runner::deployment::readiness::Milestone;
 
 /// The way in which a voter enters the cluster. It doesn't matter for the nodes of tiers.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -25,7 +25,7 @@ const ALERT: u8 = 21;
 const HANDSHAKE: u8 = 22;
 
 /// The handshakes that one HTTP client has started in a trial.
-pub(super) struct TlsDetector {
+pub(crate) struct TlsDetector {
     survey: Survey,
     handshakes: Vec<Handshake>,
 }
@@ -36,13 +36,13 @@ struct Handshake {
 }
 
 impl TlsDetector {
-    pub(super) fn new(survey: Survey) -> Self {
+    pub(crate) fn new(survey: Survey) -> Self {
         TlsDetector { survey, handshakes: Vec::new() }
     }
 
     /// Records the `response` to a request, or `None` if the connection has ended without one. Starts
     /// a handshake if the port has rejected its first request.
-    pub(super) fn observe(&mut self, net: &mut Network, to: SocketAddrV4, response: Option<&str>) {
+    pub(crate) fn observe(&mut self, net: &mut Network, to: SocketAddrV4, response: Option<&str>) {
         let protocols = &mut self.survey.borrow_mut().protocols;
         if response.is_some_and(|response| !response.starts_with("400")) {
             protocols.insert(to.port(), Protocol::Http);
@@ -53,7 +53,7 @@ impl TlsDetector {
     }
 
     /// Continues the handshakes, and records the ports that have answered with TLS.
-    pub(super) fn advance(&mut self, net: &mut Network) {
+    pub(crate) fn advance(&mut self, net: &mut Network) {
         self.handshakes.retain_mut(|Handshake { end, is_sent }| {
             *is_sent = *is_sent || net.write(*end, &CLIENT_HELLO.concat()).is_ok();
 

@@ -15,17 +15,17 @@ use squall_system::{
 };
 use squall_trace::{AppliedExemption, EventKind, Exemption};
 
-use super::deployment::Deployment;
 use super::http::{Completion, HttpClient, NoResponse};
 use crate::description::Interface;
 use crate::operations::{
     CHANGED, ChangeKind, Endpoint, HttpRequest, Meaning, MemberChange, Operations, reply, success,
     unknown,
 };
+use crate::runner::deployment::Deployment;
 use crate::template::{Captures, MissingFile, Placeholder, describe_node};
 
 /// The ID of the reads with which a node tests whether its server has joined the cluster.
-pub(super) const READINESS_READ: RequestId = RequestId::MAX;
+pub(crate) const READINESS_READ: RequestId = RequestId::MAX;
 
 /// The length at which a request or response is truncated in a trace.
 const MAX_WIRE_BYTES: usize = 2048;
@@ -34,24 +34,24 @@ const MAX_WIRE_BYTES: usize = 2048;
 const MAX_VERSION_READS: u32 = 3;
 
 /// A reply to a request of the simulator.
-pub(super) struct Answer {
-    pub(super) id: RequestId,
-    pub(super) reply: Reply,
+pub(crate) struct Answer {
+    pub(crate) id: RequestId,
+    pub(crate) reply: Reply,
 }
 
 /// Records the requests to one node's server, and their responses.
 #[derive(Clone)]
-pub(super) struct Wire {
-    pub(super) deployment: Rc<Deployment>,
-    pub(super) node: NodeId,
+pub(crate) struct Wire {
+    pub(crate) deployment: Rc<Deployment>,
+    pub(crate) node: NodeId,
 }
 
 impl Wire {
-    pub(super) fn request(&self, id: RequestId, text: impl fmt::Display) {
+    pub(crate) fn request(&self, id: RequestId, text: impl fmt::Display) {
         self.report(id, text, |node, id, text| EventKind::WireRequest { node, id, text });
     }
 
-    pub(super) fn response(&self, id: RequestId, text: impl fmt::Display) {
+    pub(crate) fn response(&self, id: RequestId, text: impl fmt::Display) {
         self.report(id, text, |node, id, text| EventKind::WireResponse { node, id, text });
     }
 
@@ -86,7 +86,7 @@ enum Step {
     Admission,
 }
 
-pub(super) struct Requests {
+pub(crate) struct Requests {
     wire: Wire,
     http: HttpClient<(RequestId, Step)>,
     answers: Vec<Answer>,
@@ -104,12 +104,12 @@ fn operations(deployment: &Deployment) -> &Operations {
 }
 
 impl Requests {
-    pub(super) fn new(wire: Wire) -> Self {
+    pub(crate) fn new(wire: Wire) -> Self {
         let http = HttpClient::new(&wire.deployment);
         Requests { wire, http, answers: Vec::new(), listed_members: None }
     }
 
-    pub(super) fn can_list_members(&self) -> bool {
+    pub(crate) fn can_list_members(&self) -> bool {
         operations(&self.wire.deployment).members.is_some()
     }
 
@@ -123,7 +123,7 @@ impl Requests {
     }
 
     /// Starts an operation, which is abandoned at `deadline`.
-    pub(super) fn perform(&mut self, net: &mut Network, id: RequestId, op: Op, deadline: Nanos) {
+    pub(crate) fn perform(&mut self, net: &mut Network, id: RequestId, op: Op, deadline: Nanos) {
         let step = match operations(&self.wire.deployment)
             .endpoint(&op, self.choice(id))
             .map(Endpoint::sends_version)
@@ -136,7 +136,7 @@ impl Requests {
     }
 
     /// Starts a membership change, which is abandoned at `deadline`.
-    pub(super) fn change(
+    pub(crate) fn change(
         &mut self,
         net: &mut Network,
         id: RequestId,
@@ -155,7 +155,7 @@ impl Requests {
     }
 
     /// Asks `peer` for the members of the cluster, and waits until `deadline`.
-    pub(super) fn ask_for_members(&mut self, net: &mut Network, peer: NodeId, deadline: Nanos) {
+    pub(crate) fn ask_for_members(&mut self, net: &mut Network, peer: NodeId, deadline: Nanos) {
         if let Ok(request) = self.request(READINESS_READ, &Step::Admission, "") {
             let purpose = (READINESS_READ, Step::Admission);
             self.http.send(net, &self.wire.deployment, peer, &request, purpose, deadline);
@@ -163,7 +163,7 @@ impl Requests {
     }
 
     /// Returns the members that a peer has listed since the last call.
-    pub(super) fn take_listed_members(&mut self) -> Option<NodeSet> {
+    pub(crate) fn take_listed_members(&mut self) -> Option<NodeSet> {
         self.listed_members.take()
     }
 
@@ -220,7 +220,7 @@ impl Requests {
     }
 
     /// Returns the answers for the requests that have ended.
-    pub(super) fn receive(&mut self, net: &mut Network, now: Nanos) -> Vec<Answer> {
+    pub(crate) fn receive(&mut self, net: &mut Network, now: Nanos) -> Vec<Answer> {
         loop {
             let completions = self.http.receive(net, now);
             if completions.is_empty() {
@@ -376,7 +376,7 @@ impl Requests {
         Some(Next::Reply(if is_stale { as_stale(mismatch) } else { mismatch }))
     }
 
-    pub(super) fn deadline(&self) -> Option<Nanos> {
+    pub(crate) fn deadline(&self) -> Option<Nanos> {
         self.http.deadline()
     }
 }
@@ -446,7 +446,7 @@ fn look_up(
 }
 
 /// Marks a successful reply as one that may be based on an outdated state.
-pub(super) fn as_stale(reply: Reply) -> Reply {
+pub(crate) fn as_stale(reply: Reply) -> Reply {
     match reply {
         Reply::Ok { response, index, .. } => Reply::Ok { response, index, path: ReadPath::Stale },
         other => other,

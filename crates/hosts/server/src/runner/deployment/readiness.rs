@@ -9,7 +9,7 @@ use squall_system::Nanos;
 
 /// A piece of evidence that a server works.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Milestone {
+pub(crate) enum Milestone {
     /// The server has listened since the latest boot.
     Listened,
     /// The server has logged its `ready` line since the latest boot.
@@ -22,7 +22,7 @@ pub(super) enum Milestone {
 
 /// The operator's progress with one boot of a node.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum ReadinessStage {
+pub(crate) enum ReadinessStage {
     /// The server has yet to listen.
     #[default]
     Starting,
@@ -37,7 +37,7 @@ pub(super) enum ReadinessStage {
 
 /// The readiness of one node.
 #[derive(Default)]
-pub(super) struct Readiness {
+pub(crate) struct Readiness {
     milestones: BTreeSet<Milestone>,
     stage: ReadinessStage,
     /// Whether the node has booted since the operator's last poll.
@@ -47,35 +47,35 @@ pub(super) struct Readiness {
 }
 
 impl Readiness {
-    pub(super) fn has(&self, milestone: Milestone) -> bool {
+    pub(crate) fn has(&self, milestone: Milestone) -> bool {
         self.milestones.contains(&milestone)
     }
 
-    pub(super) fn record(&mut self, milestone: Milestone) {
+    pub(crate) fn record(&mut self, milestone: Milestone) {
         self.milestones.insert(milestone);
     }
 
-    pub(super) fn forget(&mut self, milestone: Milestone) {
+    pub(crate) fn forget(&mut self, milestone: Milestone) {
         self.milestones.remove(&milestone);
     }
 
     /// Forgets the milestones that only hold for one boot.
-    pub(super) fn record_boot(&mut self) {
+    pub(crate) fn record_boot(&mut self) {
         self.forget(Milestone::Listened);
         self.forget(Milestone::LoggedReady);
         self.has_unseen_boot = true;
     }
 
     /// Returns whether the node has booted since the last call.
-    pub(super) fn take_unseen_boot(&mut self) -> bool {
+    pub(crate) fn take_unseen_boot(&mut self) -> bool {
         std::mem::take(&mut self.has_unseen_boot)
     }
 
-    pub(super) fn stage(&self) -> ReadinessStage {
+    pub(crate) fn stage(&self) -> ReadinessStage {
         self.stage
     }
 
-    pub(super) fn enter(&mut self, stage: ReadinessStage) {
+    pub(crate) fn enter(&mut self, stage: ReadinessStage) {
         self.stage = stage;
         if stage == ReadinessStage::Ready {
             self.record(Milestone::BeenReady);
@@ -83,11 +83,11 @@ impl Readiness {
     }
 
     /// Returns the monotonic time of the next test read. A server that has served needs none.
-    pub(super) fn read_at(&self) -> Option<Nanos> {
+    pub(crate) fn read_at(&self) -> Option<Nanos> {
         if self.has(Milestone::Served) { None } else { self.read_at }
     }
 
-    pub(super) fn schedule_read(&mut self, at: Nanos) {
+    pub(crate) fn schedule_read(&mut self, at: Nanos) {
         self.read_at = Some(at);
     }
 }

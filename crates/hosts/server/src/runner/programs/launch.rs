@@ -16,15 +16,15 @@ const ENVIRONMENT: [(&str, &str); 4] = [
 ];
 
 /// A program with everything that it needs to start.
-pub(super) struct Launch {
-    pub(super) program: Program,
+pub(crate) struct Launch {
+    pub(crate) program: Program,
     /// The names and contents of the configuration files.
-    pub(super) files: Vec<(String, String)>,
+    pub(crate) files: Vec<(String, String)>,
 }
 
 impl Config {
     /// Fills in a command, with the description's environment and files.
-    pub(super) fn launch(
+    pub(crate) fn launch(
         &self,
         command: &CommandLine,
         subject: Subject,

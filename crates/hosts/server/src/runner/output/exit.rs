@@ -20,19 +20,19 @@ const SIGNAL_BASE: i32 = 128;
 
 /// The output with which a server has ended.
 #[derive(Default)]
-pub(super) struct LastWords {
+pub(crate) struct LastWords {
     /// The lines that it has logged just before its exit.
-    pub(super) lines: Vec<String>,
+    pub(crate) lines: Vec<String>,
     /// Its fatal line and those that follow. Empty if nothing explains the exit.
-    pub(super) fatal_message: Vec<String>,
+    pub(crate) fatal_message: Vec<String>,
     /// Whether the server has kept working after that line, which may therefore be a routine one.
-    pub(super) has_worked_since: bool,
+    pub(crate) has_worked_since: bool,
 }
 
 impl LastWords {
     /// Returns the way in which a process has ended. `has_faulted` says whether one of the machine's
     /// processes has died of a hardware fault.
-    pub(super) fn reason(&self, exit: &Exit, has_faulted: bool) -> HaltReason {
+    pub(crate) fn reason(&self, exit: &Exit, has_faulted: bool) -> HaltReason {
         // A thread of Java, Python or Rust can fail without ending its process, but not a goroutine.
         let has_failed = !is_success(shell_status(exit)) || self.has(is_goroutine_heading);
 
@@ -48,7 +48,7 @@ impl LastWords {
 
     /// Returns whether Go's runtime has found its own state to be broken, instead of a mistake of the
     /// program.
-    pub(super) fn is_go_runtime_failure(&self) -> bool {
+    pub(crate) fn is_go_runtime_failure(&self) -> bool {
         self.has(|line| line.starts_with("fatal error: ") && !is_runtime_error(line))
     }
 
@@ -77,17 +77,17 @@ impl LastWords {
         message.iter().chain(repeats).chain(causes)
     }
 
-    pub(super) fn names_disk_error(&self) -> bool {
+    pub(crate) fn names_disk_error(&self) -> bool {
         self.message().any(|line| DiskError::is_named_in(line))
     }
 
     /// Returns whether the fatal message is an exception, and has directly preceded the exit.
-    pub(super) fn has_exception(&self) -> bool {
+    pub(crate) fn has_exception(&self) -> bool {
         has_exception(&self.fatal_message) && has_exception(&self.lines)
     }
 
     /// Returns whether the process has exited by itself, and has not reported a failure.
-    pub(super) fn is_orderly(&self, exit: &Exit) -> bool {
+    pub(crate) fn is_orderly(&self, exit: &Exit) -> bool {
         let ends_with_error = self
             .lines
             .last()
@@ -107,14 +107,14 @@ impl LastWords {
 
     /// Returns whether the process has called `abort` without a message of its own. The C library does
     /// so if it finds the heap or the stack corrupt, and its messages are the same for any such bug.
-    pub(super) fn is_unexplained_abort(&self, exit: &Exit) -> bool {
+    pub(crate) fn is_unexplained_abort(&self, exit: &Exit) -> bool {
         shell_status(exit) == SIGNAL_BASE + libc::SIGABRT
             && (self.is_silent_abort(exit)
                 || self.has(|line| line.starts_with("Fatal glibc error")))
     }
 
     /// Returns whether an exit is one of the `expected` ones. `fault` is the signal of a hardware fault.
-    pub(super) fn is_among(
+    pub(crate) fn is_among(
         &self,
         expected: &ExpectedExits,
         exit: &Exit,
@@ -144,7 +144,7 @@ impl LastWords {
 }
 
 /// Returns an exit status as a shell would report it.
-pub(super) fn shell_status(exit: &Exit) -> i32 {
+pub(crate) fn shell_status(exit: &Exit) -> i32 {
     match *exit {
         Exit::Status(status) => status,
         Exit::Signal(signal) => SIGNAL_BASE + signal,
@@ -154,12 +154,12 @@ pub(super) fn shell_status(exit: &Exit) -> i32 {
     }
 }
 
-pub(super) fn is_success(status: i32) -> bool {
+pub(crate) fn is_success(status: i32) -> bool {
     status == 0 || status == SIGNAL_BASE + libc::SIGTERM
 }
 
 /// Returns whether a signal has ended a process that was not shutting down.
-pub(super) fn is_abort(exit: &Exit) -> bool {
+pub(crate) fn is_abort(exit: &Exit) -> bool {
     let status = shell_status(exit);
     matches!(exit, Exit::Signal(_)) && !is_success(status) || status == SIGNAL_BASE + libc::SIGABRT
 }

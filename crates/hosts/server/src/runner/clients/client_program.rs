@@ -16,11 +16,11 @@ use squall_system::options::MILLISECOND;
 use squall_system::{Nanos, Op, Output, Refusal, Reply, RequestId};
 use squall_trace::present;
 
-use super::files;
-use super::launch::Launch;
-use super::log::Log;
 use super::requests::{Answer, Wire};
 use crate::operations::{CHANGED, ChangeKind, MemberChange, escape, success, unescape, unknown};
+use crate::runner::output::log::Log;
+use crate::runner::programs::files;
+use crate::runner::programs::launch::Launch;
 
 /// The length at which an unfinished line is an error.
 const MAX_LINE_BYTES: usize = 64 << 20;
@@ -66,9 +66,9 @@ enum Pending {
     AutomaticJoin,
 }
 
-pub(super) struct ClientProgram {
+pub(crate) struct ClientProgram {
     /// The program's machine. It has an empty network, except while it borrows the node's.
-    pub(super) kernel: Kernel,
+    pub(crate) kernel: Kernel,
     wire: Wire,
     pipes: Pipes,
     unfinished: Vec<u8>,
@@ -84,7 +84,7 @@ pub(super) struct ClientProgram {
 }
 
 impl ClientProgram {
-    pub(super) fn start(wire: Wire, launch: &Launch, now: Nanos, seed: u64) -> Result<Self, Exit> {
+    pub(crate) fn start(wire: Wire, launch: &Launch, now: Nanos, seed: u64) -> Result<Self, Exit> {
         let epoch = wire.deployment.config.calibration.epoch;
         let wall_time = epoch + now;
         let mut files = files::create(seed, wall_time);
@@ -120,12 +120,12 @@ impl ClientProgram {
     }
 
     /// Discards the results of the requests in flight, because the node has crashed.
-    pub(super) fn abandon_requests(&mut self) {
+    pub(crate) fn abandon_requests(&mut self) {
         self.last_abandoned = self.last_id;
     }
 
     /// Passes an operation to the program. Returns the reply if the program isn't reading them.
-    pub(super) fn perform(&mut self, id: RequestId, op: Op) -> Option<Reply> {
+    pub(crate) fn perform(&mut self, id: RequestId, op: Op) -> Option<Reply> {
         let mut line = json!({ "f": op.kind().name(), "key": escape(op.key()) });
         if let Some(value) = op.value() {
             line["value"] = escape(value).into();
@@ -137,7 +137,7 @@ impl ClientProgram {
     }
 
     /// Like [`perform`](Self::perform), for a membership change.
-    pub(super) fn change(&mut self, id: RequestId, change: MemberChange) -> Option<Reply> {
+    pub(crate) fn change(&mut self, id: RequestId, change: MemberChange) -> Option<Reply> {
         let f = change.kind.name();
         let ip = address_of(change.node);
         let pending = match change.kind {
@@ -168,7 +168,7 @@ impl ClientProgram {
     }
 
     /// Runs the program on the node's network.
-    pub(super) fn run(&mut self, net: &mut Network) {
+    pub(crate) fn run(&mut self, net: &mut Network) {
         let sent = net.outgoing.len();
         let delivered = net.packets_received;
 
@@ -220,7 +220,7 @@ impl ClientProgram {
     }
 
     /// Returns the answers that the program has written, or the reason why it has failed.
-    pub(super) fn receive(&mut self) -> Result<Vec<Answer>, Exit> {
+    pub(crate) fn receive(&mut self) -> Result<Vec<Answer>, Exit> {
         if let Some(exit) = self.kernel.exit().cloned() {
             return Err(Exit::Unsupported(format!(
                 "the client program failed: {}",

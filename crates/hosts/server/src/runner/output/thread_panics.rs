@@ -23,7 +23,7 @@ const MAX_PANICS: usize = 16;
 const MAX_LINES: usize = 256;
 
 /// The start of the banners of Java and Python.
-pub(super) const EXCEPTION_BANNER: &str = "Exception in thread ";
+pub(crate) const EXCEPTION_BANNER: &str = "Exception in thread ";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Runtime {
@@ -54,7 +54,7 @@ impl Runtime {
 }
 
 /// The output with which a thread has died.
-pub(super) struct PanicOutput {
+pub(crate) struct PanicOutput {
     runtime: Runtime,
     at: Nanos,
     /// The banner and the lines that have followed it.
@@ -87,7 +87,7 @@ impl PanicOutput {
     }
 
     /// Returns the banner, with the message and the place.
-    pub(super) fn detail(&self) -> String {
+    pub(crate) fn detail(&self) -> String {
         if self.runtime == Runtime::Go {
             let frame = top_frame(self.lines[1..].iter().map(String::as_str));
             let place = frame.map(|function| format!(" (top frame: `{function}`)"));
@@ -109,13 +109,13 @@ impl PanicOutput {
     }
 
     /// Returns the words that tell this panic from others.
-    pub(super) fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         let lines: Vec<&str> = self.lines.iter().map(String::as_str).collect();
         signature(&lines, self.fatal_line())
     }
 
     /// Returns the panic alone, because the output of other threads must not exempt it.
-    pub(super) fn last_words(&self) -> LastWords {
+    pub(crate) fn last_words(&self) -> LastWords {
         let fatal_message = match self.runtime {
             Runtime::Go | Runtime::Rust | Runtime::Java => first_record(&self.lines).to_vec(),
             Runtime::Python => vec![self.lines[self.fatal_line()].clone()],
@@ -130,11 +130,11 @@ impl PanicOutput {
 
 /// The panics that are being held back, starting with the oldest.
 #[derive(Default)]
-pub(super) struct ThreadPanics(VecDeque<PanicOutput>);
+pub(crate) struct ThreadPanics(VecDeque<PanicOutput>);
 
 impl ThreadPanics {
     /// Takes note of a line of the server's output.
-    pub(super) fn observe(&mut self, line: &str, now: Nanos) {
+    pub(crate) fn observe(&mut self, line: &str, now: Nanos) {
         if let Some(runtime) = Runtime::of_banner(line)
             && self.0.len() < MAX_PANICS
         {
@@ -148,19 +148,19 @@ impl ThreadPanics {
     }
 
     /// Returns the time at which the oldest panic is due to be reported.
-    pub(super) fn deadline(&self) -> Option<Nanos> {
+    pub(crate) fn deadline(&self) -> Option<Nanos> {
         Some(self.0.front()?.at + EXPLANATION_WINDOW)
     }
 
     /// Takes the panics that are due at the time `now`.
-    pub(super) fn take_due(&mut self, now: Nanos) -> Vec<PanicOutput> {
+    pub(crate) fn take_due(&mut self, now: Nanos) -> Vec<PanicOutput> {
         let count = self.0.partition_point(|panic| panic.at + EXPLANATION_WINDOW <= now);
         self.0.drain(..count).collect()
     }
 
     /// Drops the panic that explains an exit, and those that follow its fatal line. An earlier one is
     /// a separate bug, which an exempt exit must not hide.
-    pub(super) fn drop_last_words(&mut self, words: &LastWords) {
+    pub(crate) fn drop_last_words(&mut self, words: &LastWords) {
         let Some(fatal) = words.fatal_message.first() else { return };
         self.0.retain(|panic| {
             !panic.last_words().lines.contains(fatal)
@@ -169,7 +169,7 @@ impl ThreadPanics {
     }
 
     /// Drops the panics that belong to the failure of a process which started at `started_at`.
-    pub(super) fn attribute_to_exit(&mut self, started_at: Nanos) {
+    pub(crate) fn attribute_to_exit(&mut self, started_at: Nanos) {
         self.0.retain(|panic| panic.at < started_at);
     }
 }

@@ -35,11 +35,11 @@ use squall_system::{Halt, NodeId, NodeSet, RaftEvent, Role};
 use squall_trace::{AppliedExemption, EventKind, Exemption};
 
 use super::assertions;
-use super::deployment::Deployment;
-use super::lifecycle::Lifecycle;
 use super::own_ids::{Translation, text_of};
-use super::readiness::ReadinessStage;
 use crate::raft_events::InvalidLine::{self, Impossible, Malformed};
+use crate::runner::deployment::Deployment;
+use crate::runner::deployment::lifecycle::Lifecycle;
+use crate::runner::deployment::readiness::ReadinessStage;
 
 /// The length of the longest valid event. A real one has at most a few hundred bytes.
 const MAX_EVENT_BYTES: usize = 4096;
@@ -51,7 +51,7 @@ const MAX_ASSERTION_BYTES: usize = 64 << 20;
 const MAX_PENDING_EVENTS: usize = 1 << 19;
 
 /// The events of one of a node's programs, on their way to the simulator.
-pub(super) struct EventStream {
+pub(crate) struct EventStream {
     deployment: Rc<Deployment>,
     node: NodeId,
     /// The process that has last reported `recovered`.
@@ -88,7 +88,7 @@ enum Problem {
 }
 
 impl EventStream {
-    pub(super) fn new(deployment: &Rc<Deployment>, node: NodeId) -> Self {
+    pub(crate) fn new(deployment: &Rc<Deployment>, node: NodeId) -> Self {
         EventStream {
             deployment: Rc::clone(deployment),
             node,
@@ -104,7 +104,7 @@ impl EventStream {
     }
 
     /// Accepts the bytes of one write by `process`, and returns the events that they complete.
-    pub(super) fn write(&mut self, process: i32, bytes: &[u8]) -> &[RaftEvent] {
+    pub(crate) fn write(&mut self, process: i32, bytes: &[u8]) -> &[RaftEvent] {
         let known = self.pending.len();
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             if self.error.is_none() {
@@ -383,7 +383,7 @@ impl EventStream {
 
     /// Takes the events that are due at the end of a turn, in which the node may have `sent_data` to
     /// a peer.
-    pub(super) fn take_due(&mut self, sent_data: bool) -> Vec<RaftEvent> {
+    pub(crate) fn take_due(&mut self, sent_data: bool) -> Vec<RaftEvent> {
         // A member may have started since the node's last event. If the node is idle, it would keep
         // that member's placeholder, and seem to disagree with the others.
         if self.has_conf && self.error.is_none() {
@@ -403,7 +403,7 @@ impl EventStream {
     }
 
     /// Returns the halt for the first invalid line, if there was one.
-    pub(super) fn halt(&self) -> Option<Halt> {
+    pub(crate) fn halt(&self) -> Option<Halt> {
         self.error.as_ref().map(Halt::from)
     }
 }

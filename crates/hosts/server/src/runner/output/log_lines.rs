@@ -12,9 +12,9 @@ use crate::stacks::frame_function;
 use crate::template::Pattern;
 
 /// How long before an exit a line may have been logged to count as its explanation.
-pub(super) const EXPLANATION_WINDOW: Nanos = 100 * MILLISECOND;
+pub(crate) const EXPLANATION_WINDOW: Nanos = 100 * MILLISECOND;
 
-pub(super) const MAX_EXPLANATION_BYTES: usize = 600;
+pub(crate) const MAX_EXPLANATION_BYTES: usize = 600;
 
 /// The phrases that mark an error of a language's runtime, such as a nil dereference. Rust and
 /// Python need none, because their panics and tracebacks always give the place.
@@ -51,7 +51,7 @@ const RUNTIME_ERRORS: &[&str] = &[
 const BARE_ASSERTIONS: [&str; 3] = ["assert-failed", "assertion-failed", "assertion-failure"];
 
 /// The start of the line with which libstdc++ names the class of an uncaught exception.
-pub(super) const CPP_BANNER: &str = "terminate called after throwing an instance of ";
+pub(crate) const CPP_BANNER: &str = "terminate called after throwing an instance of ";
 
 /// The words before the error in a panic of Rust's `Result::unwrap`.
 const UNWRAP_BANNER: &str = "called `Result::unwrap()` on an `Err` value: ";
@@ -79,7 +79,7 @@ const HEADING_WORDS: usize = 3;
 
 /// The severity that a log format gives to a line.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Level {
+pub(crate) enum Level {
     Harmless,
     Error,
     Fatal,
@@ -108,7 +108,7 @@ impl Level {
     }
 
     /// Returns the level in the heading of `line`.
-    pub(super) fn of(line: &str) -> Option<Level> {
+    pub(crate) fn of(line: &str) -> Option<Level> {
         let words = line.split([' ', '\t', '|', '[', ']', ':', '"', '=']);
         let words = words.filter(|word| word.starts_with(char::is_alphabetic));
         words.take(HEADING_WORDS).find_map(Level::parse)
@@ -116,28 +116,28 @@ impl Level {
 }
 
 /// Returns whether `line` has a level with which servers announce their exit.
-pub(super) fn has_fatal_level(line: &str) -> bool {
+pub(crate) fn has_fatal_level(line: &str) -> bool {
     matches!(Level::of(line), Some(Level::Fatal))
 }
 
-pub(super) fn is_runtime_error(line: &str) -> bool {
+pub(crate) fn is_runtime_error(line: &str) -> bool {
     RUNTIME_ERRORS.iter().any(|phrase| line.contains(phrase))
 }
 
 /// Returns the message in the banner of a Go handler's panic, which follows the client's address.
-pub(super) fn go_message(line: &str) -> Option<&str> {
+pub(crate) fn go_message(line: &str) -> Option<&str> {
     let (_, rest) = GO_BANNERS.iter().find_map(|banner| line.split_once(banner))?;
     let (_, message) = rest.split_once(": ")?;
     Some(message)
 }
 
-pub(super) fn is_goroutine_heading(line: &str) -> bool {
+pub(crate) fn is_goroutine_heading(line: &str) -> bool {
     line.starts_with("goroutine ") && line.ends_with("]:")
 }
 
 /// Returns whether a line belongs to a panic or an uncaught exception of Go, Rust, Java, Python or
 /// C++, or to a failed `assert` of C.
-pub(super) fn is_panic(line: &str) -> bool {
+pub(crate) fn is_panic(line: &str) -> bool {
     let starts =
         ["panic: ", "Exception in thread ", "Traceback (most recent call last)", CPP_BANNER];
     is_goroutine_heading(line)
@@ -148,7 +148,7 @@ pub(super) fn is_panic(line: &str) -> bool {
 
 /// Returns whether `lines` have the class of an exception, followed by its stack trace, as in Java,
 /// JavaScript, C# and Ruby.
-pub(super) fn has_exception(lines: &[String]) -> bool {
+pub(crate) fn has_exception(lines: &[String]) -> bool {
     lines.iter().zip(lines.iter().skip(1)).any(|(line, next)| {
         let mut words = line.split(|c: char| !c.is_ascii_alphanumeric());
         let has_class = words.any(|word| word.ends_with("Exception") || word.ends_with("Error"));
@@ -157,7 +157,7 @@ pub(super) fn has_exception(lines: &[String]) -> bool {
 }
 
 /// Returns the panic or the fatal record with which `lines` begin, without the log that follows it.
-pub(super) fn first_record(lines: &[String]) -> &[String] {
+pub(crate) fn first_record(lines: &[String]) -> &[String] {
     // Rust's message is on the second line, and can begin with any word.
     let least = if lines[0].contains(" panicked at ") { 2 } else { 1 };
     let next = lines
@@ -168,7 +168,7 @@ pub(super) fn first_record(lines: &[String]) -> &[String] {
 }
 
 /// Returns the exceptions from which Python has raised the last one of `lines`, as in `raise A from B`.
-pub(super) fn python_causes(lines: &[String]) -> impl Iterator<Item = &String> {
+pub(crate) fn python_causes(lines: &[String]) -> impl Iterator<Item = &String> {
     let pairs = lines.windows(2).rev();
     let chain = pairs.take_while(|pair| !pair[1].starts_with("During handling of the above"));
     chain
@@ -178,7 +178,7 @@ pub(super) fn python_causes(lines: &[String]) -> impl Iterator<Item = &String> {
 
 /// Returns whether `line` could be the reason for an exit, unlike "INFO stopped", "exiting with 1" or a
 /// panic from which Go's `net/http` has recovered.
-pub(super) fn may_be_reason(line: &str) -> bool {
+pub(crate) fn may_be_reason(line: &str) -> bool {
     Level::of(line) != Some(Level::Harmless) && !is_farewell(line) && go_message(line).is_none()
 }
 
@@ -187,7 +187,7 @@ pub(super) fn may_be_reason(line: &str) -> bool {
 /// A stack trace or a usage message often follows the explanation, and harmless errors often
 /// precede it. So this is the first line that mentions a panic or the like, or else the last one
 /// that reports an error. A warning or a farewell only counts if there is neither.
-pub(super) fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Option<usize> {
+pub(crate) fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Option<usize> {
     let lines: Vec<(usize, &str)> = lines.enumerate().collect();
     let mut serious = lines.clone();
     serious.retain(|(_, line)| may_be_reason(line));
@@ -259,7 +259,7 @@ fn is_marked_as(line: &str, word: &str) -> bool {
     mentions(&line.to_lowercase(), word) || word == "fatal" && Level::of(line) == Some(Level::Fatal)
 }
 
-pub(super) fn is_failure(line: &str) -> bool {
+pub(crate) fn is_failure(line: &str) -> bool {
     let lower = line.to_lowercase();
     let has_word =
         FAILURE_WORDS.iter().any(|word| lower.contains(word)) || DiskError::is_named_in(line);
@@ -290,7 +290,7 @@ fn mentions(line: &str, word: &str) -> bool {
 
 /// Summarizes the fatal line at `position`. If its message comes from the language's runtime, and may
 /// therefore be the same for unrelated bugs, the lines around it supply the place.
-pub(super) fn signature(lines: &[&str], position: usize) -> String {
+pub(crate) fn signature(lines: &[&str], position: usize) -> String {
     let line = &*format_truncated(without_thread(lines[position]), MAX_EXPLANATION_BYTES);
     let mut following = lines[position + 1..].iter().copied();
 
@@ -356,7 +356,7 @@ fn without_thread(line: &str) -> &str {
 }
 
 /// Returns the function in a stack frame of Python.
-pub(super) fn python_function(line: &str) -> Option<&str> {
+pub(crate) fn python_function(line: &str) -> Option<&str> {
     let (_, function) = line.strip_prefix("  File \"")?.rsplit_once(", in ")?;
     Some(function)
 }
@@ -380,7 +380,7 @@ fn own_function(line: &str) -> Option<&str> {
 }
 
 /// Returns the first function in a stack trace of Go or Java that does more than report the failure.
-pub(super) fn top_frame<'a>(lines: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn top_frame<'a>(lines: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     const REPORTERS: [&str; 6] =
         ["zapcore.", "logrus.", "zerolog.", ".Panic", ".Fatal", "Logger)."];
 
@@ -389,7 +389,7 @@ pub(super) fn top_frame<'a>(lines: impl Iterator<Item = &'a str>) -> Option<&'a 
 }
 
 /// Converts a name such as `main.(*fsm).Apply` to `main-fsm-apply`.
-pub(super) fn words_of(name: &str) -> String {
+pub(crate) fn words_of(name: &str) -> String {
     let words = name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     words.collect::<Vec<_>>().join("-").to_ascii_lowercase()
 }
@@ -401,7 +401,7 @@ fn is_stack_frame(line: &str) -> bool {
     is_numbered || ["\t", "at ", "File \"", "raise "].iter().any(|start| text.starts_with(start))
 }
 
-pub(super) fn matches_any(patterns: &[Pattern], line: &str) -> bool {
+pub(crate) fn matches_any(patterns: &[Pattern], line: &str) -> bool {
     patterns.iter().any(|pattern| pattern.find(line).is_some())
 }
 

@@ -3,15 +3,15 @@
 use squall_linux::{Exit, Kernel, Program, Stream};
 use squall_trace::EventKind;
 
-use super::deployment::Deployment;
 use crate::exec::EXEC_PROGRAM;
+use crate::runner::deployment::Deployment;
 
 /// The amount of each stream that is kept.
 const MAX_OUTPUT_BYTES: usize = 256 << 20;
 
 impl Deployment {
     /// Starts the command on `kernel`. A failure is a result of the command, and not of the run.
-    pub(super) fn start_guest(&self, kernel: &mut Kernel, program: Program) {
+    pub(crate) fn start_guest(&self, kernel: &mut Kernel, program: Program) {
         if kernel.exit().is_some() {
             self.refuse_guest("the server has exited, which stops its machine".to_owned());
         } else if let Err(exit) = kernel.start_guest(program) {
@@ -19,7 +19,7 @@ impl Deployment {
         }
     }
 
-    pub(super) fn write_guest(&self, stream: Stream, bytes: &[u8]) {
+    pub(crate) fn write_guest(&self, stream: Stream, bytes: &[u8]) {
         let Some(exec) = &self.config.exec else { return };
         let output = &mut *exec.output.borrow_mut();
         let kept = match stream {
@@ -33,13 +33,13 @@ impl Deployment {
     }
 
     /// Records the reason why the command cannot start.
-    pub(super) fn refuse_guest(&self, reason: String) {
+    pub(crate) fn refuse_guest(&self, reason: String) {
         if let Some(exec) = &self.config.exec {
             exec.output.borrow_mut().ending = Some(Err(reason));
         }
     }
 
-    pub(super) fn end_guest(&self, exit: &Exit) {
+    pub(crate) fn end_guest(&self, exit: &Exit) {
         let Some(exec) = &self.config.exec else { return };
         let detail = match exit {
             Exit::Signal(libc::SIGKILL) => {

@@ -9,7 +9,7 @@ use squall_system::{ConfChange, NodeId, NodeSet};
 use crate::operations::{ChangeKind, MemberChange};
 
 /// The members of a cluster, and the nodes that enter or leave it in a special way.
-pub(super) struct Membership {
+pub(crate) struct Membership {
     members: NodeSet,
     /// The latest request to add each node as a learner or to promote it.
     learner_changes: BTreeMap<NodeId, ChangeKind>,
@@ -19,7 +19,7 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    pub(super) fn new(members: NodeSet) -> Self {
+    pub(crate) fn new(members: NodeSet) -> Self {
         Membership {
             members,
             learner_changes: BTreeMap::new(),
@@ -30,13 +30,13 @@ impl Membership {
     }
 
     /// Returns the members, assuming that every requested change has been made.
-    pub(super) fn members(&self) -> NodeSet {
+    pub(crate) fn members(&self) -> NodeSet {
         self.members
     }
 
     /// Records a request, and returns the change that it means for the server. Returns `None` for
     /// the demotion of a voter.
-    pub(super) fn request_change(&mut self, change: ConfChange) -> Option<MemberChange> {
+    pub(crate) fn request_change(&mut self, change: ConfChange) -> Option<MemberChange> {
         // Adding a voter is a promotion if the node was added as a learner.
         let node = change.node();
         let latest = self.learner_changes.get(&node);
@@ -63,21 +63,21 @@ impl Membership {
 
     /// Returns whether a node must stay off, because it has been removed and would join again by
     /// itself.
-    pub(super) fn is_retired(&self, node: NodeId) -> bool {
+    pub(crate) fn is_retired(&self, node: NodeId) -> bool {
         self.retired.contains(node)
     }
 
-    pub(super) fn retire(&mut self, node: NodeId) {
+    pub(crate) fn retire(&mut self, node: NodeId) {
         self.retired.insert(node);
     }
 
     /// Returns whether a node has lost a disk with which it had been ready.
-    pub(super) fn is_replacement(&self, node: NodeId) -> bool {
+    pub(crate) fn is_replacement(&self, node: NodeId) -> bool {
         self.replacements.contains(node)
     }
 
     /// Records that a node starts on an empty disk. It may take the address of a retired node.
-    pub(super) fn record_new_disk(&mut self, node: NodeId, had_been_ready: bool) {
+    pub(crate) fn record_new_disk(&mut self, node: NodeId, had_been_ready: bool) {
         self.retired.remove(node);
         if had_been_ready {
             self.replacements.insert(node);
@@ -86,18 +86,18 @@ impl Membership {
     }
 
     /// Returns whether a node has been forced to be the only member, and has not worked since.
-    pub(super) fn is_recovering(&self, node: NodeId) -> bool {
+    pub(crate) fn is_recovering(&self, node: NodeId) -> bool {
         self.recovering.contains(node)
     }
 
     /// Makes `survivor` the only member.
-    pub(super) fn begin_recovery(&mut self, survivor: NodeId) {
+    pub(crate) fn begin_recovery(&mut self, survivor: NodeId) {
         self.members = NodeSet::from_iter([survivor]);
         self.learner_changes.clear();
         self.recovering.insert(survivor);
     }
 
-    pub(super) fn end_recovery(&mut self, node: NodeId) {
+    pub(crate) fn end_recovery(&mut self, node: NodeId) {
         self.recovering.remove(node);
     }
 }

@@ -7,7 +7,7 @@ use squall_system::NodeId;
 use squall_system::diagnostics::format_truncated;
 use squall_trace::{AppliedExemption, EventKind, Exemption};
 
-use super::deployment::Deployment;
+use crate::runner::deployment::Deployment;
 
 /// The number of different results that a run records.
 const MAX_RESULTS: usize = 1 << 14;
@@ -46,7 +46,7 @@ enum AssertionType {
 ///
 /// Programs mark their handling of disk errors as unreachable if they are normally tested without
 /// any. Reaching such code is exempt if the program `reports_disk_error` at that moment.
-pub(super) fn report(deployment: &Deployment, node: NodeId, line: &[u8], reports_disk_error: bool) {
+pub(crate) fn report(deployment: &Deployment, node: NodeId, line: &[u8], reports_disk_error: bool) {
     let Ok(Line { antithesis_assert: assertion }) = serde_json::from_slice(line) else { return };
     let Assertion { assert_type, hit, must_hit, condition, message, details } = assertion;
     let name = name_of(&message);
@@ -79,7 +79,7 @@ pub(super) fn report(deployment: &Deployment, node: NodeId, line: &[u8], reports
 }
 
 /// Reports that the assertion `name` has failed on `node`, unless it has failed before.
-pub(super) fn report_failure(deployment: &Deployment, node: NodeId, name: &str, text: &str) {
+pub(crate) fn report_failure(deployment: &Deployment, node: NodeId, name: &str, text: &str) {
     let name = name_of(name);
     if is_first(deployment, &name, true) {
         let message = format_truncated(text, MAX_DETAILS_BYTES).into();

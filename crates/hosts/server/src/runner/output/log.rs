@@ -14,19 +14,19 @@ use squall_system::{DiskError, Nanos, NodeId, NodeStatus, Role};
 use squall_trace::{Event, EventKind};
 
 use super::assertions;
-use super::deployment::Deployment;
 use super::event_stream::EventStream;
 use super::exit::{LastWords, is_abort};
-use super::lifecycle::Lifecycle;
 use super::log_lines::{
     CPP_BANNER, EXPLANATION_WINDOW, Level, MAX_EXPLANATION_BYTES, guess_fatal_line,
     has_fatal_level, is_failure, is_panic, matches_any, may_be_reason, signature, top_frame,
 };
-use super::readiness::Milestone;
 use super::repeats::{MAX_REPEATS, Repeats};
 use super::thread_panics::{EXCEPTION_BANNER, ThreadPanics};
 use crate::NOTE_PROGRAM;
 use crate::calibration::wording;
+use crate::runner::deployment::Deployment;
+use crate::runner::deployment::lifecycle::Lifecycle;
+use crate::runner::deployment::readiness::Milestone;
 use crate::template::{Pattern, Placeholder};
 
 /// The length at which a line is split.
@@ -48,7 +48,7 @@ const EVENT_BYTES: usize = 128;
 
 /// The observer of a machine's kernel, which reports the output as events. For a server, it also
 /// applies the description's patterns.
-pub(super) struct Log {
+pub(crate) struct Log {
     deployment: Rc<Deployment>,
     node: NodeId,
     /// The name of the program, or `None` for the server.
@@ -57,30 +57,30 @@ pub(super) struct Log {
     /// Whether `unfinished` is the rest of a line that has been split.
     is_continuation: bool,
     unfinished_assertion: Vec<u8>,
-    pub(super) raft_events: EventStream,
+    pub(crate) raft_events: EventStream,
     /// The latest lines of the current program.
     recent: VecDeque<(Nanos, String)>,
     /// The latest time at which the server is known not to have been shutting down.
     working_at: Nanos,
     /// The names of the forbidden lines that have been reported.
     forbidden: BTreeSet<String>,
-    pub(super) status: NodeStatus,
+    pub(crate) status: NodeStatus,
     /// Whether the server has ever logged that it is the leader.
-    pub(super) has_led: bool,
+    pub(crate) has_led: bool,
     /// Whether the simulated disk has returned an error.
-    pub(super) has_disk_error: bool,
+    pub(crate) has_disk_error: bool,
     /// Whether the latest output may trigger a thread stall.
     has_stall_trigger: bool,
-    pub(super) thread_panics: ThreadPanics,
+    pub(crate) thread_panics: ThreadPanics,
     repeats: Repeats,
     /// The description of a retry loop that must stop the server.
-    pub(super) retry_loop: Option<String>,
+    pub(crate) retry_loop: Option<String>,
     /// The output since the server was asked for its stacks, which is not part of the run.
-    pub(super) stack_dump: Option<Vec<u8>>,
+    pub(crate) stack_dump: Option<Vec<u8>>,
 }
 
 impl Log {
-    pub(super) fn new(
+    pub(crate) fn new(
         deployment: &Rc<Deployment>,
         node: NodeId,
         program: Option<&str>,
@@ -255,7 +255,7 @@ impl Log {
     }
 
     /// Forgets the output and the errors of earlier programs, which can't explain the next exit.
-    pub(super) fn begin_program(&mut self, now: Nanos) {
+    pub(crate) fn begin_program(&mut self, now: Nanos) {
         self.end_line(now);
         self.recent.clear();
         self.raft_events = EventStream::new(&self.deployment, self.node);
@@ -263,7 +263,7 @@ impl Log {
     }
 
     /// Records that the server had not begun to shut down at the time `at`.
-    pub(super) fn record_work(&mut self, at: Nanos) {
+    pub(crate) fn record_work(&mut self, at: Nanos) {
         self.working_at = self.working_at.max(at);
     }
 
@@ -275,12 +275,12 @@ impl Log {
     }
 
     /// Returns whether the server has logged its `removed` line, and has not worked since.
-    pub(super) fn claims_removal(&self) -> bool {
+    pub(crate) fn claims_removal(&self) -> bool {
         self.announcement(&self.deployment.config.description.log.removed, 0).is_some()
     }
 
     /// Returns the last `count` lines, with a separator between them.
-    pub(super) fn tail(&mut self, now: Nanos, count: usize) -> String {
+    pub(crate) fn tail(&mut self, now: Nanos, count: usize) -> String {
         self.end_line(now);
         let lines = self.recent.iter().skip(self.recent.len().saturating_sub(count));
         lines.map(|(_, line)| line.trim()).collect::<Vec<_>>().join(" | ")
@@ -296,7 +296,7 @@ impl Log {
     }
 
     /// Returns the output with which the process has just ended. It has existed since `started_at`.
-    pub(super) fn last_words(&mut self, exit: &Exit, started_at: Nanos, now: Nanos) -> LastWords {
+    pub(crate) fn last_words(&mut self, exit: &Exit, started_at: Nanos, now: Nanos) -> LastWords {
         self.end_line(now);
 
         // An abort is sudden, so no older line has announced it, unless the log ends with a fatal one.
@@ -347,12 +347,12 @@ impl Log {
     }
 
     /// Returns the application's innermost function in the stack trace after the fatal line.
-    pub(super) fn top_frame(&self, now: Nanos) -> Option<String> {
+    pub(crate) fn top_frame(&self, now: Nanos) -> Option<String> {
         top_frame(self.lines_from(self.fatal_line(now)? + 1)).map(str::to_owned)
     }
 
     /// Returns the words that tell this exit from others, or `None` if the log doesn't explain it.
-    pub(super) fn signature(&mut self, now: Nanos) -> Option<String> {
+    pub(crate) fn signature(&mut self, now: Nanos) -> Option<String> {
         self.end_line(now);
 
         let position = match self.fatal_line(now) {

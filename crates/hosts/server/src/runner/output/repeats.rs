@@ -10,7 +10,7 @@ use squall_system::Nanos;
 use squall_system::options::MILLISECOND;
 
 /// The number of unexplained repetitions at which a loop counts as endless.
-pub(super) const MAX_REPEATS: u64 = 2_000;
+pub(crate) const MAX_REPEATS: u64 = 2_000;
 
 const MIN_INTERVAL: Nanos = 2 * MILLISECOND;
 const LINES_PER_REQUEST: u64 = 4;
@@ -20,11 +20,11 @@ const MAX_BUCKETS: usize = 1024;
 
 /// For each wording, the number of explained lines at which its bucket will be empty.
 #[derive(Default)]
-pub(super) struct Repeats(BTreeMap<u32, u64>);
+pub(crate) struct Repeats(BTreeMap<u32, u64>);
 
 impl Repeats {
     /// Counts a line, and returns whether it has been repeated too often. `requests` is the total so far.
-    pub(super) fn is_excessive(&mut self, wording: u32, now: Nanos, requests: u64) -> bool {
+    pub(crate) fn is_excessive(&mut self, wording: u32, now: Nanos, requests: u64) -> bool {
         let explained = now / MIN_INTERVAL + requests * LINES_PER_REQUEST;
         if self.0.len() >= MAX_BUCKETS {
             self.0.retain(|_, empty_at| *empty_at > explained + 1);

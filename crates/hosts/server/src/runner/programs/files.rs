@@ -13,18 +13,18 @@ use squall_linux::volumes::{self, DATA, data_directory, temporary_directory};
 use squall_posix::fs::{Directory, FileSystem, Follow, Place, Volume};
 use squall_system::{FileTree, Nanos, NodeId};
 
-pub(super) const CONFIG: &str = "/squall/config";
+pub(crate) const CONFIG: &str = "/squall/config";
 const NODES: &str = "/squall/nodes";
 
 /// Creates a file system with empty volumes, none of which is durable yet.
-pub(super) fn create(seed: u64, now: Nanos) -> FileSystem {
+pub(crate) fn create(seed: u64, now: Nanos) -> FileSystem {
     let mut fs = volumes::create(seed, now);
     fs.add_volume(CONFIG, Volume::Temporary, now);
     fs
 }
 
 /// Adds or replaces files with the given names and contents in the configuration directory.
-pub(super) fn add_config_files(fs: &mut FileSystem, files: &[(String, String)], now: Nanos) {
+pub(crate) fn add_config_files(fs: &mut FileSystem, files: &[(String, String)], now: Nanos) {
     let directory = fs.volume_at(CONFIG).expect("every machine has a configuration directory");
     for (name, text) in files {
         fs.put_file(directory, name, text.as_bytes(), now);
@@ -32,7 +32,7 @@ pub(super) fn add_config_files(fs: &mut FileSystem, files: &[(String, String)], 
 }
 
 /// Adds a copy of each of the nodes' `disks`.
-pub(super) fn add_copies(fs: &mut FileSystem, disks: &[(NodeId, FileTree)], now: Nanos) {
+pub(crate) fn add_copies(fs: &mut FileSystem, disks: &[(NodeId, FileTree)], now: Nanos) {
     fs.add_volume(NODES, Volume::ReadOnly, now);
     for (node, tree) in disks {
         let root = fs.add_volume(&format!("{NODES}/n{node}"), Volume::Temporary, now);
@@ -41,14 +41,14 @@ pub(super) fn add_copies(fs: &mut FileSystem, disks: &[(NodeId, FileTree)], now:
 }
 
 /// Returns the first `len` bytes of a file in the data directory.
-pub(super) fn read_data_file(fs: &FileSystem, name: &str, len: u64) -> Option<Vec<u8>> {
+pub(crate) fn read_data_file(fs: &FileSystem, name: &str, len: u64) -> Option<Vec<u8>> {
     let place = fs.resolve(&Directory::root(), &format!("{DATA}/{name}"), Follow::Yes).ok()?;
     let Place::Own(entry) = place else { return None };
     fs.read(&fs.open_file(entry.inode().ok()?), 0, len).ok()
 }
 
 /// Returns the path and the first `len` bytes of each temporary file that is not empty.
-pub(super) fn temporary_files(fs: &FileSystem, len: u64) -> Vec<(String, Vec<u8>)> {
+pub(crate) fn temporary_files(fs: &FileSystem, len: u64) -> Vec<(String, Vec<u8>)> {
     let files = fs.walk(temporary_directory(fs)).into_iter().filter_map(|(path, inode)| {
         let bytes = fs.read(&fs.open_file(inode), 0, len).ok().filter(|bytes| !bytes.is_empty())?;
         Some((format!("/tmp/{path}"), bytes))
@@ -57,7 +57,7 @@ pub(super) fn temporary_files(fs: &FileSystem, len: u64) -> Vec<(String, Vec<u8>
 }
 
 /// Replaces the host's directory `path` with a copy of the data directory.
-pub(super) fn export(fs: &FileSystem, path: &Path) -> io::Result<()> {
+pub(crate) fn export(fs: &FileSystem, path: &Path) -> io::Result<()> {
     if path.exists() {
         std::fs::remove_dir_all(path)?;
     }

@@ -6,7 +6,7 @@ use squall_system::Nanos;
 ///
 /// A boot leads from `Down` to any other stage, and a crash or a halt leads back.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Lifecycle {
+pub(crate) enum Lifecycle {
     #[default]
     Down,
     /// The running program is `recover-setup`, and the server starts once that has succeeded.
@@ -19,7 +19,7 @@ pub(super) enum Lifecycle {
 
 impl Lifecycle {
     /// Returns the monotonic time of the next question or start, if the node is waiting to join.
-    pub(super) fn retry_at(self) -> Option<Nanos> {
+    pub(crate) fn retry_at(self) -> Option<Nanos> {
         match self {
             Lifecycle::Joining(attempts) => attempts.retry_at,
             Lifecycle::Down | Lifecycle::RecoverySetup | Lifecycle::Running => None,
@@ -28,12 +28,12 @@ impl Lifecycle {
 
     /// Returns whether the server is not running, because it has yet to be admitted or has failed to
     /// join.
-    pub(super) fn is_waiting_to_join(self) -> bool {
+    pub(crate) fn is_waiting_to_join(self) -> bool {
         self.retry_at().is_some()
     }
 
     /// Cancels any attempts to join, so that the server's exit halts the node.
-    pub(super) fn stop_joining(&mut self) {
+    pub(crate) fn stop_joining(&mut self) {
         if let Lifecycle::Joining(_) = self {
             *self = Lifecycle::Running;
         }
@@ -42,20 +42,20 @@ impl Lifecycle {
 
 /// A node's attempts to join the cluster since its boot.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct JoinAttempts {
+pub(crate) struct JoinAttempts {
     /// Whether the server should only start once a peer lists the node as a member.
-    pub(super) needs_admission: bool,
+    pub(crate) needs_admission: bool,
     /// The number of questions to peers since the latest answer or start.
-    pub(super) questions: u32,
+    pub(crate) questions: u32,
     /// The number of times that the server has exited.
-    pub(super) exits: u32,
+    pub(crate) exits: u32,
     /// The monotonic time of the next question or start, while the server is not running.
-    pub(super) retry_at: Option<Nanos>,
+    pub(crate) retry_at: Option<Nanos>,
 }
 
 /// One of the two releases of a server that a description can name.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Release {
+pub(crate) enum Release {
     Previous,
     Current,
 }

@@ -8,19 +8,19 @@ use squall_trace::FaultId;
 /// The thread stall of one boot of a node. A request only takes effect at the node's next input,
 /// because the operator has no access to its kernel.
 #[derive(Default)]
-pub(super) struct StallControl {
+pub(crate) struct StallControl {
     requested: Option<PlannedThreadStall>,
     applied: Option<PlannedThreadStall>,
 }
 
 impl StallControl {
     /// Requests a stall or, with `None`, the end of the current one.
-    pub(super) fn request(&mut self, stall: Option<PlannedThreadStall>) {
+    pub(crate) fn request(&mut self, stall: Option<PlannedThreadStall>) {
         self.requested = stall;
     }
 
     /// Updates `kernel` if the request has changed since the last call.
-    pub(super) fn apply(&mut self, kernel: &mut Kernel) {
+    pub(crate) fn apply(&mut self, kernel: &mut Kernel) {
         if self.applied == self.requested {
             return;
         }
@@ -36,7 +36,7 @@ impl StallControl {
     }
 
     /// Returns the fault whose stall the kernel has been given.
-    pub(super) fn fault(&self) -> Option<FaultId> {
+    pub(crate) fn fault(&self) -> Option<FaultId> {
         self.applied.as_ref().map(|stall| stall.fault)
     }
 }

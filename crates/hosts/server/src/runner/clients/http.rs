@@ -9,9 +9,9 @@ use httparse::{EMPTY_HEADER, ParserConfig, Status, parse_chunk_size};
 use squall_posix::net::{End, Error, Network, address_of};
 use squall_system::{Nanos, NodeId};
 
-use super::deployment::Deployment;
 use super::tls::TlsDetector;
 use crate::operations::HttpRequest;
+use crate::runner::deployment::Deployment;
 
 /// The size at which a response is abandoned.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
@@ -21,7 +21,7 @@ const MAX_HEADERS: usize = 128;
 
 /// The reason why a request has no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NoResponse {
+pub(crate) enum NoResponse {
     /// The request was never sent.
     NotListening(SocketAddrV4),
     Closed,
@@ -39,11 +39,11 @@ impl fmt::Display for NoResponse {
 }
 
 /// A request that has ended.
-pub(super) struct Completion<P> {
-    pub(super) purpose: P,
+pub(crate) struct Completion<P> {
+    pub(crate) purpose: P,
     /// The status code, a space and the body.
-    pub(super) response: Result<String, NoResponse>,
-    pub(super) deadline: Nanos,
+    pub(crate) response: Result<String, NoResponse>,
+    pub(crate) deadline: Nanos,
 }
 
 /// A request that is waiting for its response.
@@ -57,7 +57,7 @@ struct Exchange<P> {
 }
 
 /// A client whose requests each have a purpose of type `P`.
-pub(super) struct HttpClient<P> {
+pub(crate) struct HttpClient<P> {
     idle: Vec<End>,
     exchanges: Vec<Exchange<P>>,
     /// Only a trial looks for TLS.
@@ -65,13 +65,13 @@ pub(super) struct HttpClient<P> {
 }
 
 impl<P> HttpClient<P> {
-    pub(super) fn new(deployment: &Deployment) -> Self {
+    pub(crate) fn new(deployment: &Deployment) -> Self {
         let tls = deployment.config.survey.clone().map(TlsDetector::new);
         HttpClient { idle: Vec::new(), exchanges: Vec::new(), tls }
     }
 
     /// Sends a request to the server on `node`, and waits for its response until `deadline`.
-    pub(super) fn send(
+    pub(crate) fn send(
         &mut self,
         net: &mut Network,
         deployment: &Deployment,
@@ -102,7 +102,7 @@ impl<P> HttpClient<P> {
     }
 
     /// Returns the requests that have ended.
-    pub(super) fn receive(&mut self, net: &mut Network, now: Nanos) -> Vec<Completion<P>> {
+    pub(crate) fn receive(&mut self, net: &mut Network, now: Nanos) -> Vec<Completion<P>> {
         let mut completions = Vec::new();
         for mut exchange in std::mem::take(&mut self.exchanges) {
             let end = exchange.end;
@@ -149,7 +149,7 @@ impl<P> HttpClient<P> {
         completions
     }
 
-    pub(super) fn deadline(&self) -> Option<Nanos> {
+    pub(crate) fn deadline(&self) -> Option<Nanos> {
         self.exchanges.iter().map(|exchange| exchange.deadline).min()
     }
 }

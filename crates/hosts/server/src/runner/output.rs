@@ -1,0 +1,14 @@
+//! Turns the output of a machine's processes into events.
+//!
+//! [`log`] receives every stream. It passes Raft events to [`event_stream`], and the results of
+//! assertions to [`assertions`]. All other lines are text, in which [`log_lines`], [`repeats`] and
+//! [`thread_panics`] look for trouble. When a process ends, [`exit`] weighs its last words.
+
+mod assertions;
+mod event_stream;
+pub(super) mod exit;
+pub(super) mod log;
+pub(super) mod log_lines;
+pub(super) mod own_ids;
+mod repeats;
+mod thread_panics;
