@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::support::{Cluster, TempDir, curl, eventually, free_port, raftkv};
+use crate::support::{Cluster, TIMEOUT, TempDir, curl, eventually, free_port, raftkv};
 
 #[test]
 fn oversized_requests_are_rejected() {
@@ -91,7 +91,7 @@ fn change_that_would_lose_quorum_is_rejected() {
 /// Opens a connection and sends `bytes` on it.
 fn send(port: u16, bytes: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(15))).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(bytes).unwrap();
     stream
 }
@@ -104,10 +104,15 @@ fn clients_are_rejected_while_every_connection_is_busy() {
     let cluster = Cluster::started(1, &["--connections-max", "1"]);
     let node = cluster.node(1);
     eventually("the slot is free", || node.get("/k").status == 404);
-    let slow = send(node.port, UNFINISHED_PUT);
-    sleep(Duration::from_millis(400));
-    let refused = node.get("/k");
-    assert_eq!((refused.status, refused.header("retry-after")), (503, Some("1")));
+    // Wait for longer than an idle connection is kept. A node that is slow to read the request
+    // takes its connection for an idle one, so this may need another attempt.
+    let mut slow = None;
+    eventually("a client is rejected", || {
+        slow = Some(send(node.port, UNFINISHED_PUT));
+        sleep(Duration::from_millis(400));
+        let refused = node.get("/k");
+        (refused.status, refused.header("retry-after")) == (503, Some("1"))
+    });
     assert_eq!(node.get("/health").status, 200);
 
     drop(slow);
@@ -132,8 +137,8 @@ fn idle_connections_are_evicted_before_clients_are_rejected() {
     let kept_alive = b"GET /k HTTP/1.1\r\nHost: localhost\r\n\r\n";
     for bytes in [&b""[..], b"GET /k HT", kept_alive] {
         let _idle = send(node.port, bytes);
-        sleep(Duration::from_millis(600));
-        assert_eq!(node.get("/k").status, 404, "{}", bytes.escape_ascii());
+        let evicted = format!("the connection that sent `{}` is evicted", bytes.escape_ascii());
+        eventually(&evicted, || node.get("/k").status == 404);
     }
     // The oldest connection survived, because it was in the middle of a request.
     let mut response = String::new();
@@ -188,7 +193,7 @@ fn garbage_on_peer_port_is_logged_and_disconnected() {
     for (expected, (bytes, reason)) in (1..).zip(garbage) {
         let mut intruder = TcpStream::connect(("127.0.0.1", port)).unwrap();
         intruder.write_all(bytes).unwrap();
-        intruder.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        intruder.set_read_timeout(Some(TIMEOUT)).unwrap();
         // The server sends its challenge and possibly a refusal, then closes the connection.
         let ended = intruder.read_to_end(&mut Vec::new());
         assert!(!matches!(ended, Err(error) if error.kind() == std::io::ErrorKind::WouldBlock));

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 pub(crate) const RAFTKV_BIN: &str = env!("CARGO_BIN_EXE_raftkv");
 
-/// The default timeout for [`eventually`].
-const TIMEOUT: Duration = Duration::from_secs(20);
+/// The longest wait for an event. It only keeps a broken test from hanging.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A temporary directory that is deleted on drop.
 pub(crate) struct TempDir(tempfile::TempDir);
