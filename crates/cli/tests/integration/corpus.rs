@@ -267,7 +267,7 @@ fn case_without_operations_passes_once_the_bug_is_fixed() {
     tmp.write("s.toml", scenario);
     expect(&tmp, 100, "run s.toml --seed 0 --trace failure.jsonl");
     add(&tmp, "failure.jsonl --dir unshrunk");
-    check_regression_workflow(&tmp, "--budget 60s");
+    check_regression_workflow(&tmp, "--max-events 8M");
 }
 
 #[test]

@@ -5,9 +5,8 @@ use std::cell::RefCell;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
-use crate::test_dir::{CompletedProcess, TestDir, kill_command};
+use crate::test_dir::{CompletedProcess, TestDir, kill_command, wait_until};
 
 /// Arguments for a very long run that writes its trace to `t.jsonl`.
 const LONG: [&str; 8] =
@@ -61,18 +60,18 @@ impl RunGuard {
 
     /// Waits until `ready` returns true, sends `signal`, and waits for the process to exit.
     fn interrupt(mut self, signal: &str, ready: impl Fn(&Self) -> bool) -> CompletedProcess {
-        let until = Instant::now() + Duration::from_secs(60);
-        while !ready(&self) {
-            let ended = self.child.try_wait().expect("cannot poll the child");
-            let printed = self.read("stderr");
-            assert!(
-                ended.is_none() && Instant::now() < until,
-                "the process never became ready (status {ended:?}): {printed}"
-            );
-            std::thread::sleep(Duration::from_millis(10));
+        let mut exit = None;
+        wait_until("the process is ready", || {
+            exit = self.child.try_wait().expect("cannot poll the child");
+            let is_ready = ready(&self);
+            assert!(is_ready || exit.is_none(), "{exit:?} too early: {}", self.read("stderr"));
+            is_ready
+        });
+
+        if exit.is_none() {
+            let status = kill_command().args([signal, &self.child.id().to_string()]).status();
+            assert!(status.expect("cannot run kill").success());
         }
-        let status = kill_command().args([signal, &self.child.id().to_string()]).status();
-        assert!(status.expect("cannot run kill").success());
         let status = self.child.wait().expect("cannot wait for the child");
         let stdout = self.read("stdout");
         let stderr = self.read("stderr");
@@ -192,7 +191,10 @@ fn interrupted_corpus_verify_prints_completed_results() {
     assert!(
         result.stdout.contains("PASS  traces/a.case.toml") && !result.stdout.contains("b.case")
     );
-    assert!(result.stderr.contains(" stopped  by SIGINT, after 1 of 2 files"), "{result:?}");
+    // The signal may come between the result and the update of the count.
+    let has_count = |count| result.stderr.contains(&format!("SIGINT, after {count} of 2 files"));
+    assert!(has_count(1) || has_count(0), "{result:?}");
+
     // `corpus add` runs the case before saving it, so an interrupt leaves no file.
     let add = ["corpus", "add", "traces/b.case.toml", "--title", "y"];
     let running = RunGuard::start(&tmp, "interrupted-corpus", &add);
@@ -265,15 +267,11 @@ fn worker_exits_when_stdin_closes() {
     let mut stdin = running.child.stdin.take().expect("stdin was piped");
     let request = serde_json::json!({ "Rerun": { "header": header, "job": "Hash" } });
     writeln!(stdin, "{request}").expect("cannot write to the child");
-    let until = Instant::now() + Duration::from_secs(60);
-    while !running.is_busy_after("") {
-        assert!(Instant::now() < until, "the child never started running");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    wait_until("the worker is running", || running.is_busy_after(""));
     assert_eq!(running.child.try_wait().expect("cannot poll the child"), None);
+
     drop(stdin);
-    while running.child.try_wait().expect("cannot poll the child").is_none() {
-        assert!(Instant::now() < until, "the child kept running after stdin was closed");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    wait_until("the worker exits", || {
+        running.child.try_wait().expect("cannot poll the child").is_some()
+    });
 }

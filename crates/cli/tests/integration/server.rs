@@ -1,7 +1,8 @@
 //! Tests of `--sut server:FILE`, mostly on the small replicated fixture, which is cheap to run.
 
 use crate::init::{run_step, step_script};
-use crate::test_dir::{TestDir, example, scenarios};
+use crate::sweep_resume::run_out_of_budget;
+use crate::test_dir::{TestDir, example, scenarios, wait_until};
 
 /// A short run in which a node is replaced, and the leader and then every node loses power.
 const SCENARIO: &str = "about = 'Power failures.'
@@ -212,13 +213,19 @@ fn stuck_trial_logs_at_once_and_shows_its_status_when_interrupted() {
     let tmp = TestDir::empty("server-stuck");
     tmp.write(
         "stuck.toml",
-        "command = ['sh', '-c', 'sleep 2; echo no peer; while :; do sleep 0.001; done']
-         single-node = true\nelection-timeout = '10s'\nlog.ready = 'ready'",
+        "command = ['sh', '{here}/stuck.sh']
+         single-node = true\nelection-timeout = '10s'\nrecovery-deadline = '1h'\nlog.ready = 'ready'",
+    );
+    tmp.write(
+        "stuck.sh",
+        "sleep 2; echo no peer; sleep 1; echo retrying; while sleep 0.001; do :; done",
     );
     let args = ["run", "steady", "--sut=server:stuck.toml", "--log=info"];
     let mut squall = tmp.squall(&args).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(squall.stderr.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.any(|line| line.contains("logs: no peer")));
+    // A line is printed before its event is recorded, so wait for the next one.
+    assert!(lines.any(|line| line.contains("logs: retrying")));
 
     Command::new("sh").args(["-c", &format!("kill -INT {}", squall.id())]).status().unwrap();
     let rest: String = lines.collect();
@@ -249,35 +256,26 @@ fn hang_limit_applies_to_servers() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
 fn no_server_survives_a_killed_squall() {
     let marker = format!("--cluster-name=orphan-{}", std::process::id());
     let tmp = with_single_node("server-orphans");
     let text = std::fs::read_to_string(tmp.path("kv.toml")).unwrap();
     tmp.write("kv.toml", text.replace("\"{cluster}\"", &format!("\"{{cluster}}\", {marker:?}")));
-    let wait_until = |is_running: bool| {
-        for _ in 0..3000 {
-            let entries = std::fs::read_dir("/proc").unwrap().flatten();
-            let mut commands =
-                entries.filter_map(|entry| std::fs::read(entry.path().join("cmdline")).ok());
-            if commands.any(|command| String::from_utf8_lossy(&command).contains(&marker))
-                == is_running
-            {
-                return;
-            }
-            std::thread::sleep(std::time::Duration::from_millis(10));
-        }
-        panic!("timed out waiting until a server is running: {is_running}");
+    let is_server_running = || {
+        let entries = std::fs::read_dir("/proc").unwrap().flatten();
+        let mut commands =
+            entries.filter_map(|entry| std::fs::read(entry.path().join("cmdline")).ok());
+        commands.any(|command| String::from_utf8_lossy(&command).contains(&marker))
     };
     for command in ["run", "sweep"] {
         // Only the long run is left once the trial has been cached.
         assert_eq!(tmp.run(&["run", "s.toml", "--sut=server:kv.toml", "--dry-run"]).code, 0);
         let args = [command, "s.toml", "--sut=server:kv.toml", "--set=limits.duration=10m"];
         let mut squall = tmp.squall(&args).stderr(std::process::Stdio::null()).spawn().unwrap();
-        wait_until(true);
+        wait_until("a server is running", is_server_running);
         squall.kill().unwrap();
         squall.wait().unwrap();
-        wait_until(false);
+        wait_until("no server is running", || !is_server_running());
     }
 }
 
@@ -588,7 +586,9 @@ fn default_sweep_runs_each_basic_test_once_before_its_seeds() {
     assert!(merged.code == 0 && merged.stdout.contains("4 of 4 tests passed"), "{merged:?}");
     assert!(std::fs::read_to_string(tmp.path("s.xml")).unwrap().contains("graceful-stop (kv)"));
 
-    let hurried = run("sweep --seeds 7..9 --budget 1ms -j 1");
+    // With a manifest, the sweep knows its tests however early the budget runs out.
+    assert_eq!(run("sweep manifest --seeds 7..9 --out m.json").code, 0);
+    let hurried = crate::sweep::run(&tmp, "sweep --manifest m.json --budget 1ns");
     for part in ["INCOMPLETE", "no finished run of ", "large-values", "swarm"] {
         assert!(hurried.stdout.contains(part), "{hurried:?}");
     }
@@ -661,8 +661,10 @@ fn abandoned_seed_of_a_correct_system_has_no_violation() {
     tmp.write("s.toml", format!("about = 'x'\ncluster = {{ nodes = 3, learners = 1 }}\n{limits}"));
 
     let sut = "--sut=exec:python3 -S adapter.py";
-    let result = tmp.run(&["sweep", "s.toml", sut, "--seeds=1..2", "--budget=6s"]);
-    assert!(result.code == 75 && result.stdout.contains("abandoned s seed 1"), "{result:?}");
+    let result = run_out_of_budget(&tmp, &["sweep", "s.toml", sut, "--seeds=1..2"], |result| {
+        result.stdout.contains("abandoned s seed 1")
+    });
+    assert_eq!(result.code, 75, "{result:?}");
 }
 
 #[test]
@@ -762,6 +764,8 @@ fn failure_of_the_trial_is_reported_even_if_the_sweep_stops_right_after_it() {
     let mut squall = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(squall.stderr.take().unwrap()).lines().map(Result::unwrap);
     let found = lines.find(|line| line.contains("found  ")).expect("the trial has a failure");
+    // The sweep announces itself once the trial is over.
+    assert!(lines.any(|line| line.contains("sweep  ")));
 
     crate::test_dir::kill_command().arg(squall.id().to_string()).status().unwrap();
     assert_eq!(squall.wait().unwrap().code(), Some(100));

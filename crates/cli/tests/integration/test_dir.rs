@@ -4,6 +4,7 @@ use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::time::{Duration, Instant};
 
 /// Returns the path of this repository's scenarios.
 pub(crate) fn scenarios() -> PathBuf {
@@ -173,6 +174,20 @@ pub(crate) fn kill_command() -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", "kill \"$@\"", "kill"]);
     command
+}
+
+/// Polls `condition` until it holds.
+///
+/// The time limit only keeps a broken test from hanging. It is far more than any load requires.
+#[track_caller]
+pub(crate) fn wait_until(event: &str, mut condition: impl FnMut() -> bool) {
+    const LIMIT: Duration = Duration::from_secs(600);
+
+    let started = Instant::now();
+    while !condition() {
+        assert!(started.elapsed() < LIMIT, "timed out waiting until {event}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
 }
 
 /// Returns the path of one of this package's examples, which `cargo test` builds before the tests.

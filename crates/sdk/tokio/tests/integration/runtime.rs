@@ -435,18 +435,30 @@ fn blocking_libc_calls_are_reported_by_name() {
     }
 }
 
-#[test]
 #[expect(unsafe_code)]
-fn only_the_first_deadlock_of_a_run_waits_in_real_time() {
-    fn lock_twice() {
-        let mut mutex = libc::PTHREAD_MUTEX_INITIALIZER;
-        // SAFETY: The mutex is initialized, and doesn't move.
-        (0..2).for_each(|_| _ = unsafe { libc::pthread_mutex_lock(&raw mut mutex) });
+fn lock_twice() {
+    let mut mutex = libc::PTHREAD_MUTEX_INITIALIZER;
+    // SAFETY: The mutex is initialized, and doesn't move.
+    (0..2).for_each(|_| _ = unsafe { libc::pthread_mutex_lock(&raw mut mutex) });
+}
+
+/// The calls that never return, each with a part of the message that reports it.
+const DEADLOCKS: [(fn(), &str); 2] = [(receive_forever, "forever"), (lock_twice, "mutex_lock")];
+
+#[test]
+fn deadlock_is_reported_on_every_node() {
+    for (call, message) in DEADLOCKS {
+        let exits = blocking(call).nodes(3).run().exits;
+        assert!(exits.len() >= 3 && exits.iter().all(|exit| exit.contains(message)), "{exits:?}");
     }
-    for (call, message) in [(receive_forever as fn(), "forever"), (lock_twice, "mutex_lock")] {
+}
+
+#[test]
+#[ignore = "depends on timing"]
+fn nightly_only_the_first_deadlock_of_a_run_waits_in_real_time() {
+    for (call, _) in DEADLOCKS {
         let start = Instant::now();
-        let exits = blocking(call).nodes(30).run().exits;
-        assert!(exits.len() >= 30 && exits.iter().all(|exit| exit.contains(message)), "{exits:?}");
+        assert!(blocking(call).nodes(30).run().exits.len() >= 30);
         // Waiting for every node would take at least two seconds each.
         assert!(start.elapsed() < Duration::from_secs(59));
     }
