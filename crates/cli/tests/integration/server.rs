@@ -850,3 +850,23 @@ fn all_commands_agree_on_the_violations_of_replicas_that_differ() {
         assert!(result.code == 100 && result.stdout.contains("convergence/diverged"), "{result:?}");
     }
 }
+
+#[test]
+fn every_result_names_the_keys_that_relax_the_test() {
+    let tmp = with_single_node("server-relaxed");
+    let text = std::fs::read_to_string(tmp.path("kv.toml")).unwrap();
+    tmp.write("kv.toml", format!("stop-status = 7\n{text}"));
+
+    let commands = [
+        "run s.toml --sut server:kv.toml --seed 1",
+        "run s.toml --sut server:kv.toml --seed 1 --format json",
+        "sweep s.toml --sut server:kv.toml --seeds 1..2 --verify none --out s",
+        "sweep merge s --junit s.xml --summary-md s.md --format json",
+    ];
+    let printed = commands.map(|command| crate::sweep::run(&tmp, command).stdout);
+    let saved = ["s.xml", "s.md", "s/report.html"]
+        .map(|name| std::fs::read_to_string(tmp.path(name)).expect(name));
+    for result in printed.iter().chain(&saved) {
+        assert!(result.contains("single-node") && result.contains("stop-status = 7"), "{result}");
+    }
+}

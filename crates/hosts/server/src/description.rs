@@ -68,7 +68,7 @@ pub(crate) struct Description {
     pub(crate) recovery_deadline: Option<Nanos>,
     pub(crate) timer_slack: Option<Nanos>,
     pub(crate) min_nodes: u64,
-    max_nodes: u64,
+    pub(crate) max_nodes: u64,
     pub(crate) is_single_node: bool,
     pub(crate) is_volatile: bool,
     pub(crate) joins_automatically: bool,

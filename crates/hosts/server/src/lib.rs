@@ -28,6 +28,7 @@ mod monitor;
 mod operations;
 mod options;
 mod raft_events;
+mod relaxations;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod runner;
 mod scenarios;
@@ -48,6 +49,7 @@ pub use description::{description_schema, is_description};
 pub use exec::{EXEC_PROGRAM, EXEC_RESPONSE_PAUSE, EXEC_RESPONSE_TIME, Exec, ExecOutput};
 pub use monitor::{Monitor, RunStatus};
 pub use options::KernelOptions;
+pub use relaxations::RelaxingKey;
 pub use scenarios::BASIC_TESTS;
 pub use server::Server;
 pub use trial::{TrialProgress, TrialRun};

@@ -13,6 +13,7 @@ mod portable;
 mod procedures;
 mod raft_events;
 mod raft_rs;
+mod relaxations;
 mod spins;
 mod stalls;
 mod storage;

@@ -101,6 +101,13 @@ pub fn render_exemptions(exemptions: &[String]) -> String {
     format!("  exempt  {}\n", wrap_text(&exemptions.join(", "), TEXT_COLUMN, TEXT_COLUMN))
 }
 
+/// Formats the sentence about everything that a server's description leaves unchecked. Unlike other
+/// notes, it is never shortened or left out.
+#[must_use]
+pub fn render_relaxations(sentence: &str) -> String {
+    render_caveats(&[Caveat::sentence(sentence)], true)
+}
+
 /// Formats lines about the health checks for a terminal. Unless `is_verbose` is set, they only say
 /// what was not tested, so they are notes. Unlike other notes, they are never left out.
 #[must_use]
@@ -191,6 +198,7 @@ pub(crate) fn with_exemptions(summary: &SweepSummary, is_verbose: bool) -> Vec<C
     caveats.extend(basic_test_commands(summary).into_iter().map(Caveat::sentence));
     caveats.extend(Caveat::list("stopped", early_stop(summary)));
     caveats.extend(Caveat::list("exempt", exemptions_of_sweep(summary)));
+    caveats.extend(summary.relaxed.iter().map(Caveat::sentence));
     caveats.extend(crate::health::describe(summary, is_verbose).into_iter().map(Caveat::sentence));
     caveats.extend(of_sweep(summary, is_verbose));
     caveats

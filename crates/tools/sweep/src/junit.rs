@@ -225,6 +225,9 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     for entry in &summary.known_failures {
         suite.add_property(Property::new(format!("known/{}", entry.name), entry.runs.to_string()));
     }
+    for sentence in &summary.relaxed {
+        suite.add_property(Property::new("relaxed", &**sentence));
+    }
     for note in &summary.trial_notes {
         suite.add_property(Property::new("trial", &**note));
     }

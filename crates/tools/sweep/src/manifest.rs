@@ -101,6 +101,9 @@ pub struct ManifestScenario {
     /// The remarks of a server's trial, for example on system calls that Squall doesn't simulate.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub trial_notes: BTreeSet<String>,
+    /// A sentence about everything that a server's description leaves unchecked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relaxed: Option<String>,
     /// The package, the name and the ID of each function whose coverage is measured.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub functions: Vec<(String, String, u64)>,

@@ -159,6 +159,7 @@ fn summarize(
         situations_not_tested: Vec::new(),
         functions: crate::functions::summarize(manifest, &reached),
         trial_notes: manifest.scenarios.iter().flat_map(|one| one.trial_notes.clone()).collect(),
+        relaxed: manifest.scenarios.iter().filter_map(|one| one.relaxed.clone()).collect(),
         chunks: ChunkStatus::default(),
         scenarios,
     };

@@ -125,6 +125,9 @@ pub struct SweepSummary {
     /// The remarks of a server's trial, for example on system calls that Squall doesn't simulate.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub trial_notes: BTreeSet<String>,
+    /// For each server, a sentence about everything that its description leaves unchecked.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub relaxed: BTreeSet<String>,
     /// The functions of each of a server's packages, if `node.function-coverage` is set.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub functions: BTreeMap<String, PackageCoverage>,

@@ -102,6 +102,7 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
         text.extend(command.map(|command| format!("          {command}\n")));
     }
     text += &render_exemptions(&caveats::exemptions_of_sweep(summary));
+    text.extend(summary.relaxed.iter().map(|sentence| caveats::render_relaxations(sentence)));
     text += &caveats::render_health(&crate::health::describe(summary, is_verbose), is_verbose);
 
     // The notes say what a pass is worth. After a failure, they would only bury the problems.

@@ -475,7 +475,7 @@ fn volatile_server_is_checked_but_never_restarted() {
 
     let run = super::run(&server, 1, "", &[]);
     assert_eq!(run.signature(), "Pass");
-    assert!(run.report.unsupported.keys().any(|feature| feature.item == "restarts"));
+    assert!(!run.events.iter().any(|event| matches!(event, EventKind::Crash { .. })));
 
     let checked = load(&(text + "check.command = ['false']")).unwrap();
     assert!(super::run(&checked, 1, "", &[]).signature().contains("check"));

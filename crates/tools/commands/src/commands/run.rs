@@ -152,6 +152,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     if let Some(sut) = context.systems.measured_server(&run.plan.scenario, Arc::clone(&cost))? {
         run.sut = sut;
     }
+    let server = context.systems.server(&run.plan.scenario, context.color)?;
 
     // A case's expected verdict only applies to its own seed and settings.
     let is_unchanged = overrides.is_empty() && args.known_failures.path().is_none();
@@ -159,6 +160,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
 
     // Run the seed. Verifying a failure takes as long again, so the user can read about it meanwhile.
     let mut result = run_and_record(args, &mut run, case.as_ref(), loaded.is_custom, &cost)?;
+    result.relaxed = server.and_then(|server| server.describe_relaxations());
     let color = context.color.on_stdout();
     if args.output.result.format == Format::Human {
         output::print_result(&result.to_text(color))?;
@@ -257,6 +259,7 @@ fn run_and_record<'a>(
         html_report: saved.page,
         wall,
         cost: cost.get().filter(|_| args.detail.verbose).cloned().unwrap_or_default(),
+        relaxed: None,
         is_custom,
         is_verbose: args.detail.verbose,
     })

@@ -17,7 +17,7 @@ use squall_simulator::{
     Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
 use squall_sweep::caveats::{
-    Caveat, WORKAROUNDS, render_caveats, render_exemptions, render_health,
+    Caveat, WORKAROUNDS, render_caveats, render_exemptions, render_health, render_relaxations,
 };
 use squall_sweep::text::{advise_longer_deadline, format_explain_command};
 use squall_sweep::{Divergence, RunRecord};
@@ -86,6 +86,8 @@ pub(crate) struct RunResult<'a> {
     pub(crate) wall: Duration,
     /// The lines about the cost of a server's run without any reruns, if the output is verbose.
     pub(crate) cost: String,
+    /// A sentence about everything that a server's description leaves unchecked.
+    pub(crate) relaxed: Option<String>,
     /// Whether the scenario is the user's own, and not one of Squall's.
     pub(crate) is_custom: bool,
     pub(crate) is_verbose: bool,
@@ -266,7 +268,19 @@ impl RunResult<'_> {
 
         self.format_health()
             + &self.format_exemptions()
+            + &self.format_relaxations()
             + &render_caveats(&caveats, self.is_verbose)
+    }
+
+    /// Says what a server's description leaves unchecked. That doesn't weaken a new failure, whose
+    /// explanation needs the space.
+    fn format_relaxations(&self) -> String {
+        let mut violations = self.report.verdict.violations().iter();
+        let has_new_failure = violations.any(|violation| violation.status == Status::New);
+        match &self.relaxed {
+            Some(sentence) if self.is_verbose || !has_new_failure => render_relaxations(sentence),
+            _ => String::new(),
+        }
     }
 
     /// Lists the health checks that were not tested or, if the output is verbose, all of them.
@@ -570,6 +584,7 @@ impl RunResult<'_> {
             "workarounds": self.workarounds(),
             "health": report.health.iter().map(assessment_json).collect::<Vec<_>>(),
             "exemptions": report.applied_exemptions.iter().map(exemption_json).collect::<Vec<_>>(),
+            "relaxed": self.relaxed,
             "checks": self.check_states(),
             "raft_events": report.raft_events.iter().map(RaftEventKind::name).collect::<Vec<_>>(),
             "undetectable": report.undetectable,

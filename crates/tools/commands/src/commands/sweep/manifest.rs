@@ -115,6 +115,7 @@ pub(crate) fn manifest(
         {
             server.check_previous_release().map_err(CommandError::bad_input)?;
             entry.functions = server.measured_functions(&scenario);
+            entry.relaxed = server.describe_relaxations();
             entry.trial_notes = server.notes().map(str::to_owned).collect();
         }
         planned.push(entry);

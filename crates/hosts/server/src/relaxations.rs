@@ -1,0 +1,128 @@
+//! The keys of a description that make the test of a server less demanding.
+//!
+//! Each of them is a legitimate declaration, but each can also hide a bug. With `max-nodes = 3`, for
+//! example, a server that miscounts a quorum of five passes every sweep. A result therefore names the
+//! keys that it rests on, whether or not they have made a difference in its runs.
+
+use squall_scenario::format_duration;
+
+use crate::Server;
+
+squall_system::named! {
+    /// A key of a description that relaxes a check, or that keeps a situation from being tested.
+    pub enum RelaxingKey {
+        /// Smaller clusters are not tested.
+        MinNodes = "min-nodes",
+        /// Larger clusters are not tested.
+        MaxNodes = "max-nodes",
+        /// Replication is not tested.
+        SingleNode = "single-node",
+        /// Restarts and durability are not tested.
+        Volatile = "volatile",
+        /// Larger values are not tested.
+        MaxValueBytes = "max-value-bytes",
+        /// No fault hits a node's first start.
+        FirstStartFaults = "faults.first-start",
+        /// No bits flip.
+        DamageFaults = "faults.damage",
+        /// Timers may be late, which leaves some schedules untested.
+        TimerSlack = "timer-slack",
+        /// A stall may last longer than usual.
+        RecoveryDeadline = "recovery-deadline",
+        /// Reads need not be linearizable.
+        StaleReads = "stale-reads",
+        /// A node may become a member without a request.
+        AutoJoin = "auto-join",
+        /// The listed exits are no failures.
+        ExpectedExits = "expected-exits",
+        /// A graceful stop may end with another status.
+        StopStatus = "stop-status",
+        /// A node may exit once its removal has been requested.
+        RemovedLine = "log.removed",
+        /// A node may stay out of service after a disk error.
+        RestartAfterDiskError = "restart-after-disk-error",
+    }
+}
+
+impl Server {
+    /// Returns each key of the description that relaxes the test, with the text that shows it in a
+    /// result, such as `max-nodes = 3`.
+    #[must_use]
+    pub fn relaxing_keys(&self) -> Vec<(RelaxingKey, String)> {
+        let keys = RelaxingKey::ALL.into_iter();
+        keys.filter_map(|key| Some((key, self.format_if_relaxing(key)?))).collect()
+    }
+
+    /// Returns a sentence about everything that the description leaves unchecked, if there is anything.
+    #[must_use]
+    pub fn describe_relaxations(&self) -> Option<String> {
+        let mut clauses = Vec::new();
+
+        let keys = Vec::from_iter(self.relaxing_keys().into_iter().map(|(_, text)| text));
+        if !keys.is_empty() {
+            clauses.push(format!("the test is relaxed by {}", keys.join(", ")));
+        }
+        if self.description.raft_events.listed.is_empty() && !self.description.is_single_node {
+            clauses.push("without `raft-events`, Raft's invariants were not checked".to_owned());
+        }
+
+        (!clauses.is_empty()).then(|| clauses.join("; "))
+    }
+
+    /// Formats `key` with its value, unless that is as demanding as the default.
+    fn format_if_relaxing(&self, key: RelaxingKey) -> Option<String> {
+        let description = &self.description;
+        let exits = &description.expected_exits;
+        let name = key.name();
+
+        match key {
+            RelaxingKey::MinNodes => {
+                let count = description.min_nodes;
+                (count > 1).then(|| format!("`{name} = {count}`"))
+            }
+            RelaxingKey::MaxNodes => {
+                let count = description.max_nodes;
+                (count < u64::MAX).then(|| format!("`{name} = {count}`"))
+            }
+            RelaxingKey::MaxValueBytes => {
+                description.max_value_bytes.map(|bytes| format!("`{name} = {bytes}`"))
+            }
+            RelaxingKey::StopStatus => {
+                exits.stop_status.map(|status| format!("`{name} = {status}`"))
+            }
+            RelaxingKey::TimerSlack => {
+                let slack = format_duration(description.timer_slack?);
+                Some(format!("`{name} = \"{slack}\"`"))
+            }
+            RelaxingKey::RecoveryDeadline => {
+                let deadline = description.recovery_deadline?;
+                let text = format!("`{name} = \"{}\"`", format_duration(deadline));
+                (deadline > self.default_patience()).then_some(text)
+            }
+            RelaxingKey::FirstStartFaults => {
+                (!description.allows_first_start_faults).then(|| format!("`{name} = false`"))
+            }
+            RelaxingKey::DamageFaults => {
+                (!description.allows_damage).then(|| format!("`{name} = false`"))
+            }
+            RelaxingKey::SingleNode => key.format_if(description.is_single_node),
+            RelaxingKey::Volatile => key.format_if(description.is_volatile),
+            RelaxingKey::StaleReads => key.format_if(description.has_stale_reads()),
+            RelaxingKey::AutoJoin => key.format_if(description.joins_automatically),
+            RelaxingKey::ExpectedExits => {
+                key.format_if(!exits.statuses.is_empty() || !exits.lines.is_empty())
+            }
+            RelaxingKey::RemovedLine => key.format_if(!description.log.removed.is_empty()),
+            RelaxingKey::RestartAfterDiskError => {
+                key.format_if(description.needs_restart_after_disk_error)
+            }
+        }
+    }
+}
+
+impl RelaxingKey {
+    /// Formats the key's name without a value, if it `is_set`.
+    fn format_if(self, is_set: bool) -> Option<String> {
+        is_set.then(|| format!("`{}`", self.name()))
+    }
+}

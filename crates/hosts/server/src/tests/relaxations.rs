@@ -1,0 +1,59 @@
+//! Tests of the keys that relax the test of a server.
+
+use super::{description, load};
+use crate::RelaxingKey;
+
+/// Returns a line that sets `key` so that it relaxes the test, and one that doesn't.
+fn examples(key: RelaxingKey) -> (&'static str, &'static str) {
+    match key {
+        RelaxingKey::MinNodes => ("min-nodes = 3", "min-nodes = 1"),
+        RelaxingKey::MaxNodes => ("max-nodes = 3", ""),
+        RelaxingKey::SingleNode => ("single-node = true", "single-node = false"),
+        RelaxingKey::Volatile => ("volatile = true", "volatile = false"),
+        RelaxingKey::MaxValueBytes => ("max-value-bytes = 100", ""),
+        RelaxingKey::FirstStartFaults => {
+            ("faults.first-start = false", "faults.first-start = true")
+        }
+        RelaxingKey::DamageFaults => ("faults.damage = false", "faults.damage = true"),
+        RelaxingKey::TimerSlack => ("timer-slack = '5ms'", ""),
+        RelaxingKey::RecoveryDeadline => ("recovery-deadline = '61s'", "recovery-deadline = '60s'"),
+        RelaxingKey::StaleReads => ("stale-reads = true", "stale-reads = false"),
+        RelaxingKey::AutoJoin => ("auto-join = true", "auto-join = false"),
+        RelaxingKey::ExpectedExits => ("expected-exits = ['lease expired']", ""),
+        RelaxingKey::StopStatus => ("stop-status = 1", ""),
+        RelaxingKey::RemovedLine => ("log.removed = 'removed'", ""),
+        RelaxingKey::RestartAfterDiskError => {
+            ("restart-after-disk-error = true", "restart-after-disk-error = false")
+        }
+    }
+}
+
+/// Returns the fixture's description with one more `line`.
+fn with_line(line: &str) -> crate::Server {
+    let text = description(&[]).replace("log = { leader = \"leading in term {term}\" }", "");
+    load(&format!("{text}log.leader = 'leading'\n{line}")).unwrap()
+}
+
+#[test]
+fn key_is_reported_only_if_its_value_relaxes_the_test() {
+    for key in RelaxingKey::ALL {
+        let (relaxing, strict) = examples(key);
+        assert_eq!(with_line(strict).relaxing_keys(), [], "{strict}");
+
+        let server = with_line(relaxing);
+        let [(found, text)] = &server.relaxing_keys()[..] else { panic!("{relaxing}") };
+        assert!(*found == key && text.contains(key.name()), "{relaxing}: {text}");
+        assert!(server.describe_relaxations().unwrap().contains(text));
+    }
+}
+
+#[test]
+fn missing_events_are_reported_unless_the_server_does_not_replicate() {
+    let lacks_events = |line| {
+        let sentence = with_line(line).describe_relaxations().unwrap_or_default();
+        sentence.contains("`raft-events`")
+    };
+    assert!(lacks_events(""));
+    assert!(!lacks_events("single-node = true"));
+    assert_eq!(with_line("raft-events = ['commit']").describe_relaxations(), None);
+}
