@@ -855,8 +855,8 @@ impl<'a> Search<'a> {
 
         // A stall under a shortened deadline only counts if it also misses the original one. The same
         // goes for a server's replicas that differ, because one of them may still be catching up.
-        let has_timed_out = is_stall(&found)
-            || matches!(found.check(), Some(CheckId::Convergence | CheckId::MemberAgreement));
+        let has_timed_out =
+            is_stall(&found) || found.check().and_then(CheckId::awaited_by).is_some();
         let patient = deadlines::restored(&candidate.scenario, &self.original);
         let patient = patient.filter(|_| has_timed_out);
 

@@ -4,6 +4,8 @@
 //! of that name, so that programs can tell failures apart without depending on the crate that
 //! implements the check.
 
+use crate::HealthCheck;
+
 /// The kind of problem that a check finds. Categories are ordered from most to least serious.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CheckCategory {
@@ -33,9 +35,11 @@ impl CheckCategory {
     }
 }
 
-/// Declares [`CheckId`] from a table of names and categories.
+/// Declares [`CheckId`] from a table of names, categories and [health checks](CheckId::awaited_by).
 macro_rules! check_ids {
-    ($($Id:ident = $name:literal in $Category:ident,)+) => {
+    (@awaited) => { None };
+    (@awaited $Health:ident) => { Some(HealthCheck::$Health) };
+    ($($Id:ident = $name:literal in $Category:ident $(awaited by $Health:ident)?,)+) => {
         squall_system::named! {
             /// Identifies a check. Its description and its kinds of violation are declared next to
             /// its implementation, with [`check!`](crate::check!).
@@ -50,6 +54,16 @@ macro_rules! check_ids {
             pub const fn category(self) -> CheckCategory {
                 match self { $(CheckId::$Id => CheckCategory::$Category,)+ }
             }
+
+            /// Returns the health check that waits for this check's property to hold, if one does.
+            ///
+            /// Most properties must hold at all times, but correct replicas differ while one of them
+            /// is catching up. Such a check only fails at the recovery deadline, so its violation is
+            /// like a stall: it depends on that deadline, and is often the result of an earlier one.
+            #[must_use]
+            pub const fn awaited_by(self) -> Option<HealthCheck> {
+                match self { $(CheckId::$Id => check_ids!(@awaited $($Health)?),)+ }
+            }
         }
     };
 }
@@ -60,8 +74,8 @@ check_ids! {
 
     StateMachineSafety = "state-machine-safety" in Divergence,
     SnapshotPrefix = "snapshot-prefix" in Divergence,
-    Convergence = "convergence" in Divergence,
-    MemberAgreement = "member-agreement" in Divergence,
+    Convergence = "convergence" in Divergence awaited by Contents,
+    MemberAgreement = "member-agreement" in Divergence awaited by Membership,
 
     Spec = "spec" in Protocol,
     ElectionSafety = "election-safety" in Protocol,

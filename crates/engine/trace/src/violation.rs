@@ -293,14 +293,11 @@ impl Violation {
     /// the scenario's assertions follow the other violations, which usually caused them.
     #[must_use]
     pub fn precedence(&self) -> impl Ord + use<> {
-        let consequences = [
-            CheckId::Convergence,
-            CheckId::MemberAgreement,
-            CheckId::Liveness,
-            CheckId::Recovery,
-            CheckId::Assertion,
-        ];
-        let position = consequences.iter().position(|check| self.is_from(*check));
+        let consequence = self.check_id().filter(|check| {
+            check.awaited_by().is_some()
+                || matches!(check.category(), CheckCategory::Liveness | CheckCategory::Assertion)
+        });
+        let position = consequence.map(|check| check as usize);
         (self.status != Status::New, self.status.known_as().is_some(), position)
     }
 }

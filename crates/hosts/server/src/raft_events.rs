@@ -10,7 +10,7 @@ use squall_system::RaftEventKind::{
     SnapshotInstalled, SnapshotTaken, Truncate, Vote,
 };
 use squall_system::{Halt, HaltReason, NodeSet, Output, RaftEvent, RaftEventKinds as Kinds};
-use squall_trace::{CheckId, Event, EventKind};
+use squall_trace::{CheckId, Event, EventKind, HealthCheck};
 
 /// The kinds that a server can report. The remaining kinds refer to a request by an ID that it never sees.
 pub(crate) const REPORTABLE: Kinds =
@@ -132,9 +132,21 @@ impl DeclaredEvents {
         self.has_fixed_members && !self.listed.is_empty() && !self.listed.contains(Conf)
     }
 
-    /// Returns whether the server reports any events, and its members can change.
-    pub(crate) fn expects_changing_members(self) -> bool {
-        !self.has_fixed_members && !self.listed.is_empty()
+    /// Returns the checks whose absence from a run is worth a note.
+    ///
+    /// The health checks say whether the replicas were compared, for which a server has other means
+    /// too. But only events show whether they agree on members that can change.
+    pub(crate) fn expected_checks(self) -> Vec<&'static str> {
+        let mut expected = self.enabled_checks();
+        expected.retain(|check| *check != CheckId::Convergence.name());
+
+        if !self.has_fixed_members && !self.listed.is_empty() {
+            let checks = CheckId::ALL.into_iter();
+            let on_members =
+                checks.filter(|check| check.awaited_by() == Some(HealthCheck::Membership));
+            expected.extend(on_members.map(CheckId::name));
+        }
+        expected
     }
 
     /// Returns the kinds that the checks receive.
@@ -146,8 +158,7 @@ impl DeclaredEvents {
     pub(crate) fn enabled_checks(self) -> Vec<&'static str> {
         let mut enabled = checks_enabled_by(self.available());
         if self.supplies_conf() {
-            let on_members = [CheckId::ConfigSafety, CheckId::MemberAgreement].map(CheckId::name);
-            enabled.retain(|check| !on_members.contains(check));
+            enabled.retain(|check| !is_about_members(check));
         }
         enabled
     }
@@ -282,4 +293,11 @@ impl From<&InvalidLine> for Halt {
             }
         }
     }
+}
+
+/// Returns whether the check with this name only has work to do if the members can change.
+fn is_about_members(check: &str) -> bool {
+    CheckId::named(check).is_some_and(|check| {
+        check == CheckId::ConfigSafety || check.awaited_by() == Some(HealthCheck::Membership)
+    })
 }

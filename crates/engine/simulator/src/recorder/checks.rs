@@ -65,13 +65,11 @@ pub fn check_events(
 
     for event in events {
         if let Some(found) = event.kind.violation() {
-            // Only the running simulation can tell that a deadline has passed, such as the one to
-            // agree on the members. An operator also waits for the digests to agree and for a spin
-            // to end.
+            // Only the running simulation can tell that a deadline has passed, such as the one for the
+            // replicas to agree. An operator also waits for a spin to end.
             let has_deadline = found.category() == Some(CheckCategory::Liveness)
-                || found.is_from(CheckId::MemberAgreement)
-                || checker.has_operator()
-                    && matches!(found.check_id(), Some(CheckId::Convergence | CheckId::Sut));
+                || found.check_id().and_then(CheckId::awaited_by).is_some()
+                || checker.has_operator() && found.is_from(CheckId::Sut);
             if !has_deadline {
                 continue;
             }

@@ -40,10 +40,7 @@ fn shortest(search: &Search<'_>) -> Nanos {
 /// Makes the following runs wait only briefly for a server's replicas to agree, if their divergence
 /// is the failure. Returns the best run with its full wait in that case.
 pub(super) fn begin_short_wait(search: &mut Search<'_>) -> Option<Reproduction> {
-    let is_divergence = matches!(
-        search.best.signature.check(),
-        Some(CheckId::Convergence | CheckId::MemberAgreement)
-    );
+    let is_divergence = search.best.signature.check().and_then(CheckId::awaited_by).is_some();
     if !is_divergence || !search.contract.is_expensive || search.is_stopped {
         return None;
     }
