@@ -260,6 +260,18 @@ fn default_notes_are_about_what_the_user_asked_for() {
 }
 
 #[test]
+fn check_that_is_left_out_is_reported_with_the_reason() {
+    let tmp = TestDir::empty("left-out");
+    for command in ["run steady --seed 1", "sweep steady --seeds 0..2 --no-require-coverage"] {
+        let arguments =
+            format!("{command} --set limits.duration=1s --set limits.final-power-failure=false");
+        let result = tmp.run(&Vec::from_iter(arguments.split(' ')));
+        let note = "not tested (the scenario turns it off): durability";
+        assert!(result.stdout.contains(note), "{result:?}");
+    }
+}
+
+#[test]
 fn disabled_spec_check_is_reported_as_not_tested() {
     let tmp = TestDir::empty("disabled-spec");
     for is_enabled in [true, false] {

@@ -53,6 +53,8 @@ use crate::world::phase::{Phase, PhaseState};
 use conclusions::Conclusions;
 use transport::Transport;
 
+pub use conclusions::SkippedStep;
+pub(crate) use report::NOTHING_TO_CHECK;
 pub use report::RunReport;
 pub(crate) use transport::{Arrival, MessageHold, Receipt};
 

@@ -97,10 +97,11 @@ impl SimulationReport {
         self.coverage().any(|(reached, _)| reached == point)
     }
 
-    /// Returns the names of the checks that had nothing to examine in this run. Even if the run
+    /// Returns the names of the checks that this run has left out, or given nothing to examine.
+    /// Even if the run
     /// passed, the properties that these checks cover were not tested.
     pub fn untested_checks(&self) -> impl Iterator<Item = &'static str> {
-        self.report.tested.iter().filter(|(_, tested)| !tested).map(|(check, _)| *check)
+        self.report.untested_checks().map(|(check, _)| check)
     }
 
     /// Returns the keys of the active workarounds for known bugs in the system's Raft library. Set

@@ -55,6 +55,15 @@ impl Caveat {
         lists.into_iter().filter_map(|(label, items)| Caveat::list(&label, items)).collect()
     }
 
+    /// Lists the checks in `(check, reason)` pairs as not tested, with one list for each reason.
+    pub fn not_tested<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<Self> {
+        let mut lists: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        for (check, reason) in pairs {
+            lists.entry(format!("not tested ({reason})")).or_default().push(check);
+        }
+        lists.into_iter().filter_map(|(label, checks)| Caveat::list(&label, checks)).collect()
+    }
+
     /// Formats the caveat with all of its items.
     #[must_use]
     pub fn full(&self) -> String {
@@ -302,8 +311,20 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
         )));
     }
 
-    caveats.extend(Caveat::list("not tested (nothing to check)", tables::untested_checks(summary)));
+    let untested = tables::untested_checks(summary).into_iter();
+    caveats.extend(Caveat::not_tested(untested.map(|check| (check, usual_reason(summary, check)))));
     caveats
+}
+
+/// Returns the reason for which the most runs of a sweep have not tested `check`.
+fn usual_reason<'a>(summary: &'a SweepSummary, check: &str) -> &'a str {
+    let mut runs: BTreeMap<&str, u64> = BTreeMap::new();
+    let scenarios = summary.scenarios.iter();
+    for (reason, count) in scenarios.filter_map(|one| one.untested_checks.get(check)).flatten() {
+        *runs.entry(reason).or_default() += count;
+    }
+    let usual = runs.into_iter().max_by_key(|(_, count)| *count);
+    usual.map_or("nothing to check", |(reason, _)| reason)
 }
 
 #[cfg(test)]

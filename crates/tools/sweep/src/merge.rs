@@ -240,6 +240,7 @@ fn summarize_scenario(planned: &ManifestScenario, sum: &ChunkRecord) -> Scenario
         unreachable: unreachable_coverage(&scenario, footer),
         coverage: footer.coverage.clone(),
         checks: footer.checks.clone(),
+        untested_checks: footer.untested_checks.clone(),
         not_tested: footer.not_tested.clone(),
         faults: footer.faults.clone(),
         recovery: RecoveryStats::from_histogram(&recoveries),

@@ -92,6 +92,9 @@ pub struct ChunkFooter {
     pub functions: BTreeSet<u64>,
     /// The number of runs that tested each check.
     pub checks: BTreeMap<String, u64>,
+    /// The number of runs that didn't test a check, keyed by the check and then by the reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub untested_checks: BTreeMap<String, BTreeMap<String, u64>>,
     /// The number of runs that skipped an unsupported fault or operation, keyed by the reason and
     /// then by the name of the fault or operation.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -207,6 +210,13 @@ impl ChunkRecord {
         for (check, tested) in run.tested {
             footer.checks.insert(check.to_owned(), u64::from(tested));
         }
+        for (check, reason) in run.untested_checks {
+            footer
+                .untested_checks
+                .entry(check.to_owned())
+                .or_default()
+                .insert(reason.to_owned(), 1);
+        }
         for (what, reason) in run.not_tested {
             footer.not_tested.entry(reason.to_owned()).or_default().insert(what.to_string(), 1);
         }
@@ -271,6 +281,7 @@ impl ChunkRecord {
         add_counts(&mut sum.faults, &footer.faults);
         add_counts(&mut sum.unreported, &footer.unreported);
 
+        merge_maps(&mut sum.untested_checks, &footer.untested_checks, add_counts);
         merge_maps(&mut sum.not_tested, &footer.not_tested, add_counts);
 
         sum.slowest = SlowestRun::slower(sum.slowest, footer.slowest);
@@ -354,6 +365,8 @@ pub struct RunTotals {
     pub functions: BTreeSet<u64>,
     /// The name of each check, and whether the run tested it.
     pub tested: Vec<(&'static str, bool)>,
+    /// The checks that the run has not tested, each with the reason.
+    pub untested_checks: Vec<(&'static str, &'static str)>,
     /// The unsupported faults and operations that were skipped, each with the reason.
     pub not_tested: Vec<(std::borrow::Cow<'static, str>, &'static str)>,
     /// Whether each kind of fault had an effect in this run. Only includes kinds that were planned

@@ -321,6 +321,9 @@ pub struct ScenarioSummary {
     pub coverage: BTreeMap<String, CoverageTotals>,
     /// The number of runs that tested each check.
     pub checks: BTreeMap<String, u64>,
+    /// The number of runs that didn't test a check, keyed by the check and then by the reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub untested_checks: BTreeMap<String, BTreeMap<String, u64>>,
     /// The number of runs that skipped an unsupported fault or operation, keyed by the reason and
     /// then by the name of the fault or operation.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -3,10 +3,22 @@
 use squall_scenario::judge;
 use squall_system::NodeSet;
 use squall_trace::{
-    Assessment, HealthCheck, HealthResult, Inconclusive, InconclusiveCause, Verdict, Violation,
+    Assessment, CheckId, HealthCheck, HealthResult, Inconclusive, InconclusiveCause, Verdict,
+    Violation,
 };
 
 use crate::suspect::{ProbeResult, Suspect};
+
+/// A step at the end of a run that was left out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SkippedStep {
+    /// The work that the step would have done, such as "cut the power and read back".
+    pub name: String,
+    /// The reason why it was left out, such as "the scenario turns it off".
+    pub reason: &'static str,
+    /// The check that counts as not tested without the step, if there is one.
+    pub check: Option<CheckId>,
+}
 
 /// Everything that a run has found by waiting and by experiment.
 #[derive(Default)]
@@ -17,12 +29,8 @@ pub(crate) struct Conclusions {
     pub(super) slow_recovery: Option<Violation>,
     /// Why the run was stopped before it could reach a verdict, if it was.
     pub(super) cut_off: Option<Inconclusive>,
-    /// Whether the final durability check was unable to verify some acknowledged writes, either on
-    /// the disks or by reading them back.
-    pub(super) is_durability_unverified: bool,
-    /// Whether the configurations of two replicas have been compared after they converged, and again
-    /// if they restarted after the final power failure.
-    pub(crate) has_compared_members: bool,
+    /// The steps at the end of the run that were left out.
+    pub(super) skipped_steps: Vec<SkippedStep>,
     /// Whether the run has completed all the final checks that apply to it.
     pub(crate) has_reached_end: bool,
     /// The result so far of each health check.
@@ -51,9 +59,18 @@ impl Conclusions {
         }
     }
 
-    /// Records that the final durability check had to read the keys back, but couldn't.
-    pub(crate) fn mark_durability_unverified(&mut self) {
-        self.is_durability_unverified = true;
+    /// Notes that a step was left out for a `reason`, and that its `check` is therefore incomplete.
+    pub(crate) fn skip(&mut self, name: &str, check: Option<CheckId>, reason: &'static str) {
+        let skipped = SkippedStep { name: name.to_owned(), reason, check };
+        if !self.skipped_steps.contains(&skipped) {
+            self.skipped_steps.push(skipped);
+        }
+    }
+
+    /// Returns whether `check` is incomplete, because one of its steps was left out.
+    pub(super) fn has_skipped(&self, check: CheckId) -> bool {
+        let is_violated = self.liveness.as_ref().is_some_and(|stall| stall.is_from(check));
+        !is_violated && self.skipped_steps.iter().any(|step| step.check == Some(check))
     }
 
     /// Returns the run's verdict, given the `violations` and the `doubts` of the final checks.

@@ -17,6 +17,7 @@ use squall_trace::{
 };
 
 use super::World;
+use super::conclusions::SkippedStep;
 use crate::ideal;
 use crate::plan::contract::UnsupportedFeature;
 use crate::recorder::counters::Counters;
@@ -26,6 +27,9 @@ use crate::suspect::{ProbeResult, Suspect};
 /// The message for a run that is inconclusive because it produced nothing for the checks to verify.
 const NOTHING_TESTED_MESSAGE: &str = "the run tested nothing: no write succeeded or no read did, \
     and no node reported a vote or a log entry; check that `workload.mix` includes writes";
+
+/// The reason why a check was not tested, if the run has produced none of the events that it examines.
+pub(crate) const NOTHING_TO_CHECK: &str = "nothing to check";
 
 /// The probability that a run first checks linearizability by replaying its operations in the order
 /// of the Raft log. The other runs always search, so that a bug in this shortcut can't hide
@@ -81,6 +85,7 @@ impl World<'_> {
         RunReport {
             suspects: std::mem::take(&mut self.conclusions.suspects),
             probe: std::mem::take(&mut self.conclusions.probe),
+            skipped_steps: std::mem::take(&mut self.conclusions.skipped_steps),
             setup_error: self.conclusions.setup_error.clone(),
             has_reached_end: self.conclusions.has_reached_end,
             verdict: self.conclusions.into_verdict(judged, doubts.into_iter().flatten()),
@@ -161,10 +166,9 @@ impl World<'_> {
     ) -> Vec<(&'static str, bool)> {
         let mut checks = self.recorder.checker.test_status_by_check(seen);
         for (check, was_tested) in &mut checks {
-            *was_tested &= !(self.conclusions.is_durability_unverified
-                && *check == CheckId::Durability.name());
-            *was_tested &=
-                self.conclusions.has_compared_members || *check != CheckId::MemberAgreement.name();
+            if CheckId::named(check).is_some_and(|check| self.conclusions.has_skipped(check)) {
+                *was_tested = false;
+            }
         }
 
         checks.push((
@@ -232,6 +236,8 @@ pub struct RunReport {
     pub spins: BTreeSet<String>,
     /// The name of each check, and whether the run produced anything for it to verify.
     pub tested: Vec<(&'static str, bool)>,
+    /// The steps at the end of the run that were left out, in order.
+    pub skipped_steps: Vec<SkippedStep>,
     /// The kinds of Raft event that the system declared or emitted.
     pub raft_events: RaftEventKinds,
     /// The failure signatures that this run could not have detected, because they depend on Raft
@@ -264,6 +270,16 @@ pub struct RunReport {
 }
 
 impl RunReport {
+    /// Returns the name of each check that the run has not tested, with the reason.
+    pub fn untested_checks(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        let untested = self.tested.iter().filter(|(_, was_tested)| !was_tested);
+        untested.map(|&(check, _)| {
+            let mut steps = self.skipped_steps.iter();
+            let skipped = steps.find(|step| step.check.map(CheckId::name) == Some(check));
+            (check, skipped.map_or(NOTHING_TO_CHECK, |step| step.reason))
+        })
+    }
+
     /// Returns the exemptions that have applied, each with all the nodes that it has exempted.
     #[must_use]
     pub fn exemptions(&self) -> BTreeMap<Exemption, NodeSet> {

@@ -329,6 +329,7 @@ fn totals(planned: &PlannedRun, report: &RunReport, explanation: Vec<String>) ->
         ..RunTotals::default()
     };
     run.tested.clone_from(&report.tested);
+    run.untested_checks = report.untested_checks().collect();
     run.health.clone_from(&report.health);
     run.functions.clone_from(&report.reached_functions);
     run.faults.clone_from(&report.fault_kinds);

@@ -73,6 +73,7 @@ fn run(manifest: &SweepManifest, scenario: &str, seed: u64) -> RunTotals {
         },
         tested: vec![("linearizable", true), ("lease", seed == 2)],
         faults: Default::default(),
+        untested_checks: if seed == 2 { Vec::new() } else { vec![("lease", "nothing to check")] },
         not_tested: if seed % 4 == 1 {
             vec![("transfer".into(), "not supported")]
         } else {

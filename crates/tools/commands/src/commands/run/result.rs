@@ -14,7 +14,7 @@ use squall::internal::planned_run::PlannedRun;
 use squall::internal::recording::FailureSummary;
 use squall_scenario::Requirement;
 use squall_simulator::{
-    Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
+    Availability, MissedFault, MissedOperation, Outage, RunReport, SkippedStep, UnsupportedFeature,
 };
 use squall_sweep::caveats::{
     Caveat, WORKAROUNDS, render_caveats, render_exemptions, render_health, render_relaxations,
@@ -365,13 +365,19 @@ impl RunResult<'_> {
         Some(Caveat::sentence(format!("not tested ({reason}): {lost}")))
     }
 
-    /// Lists the checks that had nothing to verify, because the run produced none of the events
-    /// that they examine.
+    /// Lists the checks that were not tested and, if the output is verbose, the other steps that were
+    /// left out.
     fn untested_checks(&self) -> Vec<Caveat> {
-        let idle = self.report.tested.iter().filter(|(_, tested)| !tested);
-        let shown =
-            idle.map(|(check, _)| *check).filter(|check| self.is_verbose || self.is_due(check));
-        Vec::from_iter(Caveat::list("not tested (nothing to check)", shown))
+        let checks = self.report.untested_checks();
+        let checks = checks.filter(|(check, _)| self.is_verbose || self.is_due(check));
+
+        let steps = self.report.skipped_steps.iter();
+        let steps = steps.filter(|step| self.is_verbose && step.check.is_none());
+        let steps = steps.map(|step| (step.name.as_str(), step.reason));
+
+        let mut untested: Vec<(&str, &str)> = checks.collect();
+        untested.extend(steps);
+        Caveat::not_tested(untested)
     }
 
     /// Returns whether this run should have tested `check`. A check of a feature that the
@@ -586,6 +592,7 @@ impl RunResult<'_> {
             "exemptions": report.applied_exemptions.iter().map(exemption_json).collect::<Vec<_>>(),
             "relaxed": self.relaxed,
             "checks": self.check_states(),
+            "skipped_steps": report.skipped_steps.iter().map(skipped_step_json).collect::<Vec<_>>(),
             "raft_events": report.raft_events.iter().map(RaftEventKind::name).collect::<Vec<_>>(),
             "undetectable": report.undetectable,
             "availability": availability_json(&report.availability),
@@ -671,6 +678,10 @@ fn describe_gap(Assessment { check, result, nodes }: &Assessment) -> Option<Stri
 fn assessment_json(Assessment { check, result, nodes }: &Assessment) -> Value {
     let nodes: Vec<String> = nodes.iter().map(|node| format!("n{node}")).collect();
     json!({ "name": check.name(), "result": result.name(), "nodes": nodes })
+}
+
+fn skipped_step_json(SkippedStep { name, reason, check }: &SkippedStep) -> Value {
+    json!({ "what": name, "why": reason, "check": check.map(CheckId::name) })
 }
 
 fn exemption_json(AppliedExemption { exemption, nodes, detail }: &AppliedExemption) -> Value {
