@@ -870,3 +870,28 @@ fn every_result_names_the_keys_that_relax_the_test() {
         assert!(result.contains("single-node") && result.contains("stop-status = 7"), "{result}");
     }
 }
+
+#[test]
+fn run_and_sweep_have_the_same_note_on_an_outage() {
+    // The first start of the server freezes for a while, without any fault.
+    let script = "[ -e once ] && exec \"$@\"; : > once; sync; \"$@\" & server=$!; \
+                  sleep 8; kill -STOP $server; sleep 4; kill -CONT $server; wait";
+    let tmp = directory("server-outage", |text| {
+        let wrapper = format!("command = ['sh', '-c', '{script}', 'sh', ");
+        format!("single-node = true\n{}", text.replacen("command = [", &wrapper, 1))
+    });
+    let scenario = "about = 'Quiet.'\ncluster = { nodes = 1, clients = 1 }\nlimits.duration = '13s'
+        workload = { keys = 1, pace = { closed = { think = '300ms' } } }";
+    tmp.write("s.toml", scenario);
+
+    let outage = |command: &str| {
+        let result = crate::sweep::run(&tmp, &format!("{command} --sut server:kv.toml"));
+        assert_eq!(result.code, 0, "{result:?}");
+        let (_, note) = result.stdout.split_once("outage").unwrap_or_else(|| panic!("{result:?}"));
+        Vec::from_iter(note.split_whitespace()).join(" ")
+    };
+    let in_run = outage("run s.toml --seed 1");
+    let in_sweep = outage("sweep s.toml --seeds 1..2 --verify none");
+    let (sentence, _) = in_sweep.split_once(" (s seed 1)").expect(&in_sweep);
+    assert!(in_run.starts_with(sentence), "{in_run}\n{in_sweep}");
+}

@@ -127,6 +127,30 @@ pub enum LivenessNote {
     UnformedUntil(Nanos),
 }
 
+impl LivenessNote {
+    /// Returns a name that the notes of this kind share. All notes about an outage are of one kind.
+    #[must_use]
+    pub fn topic(&self) -> &'static str {
+        match self {
+            LivenessNote::SlowRecovery { .. } | LivenessNote::LongOutage(_) => "outage",
+            LivenessNote::MostlyUnsuccessful { .. } => "mostly-unsuccessful",
+            LivenessNote::MembersNotCompared(_) => "members-not-compared",
+            LivenessNote::UnformedUntil(_) => "unformed",
+        }
+    }
+
+    /// Returns the outage that the note is about, if there is one.
+    #[must_use]
+    pub fn outage(&self) -> Option<Outage> {
+        match self {
+            LivenessNote::SlowRecovery { outage, .. } | LivenessNote::LongOutage(outage) => {
+                Some(*outage)
+            }
+            _ => None,
+        }
+    }
+}
+
 impl fmt::Display for LivenessNote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

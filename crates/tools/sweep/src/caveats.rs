@@ -269,6 +269,8 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     let label = "without `events`, these entries hide any wrong data";
     caveats.extend(Caveat::list(label, broad.map(|entry| &entry.name)));
 
+    caveats.extend(crate::notes::describe(summary).into_iter().map(Caveat::sentence));
+
     let rows = tables::coverage_rows(summary).into_iter().filter(|row| row.seeds == 0);
     let unreached = rows.filter_map(|row| Some(row.name.strip_prefix("app/")?.to_owned()));
     caveats.extend(Caveat::list("not tested (never reached)", unreached));
@@ -282,15 +284,6 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     let notes = summary.trial_notes.iter().map(|note| format!("trial: {note}"));
     caveats.extend(notes.chain(crate::functions::describe(summary)).map(Caveat::sentence));
     caveats.extend(Caveat::list("not tested (never occurred)", &summary.situations_not_tested));
-
-    let spins = "a thread spun for over half a second (`thread.spin`)";
-    caveats.extend(tables::count_runs(summary, "long-spins", spins).map(Caveat::sentence));
-
-    // Faults make most operations fail in some runs of any sweep, which is only a statistic. If that
-    // happens in most runs, however, the checks have had little to look at.
-    if 2 * tables::counter_total(summary, "mostly-unsuccessful") > summary.run {
-        caveats.extend(tables::unsuccessful_runs(summary).map(Caveat::sentence));
-    }
 
     let skipped = scenarios().flat_map(|scenario| &scenario.not_tested);
     let pairs = skipped.flat_map(|(reason, items)| items.keys().map(|item| (&**reason, &**item)));

@@ -228,6 +228,9 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     for sentence in &summary.relaxed {
         suite.add_property(Property::new("relaxed", &**sentence));
     }
+    for note in crate::notes::describe(summary) {
+        suite.add_property(Property::new("note", note));
+    }
     for note in &summary.trial_notes {
         suite.add_property(Property::new("trial", &**note));
     }

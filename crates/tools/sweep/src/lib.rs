@@ -40,6 +40,7 @@ pub mod junit;
 pub mod manifest;
 pub mod markdown;
 pub mod merge;
+mod notes;
 mod problems;
 pub mod record;
 pub mod record_set;
@@ -62,6 +63,7 @@ pub use manifest::{
 pub use manifest::{Seeds, VerifyPolicy};
 pub use markdown::render_markdown;
 pub use merge::{EarlyEnd, MergeScope, merge_records};
+pub use notes::{Note, NoteTotals};
 pub use record::{ChunkFooter, ChunkRecord, CounterDistribution, CoverageTotals, RunTotals};
 pub use record_set::{RecordSet, RejectedRecord};
 pub use recovery::RecoveryStats;

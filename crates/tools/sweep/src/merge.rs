@@ -248,6 +248,7 @@ fn summarize_scenario(planned: &ManifestScenario, sum: &ChunkRecord) -> Scenario
         bounded: scenario.recovery.max.is_some(),
         untimed: unmet.contains(&Requirement::TimedRecovery),
         availability: footer.availability.clone(),
+        notes: footer.notes.clone(),
     }
 }
 

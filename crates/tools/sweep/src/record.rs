@@ -17,6 +17,7 @@ use serde_json::Value;
 use squall_system::Digest;
 use squall_trace::{Assessment, HealthCheck, HealthResult, Histogram, TestVerdict};
 
+use crate::notes::{Note, NoteTotals};
 use crate::recovery::{AvailabilityStats, SlowestRun};
 use crate::run_record::{RESULT_FORMAT_VERSION, RunRecord, json};
 
@@ -115,6 +116,9 @@ pub struct ChunkFooter {
     /// suspended.
     #[serde(default, skip_serializing_if = "AvailabilityStats::is_empty")]
     pub availability: AvailabilityStats,
+    /// The notes of the runs, by topic.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub notes: BTreeMap<String, NoteTotals>,
     /// A checksum of the whole record, as 16 hex digits. Only set in the serialized form.
     check: String,
 }
@@ -197,6 +201,7 @@ impl ChunkRecord {
                 longest_read_outage: run.longest_read_outage.map(this_run),
                 longest_write_outage: run.longest_write_outage.map(this_run),
             },
+            notes: NoteTotals::of_run(run.seed, run.notes),
             ..ChunkFooter::default()
         };
 
@@ -287,6 +292,7 @@ impl ChunkRecord {
         sum.slowest = SlowestRun::slower(sum.slowest, footer.slowest);
         add_counts(&mut sum.recoveries, &footer.recoveries);
         sum.availability.add(&footer.availability);
+        merge_maps(&mut sum.notes, &footer.notes, NoteTotals::add);
 
         self.runs.extend(part.runs);
     }
@@ -357,6 +363,8 @@ pub struct RunTotals {
     pub repeated: bool,
     /// The result of each health check.
     pub health: Vec<Assessment>,
+    /// The observations that weaken the run's result.
+    pub notes: Vec<Note>,
     /// The run's counters, such as elections or crashes, by name.
     pub counters: Vec<(&'static str, u64)>,
     /// The number of times that the run reached each coverage point.

@@ -10,6 +10,7 @@ use squall_trace::{Circumstance, Histogram, Signature, Status, TestVerdict};
 
 use crate::format::format_count;
 use crate::manifest::Seeds;
+use crate::notes::NoteTotals;
 use crate::record::{CounterDistribution, CoverageTotals};
 use crate::recovery::{AvailabilityStats, RecoveryStats, SlowestRun};
 use crate::run_record::{Divergence, RunId, schema_for};
@@ -340,6 +341,9 @@ pub struct ScenarioSummary {
     /// The longest client-visible outages, and the reasons why the liveness check was sometimes
     /// suspended.
     pub availability: AvailabilityStats,
+    /// The notes of the runs, such as those on long outages, by topic.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub notes: BTreeMap<String, NoteTotals>,
     /// Whether the scenario sets `expect.recovery.max`.
     pub bounded: bool,
     /// Whether that bound could not be checked, because no run timed all of its recoveries.

@@ -150,16 +150,13 @@ fn availability(summary: &SweepSummary) -> Vec<String> {
     let slow = count_runs(summary, "slow-recoveries", "long outages");
     let reads = longest("reads", |stats| stats.longest_read_outage);
     let writes = longest("writes", |stats| stats.longest_write_outage);
-    [reads, writes, probes, slow, unsuccessful_runs(summary)].into_iter().flatten().collect()
-}
-
-/// Counts the runs in which most reads or most writes did not succeed, if there are any.
-pub(crate) fn unsuccessful_runs(summary: &SweepSummary) -> Option<String> {
-    count_runs(summary, "mostly-unsuccessful", "most reads or most writes did not succeed")
+    let unsuccessful =
+        count_runs(summary, "mostly-unsuccessful", "most reads or most writes did not succeed");
+    [reads, writes, probes, slow, unsuccessful].into_iter().flatten().collect()
 }
 
 /// Formats `what` with the number of runs in which `counter` is 1. Returns `None` if there are none.
-pub(crate) fn count_runs(summary: &SweepSummary, counter: &str, what: &str) -> Option<String> {
+fn count_runs(summary: &SweepSummary, counter: &str, what: &str) -> Option<String> {
     let runs = counter_total(summary, counter);
     if runs == 0 {
         return None;

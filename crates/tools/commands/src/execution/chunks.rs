@@ -331,6 +331,7 @@ fn totals(planned: &PlannedRun, report: &RunReport, explanation: Vec<String>) ->
     run.tested.clone_from(&report.tested);
     run.untested_checks = report.untested_checks().collect();
     run.health.clone_from(&report.health);
+    run.notes = record::notes(report);
     run.functions.clone_from(&report.reached_functions);
     run.faults.clone_from(&report.fault_kinds);
     run.not_tested =
@@ -350,9 +351,6 @@ fn totals(planned: &PlannedRun, report: &RunReport, explanation: Vec<String>) ->
     let successes = writes.clone().filter(|write| matches!(write.outcome, Outcome::Ok { .. }));
     run.counters.push((WRITES_COUNTER, writes.count() as u64));
     run.counters.push((SUCCESSFUL_WRITES_COUNTER, successes.count() as u64));
-    if !report.spins.is_empty() {
-        run.counters.push(("long-spins", 1));
-    }
     let mut violations = report.verdict.violations().iter();
     if report.has_reached_end && violations.any(|violation| violation.status.known_as().is_some()) {
         run.counters.push((KNOWN_COMPLETE_COUNTER, 1));

@@ -6,10 +6,10 @@ use std::sync::OnceLock;
 
 use squall::internal::planned_run::PlannedRun;
 use squall::internal::recording::{self, Recording};
-use squall_simulator::{RunDivergence, RunReport};
-use squall_sweep::{Divergence, RunRecord};
+use squall_simulator::{LivenessNote, RunDivergence, RunReport};
+use squall_sweep::{Divergence, Note, RunRecord};
 use squall_system::diagnostics::LogFilter;
-use squall_trace::{Event, TestVerdict};
+use squall_trace::{CheckId, Event, TestVerdict};
 
 use crate::printing::output::{self, CommandError};
 use crate::storage::saved_runs;
@@ -60,6 +60,37 @@ pub(crate) fn of_run(run: &PlannedRun, report: &RunReport) -> RunRecord {
         events: Some(report.events),
         ..record
     }
+}
+
+/// Returns the notes on what has happened in a run, for both `run` and `sweep`.
+pub(crate) fn notes(report: &RunReport) -> Vec<Note> {
+    let mut notes = Vec::new();
+    for function in &report.spins {
+        notes.push(Note {
+            topic: format!("spin in {function}"),
+            text: format!("a thread spun in `{function}` for over half a second"),
+            duration: None,
+            is_routine: false,
+        });
+    }
+
+    // A stall is an outage itself, and any new failure matters more than one. But a known crash, for
+    // example, must not hide that the cluster also froze.
+    let mut violations = report.verdict.violations().iter();
+    if violations.any(|found| found.status.known_as().is_none() || found.is_from(CheckId::Liveness))
+    {
+        return notes;
+    }
+
+    for note in &report.availability.notes {
+        notes.push(Note {
+            topic: note.topic().to_owned(),
+            text: note.to_string(),
+            duration: note.outage().map(|outage| outage.duration),
+            is_routine: matches!(note, LivenessNote::MostlyUnsuccessful { .. }),
+        });
+    }
+    notes
 }
 
 /// Converts the first difference between two runs to excerpts of their trace lines.

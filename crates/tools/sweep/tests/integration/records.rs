@@ -44,6 +44,16 @@ fn failure(violations: &[(&str, u64)]) -> RunRecord {
     RunRecord { hash: Some("0".repeat(16)), ..RunRecord::new(&Verdict::Fail(violations.collect())) }
 }
 
+/// Returns a note about an outage of this length.
+fn outage(seconds: u64) -> squall_sweep::Note {
+    squall_sweep::Note {
+        topic: "outage".to_owned(),
+        text: format!("an outage of {seconds} s"),
+        duration: Some(seconds),
+        is_routine: false,
+    }
+}
+
 /// Returns a fake run result. Like a real result, it depends only on the scenario and seed.
 fn run(manifest: &SweepManifest, scenario: &str, seed: u64) -> RunTotals {
     let found = |signature| failure(&[(signature, 1 + seed % 7)]);
@@ -61,6 +71,7 @@ fn run(manifest: &SweepManifest, scenario: &str, seed: u64) -> RunTotals {
     RunTotals {
         functions: [seed % 5].into(),
         health: Vec::new(),
+        notes: Vec::from_iter(seed.is_multiple_of(4).then(|| outage(seed % 12))),
         unreported: Vec::new(),
         seed,
         hash: Some(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
@@ -651,10 +662,40 @@ fn sweep_needs_a_successful_write_unless_it_has_none() {
 
 #[test]
 fn unsuccessful_operations_get_a_note_only_if_most_runs_have_them() {
-    let weak = [("mostly-unsuccessful", 1)];
-    for (runs, is_noted) in [([&weak[..], &[], &[]], false), ([&weak, &weak, &[]], true)] {
-        let summary = summarize_counters(&runs);
-        assert_eq!(render_summary(&summary, "", false).contains("did not succeed"), is_noted);
-        assert!(render_summary(&summary, "", true).contains("did not succeed"));
+    let manifest = manifest(&["a"], Seeds::Range { first: 0, end: 3 }, 3);
+    let note = squall_sweep::Note {
+        topic: "mostly-unsuccessful".to_owned(),
+        text: "only 1 of 9 reads succeeded".to_owned(),
+        duration: None,
+        is_routine: true,
+    };
+
+    for (weak_runs, is_noted) in [(1, false), (2, true)] {
+        let mut chunk = manifest.empty_record(0, 0);
+        for seed in 0..3 {
+            let notes = Vec::from_iter((seed < weak_runs).then(|| note.clone()));
+            chunk.push_run(RunTotals { seed, notes, ..RunTotals::default() });
+        }
+        let text = render_summary(&summarize(&manifest, &[chunk.to_json_lines()]), "", false);
+        assert_eq!(text.contains(&note.text), is_noted, "{text}");
+    }
+}
+
+#[test]
+fn summary_names_the_longest_outage_with_its_seed() {
+    let manifest = manifest(&["a", "b"], Seeds::Range { first: 0, end: 3 }, 3);
+    let mut texts = Vec::new();
+    for (chunk, name, outages) in [(0, "a", [4, 0, 9]), (1, "b", [5, 20, 20])] {
+        let mut record = ChunkRecord::new(&manifest.id, chunk, name, 0);
+        for (seed, seconds) in (0..).zip(outages) {
+            let notes = if seconds == 0 { Vec::new() } else { vec![outage(1), outage(seconds)] };
+            record.push_run(RunTotals { seed, notes, ..RunTotals::default() });
+        }
+        texts.push(record.to_json_lines());
+    }
+
+    let summary = summarize(&manifest, &texts);
+    for report in [render_summary(&summary, "", false), squall_sweep::render_markdown(&summary)] {
+        assert!(report.contains("20 s (b seed 1, the longest of 5 such runs)"), "{report}");
     }
 }

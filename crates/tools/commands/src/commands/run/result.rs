@@ -235,7 +235,9 @@ impl RunResult<'_> {
         let skipped = self.report.unsupported.keys().map(|one| (one.reason, &*one.item));
         let avoided =
             self.workarounds().into_iter().map(|key| -> (&str, &str) { (WORKAROUNDS, key) });
-        let mut caveats = Caveat::unsupported(skipped.chain(avoided), self.is_verbose);
+        let notes = record::notes(&self.report).into_iter();
+        let mut caveats = Vec::from_iter(notes.map(|note| Caveat::sentence(note.text)));
+        caveats.extend(Caveat::unsupported(skipped.chain(avoided), self.is_verbose));
 
         if let [first, rest @ ..] = self.report.verdict.violations() {
             let known = rest.iter().filter_map(|other| other.status.known_as());
@@ -250,21 +252,13 @@ impl RunResult<'_> {
         } else {
             let bug = self.run.plan.scenario.injected_bug.iter();
             let undetected = bug.map(|bug| format!("the injected bug `{bug}` was not detected"));
-            let notes = self.report.availability.notes.iter().map(ToString::to_string);
-            caveats.splice(..0, undetected.chain(notes).map(Caveat::sentence));
+            caveats.splice(..0, undetected.map(Caveat::sentence));
 
             caveats.extend(self.dropped_faults());
             caveats.extend(self.unreported_events());
             caveats.extend(self.untested_checks());
             caveats.extend(Caveat::list("evaluated only by a sweep", self.unevaluated_keys()));
         }
-
-        let spins = self
-            .report
-            .spins
-            .iter()
-            .map(|function| format!("a thread spun in `{function}` for over half a second"));
-        caveats.splice(..0, spins.map(Caveat::sentence));
 
         self.format_health()
             + &self.format_exemptions()
