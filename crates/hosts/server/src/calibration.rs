@@ -39,6 +39,8 @@ pub(crate) struct Calibration {
     pub(crate) epoch: Nanos,
     /// The smallest multiple of the election timeout that suits the server's writes and failovers.
     pub(crate) timescale: Nanos,
+    /// The duration of the trial's failover, if that has stretched the timescale considerably.
+    pub(crate) slow_failover: Option<Nanos>,
     /// The usual duration of a write.
     pub(crate) write_latency: Nanos,
     /// The time that the usual cluster takes to form.

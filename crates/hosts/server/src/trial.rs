@@ -705,8 +705,7 @@ impl Trial<'_> {
         if let Some(duration) = duration {
             self.allow_for(duration / TIMEOUTS_PER_RECOVERY);
             if self.calibration.timescale > 2 * timescale {
-                let time = squall_trace::text::format_time(duration);
-                self.note(format!("a failover takes {time}, so the built-in scenarios are longer"));
+                self.calibration.slow_failover = Some(duration);
             }
         }
         Ok(())

@@ -325,7 +325,7 @@ fn scenarios_allow_for_a_slow_failover_but_not_for_a_request_that_hangs() {
     // n1 has the data, but n2 counts as the leader. Each client program asks n2 before it passes on
     // a request, and runs `without_n2` instead once such a question has gone unanswered.
     // `read` makes a system call for every byte, so the values are small.
-    let timescale = |without_n2: &str| {
+    let try_out = |without_n2: &str| {
         let text = format!(
             "command = ['sh', '-c', '[ {{id}} = 2 ] && echo I lead || sleep 0.02; exec FIXTURE mmap']
              election-timeout = '100ms'
@@ -340,10 +340,17 @@ fn scenarios_allow_for_a_slow_failover_but_not_for_a_request_that_hangs() {
                  (FIXTURE request 127.0.0.12 'GET /x' >&2 && : > asking && echo \"$line\") &
                done | FIXTURE client 127.0.0.11''']"
         );
-        tried(&text.replace("FIXTURE", &fixture_path())).calibration.timescale
+        tried(&text.replace("FIXTURE", &fixture_path()))
     };
-    assert!(timescale("echo \"$line\"") < SECOND / 2);
-    assert!(timescale("[ -e waited ] || sleep 3; : > waited; echo \"$line\"") > SECOND / 2);
+
+    let fast = try_out("echo \"$line\"");
+    assert!(fast.calibration.timescale < SECOND / 2);
+    assert_eq!(fast.slow_failover(), None);
+
+    let slow = try_out("[ -e waited ] || sleep 3; : > waited; echo \"$line\"");
+    assert!(slow.calibration.timescale > SECOND / 2);
+    assert!(slow.slow_failover() > Some(3 * SECOND));
+    assert!(slow.basic_test("trial-failover").is_some());
 }
 
 #[test]

@@ -36,7 +36,7 @@ use crate::execution::signals::Signals;
 use crate::execution::{record, rerun, shrinking};
 use crate::input::find::LoadedScenario;
 use crate::input::known_failures::{KnownFailureArgs, add_other_bugs};
-use crate::input::registry::server::recall_failures;
+use crate::input::registry::server::{recall_failures, trial_notes};
 use crate::input::{find, project, trust};
 use crate::printing::output::{self, Color, CommandError, Format, Style};
 use crate::printing::{dry_run, format, invocation, progress};
@@ -203,7 +203,8 @@ fn load_scenario(args: &RunArgs, context: &Context) -> Result<LoadedScenario, Co
 
     // Squall tries out a server binary before its first use. Remind the user of any problems it saw.
     if let Some(server) = context.systems.server(&loaded.scenario, context.color)? {
-        for note in server.notes().map(str::to_owned).chain(recall_failures(&server)) {
+        let notes = trial_notes(&server, &loaded.scenario).into_iter();
+        for note in notes.chain(recall_failures(&server)) {
             output::eprint_line(&format!("note: trial: {note}"));
         }
     }

@@ -19,6 +19,7 @@ use crate::exit;
 use crate::input::find::{self, LoadedScenario};
 use crate::input::known_failures::add_other_bugs;
 use crate::input::project;
+use crate::input::registry::server::trial_notes;
 use crate::input::trust::open_regular;
 use crate::printing::output::{self, CommandError};
 use crate::printing::{format, invocation};
@@ -116,7 +117,7 @@ pub(crate) fn manifest(
             server.check_previous_release().map_err(CommandError::bad_input)?;
             entry.functions = server.measured_functions(&scenario);
             entry.relaxed = server.describe_relaxations();
-            entry.trial_notes = server.notes().map(str::to_owned).collect();
+            entry.trial_notes = trial_notes(&server, &scenario).into_iter().collect();
         }
         planned.push(entry);
     }

@@ -15,8 +15,8 @@ use squall_report::StateTable;
 use squall_scenario::{Plan, Scenario};
 use squall_server::{Error, Server, TrialProgress, TrialRun};
 use squall_simulator::RunReport;
-use squall_sweep::RunRecord;
 use squall_sweep::text::{advise_longer_deadline, format_explain_command};
+use squall_sweep::{BASIC_SEED, RunRecord};
 use squall_system::Nanos;
 use squall_trace::{CheckId, Event, EventKind, Violation};
 
@@ -352,6 +352,24 @@ fn report_failure(
     for line in lines.join("\n").lines() {
         output::eprint_line(format!("          {line}").trim_end());
     }
+}
+
+/// Returns the remarks of the trial of the `server` that `scenario` selects.
+pub(crate) fn trial_notes(server: &Server, scenario: &Scenario) -> Vec<String> {
+    let mut notes = Vec::from_iter(server.notes().map(str::to_owned));
+
+    // The scenarios adapt to a slow failover, so no later run would draw attention to it.
+    if let (Some(duration), Some(sut)) = (server.slow_failover(), &scenario.sut) {
+        let time = squall_trace::text::format_time(duration);
+        let overrides = [("sut".to_owned(), sut.clone())];
+        let command = invocation::reproduce_command("trial-failover", BASIC_SEED, &overrides);
+        notes.push(format!(
+            "a failover took {time}, which is far more than `election-timeout`. That may be the \
+             server's normal speed, so the built-in scenarios are longer. It may also be a bug; to \
+             see what the nodes do meanwhile, run `{command} --log info`"
+        ));
+    }
+    notes
 }
 
 /// Returns a reminder of each violation in a server's trial, for a command that doesn't repeat them.
