@@ -132,3 +132,17 @@ fn failure_before_the_error_fails_the_sweep_and_both_are_named() {
         }
     }
 }
+
+#[test]
+fn violation_before_a_setup_error_is_reported_even_if_a_repetition_would_pass() {
+    // The first node that ever starts exits, and the host kills the second.
+    let command = "mkdir first 2>/dev/null && exit 3; mkdir second 2>/dev/null && kill -KILL $$";
+    for line in ["run s.toml --seed 1", "sweep s.toml --seeds 1..2"] {
+        let tmp = directory("setup-error-after-violation", command);
+        tmp.write("s.toml", SCENARIO.replace("nodes = 1", "nodes = 2"));
+
+        let result = test(&tmp, line);
+        assert!(tmp.path("second").exists(), "{result:?}");
+        assert!(result.code != 0 && result.stdout.contains("sut/panic"), "{result:?}");
+    }
+}

@@ -91,9 +91,12 @@ pub fn examine<R: Into<Provisional>>(
 /// Most setup errors are as repeatable as any other event. But the host can also cause one, for example
 /// by killing a node's process for lack of memory. That says nothing about the seed, so the error only
 /// counts if it happens again.
+///
+/// A run that has failed before the error is not repeated. Its violations are real, and a system that
+/// is not deterministic may never have them again.
 pub fn confirm_setup_error(mut simulate: impl FnMut() -> Provisional) -> Provisional {
     let first = simulate();
-    if first.has_setup_error() { simulate() } else { first }
+    if first.has_setup_error() && first.violations().is_empty() { simulate() } else { first }
 }
 
 /// The precedence of a verdict over those of the other simulations, from lowest to highest.

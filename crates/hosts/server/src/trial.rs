@@ -268,11 +268,13 @@ impl Trial<'_> {
     fn run_until(&mut self, scenario: &Scenario, has_seen_enough: EndCondition<'_>) -> TrialRun {
         let run = self.simulate(scenario, has_seen_enough);
 
-        // As in any other run, a setup error only counts if it happens again.
-        match &run.report.setup_error {
-            Some(error) if error != crate::ENDED_EARLY => self.simulate(scenario, has_seen_enough),
-            _ => run,
+        // As in any other run, a setup error only counts if it happens again, and a violation always does.
+        let has_setup_error =
+            run.report.setup_error.as_ref().is_some_and(|error| error != crate::ENDED_EARLY);
+        if has_setup_error && run.violations().is_empty() {
+            return self.simulate(scenario, has_seen_enough);
         }
+        run
     }
 
     /// Simulates a scenario until the trial `has_seen_enough`, and learns from its events.
