@@ -895,3 +895,33 @@ fn run_and_sweep_have_the_same_note_on_an_outage() {
     let (sentence, _) = in_sweep.split_once(" (s seed 1)").expect(&in_sweep);
     assert!(in_run.starts_with(sentence), "{in_run}\n{in_sweep}");
 }
+
+#[test]
+fn known_failure_in_a_fresh_trial_is_never_called_new() {
+    let edit = |text| format!("single-node = true\ncheck.command = ['false']\n{text}");
+    let tmp = directory("server-trial-known", edit);
+    let sweep = |signature: &str| {
+        let _ = std::fs::remove_dir_all(tmp.path(".squall"));
+        let entry = format!("name = 'old'\nreason = 'Reported.'\nsignatures = ['{signature}']");
+        tmp.write("known.toml", format!("[[failure]]\n{entry}"));
+        let line = "sweep swarm --seeds 0 --sut server:kv.toml --known-failures known.toml";
+        crate::sweep::run(&tmp, &format!("{line} --max-fail 1"))
+    };
+
+    let known = sweep("sut/assertion#check*");
+    assert!(known.code == 0 && known.stderr.contains("known  old in trial-start"), "{known:?}");
+    assert!(!known.stderr.contains("found  ") && !known.stderr.contains("warning"), "{known:?}");
+
+    let new = sweep("sut/halt*");
+    assert!(new.code == 100 && new.stderr.contains("found  sut/assertion#check"), "{new:?}");
+}
+
+#[test]
+fn violation_that_only_the_trial_gets_to_causes_no_warning() {
+    let keys = "single-node = true\nworkload.command = ['false']\ncheck.command = ['false']";
+    let tmp = directory("server-trial-stopped-early", |text| format!("{keys}\n{text}"));
+    let line = "sweep swarm --seeds 0 --sut server:kv.toml --set limits.stop-on-violation=true";
+
+    let result = crate::sweep::run(&tmp, line);
+    assert!(result.code == 100 && !result.stderr.contains("--max-fail"), "{result:?}");
+}

@@ -197,9 +197,12 @@ fn print_plan(args: &RunArgs, context: &Context) -> Result<u8, CommandError> {
 
 /// Loads the scenario that the command line names, together with the system that it tests.
 fn load_scenario(args: &RunArgs, context: &Context) -> Result<LoadedScenario, CommandError> {
+    let known_failures = args.known_failures.read(context)?;
+    context.systems.set_known_failures(&known_failures);
+
     let mut loaded = find::load_scenario(&args.scenario, &args.overrides(), context)?;
     project::check_system(&loaded.scenario, context.systems.default_sut())?;
-    add_other_bugs(&mut loaded.scenario, args.known_failures.read(context)?);
+    add_other_bugs(&mut loaded.scenario, known_failures);
 
     // Squall tries out a server binary before its first use. Remind the user of any problems it saw.
     if let Some(server) = context.systems.server(&loaded.scenario, context.color)? {

@@ -127,7 +127,7 @@ fn run(mut driver: Driver<'_>, chunks: &[u64], context: &Context) -> SweepSummar
         {
             let mut record = manifest.empty_record(chunk, 0);
             record.push_unfinished(run.seed, failure);
-            driver.add_results(&record);
+            driver.add_trial_failure(record);
         }
     }
 
@@ -157,7 +157,9 @@ fn run(mut driver: Driver<'_>, chunks: &[u64], context: &Context) -> SweepSummar
         summary.system_error = Some(format::one_line(error.message.trim_start_matches("error: ")));
     }
     traces::report_differences(driver.traces.differing_runs(), &driver.set, chunks, &mut summary);
-    driver.progress.warn_of_uncounted(&summary);
+    if driver.args.max_fail.is_some() {
+        driver.progress.warn_of_uncounted(&summary);
+    }
     summary
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use squall::{InjectedBug, Sut, demo};
-use squall_scenario::Scenario;
+use squall_scenario::{KnownFailure, Scenario};
 use squall_server::Server;
 use squall_sweep::RunRecord;
 use squall_system::{Model, OptionSpec};
@@ -33,6 +33,8 @@ pub(crate) struct Systems {
     subprocesses: RefCell<BTreeMap<String, Sut>>,
     /// The servers that have passed their trial, by the path of their description.
     servers: RefCell<BTreeMap<String, Server>>,
+    /// The known failures by which this command's trials are judged.
+    known_failures: RefCell<Vec<KnownFailure>>,
     /// The records of the failed runs that this command's trials have printed.
     trial_failures: RefCell<Vec<RunRecord>>,
     /// Whether a server has been loaded with the trial in a trace.
@@ -55,6 +57,7 @@ impl Systems {
             demo: supervised(demo::sut()),
             subprocesses: RefCell::default(),
             servers: RefCell::default(),
+            known_failures: RefCell::default(),
             trial_failures: RefCell::default(),
             has_recorded_server: Cell::new(false),
             hang_limit,
@@ -104,6 +107,11 @@ impl Systems {
             let flag = if index == 0 { String::new() } else { format!(" --sut {}", sut.name()) };
             sut.injected_bugs().map(move |bug| (bug, flag.clone()))
         })
+    }
+
+    /// Sets the known failures for the trials of any servers that the command loads from now on.
+    pub(crate) fn set_known_failures(&self, entries: &[KnownFailure]) {
+        self.known_failures.replace(entries.to_vec());
     }
 
     /// Returns the records of the failed runs that this command's trials have printed.

@@ -167,8 +167,18 @@ impl Driver<'_> {
         }
     }
 
+    /// Saves the `record` of a run that has failed in a server's trial, which stands in for its basic
+    /// test until that has a result.
+    ///
+    /// The trial has shown the failure already. It isn't counted either, because the test has the
+    /// sweep's overrides, and so may have other violations.
+    pub(super) fn add_trial_failure(&mut self, record: ChunkRecord) {
+        self.save(&record);
+        self.open_records.insert(record.footer.chunk, record);
+    }
+
     /// Adds the next `results` of a chunk to its record, saves that, and then shows them.
-    pub(super) fn add_results(&mut self, results: &ChunkRecord) {
+    fn add_results(&mut self, results: &ChunkRecord) {
         let manifest = self.set.manifest();
         let chunk = results.footer.chunk;
         let record = match self.open_records.remove(&chunk).or_else(|| self.set.get(chunk)) {

@@ -92,6 +92,7 @@ pub(crate) fn manifest(
 ) -> Result<NewManifest, CommandError> {
     let set = what.overrides.to_pairs();
     let known_failures = what.known_failures.read(context)?;
+    context.systems.set_known_failures(&known_failures);
 
     let mut loaded = basic_tests(what, &set, context)?;
     let basic_count = loaded.len();

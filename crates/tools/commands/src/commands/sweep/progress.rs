@@ -292,7 +292,7 @@ impl SweepProgress {
         }
     }
 
-    /// Names the signatures that were printed, but are not in `summary`. Only `--max-fail` leaves any
+    /// Names the signatures that were printed, but are not in `summary`. `--max-fail` leaves some
     /// out, so that the result doesn't depend on which worker was faster.
     pub(crate) fn warn_of_uncounted(&self, summary: &SweepSummary) {
         for signature in &self.signatures {

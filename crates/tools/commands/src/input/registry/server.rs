@@ -12,13 +12,15 @@ use std::time::{Duration, Instant};
 use squall::Sut;
 use squall::internal::recording::{self, FailureSummary, Recording};
 use squall_report::StateTable;
-use squall_scenario::{Plan, Scenario};
+use squall_scenario::judge::{Judge, decide};
+use squall_scenario::{KnownFailure, Plan, Scenario};
 use squall_server::{Error, Server, TrialProgress, TrialRun};
 use squall_simulator::RunReport;
 use squall_sweep::text::{advise_longer_deadline, format_explain_command};
 use squall_sweep::{BASIC_SEED, RunRecord};
 use squall_system::Nanos;
-use squall_trace::{CheckId, Event, EventKind, Violation};
+use squall_trace::text::shell_quote;
+use squall_trace::{CheckId, Event, EventKind, Verdict, Violation};
 
 use super::{Systems, supervised};
 use crate::execution::{logs, status};
@@ -49,8 +51,11 @@ impl Systems {
             return Ok(Some(known.clone()));
         }
 
+        // The scenarios of a sweep's manifest bring their known failures with them.
+        let known = [&self.known_failures.borrow()[..], &scenario.known_failures].concat();
+        let deadline = scenario.limits.recovery_deadline;
         let failures = &mut self.trial_failures.borrow_mut();
-        let server = try_out(Path::new(path), scenario.limits.recovery_deadline, failures, color)?;
+        let server = try_out(Path::new(path), deadline, &known, failures, color)?;
         self.servers.borrow_mut().insert(path.to_owned(), server.clone());
         Ok(Some(server))
     }
@@ -162,17 +167,18 @@ fn load(path: &Path, color: Color) -> Result<Server, CommandError> {
 
 /// Reads a description and runs its trial, unless an earlier one still applies. `recovery_deadline`
 /// is the recovery deadline of the scenario that needs the server, or 0 for the default. The runs
-/// that have failed are printed, and added to `failures`.
+/// that have failed are judged by the `known` failures, printed, and added to `failures`.
 fn try_out(
     path: &Path,
     recovery_deadline: Nanos,
+    known: &[KnownFailure],
     failures: &mut Vec<RunRecord>,
     color: Color,
 ) -> Result<Server, CommandError> {
     let described = load(path, color)?;
 
     let cache = Some(Path::new(TRIALS_DIRECTORY));
-    let mut printer = trial_printer(path, failures, color);
+    let mut printer = trial_printer(path, known, failures, color);
     status::set_in_trial(true);
     let mut result = watched(&described).try_out_with_progress(cache, &mut printer);
 
@@ -259,6 +265,7 @@ fn watched(server: &Server) -> Server {
 /// Returns a function that prints each step of a trial, and explains its first slow run.
 fn trial_printer(
     path: &Path,
+    known: &[KnownFailure],
     failures: &mut Vec<RunRecord>,
     color: Color,
 ) -> impl FnMut(TrialProgress<'_>) {
@@ -276,18 +283,23 @@ fn trial_printer(
                 // Failures are reported once the trial is over. From here on, there is a result that
                 // an interruption must not lose.
                 status::set_in_trial(false);
+                let verdict = judge(run, known);
                 failures.push(RunRecord {
                     scenario: Some(run.plan.scenario.name.clone()),
                     seed: Some(run.plan.seed),
-                    ..RunRecord::new(&run.report.verdict)
+                    ..RunRecord::new(&verdict)
                 });
 
                 // One bug often fails several runs. Each has a trace, but one description is enough.
                 let name = &run.plan.scenario.name;
                 let trace = save_trace(server, path, &format!("{}-{name}", server.name()), run);
                 let trace = trace.map_err(|error| error.warn()).ok();
-                if signatures.insert(run.report.verdict.violations()[0].signature.clone()) {
-                    report_failure(path, run, evidence, trace.as_ref(), color);
+                let first = &verdict.violations()[0];
+                if let Some(entry) = first.status.known_as() {
+                    let label = output::label("known", Style::Warning, color.on_stderr());
+                    output::eprint_line(&format!("{label}  {entry} in {name}"));
+                } else if signatures.insert(first.signature.clone()) {
+                    report_failure(path, run, first, evidence, trace.as_ref(), color);
                 }
                 return;
             }
@@ -311,6 +323,16 @@ fn trial_printer(
     }
 }
 
+/// Returns the verdict on a failed run of a trial, given the `known` failures.
+///
+/// The run itself doesn't know them, because a trial is cached for commands with any list.
+fn judge(run: &TrialRun, known: &[KnownFailure]) -> Verdict {
+    let scenario = Scenario { known_failures: known.to_vec(), ..run.plan.scenario.clone() };
+    let mut judge = Judge::new(&scenario);
+    run.events.iter().for_each(|event| judge.observe(event));
+    decide(judge.judge(run.report.verdict.violations().to_vec()), Vec::new())
+}
+
 /// Describes the result of one of a trial's runs.
 fn describe_run(report: &RunReport) -> String {
     let time = squall_trace::text::format_time(report.end_time);
@@ -320,19 +342,24 @@ fn describe_run(report: &RunReport) -> String {
     }
 }
 
-/// Prints a violation that the trial of the description at `path` has seen, and the command that
+/// Prints a new `violation` that the trial of the description at `path` has seen, and the command that
 /// explains its `trace`.
 fn report_failure(
     path: &Path,
     run: &TrialRun,
+    violation: &Violation,
     evidence: &str,
     trace: Option<&SavedTrace>,
     color: Color,
 ) {
     let name = &run.plan.scenario.name;
-    let signature = &run.report.verdict.violations()[0].signature;
+    let signature = &violation.signature;
     let label = output::label("found", Style::Failure, color.on_stderr());
     output::eprint_line(&format!("{label}  {signature} in {name}"));
+
+    // The evidence is about the run's first violation, which may be a known one.
+    let is_first = run.report.verdict.violations()[0].signature == *signature;
+    let evidence = if is_first { evidence } else { &violation.message };
     for line in evidence.lines() {
         output::eprint_line(&format!("          {}", format::wrap_after_label(line)));
     }
@@ -347,7 +374,9 @@ fn report_failure(
     lines.extend(advise_on_stall(path, run));
     lines.extend(format_explain_command(&squall, signature));
     if let Some(trace) = trace {
-        lines.push(format!("{squall} inspect {} --why", format::quote_path(&trace.path)));
+        let selector =
+            if is_first { String::new() } else { format!(" {}", shell_quote(signature)) };
+        lines.push(format!("{squall} inspect {} --why{selector}", format::quote_path(&trace.path)));
     }
     for line in lines.join("\n").lines() {
         output::eprint_line(format!("          {line}").trim_end());
