@@ -23,17 +23,30 @@ pub(crate) fn pasted_entries(stdout: &str) -> String {
 }
 
 #[test]
-fn printed_entries_make_the_sweep_pass() {
+fn printed_entry_makes_the_sweep_pass() {
     let tmp = sweep_dir("pasted");
-    let red = run(&tmp, &format!("{SWEEP} -v"));
+    let sweep = "sweep short.toml --seeds 0..6 --worker-fault abort:3";
+    let red = run(&tmp, &format!("{sweep} -v"));
     assert_eq!(red.code, 100, "{red:?}");
-    assert!(red.stdout.contains("# Add `events`"), "{red:?}");
     tmp.write("known.toml", pasted_entries(&red.stdout));
 
+    let green = run(&tmp, &format!("{sweep} --known-failures known.toml"));
+    assert!(green.code == 0 && green.stdout.contains("1 with known failures\n"), "{green:?}");
+    assert!(!green.stdout.contains("hide other bugs"), "{green:?}");
+}
+
+#[test]
+fn symptom_gets_no_entry_and_one_without_evidence_gets_a_warning() {
+    let tmp = sweep_dir("symptom");
+    let red = run(&tmp, &format!("{SWEEP} -v"));
+    assert!(red.code == 100 && red.stdout.contains("Many bugs can cause"), "{red:?}");
+    assert_eq!(pasted_entries(&red.stdout), "");
+
     // A known failure doesn't stop the sweep early either.
+    tmp.write("known.toml", ENTRY);
     let green = run(&tmp, &format!("{SWEEP} --known-failures known.toml --max-fail 1"));
     assert!(green.code == 0 && green.stdout.contains("12 with known failures\n"), "{green:?}");
-    assert!(green.stdout.contains("these entries hide any wrong data"), "{green:?}");
+    assert!(green.stdout.contains("these entries hide other bugs: early-reply"), "{green:?}");
 }
 
 #[test]
@@ -124,11 +137,11 @@ fn list_never_tolerates_the_bug_of_a_regression_test() {
     tmp.write("other.case.toml", format!("{head}\n{expect}\n{scenario}"));
     let red = run(&tmp, "replay other.case.toml");
     assert!(red.code == 100 && red.stdout.contains("squall run other.case.toml"), "{red:?}");
-    tmp.write("known.toml", pasted_entries(&red.stdout));
+    assert!(red.stdout.contains("Many bugs can cause"), "{red:?}");
     fs::create_dir(tmp.path("others")).unwrap();
     fs::rename(tmp.path("other.case.toml"), tmp.path("others/other.case.toml")).unwrap();
     let result = run(&tmp, "corpus verify --dir others --known-failures known.toml");
-    assert!(result.code == 0 && result.stdout.contains("-0-0"), "{result:?}");
+    assert!(result.code == 0 && result.stdout.contains("early-reply"), "{result:?}");
 }
 
 #[test]
@@ -182,6 +195,8 @@ fn lists_are_valid_and_only_those_of_the_benchmark_are_broad() {
             assert_eq!(result.code, 0, "{result:?}");
 
             for entry in KnownFailure::parse_list(&list, &fs::read(&list).unwrap()).unwrap() {
+                // After an interrupted bootstrap, dqlite logs nothing that could serve as evidence.
+                let may_be_broad = may_be_broad || entry.name == "interrupted-bootstrap-or-join";
                 assert!(may_be_broad || !entry.is_broad(), "{list}: {}", entry.name);
             }
         }

@@ -91,11 +91,14 @@ fn each_of_three_defects_is_reported_and_tolerated_by_itself() {
     let expectation = case.stdout.lines().find(|line| line.contains("signatures")).unwrap();
     assert!(case.code == 0 && expectation.contains(SIGNATURES[2]), "{case:?}");
 
-    // The suggested entry for one defect leaves the other two red.
+    // The wrong value is only a symptom, and so has no ready-made entry.
     let entries = pasted_entries(&run(&tmp, "sweep merge all -v").stdout);
+    assert_eq!(SIGNATURES.map(|signature| entries.contains(signature)), [false, true, true]);
+
+    // The entry for one defect leaves the other two red.
     for tolerated in SIGNATURES {
-        let entry = entries.split("[[failure]]").find(|entry| entry.contains(tolerated)).unwrap();
-        tmp.write("known.toml", format!("[[failure]]{entry}"));
+        let entry = format!("name = 'old'\nreason = 'Reported.'\nsignatures = ['{tolerated}*']");
+        tmp.write("known.toml", format!("[[failure]]\n{entry}"));
         let result = run(&tmp, &format!("{SWEEP} --known-failures known.toml --format json"));
 
         let summary = summary(&result);

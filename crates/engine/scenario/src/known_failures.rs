@@ -183,12 +183,21 @@ impl KnownFailure {
             && self.circumstance.is_none_or(|required| violation.circumstances.contains(&required))
     }
 
-    /// Returns `true` if the entry accepts wrong data without any evidence about that violation, so
-    /// that it would also hide other bugs.
+    /// Returns `true` if the entry accepts a symptom without any evidence of its cause, so that it
+    /// would also hide other bugs.
+    ///
+    /// A stall, for example, is often caused by an `earlier` event on another node. But wrong data
+    /// needs `events`, because only those are tied to the operations that have seen it.
     #[must_use]
     pub fn is_broad(&self) -> bool {
+        if !self.events.is_empty() {
+            return false;
+        }
+
         let mut checks = self.signatures.iter().flat_map(SignaturePattern::checks);
-        self.events.is_empty() && checks.any(|check| check.category().is_wrong_data())
+        let has_wrong_data = checks.any(|check| check.category().is_wrong_data());
+        let has_symptom = self.signatures.iter().any(SignaturePattern::has_symptom);
+        has_wrong_data || has_symptom && self.earlier.is_empty()
     }
 
     /// Returns all of the entry's filters.

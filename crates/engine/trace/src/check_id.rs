@@ -33,6 +33,19 @@ impl CheckCategory {
     pub fn is_wrong_data(self) -> bool {
         matches!(self, CheckCategory::DataSafety | CheckCategory::Divergence)
     }
+
+    /// Returns `true` if a failure of this category only shows that something went wrong, as a stall,
+    /// wrong data or an event that Raft rules out does. Unrelated bugs then share its signature.
+    pub(crate) fn is_symptom(self) -> bool {
+        match self {
+            CheckCategory::DataSafety
+            | CheckCategory::Divergence
+            | CheckCategory::Protocol
+            | CheckCategory::Liveness
+            | CheckCategory::Harness => true,
+            CheckCategory::Crash | CheckCategory::Assertion | CheckCategory::Efficiency => false,
+        }
+    }
 }
 
 /// Declares [`CheckId`] from a table of names, categories and [health checks](CheckId::awaited_by).

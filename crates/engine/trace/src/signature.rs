@@ -84,6 +84,12 @@ impl Signature {
         self.check().map(CheckId::category)
     }
 
+    /// Returns `true` if the signature is only a [symptom](SignaturePattern::has_symptom).
+    #[must_use]
+    pub fn is_symptom(&self) -> bool {
+        SignaturePattern::from(self.clone()).has_symptom()
+    }
+
     /// Returns the kind of violation, such as `halt`.
     #[must_use]
     pub fn kind(&self) -> &str {
@@ -181,6 +187,16 @@ impl SignaturePattern {
     /// Returns the checks that the pattern names, except unknown ones.
     pub fn checks(&self) -> impl Iterator<Item = CheckId> {
         self.check_names().filter_map(CheckId::named)
+    }
+
+    /// Returns `true` if the pattern matches a signature that says nothing about its cause, such as
+    /// `liveness/no-leader`. One that quotes a program's message, as `liveness/not-ready#bad-page`
+    /// does, is more than a symptom.
+    #[must_use]
+    pub fn has_symptom(&self) -> bool {
+        let location = self.0.split_once('#').map_or("", |(_, location)| location);
+        let has_message = location.contains(|c| c != '*');
+        !has_message && self.checks().any(|check| check.category().is_symptom())
     }
 
     fn check_names(&self) -> impl Iterator<Item = &str> {

@@ -284,7 +284,10 @@ impl Untested {
         }
 
         for entry in known_failures.iter().filter(|entry| entry.is_broad()) {
-            self.not_tested.insert(format!("the known failure `{}` allows wrong data", entry.name));
+            self.not_tested.insert(format!(
+                "without evidence, the known failure `{}` hides other bugs",
+                entry.name
+            ));
         }
 
         let idle = self.fault_kinds.iter().filter(|(_, had_effect)| !**had_effect);

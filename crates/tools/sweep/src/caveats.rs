@@ -265,8 +265,8 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     caveats
         .extend(crate::health::describe_early_endings(summary).into_iter().map(Caveat::sentence));
 
-    let broad = summary.known_failures.iter().filter(|entry| entry.hides_wrong_data);
-    let label = "without `events`, these entries hide any wrong data";
+    let broad = summary.known_failures.iter().filter(|entry| entry.hides_other_bugs);
+    let label = "without `events`, these entries hide other bugs";
     caveats.extend(Caveat::list(label, broad.map(|entry| &entry.name)));
 
     caveats.extend(crate::notes::describe(summary).into_iter().map(Caveat::sentence));

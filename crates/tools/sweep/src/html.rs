@@ -13,7 +13,7 @@ use crate::problems::problems;
 use crate::record::CounterDistribution;
 use crate::summary::{FailureGroup, SweepSummary};
 use crate::tables::{self, CoverageRow, format_percent, ratio_as_ppm};
-use crate::text::ENTRY_HINT;
+use crate::text::{ENTRY_HINT, SYMPTOM_HINT};
 
 /// The start of the page. Its content security policy forbids scripts and external resources.
 const PAGE_HEADER: &str = include_str!("html/before.html");
@@ -180,6 +180,8 @@ fn triage(summary: &SweepSummary, group: &FailureGroup) -> String {
         summary.known_failures.iter().find(|entry| group.status.known_as() == Some(&entry.name))
     {
         html += &note(&format!("Reason: {}", entry.reason));
+    } else if group.status == Status::New && group.sig.is_symptom() {
+        html += &note(SYMPTOM_HINT);
     } else if group.status == Status::New {
         html +=
             &format!("{}<pre>{}</pre>", note(ENTRY_HINT), escape(&group.entry(summary).join("\n")));

@@ -389,7 +389,7 @@ fn count_known_failures(
         });
         counts.push(KnownFailureCount {
             runs: runs.count() as u64,
-            hides_wrong_data: entry.is_broad(),
+            hides_other_bugs: entry.is_broad(),
             name: entry.name,
             reason: entry.reason,
         });

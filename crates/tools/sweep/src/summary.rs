@@ -171,8 +171,8 @@ pub struct KnownFailureCount {
     pub reason: String,
     /// The number of runs with a violation that matched the entry.
     pub runs: u64,
-    /// Whether the entry accepts wrong or lost data without any evidence about that violation.
-    pub hides_wrong_data: bool,
+    /// Whether the entry accepts a symptom, such as a stall or wrong data, without any evidence.
+    pub hides_other_bugs: bool,
 }
 
 /// The violations of a sweep that have the same signature, circumstances and status.

@@ -18,6 +18,11 @@ const MAX_DETAILED: usize = 3;
 pub(crate) const ENTRY_HINT: &str =
     "To tolerate a failure, add its entry to your --known-failures file:";
 
+/// The sentence that takes the place of an entry for a symptom.
+pub const SYMPTOM_HINT: &str = "Many bugs can cause the same stall, wrong data or broken rule, so \
+    such a failure has no ready-made entry for --known-failures. Write one with evidence, as in \
+    \"Tolerate known failures\" in the book (guide/known-failures.md).";
+
 /// The width of the coverage table's first column, which holds a point's name and its counts.
 const COUNTS_WIDTH: usize = 54;
 
@@ -167,6 +172,9 @@ fn format_problems(summary: &SweepSummary, is_verbose: bool) -> String {
     } else if !entries.is_empty() {
         text +=
             "\n  To tolerate a failure, copy its --known-failures entry from -v or the report.\n";
+    }
+    if is_verbose && summary.failures().any(|group| group.sig.is_symptom()) {
+        text += &format!("\n  {}\n", wrap_text(SYMPTOM_HINT, 2, 2));
     }
     text + "\n"
 }

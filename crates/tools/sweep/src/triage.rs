@@ -215,6 +215,7 @@ impl FailureGroup {
     }
 
     /// Returns the lines of an entry for the list of known failures that matches only this signature.
+    /// There are none for a symptom.
     pub(crate) fn entry(&self, summary: &SweepSummary) -> Vec<String> {
         entry(&self.unused_name(summary), &self.earliest, &self.sig, &self.circumstances)
     }
@@ -238,7 +239,8 @@ impl ViolationRecord {
 }
 
 impl RunRecord {
-    /// Returns the lines of an entry for the list of known failures for each new signature.
+    /// Returns the lines of an entry for the list of known failures for each new signature, except
+    /// for symptoms.
     #[must_use]
     pub fn suggested_entries(&self) -> Vec<String> {
         let run = self.run_id();
@@ -254,12 +256,19 @@ impl RunRecord {
 }
 
 /// Returns the lines of an entry for the list of known failures that matches a violation of `run`.
+///
+/// There are none for a symptom, such as a stall. An entry with only its signature would hide every
+/// other bug with that symptom, and Squall can't know which events identify this one.
 fn entry(
     name: &str,
     run: &RunId,
     signature: &Signature,
     circumstances: &[Circumstance],
 ) -> Vec<String> {
+    if signature.is_symptom() {
+        return Vec::new();
+    }
+
     let reason = format!("Found by seed {} of {}.", run.seed, run.scenario);
     let mut lines = vec![
         "[[failure]]".to_owned(),
@@ -269,9 +278,6 @@ fn entry(
     ];
     if let Some(circumstance) = circumstances.first() {
         lines.push(format!("circumstance = {}", quote(circumstance.name())));
-    }
-    if is_wrong_data(signature) {
-        lines.push("# Add `events`, or this entry also hides other bugs that lose data.".into());
     }
     lines
 }

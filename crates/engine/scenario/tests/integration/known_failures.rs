@@ -37,3 +37,27 @@ fn mistakes_are_reported_with_their_location() {
     }
     assert_eq!(KnownFailure::parse_list("list.toml", b"# Empty."), Ok(Vec::new()));
 }
+
+#[test]
+fn entry_for_a_symptom_is_broad_unless_it_has_evidence() {
+    for (signature, evidence, is_broad) in [
+        ("liveness/no-leader", "", true),
+        ("liveness/*", "circumstance = 'damage'\nabsent = ['k:log x']", true),
+        ("liveness/*", "earlier = ['k:log x']", false),
+        ("liveness/*", "events = ['k:log x']", false),
+        ("liveness/not-ready#*", "", true),
+        ("liveness/not-ready#*bad-page*", "", false),
+        ("apply-order/again", "", true),
+        ("convergence/diverged", "", true),
+        ("linearizable/*", "earlier = ['k:log x']", true),
+        ("linearizable/*", "events = ['k:log x']", false),
+        ("sut|liveness/*", "", true),
+        ("sut/halt#bad-page", "", false),
+    ] {
+        let text = format!(
+            "[[failure]]\nname = 'a'\nreason = 'b'\nsignatures = ['{signature}']\n{evidence}"
+        );
+        let entries = KnownFailure::parse_list("list.toml", text.as_bytes()).unwrap();
+        assert_eq!(entries[0].is_broad(), is_broad, "{text}");
+    }
+}

@@ -14,6 +14,8 @@ use squall::internal::verification::{self, CaseResult};
 use squall_scenario::{Case, CaseOrigin, CaseRecording, KnownFailure};
 use squall_simulator::RunReport;
 use squall_sweep::RunRecord;
+use squall_sweep::format::TEXT_COLUMN;
+use squall_sweep::text::SYMPTOM_HINT;
 use squall_trace::{CheckId, Violation};
 
 use crate::context::Context;
@@ -100,12 +102,20 @@ pub(crate) fn advise_on_other_failure(
         None => record.reproduce.clone()?,
     };
 
-    let mut lines = vec![
-        "To inspect the different failure, run:".to_owned(),
-        format!("  {command}"),
-        "To tolerate it, add this to the case or to your --known-failures file:".to_owned(),
-    ];
-    lines.extend(record.suggested_entries().iter().map(|line| format!("  {line}")));
+    let mut lines =
+        vec!["To inspect the different failure, run:".to_owned(), format!("  {command}")];
+
+    let entries = record.suggested_entries();
+    if !entries.is_empty() {
+        lines.push(
+            "To tolerate it, add this to the case or to your --known-failures file:".to_owned(),
+        );
+        lines.extend(entries.iter().map(|line| format!("  {line}")));
+    }
+    if record.new_violations().any(|violation| violation.sig.is_symptom()) {
+        let hint = squall_sweep::format::wrap_text(SYMPTOM_HINT, TEXT_COLUMN, TEXT_COLUMN);
+        lines.extend(hint.lines().map(|line| line.trim_start().to_owned()));
+    }
     Some(lines)
 }
 

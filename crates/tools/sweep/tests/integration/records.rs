@@ -521,10 +521,10 @@ fn signatures_are_ordered_by_severity() {
     let order: Vec<_> = summary.failures().map(|group| &*group.sig).collect();
     assert_eq!(order, [4, 3, 2, 0, 1].map(|seed| signatures[seed]));
 
-    // Only the failures after a first start are labeled so, in their line and in their entry.
+    // Only the failures after a first start are labeled so, in their line and in any entry.
     let text = render_summary(&summary, "FAIL", true);
     assert!(text.contains("sut/halt#torn (first-start) in 1 run"), "{text}");
-    assert_eq!(text.matches("circumstance = \"first-start\"").count(), 2, "{text}");
+    assert_eq!(text.matches("circumstance = \"first-start\"").count(), 1, "{text}");
 }
 
 #[test]
@@ -552,7 +552,7 @@ fn signature_is_nested_only_if_another_came_earlier_in_all_its_runs() {
 #[test]
 fn suggested_entries_avoid_the_names_that_are_taken() {
     let list = "[[failure]]\nname = 'lost'\nreason = 'Old.'\nsignatures = ['sut/hung']";
-    let summary = summarize_runs(list, vec![failure(&[("lease/lost", 1), ("spec/lost", 2)])]);
+    let summary = summarize_runs(list, vec![failure(&[("sut/lost", 1), ("assertion/lost", 2)])]);
 
     let text = render_summary(&summary, "FAIL", true);
     assert!(text.contains(r#""lost-0-0""#) && text.contains(r#""lost-0-1""#), "{text}");
