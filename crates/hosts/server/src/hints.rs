@@ -18,6 +18,27 @@ use crate::description::{Description, USUAL_VALUE_BYTES};
 
 const MAX_RESPONSE_BYTES: usize = 120;
 
+/// A part of the description that a [basic test](crate::BasicTest) puts to use, and that may
+/// therefore explain its failure.
+#[derive(Clone, Copy)]
+pub(crate) enum Hint {
+    /// The membership request from one of these tables, if it has never succeeded.
+    Request(&'static str),
+    /// The `keys` that start the `nodes`, if the first node that isn't ready is one of them.
+    Start { nodes: NodeSet, keys: &'static str },
+    /// `max-value-bytes`, if only large values go wrong.
+    ValueSize,
+    /// `min-nodes` or `max-nodes`, if a cluster of an unusual size has never worked. The test's faults
+    /// must come too late to explain that.
+    ClusterSize,
+    /// `max-nodes`, if a cluster of five has worked, and stalls after it has lost two nodes.
+    QuorumOfFive,
+    /// `previous-command`, if the cluster doesn't even work before the faults.
+    PreviousCommand,
+    /// The chosen `settings`, if the cluster doesn't even work before the faults.
+    Settings,
+}
+
 /// The facts about a run, up to its final power failure, from which the hints follow.
 #[derive(Default)]
 pub(crate) struct Observations {
@@ -55,59 +76,49 @@ impl Observations {
         }
     }
 
-    /// Puts a hint before the reason why a run of a built-in theme has not passed, if there is one.
+    /// Puts the first of the `hints` that applies before the reason why a run has not passed.
     pub(crate) fn add_hint(
         &self,
+        hints: &[Hint],
         description: &Description,
         scenario: &Scenario,
         report: &mut RunReport,
     ) {
-        let Some(theme) = &scenario.theme else { return };
-
-        // A setup error names its own cause.
-        if report.verdict == Verdict::Pass || report.verdict.is_setup_error() {
-            return;
-        }
-
         let mut operations = report.history.operations.iter();
         let has_written = operations.any(|operation| {
             !operation.op.is_read() && matches!(operation.outcome, Outcome::Ok { .. })
         });
         let has_worked = self.is_formed && (has_written || !description.has_clients());
+        let is_failed_start = !has_worked && !self.has_faults;
 
-        // The faults of these tests come too late to explain a cluster that has never worked.
-        let is_size_test = theme == "one-voter" || theme == "five-voters";
+        let mut text = hints.iter().find_map(|hint| match *hint {
+            Hint::Request(tables) => self.describe_change(tables),
+            Hint::Start { nodes, keys } if !is_failed_start => self.describe_unready(nodes, keys),
+            Hint::ValueSize => describe_large_values(description, report),
+            Hint::ClusterSize if !has_worked => describe_size(description, scenario),
+            Hint::QuorumOfFive if has_worked => self.describe_lost_quorum(report),
+            Hint::PreviousCommand if is_failed_start => {
+                Some("the server works, but not with `previous-command`".to_owned())
+            }
+            Hint::Settings if is_failed_start => Some(describe_settings(description, scenario)),
+            _ => None,
+        });
 
-        let hint = if let Some(hint) = self.describe_change(theme) {
-            Some(hint)
-        } else if theme == "large-values" {
-            describe_large_values(description, report)
-        } else if theme == "five-voters" && has_worked {
-            self.describe_lost_quorum(report)
-        } else if has_worked || self.has_faults && !is_size_test {
-            self.describe_unready_node(theme)
-        } else {
-            describe_failed_start(description, scenario, theme)
-        };
+        // A seed of `swarm` has no hints of its own, but may also have an unusual size.
+        if text.is_none() && is_failed_start {
+            text = describe_size(description, scenario);
+        }
 
-        let Some(hint) = hint else { return };
+        let Some(text) = text else { return };
         match &mut report.verdict {
-            Verdict::Fail(found) => found[0].message = format!("{hint}. {}", found[0].message),
-            Verdict::Inconclusive(why) => why.reason = format!("{hint}. {}", why.reason),
+            Verdict::Fail(found) => found[0].message = format!("{text}. {}", found[0].message),
+            Verdict::Inconclusive(why) => why.reason = format!("{text}. {}", why.reason),
             Verdict::Pass => {}
         }
     }
 
-    /// Shows the response to a basic test's membership request, if that has never succeeded.
-    fn describe_change(&self, theme: &str) -> Option<String> {
-        let tables = match theme {
-            "add-node" => "[add]",
-            "one-voter" => "[add], [add-learner] or [promote]",
-            "remove-node" => "[remove]",
-            "promote-learner" => "[add-learner] or [promote]",
-            _ => return None,
-        };
-
+    /// Shows the response to the membership request from `tables`, if that has never succeeded.
+    fn describe_change(&self, tables: &str) -> Option<String> {
         // An error is more useful than the list of members, which Squall requests before each attempt.
         let responses = self.responses.values().next()?;
         let response = responses.iter().max_by_key(|response| !response.starts_with('2'))?;
@@ -127,14 +138,8 @@ impl Observations {
     }
 
     /// Names the keys with which a procedure has started a node that never became ready.
-    fn describe_unready_node(&self, theme: &str) -> Option<String> {
-        let node = self.unready.iter().next()?;
-        let keys = match (theme, node) {
-            ("recover-quorum", 1) => "`recover` and `recover-setup`",
-            ("replace-node", 2) => "`replace` and `join`",
-            ("recover-quorum", _) | ("add-node" | "promote-learner", 4) => "`join`",
-            _ => return None,
-        };
+    fn describe_unready(&self, nodes: NodeSet, keys: &str) -> Option<String> {
+        let node = self.unready.iter().next().filter(|node| nodes.contains(*node))?;
         Some(format!("n{node} never became ready; unless that is a bug, check {keys}"))
     }
 }
@@ -178,28 +183,23 @@ fn bug_or_limit(declaration: &str) -> String {
     format!("which is either a bug or a limit (`{declaration}`)")
 }
 
-/// Describes how a cluster that has never worked differs from that of the trial.
-fn describe_failed_start(
-    description: &Description,
-    scenario: &Scenario,
-    theme: &str,
-) -> Option<String> {
+/// Points to `min-nodes` or `max-nodes`, if the cluster has another size than that of the trial.
+fn describe_size(description: &Description, scenario: &Scenario) -> Option<String> {
     let nodes = scenario.cluster.nodes;
-    if nodes != description.usual_nodes() {
-        let key = if nodes < description.usual_nodes() { "min-nodes" } else { "max-nodes" };
-        let readings = bug_or_limit(&format!("{key} = 3"));
-        return Some(format!("three nodes work, but not a cluster of {nodes}, {readings}"));
-    }
-    if theme == "upgrade" {
-        return Some("the server works, but not with `previous-command`".to_owned());
-    }
-    if !theme.starts_with("settings-") {
+    if nodes == description.usual_nodes() {
         return None;
     }
 
+    let key = if nodes < description.usual_nodes() { "min-nodes" } else { "max-nodes" };
+    let readings = bug_or_limit(&format!("{key} = 3"));
+    Some(format!("three nodes work, but not a cluster of {nodes}, {readings}"))
+}
+
+/// Names the settings in which a scenario differs from the trial.
+fn describe_settings(description: &Description, scenario: &Scenario) -> String {
     let chosen = description.settings.iter().filter_map(|setting| {
         let alternative = setting.alternative(scenario.system_options.get(&setting.name))?;
         Some(format!("{} = `{alternative}`", setting.name))
     });
-    Some(format!("the server works, but not with {}", Vec::from_iter(chosen).join(" and ")))
+    format!("the server works, but not with {}", Vec::from_iter(chosen).join(" and "))
 }

@@ -50,7 +50,7 @@ pub use exec::{EXEC_PROGRAM, EXEC_RESPONSE_PAUSE, EXEC_RESPONSE_TIME, Exec, Exec
 pub use monitor::{Monitor, RunStatus};
 pub use options::KernelOptions;
 pub use relaxations::RelaxingKey;
-pub use scenarios::BASIC_TESTS;
+pub use scenarios::BasicTest;
 pub use server::Server;
 pub use trial::{TrialProgress, TrialRun};
 #[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]

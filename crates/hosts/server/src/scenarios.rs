@@ -9,7 +9,7 @@ use squall_system::options::MILLISECOND;
 use toml::{Table, Value};
 
 use crate::Server;
-pub use basic::BASIC_TESTS;
+pub use basic::BasicTest;
 
 /// The pause between a client's operations, unless the scenario specifies one.
 const THINK: Nanos = 100 * MILLISECOND;

@@ -2,14 +2,18 @@
 //!
 //! They are ordinary scenarios, so they have the usual checks, traces and known failures.
 //! A test's name is also its `theme`, which a shrunk case keeps. No other run depends on a test's
-//! result: if it meets a limit of the server, [`hints`](crate::hints) shows how to declare that.
+//! result. Each test lists the parts of the description that it is the first to use, so that a
+//! [hint](crate::hints) can point to them if it fails.
+
+use std::collections::BTreeMap;
 
 use squall_scenario::format_duration;
-use squall_system::Nanos;
 use squall_system::options::{MILLISECOND, SECOND};
+use squall_system::{Nanos, NodeId, NodeSet};
 
 use crate::Server;
 use crate::description::USUAL_VALUE_BYTES;
+use crate::hints::Hint;
 
 /// The additional time for a membership change. Some servers refuse one until their members have
 /// been connected for five seconds. The health check completes a change that takes even longer.
@@ -18,33 +22,93 @@ const CHANGE_TIME: Nanos = 5 * SECOND;
 /// The duration of a slow sync, unless the election timeout is too short for it.
 const SLOW_SYNC: Nanos = 40 * MILLISECOND;
 
-/// The name and the purpose of each basic test, from easy to hard.
-pub const BASIC_TESTS: [(&str, &str); 16] = [
-    ("leader-crash", "The leader is killed, and another node must take over."),
-    ("partition", "The leader is cut off from its peers for a while."),
-    ("graceful-stop", "The leader stops gracefully, and starts again."),
-    ("power-failure", "Syncs are slow. All nodes lose power, and every write that wasn't synced."),
-    ("lost-node", "n1 is lost for good, and its peers restart without it."),
-    ("large-values", "A client writes values of up to 1 MB."),
-    ("one-voter", "A cluster of one starts and restarts, and takes in a second voter if it can."),
-    ("five-voters", "A cluster of five loses two nodes for good."),
-    ("settings-N", "Each setting has its Nth alternative, from 2 on."),
-    ("tasks", "Each task runs on every node, and its effects must survive a restart."),
-    ("add-node", "A fourth voter joins the idle cluster, and must catch up."),
-    ("remove-node", "A follower is removed."),
-    ("promote-learner", "A learner joins the idle cluster, and becomes a voter."),
-    ("replace-node", "n2 loses its disk, and is replaced."),
-    ("recover-quorum", "The cluster is rebuilt from n1 alone."),
-    ("upgrade", "The nodes move from the previous release, one at a time."),
-];
-
-/// The tests that finish with a power failure of all nodes. In the rest, it would
-/// double the cost, and one bug in the recovery would fail them all.
-const RESTARTING_TESTS: [&str; 5] =
-    ["power-failure", "lost-node", "large-values", "one-voter", "tasks"];
-
 /// The time for which the client keeps writing after the tasks, in multiples of the timescale.
 const TIME_AFTER_TASKS: u64 = 15;
+
+squall_system::named! {
+    /// A basic test of a server. The variants go from easy to hard.
+    pub enum BasicTest {
+        /// Tests failover.
+        LeaderCrash = "leader-crash",
+        /// Tests a leader without a quorum.
+        Partition = "partition",
+        /// Tests the server's shutdown.
+        GracefulStop = "graceful-stop",
+        /// Tests the server's syncs.
+        PowerFailure = "power-failure",
+        /// Tests a cluster without the node that has founded it.
+        LostNode = "lost-node",
+        /// Tests `max-value-bytes`.
+        LargeValues = "large-values",
+        /// Tests `min-nodes`.
+        OneVoter = "one-voter",
+        /// Tests `max-nodes`.
+        FiveVoters = "five-voters",
+        /// Tests the `settings`. It has one scenario for each position, such as `settings-2`.
+        Settings = "settings-N",
+        /// Tests the `tasks`.
+        Tasks = "tasks",
+        /// Tests `add` and `join`.
+        AddNode = "add-node",
+        /// Tests `remove`.
+        RemoveNode = "remove-node",
+        /// Tests `add-learner` and `promote`.
+        PromoteLearner = "promote-learner",
+        /// Tests `replace`.
+        ReplaceNode = "replace-node",
+        /// Tests `recover`.
+        RecoverQuorum = "recover-quorum",
+        /// Tests `previous-command`.
+        Upgrade = "upgrade",
+    }
+}
+
+impl BasicTest {
+    /// Returns the test that has a scenario with this name, such as `partition` or `settings-2`.
+    #[must_use]
+    pub fn of_scenario(name: &str) -> Option<Self> {
+        match name.strip_prefix("settings-") {
+            Some(position) if position.parse::<u64>().is_ok() => Some(BasicTest::Settings),
+            _ => BasicTest::named(name),
+        }
+    }
+
+    /// Returns a description of what happens in the test.
+    #[must_use]
+    pub fn about(self) -> &'static str {
+        match self {
+            Self::LeaderCrash => "The leader is killed, and another node must take over.",
+            Self::Partition => "The leader is cut off from its peers for a while.",
+            Self::GracefulStop => "The leader stops gracefully, and starts again.",
+            Self::PowerFailure => {
+                "Syncs are slow. All nodes lose power, and every write that wasn't synced."
+            }
+            Self::LostNode => "n1 is lost for good, and its peers restart without it.",
+            Self::LargeValues => "A client writes values of up to 1 MB.",
+            Self::OneVoter => {
+                "A cluster of one starts and restarts, and takes in a second voter if it can."
+            }
+            Self::FiveVoters => "A cluster of five loses two nodes for good.",
+            Self::Settings => "Each setting has its Nth alternative, from 2 on.",
+            Self::Tasks => "Each task runs on every node, and its effects must survive a restart.",
+            Self::AddNode => "A fourth voter joins the idle cluster, and must catch up.",
+            Self::RemoveNode => "A follower is removed.",
+            Self::PromoteLearner => "A learner joins the idle cluster, and becomes a voter.",
+            Self::ReplaceNode => "n2 loses its disk, and is replaced.",
+            Self::RecoverQuorum => "The cluster is rebuilt from n1 alone.",
+            Self::Upgrade => "The nodes move from the previous release, one at a time.",
+        }
+    }
+
+    /// Returns whether the test finishes with a power failure of all nodes. In the other tests, that
+    /// would double the cost, and one bug in the recovery would fail them all.
+    fn restarts(self) -> bool {
+        matches!(
+            self,
+            Self::PowerFailure | Self::LostNode | Self::LargeValues | Self::OneVoter | Self::Tasks
+        )
+    }
+}
 
 /// The parts in which the tests differ.
 #[derive(Default)]
@@ -55,16 +119,28 @@ struct Test {
     duration: Option<Nanos>,
     /// The faults and any other keys, in TOML.
     keys: String,
+    /// The hints for a failure, of which the first that applies is shown.
+    hints: Vec<Hint>,
 }
 
 impl Test {
     fn lasting(duration: Nanos, keys: String) -> Self {
-        Test { nodes: None, duration: Some(duration), keys }
+        Test { duration: Some(duration), keys, ..Test::default() }
     }
 
     /// Returns a test in which a node joins the idle cluster in this `role`, with `count` requests.
     fn joining(role: &str, count: u64) -> Self {
         Test::lasting(0, format!("limits.join = '{role}'\n{}", successful_changes(count)))
+    }
+
+    fn with_hint(mut self, hint: Hint) -> Self {
+        self.hints.push(hint);
+        self
+    }
+
+    /// Adds a hint that names the `keys` with which the test starts `node`.
+    fn starting(self, node: NodeId, keys: &'static str) -> Self {
+        self.with_hint(Hint::Start { nodes: NodeSet::from_iter([node]), keys })
     }
 }
 
@@ -87,36 +163,43 @@ impl Server {
         tests.into_iter().find(|(other, _)| other == name).map(|(_, text)| text)
     }
 
+    /// Returns the hints for a failure of a test.
+    pub(crate) fn hints_of(&self, kind: BasicTest) -> Vec<Hint> {
+        self.test(kind).map(|test| test.hints).unwrap_or_default()
+    }
+
     /// Returns the name and the scenario of each basic test that applies.
     fn applicable_tests(&self) -> Vec<(String, String)> {
         let mut scenarios = Vec::new();
-        for (name, about) in BASIC_TESTS {
-            let tests = match self.fault_test(name).or_else(|| self.procedure_test(name)) {
-                Some(test) => vec![(name.to_owned(), test)],
-                None if name == "settings-N" => self.settings_tests(),
-                None => continue,
+        for kind in BasicTest::ALL {
+            let Some(test) = self.test(kind) else { continue };
+
+            let variants = match kind {
+                BasicTest::Settings => self.settings_variants(),
+                _ => vec![(kind.name().to_owned(), String::new())],
             };
-            for (name, test) in tests {
-                let text = self.test_text(&name, about, &test);
+            for (name, settings) in variants {
+                let text = self.test_text(kind, &name, &test) + &settings;
                 scenarios.push((name, text));
             }
         }
         scenarios
     }
 
-    fn test_text(&self, name: &str, about: &str, test: &Test) -> String {
+    fn test_text(&self, kind: BasicTest, name: &str, test: &Test) -> String {
+        let about = kind.about();
         let timescale = self.calibration.timescale;
         let nodes = test.nodes.unwrap_or(self.description.usual_nodes());
         let tiers = self.description.tier_counts();
         // The effects of the tasks only get into a snapshot if dozens of entries follow.
-        let think = format_duration(if name == "tasks" { timescale / 4 } else { timescale });
+        let think =
+            format_duration(if kind == BasicTest::Tasks { timescale / 4 } else { timescale });
         let timeout = format_duration(2 * timescale);
         let keys = &test.keys;
 
         // A setting may choose the Raft group that reports events, whose recovery no other test sees.
         let reports_events = !self.description.raft_events.listed.is_empty();
-        let restarts =
-            RESTARTING_TESTS.contains(&name) || reports_events && name.starts_with("settings-");
+        let restarts = kind.restarts() || reports_events && kind == BasicTest::Settings;
 
         let lead = self.calibration.time_to_form();
         let duration = format_duration(test.duration.map_or(timescale, |faults| lead + faults));
@@ -143,7 +226,7 @@ impl Server {
              workload.op-timeout = '{timeout}'
              {keys}",
             // A missing sync should fail one test, and not all of them.
-            survive = u8::from(name != "power-failure"),
+            survive = u8::from(kind != BasicTest::PowerFailure),
         )
     }
 
@@ -154,48 +237,83 @@ impl Server {
         format!("[[fault]]\n{kind} = {{ when = {when}, {keys} }}\n")
     }
 
-    /// Returns the test with this name, if it applies and needs no procedure from the description.
-    fn fault_test(&self, name: &str) -> Option<Test> {
+    /// Returns a test, or `None` if it doesn't apply to this server.
+    fn test(&self, kind: BasicTest) -> Option<Test> {
         let description = &self.description;
         let restarts = !description.is_volatile;
         let is_cluster = !description.is_single_node;
         // A workload is written for the usual cluster, and may wait for each of its nodes.
         let may_lose_node = is_cluster && !description.needs_workload();
-        let bytes = description.large_value_bytes();
+        let changes_members = description.can_change_members();
         let outage = 4 * self.calibration.timescale;
 
-        let (duration, kind, keys) = match name {
+        match kind {
             // If the leader came back, a cluster that cannot fail over would pass.
-            "leader-crash" if may_lose_node => {
-                return Some(Test::lasting(
-                    outage / 4,
-                    self.fault(1, "destroy", "target = 'leader'"),
-                ));
+            BasicTest::LeaderCrash if may_lose_node => Some(self.loss_test(&["leader"])),
+            BasicTest::LeaderCrash => restarts
+                .then(|| self.fault_test(outage, "crash", "target = 'leader', how = 'kill'")),
+            BasicTest::Partition => {
+                is_cluster.then(|| self.fault_test(outage, "partition", "shape = 'isolate-leader'"))
             }
-            "leader-crash" if restarts => (outage, "crash", "target = 'leader', how = 'kill'"),
-            "partition" if is_cluster => (outage, "partition", "shape = 'isolate-leader'"),
-            "graceful-stop" if restarts => (outage / 4, "crash", "target = 'leader', how = 'stop'"),
-            "power-failure" if restarts => return Some(Test::lasting(0, self.slow_syncs())),
-            "lost-node" if may_lose_node => {
-                return Some(Test::lasting(outage / 4, self.fault(1, "destroy", "target = 'n1'")));
+            BasicTest::GracefulStop => restarts
+                .then(|| self.fault_test(outage / 4, "crash", "target = 'leader', how = 'stop'")),
+            BasicTest::PowerFailure => restarts.then(|| Test::lasting(0, self.slow_syncs())),
+            BasicTest::LostNode => may_lose_node.then(|| self.loss_test(&["n1"])),
+            BasicTest::LargeValues => self.large_values_test(),
+            BasicTest::OneVoter => {
+                (is_cluster && description.can_start_with(1)).then(|| self.one_voter_test())
             }
-            "large-values" if description.has_clients() && bytes > USUAL_VALUE_BYTES => {
-                let keys = format!("workload.large-values = {{ chance = 1, bytes = {bytes} }}");
-                return Some(Test::lasting(0, keys));
+            BasicTest::FiveVoters => description.can_start_with(5).then(|| self.five_voters_test()),
+            BasicTest::Settings => Some(Test::default().with_hint(Hint::Settings)),
+            BasicTest::Tasks => {
+                (restarts && description.tasks_change_observed_state()).then(|| self.task_test())
             }
-            "one-voter" if is_cluster && description.can_start_with(1) => {
-                return Some(Test { nodes: Some(1), ..self.growth_test().unwrap_or_default() });
+            BasicTest::AddNode => changes_members.then(|| self.addition_test()),
+            BasicTest::RemoveNode => changes_members.then(|| self.removal_test()),
+            BasicTest::PromoteLearner => (changes_members && description.capabilities().learners)
+                .then(|| self.promotion_test()),
+            BasicTest::ReplaceNode => description.replacement.map(|_| self.replacement_test()),
+            BasicTest::RecoverQuorum => {
+                description.start.recover.is_some().then(|| self.recovery_test())
             }
-            "five-voters" if description.can_start_with(5) => {
-                // If a server limits the number of voters, the first nodes are among them.
-                let losses =
-                    ["target = 'n1'", "target = 'n2'"].map(|node| self.fault(1, "destroy", node));
-                return Some(Test { nodes: Some(5), ..Test::lasting(outage / 4, losses.concat()) });
-            }
-            _ => return None,
-        };
+            BasicTest::Upgrade => description.previous_start.is_some().then(|| self.upgrade_test()),
+        }
+    }
+
+    /// Returns a test with one fault that lasts for this `duration`.
+    fn fault_test(&self, duration: Nanos, kind: &str, keys: &str) -> Test {
         let keys = format!("for = '{}', {keys}", format_duration(duration));
-        Some(Test::lasting(duration, self.fault(1, kind, &keys)))
+        Test::lasting(duration, self.fault(1, kind, &keys))
+    }
+
+    /// Returns a test in which each of the `targets` is lost for good.
+    fn loss_test(&self, targets: &[&str]) -> Test {
+        let losses =
+            targets.iter().map(|node| self.fault(1, "destroy", &format!("target = '{node}'")));
+        Test::lasting(self.calibration.timescale, losses.collect())
+    }
+
+    fn large_values_test(&self) -> Option<Test> {
+        let bytes = self.description.large_value_bytes();
+        if !self.description.has_clients() || bytes <= USUAL_VALUE_BYTES {
+            return None;
+        }
+
+        let keys = format!("workload.large-values = {{ chance = 1, bytes = {bytes} }}");
+        Some(Test::lasting(0, keys).with_hint(Hint::ValueSize))
+    }
+
+    fn one_voter_test(&self) -> Test {
+        Test { nodes: Some(1), ..self.growth_test().unwrap_or_default() }
+            .with_hint(Hint::Request("[add], [add-learner] or [promote]"))
+            .with_hint(Hint::ClusterSize)
+    }
+
+    fn five_voters_test(&self) -> Test {
+        // If a server limits the number of voters, the first nodes are among them.
+        Test { nodes: Some(5), ..self.loss_test(&["n1", "n2"]) }
+            .with_hint(Hint::ClusterSize)
+            .with_hint(Hint::QuorumOfFive)
     }
 
     /// Returns the keys that make a sync outlast several round trips.
@@ -233,55 +351,75 @@ impl Server {
         Some(Test::lasting(self.calibration.timescale, joining.keys + &restart))
     }
 
-    /// Returns the test with this name, if it is that of a procedure which the description has.
-    fn procedure_test(&self, name: &str) -> Option<Test> {
-        let description = &self.description;
-        let changes_members = description.can_change_members();
-        let has_learners = changes_members && description.capabilities().learners;
-        let timescale = self.calibration.timescale;
+    /// Returns the node that joins the usual cluster.
+    fn spare(&self) -> NodeId {
+        self.description.usual_nodes() + 1
+    }
 
-        Some(match name {
-            "tasks" if description.tasks_change_observed_state() && !description.is_volatile => {
-                self.task_test()
-            }
-            "add-node" if changes_members && description.has_clients() => Test::joining("voter", 1),
-            // A workload can't be paused.
-            "add-node" if changes_members => {
-                self.change_test(&[self.fault(1, "reconfigure", "for = '60m', add = ['n4']")])
-            }
-            "remove-node" if changes_members => {
-                let removal = "for = '60m', kind = 'remove', voters = [2, 3]";
-                self.change_test(&[self.fault(1, "membership", removal)])
-            }
-            "promote-learner" if has_learners && description.has_clients() => {
-                Test::joining("learner", 2)
-            }
-            "promote-learner" if has_learners => {
-                let learner = self.fault(1, "reconfigure", "for = '60m', learner = ['n4']");
-                let promotion = "reconfigure = { when = 'k:admin.ok', for = '60m', add = ['n4'] }";
-                self.change_test(&[learner, format!("[[fault]]\n{promotion}\n")])
-            }
-            "replace-node" if description.replacement.is_some() => {
-                let wipe = "for = '1ms', node = 'n2', what = 'wipe'";
-                Test::lasting(timescale, self.fault(1, "disk", wipe))
-            }
-            "recover-quorum" if description.start.recover.is_some() => {
-                let force = "for = '1ms', node = 'n1', how = 'stop', setup.members = ['n1']";
-                Test::lasting(timescale, self.fault(1, "restart", force))
-            }
-            "upgrade" if description.previous_start.is_some() => {
-                let tiers = description.tiers.values().map(|tier| tier.nodes);
-                let nodes = description.usual_nodes() + tiers.sum::<u64>();
-                let mut keys = "node.release = 1\n".to_owned();
-                for node in 1..=nodes {
-                    let step = "for = '1ms', how = 'stop', setup.release = 2";
-                    keys +=
-                        &self.fault(3 * node - 2, "restart", &format!("node = 'n{node}', {step}"));
-                }
-                Test::lasting((3 * nodes - 2) * timescale, keys)
-            }
-            _ => return None,
-        })
+    fn addition_test(&self) -> Test {
+        let spare = self.spare();
+
+        // A workload can't be paused, so only a cluster with our own clients is ever idle.
+        let test = if self.description.has_clients() {
+            Test::joining("voter", 1)
+        } else {
+            let addition = format!("for = '60m', add = ['n{spare}']");
+            self.change_test(&[self.fault(1, "reconfigure", &addition)])
+        };
+        test.with_hint(Hint::Request("[add]")).starting(spare, "`join`")
+    }
+
+    fn removal_test(&self) -> Test {
+        let removal = self.fault(1, "membership", "for = '60m', kind = 'remove', voters = [2, 3]");
+        self.change_test(&[removal]).with_hint(Hint::Request("[remove]"))
+    }
+
+    fn promotion_test(&self) -> Test {
+        let spare = self.spare();
+
+        let test = if self.description.has_clients() {
+            Test::joining("learner", 2)
+        } else {
+            let learner = format!("for = '60m', learner = ['n{spare}']");
+            let promotion = format!("when = 'k:admin.ok', for = '60m', add = ['n{spare}']");
+            self.change_test(&[
+                self.fault(1, "reconfigure", &learner),
+                format!("[[fault]]\nreconfigure = {{ {promotion} }}\n"),
+            ])
+        };
+        test.with_hint(Hint::Request("[add-learner] or [promote]")).starting(spare, "`join`")
+    }
+
+    fn replacement_test(&self) -> Test {
+        let node = 2;
+        let wipe = format!("for = '1ms', node = 'n{node}', what = 'wipe'");
+        Test::lasting(self.calibration.timescale, self.fault(1, "disk", &wipe))
+            .starting(node, "`replace` and `join`")
+    }
+
+    fn recovery_test(&self) -> Test {
+        let survivor = 1;
+        let others = NodeSet::first_n(self.description.usual_nodes())
+            .difference(NodeSet::from_iter([survivor]));
+        let force = format!(
+            "for = '1ms', node = 'n{survivor}', how = 'stop', setup.members = ['n{survivor}']"
+        );
+        Test::lasting(self.calibration.timescale, self.fault(1, "restart", &force))
+            .starting(survivor, "`recover` and `recover-setup`")
+            .with_hint(Hint::Start { nodes: others, keys: "`join`" })
+    }
+
+    fn upgrade_test(&self) -> Test {
+        let tiers = self.description.tiers.values().map(|tier| tier.nodes);
+        let nodes = self.description.usual_nodes() + tiers.sum::<u64>();
+
+        let mut keys = "node.release = 1\n".to_owned();
+        for node in 1..=nodes {
+            let step = format!("node = 'n{node}', for = '1ms', how = 'stop', setup.release = 2");
+            keys += &self.fault(3 * node - 2, "restart", &step);
+        }
+        Test::lasting((3 * nodes - 2) * self.calibration.timescale, keys)
+            .with_hint(Hint::PreviousCommand)
     }
 
     /// Returns a test in which the tasks take turns. Each runs on every node, because only one may accept it.
@@ -309,19 +447,23 @@ impl Server {
         Test::lasting(count * CHANGE_TIME.max(4 * self.calibration.timescale), keys)
     }
 
-    /// Returns a test for the second alternatives of the settings, one for the third, and so on. A
-    /// description may repeat an alternative to make it likelier, which needs no further test.
-    fn settings_tests(&self) -> Vec<(String, Test)> {
-        let mut tests = std::collections::BTreeMap::<usize, Test>::new();
+    /// Returns the name and the keys of a scenario for the second alternatives of the settings, one for
+    /// the third, and so on. A description may repeat an alternative to make it likelier, which needs
+    /// no further scenario.
+    fn settings_variants(&self) -> Vec<(String, String)> {
+        let mut variants = BTreeMap::<usize, String>::new();
         for setting in &self.description.settings {
             for (index, alternative) in setting.alternatives.iter().enumerate().skip(1) {
                 if !setting.alternatives[..index].contains(alternative) {
-                    let test = tests.entry(index + 1).or_default();
-                    test.keys += &format!("node.{} = {}\n", setting.name, index + 1);
+                    let keys = variants.entry(index + 1).or_default();
+                    *keys += &format!("node.{} = {}\n", setting.name, index + 1);
                 }
             }
         }
-        tests.into_iter().map(|(position, test)| (format!("settings-{position}"), test)).collect()
+        variants
+            .into_iter()
+            .map(|(position, keys)| (format!("settings-{position}"), keys))
+            .collect()
     }
 }
 

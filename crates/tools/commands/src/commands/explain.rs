@@ -115,12 +115,7 @@ fn built_in_scenario(word: &str, context: &Context) -> Option<String> {
 }
 
 fn basic_test(word: &str) -> Option<String> {
-    // Numbered tests, such as `settings-2`, share one entry.
-    let listed = match word.rsplit_once('-') {
-        Some((stem, number)) if number.parse::<u64>().is_ok() => format!("{stem}-N"),
-        _ => word.to_owned(),
-    };
-    let (_, about) = squall_server::BASIC_TESTS.into_iter().find(|(name, _)| *name == listed)?;
+    let about = squall_server::BasicTest::of_scenario(word)?.about();
     Some(format!("{word}: a basic test of a server. {about}\n"))
 }
 
@@ -395,7 +390,7 @@ mod tests {
         words.extend(["S001", "health", "trial"].map(String::from));
         words.extend(["previous-command", "log.events", "add.request"].map(String::from));
         words.extend(["contents", "settings-2"].map(String::from));
-        words.extend(squall_server::BASIC_TESTS.map(|(name, _)| name.to_owned()));
+        words.extend(squall_server::BasicTest::ALL.map(|test| test.name().to_owned()));
         assert!(words.len() > 200, "{words:?}");
         for word in words {
             let text =

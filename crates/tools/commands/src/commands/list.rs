@@ -223,7 +223,7 @@ fn scenarios(context: &Context) -> String {
     sections.push(("Other", others.map(built_in_row).collect()));
     sections.push((
         "Basic tests of a server binary",
-        squall_server::BASIC_TESTS.map(|(name, about)| row(name, about)).concat(),
+        squall_server::BasicTest::ALL.map(|test| row(test.name(), test.about())).concat(),
     ));
 
     let local_rows = local.iter().map(|file| {

@@ -163,8 +163,7 @@ pub(crate) fn basic_test(
     overrides: &[(String, String)],
     context: &Context,
 ) -> Result<Option<LoadedScenario>, CommandError> {
-    let is_listed = squall_server::BASIC_TESTS.iter().any(|(test, _)| *test == name);
-    if !is_listed && !name.starts_with("settings-") && !name.starts_with("trial-") {
+    if squall_server::BasicTest::of_scenario(name).is_none() && !name.starts_with("trial-") {
         return Ok(None);
     }
 
