@@ -7,6 +7,8 @@ use std::ops::Range;
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 
+use crate::syntax::reader::{quoted, suggestion};
+
 /// Every error code with the explanation that `squall explain` prints. The first line of an
 /// explanation is its summary.
 pub const DIAGNOSTIC_CODES: &[(&str, &str)] = &[
@@ -187,6 +189,39 @@ pub struct Diagnostic {
     pub related: Option<(Range<usize>, String)>,
     /// A suggestion for fixing the error.
     pub help: Option<String>,
+}
+
+impl Diagnostic {
+    /// Creates the error for a `name` that is not among the `known` ones, with a suggestion. The caller
+    /// sets its location.
+    ///
+    /// The message has the form "unknown key `los` in \[net\]", where "key" is the `noun` and
+    /// "\[net\]" the `place`.
+    #[must_use]
+    pub fn unknown(
+        code: &'static str,
+        noun: &str,
+        name: &str,
+        place: &str,
+        known: &[&str],
+    ) -> Self {
+        let help = suggestion(noun, name, known)
+            .unwrap_or_else(|| format!("valid {noun}s are {}", quoted(known)));
+        let message = format!("unknown {noun} `{name}` in {place}");
+        Diagnostic { help: Some(help), ..Diagnostic::unlocated(code, message) }
+    }
+
+    /// Creates the error for a required `key` that the table `place` lacks. The caller sets its location.
+    #[must_use]
+    pub fn missing_key(key: &str, place: &str) -> Self {
+        let message = format!("{place} is missing the required key `{key}`");
+        Diagnostic { label: format!("expected `{key}`"), ..Diagnostic::unlocated("S011", message) }
+    }
+
+    fn unlocated(code: &'static str, message: String) -> Self {
+        let label = String::new();
+        Diagnostic { code, message, source: 0, span: 0..0, label, related: None, help: None }
+    }
 }
 
 /// A non-empty list of errors, with the source text needed to render them.

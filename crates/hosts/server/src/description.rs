@@ -1,6 +1,7 @@
 //! The description of a server, which says how to start it and how to talk to it.
 
 mod file;
+mod keys;
 mod reader;
 
 use std::collections::BTreeMap;

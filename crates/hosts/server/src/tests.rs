@@ -610,8 +610,23 @@ fn server_can_be_the_child_of_a_launch_script() {
 #[test]
 fn invalid_description_is_reported_with_its_location() {
     for (from, to, expected, line) in [
-        ("port =", "prot =", "unknown key `prot`", 3),
-        ("port =", "prot =", "did you mean `port`?", 3),
+        ("port =", "prot =", "unknown key `prot` in the description", 3),
+        ("port =", "prot =", "there is a key named `port`", 3),
+        ("port = 80", "port = 80\nprot = 1\nusr = 'root'", "unknown key `usr`", 5),
+        ("absent =", "absnet =", "unknown key `absnet` in [get]", 6),
+        ("absent =", "volatile =", "must precede the first [table]", 6),
+        ("port = 80", "port = 80\ndelete = [{ okay = 1 }]", "unknown key `okay` in [delete]", 4),
+        ("port = 80", "port = 80\ntasks.a.bdy = ''", "unknown key `bdy` in [tasks.a]", 4),
+        ("port = 80", "port = 80\nreplace = 'rejon'", "there is a value named `rejoin`", 4),
+        (
+            "port = 80",
+            "port = 80\nclient = {}",
+            "[client] is missing the required key `command`",
+            4,
+        ),
+        ("election-timeout", "#", "missing the required key `election-timeout`", 1),
+        ("port = 80", "port = ", "error[S003]", 3),
+        ("port = 80", "port = 'http'", "error[S013]", 3),
         ("port = 80", "", "missing key `port`", 1),
         ("port = 80", "port = 80\nsettings.size = [1, 2]", "`size` has no effect", 4),
         ("port = 80", "port = 80\ninit = { body = 'x' }", "neither a program nor a request", 1),

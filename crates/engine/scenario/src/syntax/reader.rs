@@ -95,6 +95,12 @@ impl Reader {
         self.diagnostics.last_mut().expect("just pushed")
     }
 
+    /// Records a diagnostic at this location.
+    fn report(&mut self, diagnostic: Diagnostic, span: Span) {
+        let located = Diagnostic { source: span.source, span: span.start..span.end, ..diagnostic };
+        self.diagnostics.push(located);
+    }
+
     /// Records an error and returns `None`, for callers that cannot produce a value.
     pub(crate) fn reject<T>(
         &mut self,
@@ -138,10 +144,7 @@ impl Reader {
             let name = field.name.as_str();
             if !known.contains(&name) {
                 has_unknown_key = true;
-                let message = format!("unknown {noun} `{name}` in {what}");
-                let help = suggestion(noun, name, known)
-                    .unwrap_or_else(|| format!("valid {noun}s are {}", quoted(known)));
-                self.error(code, message, field.span, "").help = Some(help);
+                self.report(Diagnostic::unknown(code, noun, name, what, known), field.span);
             }
             if !seen.insert(name) {
                 self.error("S013", format!("duplicate key `{name}`"), field.span, "again");
@@ -169,8 +172,7 @@ impl Reader {
         read: impl FnOnce(&mut Reader, &Node) -> Option<T>,
     ) -> Option<T> {
         if table.get(key).is_none() && !table.is_invalid {
-            let message = format!("{} is missing the required key `{key}`", table.name);
-            self.error("S011", message, table.span, format!("expected `{key}`"));
+            self.report(Diagnostic::missing_key(key, table.name), table.span);
         }
         self.optional(table, key, read)
     }

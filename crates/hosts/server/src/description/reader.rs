@@ -12,6 +12,7 @@ use squall_system::options::{OptionKind, Options as _};
 use squall_system::{
     Capabilities, Nanos, OptionSpec, PortableSettings, RaftEventKinds, Role, SystemOptions as _,
 };
+use toml::de::DeTable;
 
 use super::file::{
     ActionTable, Alternative, ClientTable, DescriptionFile, Equivalents, ExpectedExit,
@@ -20,7 +21,7 @@ use super::file::{
 };
 use super::{
     Action, Actions, CommandLine, Description, ExpectedExits, Interface, LogPatterns, NodeTier,
-    Setting, Start,
+    Setting, Start, keys,
 };
 use crate::Error;
 use crate::layout::{HERE, Layout};
@@ -54,13 +55,7 @@ const WHOLE_FILE: Range<usize> = 0..0;
 pub(super) fn read(path: &Path, directory: PathBuf, text: String) -> Result<Description, Error> {
     let mut reader =
         Reader { layout: Layout::new(directory), source: text.clone(), ..Reader::default() };
-    let description = match toml::from_str(&text) {
-        Ok(file) => Some(reader.description(&file, path, &text)),
-        Err(error) => {
-            reader.syntax_error(&error);
-            None
-        }
-    };
+    let description = reader.parse(&text).map(|file| reader.description(&file, path, &text));
 
     let mut list = reader.errors;
     list.sort_by_key(|error| error.span.start);
@@ -113,26 +108,25 @@ impl Reader {
         self.errors.last_mut().expect("an error has been added")
     }
 
-    fn syntax_error(&mut self, error: &toml::de::Error) {
-        let message = error.message().replacen(" field ", " key ", 1);
+    /// Parses the file, or reports the mistakes in its syntax, its keys and its types.
+    fn parse(&mut self, text: &str) -> Option<DescriptionFile> {
+        let error = match toml::from_str(text) {
+            Ok(file) => return Some(file),
+            Err(error) => error,
+        };
+
         let span = error.span().unwrap_or(WHOLE_FILE);
-        let codes = [("unknown ", "S010"), ("missing key", "S011"), ("invalid ", "S013")];
-        let code = codes.iter().find(|(start, _)| message.starts_with(start));
-        let code = code.map_or("S003", |(_, code)| code);
-
-        // Serde quotes the unknown name, and then all known ones.
-        let names: Vec<&str> = message.split('`').skip(1).step_by(2).collect();
-        let (Some((unknown, known)), "S010") = (names.split_first(), code) else {
-            self.error(code, span, &*message, "");
-            return;
+        let Ok(document) = DeTable::parse(text) else {
+            self.error("S003", span, error.message(), "");
+            return None;
         };
 
-        let (problem, expected) = message.split_once(", ").unwrap_or((&message, ""));
-        let help = match squall_trace::closest_match(unknown, known) {
-            Some(near) => format!("did you mean `{near}`?"),
-            None => format!("{expected}; a top-level key must precede the first [table]"),
-        };
-        self.error(code, span, problem, "").help = Some(help);
+        // If the keys are right, serde has met a value of the wrong type.
+        self.errors = keys::check(document);
+        if self.errors.is_empty() {
+            self.error("S013", span, error.message(), "");
+        }
+        None
     }
 
     fn description(&mut self, file: &DescriptionFile, path: &Path, text: &str) -> Description {
