@@ -172,7 +172,7 @@ impl Checker {
         self.is_volatile = contract.is_volatile;
         self.spec = Specification::new(contract);
         self.is_black_box = contract.is_black_box;
-        if contract.has_auto_join {
+        if contract.auto_join {
             self.requested_membership.allow_auto_join();
         }
 

@@ -30,9 +30,9 @@ pub struct Membership {
     /// unknown. Always empty for a system that reports its configurations.
     pub uncertain: NodeSet,
     /// The removed nodes that the cluster may have added back by itself, and that then count
-    /// toward the size of a quorum. See [`SystemContract::has_auto_join`].
+    /// toward the size of a quorum. See [`SystemContract::auto_join`].
     ///
-    /// [`SystemContract::has_auto_join`]: squall_trace::SystemContract::has_auto_join
+    /// [`SystemContract::auto_join`]: squall_trace::SystemContract::auto_join
     pub may_be_back: NodeSet,
 }
 
@@ -66,7 +66,7 @@ pub(crate) struct MembershipTracker {
     configuration: Configuration,
     uncertain: NodeSet,
     /// Whether the cluster adds the nodes that it discovers, even those that have been removed.
-    has_auto_join: bool,
+    auto_join: bool,
     may_be_back: NodeSet,
     /// Whether the membership is taken from the configurations that nodes report. If false, it is
     /// inferred from membership change requests.
@@ -96,7 +96,7 @@ impl MembershipTracker {
     /// Allows for a cluster that undoes a removal. For example, gossip takes a node that has just been
     /// switched off for alive, so a new leader may add it again.
     pub(crate) fn allow_auto_join(&mut self) {
-        self.has_auto_join = true;
+        self.auto_join = true;
     }
 
     /// Returns the initial voters that a cluster which started without them has yet to add.
@@ -160,7 +160,7 @@ impl MembershipTracker {
 
         for change in changes {
             let node = change.node();
-            if self.has_auto_join && matches!(change, ConfChange::Remove(_)) {
+            if self.auto_join && matches!(change, ConfChange::Remove(_)) {
                 self.may_be_back.insert(node);
             }
 
@@ -272,10 +272,10 @@ mod tests {
 
     #[test]
     fn removed_node_only_counts_toward_a_quorum_if_it_could_have_joined_again() {
-        let is_quorum = |has_auto_join: bool, nodes: &[NodeId]| {
+        let is_quorum = |auto_join: bool, nodes: &[NodeId]| {
             let members = InitialMembers { voters: set(&[1, 2, 3, 4]), learners: set(&[]) };
             let mut tracker = MembershipTracker::new(members);
-            if has_auto_join {
+            if auto_join {
                 tracker.allow_auto_join();
             }
 

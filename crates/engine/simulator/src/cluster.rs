@@ -23,7 +23,8 @@ use squall_scenario::CrashMode;
 use squall_system::options::OptionValue;
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
-    BootContext, ConfigOverrides, Effect, Halt, NodeId, NodeSet, NodeStatus, RaftEvent, StartMode,
+    BootContext, ConfigOverrides, Effect, Halt, NodeId, NodeSet, NodeStatus, RaftEvent,
+    Replacement, StartMode,
 };
 use squall_trace::{
     AppliedExemption, DiskContents, DropReason, Event, EventKind, Exemption, FaultId, MessageId,
@@ -32,7 +33,7 @@ use squall_trace::{
 
 use self::traffic::Activity;
 use crate::erased::{EffectQueue, Instance, Message, Program};
-use crate::operator::{Operator, Replacement};
+use crate::operator::Operator;
 use crate::plan::{initial_learners, initial_voters};
 use crate::world::{Arrival, World};
 
@@ -226,11 +227,6 @@ impl Cluster {
             node.down_until = world.now();
             node.awaits_replacement = voters.contains(id);
         }
-    }
-
-    /// Returns the way in which the operator replaces a voter, if there is one.
-    pub(crate) fn replacement(&self) -> Option<Replacement> {
-        self.operator.as_ref()?.replacement()
     }
 
     /// Restarts a crashed node. Does nothing if the node has already been restarted or must stay

@@ -107,36 +107,12 @@ impl<S: System + 'static> Operator<Message> for TypedOperator<S> {
         self.0.is_initialized()
     }
 
-    fn time_to_form(&self) -> Nanos {
-        self.0.time_to_form()
-    }
-
-    fn serving_tier(&self) -> Option<squall_scenario::TierName> {
-        self.0.serving_tier()
-    }
-
-    fn has_auto_join(&self) -> bool {
-        self.0.has_auto_join()
-    }
-
-    fn replacement(&self) -> Option<crate::operator::Replacement> {
-        self.0.replacement()
-    }
-
-    fn common_operations(&self) -> Option<Vec<squall_system::OpKind>> {
-        self.0.common_operations()
-    }
-
     fn previous_release(&self) -> NodeSet {
         self.0.previous_release()
     }
 
     fn pending_command(&self) -> Option<(Moment, NodeId)> {
         self.0.pending_command()
-    }
-
-    fn can_compare(&self) -> bool {
-        self.0.can_compare()
     }
 
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle> {

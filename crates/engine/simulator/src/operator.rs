@@ -8,8 +8,7 @@
 use std::sync::Arc;
 
 use squall_checker::exit::ExitFacts;
-use squall_scenario::TierName;
-use squall_system::{FileTree, Nanos, NodeId, NodeSet, OpKind, Random};
+use squall_system::{FileTree, Nanos, NodeId, NodeSet, Random};
 use squall_trace::{EventKind, FaultId, Violation};
 
 pub use crate::recorder::instrumentation::ThreadPanic;
@@ -21,6 +20,9 @@ pub const OPERATOR: NodeId = 0;
 /// The operator of a system whose nodes exchange messages of type `M`.
 ///
 /// It must report [`EventKind::Ready`] for each start of a node that succeeds.
+///
+/// This trait is for actions and their progress. A fact that is known before the run, such as a key
+/// of a description, belongs in the [`Contract`](squall_system::Contract).
 pub trait Operator<M> {
     /// Accepts a message from a node.
     fn receive(&mut self, now: Nanos, from: NodeId, message: M);
@@ -34,31 +36,12 @@ pub trait Operator<M> {
     /// Returns whether the one-time initialization of the cluster has succeeded.
     fn is_initialized(&self) -> bool;
 
-    /// Returns how long the cluster may take to form without faults, in nanoseconds.
-    fn time_to_form(&self) -> Nanos;
-
-    /// Returns the tier that serves the clients, or `None` if the voters do.
-    fn serving_tier(&self) -> Option<TierName>;
-
-    /// Returns the kinds of operation that every serving node performs in a cluster without faults,
-    /// or `None` if they are unknown.
-    fn common_operations(&self) -> Option<Vec<OpKind>>;
-
     /// Returns the nodes that have last started with the previous release.
     fn previous_release(&self) -> NodeSet;
-
-    /// Returns whether the cluster adds the nodes that it discovers, without being asked.
-    fn has_auto_join(&self) -> bool;
-
-    /// Returns the way to replace a voter that has lost its disk, if there is one.
-    fn replacement(&self) -> Option<Replacement>;
 
     /// Returns the moment and the machine of the user's [command](Job::Command), unless there is none
     /// or it is over.
     fn pending_command(&self) -> Option<(Moment, NodeId)>;
-
-    /// Returns whether [`Job::Compare`] does anything.
-    fn can_compare(&self) -> bool;
 
     /// Returns the reason why the operator has not finished with the `members`, if there is one.
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle>;
@@ -98,15 +81,6 @@ impl Moment {
             Moment::Time(at) => at <= now,
         }
     }
-}
-
-/// The way in which the [`Operator`] replaces a voter that has lost its disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Replacement {
-    /// The member is removed, and its empty machine is added as a new one.
-    Rejoin,
-    /// The node starts on the empty disk, and stays a member.
-    Restart,
 }
 
 /// A piece of work for the [`Operator`].

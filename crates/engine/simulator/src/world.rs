@@ -212,7 +212,6 @@ impl<'a> World<'a> {
             cpu_bandwidth: scenario.cluster.cpu_bandwidth,
             disk_errors: disk != DiskOptions::fault_free(write, sync, sector_bytes, survive, tear),
             has_operator: operator.is_some(),
-            has_auto_join: operator.is_some_and(|operator| operator.has_auto_join()),
             ..SystemContract::new(&self.effective_plan.contract, &scenario.node)
         });
         self.record(Event::NO_CAUSE, EventKind::Contract { contract });

@@ -748,7 +748,7 @@ fields! {
         /// Whether an operator's machine forms the cluster, and decides when a node is ready.
         has_operator: bool = DeclaredFlag("operator"),
         /// Whether the cluster adds the nodes that it discovers, so that it may undo a removal.
-        has_auto_join: bool = DeclaredFlag("auto_join"),
+        auto_join: bool = DeclaredFlag,
         /// Whether requests and runs take much real time.
         is_expensive: bool = DeclaredFlag("expensive"),
         /// Whether the nodes can only be observed from the outside. See [`Contract::is_black_box`].
@@ -775,6 +775,7 @@ impl SystemContract {
             tick: requested.tick,
             is_expensive: contract.is_expensive,
             is_black_box: contract.is_black_box,
+            auto_join: contract.auto_join,
             ..SystemContract::default()
         }
     }

@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
 use squall_system::options::SECOND;
-use squall_system::{Key, Nanos, NodeSet, OpKind, Value};
+use squall_system::{Key, Nanos, NodeSet, OpKind, OpKinds, Value};
 
 use crate::description::Description;
 use crate::inputs::{Inputs, has_contents, is_path};
@@ -112,9 +112,15 @@ impl Calibration {
         2 * self.formation + 3 * self.timescale
     }
 
+    /// Returns the kinds of operation that every serving node performs, if the trial has seen them.
+    pub(crate) fn common_operations(&self) -> Option<OpKinds> {
+        let names = self.common_operations.as_ref()?;
+        Some(OpKind::ALL.into_iter().filter(|kind| names.contains(kind.name())).collect())
+    }
+
     /// Returns whether every serving node is known to perform this kind of operation.
     pub(crate) fn serves_everywhere(&self, kind: OpKind) -> bool {
-        self.common_operations.as_ref().is_some_and(|names| names.contains(kind.name()))
+        self.common_operations().is_some_and(|kinds| kinds.contains(kind))
     }
 
     /// Returns the form that a trace records, which has no scenarios and none of the host's paths.

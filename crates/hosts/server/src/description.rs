@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 
 use squall_scenario::Scenario;
 use squall_scenario::{ClusterOptions, TierName};
-use squall_simulator::operator::Replacement;
 use squall_system::options::OptionValue;
-use squall_system::{Capabilities, Nanos, NodeId, NodeSet, OptionSpec, RaftEventKind, Role};
+use squall_system::{
+    Capabilities, Nanos, NodeId, NodeSet, OptionSpec, RaftEventKind, Replacement, Role,
+};
 
 use crate::Error;
 use crate::layout::{HERE, LINKS, Layout};
@@ -52,7 +53,7 @@ pub(crate) struct Description {
     /// The error for a previous release that is not installed.
     pub(crate) missing_release: Option<String>,
     pub(crate) allows_rollback: bool,
-    pub(crate) replacement: Option<Replacement>,
+    pub(crate) replace: Option<Replacement>,
     pub(crate) tiers: BTreeMap<TierName, NodeTier>,
     /// The ID of the simulated user.
     pub(crate) user: u32,
@@ -72,10 +73,10 @@ pub(crate) struct Description {
     pub(crate) max_nodes: u64,
     pub(crate) is_single_node: bool,
     pub(crate) is_volatile: bool,
-    pub(crate) joins_automatically: bool,
+    pub(crate) auto_join: bool,
     pub(crate) allows_first_start_faults: bool,
     pub(crate) allows_damage: bool,
-    pub(crate) needs_restart_after_disk_error: bool,
+    pub(crate) restart_after_disk_error: bool,
     pub(crate) spin_loops: Vec<String>,
     pub(crate) expected_exits: ExpectedExits,
     pub(crate) log: LogPatterns,

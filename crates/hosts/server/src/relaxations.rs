@@ -108,13 +108,13 @@ impl Server {
             RelaxingKey::SingleNode => key.format_if(description.is_single_node),
             RelaxingKey::Volatile => key.format_if(description.is_volatile),
             RelaxingKey::StaleReads => key.format_if(description.has_stale_reads()),
-            RelaxingKey::AutoJoin => key.format_if(description.joins_automatically),
+            RelaxingKey::AutoJoin => key.format_if(description.auto_join),
             RelaxingKey::ExpectedExits => {
                 key.format_if(!exits.statuses.is_empty() || !exits.lines.is_empty())
             }
             RelaxingKey::RemovedLine => key.format_if(!description.log.removed.is_empty()),
             RelaxingKey::RestartAfterDiskError => {
-                key.format_if(description.needs_restart_after_disk_error)
+                key.format_if(description.restart_after_disk_error)
             }
         }
     }

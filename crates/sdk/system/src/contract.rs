@@ -18,7 +18,7 @@
 //! };
 //! ```
 
-use crate::{RaftEventKinds, SettingsSupport};
+use crate::{Nanos, NodeSet, OpKinds, RaftEventKinds, SettingsSupport};
 
 /// The faults that a system tolerates and the operations it supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub struct Contract {
     /// itself.
     pub stops_on_disk_error: bool,
     /// Whether a node may stay out of service after a disk error, until an operator restarts it.
-    pub needs_restart_after_disk_error: bool,
+    pub restart_after_disk_error: bool,
     /// Whether a node that was removed from the cluster can be added again, with its old disk.
     pub allows_rejoining: bool,
     /// Whether a `membership` fault may turn a voter into a learner, if learners are supported.
@@ -94,6 +94,20 @@ pub struct Contract {
     /// The rules of the `spec` check that the system is not held to, as signatures such as
     /// `spec/vote-not-durable`. Use this for a deliberate deviation that no variation describes.
     pub disabled_rules: &'static [&'static str],
+    /// Whether the cluster adds the nodes that it discovers, without being asked. It may then also
+    /// undo a removal.
+    pub auto_join: bool,
+    /// The way in which a server's operator replaces a voter that has lost its disk, if there is one.
+    pub replace: Option<Replacement>,
+    /// Whether a server's operator can ask each replica for a digest of its state.
+    pub digest: bool,
+    /// The nodes of the tier that serves a server's clients, or `None` if the voters do.
+    pub serves_clients: Option<NodeSet>,
+    /// The time that a server's operator may need to form the cluster without faults, in nanoseconds.
+    pub time_to_form: Nanos,
+    /// The kinds of operation that every serving node performs in a cluster without faults, or `None`
+    /// if they are unknown.
+    pub common_operations: Option<OpKinds>,
     /// Reserves room for new fields. Unlike `#[non_exhaustive]`, it allows the `..base` syntax.
     #[doc(hidden)]
     pub _non_exhaustive: (),
@@ -181,6 +195,15 @@ pub enum RestartContract {
     /// A node keeps no durable state, so it could only rejoin under a new ID. The simulator never
     /// crashes or restarts nodes, and skips the final durability check.
     Volatile,
+}
+
+/// The way in which a server's operator replaces a voter that has lost its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replacement {
+    /// The member is removed, and its empty machine is added as a new one.
+    Rejoin,
+    /// The node starts on the empty disk, and stays a member.
+    Restart,
 }
 
 /// The guarantees that a node's file system gives in a crash, from the weakest to the strongest.
@@ -277,7 +300,7 @@ impl Contract {
         restart: RestartContract::Volatile,
         crash_model: CrashModel::Minimal,
         stops_on_disk_error: false,
-        needs_restart_after_disk_error: false,
+        restart_after_disk_error: false,
         allows_rejoining: true,
         allows_demotion: true,
         needs_synchronized_clocks: false,
@@ -295,6 +318,12 @@ impl Contract {
         settings: SettingsSupport::UNKNOWN,
         variations: &RaftVariation::ALL,
         disabled_rules: &[],
+        auto_join: false,
+        replace: None,
+        digest: false,
+        serves_clients: None,
+        time_to_form: 0,
+        common_operations: None,
         _non_exhaustive: (),
     };
 }

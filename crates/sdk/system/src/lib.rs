@@ -97,7 +97,7 @@ pub mod value;
 pub use contents::FileContents;
 pub use contract::{
     Capabilities, Contract, CrashModel, FilePrefixes, LinkContract, ModelSupport, RaftVariation,
-    RestartContract, ValueAlphabet,
+    Replacement, RestartContract, ValueAlphabet,
 };
 pub use digest::Digest;
 pub use disk::{DiskFailure, DiskOutcome, Files};
@@ -110,7 +110,7 @@ pub use input::Input;
 pub use memory::{MemoryLimit, MemoryUsage};
 pub use model::{Model, ModelCall};
 pub use names::Named;
-pub use op::{Op, OpKind, Output, OutputKind};
+pub use op::{Op, OpKind, OpKinds, Output, OutputKind};
 pub use overrides::ConfigOverrides;
 pub use raft_event::{EntryKind, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath, Role};
 pub use request::{

@@ -276,6 +276,24 @@ pub enum OpKind {
     Call = 7,
 }
 
+/// A set of [`OpKind`]s.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OpKinds(u8);
+
+impl OpKinds {
+    /// Returns whether the set contains `kind`.
+    #[must_use]
+    pub const fn contains(self, kind: OpKind) -> bool {
+        self.0 >> kind as u8 & 1 == 1
+    }
+}
+
+impl FromIterator<OpKind> for OpKinds {
+    fn from_iter<I: IntoIterator<Item = OpKind>>(kinds: I) -> Self {
+        OpKinds(kinds.into_iter().fold(0, |bits, kind| bits | 1 << kind as u8))
+    }
+}
+
 impl OpKind {
     /// All kinds, in opcode order.
     pub const ALL: [OpKind; 6] =

@@ -33,8 +33,8 @@ use squall_environment::{Disk, RngStream, StreamKey};
 use squall_history::OpId;
 use squall_system::options::SECOND;
 use squall_system::{
-    ConfigOverrides, Effect, Input, Nanos, NodeId, NodeStatus, RaftEvent, RaftEventKind, Request,
-    RequestId, Role, Timer,
+    ConfigOverrides, Effect, Input, Nanos, NodeId, NodeStatus, RaftEvent, RaftEventKind,
+    Replacement, Request, RequestId, Role, Timer,
 };
 use squall_trace::{Event, EventKind, FaultId};
 
@@ -51,7 +51,7 @@ use crate::cluster::timers::{self, Timers};
 use crate::cluster::traffic::Traffic;
 use crate::cluster::troubles::Troubles;
 use crate::erased::{EffectQueue, Message, Program};
-use crate::operator::{OPERATOR, Replacement};
+use crate::operator::OPERATOR;
 use crate::plan;
 use crate::protocol::{self, Bounds, PathChecker, ProtocolError, ResponseKind};
 use crate::world::{Arrival, ScheduledEvent, ScheduledNodeEvent, World};

@@ -11,13 +11,14 @@ use std::collections::{BTreeMap, VecDeque};
 use squall_checker::liveness::Liveness;
 use squall_history::OpId;
 use squall_scenario::{JoinAs, MemberChangeKind, Membership, Reconfigure, Transfer};
-use squall_system::{AdminRequest, ConfChange, Nanos, NodeId, NodeSet, Refusal, Reply, Request};
+use squall_system::{
+    AdminRequest, ConfChange, Nanos, NodeId, NodeSet, Refusal, Replacement, Reply, Request,
+};
 use squall_trace::{Event, EventKind, FaultDetail, FaultId, HealthCheck, HealthResult, Violation};
 
 use super::{Inject, Injection, Injector, StartResult, members};
 use crate::cluster::{NodeLifecycle, SimNode};
 use crate::nemesis::members::ClusterMembers;
-use crate::operator::Replacement;
 use crate::plan;
 use crate::recorder::missed::MissReason;
 use crate::world::phase::Phase;

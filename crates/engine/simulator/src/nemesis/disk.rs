@@ -20,13 +20,12 @@ use squall_environment::{DiskFaultRates, DiskFaultSpec, RngStream};
 use squall_scenario::{
     CrashMode, DataLoss, Disk, DiskFaultKind, DiskFaultOptions, Fault, FaultTarget, Plan,
 };
-use squall_system::{FileTree, Nanos, NodeId, NodeSet};
+use squall_system::{FileTree, Nanos, NodeId, NodeSet, Replacement};
 use squall_trace::{FaultDetail, FaultId};
 
 use super::{Inject, Injection, Injector, StartResult};
 use crate::cluster::{Damage, NodeLifecycle};
 use crate::nemesis::pick_one;
-use crate::operator::Replacement;
 use crate::plan;
 use crate::recorder::missed::MissReason;
 

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 
 use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Diagnostic, Diagnostics, TierName};
-use squall_simulator::operator::Replacement;
 use squall_subprocess::raft_event_name;
 use squall_system::options::{OptionKind, Options as _};
 use squall_system::{
-    Capabilities, Nanos, OptionSpec, PortableSettings, RaftEventKinds, Role, SystemOptions as _,
+    Capabilities, Nanos, OptionSpec, PortableSettings, RaftEventKinds, Replacement, Role,
+    SystemOptions as _,
 };
 use toml::de::DeTable;
 
@@ -153,7 +153,7 @@ impl Reader {
             previous_start,
             missing_release: self.missing_release.take(),
             allows_rollback: file.rollback.as_ref().is_some_and(|flag| *flag.get_ref()),
-            replacement: file.replace.as_ref().map(|how| match how.get_ref() {
+            replace: file.replace.as_ref().map(|how| match how.get_ref() {
                 Replace::Rejoin => Replacement::Rejoin,
                 Replace::Restart => Replacement::Restart,
             }),
@@ -183,10 +183,10 @@ impl Reader {
             max_nodes: file.max_nodes.as_ref().map_or(u64::MAX, |count| self.max_nodes(count)),
             is_single_node: file.single_node,
             is_volatile: file.volatile.as_ref().is_some_and(|flag| *flag.get_ref()),
-            joins_automatically: file.auto_join,
+            auto_join: file.auto_join,
             allows_first_start_faults: file.faults.first_start.unwrap_or(true),
             allows_damage: file.faults.damage.unwrap_or(true),
-            needs_restart_after_disk_error: file.restart_after_disk_error,
+            restart_after_disk_error: file.restart_after_disk_error,
             spin_loops: file.spin_loops.clone(),
             expected_exits: self.expected_exits(file),
             log: self.log(file),
@@ -258,7 +258,7 @@ impl Reader {
             self.error("S014", volatile.span(), message, "such a server is never restarted");
         }
 
-        let rejoins = description.replacement == Some(Replacement::Rejoin);
+        let rejoins = description.replace == Some(Replacement::Rejoin);
         if let Some(replace) = &file.replace {
             let can_change = description.capabilities().membership && description.reports_leader();
             if file.single_node {

@@ -10,13 +10,12 @@ use std::rc::Rc;
 use squall_linux::{Exit, Kernel, Machine, Meter, monotonic};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::{Network, Packet};
-use squall_scenario::TierName;
 use squall_simulator::operator::{
-    Job, Moment, OPERATOR, Obstacle, Operator, OperatorContext, OperatorTurn, Progress, Replacement,
+    Job, Moment, OPERATOR, Obstacle, Operator, OperatorContext, OperatorTurn, Progress,
 };
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
-use squall_system::{Nanos, NodeId, NodeSet, OpKind, Random};
+use squall_system::{Nanos, NodeId, NodeSet, Random};
 use squall_trace::{AppliedExemption, EventKind, Exemption};
 
 use super::clients::http::{Completion, HttpClient};
@@ -801,7 +800,7 @@ impl Operator<Packet> for OperatorMachine {
             Job::Compare(nodes) => {
                 self.cancel(|purpose| matches!(purpose, Purpose::Digest(_)));
                 self.comparison = None;
-                if !self.can_compare() {
+                if !self.deployment.config.contract.digest {
                     return false;
                 }
                 let Some(first) = nodes.iter().next() else { return false };
@@ -870,39 +869,14 @@ impl Operator<Packet> for OperatorMachine {
         !has_init || self.has_begun_init && !self.duties.contains_key(&Purpose::Init)
     }
 
-    fn time_to_form(&self) -> Nanos {
-        self.deployment.config.calibration.time_to_form()
-    }
-
-    fn serving_tier(&self) -> Option<TierName> {
-        self.deployment.config.description.serving_tier()
-    }
-
-    fn common_operations(&self) -> Option<Vec<OpKind>> {
-        let names = self.deployment.config.calibration.common_operations.as_ref()?;
-        Some(OpKind::ALL.into_iter().filter(|kind| names.contains(kind.name())).collect())
-    }
-
     fn previous_release(&self) -> NodeSet {
         self.deployment.nodes_on(Release::Previous)
-    }
-
-    fn has_auto_join(&self) -> bool {
-        self.deployment.config.description.joins_automatically
-    }
-
-    fn replacement(&self) -> Option<Replacement> {
-        self.deployment.config.description.replacement
     }
 
     fn pending_command(&self) -> Option<(Moment, NodeId)> {
         let exec = self.deployment.config.exec.as_ref()?;
         let is_over = self.command.as_ref().is_some_and(|command| command.is_over(self.now));
         (!is_over).then_some((exec.moment, exec.machine))
-    }
-
-    fn can_compare(&self) -> bool {
-        self.deployment.config.description.actions.digest.is_some()
     }
 
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle> {

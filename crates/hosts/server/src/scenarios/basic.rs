@@ -272,7 +272,7 @@ impl Server {
             BasicTest::RemoveNode => changes_members.then(|| self.removal_test()),
             BasicTest::PromoteLearner => (changes_members && description.capabilities().learners)
                 .then(|| self.promotion_test()),
-            BasicTest::ReplaceNode => description.replacement.map(|_| self.replacement_test()),
+            BasicTest::ReplaceNode => description.replace.map(|_| self.replacement_test()),
             BasicTest::RecoverQuorum => {
                 description.start.recover.is_some().then(|| self.recovery_test())
             }

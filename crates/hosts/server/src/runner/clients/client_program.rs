@@ -141,7 +141,7 @@ impl ClientProgram {
         let f = change.kind.name();
         let ip = address_of(change.node);
         let pending = match change.kind {
-            ChangeKind::Add if self.wire.deployment.config.description.joins_automatically => {
+            ChangeKind::Add if self.wire.deployment.config.description.auto_join => {
                 Pending::AutomaticJoin
             }
             _ => Pending::Change,

@@ -150,7 +150,7 @@ impl Service {
 
         // A server that joins by itself would undo its removal, so it must then be switched off.
         if let Some(MemberChange { node, kind: ChangeKind::Remove }) = change
-            && deployment.config.description.joins_automatically
+            && deployment.config.description.auto_join
         {
             self.retirements.insert(id, node);
         }

@@ -103,9 +103,8 @@ pub(super) fn start(
     } else if has_joined(machine) {
         machine.start_command(&commands.join)
     } else {
-        let needs_admission = entry == Entry::Added
-            && service.can_list_members()
-            && !config.description.joins_automatically;
+        let needs_admission =
+            entry == Entry::Added && service.can_list_members() && !config.description.auto_join;
         joining::begin(machine, needs_admission)
     }
 }

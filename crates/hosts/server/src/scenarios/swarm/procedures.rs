@@ -61,7 +61,7 @@ fn draw(seed: &mut Seed<'_>) -> Vec<Procedure> {
     let candidates = [
         (Procedure::AddNode, 80, description.can_change_members()),
         (Procedure::RemoveNode, 70, description.can_change_members() && is_cluster),
-        (Procedure::ReplaceNode, 25, description.replacement.is_some() && is_cluster && restarts),
+        (Procedure::ReplaceNode, 25, description.replace.is_some() && is_cluster && restarts),
         (Procedure::RunTasks, 50, true),
         (Procedure::RollingRestart, 40, restarts),
         (Procedure::Upgrade, 65, description.previous_start.is_some() && restarts),
