@@ -343,6 +343,10 @@ impl Pattern {
         if self.prefix.is_empty() {
             return self.match_start(text);
         }
+
+        // If the earliest start leaves no room for the rest, no later one does. Trying each of them
+        // would take quadratic time in a long line.
+        self.match_start(&text[text.find(&self.prefix)?..])?;
         text.rmatch_indices(&self.prefix).find_map(|(at, _)| self.match_start(&text[at..]))
     }
 }

@@ -478,8 +478,10 @@ impl OperatorMachine {
         for (purpose, duty) in &mut self.duties {
             let State::Program(kernel, log) = &mut duty.state else { continue };
             let Some(exit) = kernel.exit().cloned() else { continue };
-            let lines = if matches!(purpose, Purpose::Digest(_)) { 1 } else { RESULT_LINES };
-            let output = log.borrow_mut().tail(kernel.now(), lines);
+            let output = match purpose {
+                Purpose::Digest(_) => log.borrow_mut().exact_last_line(kernel.now()),
+                _ => log.borrow_mut().tail(kernel.now(), RESULT_LINES),
+            };
             let failure = || format!("{exit}; its last output: {output}");
 
             // A program that cannot run at all is a mistake in the setup, and not a result.

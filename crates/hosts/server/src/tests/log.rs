@@ -45,6 +45,14 @@ fn colors_are_removed_from_a_line_before_it_is_matched() {
 }
 
 #[test]
+fn long_line_is_matched_as_a_whole() {
+    // The first event of the line ends in the middle of the forbidden words.
+    let outcome = run(&preceded_by("printf '%016380d is corrupt\\n' 0"), 1, "", &[]);
+    outcome.assert_fails("sut/assertion#corrupt");
+    assert!(outcome.log.iter().any(|line| line == "corrupt"));
+}
+
+#[test]
 fn only_lines_that_the_trial_never_saw_are_unusual() {
     let fault =
         "[[fault]]\ndisk = { at = '100ms', for = '190ms', node = 'n1', what = 'full', room = 0 }";

@@ -207,6 +207,25 @@ fn replicas_must_agree_on_their_digest() {
 }
 
 #[test]
+fn every_byte_of_a_digest_counts() {
+    let settings = [THREE_NODES, ("limits.recovery-deadline", "500ms")];
+    // A line of several events, one that the log splits, a control character and invalid UTF-8.
+    for print in [
+        "printf '%d%020000d\\n' $n 0",
+        "printf '%d%01100000d\\n' $n 0",
+        r#"printf "state \\00$((n + 1))\n""#,
+        r#"printf "state \\37$n""#,
+    ] {
+        let with = |number: &str| {
+            let digest = shell("digest", &format!("n={number}; {print}"));
+            run(&store(&digest), 1, "", &settings).signature()
+        };
+        assert_eq!(with("1"), "Pass", "{print}");
+        assert_eq!(with("$(({id} / 3))"), "convergence/diverged", "{print}");
+    }
+}
+
+#[test]
 fn known_failure_on_one_replica_does_not_explain_three_digests() {
     // Each row has the nodes with the known failure's evidence, and the suspects of a new failure.
     for (damaged, suspects) in [("1", Some(vec![2, 3])), ("2", Some(vec![1, 3])), ("2|3", None)] {

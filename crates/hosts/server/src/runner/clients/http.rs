@@ -210,7 +210,7 @@ fn parse(bytes: &[u8], is_at_end: bool) -> Option<Response> {
     };
 
     let is_reusable = head.version == Some(1) && !has("connection", b"close");
-    Some(Response { text: format!("{status} {}", String::from_utf8_lossy(&body)), is_reusable })
+    Some(Response { text: format!("{status} {}", decode(&body)), is_reusable })
 }
 
 fn join_chunks(mut bytes: &[u8]) -> Option<Vec<u8>> {
@@ -228,9 +228,25 @@ fn join_chunks(mut bytes: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
+/// Converts a body to text, with an escape such as `\xff` for each byte that is not valid UTF-8.
+/// Replacing all of those with one character would make different binary digests equal.
+fn decode(body: &[u8]) -> String {
+    let mut text = String::with_capacity(body.len());
+    for chunk in body.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn binary_bodies_stay_distinct() {
+        assert_eq!(decode(b"a\xff\xc3\xa9\xfe"), r"a\xffé\xfe");
+    }
 
     #[test]
     fn response_is_parsed_only_once_it_is_complete() {

@@ -29,13 +29,18 @@ use crate::runner::deployment::lifecycle::Lifecycle;
 use crate::runner::deployment::readiness::Milestone;
 use crate::template::{Pattern, Placeholder};
 
-/// The length at which a line is split.
-const MAX_LINE_BYTES: usize = 16 << 10;
+/// The length at which a line is split, so that a program without newlines can't exhaust the memory.
+const MAX_LINE_BYTES: usize = 1 << 20;
+
+/// The length of the text in one event. A longer line takes several, but is still read as a whole.
+const MAX_TEXT_BYTES: usize = 16 << 10;
 
 /// The length at which a line about an assertion is discarded.
 const MAX_ASSERTION_BYTES: usize = 16 << 20;
 
+/// The limits on the lines that are kept to explain an exit.
 const MAX_RECENT_LINES: usize = 4096;
+const MAX_RECENT_BYTES: usize = 64 << 20;
 
 /// The number of the host's paths beyond which a trace only lists those that were read.
 const MAX_USED_PATHS: usize = 20_000;
@@ -60,6 +65,10 @@ pub(crate) struct Log {
     pub(crate) raft_events: EventStream,
     /// The latest lines of the current program.
     recent: VecDeque<(Nanos, String)>,
+    /// The total length of the `recent` lines.
+    recent_bytes: usize,
+    /// A checksum of the latest line as it was written, if `recent` has lost any of its bytes.
+    line_checksum: Option<u32>,
     /// The latest time at which the server is known not to have been shutting down.
     working_at: Nanos,
     /// The names of the forbidden lines that have been reported.
@@ -94,6 +103,8 @@ impl Log {
             unfinished_assertion: Vec::new(),
             raft_events: EventStream::new(deployment, node),
             recent: VecDeque::new(),
+            recent_bytes: 0,
+            line_checksum: None,
             working_at: 0,
             forbidden: BTreeSet::new(),
             status: NodeStatus::default(),
@@ -112,7 +123,11 @@ impl Log {
         // level, and break the patterns that a user has copied from the screen.
         let bytes = std::mem::take(&mut self.unfinished);
         let line = strip_str(&String::from_utf8_lossy(&bytes)).to_string();
-        if line.trim().is_empty() {
+        let is_blank = line.trim().is_empty();
+        if self.is_continuation || !is_blank {
+            self.update_line_checksum(&bytes, &line);
+        }
+        if is_blank {
             return;
         }
 
@@ -122,7 +137,7 @@ impl Log {
         let is_unusual = self.program.is_none() && self.count_if_unusual(&line, now);
         let before = self.deployment.logged_bytes.get();
         if before < MAX_REPORTED_BYTES {
-            self.report_line(self.program.clone().unwrap_or_default(), &line, is_unusual);
+            self.report_line(&self.program.clone().unwrap_or_default(), &line, is_unusual);
             self.deployment.logged_bytes.set(before + EVENT_BYTES + line.len());
             if self.deployment.logged_bytes.get() >= MAX_REPORTED_BYTES {
                 self.note("the programs have logged too much, so their further output is omitted");
@@ -136,10 +151,26 @@ impl Log {
             self.thread_panics.observe(&line, now);
         }
 
-        if self.recent.len() == MAX_RECENT_LINES {
-            self.recent.pop_front();
-        }
+        self.recent_bytes += line.len();
         self.recent.push_back((now, line));
+        while self.recent.len() > MAX_RECENT_LINES || self.recent_bytes > MAX_RECENT_BYTES {
+            let (_, oldest) = self.recent.pop_front().expect("the limits allow one line");
+            self.recent_bytes -= oldest.len();
+        }
+    }
+
+    /// Accounts for the `bytes` that have become `text`, which may only be a piece of a line.
+    fn update_line_checksum(&mut self, bytes: &[u8], text: &str) {
+        let is_whole = !self.is_continuation && bytes.len() < MAX_LINE_BYTES;
+        if is_whole && text.as_bytes() == bytes {
+            self.line_checksum = None;
+            return;
+        }
+
+        let earlier = self.line_checksum.filter(|_| self.is_continuation);
+        let mut hasher = crc32fast::Hasher::new_with_initial(earlier.unwrap_or(0));
+        hasher.update(bytes);
+        self.line_checksum = Some(hasher.finalize());
     }
 
     /// Returns whether the trial has never seen a line like this one, and then counts its repetitions.
@@ -162,13 +193,16 @@ impl Log {
         true
     }
 
-    fn report_line(&mut self, program: String, line: &str, unusual: bool) {
-        self.report(EventKind::Log {
-            node: self.node,
-            program: program.into(),
-            text: line.into(),
-            unusual,
-        });
+    fn report_line(&mut self, program: &str, line: &str, unusual: bool) {
+        let mut rest = line;
+        while !rest.is_empty() {
+            let end = (0..=MAX_TEXT_BYTES.min(rest.len())).rfind(|at| rest.is_char_boundary(*at));
+            let text;
+            (text, rest) = rest.split_at(end.expect("a character has at most four bytes"));
+
+            let program = program.to_owned().into();
+            self.report(EventKind::Log { node: self.node, program, text: text.into(), unusual });
+        }
     }
 
     fn report(&mut self, kind: EventKind) {
@@ -258,6 +292,7 @@ impl Log {
     pub(crate) fn begin_program(&mut self, now: Nanos) {
         self.end_line(now);
         self.recent.clear();
+        self.recent_bytes = 0;
         self.raft_events = EventStream::new(&self.deployment, self.node);
         self.has_disk_error = false;
     }
@@ -284,6 +319,18 @@ impl Log {
         self.end_line(now);
         let lines = self.recent.iter().skip(self.recent.len().saturating_sub(count));
         lines.map(|(_, line)| line.trim()).collect::<Vec<_>>().join(" | ")
+    }
+
+    /// Returns the last line, for a comparison with that of another program.
+    ///
+    /// The log splits a very long line, and drops control characters and invalid UTF-8. Two different
+    /// lines must not become equal that way, so such a line is followed by a checksum of all its bytes.
+    pub(crate) fn exact_last_line(&mut self, now: Nanos) -> String {
+        let line = self.tail(now, 1);
+        match self.line_checksum {
+            Some(checksum) => format!("{line} (checksum of the whole line: {checksum:08x})"),
+            None => line,
+        }
     }
 
     /// Returns the position in `recent` of the first line that was logged just before `now`.
@@ -407,7 +454,7 @@ impl Observer for Log {
 
     /// Adds a remark of Squall's own to the log.
     fn note(&mut self, remark: &str) {
-        self.report_line(NOTE_PROGRAM.to_owned(), remark, false);
+        self.report_line(NOTE_PROGRAM, remark, false);
     }
 
     fn disk_failed(&mut self) {
