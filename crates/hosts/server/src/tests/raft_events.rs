@@ -156,13 +156,13 @@ fn commit_counts_a_follower_that_is_still_reporting_its_log() {
         let script = format!(
             "recovered 1 0
             if first_start; then
-                persisted 1 0 0; append 1
+                persisted 1 0 0; append 1; sync
                 case {{id}} in
                 1) persisted 1 0 1; (sleep 0.15; report commit '\"index\":1') & ;;
                 2) persisted 1 0 {stored} ;;
                 esac
             else
-                sleep 0.1; append 1; persisted 1 0 1
+                sleep 0.1; append 1; sync; persisted 1 0 1
             fi"
         );
         let crash = "fault = [{ crash = { at = '100ms', for = '1ms', target = 'n2' } }]";
@@ -747,4 +747,65 @@ fn follower_that_catches_up_late_after_the_power_failure_is_compared() {
         let mut notes = run.report.availability.notes.iter().map(ToString::to_string);
         assert_eq!(notes.any(|note| note.contains("n3") && note.contains("agreed")), !is_compared);
     }
+}
+
+/// Returns the verdict for a server that runs `steps` in its first start. `store` runs the
+/// storage fixture.
+fn verdict_of_saving(steps: &str, keys: &str) -> String {
+    let script = format!(
+        "store() {{ {} \"$@\"; }}; vote() {{ report vote '\"candidate\":1,\"term\":'$1; }}
+         printf %4096s > wal; sync; recovered 0 0; role follower 0; {steps}",
+        super::storage::fixture_path()
+    );
+    let settings = [("limits.final-power-failure", "false")];
+    run(&reporting(&script, keys), 1, "", &settings).signature()
+}
+
+#[test]
+fn entry_and_vote_need_a_sync_before_they_are_reported_as_persisted() {
+    let keys = LOG_EVENTS.replace("'role',", "'role', 'vote',");
+    for (save, expected) in [
+        ("write wal 0 x*9, fsync wal", "Pass"),
+        ("write wal 0 x*9, fdatasync wal", "Pass"),
+        ("write-dsync wal 0 x*9", "Pass"),
+        ("store wal x*9 msync 0 9", "Pass"),
+        ("write wal 0 x*9", "spec/sync-skipped"),
+        ("write /tmp/wal 0 x*9, fsync /tmp/wal", "spec/sync-skipped"),
+    ] {
+        for (change, state) in [("append 1", "0 0 1"), ("vote 1", "1 1 0")] {
+            // The fixture syncs when it starts, so it must do that before the change.
+            let steps = format!(
+                "store 'sleep 60, {save}' & sleep 0.05; {change}; sleep 0.08; persisted {state}"
+            );
+            assert_eq!(verdict_of_saving(&steps, &keys), expected, "{steps}");
+        }
+    }
+
+    // A sync from before the change doesn't count.
+    for steps in ["sync; append 1; persisted 0 0 1", "sync; vote 1; persisted 1 1 0"] {
+        assert_eq!(verdict_of_saving(steps, &keys), "spec/sync-skipped", "{steps}");
+    }
+}
+
+#[test]
+fn unsynced_vote_is_found_without_the_events_of_the_log() {
+    let keys = "raft-events = ['recovered', 'vote', 'persisted']\n";
+    assert_eq!(verdict_of_saving("vote 1; persisted 1 1 0", keys), "spec/sync-skipped");
+    assert_eq!(verdict_of_saving("vote 1; sync; persisted 1 1 0", keys), "Pass");
+}
+
+#[test]
+fn new_term_needs_a_sync_which_may_precede_its_role() {
+    let with = |save: &str| {
+        let steps = format!("sync; persisted 0 0 0; {save}; role follower 1; persisted 1 0 0");
+        verdict_of_saving(&steps, LOG_EVENTS)
+    };
+    assert_eq!(with("sync"), "Pass");
+    assert_eq!(with(":"), "spec/sync-skipped");
+}
+
+#[test]
+fn volatile_server_need_not_sync() {
+    let keys = format!("{LOG_EVENTS}volatile = true");
+    assert_eq!(verdict_of_saving("append 1; persisted 0 0 1", &keys), "Pass");
 }

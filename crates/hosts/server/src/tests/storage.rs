@@ -10,10 +10,14 @@ use super::{INTERFACE, Run, load, short_plan, simulate};
 /// The commands that create a durable file of two pages.
 const OLD_FILE: &str = "write a 0 o*8192, fsync a";
 
+pub(super) fn fixture_path() -> String {
+    let program = std::env::current_exe().unwrap().with_file_name("../examples/storage-fixture");
+    program.canonicalize().expect("`cargo test` builds the example").display().to_string()
+}
+
 /// Performs `commands`, and ends the run with a power failure.
 fn perform(commands: &str, seed: u64, faults: &str, settings: &[(&str, &str)]) -> Run {
-    let program = std::env::current_exe().unwrap().with_file_name("../examples/storage-fixture");
-    let program = program.canonicalize().expect("`cargo test` builds the example");
+    let program = fixture_path();
     let server = load(&format!("command = [{program:?}, '{commands}']{INTERFACE}")).unwrap();
     let crash = "[[fault]]\ncrash = { at = '200ms', for = '1ms', node = 'n1', how = 'power' }";
     let faults = if faults.contains("crash") { faults } else { &format!("{faults}\n{crash}") };

@@ -50,7 +50,7 @@ invariant! {
         /// a node did not respond to a request that requires a response (Raft figure 2, thesis §4.2.1)
         RequestIgnored = "request-ignored" from [ROLE, CONF],
         /// a node reported its log or vote as durable without syncing a file (Raft figure 2)
-        SyncSkipped = "sync-skipped" from [LOG, PERSISTED],
+        SyncSkipped = "sync-skipped" from [PERSISTED, RECOVERED],
         /// a node campaigned although it is not a voter (thesis §4.2.1, §4.2.2)
         NonVoterCampaigned = "non-voter-campaigned" from [ROLE, CONF_INDEX, COMMIT],
         /// a node campaigned before it had adopted a committed membership change (thesis §4.1)
@@ -270,6 +270,12 @@ impl SystemProfile {
         const NEGLIGIBLE_CPU_TIME_ABOVE: u64 = 100_000_000_000;
 
         let mut profile = SystemProfile::with(&contract.variations);
+
+        // A black box may report some events late. But it reports an entry or a vote before it saves
+        // them, and the simulator sees every sync itself, whichever system call has caused it.
+        if contract.is_black_box {
+            profile.disabled &= !(1 << Kind::SyncSkipped as u32);
+        }
         if contract.is_volatile {
             profile.disable(&DURABILITY_RULES);
         }

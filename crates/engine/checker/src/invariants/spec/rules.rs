@@ -387,6 +387,7 @@ impl Step<'_> {
         if last_index > state.durable
             && let Some(entry) = state.log.entry(last_index)
             && entry.seq > synced
+            && self.violations.can_rely_on(inputs::LOG)
         {
             violation!(
                 self,
@@ -411,7 +412,12 @@ impl Step<'_> {
 
         let is_new =
             (term, vote) != (old_term, old_vote) && (term, vote) == (state.term, state.vote);
-        if is_new && vote_changed > synced {
+
+        // A term without a vote only shows in `role`, which a system with late events may report once
+        // it has saved the term. The sync must then at least have followed the previous durable state.
+        let may_be_late = vote == 0 && self.profile.allows(RaftVariation::LateEvents);
+        let earliest_change = if may_be_late { old_seq.min(vote_changed) } else { vote_changed };
+        if is_new && earliest_change > synced {
             violation!(
                 self,
                 SyncSkipped,
