@@ -1,11 +1,12 @@
-//! The check that a refused attempt has no effect, and the responses on which it rests.
+//! The check that a refused attempt has no effect, and the responses on which a violation rests.
 //!
 //! A refusal promises that an attempt has no effect. If the client gives up, the linearizability check
 //! verifies that promise. But a client that retries until it succeeds leaves an ordinary write in the
 //! history, so this module also looks for a read that has seen the value too soon.
 //!
 //! For a server, either the program has a bug, or its description lists a response that makes no such
-//! promise, such as a timeout. Squall can't know which, so the violation quotes the responses.
+//! promise, such as a timeout. Squall can't know which, so the violation quotes the responses. The same
+//! goes for a success: if `ok` also matches an error, a write that was never accepted looks lost.
 
 use std::collections::BTreeMap;
 
@@ -22,12 +23,14 @@ use crate::violation_log::ViolationLog;
 const MAX_RESPONSES: usize = 6;
 const MAX_RESPONSE_BYTES: usize = 200;
 
-/// The refusals that the operations of a run have received.
+/// The refusals and the other responses that the operations of a run have received.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     /// The responses that the nodes have yet to turn into replies.
     uninterpreted: BTreeMap<(NodeId, OpId), String>,
     operations: BTreeMap<OpId, RefusedOperation>,
+    /// The response that has given each of a server's operations its result.
+    results: BTreeMap<OpId, String>,
 }
 
 /// An operation of which at least one attempt was refused.
@@ -53,8 +56,12 @@ impl Refusals {
             EventKind::Reply { node, request, result, .. } => {
                 let id = OpId::from_request_id(*request);
                 let response = self.uninterpreted.remove(&(*node, id));
-                if *result == ReplyKind::Refused {
-                    self.operations.entry(id).or_default().add_refusal(event.seq, response);
+                match (result, response) {
+                    (ReplyKind::Refused, response) => {
+                        self.operations.entry(id).or_default().add_refusal(event.seq, response);
+                    }
+                    (ReplyKind::Ok, Some(response)) => _ = self.results.insert(id, response),
+                    (ReplyKind::Ok, None) | (ReplyKind::Unknown, _) => {}
                 }
             }
             EventKind::Attempt { id, attempt, .. } => {
@@ -111,10 +118,36 @@ impl Refusals {
     }
 
     /// Adds the responses on which a violation rests to its message.
+    pub(crate) fn quote(&self, violation: &mut Violation, history: &History) {
+        self.quote_refusals(violation, history);
+        if violation.is_from(CheckId::Linearizable) || violation.is_from(CheckId::Durability) {
+            self.quote_results(violation, history);
+        }
+    }
+
+    /// Quotes the responses that have counted as the results of the violation's operations.
+    fn quote_results(&self, violation: &mut Violation, history: &History) {
+        let mut cited: Vec<&Operation> = history.operations.iter().collect();
+        cited.retain(|operation| {
+            violation.ops.contains(&operation.id) && matches!(operation.outcome, Outcome::Ok { .. })
+        });
+
+        // There may be many. The latest write and the latest read are those that contradict each other.
+        let last_write = cited.iter().rfind(|operation| !operation.op.is_read());
+        let last_read = cited.iter().rfind(|operation| operation.op.is_read());
+        for operation in last_write.into_iter().chain(last_read) {
+            if let Some(response) = self.results.get(&operation.id) {
+                let response = response.trim_end().replace(char::is_control, " ");
+                violation.message += &format!("; {} was answered with `{response}`", operation.id);
+            }
+        }
+    }
+
+    /// Quotes the refusals of the violation's writes.
     ///
     /// Most writes are redirected on their way to the leader, so a refusal is only quoted if the
     /// violation shows that it may have had an effect.
-    pub(crate) fn quote(&self, violation: &mut Violation, history: &History) {
+    fn quote_refusals(&self, violation: &mut Violation, history: &History) {
         let shows_effect = violation.is(AnomalyKind::DirtyRead)
             || violation.is(AnomalyKind::DuplicateApplication)
             || violation.is_from(CheckId::ExactlyOnce);

@@ -53,8 +53,6 @@ pub(crate) struct Calibration {
     pub(crate) request_on_trial: Option<usize>,
     /// The names of the kinds of operation that every serving node performs, once that is known.
     pub(crate) common_operations: Option<BTreeSet<String>>,
-    /// The words such as "error" that each kind of definite response has had, once that is known.
-    pub(crate) usual_alarms: Option<BTreeSet<String>>,
     /// The [`wording`] of each line that the server has logged, once that is known.
     pub(crate) usual_lines: Option<BTreeSet<u32>>,
     /// The programs and libraries that the nodes run on the current release.
@@ -198,8 +196,6 @@ pub(crate) struct Usage {
     pub(crate) versions: BTreeMap<(Key, Value), String>,
     /// The nodes that a client program has sent packets to.
     pub(crate) contacted: NodeSet,
-    /// The words such as "error" that each kind of definite response has had.
-    pub(crate) alarms: BTreeSet<String>,
     /// The [`wording`] of each line that a server has logged in a run without a violation.
     pub(crate) lines: BTreeSet<u32>,
 }

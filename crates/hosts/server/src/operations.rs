@@ -16,10 +16,6 @@ use crate::template::{
     Captures, MissingFile, Pattern, Placeholder, Template, Variables, describe_node,
 };
 
-/// The words with which servers report errors, sometimes with a status code for success.
-const ALARMS: [&str; 7] =
-    ["error", "fail", "timeout", "timed out", "exception", "unavailable", "deadline"];
-
 /// The meaning of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Meaning {
@@ -103,18 +99,6 @@ impl Endpoint {
         });
         let (_, meaning, captures) = matches.max_by_key(|(len, meaning, _)| (*len, *meaning))?;
         Some((meaning, captures))
-    }
-
-    /// Returns a name for each of the [`ALARMS`] in a response with this meaning. A definite result
-    /// is only believed if the trial has seen the same ones.
-    pub(crate) fn alarms(&self, meaning: Meaning, response: &str) -> Vec<String> {
-        if meaning == Meaning::Refused {
-            return Vec::new();
-        }
-
-        let response = response.to_lowercase();
-        let words = ALARMS.into_iter().filter(|word| response.contains(word));
-        words.map(|word| format!("{} {meaning:?} {word}", self.name)).collect()
     }
 }
 

@@ -263,14 +263,6 @@ pub(crate) struct Pattern {
 pub(crate) struct Captures<'a>(Vec<(Placeholder, &'a str)>);
 
 impl<'a> Captures<'a> {
-    /// Returns the matched `text` without the part that is a value.
-    pub(crate) fn without_value(&self, text: &str) -> String {
-        match self.0.iter().find(|(placeholder, _)| placeholder.is_value()) {
-            Some((_, value)) => text.replace(value, " "),
-            None => text.to_owned(),
-        }
-    }
-
     pub(crate) fn get(&self, placeholder: Placeholder) -> Option<&'a str> {
         self.all(placeholder).next()
     }

@@ -197,7 +197,6 @@ impl Trial<'_> {
         }
 
         let usage = self.survey.borrow();
-        self.calibration.usual_alarms = Some(usage.alarms.clone());
         self.calibration.usual_lines = Some(usage.lines.clone());
         self.calibration.checksum = usage.checksum(self.description);
         self.calibration.description = Some(self.description.checksum());

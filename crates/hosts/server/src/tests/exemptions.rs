@@ -531,16 +531,7 @@ fn member_that_has_joined_may_not_give_up_after_a_restart() {
 }
 
 #[test]
-fn alarming_word_that_the_trial_has_seen_exempts_no_response() {
-    let command = format!("command = [{:?}, 'rename', 'wrong! no error']", fixture_path());
-    let text = format!("{command}\nsingle-node = true{INTERFACE}");
-    let server = load(&text.replace("200 {value}", "200 {value}!")).unwrap().try_out(None).unwrap();
-    let steps = "op = [{ client = 1, at = '50ms', get = { key = 'odd' } }]";
-    run(&server, 1, steps, &[]).assert_fails("linearizable/value-never-written");
-}
-
-#[test]
-fn unusual_word_in_a_response_makes_it_unknown_unless_it_is_the_value() {
+fn only_a_success_that_matches_no_pattern_is_unusual() {
     let with = |body: &str| {
         let script = format!("exec FIXTURE rename \"{body}\"");
         let text = format!("command = ['sh', '-c', '{script}']\nsingle-node = true{INTERFACE}");
@@ -550,12 +541,33 @@ fn unusual_word_in_a_response_makes_it_unknown_unless_it_is_the_value() {
         run(&server, 1, steps, &[("limits.recovery-deadline", "1s")])
     };
 
-    for body in ["1! timeout", "no terminator"] {
-        let unusual = with(body);
-        assert!(unusual.report.exemptions().contains_key(&Exemption::UnusualResponse), "{body}");
-        assert!(!unusual.signature().starts_with("linearizable/"), "{body}");
+    let unusual = with("no terminator");
+    assert!(unusual.report.exemptions().contains_key(&Exemption::UnusualResponse));
+    assert!(!unusual.signature().starts_with("linearizable/"));
+
+    // The description is believed, whatever words the response has.
+    let believed = with("1! timeout");
+    believed.assert_fails("linearizable/value-never-written");
+    assert!(!believed.report.exemptions().contains_key(&Exemption::UnusualResponse));
+    assert!(
+        believed.message().contains("answered with `200 1! timeout`"),
+        "{}",
+        believed.message()
+    );
+}
+
+#[test]
+fn write_that_a_broad_pattern_acknowledges_is_quoted_when_it_is_missing() {
+    // The fixture answers this request with a mismatch.
+    let interface =
+        INTERFACE.replace("PUT /{key}", "SWAP /{key}/x").replace("\"204\"", "['204', '4']");
+    let server = load(&format!("command = [{:?}, 'rename']{interface}", fixture_path())).unwrap();
+    let steps = "op = [{ client = 1, at = '50ms', put = { key = 'a', value = 'b' } },
+                       { client = 1, at = '60ms', get = { key = 'a' } }]";
+    let run = run(&server, 1, steps, &[]);
+    for expected in ["was answered with `409`", "was answered with `404`"] {
+        assert!(run.message().contains(expected), "{}", run.message());
     }
-    with("error of another tenant!").assert_fails("linearizable/value-never-written");
 }
 
 #[test]

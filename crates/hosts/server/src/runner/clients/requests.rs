@@ -252,25 +252,13 @@ impl Requests {
         endpoint: &Endpoint,
         response: &'a str,
     ) -> Option<(Meaning, Captures<'a>)> {
-        let deployment = &self.wire.deployment;
-        let Some((meaning, captures)) = endpoint.interpret(response) else {
-            // Errors need no pattern, but this response claims to be a success.
-            if response.starts_with('2') {
-                self.exempt_response(endpoint, response);
-            }
-            return None;
-        };
+        let interpretation = endpoint.interpret(response);
 
-        let alarms = endpoint.alarms(meaning, &captures.without_value(response));
-        let known = deployment.config.calibration.usual_alarms.as_ref();
-        let is_usual = known.is_none_or(|known| alarms.iter().all(|alarm| known.contains(alarm)));
-        deployment.survey(|usage| usage.alarms.extend(alarms));
-
-        if !is_usual {
+        // Errors need no pattern, but this response claims to be a success.
+        if interpretation.is_none() && response.starts_with('2') {
             self.exempt_response(endpoint, response);
-            return None;
         }
-        Some((meaning, captures))
+        interpretation
     }
 
     fn exempt_response(&self, endpoint: &Endpoint, response: &str) {
