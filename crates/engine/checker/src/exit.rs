@@ -115,10 +115,9 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         (Exited, Stage::EarlyChild) => Finished,
         (Aborted | Crashed, Stage::EarlyChild) => Exempt(Exemption::EarlyChildCrash),
 
-        // Helper programs routinely fail, but a supervisor doesn't entitle the server to do so.
+        // Helper programs routinely fail, but a supervisor doesn't entitle the server to exit at all.
         // A stack trace shows that a worker has died, even if a handler has caught the exception.
-        (Exited, Stage::Child | Stage::Supervised) if status == 0 => Finished,
-        (Exited, Stage::Child) if !has_exception => Finished,
+        (Exited, Stage::Child) if status == 0 || !has_exception => Finished,
 
         // A server that survives its workers may declare any way in which they end.
         (Aborted | Crashed, Stage::Child) if is_declared => Exempt(DeclaredExit),
@@ -177,7 +176,8 @@ mod tests {
         (ProtocolError, "stops recent-error named exposed", Failed),
         // Children
         (Exited, "process child 1", Finished),
-        (Exited, "process supervised 0", Finished),
+        (Exited, "process supervised 0", Failed),
+        (Exited, "process supervised 0 declared", Exempt(DeclaredExit)),
         (Exited, "process supervised 1", Failed),
         (Exited, "process supervised 1 declared", Exempt(DeclaredExit)),
         (Crashed, "process supervised declared", Failed),

@@ -49,7 +49,7 @@ use crate::abi::{Fd, Pointer, Timespec};
 use crate::meter::Meter;
 use crate::mounts::Mounts;
 use crate::observer::Observer;
-use crate::program::{Exit, FailedChild};
+use crate::program::{EndedChild, Exit};
 use crate::ptrace::clock::Clock;
 use crate::ptrace::core_file::StoppedProcess;
 use crate::ptrace::memory::{BadAddress, Memory};
@@ -251,8 +251,8 @@ pub struct Kernel {
     pub(crate) exit: Option<Exit>,
     /// The signal of the first hardware fault that has ended a process since the program started.
     pub(crate) fatal_fault: Option<i32>,
-    /// The failures of processes other than the main one, until they are taken.
-    pub(crate) failed_children: Vec<FailedChild>,
+    /// The other processes that have failed, or have ended after they listened, until they are taken.
+    pub(crate) ended_children: Vec<EndedChild>,
     /// The processes that have failed and have not been taken yet, if the machine keeps them.
     pub(crate) failed_processes: Option<Vec<StoppedProcess>>,
 
@@ -309,7 +309,7 @@ impl Kernel {
             is_stopping: false,
             exit: None,
             fatal_fault: None,
-            failed_children: Vec::new(),
+            ended_children: Vec::new(),
             failed_processes: None,
             signals_sent: 0,
             descriptions_created: 0,
@@ -356,10 +356,10 @@ impl Kernel {
         self.crash_site = None;
     }
 
-    /// Returns the processes other than the main one that have failed since the last
-    /// call. Being killed by another process is not a failure.
-    pub fn take_failed_children(&mut self) -> Vec<FailedChild> {
-        std::mem::take(&mut self.failed_children)
+    /// Returns the processes other than the main one that have failed since the last call, and those
+    /// that have ended in any way after they listened on a port.
+    pub fn take_ended_children(&mut self) -> Vec<EndedChild> {
+        std::mem::take(&mut self.ended_children)
     }
 
     /// Stops the machine, and replaces any earlier reason with `exit`. The next call of

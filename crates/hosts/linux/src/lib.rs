@@ -88,7 +88,7 @@ pub use kernel::{Kernel, Machine};
 pub use meter::Meter;
 pub use mounts::{Mounts, Source, shown_permissions, shows_modification_time};
 pub use observer::{Observer, PathUse, ReportDevice, StallPlace, Stream};
-pub use program::{Exit, FailedChild, Program};
+pub use program::{EndedChild, Exit, Program};
 pub use ptrace::clock::{Clock, monotonic};
 pub use ptrace::core_file::StoppedProcess;
 pub use ptrace::image::Image;

@@ -41,17 +41,21 @@ pub enum Exit {
     Unsupported(String),
 }
 
-/// A process other than the main one that has failed.
+/// A process other than the main one that has failed, or has ended after it listened on a port.
 #[derive(Clone, Debug)]
-pub struct FailedChild {
+pub struct EndedChild {
     /// The way in which it has ended.
     pub exit: Exit,
     /// The monotonic time at which it was created. Earlier output can't be its own.
     pub started_at: Nanos,
+    /// Whether it has crashed, or exited with another status than 0. Being killed is no failure.
+    pub has_failed: bool,
     /// Whether it, or a process that ended before it, has had a fatal hardware fault.
     pub follows_fault: bool,
     /// The TCP ports on which it has listened, without those of inherited sockets.
     pub ports: BTreeSet<u16>,
+    /// The TCP ports on which the machine's other processes were still listening.
+    pub remaining_ports: BTreeSet<u16>,
 }
 
 impl Exit {

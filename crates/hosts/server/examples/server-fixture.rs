@@ -76,6 +76,7 @@ mod linux {
             "map" => return map(other),
             "rename" => *ODD_RESPONSE.lock().unwrap() = other.to_owned(),
             "direct" => transfer_directly(),
+            "hand-over" => hand_over(other == "child"),
             "hoard" => hoard(),
             "fault" => fault_forever(),
             "compute" => return compute(),
@@ -103,6 +104,18 @@ mod linux {
                 libc::syscall(libc::SYS_unshare, 0);
             }
         }
+    }
+
+    /// Listens for a while, and exits. If it `has_successor`, a child inherits the port and returns.
+    fn hand_over(has_successor: bool) {
+        let _listener = TcpListener::bind("0.0.0.0:80").unwrap();
+        thread::sleep(Duration::from_millis(50));
+
+        // SAFETY: The process has only one thread.
+        if !has_successor || unsafe { libc::fork() } != 0 {
+            process::exit(0);
+        }
+        thread::sleep(Duration::from_millis(5));
     }
 
     /// Closes every connection, but first answers a TLS handshake with an alert if it `knows_tls`.

@@ -56,11 +56,11 @@ fn after_disk_error(reaction: &str, keys: &str) -> Run {
 fn exit_after_a_disk_error_must_name_the_error() {
     let panic = |message: &str| format!("echo 'panic: {message}'; exit 2");
     for reaction in [
-        "kill -KILL $!; echo ERROR no space left; sleep 1; echo INFO stopped; exit 1",
+        "kill -STOP $!; echo ERROR no space left; sleep 1; echo INFO stopped; exit 1",
         "echo cannot append: no space left; echo exiting; exit 1",
         "echo 'OSError: [Errno 28]'; echo The above exception was the direct cause; \
          echo '  File \"kv.py\", line 7, in put'; echo RuntimeError; exit 1",
-        "kill -KILL $!; echo FATAL no space left; sleep 0.2; kill -ABRT $$",
+        "kill -STOP $!; echo FATAL no space left; sleep 0.2; kill -ABRT $$",
         "sleep 0.15; echo 'fatal: No space left on device'; exit 1",
         &format!("sleep 0.15; {}", panic("no space left on device")),
         &format!("echo cannot store: no space left on device; {}", panic("cannot store")),
@@ -72,7 +72,7 @@ fn exit_after_a_disk_error_must_name_the_error() {
         ("echo FATAL bad index; echo ERROR no space left; exit 1", "bad-index"),
         ("echo ERROR no space left; echo the log has gaps; exit 1", "the-log-has-gaps"),
         ("echo fatal: bad index; exit 1", "bad-index"),
-        ("kill -KILL $!; echo ERROR no space left; sleep 1; echo bad index; exit 1", "bad-index"),
+        ("kill -STOP $!; echo ERROR no space left; sleep 1; echo bad index; exit 1", "bad-index"),
         ("echo No space left on device; sleep 0.15; exit 1", "no-space-left-on-device"),
         (&format!("echo No space left on device; {}", panic("bad index")), "bad-index"),
         ("echo assertion failed; kill -ABRT $$", "assertion-failed"),
@@ -156,6 +156,43 @@ fn script_that_outlives_its_child_hides_no_crash() {
 }
 
 #[test]
+fn restart_script_hides_no_exit_of_the_server() {
+    // The fixture exits with status 0 after SIGTERM.
+    let with = |signal: &str, keys: &str| {
+        let script =
+            format!("FIXTURE rename & sleep 0.11; kill -{signal} $!; wait; exec FIXTURE rename");
+        run(&scripted(&script, keys), 1, "", &[])
+    };
+    for signal in ["TERM", "KILL"] {
+        let signature = with(signal, "").signature();
+        assert!(signature.starts_with("sut/halt"), "{signal}: {signature}");
+    }
+    with("TERM", "expected-exits = [0]").assert_exempt(Exemption::DeclaredExit);
+}
+
+#[test]
+fn server_under_a_script_may_stop_on_request() {
+    let script = "trap 'kill $!; wait; sleep 0.01; exit 0' TERM; FIXTURE rename & wait";
+    let stop = "fault = [{ crash = { at = '100ms', for = '1ms', node = 'n1', how = 'stop' } }]";
+    let run = run(&scripted(script, ""), 1, stop, &[]);
+    run.assert_logged("stopping gracefully");
+    assert_eq!(run.signature(), "Pass");
+    assert!(run.report.exemptions().is_empty());
+}
+
+#[test]
+fn process_may_exit_once_it_has_passed_its_port_on() {
+    let with = |successor: &str| {
+        let script = format!(
+            "FIXTURE hand-over {successor}; sleep 0.01; [ {successor} = none ] && exec FIXTURE rename; sleep 999"
+        );
+        run(&scripted(&script, ""), 1, "", &[]).signature()
+    };
+    assert_eq!(with("child"), "Pass");
+    assert!(with("none").starts_with("sut/halt"));
+}
+
+#[test]
 fn child_may_only_crash_in_a_restart_as_it_did_in_the_first_start() {
     let restarting_with = |signal: &str| {
         let probe = format!("s=ILL; [ -e once ] && s={signal}; sh -c 'kill -$0 $$' $s; sleep 0.01");
@@ -214,15 +251,15 @@ fn declared_fatal_line_only_explains_the_exit_that_it_announces() {
         let steps = format!("{error}; echo 'halting: No space left on device'; {ending}");
         with_log_pattern("fatal = 'halting'", &steps, FULL_DISK)
     };
-    with("kill -KILL $!; sleep 0.15; echo cleanup failed; exit 1")
+    with("kill -STOP $!; sleep 0.15; echo cleanup failed; exit 1")
         .assert_exempt(Exemption::DiskErrorExit);
     with("kill -ABRT $$").assert_exempt(Exemption::DiskErrorExit);
 
     for (ending, summary) in [
         ("sleep 0.11; echo bad index; exit 1", "bad-index"),
-        ("kill -KILL $!; sleep 5.1; echo bad index; exit 1", "bad-index"),
+        ("kill -STOP $!; sleep 5.1; echo bad index; exit 1", "bad-index"),
         (
-            "kill -KILL $!; sleep 0.15; echo bad index; exec FIXTURE crash abort",
+            "kill -STOP $!; sleep 0.15; echo bad index; exec FIXTURE crash abort",
             "bad-index-in-server-fixture-linux-crash",
         ),
         ("echo 'put: Assertion `ok` failed.'; kill -ABRT $$", "put-assertion-ok-failed"),
@@ -240,7 +277,7 @@ fn server_may_not_leave_unless_it_was_removed() {
 #[test]
 fn server_may_wait_for_a_restart_only_after_a_disk_error_and_only_if_declared() {
     let declared = "restart-after-disk-error = true";
-    let stuck = "kill -KILL $!; exec sleep 999";
+    let stuck = "kill -STOP $!; exec sleep 999";
     after_disk_error(stuck, declared).assert_exempt(Exemption::DiskErrorRestart);
 
     let undeclared = after_disk_error(stuck, "").signature();
@@ -260,7 +297,7 @@ fn declared_restart_is_only_for_the_node_that_had_the_disk_error() {
     let with_full_disk_on = |node: &str| {
         let script = "[ -e once ] && exec FIXTURE proxy {id}; : > once; sync
             FIXTURE proxy {id} & sleep 0.11; { echo x > file; } 2> /dev/null
-            [ {id} = 2 ] && kill -KILL $!; exec sleep 999";
+            [ {id} = 2 ] && kill -STOP $!; exec sleep 999";
         let server = scripted(script, "restart-after-disk-error = true");
         run(
             &server,
@@ -278,7 +315,7 @@ fn declared_restart_is_only_for_the_node_that_had_the_disk_error() {
 
 #[test]
 fn declared_restart_does_not_wait_for_the_deadline() {
-    let stuck = "kill -KILL $!; exec sleep 999";
+    let stuck = "kill -STOP $!; exec sleep 999";
     let script = first_start(&format!("sleep 0.11; {{ echo x > file; }} 2> /dev/null; {stuck}"));
     let run = run(&scripted(&script, "restart-after-disk-error = true"), 1, FULL_DISK, &[]);
     run.assert_exempt(Exemption::DiskErrorRestart);
@@ -292,7 +329,7 @@ fn declared_restart_does_not_wait_for_the_deadline() {
 
 #[test]
 fn restart_in_a_dismissed_probe_is_reported() {
-    let steps = "sleep 0.11; { echo x > file; } 2> /dev/null; kill -KILL $!; exec sleep 999";
+    let steps = "sleep 0.11; { echo x > file; } 2> /dev/null; kill -STOP $!; exec sleep 999";
     let server = scripted(&first_start(steps), "restart-after-disk-error = true");
 
     // A later crash ends the outage in the real run.
@@ -728,7 +765,7 @@ fn stall_after_a_thread_has_died_is_cut_short_but_durability_is_checked() {
     let with = |damage: &str, duration| {
         let script = format!(
             "[ -e once ] && exec FIXTURE rename; : > once; sync; FIXTURE rename & sleep 0.2; {}; \
-             kill -KILL $!; {damage}; exec sleep 999",
+             kill -STOP $!; {damage}; exec sleep 999",
             thread_panic("bad term")
         );
         let settings = [("limits.duration", duration), ("limits.available-within", "1s")];
@@ -753,7 +790,7 @@ fn stall_after_a_thread_has_died_is_cut_short_but_durability_is_checked() {
 
 #[test]
 fn stall_after_the_exempt_death_of_a_thread_is_a_failure() {
-    let steps = format!("{}; sleep 0.2; kill -KILL $!; exec sleep 999", thread_panic("bad term"));
+    let steps = format!("{}; sleep 0.2; kill -STOP $!; exec sleep 999", thread_panic("bad term"));
     let signature = after_disk_error(&steps, "expected-exits = ['bad term']").signature();
     assert!(signature.starts_with("liveness/"), "{signature}");
 }

@@ -1,6 +1,7 @@
 //! TCP and UDP sockets, on top of the node's network stack. Nothing here reaches the host's network.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::rc::{Rc, Weak};
 
@@ -68,6 +69,14 @@ pub(crate) struct Bindings {
 impl Bindings {
     fn iter(&self) -> impl Iterator<Item = Rc<Binding>> {
         self.all.iter().filter_map(Weak::upgrade)
+    }
+
+    /// Returns the TCP ports on which a socket is listening.
+    pub(crate) fn listening_ports(&self) -> BTreeSet<u16> {
+        let listeners = self
+            .iter()
+            .filter(|binding| binding.protocol == Protocol::Tcp && binding.uses_queue.get());
+        listeners.map(|binding| binding.address.port()).collect()
     }
 
     fn users_of(&self, protocol: Protocol, address: SocketAddrV4) -> Vec<Rc<Binding>> {

@@ -19,7 +19,7 @@ use crate::kernel::spin::Streak;
 use crate::kernel::{Blocked, CallState, Kernel, Wait};
 use crate::meter::{Account, Meter};
 use crate::observer::Stream;
-use crate::program::{Exit, FailedChild, Program};
+use crate::program::{EndedChild, Exit, Program};
 use crate::ptrace::code::Code;
 use crate::ptrace::core_file::StoppedProcess;
 use crate::ptrace::goroutine::Parking;
@@ -312,7 +312,7 @@ impl Kernel {
         self.exit = None;
         self.fatal_fault = None;
         self.crash_site = None;
-        self.failed_children.clear();
+        self.ended_children.clear();
         self.main = self.spawn(program)?;
         Ok(())
     }
@@ -539,8 +539,15 @@ impl Kernel {
 
         let follows_fault = self.fatal_fault.is_some();
         let has_failed = follows_fault || matches!(exit, Exit::Status(1..) | Exit::Signal(SIGABRT));
-        if has_failed && !is_guest {
-            self.failed_children.push(FailedChild { exit, started_at, follows_fault, ports });
+        if (has_failed || !ports.is_empty()) && !is_guest {
+            self.ended_children.push(EndedChild {
+                exit,
+                started_at,
+                has_failed,
+                follows_fault,
+                ports,
+                remaining_ports: self.bindings.listening_ports(),
+            });
         }
 
         self.report_exit(id, Zombie { family, event, cpu_time });

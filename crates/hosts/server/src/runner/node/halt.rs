@@ -1,6 +1,6 @@
 //! The exits of a node's processes, and the evidence with which they go before the [`judge`].
 
-use squall_linux::{Exit, FailedChild};
+use squall_linux::{EndedChild, Exit};
 use squall_simulator::exit::{ExitContext, ExitFacts, Judgment, ProcessFacts, Stage, judge};
 use squall_simulator::operator::ThreadPanic;
 use squall_system::diagnostics::format_truncated;
@@ -79,16 +79,20 @@ pub(super) fn runner_error(exit: Exit) -> Halt {
 /// Treats a child's failure that is not exempt as the server's own. Otherwise, a script or a master
 /// process that restarts its child would hide it.
 pub(super) fn stop_if_child_has_crashed(machine: &mut NodeMachine) {
-    // A failed child only needs a judgment of its own if the server has survived it.
-    for child in machine.kernel.take_failed_children() {
+    // A child only needs a judgment of its own if the server has survived it.
+    for child in machine.kernel.take_ended_children() {
         if machine.kernel.exit().is_none() {
             judge_child(machine, child);
         }
     }
 }
 
-fn judge_child(machine: &mut NodeMachine, child: FailedChild) {
-    let FailedChild { exit, started_at, follows_fault, ports } = child;
+fn judge_child(machine: &mut NodeMachine, child: EndedChild) {
+    if !child.has_failed && !has_left_machine_without_server(machine, &child) {
+        return;
+    }
+
+    let EndedChild { exit, started_at, follows_fault, ports, .. } = child;
     let fault = if follows_fault { machine.kernel.fatal_fault() } else { None };
 
     // The process that has opened the server's port is the server, whichever program has started it.
@@ -102,9 +106,11 @@ fn judge_child(machine: &mut NodeMachine, child: FailedChild) {
     let is_repeated = machine.record().early_child_crashes.contains(&exit);
     let has_started =
         machine.has(Milestone::Listened) || machine.has(Milestone::BeenReady) && !is_repeated;
+    let is_clean_stop = machine.phase == Phase::Stopping && is_success(shell_status(&exit));
     let stage = match (has_started, is_server) {
         (false, _) => Stage::EarlyChild,
         (true, false) => Stage::Child,
+        (true, true) if is_clean_stop => Stage::Stopping,
         (true, true) => Stage::Supervised,
     };
 
@@ -128,6 +134,18 @@ fn judge_child(machine: &mut NodeMachine, child: FailedChild) {
     if fault == machine.kernel.fatal_fault() {
         machine.kernel.forget_fatal_fault();
     }
+}
+
+/// Returns whether a child that has not failed was the running server, and has left no successor.
+///
+/// A process may pass its port on and exit, as a daemon's parent or a recycled worker does. But if nobody
+/// listens any more, the server has gone without being asked to, whatever its status.
+fn has_left_machine_without_server(machine: &NodeMachine, child: &EndedChild) -> bool {
+    let was_last_listener = match machine.deployment.config.port_of(machine.id) {
+        Some(port) => child.ports.contains(&port) && !child.remaining_ports.contains(&port),
+        None => child.remaining_ports.is_empty(),
+    };
+    was_last_listener && machine.has(Milestone::Listened) && machine.phase != Phase::Stopping
 }
 
 /// Reports the panics that the server has survived, if they are due at the time `now`.
