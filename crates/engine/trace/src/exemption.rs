@@ -67,6 +67,8 @@ exemptions! {
     ResumedLeader = "resumed-leader",
     /// A removed server comes back under a new ID, and need not remember its votes or its log.
     NewId = "new-id",
+    /// A server creates its Raft node again, although Squall has not restarted it.
+    RaftRestart = "raft-restart",
 }
 
 fields! {

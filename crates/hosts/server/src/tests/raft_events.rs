@@ -235,7 +235,7 @@ fn wiped_member_may_forget_its_term_and_vote() {
 #[test]
 fn process_may_start_again_while_its_machine_stays_up() {
     let script = "(recovered 0 0; role follower 3); recovered 0 0; role leader 1";
-    assert_eq!(run(&reporting(script, LOG_EVENTS), 1, "", &[]).report.verdict, Verdict::Pass);
+    run(&reporting(script, LOG_EVENTS), 1, "", &[]).assert_exempt(Exemption::RaftRestart);
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn second_recovery_of_a_process_is_checked_as_a_restart() {
         );
         run(&reporting(&script, &LOG_EVENTS.replace("'role', ", "")), 1, "", &[])
     };
-    assert_eq!(with_vote(1).signature(), "Pass");
+    with_vote(1).assert_exempt(Exemption::RaftRestart);
 
     let forgetful = with_vote(0);
     forgetful.assert_fails("vote-persistence/forgotten");
@@ -266,18 +266,16 @@ fn violation_after_an_ordinary_restart_does_not_mention_groups() {
     let run = run(&reporting(script, LOG_EVENTS), 1, "", &[]);
     run.assert_fails("vote-persistence/forgotten");
     assert!(!run.message().contains("several-groups"), "{}", run.message());
+    assert!(!run.report.exemptions().contains_key(&Exemption::RaftRestart));
 }
 
 #[test]
-fn trial_only_rejects_a_second_recovery_before_the_server_is_ready() {
-    let try_out = |seconds: &str| {
-        let start = r#"recovered 0 0; report vote '"term":1,"candidate":1'"#;
-        let script = format!("({start}; sleep {seconds}; {start}) & sleep 0.02");
-        reporting(&script, "raft-events = ['recovered', 'vote']\nsingle-node = true").try_out(None)
-    };
-    let error = try_out("0").unwrap_err().to_string();
-    assert!(error.contains("guide/several-groups.md"), "{error}");
-    try_out("0.15").unwrap();
+fn server_may_open_its_raft_node_twice_while_it_starts() {
+    let script = r#"recovered 0 0; recovered 0 0; report vote '"term":1,"candidate":1'"#;
+    let server = reporting(script, "raft-events = ['recovered', 'vote']\nsingle-node = true");
+    let server = server.try_out(None).unwrap();
+    assert_eq!(server.failed_trial_runs().count(), 0);
+    run(&server, 1, "", &[]).assert_exempt(Exemption::RaftRestart);
 }
 
 #[test]

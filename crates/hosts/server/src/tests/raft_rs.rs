@@ -141,8 +141,11 @@ fn slow_syncs_of_a_basic_test_expose_a_vote_that_is_sent_early() {
 fn one_of_several_groups_can_be_observed() {
     let run_with =
         |keys: &str| run(&server("two-groups", keys), 1, "", &[("limits.duration", "1s")]);
-    let error = server("two-groups", "").try_out(None).unwrap_err().to_string();
-    assert!(error.contains("guide/several-groups.md"), "{error}");
+
+    // Without a choice, the events of both groups are mixed.
+    let mixed = run_with("");
+    assert!(mixed.report.exemptions().contains_key(&squall_trace::Exemption::RaftRestart));
+    assert!(mixed.message().contains("guide/several-groups.md"), "{}", mixed.message());
 
     for (group, has_entries) in [("values", true), ("idle", false)] {
         let run = run_with(&format!("env.SQUALL_RAFT_GROUP = '{group}'"));

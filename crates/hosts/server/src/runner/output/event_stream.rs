@@ -54,8 +54,8 @@ const MAX_PENDING_EVENTS: usize = 1 << 19;
 pub(crate) struct EventStream {
     deployment: Rc<Deployment>,
     node: NodeId,
-    /// The process that has last reported `recovered`.
-    recovered_by: Option<i32>,
+    /// Whether any of the program's processes has reported `recovered`.
+    has_recovered: bool,
     /// Whether the events use the servers' own IDs.
     has_own_id: bool,
     /// Whether a configuration has been passed on since the recovery.
@@ -92,7 +92,7 @@ impl EventStream {
         EventStream {
             deployment: Rc::clone(deployment),
             node,
-            recovered_by: None,
+            has_recovered: false,
             has_own_id: false,
             has_conf: false,
             partial_conf: None,
@@ -136,10 +136,10 @@ impl EventStream {
             return Ok(());
         }
 
-        self.read_line(process, line.trim_ascii())
+        self.read_line(line.trim_ascii())
     }
 
-    fn read_line(&mut self, process: i32, text: &[u8]) -> Result<(), InvalidLine> {
+    fn read_line(&mut self, text: &[u8]) -> Result<(), InvalidLine> {
         // Most events name no node, and need no second look.
         let plain = parse_raft_event(text);
         if let Ok(event) = plain
@@ -164,14 +164,14 @@ impl EventStream {
         }
 
         if let Some(Value::Object(fields)) = line.pointer_mut("/raft/recovered") {
-            self.begin_recovery(process, fields)?;
+            self.begin_recovery(fields)?;
         }
         if let Some(Value::Object(fields)) = line.pointer_mut("/raft/role")
             && fields.get("resumed") == Some(&Value::Bool(true))
         {
             fields.remove("resumed");
             self.declare_resumed_leader();
-            return self.read_line(process, line.to_string().as_bytes());
+            return self.read_line(line.to_string().as_bytes());
         }
         if !self.has_own_id {
             return self.accept(plain.map_err(|problem| classify(&line, problem))?);
@@ -196,26 +196,26 @@ impl EventStream {
         self.deployment.report(applied.into());
     }
 
+    /// Reports that the server has created its Raft node again. The checks treat that as a restart, but
+    /// it may hide a crash of the Raft loop, or be the start of a second group.
+    fn declare_raft_restart(&self) {
+        let node = self.node;
+        let is_ready = self.deployment.node(node).readiness.stage() == ReadinessStage::Ready;
+        let detail = if is_ready {
+            format!("n{node} restarted its Raft node while it was running")
+        } else {
+            format!("n{node} reopened its Raft node while it was starting, or has a second group")
+        };
+        self.deployment
+            .report(AppliedExemption::new(Exemption::RaftRestart, [node], detail).into());
+    }
+
     /// Handles the start of a recovery, and removes the node's own ID from the event's `fields`.
-    fn begin_recovery(
-        &mut self,
-        process: i32,
-        fields: &mut Map<String, Value>,
-    ) -> Result<(), InvalidLine> {
-        // A process may create its Raft node again, for example after an error, and the checks treat
-        // that as a restart. But the trial has no faults, so if it happens there while the server or the
-        // cluster is still starting, the process has several groups.
-        let is_repeated = self.recovered_by.replace(process) == Some(process);
-        let is_ready = self.deployment.node(self.node).readiness.stage() == ReadinessStage::Ready;
-        if is_repeated
-            && let Some(survey) = &self.deployment.config.survey
-            && !(is_ready && survey.borrow().is_formed)
-        {
-            let problem = "one start reported `recovered` twice, but only one Raft group can report \
-                           events; see \"Test several Raft groups\" in the book \
-                           (guide/several-groups.md)";
-            return Err(Malformed(problem.to_owned()));
+    fn begin_recovery(&mut self, fields: &mut Map<String, Value>) -> Result<(), InvalidLine> {
+        if self.has_recovered {
+            self.declare_raft_restart();
         }
+        self.has_recovered = true;
 
         self.has_conf = false;
         self.partial_conf = None;
