@@ -134,8 +134,12 @@ pub struct OperatorTurn<M> {
 /// Unfinished work of the [`Operator`]. The text describes it, in case it never finishes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// One of the user's programs has not succeeded. That is never the server's fault.
+    /// One of the user's programs has not succeeded, and nothing shows that it can. That isn't held
+    /// against the server.
     Program(String),
+    /// An action with which the cluster or a node starts has not succeeded, although it did in the
+    /// trial. It depends on the server, for example on a leader, so this is a stall.
+    Startup(String),
     /// A node has not responded with a digest.
     NoDigest(NodeId, String),
     /// The digests differ. There are at least two sets, and the nodes of each share one digest.

@@ -627,7 +627,14 @@ impl OperatorMachine {
             (State::Request(_), None) => "has received no response".to_owned(),
             (State::Program(..) | State::Due(_), None) => "has not exited".to_owned(),
         };
-        Some(Obstacle::Program(format!("`{name}`{target} {state}")))
+        let problem = format!("`{name}`{target} {state}");
+
+        // The trial finds out whether these actions work. From then on, the description is believed.
+        let is_trial = self.deployment.config.survey.is_some();
+        match purpose {
+            Purpose::Init | Purpose::OnStart(_) if !is_trial => Some(Obstacle::Startup(problem)),
+            _ => Some(Obstacle::Program(problem)),
+        }
     }
 
     /// Returns the step that keeps a running node from being ready, unless that is an action.
@@ -674,7 +681,9 @@ impl OperatorMachine {
         }
 
         for purpose in self.duties.keys().filter(|purpose| !matches!(purpose, Purpose::Digest(_))) {
-            if let Some(Obstacle::Program(problem)) = self.describe_unfinished(purpose) {
+            if let Some(Obstacle::Program(problem) | Obstacle::Startup(problem)) =
+                self.describe_unfinished(purpose)
+            {
                 awaited.push(Awaited { machine: OPERATOR, text: format!("an action: {problem}") });
             }
         }

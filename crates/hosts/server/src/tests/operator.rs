@@ -99,8 +99,33 @@ fn only_a_partition_that_names_the_operator_cuts_it_off() {
 }
 
 #[test]
-fn script_that_never_succeeds_makes_the_run_inconclusive() {
-    let run = run(&store(&shell("init", "false")), 1, "", &[("limits.recovery-deadline", "2s")]);
+fn start_up_action_that_only_works_in_the_trial_is_a_stall() {
+    let deadline = ("limits.recovery-deadline", "2s");
+    for key in ["init", "on-start"] {
+        let action = shell(key, "[ {nodes} = 3 ] || { echo no leader; exit 1; }");
+        let server = store(&(action + "stale-reads = false"));
+        let server = server.try_out(None).unwrap();
+        assert_eq!(run(&server, 1, "", &[deadline, THREE_NODES]).signature(), "Pass");
+
+        let stalled = run(&server, 1, "", &[deadline, ("cluster.nodes", "5")]);
+        assert!(stalled.signature().starts_with("liveness/"), "{}", stalled.signature());
+        for expected in [key, "no leader"] {
+            assert!(stalled.message().contains(expected), "{}", stalled.message());
+        }
+    }
+}
+
+#[test]
+fn action_that_never_succeeds_fails_the_trial() {
+    let server = store(&(shell("init", "false") + "recovery-deadline = '2s'"));
+    let error = server.try_out(None).unwrap_err().to_string();
+    assert!(error.contains("`init` keeps failing"), "{error}");
+}
+
+#[test]
+fn workload_that_never_exits_makes_the_run_inconclusive() {
+    let server = store(&shell("workload", "sleep 999"));
+    let run = run(&server, 1, "", &[("limits.recovery-deadline", "2s")]);
     assert_eq!(run.report.verdict.inconclusive_cause(), Some(InconclusiveCause::UnfinishedProgram));
 }
 
