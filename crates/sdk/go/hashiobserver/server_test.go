@@ -80,6 +80,7 @@ func TestServiceInSquall(t *testing.T) {
 		{"correct", "recover-quorum", []string{frequentSnapshots}, "PASS", long},
 		{"correct", "tasks", nil, "PASS", long},
 		{"batches", "changes.toml", []string{frequentSnapshots, pauses}, "PASS", long},
+		{"restores-slowly", "lag.toml", []string{frequentSnapshots}, "PASS", long},
 		{"on-disk skips-applied", "lag.toml", []string{frequentSnapshots}, "PASS", long},
 
 		// Without a snapshot, the library replays the whole log on top of the database.

@@ -42,6 +42,8 @@ func TestLoopsInSquall(t *testing.T) {
 		{release36, "convention", "correct", "power-failure", passed, "PASS", long},
 		{release37, "convention", "correct", "partition", passed, "PASS", short},
 		{release37, "calls", "appends-before-saving", "power-failure", passed, "PASS", long},
+		{release37, "convention", "restores-slowly", "two-snapshots.toml", passed, "PASS", short},
+		{release35, "convention", "restores-slowly", "two-snapshots.toml", passed, "PASS", long},
 
 		// The same loop is wrong in 3.5, where a sole voter commits an entry before it is saved.
 		{release36, "convention", "applies-before-saving", "one-voter", passed, "PASS", long},

@@ -328,8 +328,9 @@ struct Tracker {
     unpersisted: VecDeque<(u64, Durable)>,
     /// The state after the latest `Ready`, unless entries have been replaced since.
     written: Option<Durable>,
-    /// The index of the latest snapshot from a leader.
-    installed: u64,
+    /// The index of each leader's snapshot that the state machine is not yet known to have passed,
+    /// in ascending order.
+    unrestored: VecDeque<u64>,
     /// The last index that snapshots had replaced in the log as of the previous `Ready`.
     compacted: u64,
     /// The index of the latest snapshot that was taken or installed, until it has been read back.
@@ -372,7 +373,7 @@ impl Tracker {
             members: Members::default(),
             unpersisted: VecDeque::new(),
             written: None,
-            installed: 0,
+            unrestored: VecDeque::new(),
             compacted: first_index - 1,
             unchecked_snapshot: None,
         }
@@ -489,7 +490,7 @@ impl Tracker {
         self.first_index = index + 1;
         self.log.clear();
         self.commit = index;
-        self.installed = index;
+        self.unrestored.push_back(index);
         self.unchecked_snapshot = Some(index);
         self.limit_unpersisted(index);
 
@@ -539,11 +540,17 @@ impl Tracker {
     }
 
     fn report_applied(&mut self, entry: &Entry, digest: Option<u64>) {
-        // A leader's snapshot is reported with its `Ready`. Another thread may then still be applying
-        // the earlier entries, whose result the snapshot is about to replace.
-        let is_superseded = entry.index <= self.installed && entry.index == self.applied + 1;
+        // A leader's snapshot is reported with its `Ready`. Another thread may then still be busy with
+        // older entries, or with an older snapshot. The newest is about to replace their result, so
+        // such an entry is only reported if it is out of order. For example, after the snapshots at 10
+        // and 20, the thread may restore the first and apply entry 11, but may not start with entry 12.
+        let passed = self.unrestored.partition_point(|snapshot| *snapshot < entry.index);
+        let previous = self.unrestored.drain(..passed).next_back().unwrap_or(self.applied);
         self.applied = entry.index;
-        if !is_superseded {
+
+        let is_in_order = entry.index == previous + 1;
+        let is_overtaken = !self.unrestored.is_empty();
+        if !(is_in_order && is_overtaken) {
             self.sink.report(Event::Apply { index: entry.index, term: entry.term, digest });
         }
     }

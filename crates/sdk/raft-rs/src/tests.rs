@@ -77,6 +77,31 @@ impl Observed {
         self.node.on_persist_ready(number);
     }
 
+    /// Receives and writes a leader's snapshot.
+    fn install(&mut self, index: u64) {
+        let mut message = Message::default();
+        let metadata = message.mut_snapshot().mut_metadata();
+        metadata.index = index;
+        metadata.term = 1;
+        metadata.mut_conf_state().voters = vec![1, 2, 3];
+        self.step(MessageType::MsgSnapshot, 2, 1, message);
+        self.write();
+        self.take_events();
+    }
+
+    /// Applies entries as another thread would, and returns those that the observer reports.
+    fn reported_among(&self, indexes: &[u64]) -> Vec<u64> {
+        let mut reported = Vec::new();
+        for &index in indexes {
+            self.observer.on_applied_elsewhere(&Entry { index, ..Entry::default() }, None);
+            if self.take_events() == [format!("Apply {{ index: {index}, term: 0, digest: None }}")]
+            {
+                reported.push(index);
+            }
+        }
+        reported
+    }
+
     fn acknowledge(&mut self, from: u64, index: u64) {
         let response = Message { index, ..Message::default() };
         self.step(MessageType::MsgAppendResponse, from, 1, response);
@@ -213,19 +238,25 @@ fn commit_is_reported_in_the_configuration_that_has_made_it() {
 #[test]
 fn entries_that_a_snapshot_has_overtaken_are_only_ignored_once() {
     let mut follower = Observed::new(&[1, 2, 3]);
-    let mut message = Message::default();
-    let metadata = message.mut_snapshot().mut_metadata();
-    metadata.index = 5;
-    metadata.term = 1;
-    metadata.mut_conf_state().voters = vec![1, 2, 3];
-    follower.step(MessageType::MsgSnapshot, 2, 1, message);
-    follower.write();
-    follower.take_events();
+    follower.install(5);
+    assert_eq!(follower.reported_among(&[1, 2, 6, 3]), [6, 3]);
+}
 
-    for index in [1, 2, 6, 3] {
-        let entry = Entry { index, term: 1, ..Entry::default() };
-        follower.observer.on_applied_elsewhere(&entry, None);
-    }
-    let applied = |index| format!("Apply {{ index: {index}, term: 1, digest: None }}");
-    assert_eq!(follower.take_events(), [applied(6), applied(3)]);
+#[test]
+fn slow_state_machine_may_only_continue_after_each_snapshot() {
+    let reported_among = |indexes: &[u64]| {
+        let mut follower = Observed::new(&[1, 2, 3]);
+        for index in [10, 20, 30] {
+            follower.install(index);
+        }
+        follower.reported_among(indexes)
+    };
+
+    assert_eq!(reported_among(&[1, 11, 12, 21, 31]), [31]);
+    assert_eq!(reported_among(&[21, 31]), [31]);
+
+    // An entry is skipped, repeated, or applied on top of a newer snapshot.
+    assert_eq!(reported_among(&[12]), [12]);
+    assert_eq!(reported_among(&[11, 11]), [11]);
+    assert_eq!(reported_among(&[21, 11]), [11]);
 }

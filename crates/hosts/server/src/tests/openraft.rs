@@ -81,6 +81,19 @@ fn correct_storage_raises_no_alarm() {
 }
 
 #[test]
+fn node_may_fall_behind_again_while_it_installs_a_snapshot() {
+    let faults = "fault = [
+        { partition = { at = '500ms', for = '700ms', shape = 'isolate-n1' } },
+        { partition = { at = '1500ms', for = '700ms', shape = 'isolate-n1' } },
+    ]";
+    let run = run_cluster("slow-install", 1, faults);
+    assert_eq!(run.report.verdict, Verdict::Pass);
+
+    let is_installed = |event: &RaftEvent| event.kind() == RaftEventKind::SnapshotInstalled;
+    assert!(raft_events(&run).filter(is_installed).count() >= 2);
+}
+
+#[test]
 fn members_can_change() {
     let run = run_cluster("plain", 1, CHANGES);
     assert_eq!(run.report.verdict, Verdict::Pass);

@@ -1,6 +1,6 @@
 //! Tests of the observer for raft-rs, in a real server with correct and incorrect `Ready` loops.
 
-use squall_system::RaftEventKind;
+use squall_system::{RaftEvent, RaftEventKind};
 use squall_trace::{EventKind, HealthCheck, HealthResult, Verdict};
 
 use super::basic::run_basic;
@@ -64,7 +64,7 @@ fn has_reported(run: &Run, kind: RaftEventKind) -> bool {
 
 #[test]
 fn correct_loops_raise_no_alarm() {
-    for option in ["plain", "async", "late-write"] {
+    for option in ["plain", "async", "late-write", "slow-restore"] {
         let faulty = run_cluster(option, 1, FAULTS);
         assert_eq!(faulty.report.verdict, Verdict::Pass, "{option}");
         assert!(has_reported(&faulty, RaftEventKind::SnapshotInstalled), "{option}");
@@ -75,6 +75,29 @@ fn correct_loops_raise_no_alarm() {
             changed.events.iter().filter(|event| matches!(event, EventKind::AdminDone { .. }));
         assert!(changes.count() >= 2, "{option}");
     }
+}
+
+#[test]
+fn two_snapshots_may_overtake_a_slow_state_machine() {
+    let faults = "fault = [
+        { partition = { at = '500ms', for = '400ms', shape = 'isolate-n3' } },
+        { partition = { at = '1200ms', for = '400ms', shape = 'isolate-n3' } },
+    ]";
+    let run = run_cluster("slow-restore", 1, faults);
+    assert_eq!(run.report.verdict, Verdict::Pass);
+
+    // n3 has committed entries after the first snapshot, but only got to apply them after the second.
+    let mut steps = String::new();
+    for event in &run.events {
+        let EventKind::Raft { node: 3, raft_event, .. } = event else { continue };
+        match raft_event {
+            RaftEvent::SnapshotInstalled { .. } => steps += "snapshot ",
+            RaftEvent::Commit { .. } if !steps.ends_with("commit ") => steps += "commit ",
+            RaftEvent::Apply { .. } => steps += "apply ",
+            _ => {}
+        }
+    }
+    assert!(steps.contains("snapshot commit snapshot"), "{steps}");
 }
 
 #[test]

@@ -64,10 +64,11 @@ type squallObserver struct {
 	// terms has the term of each entry after the index base.
 	base  uint64
 	terms []uint64
-	// installed is the index of the last snapshot from a leader.
-	installed uint64
-	applied   uint64
-	durable   squallDurable
+	// unrestored has the index of each leader's snapshot that the state machine is not yet known
+	// to have passed, in ascending order.
+	unrestored []uint64
+	applied    uint64
+	durable    squallDurable
 	// hasPersisted is set by the first `persisted` event.
 	hasPersisted bool
 
@@ -227,7 +228,7 @@ func (o *squallObserver) restoring(index, term uint64) {
 	o.base = index
 	o.terms = nil
 	o.commit = index
-	o.installed = index
+	o.unrestored = append(o.unrestored, index)
 
 	// The snapshot brings its own commit index and members.
 	o.held = nil
@@ -323,11 +324,19 @@ func (o *squallObserver) appliedEntry(index uint64, state []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	// The library can accept a snapshot while the application is still applying older entries.
-	// Squall already regards those as applied. An entry that is out of order is still reported.
-	isOvertaken := index == o.applied+1 && index <= o.installed
+	// The library can accept snapshots while the state machine is still busy with older entries, or
+	// with an older snapshot. Squall already regards everything up to the newest as applied, so such
+	// an entry is only reported if it is out of order. For example, after the snapshots at 10 and 20,
+	// the state machine may restore the first and apply entry 11, but may not start with entry 12.
+	isInOrder := index == o.applied+1
+	for len(o.unrestored) > 0 && o.unrestored[0] < index {
+		isInOrder = index == o.unrestored[0]+1
+		o.unrestored = o.unrestored[1:]
+	}
 	o.applied = index
-	if isOvertaken {
+
+	isOvertaken := len(o.unrestored) > 0
+	if isInOrder && isOvertaken {
 		return
 	}
 

@@ -138,6 +138,9 @@ func (s *store) Restore(source io.ReadCloser) error {
 	if err := json.NewDecoder(source).Decode(&saved); err != nil {
 		return err
 	}
+	if has("restores-slowly") {
+		time.Sleep(2 * time.Second)
+	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

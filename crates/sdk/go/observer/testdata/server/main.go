@@ -30,14 +30,17 @@ type (
 		Type  raftpb.EntryType
 		Data  []byte
 	}
+	snapshot  struct{ Data []byte }
 	message   struct{ To uint64 }
 	hardState struct{ Term, Vote, Commit uint64 }
 )
 
 // A record is one line of the write-ahead log.
 type record struct {
-	State   hardState
-	Entries json.RawMessage
+	State hardState
+	// Snapshot is only set for a leader's snapshot. The node's own stay in memory.
+	Snapshot json.RawMessage `json:",omitempty"`
+	Entries  json.RawMessage
 }
 
 // A command reads a key, or writes it if Value is set.
@@ -56,7 +59,18 @@ type server struct {
 	values  map[string][]byte
 	// waiting maps the ID of a command to the channel for its result.
 	waiting sync.Map
+	// unapplied is the queue of the state machine's goroutine, in the variant "restores-slowly".
+	unapplied chan raft.Ready
+	// members is the argument for MemoryStorage.CreateSnapshot.
+	members *raftpb.ConfState
 }
+
+// Only the variant "restores-slowly" has snapshots. While its state machine restores one, the Ready
+// loop may accept further entries and snapshots.
+const (
+	snapshotEntries = 8
+	restoreTime     = 3 * time.Second
+)
 
 func main() {
 	id := must(strconv.ParseUint(os.Args[1], 10, 64))
@@ -65,10 +79,13 @@ func main() {
 
 	// The IDs differ from Squall's on purpose.
 	var members []raft.Peer
+	var voters []uint64
 	for i, address := range strings.Split(os.Args[2], ",") {
 		members = append(members, raft.Peer{ID: raftID(uint64(i + 1))})
+		voters = append(voters, raftID(uint64(i+1)))
 		s.peers = append(s.peers, connect(address))
 	}
+	s.members = convert[*raftpb.ConfState](map[string][]uint64{"voters": voters})
 	config := &raft.Config{
 		ID: raftID(id), ElectionTick: 5, HeartbeatTick: 1, Storage: s.storage,
 		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 64, CheckQuorum: true,
@@ -79,6 +96,10 @@ func main() {
 		s.node = raft.RestartNode(config)
 	}
 
+	if s.variant == "restores-slowly" {
+		s.unapplied = make(chan raft.Ready, 1<<12)
+		go s.runStateMachine()
+	}
 	go s.loop()
 	http.HandleFunc("POST /raft", func(_ http.ResponseWriter, request *http.Request) {
 		if body, err := io.ReadAll(request.Body); err == nil {
@@ -107,6 +128,10 @@ func (s *server) recover() {
 		if s.variant == "forgets-vote" {
 			saved.State.Vote = 0
 		}
+		if saved.Snapshot != nil {
+			check(callWith(s.storage.ApplySnapshot, saved.Snapshot))
+			s.restore(saved.Snapshot)
+		}
 		if saved.State.Term != 0 {
 			check(callWith(s.storage.SetHardState, saved.State))
 		}
@@ -122,10 +147,20 @@ func (s *server) loop() {
 		select {
 		case <-ticks:
 			s.node.Tick()
+			if s.variant == "restores-slowly" {
+				s.finishSnapshots()
+			}
 		case ready := <-s.node.Ready():
 			s.handle(ready)
 			s.node.Advance()
 		}
+	}
+}
+
+// finishSnapshots resumes the replication to each peer, in case a snapshot for it has been lost.
+func (s *server) finishSnapshots() {
+	for i := range s.peers {
+		s.node.ReportSnapshot(raftID(uint64(i+1)), raft.SnapshotFinish)
 	}
 }
 
@@ -152,6 +187,15 @@ func (s *server) handle(ready raft.Ready) {
 			check(s.storage.Append(ready.Entries))
 		}
 		s.send(ready)
+	case "restores-slowly":
+		s.save(ready)
+		if !raft.IsEmptySnap(ready.Snapshot) {
+			check(s.storage.ApplySnapshot(ready.Snapshot))
+		}
+		check(s.storage.Append(ready.Entries))
+		s.send(ready)
+		s.unapplied <- ready
+		return
 	default:
 		s.save(ready)
 		check(s.storage.Append(ready.Entries))
@@ -161,11 +205,15 @@ func (s *server) handle(ready raft.Ready) {
 }
 
 func (s *server) save(ready raft.Ready) {
-	if len(ready.Entries) > 0 || !raft.IsEmptyHardState(ready.HardState) {
+	hasSnapshot := !raft.IsEmptySnap(ready.Snapshot)
+	if hasSnapshot || len(ready.Entries) > 0 || !raft.IsEmptyHardState(ready.HardState) {
 		saved := record{State: convert[hardState](ready.HardState), Entries: must(json.Marshal(ready.Entries))}
+		if hasSnapshot {
+			saved.Snapshot = must(json.Marshal(ready.Snapshot))
+		}
 		must(s.wal.Write(append(must(json.Marshal(saved)), '\n')))
 	}
-	if ready.MustSync && s.variant != "never-syncs" {
+	if (ready.MustSync || hasSnapshot) && s.variant != "never-syncs" {
 		check(s.wal.Sync())
 	}
 	reportPersisted(s.node, ready)
@@ -180,6 +228,32 @@ func (s *server) send(ready raft.Ready) {
 	}
 }
 
+func (s *server) runStateMachine() {
+	for ready := range s.unapplied {
+		if !raft.IsEmptySnap(ready.Snapshot) {
+			time.Sleep(restoreTime)
+			s.restore(ready.Snapshot)
+		}
+		s.apply(ready)
+	}
+}
+
+// restore replaces the values with those of a snapshot, which has the library's type or is its JSON.
+func (s *server) restore(from any) {
+	s.values = convert[map[string][]byte](json.RawMessage(convert[snapshot](from).Data))
+}
+
+// compact replaces the log up to index with a snapshot, unless one from a leader has overtaken it.
+func (s *server) compact(index uint64) {
+	_, err := s.storage.CreateSnapshot(index, s.members, must(json.Marshal(s.values)))
+	if err == nil {
+		err = s.storage.Compact(index)
+	}
+	if err != raft.ErrSnapOutOfDate && err != raft.ErrCompacted {
+		check(err)
+	}
+}
+
 func (s *server) apply(ready raft.Ready) {
 	for _, committed := range convert[[]entry](ready.CommittedEntries) {
 		if committed.Type == raftpb.EntryConfChange {
@@ -191,6 +265,9 @@ func (s *server) apply(ready raft.Ready) {
 
 		if observed, ok := s.node.(interface{ SquallApplied(uint64, []byte) }); ok {
 			observed.SquallApplied(committed.Index, must(json.Marshal(s.values)))
+		}
+		if s.variant == "restores-slowly" && committed.Index%snapshotEntries == 0 {
+			s.compact(committed.Index)
 		}
 	}
 }
