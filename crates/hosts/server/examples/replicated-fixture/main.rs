@@ -8,21 +8,33 @@
 //! The protocol is Raft with pre-vote and single-server membership changes, but without snapshots.
 //! Reads go through the log. One thread runs the [`Node`], and each connection has another.
 //!
-//! This file needs only the standard library: `rustc --edition 2024 -O main.rs -o replicated-fixture`.
-//! Its arguments are `ID MEMBERS [--join] [--previous]`, or `ID --proxy`.
+//! The table of bugs and contexts, in the tests of `squall-cli`, uses this server too. It plants
+//! [`bugs`] in one node, and switches on [`habits`], which are mostly correct.
+//!
+//! The server needs only the standard library: `rustc --edition 2024 -O main.rs -o replicated-fixture`.
+//! Its arguments are `ID MEMBERS [--join] [--previous] [--force]`, `ID --proxy` or `ID --client`.
 
 #![allow(unsafe_code, clippy::disallowed_types, clippy::disallowed_methods)]
+
+mod bugs;
+mod client;
+mod events;
+mod habits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::hash::{BuildHasher, DefaultHasher, Hash, Hasher, RandomState};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 use std::{env, mem, process, thread};
+
+use bugs::{strikes, strikes_once};
+use events::Reporter;
 
 const PORT: u16 = 80;
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
@@ -32,6 +44,7 @@ const HEARTBEAT: Duration = Duration::from_millis(100);
 const BATCH_BYTES: usize = 64 << 10;
 
 const OK: u16 = 200;
+const ACCEPTED: u16 = 202;
 const ABSENT: u16 = 404;
 /// The status of a request that may or may not take effect.
 const UNKNOWN: u16 = 500;
@@ -51,29 +64,56 @@ fn has_flag(flag: &str) -> bool {
     env::args().any(|argument| argument == flag)
 }
 
+/// Returns the number of the node on which this process runs.
+fn own_number() -> Id {
+    number(&env::args().nth(1).expect("the first argument is the node's number"))
+}
+
 fn fatal(message: &str) -> ! {
-    println!("FATAL {message}");
+    if habits::LOGS_JSON.is_on() {
+        println!(r#"{{"level":"fatal","msg":"node stopped","error":"{message}"}}"#);
+    } else {
+        println!("FATAL {message}");
+    }
     process::exit(1)
+}
+
+/// Reports that an `unreachable` assertion was reached, in the format of the Antithesis SDKs.
+fn reach_unreachable(message: &str) {
+    let Some(path) = env::var_os("ANTITHESIS_SDK_LOCAL_OUTPUT") else { return };
+    let fields = r#""assert_type":"reachability","hit":true,"must_hit":false,"condition":false"#;
+    let line = format!("{{\"antithesis_assert\":{{{fields},\"message\":\"{message}\"}}}}\n");
+    fs::write(path, line).unwrap();
+}
+
+/// Sets the handler of `SIGTERM` to the address of a function, or to `SIG_IGN`.
+fn set_stop_handler(handler: usize) {
+    unsafe extern "C" {
+        fn signal(number: i32, handler: usize) -> usize;
+    }
+    const SIGTERM: i32 = 15;
+    // SAFETY: The only function that is installed ends the process.
+    unsafe { signal(SIGTERM, handler) };
 }
 
 fn main() {
     let arguments: Vec<String> = env::args().collect();
-    let id = number(&arguments[1]);
+    let id = own_number();
+    LazyLock::force(&bugs::BIRTH);
     if has("ignores-stop") {
-        unsafe extern "C" {
-            fn signal(number: i32, handler: usize) -> usize;
-        }
-        const SIGTERM: i32 = 15;
         const SIG_IGN: usize = 1;
-        // SAFETY: No handler is installed.
-        unsafe { signal(SIGTERM, SIG_IGN) };
+        set_stop_handler(SIG_IGN);
     }
 
+    if has_flag("--client") {
+        return client::run(id);
+    }
     if has_flag("--proxy") {
         return Frontend { id, ..Frontend::default() }.listen();
     }
 
     let Err(error) = run_voter(id, &arguments[2]);
+    habits::on_disk_error(&error);
     if has("aborts-after-disk-error") {
         println!("assertion failed: the queue is empty");
         process::abort();
@@ -82,12 +122,31 @@ fn main() {
 }
 
 fn run_voter(id: Id, members: &str) -> io::Result<std::convert::Infallible> {
+    habits::on_start()?;
     let (sender, inputs) = mpsc::channel();
-    let mut node = Node::new(id, Storage::open(members)?, sender.clone());
-    thread::spawn(move || Frontend { id, node: Some(sender), ..Frontend::default() }.listen());
+    let create_node = || io::Result::Ok(Node::new(id, Storage::open(members)?, sender.clone()));
+    let mut node = create_node()?;
+    let frontend = Frontend { id, node: Some(sender.clone()), ..Frontend::default() };
+    thread::spawn(move || frontend.listen());
+
     loop {
-        node.take_turn(&inputs)?;
+        match panic::catch_unwind(AssertUnwindSafe(|| node.take_turn(&inputs))) {
+            Ok(result) => result?,
+            Err(_) if habits::CATCHES_PANICS.is_on() => node = create_node()?,
+            Err(payload) => panic::resume_unwind(payload),
+        }
+
+        if habits::STARTS_AFRESH.happens() {
+            habits::start_afresh()?;
+            node = create_node()?;
+        }
     }
+}
+
+fn digest_of(value: &impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 fn number(text: &str) -> usize {
@@ -100,6 +159,12 @@ struct Request {
     /// The path, without its first slash.
     path: String,
     body: String,
+}
+
+impl Request {
+    fn post(path: &str, body: impl ToString) -> Self {
+        Request { method: "POST".to_owned(), path: path.to_owned(), body: body.to_string() }
+    }
 }
 
 #[derive(Clone)]
@@ -190,11 +255,17 @@ impl Frontend {
             let (words, body) = connection.receive()?;
             let request =
                 Request { method: words[0].clone(), path: words[1][1..].to_owned(), body };
-            let response = match request.method.as_str() {
+            let mut response = match request.method.as_str() {
+                _ if request.path != Message::path() && habits::distrusts_clock() => {
+                    Response::new(REFUSED, "the token is not valid yet")
+                }
                 "GET" => self.read(&request),
                 "PUT" | "DELETE" => self.write(&request),
-                _ => self.ask_node(request),
+                _ => self.ask_node(request.clone()),
             };
+            if request.method == "PUT" && response.status == OK && habits::ANSWERS_202.happens() {
+                response.status = ACCEPTED;
+            }
             connection.send(&format!("HTTP/1.1 {} -", response.status), &response.body)?;
         }
     }
@@ -238,14 +309,16 @@ impl Frontend {
     /// Proposes a client's request as a command of the form `METHOD KEY VALUE`.
     fn ask_leader(&self, request: &Request) -> Response {
         let body = format!("{} {} {}", request.method, request.path, request.body);
-        let proposal = Request { method: "POST".to_owned(), path: "propose".to_owned(), body };
+        let proposal = Request::post("propose", body);
         if self.node.is_none() {
             return self.ask_voters(&proposal);
         }
 
         let response = self.ask_node(proposal.clone());
         match response.body.parse() {
-            Ok(leader) if response.status == REFUSED => forward(leader, &proposal),
+            Ok(leader) if response.status == REFUSED && !habits::LEADER_ONLY.is_on() => {
+                forward(leader, &proposal)
+            }
             _ => response,
         }
     }
@@ -317,8 +390,16 @@ impl Storage {
         let bytes = if fs::exists(path)? { fs::read(path)? } else { Vec::new() };
         if !bytes.is_empty() {
             storage.load(&bytes).ok_or(io::Error::other("the log is corrupt"))?;
-        } else if !has_flag("--join") {
+        } else if !has_flag("--join") && !habits::has_started_afresh() {
             storage.put_entry(1, 0, &format!("MEMBERS {members}"));
+        }
+        bugs::on_recovery(&mut storage);
+
+        // An operator has made this node the only member. The new term outranks the old leader's.
+        if has_flag("--force") {
+            storage.set_vote(storage.term + 1, 0);
+            let command = format!("MEMBERS {}", own_number());
+            storage.put_entry(storage.log.len(), storage.term, &command);
         }
 
         // After a kill or a failed sync, the page cache may have data that the disk doesn't.
@@ -368,10 +449,6 @@ impl Storage {
 
     /// Makes all changes durable.
     fn flush(&mut self) -> io::Result<()> {
-        if self.unwritten.is_empty() {
-            return Ok(());
-        }
-
         let lines = mem::take(&mut self.unwritten);
         let end = Self::HEADER_BYTES + self.length;
         self.length += lines.len();
@@ -454,7 +531,7 @@ impl Message {
         let Message { role, from, term, index, log_term, commit, matched, entries } = self;
         let role = *role as usize;
         let body = format!("{role} {from} {term} {index} {log_term} {commit} {matched}\n{entries}");
-        Request { method: "POST".to_owned(), path: Self::path().to_owned(), body }
+        Request::post(Self::path(), body)
     }
 
     fn decode(body: &str) -> Message {
@@ -525,6 +602,7 @@ struct Progress {
 struct Node {
     id: Id,
     storage: Storage,
+    events: Reporter,
     role: Role,
     /// The leader, and the time of its latest message.
     leader: Option<(Id, Instant)>,
@@ -551,8 +629,9 @@ struct Node {
 impl Node {
     fn new(id: Id, storage: Storage, inputs: Sender<Input>) -> Self {
         let is_alone = storage.members().len() == 1;
-        Node {
+        let mut node = Node {
             id,
+            events: Reporter::start(&storage),
             storage,
             role: Role::Follower,
             leader: None,
@@ -568,10 +647,18 @@ impl Node {
             waiting: BTreeMap::new(),
             responses: Vec::new(),
             was_paused: false,
-        }
+        };
+
+        habits::resume_term(&mut node);
+        node.events.role(node.role, node.storage.term);
+        node.events.persisted(&node.storage);
+        node
     }
 
     fn take_turn(&mut self, inputs: &Receiver<Input>) -> io::Result<()> {
+        habits::on_turn();
+        bugs::on_turn(self)?;
+
         // Handle all queued inputs, so that they share one flush.
         let started_at = Instant::now();
         let first = inputs.recv_timeout(HEARTBEAT.min(self.deadline - started_at));
@@ -584,11 +671,12 @@ impl Node {
         if Instant::now() >= self.deadline {
             self.on_deadline();
         }
-        self.count_votes();
+        self.count_votes()?;
 
         // Nothing leaves the node before its state is durable.
-        self.storage.flush()?;
+        self.flush()?;
         self.advance_commit();
+        self.events.commit(self.commit);
         self.apply();
         self.send_messages();
         for (client, response) in self.responses.drain(..) {
@@ -598,6 +686,14 @@ impl Node {
         if started_at.elapsed() > ELECTION_TIMEOUT && !self.was_paused {
             self.was_paused = true;
             self.on_first_pause();
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        if !self.storage.unwritten.is_empty() {
+            self.storage.flush()?;
+            self.events.persisted(&self.storage);
         }
         Ok(())
     }
@@ -627,7 +723,7 @@ impl Node {
             path if path == Message::path() => {
                 self.on_message(&Message::decode(&request.body)).encode()
             }
-            "propose" if has("leader-hangs") && self.was_paused && self.role == Role::Leader => {
+            "propose" if self.ignores_clients() => {
                 mem::forget(client);
                 return Ok(());
             }
@@ -639,12 +735,10 @@ impl Node {
                 }
                 Err(response) => response,
             },
-            "digest" => {
-                let mut hasher = DefaultHasher::new();
-                self.data.hash(&mut hasher);
-                Response::new(OK, hasher.finish())
-            }
+            "digest" => Response::new(OK, digest_of(&self.data)),
+            "members" => self.list_members(),
             "compact" if !has("broken-task") => {
+                self.flush()?;
                 self.storage.rewrite()?;
                 Response::new(OK, "")
             }
@@ -654,8 +748,32 @@ impl Node {
         Ok(())
     }
 
-    /// Returns the command to append for a request, or else the response that rejects it.
-    fn command_for(&self, request: &Request) -> Result<String, Response> {
+    fn ignores_clients(&self) -> bool {
+        has("leader-hangs") && self.was_paused && self.role == Role::Leader || strikes("mute")
+    }
+
+    /// Lists the members as in `<1><2>`. Only a leader without a pending change is sure of them.
+    fn list_members(&self) -> Response {
+        if self.role != Role::Leader || !self.may_change_members() {
+            return Response::new(REFUSED, "unsure");
+        }
+        Response::new(
+            OK,
+            String::from_iter(self.storage.members().iter().map(|id| format!("<{id}>"))),
+        )
+    }
+
+    /// Returns whether the leader has committed the latest configuration, and an entry of its term.
+    fn may_change_members(&self) -> bool {
+        let is_committed = self.storage.configurations().all(|(index, _)| index <= self.commit);
+        is_committed && self.storage.log[self.commit].term == self.storage.term
+    }
+
+    /// Returns the command to append for a request, or else the response that settles it.
+    fn command_for(&mut self, request: &Request) -> Result<String, Response> {
+        if let Some(response) = bugs::wrong_response(&self.storage, &request.body) {
+            return Err(response);
+        }
         if self.was_paused
             && let Some(rest) = request.body.strip_prefix("PUT ")
         {
@@ -671,6 +789,9 @@ impl Node {
             return Err(Response::new(REFUSED, "not ready"));
         }
 
+        if request.body.starts_with("GET") && habits::LOCAL_READS.is_on() {
+            return Err(execute(&mut self.data, &request.body));
+        }
         if self.role != Role::Leader {
             let leader = self.current_leader().map(|leader| leader.to_string());
             return Err(Response::new(REFUSED, leader.unwrap_or_default()));
@@ -679,9 +800,7 @@ impl Node {
             return Ok(request.body.clone());
         }
 
-        // A change must wait for the previous one, and for a commit in this term.
-        let (index, mut members) = self.storage.configurations().next().unwrap();
-        if index > self.commit || self.storage.log[self.commit].term != self.storage.term {
+        if !self.may_change_members() {
             return Err(Response::new(REFUSED, "busy"));
         }
 
@@ -690,6 +809,7 @@ impl Node {
             return Err(Response::new(REFUSED, "in progress"));
         }
 
+        let mut members = self.storage.members();
         if request.path == "add" {
             members.insert(number(&request.body));
         } else {
@@ -703,7 +823,21 @@ impl Node {
     }
 
     fn append(&mut self, command: &str) {
-        self.storage.put_entry(self.storage.log.len(), self.storage.term, command);
+        self.store(self.storage.log.len(), self.storage.term, command);
+    }
+
+    /// Replaces the entries from `index` on with a new one.
+    fn store(&mut self, index: usize, term: usize, command: &str) {
+        if index <= self.storage.last_index() {
+            self.events.truncate(index);
+        }
+        self.storage.put_entry(index, term, command);
+        self.events.append(&self.storage);
+    }
+
+    fn vote(&mut self, term: usize, candidate: Id) {
+        self.storage.set_vote(term, candidate);
+        self.events.vote(term, candidate);
     }
 
     fn current_leader(&self) -> Option<Id> {
@@ -719,6 +853,7 @@ impl Node {
         }
 
         self.role = role;
+        self.events.role(role, self.storage.term);
         self.leader = None;
         self.deadline = random_deadline();
         self.supporters = BTreeSet::from([self.id]);
@@ -747,6 +882,10 @@ impl Node {
     }
 
     fn on_deadline(&mut self) {
+        if self.storage.last_index() == 0 {
+            habits::on_waiting_to_join();
+        }
+
         if !self.may_lead() {
             self.set_role(Role::Follower);
         } else if self.role == Role::Leader && self.has_quorum() {
@@ -757,15 +896,25 @@ impl Node {
         }
     }
 
-    fn count_votes(&mut self) {
+    fn count_votes(&mut self) -> io::Result<()> {
         if self.role == Role::PreCandidate && self.has_quorum() {
-            self.storage.set_vote(self.storage.term + 1, self.id);
-            self.set_role(Role::Candidate);
+            self.start_election()?;
         }
         if self.role == Role::Candidate && self.has_quorum() {
             self.set_role(Role::Leader);
-            self.append("NOOP");
+            habits::remember_victory(self.storage.term)?;
+            if !habits::NO_EMPTY_ENTRY.is_on() {
+                self.append("NOOP");
+            }
         }
+        Ok(())
+    }
+
+    /// Becomes a candidate. Its own vote only counts once it is durable.
+    fn start_election(&mut self) -> io::Result<()> {
+        self.vote(self.storage.term + 1, self.id);
+        self.set_role(Role::Candidate);
+        self.flush()
     }
 
     fn on_message(&mut self, message: &Message) -> Reply {
@@ -787,7 +936,7 @@ impl Node {
         if message.role == Role::PreCandidate {
             reply.is_accepted = self.role != Role::Leader && self.current_leader().is_none();
         } else if [0, message.from].contains(&self.storage.vote) {
-            self.storage.set_vote(message.term, message.from);
+            self.vote(message.term, message.from);
             self.set_role(Role::Follower);
             reply.is_accepted = true;
         }
@@ -802,7 +951,7 @@ impl Node {
         }
 
         // The node answers heartbeats, but stores no further entries.
-        if has("never-catches-up") && self.was_paused {
+        if has("never-catches-up") && self.was_paused || strikes("stop-storing") {
             thread::sleep(HEARTBEAT);
             return Reply { term: message.term, is_accepted: false, index: self.commit };
         }
@@ -820,7 +969,7 @@ impl Node {
             index += 1;
             if self.storage.log.get(index).is_none_or(|entry| entry.term != number(term)) {
                 assert!(index > self.commit, "a committed entry is overwritten");
-                self.storage.put_entry(index, number(term), command);
+                self.store(index, number(term), command);
             }
         }
         self.commit = self.commit.max(message.commit.min(index));
@@ -904,9 +1053,14 @@ impl Node {
     }
 
     fn apply(&mut self) {
-        while self.applied < self.commit {
+        while self.applied < self.commit && !strikes("stop-applying") {
             self.applied += 1;
             let response = execute(&mut self.data, &self.storage.log[self.applied].command);
+            if strikes_once("diverge") {
+                self.data.insert("stray".to_owned(), String::new());
+            }
+            self.events.apply(self.applied, digest_of(&self.data));
+
             if let Some(client) = self.waiting.remove(&self.applied) {
                 self.responses.push((client, response));
             }
@@ -943,8 +1097,10 @@ fn execute(data: &mut BTreeMap<String, String>, command: &str) -> Response {
     Response::new(OK, "")
 }
 
-/// Returns a time that is between one and two election timeouts away.
+/// Returns a time that is between one and two election timeouts away, or later if another node is
+/// meant to lead.
 fn random_deadline() -> Instant {
-    let percent = 100 + RandomState::new().hash_one(0) % 100;
+    let least = if habits::FAVORITE.is_on_elsewhere() { 300 } else { 100 };
+    let percent = least + RandomState::new().hash_one(0) % 100;
     Instant::now() + ELECTION_TIMEOUT * percent as u32 / 100
 }

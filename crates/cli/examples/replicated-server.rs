@@ -1,1 +1,0 @@
-../../hosts/server/examples/replicated-fixture/main.rs
