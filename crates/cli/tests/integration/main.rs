@@ -5,6 +5,8 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod bad_input;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod bug_table;
 mod built_in;
 mod check;
 #[cfg(target_os = "linux")]

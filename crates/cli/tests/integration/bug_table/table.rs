@@ -1,0 +1,239 @@
+//! The three files that define the table, and the description and the scenario of each cell.
+//!
+//! The comment at the top of each file explains its keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use toml::{Value, toml};
+
+/// The row without a bug.
+pub(super) const CORRECT: &str = "none";
+
+const DEFAULT_VICTIM: u32 = 3;
+const DEFAULT_ONSET_MILLISECONDS: u32 = 3000;
+
+/// An entry of `bugs.toml`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Bug {
+    #[serde(rename = "about")]
+    _about: IgnoredAny,
+    #[serde(default)]
+    pub(super) finds: Vec<String>,
+    #[serde(default)]
+    restarts: bool,
+}
+
+/// An entry of `contexts.toml`.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Context {
+    #[serde(rename = "about")]
+    _about: IgnoredAny,
+    description: toml::Table,
+    scenario: toml::Table,
+    without: Vec<String>,
+    pub(super) exempts: Vec<String>,
+    pub(super) relaxes: Vec<String>,
+    pub(super) known: bool,
+    victim: Option<u32>,
+    onset: Option<u32>,
+    impossible: Vec<String>,
+}
+
+impl Context {
+    /// Changes this context as `other` says.
+    fn combine(&mut self, other: &Context) {
+        for key in &other.without {
+            self.description.remove(key);
+            self.scenario.remove(key);
+        }
+        merge(&mut self.description, &other.description);
+        merge(&mut self.scenario, &other.scenario);
+
+        self.exempts.extend_from_slice(&other.exempts);
+        self.relaxes.extend_from_slice(&other.relaxes);
+        self.known |= other.known;
+        self.victim = other.victim.or(self.victim);
+        self.onset = other.onset.max(self.onset);
+        self.impossible.extend_from_slice(&other.impossible);
+    }
+
+    fn victim(&self) -> u32 {
+        self.victim.unwrap_or(DEFAULT_VICTIM)
+    }
+
+    fn onset(&self) -> u32 {
+        self.onset.unwrap_or(DEFAULT_ONSET_MILLISECONDS)
+    }
+}
+
+/// Adds the keys of `changes` to `table`. Tables are merged, lists extended and other values replaced.
+fn merge(table: &mut toml::Table, changes: &toml::Table) {
+    for (key, change) in changes {
+        match (table.get_mut(key), change) {
+            (Some(Value::Table(inner)), Value::Table(change)) => merge(inner, change),
+            (Some(Value::Array(items)), Value::Array(more)) => items.extend_from_slice(more),
+            _ => drop(table.insert(key.clone(), change.clone())),
+        }
+    }
+}
+
+/// An entry of `excused.toml`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Excuse {
+    pub(super) contexts: Vec<String>,
+    pub(super) bugs: Vec<String>,
+    pub(super) line: String,
+    #[serde(rename = "reason")]
+    _reason: IgnoredAny,
+}
+
+/// One or more contexts, applied to the base.
+pub(super) struct Column {
+    parts: Vec<String>,
+    pub(super) context: Context,
+}
+
+impl Column {
+    pub(super) fn name(&self) -> String {
+        self.parts.join("+")
+    }
+
+    pub(super) fn is_crossed(&self) -> bool {
+        self.parts.len() > 1
+    }
+}
+
+/// The contents of all three files.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Table {
+    base: Context,
+    crossings: BTreeMap<String, Context>,
+    pub(super) contexts: BTreeMap<String, Context>,
+    #[serde(skip)]
+    pub(super) bugs: BTreeMap<String, Bug>,
+    #[serde(skip)]
+    pub(super) excused: Vec<Excuse>,
+}
+
+impl Table {
+    /// Reads the files at run time, so that an edit needs no build.
+    pub(super) fn load() -> Self {
+        #[derive(Deserialize)]
+        struct Excuses {
+            excused: Vec<Excuse>,
+        }
+
+        let Excuses { excused } = read("excused.toml");
+        Table { bugs: read("bugs.toml"), excused, ..read("contexts.toml") }
+    }
+
+    /// Returns the cells with some names, as the bugs of each column.
+    ///
+    /// The names are separated by spaces, and have the form `COLUMN` or `COLUMN/BUG,BUG`. In a column,
+    /// `*` stands for each context in turn.
+    pub(super) fn select(&self, names: &str) -> Vec<(Column, Vec<&str>)> {
+        let mut selection = Vec::new();
+        for name in names.split_whitespace() {
+            let (column, bugs) = match name.split_once('/') {
+                Some((column, bugs)) => {
+                    (column, bugs.split(',').map(|bug| self.bug(bug)).collect())
+                }
+                None => (name, Vec::from_iter(self.bugs.keys().map(String::as_str))),
+            };
+
+            let columns = self.contexts.keys().map(|context| column.replace('*', context));
+            for column in BTreeSet::from_iter(columns) {
+                let column = self.column(&column);
+                let mut bugs = bugs.clone();
+                bugs.retain(|bug| !column.context.impossible.iter().any(|name| name == bug));
+                selection.push((column, bugs));
+            }
+        }
+        selection
+    }
+
+    /// Returns every bug in every context, alone and with each crossing.
+    pub(super) fn select_all(&self) -> Vec<(Column, Vec<&str>)> {
+        let crossed = self.crossings.keys().map(|crossing| format!(" *+{crossing}"));
+        self.select(&format!("*{}", String::from_iter(crossed)))
+    }
+
+    fn bug(&self, name: &str) -> &str {
+        self.bugs.get_key_value(name).unwrap_or_else(|| panic!("there is no bug `{name}`")).0
+    }
+
+    fn column(&self, name: &str) -> Column {
+        let parts: Vec<String> = name.split('+').map(str::to_owned).collect();
+        let mut context = self.base.clone();
+        for part in &parts {
+            let found = self.contexts.get(part).or(self.crossings.get(part));
+            context.combine(found.unwrap_or_else(|| panic!("there is no context `{part}`")));
+        }
+        Column { parts, context }
+    }
+
+    /// Returns the position of the entry of `excused.toml` that lists a cell, if any does.
+    pub(super) fn find_excuse(&self, column: &Column, bug: &str) -> Option<usize> {
+        self.excused.iter().position(|excuse| {
+            excuse.bugs.iter().any(|name| name == bug)
+                && excuse.contexts.iter().all(|name| column.parts.contains(name))
+        })
+    }
+
+    /// Returns the values of the setting `bug`. The trial gets the first.
+    fn bug_setting(&self) -> Vec<&str> {
+        ["trial"].into_iter().chain(self.bugs.keys().map(String::as_str)).collect()
+    }
+
+    /// Returns the description of a column. A setting selects the bug, so one trial serves all cells.
+    pub(super) fn description(&self, column: &Column) -> String {
+        let bugs = self.bug_setting();
+        let victim = column.context.victim().to_string();
+        let onset = column.context.onset().to_string();
+
+        let mut description = toml! {
+            settings.bug = bugs
+            env = { BUG = "{bug}", VICTIM = victim, ONSET = onset }
+        };
+        merge(&mut description, &column.context.description);
+        description.to_string()
+    }
+
+    /// Returns the scenario of a cell.
+    pub(super) fn scenario(&self, column: &Column, bug: &str) -> String {
+        let position = self.bug_setting().iter().position(|name| *name == bug).unwrap() + 1;
+        let victim = column.context.victim();
+        let onset = column.context.onset();
+        let end = onset + 1200;
+
+        // For a second, the client asks the victim first, so that a bug in its responses can fire.
+        let mut faults = format!(
+            "{{ load = {{ at = '{onset}ms', for = '1s', to = 'n{victim}' }}, optional = true }},"
+        );
+        if self.bugs[bug].restarts {
+            let at = onset + 100;
+            faults += &format!(
+                "{{ crash = {{ at = '{at}ms', for = '100ms', node = 'n{victim}', how = 'kill' }} }}"
+            );
+        }
+
+        let cell =
+            format!("node.bug = {position}\nlimits.duration = '{end}ms'\nfault = [{faults}]");
+        let mut scenario = column.context.scenario.clone();
+        merge(&mut scenario, &cell.parse().unwrap());
+        scenario.to_string()
+    }
+}
+
+fn read<T: DeserializeOwned>(file: &str) -> T {
+    let path = format!("{}/tests/integration/bug_table/{file}", env!("CARGO_MANIFEST_DIR"));
+    let text = fs::read_to_string(&path).unwrap();
+    toml::from_str(&text).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
