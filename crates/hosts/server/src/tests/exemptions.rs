@@ -82,6 +82,25 @@ fn exit_after_a_disk_error_must_name_the_error() {
 }
 
 #[test]
+fn disk_error_exempts_nothing_in_the_next_process() {
+    // The first process meets the full disk, and says so. The second repeats that without a reason.
+    let with = |reaction: &str| {
+        let named = "echo fatal: No space left on device";
+        let steps = format!("sleep 0.11; {{ echo x > file; }} 2> /dev/null; {named}; exit 1");
+        let second =
+            format!("[ -e once -a ! -e twice ] && {{ : > twice; sync; {named}; {reaction}; }}");
+        let server = scripted(&format!("{second}; {}", first_start(&steps)), "");
+        run(&server, 1, FULL_DISK, &[("limits.recovery-deadline", "2s")])
+    };
+
+    with(":").assert_exempt(Exemption::DiskErrorExit);
+    let exited = with("exit 1").signature();
+    assert!(exited.starts_with("sut/halt#no-space-left"), "{exited}");
+    let asserted = with(&failed_assertion("reachability")).signature();
+    assert!(asserted.starts_with("sut/assertion#bad"), "{asserted}");
+}
+
+#[test]
 fn crash_is_named_after_the_innermost_function_of_the_server() {
     for (how, signal) in [("strlen", 11), ("call", 11), ("abort", 6)] {
         let run = run(&scripted(&format!("exec FIXTURE crash {how}"), ""), 1, "", &[]);
@@ -345,15 +364,18 @@ fn restart_in_a_dismissed_probe_is_reported() {
     assert!(run.report.applied_exemptions[0].detail.starts_with("in a separate experiment"));
 }
 
+/// Returns a command that fails an Antithesis assertion of some kind.
+fn failed_assertion(kind: &str) -> String {
+    let fields = serde_json::json!({
+        "assert_type": kind, "hit": true, "must_hit": false, "condition": false, "message": "Bad",
+    });
+    let line = serde_json::json!({ "antithesis_assert": fields });
+    format!("echo '{line}' > $ANTITHESIS_SDK_LOCAL_OUTPUT")
+}
+
 #[test]
 fn unreachable_assertion_must_report_the_disk_error() {
-    let assertion = |kind: &str| {
-        let fields = serde_json::json!({
-            "assert_type": kind, "hit": true, "must_hit": false, "condition": false, "message": "Bad",
-        });
-        let line = serde_json::json!({ "antithesis_assert": fields });
-        format!("echo '{line}' > $ANTITHESIS_SDK_LOCAL_OUTPUT; wait")
-    };
+    let assertion = |kind: &str| format!("{}; wait", failed_assertion(kind));
     let named = "echo No space left on device";
 
     let reported = format!("{named}; {}", assertion("reachability"));
@@ -362,6 +384,11 @@ fn unreachable_assertion_must_report_the_disk_error() {
         assertion("reachability"),
         format!("{named}; sleep 0.15; {}", assertion("reachability")),
         format!("{named}; {}", assertion("always")),
+        format!(
+            "{named}; {}; sleep 0.15; {}",
+            failed_assertion("reachability"),
+            assertion("reachability")
+        ),
     ] {
         after_disk_error(&reaction, "").assert_fails("sut/assertion#bad (disk-error)");
     }
