@@ -51,7 +51,7 @@ func TestLoopsInSquall(t *testing.T) {
 
 		{release37, "convention", "sends-before-saving", "leader-crash", failed, "election-quorum/not-durable", long},
 		{release37, "convention", "forgets-vote", "graceful-stop", failed, "vote-persistence/forgotten", short},
-		{release36, "convention", "never-syncs", "power-failure", failed, "/forgotten", long},
+		{release36, "convention", "never-syncs", "power-failure", failed, "spec/sync-skipped", long},
 		{release36, "convention", "diverges", "leader-crash", failed, "state-machine-safety", long},
 
 		{release37, "convention", "appends-only-entries", "leader-crash", setupError, "SquallPersisted", short},
