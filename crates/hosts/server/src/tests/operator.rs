@@ -116,6 +116,15 @@ fn start_up_action_that_only_works_in_the_trial_is_a_stall() {
 }
 
 #[test]
+fn init_that_waits_for_a_leader_is_named_after_the_missing_leader() {
+    let script = r#"echo '{"raft":{"role":{"role":"candidate","term":1,"leader":0}}}' > $SQUALL_RAFT_EVENTS
+                    exec FIXTURE rename > /dev/null"#;
+    let server = scripted(script, &(shell("init", "false") + "raft-events = ['role']"));
+    let run = run(&server, 1, "", &[("limits.recovery-deadline", "2s")]);
+    assert!(run.signature().starts_with("liveness/no-leader"), "{}", run.signature());
+}
+
+#[test]
 fn action_that_never_succeeds_fails_the_trial() {
     let server = store(&(shell("init", "false") + "recovery-deadline = '2s'"));
     let error = server.try_out(None).unwrap_err().to_string();
