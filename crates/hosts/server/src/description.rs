@@ -77,6 +77,7 @@ pub(crate) struct Description {
     pub(crate) allows_first_start_faults: bool,
     pub(crate) allows_damage: bool,
     pub(crate) restart_after_disk_error: bool,
+    pub(crate) skips_sync: bool,
     pub(crate) spin_loops: Vec<String>,
     pub(crate) expected_exits: ExpectedExits,
     pub(crate) log: LogPatterns,

@@ -41,6 +41,8 @@ squall_system::named! {
         RemovedLine = "log.removed",
         /// A node may stay out of service after a disk error.
         RestartAfterDiskError = "restart-after-disk-error",
+        /// A node may report its log and its vote as durable without a sync.
+        SkipsSync = "skips-sync",
     }
 }
 
@@ -106,6 +108,7 @@ impl Server {
                 (!description.allows_damage).then(|| format!("`{name} = false`"))
             }
             RelaxingKey::SingleNode => key.format_if(description.is_single_node),
+            RelaxingKey::SkipsSync => key.format_if(description.skips_sync),
             RelaxingKey::Volatile => key.format_if(description.is_volatile),
             RelaxingKey::StaleReads => key.format_if(description.has_stale_reads()),
             RelaxingKey::AutoJoin => key.format_if(description.auto_join),

@@ -216,6 +216,10 @@ pub(super) struct DescriptionFile {
     /// Whether the server may stay out of service after a disk error, until it is restarted.
     #[serde(default)]
     pub(super) restart_after_disk_error: bool,
+    /// Whether the server reports `persisted` without a sync by design, which turns off
+    /// `spec/sync-skipped`. Anything that it then loses in a power failure still fails the run.
+    #[serde(default)]
+    pub(super) skips_sync: bool,
     /// The loops without system calls during which other threads must run, as an error has named them.
     #[serde(default)]
     pub(super) spin_loops: Vec<String>,

@@ -187,6 +187,7 @@ impl Reader {
             allows_first_start_faults: file.faults.first_start.unwrap_or(true),
             allows_damage: file.faults.damage.unwrap_or(true),
             restart_after_disk_error: file.restart_after_disk_error,
+            skips_sync: file.skips_sync,
             spin_loops: file.spin_loops.clone(),
             expected_exits: self.expected_exits(file),
             log: self.log(file),

@@ -807,3 +807,12 @@ fn volatile_server_need_not_sync() {
     let keys = format!("{LOG_EVENTS}volatile = true");
     assert_eq!(verdict_of_saving("append 1; persisted 0 0 1", &keys), "Pass");
 }
+
+#[test]
+fn server_may_declare_that_it_skips_syncs_but_must_not_forget_its_vote() {
+    let keys = format!("{LOG_EVENTS}skips-sync = true");
+    assert_eq!(verdict_of_saving("append 1; persisted 0 0 1", &keys), "Pass");
+
+    let forgetful = verdict_of_saving("persisted 1 1 0; recovered 1 0; role follower 1", &keys);
+    assert_eq!(forgetful, "vote-persistence/forgotten");
+}

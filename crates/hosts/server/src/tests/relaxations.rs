@@ -10,6 +10,7 @@ fn examples(key: RelaxingKey) -> (&'static str, &'static str) {
         RelaxingKey::MaxNodes => ("max-nodes = 3", ""),
         RelaxingKey::SingleNode => ("single-node = true", "single-node = false"),
         RelaxingKey::Volatile => ("volatile = true", "volatile = false"),
+        RelaxingKey::SkipsSync => ("skips-sync = true", "skips-sync = false"),
         RelaxingKey::MaxValueBytes => ("max-value-bytes = 100", ""),
         RelaxingKey::FirstStartFaults => {
             ("faults.first-start = false", "faults.first-start = true")
