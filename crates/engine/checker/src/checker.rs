@@ -11,6 +11,11 @@
 //! voters as a new cluster that inherits the log prefix that all of them held. Writes that were
 //! acknowledged beyond that prefix may be lost.
 //!
+//! # Exemptions
+//!
+//! No check skips a node by itself. A node's [state](NodeState) decides whether it still owes its term,
+//! vote and log, and `Checker::release` is the only way to free it from them.
+//!
 //! # Servers
 //!
 //! A server's events are checked like a library's, but less is known about their circumstances:
@@ -23,17 +28,17 @@
 use squall_history::linearizability::{SearchLimits, explain_each_key};
 use squall_history::{History, OpId, Outcome};
 use squall_system::{
-    DiskFault, EntryFingerprint, HaltReason, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
-    RaftEvent, RaftEventKinds, RaftStatus, RaftVariation, Role,
+    AdminRequest, ConfChange, DiskFault, EntryFingerprint, MessageKind, MessageSummary, Nanos,
+    NodeId, NodeSet, RaftEvent, RaftEventKind, RaftEventKinds, RaftStatus, RaftVariation, Role,
 };
 use squall_trace::text::format_time;
 use squall_trace::{
-    CheckId, CrashKind, Event, EventKind, Exemption, FaultKind, Inconclusive, InconclusiveCause,
-    Phase, SystemContract, Verdict, Violation,
+    AppliedExemption, CheckId, CrashKind, Event, EventKind, Exemption, Inconclusive,
+    InconclusiveCause, Phase, SystemContract, Verdict, Violation,
 };
 
 use crate::committed::Committed;
-use crate::configuration::InitialMembers;
+use crate::configuration::{Configuration, InitialMembers};
 use crate::exit::ExitContext;
 use crate::formation::Formation;
 use crate::invariants::admin_responses::AdminAnswers;
@@ -47,7 +52,7 @@ use crate::invariants::event_order::EventOrder;
 use crate::invariants::leader_completeness::LeaderCompleteness;
 use crate::invariants::log_durability::LogKept;
 use crate::invariants::log_matching::LogMatching;
-use crate::invariants::member_agreement::{self, MemberComparison};
+use crate::invariants::member_agreement::{self, MemberComparison, Statement};
 use crate::invariants::spec::Specification;
 use crate::invariants::stale_reads::StaleReads;
 use crate::invariants::sut::HaltCheck;
@@ -58,6 +63,7 @@ use crate::invariants::{
     lost_writes, read_freshness, snapshot_prefix, state_machine_safety, sut,
 };
 use crate::membership::{Membership, MembershipTracker};
+use crate::node_states::{self, NodeState, NodeStates};
 use crate::pending_configs::PendingConfigs;
 use crate::per_node::PerNode;
 use crate::prerequisite::Prerequisite;
@@ -79,8 +85,13 @@ pub struct Checker {
     violation_log: ViolationLog,
     pub(crate) replicas: PerNode<Replica>,
     membership: MembershipTracker,
-    /// The membership according to the operator's requests alone, without any Raft events.
-    requested_membership: MembershipTracker,
+    node_states: NodeStates,
+    /// The exemptions that have applied, until the simulator records them.
+    exemptions: Vec<AppliedExemption>,
+    /// The damaged nodes whose exemption has been recorded.
+    excused: NodeSet,
+    /// The latest response to a server's request `members`.
+    listed_members: Option<Statement>,
     has_operator: bool,
     /// See [`SystemContract::is_black_box`].
     is_black_box: bool,
@@ -133,10 +144,21 @@ pub struct Checker {
     recovered: NodeSet,
     /// The first time that a server has reported `recovered` again without a launch, and its node.
     raft_restart: Option<(Nanos, NodeId)>,
-    /// The nodes that have exited because they were removed from the cluster, and not restarted.
-    removed: NodeSet,
+    /// The servers that have stated an ID since they got their disk.
+    identified: NodeSet,
     /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
     stopped: bool,
+}
+
+/// The reason why a node no longer owes its term, its vote and its log.
+enum Release {
+    /// A fault may have destroyed them.
+    Damage,
+    /// The node has been removed, and has started afresh in this way.
+    Removal(String),
+    /// The operator has erased or rewritten the disk. If that excuses the node from anything else, the
+    /// operator records the exemption.
+    Operator,
 }
 
 /// A membership change that an operator forced.
@@ -154,10 +176,13 @@ impl Checker {
     /// Creates a checker for a cluster with the given initial members.
     #[must_use]
     pub fn new(members: InitialMembers) -> Checker {
-        let sut = HaltCheck::new(members.voters.union(members.learners));
-        let membership = MembershipTracker::new(members);
-        let requested_membership = MembershipTracker::new(members);
-        Checker { membership, requested_membership, sut, ..Checker::default() }
+        let all = members.voters.union(members.learners);
+        Checker {
+            membership: MembershipTracker::new(members),
+            node_states: NodeStates::new(all),
+            sut: HaltCheck::new(all),
+            ..Checker::default()
+        }
     }
 
     /// Lets the run pass even if no client operation succeeds.
@@ -172,13 +197,12 @@ impl Checker {
         self.is_volatile = contract.is_volatile;
         self.spec = Specification::new(contract);
         self.is_black_box = contract.is_black_box;
-        if contract.auto_join {
-            self.requested_membership.allow_auto_join();
-        }
+        self.membership.adopt(contract);
 
         self.has_operator = contract.has_operator;
         if self.has_operator {
             self.formation = Formation::pending();
+            self.node_states = NodeStates::of_servers();
         }
     }
 
@@ -242,24 +266,46 @@ impl Checker {
         self.sut.not_ready(node)
     }
 
-    /// Returns the requests that may justify an exit of `node`.
+    /// Returns the state of `node`, which says what it owes.
     #[must_use]
-    pub fn exit_context(&self, node: NodeId) -> ExitContext {
-        self.sut.context(node, self.membership())
+    pub fn node_state(&self, node: NodeId) -> NodeState {
+        self.node_states.get(node, self.membership.configuration().members())
     }
 
-    /// Returns the committed membership of the cluster.
-    ///
-    /// This decides when the cluster must make progress. The events of a black box don't affect it,
-    /// so that it has the same obligations with and without them.
+    /// Returns the nodes that are [damaged](NodeState::Damaged).
+    #[inline]
+    #[must_use]
+    pub fn damaged_nodes(&self) -> NodeSet {
+        self.node_states.damaged()
+    }
+
+    /// Returns the nodes that have yet to show that they have [joined](NodeState::Joining).
+    #[inline]
+    #[must_use]
+    pub fn joining_nodes(&self) -> NodeSet {
+        self.node_states.joining()
+    }
+
+    /// Takes the oldest exemption that the checker has applied. The caller must record it as an event.
+    #[inline]
+    pub fn take_exemption(&mut self) -> Option<AppliedExemption> {
+        if self.exemptions.is_empty() { None } else { Some(self.exemptions.remove(0)) }
+    }
+
+    /// Returns the requests and the damage that may justify an exit of `node`.
+    #[must_use]
+    pub fn exit_context(&self, node: NodeId) -> ExitContext {
+        ExitContext {
+            has_untracked_damage: self.node_states.with_unseen_damage().contains(node),
+            ..self.sut.context(node, &self.membership, self.node_state(node))
+        }
+    }
+
+    /// Returns the committed membership of the cluster, which decides when it must make progress.
     #[inline]
     #[must_use]
     pub fn membership(&self) -> Membership {
-        if self.is_black_box {
-            self.requested_membership.membership()
-        } else {
-            self.membership.membership()
-        }
+        self.membership.membership()
     }
 
     /// Returns `true` if an operator has forced a new set of voters to recover from quorum loss.
@@ -289,6 +335,46 @@ impl Checker {
             return MemberComparison::Impossible;
         }
         member_agreement::compare(nodes, index, &self.replicas)
+    }
+
+    /// Compares the requests with the configuration of the most advanced of those `nodes` that have applied
+    /// the log up to `index`. The `working` nodes are healed and intact.
+    #[must_use]
+    pub fn compare_with_requests(
+        &self,
+        nodes: NodeSet,
+        index: u64,
+        working: NodeSet,
+    ) -> MemberComparison {
+        let is_enabled = self.violation_log.is_enabled(member_agreement::Kind::Diverged);
+        let statement = Statement::of_replicas(nodes, index, &self.replicas);
+        self.compare_statement(statement.filter(|_| is_enabled), working)
+    }
+
+    /// Compares the members that a server has last listed with the requests, if it has done so since the
+    /// event `since`. The `working` nodes are healed and intact.
+    #[must_use]
+    pub fn compare_listed_members(&self, since: u64, working: NodeSet) -> MemberComparison {
+        self.compare_statement(
+            self.listed_members.filter(|statement| statement.seq >= since),
+            working,
+        )
+    }
+
+    fn compare_statement(
+        &self,
+        statement: Option<Statement>,
+        working: NodeSet,
+    ) -> MemberComparison {
+        match statement {
+            Some(statement) => member_agreement::compare_with_requests(
+                statement,
+                working,
+                &self.membership,
+                &self.replicas,
+            ),
+            None => MemberComparison::Impossible,
+        }
     }
 
     /// Returns those of `nodes` that [`Self::compare_members`] can compare at `index`. The others are
@@ -323,6 +409,7 @@ impl Checker {
 
         self.sut.observe(&event.kind);
         self.refusals.observe(event);
+        self.observe_node_states(event);
         self.observe_server(event);
 
         // The specification judges a step by the state before it, so it must see the event before
@@ -341,18 +428,11 @@ impl Checker {
                 self.requests.record((seq, event.at), *node, *id, led);
             }
             EventKind::AdminInvoke { id, admin } => {
-                let Checker { admin_responses, membership, replicas, .. } = self;
-                admin_responses.on_invoke((seq, *id), admin, membership.configuration(), replicas);
-                membership.request(*id, admin);
-                self.requested_membership.request(*id, admin);
+                let configuration = self.membership.configuration();
+                self.admin_responses.on_invoke((seq, *id), admin, configuration, &self.replicas);
             }
             EventKind::AdminDone { id } => {
                 self.admin_responses.on_complete(seq, *id, true, &mut self.violation_log);
-                self.membership.confirm(*id);
-                self.requested_membership.confirm(*id);
-            }
-            EventKind::FaultStart { kind: FaultKind::Restart, detail, .. } => {
-                self.membership.prepare_restart(detail);
             }
             EventKind::Invoke { id, op } => self.durability.invoke(*id, op),
             EventKind::Return { id, outcome, .. } => {
@@ -371,13 +451,12 @@ impl Checker {
             }
             EventKind::Halt { node, reason, detail } => {
                 self.replicas[*node].stop();
-                if *reason == HaltReason::Removed {
-                    self.removed.insert(*node);
-                }
                 let context = self.exit_context(*node);
                 self.sut.check_halt(seq, *node, *reason, detail, context, &mut self.violation_log);
             }
-            EventKind::DiskFault { node, what, .. } => self.observe_disk_fault(*node, *what),
+            EventKind::DiskFault { node, what: DiskFault::Quarantined, .. } => {
+                self.replicas[*node].stop()
+            }
             EventKind::Panic { node, panic } => {
                 self.replicas[*node].stop();
                 sut::report_panic(seq, *node, panic, &mut self.violation_log);
@@ -397,12 +476,97 @@ impl Checker {
             EventKind::Phase { name: Phase::Finished } => self.stopped = true,
             EventKind::OwnId { node, id } => self.observe_own_id(event.at, *node, id),
             EventKind::Contract { contract } => self.adopt(contract),
-            EventKind::DiskContents { node, found } => self.durability.observe(seq, *node, found),
+            EventKind::DiskContents { node, found } => {
+                let is_damaged = self.node_states.with_unseen_damage().contains(*node);
+                let damaged_log = is_damaged.then_some(self.replicas[*node].durable);
+                self.durability.observe(seq, *node, found, damaged_log);
+            }
             _ => {}
         }
 
+        self.membership.observe(event);
         self.resources.observe(event, &mut self.violation_log);
         self.violation_log.annotate(event);
+    }
+
+    /// Updates the nodes' states, and releases a node whose state no longer binds it to its promises.
+    #[inline(always)]
+    fn observe_node_states(&mut self, event: &Event) {
+        let context = node_states::Context {
+            requests: &self.requests,
+            ready: self.formation.ready(),
+            reports_apply: self.violation_log.reported.contains(RaftEventKind::Apply),
+        };
+        let was_damaged = self.node_states.damaged();
+        if let Some(node) = self.node_states.observe(event, context) {
+            self.excused = self.excused.intersection(was_damaged);
+            self.observe_damage(event, node);
+        }
+
+        // A node that starts afresh has no term, no snapshot and no compacted entries.
+        if let EventKind::Raft { node, raft_event } = event.kind
+            && let RaftEvent::Recovered {
+                term: Some(0), snapshot_index: 0, first_index: ..=1, ..
+            } = raft_event
+            && self.term_monotonic.durable(node) > 0
+            && self.has_left(node)
+        {
+            let detail = format!("n{node} had been removed, and started afresh");
+            self.release(node, Release::Removal(detail));
+        }
+    }
+
+    /// Handles an `event` in which `node` has met with damage.
+    #[cold]
+    fn observe_damage(&mut self, event: &Event, node: NodeId) {
+        match event.kind {
+            EventKind::DiskFault { what: DiskFault::Wipe, .. } if self.has_operator => {
+                self.release(node, Release::Operator);
+            }
+            // Wiping a removed node is how an operator prepares its ID for reuse. The node may have been
+            // down, and never have learned of its removal.
+            EventKind::DiskFault { what: DiskFault::Wipe, .. }
+                if self.has_left(node) || !self.membership.may_be_member(node) =>
+            {
+                self.release(node, Release::Operator);
+            }
+            _ => self.release(node, Release::Damage),
+        }
+    }
+
+    /// Returns whether `node` has been removed, and has not joined again.
+    fn has_left(&self, node: NodeId) -> bool {
+        match self.node_state(node) {
+            NodeState::Removed => true,
+            NodeState::Joining | NodeState::Damaged => {
+                self.node_states.is_former_member(node)
+                    && (self.joining_nodes().contains(node) || !self.membership.may_be_member(node))
+            }
+            NodeState::Member => false,
+        }
+    }
+
+    /// Frees `node` from the term, vote and log that it has persisted so far, and records the exemption.
+    /// The node is held to whatever it persists from now on.
+    fn release(&mut self, node: NodeId, reason: Release) {
+        self.log_durability.replace(node);
+
+        // A library's node must refuse to start if damage has cost it its term or its vote.
+        if self.is_black_box || !matches!(reason, Release::Damage) {
+            self.term_monotonic.replace(node);
+            self.vote_durability.replace(node);
+        }
+
+        let (exemption, detail) = match reason {
+            Release::Damage if !self.excused.contains(node) => {
+                self.excused.insert(node);
+                let detail = format!("n{node} may have lost durable data, and need not recover");
+                (Exemption::DamagedNode, detail)
+            }
+            Release::Removal(detail) => (Exemption::NewId, detail),
+            Release::Damage | Release::Operator => return,
+        };
+        self.exemptions.push(AppliedExemption::new(exemption, [node], detail));
     }
 
     /// Follows the formation of the cluster, and the processes that the operator starts.
@@ -421,6 +585,13 @@ impl Checker {
             }
             EventKind::Launch { node, .. } => self.recovered.remove(node),
             EventKind::Ready { node } => self.forcing.remove(node),
+            EventKind::Replace { node } => self.identified.remove(node),
+            EventKind::Members { node, members } => {
+                let configuration = Configuration { voters: members, ..Configuration::default() };
+                self.listed_members =
+                    Some(Statement { node, seq: event.seq, configuration, has_roles: false });
+            }
+            EventKind::AdminInvoke { ref admin, .. } => self.exempt_unseen_return(admin),
             EventKind::Return { node, ref outcome, .. }
                 if matches!(**outcome, Outcome::Ok { .. }) =>
             {
@@ -443,30 +614,37 @@ impl Checker {
         }
     }
 
+    /// Records the exemption for a removal that the cluster may undo without showing it. The node then
+    /// keeps counting toward the size of a quorum.
+    fn exempt_unseen_return(&mut self, request: &AdminRequest) {
+        let AdminRequest::Reconfigure { changes, .. } = request else { return };
+        for change in changes {
+            if let ConfChange::Remove(node) = *change
+                && self.membership.may_undo_removals_unseen()
+            {
+                let detail = format!(
+                    "no node reports its configuration, and `auto-join` may undo the removal of \
+                     n{node}, so it still counts toward the size of a quorum"
+                );
+                let applied = AppliedExemption::new(Exemption::SelfManagedMembers, [node], detail);
+                self.exemptions.push(applied);
+            }
+        }
+    }
+
     /// Records the ID that a server has stated, which differs from its previous one.
+    ///
+    /// A server that is not a member may discard its state and come back under a new ID. It is then
+    /// another member, which has promised nothing. A current member has no right to do that.
     fn observe_own_id(&mut self, at: Nanos, node: NodeId, id: &str) {
-        if self.may_start_over(node) {
-            self.observe_disk_fault(node, DiskFault::Wipe);
+        let is_outside = self.has_left(node) || !self.membership.may_be_member(node);
+        if is_outside && self.identified.contains(node) {
+            let detail = format!("n{node} was not a member, and took the new ID {id}");
+            self.release(node, Release::Removal(detail));
         }
 
+        self.identified.insert(node);
         self.own_ids.push((at, node, id.to_owned()));
-    }
-
-    /// Returns whether a new ID would release the server on `node` from its votes and its log.
-    ///
-    /// A removed server may discard its state and come back under a new ID. It is then another
-    /// member, which has promised nothing. A current member has no right to do that, and a server
-    /// that has lost its data to a fault has no promises left.
-    #[must_use]
-    pub fn may_start_over(&self, node: NodeId) -> bool {
-        let had_id = self.own_ids.iter().any(|(_, stated_by, _)| *stated_by == node);
-        had_id && !self.is_member(node) && !self.log_durability.is_damaged(node)
-    }
-
-    /// Returns whether `node` is a learner, or may be a voter.
-    fn is_member(&self, node: NodeId) -> bool {
-        let membership = self.membership.membership();
-        membership.possible_voters().union(membership.learners).contains(node)
     }
 
     /// Treats a second recovery as a restart, whether or not the server has a new process.
@@ -491,24 +669,6 @@ impl Checker {
             && let Some(index) = summary.commit
         {
             self.commit_quorum.announce(from, index);
-        }
-    }
-
-    fn observe_disk_fault(&mut self, node: NodeId, fault: DiskFault) {
-        if fault == DiskFault::Quarantined {
-            self.replicas[node].stop();
-        }
-
-        // Wiping a removed node is how an operator prepares its ID for reuse. The node may have been
-        // down, and never have learned of its removal.
-        if fault == DiskFault::Wipe && (self.removed.contains(node) || !self.is_member(node)) {
-            self.term_monotonic.replace(node);
-            self.vote_durability.replace(node);
-        }
-
-        if fault.destroys_durable_data() {
-            self.log_durability.damaged(node);
-            self.durability.damaged(node);
         }
     }
 
@@ -721,12 +881,13 @@ impl Checker {
         let started = replicas.filter(|replica| replica.since.durable.is_some());
         let kept = started.map(|replica| replica.commit.min(replica.durable)).min().unwrap_or(0);
         self.forced.push(ForcedMembership { seq, kept, kept_until: self.replicated.until(voters) });
-        self.membership.force(voters, kept);
-        self.requested_membership.force(voters, kept);
+        let others = self.membership.configuration().members().difference(voters);
+        self.node_states.remove(others);
+        self.membership.force(seq, voters, kept);
 
         // A server's recovery tool may rewrite the log and the term, and reports no events.
         if self.is_black_box {
-            voters.iter().for_each(|node| self.log_durability.damaged(node));
+            voters.iter().for_each(|node| self.release(node, Release::Operator));
         }
 
         self.spec.stop();
@@ -750,7 +911,6 @@ impl Checker {
             self.force_membership(seq, NodeSet::from_iter([node]));
         }
 
-        self.removed.remove(node);
         self.violation_log.start(node);
         self.start_process(seq, node);
     }
@@ -758,9 +918,8 @@ impl Checker {
     /// Discards the volatile state of a node.
     fn start_process(&mut self, seq: u64, node: NodeId) {
         self.replicas[node].start(seq);
-        if self.is_black_box && self.log_durability.is_damaged(node) {
-            self.term_monotonic.replace(node);
-            self.vote_durability.replace(node);
+        if self.node_state(node) == NodeState::Damaged {
+            self.release(node, Release::Damage);
         }
 
         for term in self.election_safety.start(node, self.term_monotonic.durable(node)) {
@@ -832,7 +991,7 @@ impl Checker {
             RaftEvent::Recovered { term, .. } => {
                 let durable = self.log_durability.durable_index(event.node);
                 self.log_matching.recovered(event, term.unwrap_or(0), durable);
-                if !self.log_durability.is_damaged(event.node) {
+                if !self.node_states.damaged().union(self.forcing).contains(event.node) {
                     snapshot_prefix::check_recovery(event, replica, violations);
                 }
             }
@@ -929,8 +1088,8 @@ impl Checker {
 
     /// Returns the scenario's initial voters that the reported configurations have always left out.
     #[must_use]
-    pub fn unjoined_members(&self) -> NodeSet {
-        self.membership.unjoined()
+    pub fn unlisted_voters(&self) -> NodeSet {
+        self.membership.unlisted_voters()
     }
 
     /// Returns whether `node` may be able to win an election with its own vote alone.

@@ -3,19 +3,20 @@
 //!
 //! There are three sources for it:
 //!
-//! * Normally, it is the latest committed configuration that any node has reported.
-//! * If the system doesn't report configurations, it is derived from the membership requests and
-//!   their responses. A request that has not been confirmed may take effect at any time, so the
-//!   nodes that it affects are *uncertain*.
+//! * For a library, it is the latest committed configuration that any node has reported.
+//! * If the system doesn't report configurations, it is derived from the [requests](requested). The same
+//!   goes for a black box, so that it has the same obligations with and without its events.
 //! * An operator can force a set of voters to recover from the loss of a quorum. The forced voters
 //!   replace all reported configurations until the log has caught up with them.
 
-use squall_history::OpId;
-use squall_system::{AdminRequest, ConfChange, NodeId, NodeSet, RaftEvent};
-use squall_trace::FaultDetail;
+pub(crate) mod requested;
+
+use squall_system::{AdminRequest, NodeId, NodeSet, RaftEvent};
+use squall_trace::{Event, EventKind, FaultKind, SystemContract};
 
 use crate::configuration::{Configuration, InitialMembers};
 use crate::per_node::PerNode;
+use requested::{Part, RequestedMembers};
 
 /// The committed membership of the cluster, as inferred from the run's events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,9 +31,7 @@ pub struct Membership {
     /// unknown. Always empty for a system that reports its configurations.
     pub uncertain: NodeSet,
     /// The removed nodes that the cluster may have added back by itself, and that then count
-    /// toward the size of a quorum. See [`SystemContract::auto_join`].
-    ///
-    /// [`SystemContract::auto_join`]: squall_trace::SystemContract::auto_join
+    /// toward the size of a quorum.
     pub may_be_back: NodeSet,
 }
 
@@ -63,17 +62,16 @@ impl From<InitialMembers> for Membership {
 /// Derives the [`Membership`] from a run's events.
 #[derive(Debug, Default)]
 pub(crate) struct MembershipTracker {
-    configuration: Configuration,
-    uncertain: NodeSet,
-    /// Whether the cluster adds the nodes that it discovers, even those that have been removed.
+    requested: RequestedMembers,
+    /// The latest committed configuration that a node has reported, unless a forced one overrides it.
+    reported: Option<Configuration>,
+    /// The voters of the configurations that nodes have reported since that one, and that may not be
+    /// committed.
+    proposed_voters: NodeSet,
+    is_black_box: bool,
+    /// Whether the cluster adds the nodes that it discovers. For example, gossip takes a removed node
+    /// that has just been switched off for alive, so a new leader may add it again.
     auto_join: bool,
-    may_be_back: NodeSet,
-    /// Whether the membership is taken from the configurations that nodes report. If false, it is
-    /// inferred from membership change requests.
-    is_reported: bool,
-    /// The membership change requests that have not been confirmed yet. Only used if `is_reported`
-    /// is false.
-    requests: Vec<(OpId, Vec<ConfChange>)>,
     /// For each node, the voters that it will be forced to use at its next start. Empty if no
     /// forced membership change is pending for the node.
     next_forced: PerNode<NodeSet>,
@@ -84,37 +82,106 @@ pub(crate) struct MembershipTracker {
     /// indexes were superseded by a forced membership change.
     valid_from: u64,
     /// The initial voters that no committed configuration has had, and no request has named.
-    unjoined: NodeSet,
+    unlisted_voters: NodeSet,
+    /// The initial learners of which the same is true.
+    unlisted_learners: NodeSet,
+    /// The nodes of a server's tiers. They never vote, but may follow the log.
+    tier_nodes: NodeSet,
 }
 
 impl MembershipTracker {
     pub(crate) fn new(members: InitialMembers) -> Self {
-        let unjoined = members.voters;
-        MembershipTracker { configuration: members.into(), unjoined, ..Self::default() }
+        let requested = RequestedMembers::new(members);
+        MembershipTracker {
+            requested,
+            unlisted_voters: members.voters,
+            unlisted_learners: members.learners,
+            ..Self::default()
+        }
     }
 
-    /// Allows for a cluster that undoes a removal. For example, gossip takes a node that has just been
-    /// switched off for alive, so a new leader may add it again.
-    pub(crate) fn allow_auto_join(&mut self) {
-        self.auto_join = true;
+    pub(crate) fn adopt(&mut self, contract: &SystemContract) {
+        self.is_black_box = contract.is_black_box;
+        self.auto_join = contract.auto_join;
+    }
+
+    pub(crate) fn requested(&self) -> &RequestedMembers {
+        &self.requested
+    }
+
+    /// Returns whether `node` belongs to a tier of a server, so that it can't be added or removed.
+    pub(crate) fn is_in_tier(&self, node: NodeId) -> bool {
+        self.tier_nodes.contains(node)
+    }
+
+    /// Returns the parts that `node` may have in a correct cluster.
+    pub(crate) fn possible_parts(&self, node: NodeId) -> Vec<Part> {
+        let mut parts = self.requested.possible_parts(node);
+
+        // A cluster that starts as one node adds the other voters, but nobody asks it to add learners.
+        if self.unlisted_learners.contains(node) {
+            parts.push(Part::Absent);
+        }
+        if self.tier_nodes.contains(node) {
+            parts.push(Part::Learner);
+        }
+        parts
+    }
+
+    /// Returns whether the cluster adds the nodes that it discovers.
+    pub(crate) fn has_auto_join(&self) -> bool {
+        self.auto_join
+    }
+
+    /// Returns whether the cluster may add a removed node again, and no configuration would show that.
+    pub(crate) fn may_undo_removals_unseen(&self) -> bool {
+        self.auto_join && self.reported.is_none()
     }
 
     /// Returns the initial voters that a cluster which started without them has yet to add.
-    pub(crate) fn unjoined(&self) -> NodeSet {
-        if self.is_reported { self.unjoined } else { NodeSet::EMPTY }
+    pub(crate) fn unlisted_voters(&self) -> NodeSet {
+        if self.reported.is_some() { self.unlisted_voters } else { NodeSet::EMPTY }
     }
 
     /// Returns the latest committed configuration, excluding nodes whose membership change has an
     /// unknown outcome.
     pub(crate) fn configuration(&self) -> &Configuration {
-        &self.configuration
+        self.reported.as_ref().unwrap_or(&self.requested.configuration)
+    }
+
+    /// Returns whether `node` is a learner, or may be a voter.
+    pub(crate) fn may_be_member(&self, node: NodeId) -> bool {
+        self.configuration().members().contains(node)
+            || self.reported.is_none() && self.requested.uncertain.contains(node)
     }
 
     #[inline]
     pub(crate) fn membership(&self) -> Membership {
-        let Configuration { voters, outgoing, learners, .. } = self.configuration;
-        let may_be_back = self.may_be_back.difference(voters);
-        Membership { voters, outgoing, learners, uncertain: self.uncertain, may_be_back }
+        if let Some(Configuration { voters, outgoing, learners, .. }) = self.reported
+            && !self.is_black_box
+        {
+            return Membership { voters, outgoing, learners, ..Membership::default() };
+        }
+
+        let Configuration { voters, outgoing, learners, .. } = self.requested.configuration;
+        let may_be_back = self.may_be_back().difference(voters);
+        Membership { voters, outgoing, learners, uncertain: self.requested.uncertain, may_be_back }
+    }
+
+    /// Returns the removed nodes that the cluster may have added again. If it reports its configurations,
+    /// those show whether it has.
+    #[inline]
+    fn may_be_back(&self) -> NodeSet {
+        if !self.auto_join {
+            return NodeSet::EMPTY;
+        }
+        match &self.reported {
+            Some(reported) => {
+                let voters = reported.all_voters().union(self.proposed_voters);
+                self.requested.removals.intersection(voters)
+            }
+            None => self.requested.removals,
+        }
     }
 
     /// Returns `true` if a forced membership change has replaced the configuration at `index`. A
@@ -123,16 +190,50 @@ impl MembershipTracker {
         self.forced_after.is_some() || index.unwrap_or(0) < self.valid_from
     }
 
+    /// Follows the requests, the faults that force a membership, and the uncommitted configurations.
+    #[inline(always)]
+    pub(crate) fn observe(&mut self, event: &Event) {
+        self.requested.observe(event);
+
+        match &event.kind {
+            EventKind::AdminInvoke { admin, .. } => {
+                if let AdminRequest::Reconfigure { changes, .. } = &**admin {
+                    self.list(changes.iter().map(|change| change.node()).collect());
+                }
+            }
+            EventKind::Launch { node, tier, .. } if !tier.is_empty() => {
+                self.tier_nodes.insert(*node)
+            }
+            EventKind::FaultStart { kind: FaultKind::Restart, detail, .. } => {
+                for node in detail.nodes.iter() {
+                    self.next_forced[node] = detail.forced_members().unwrap_or_default();
+                }
+            }
+            EventKind::Raft { raft_event: RaftEvent::Conf { index, voters, .. }, .. }
+                if *index > self.configuration().index =>
+            {
+                self.proposed_voters = self.proposed_voters.union(*voters);
+            }
+            _ => {}
+        }
+    }
+
+    fn list(&mut self, nodes: NodeSet) {
+        self.unlisted_voters = self.unlisted_voters.difference(nodes);
+        self.unlisted_learners = self.unlisted_learners.difference(nodes);
+    }
+
     /// Processes the report of a committed configuration. Returns `true` if that configuration
     /// supersedes a membership that an operator had forced.
     pub(crate) fn observe_committed(&mut self, raft_event: &RaftEvent) -> bool {
         let RaftEvent::Conf { index: Some(index), voters, outgoing, learners } = *raft_event else {
             return false;
         };
-        self.unjoined = self.unjoined.difference(voters.union(outgoing).union(learners));
+        let committed = Configuration { index: Some(index), voters, outgoing, learners };
+        self.list(committed.members());
 
         let ends_override = self.forced_after.is_some_and(|kept| {
-            index > kept && voters == self.configuration.voters && outgoing.is_empty()
+            index > kept && voters == self.configuration().voters && outgoing.is_empty()
         });
         if ends_override {
             self.forced_after = None;
@@ -141,98 +242,42 @@ impl MembershipTracker {
             return false;
         }
 
-        let index = Some(index);
-        if !self.is_reported || index > self.configuration.index {
-            self.configuration = Configuration { index, voters, outgoing, learners };
-            self.is_reported = true;
-            self.uncertain = NodeSet::EMPTY;
+        if self.reported.is_none_or(|reported| committed.index > reported.index) {
+            self.reported = Some(committed);
+            self.proposed_voters = NodeSet::EMPTY;
         }
         ends_override
-    }
-
-    /// Records that an operator has requested a membership change or a leadership transfer.
-    pub(crate) fn request(&mut self, id: OpId, request: &AdminRequest) {
-        let AdminRequest::Reconfigure { changes, .. } = request else { return };
-        changes.iter().for_each(|change| self.unjoined.remove(change.node()));
-        if self.is_reported {
-            return;
-        }
-
-        for change in changes {
-            let node = change.node();
-            if self.auto_join && matches!(change, ConfChange::Remove(_)) {
-                self.may_be_back.insert(node);
-            }
-
-            let voters = &mut self.configuration.voters;
-            if voters.contains(node) != matches!(change, ConfChange::AddVoter(_)) {
-                voters.remove(node);
-                self.uncertain.insert(node);
-            }
-        }
-        self.requests.push((id, changes.clone()));
-    }
-
-    /// Records that the request `id` has succeeded.
-    pub(crate) fn confirm(&mut self, id: OpId) {
-        let Some(position) = self.requests.iter().position(|(known, _)| *known == id) else {
-            return;
-        };
-        let (_, changes) = self.requests.swap_remove(position);
-        if self.is_reported {
-            return;
-        }
-
-        let Configuration { index, voters, learners, .. } = &mut self.configuration;
-        // The true index is unknown. It only matters that this is not the initial configuration.
-        *index = Some(1).max(*index);
-        for change in changes {
-            self.uncertain.remove(change.node());
-            voters.remove(change.node());
-            learners.remove(change.node());
-            match change {
-                ConfChange::AddVoter(node) => voters.insert(node),
-                ConfChange::AddLearner(node) => learners.insert(node),
-                ConfChange::Remove(_) => {}
-            }
-        }
-    }
-
-    /// Records the start of a `restart` fault, which may force a new set of voters on the nodes
-    /// that it restarts.
-    pub(crate) fn prepare_restart(&mut self, detail: &FaultDetail) {
-        for node in detail.nodes.iter() {
-            self.next_forced[node] = detail.forced_members().unwrap_or_default();
-        }
     }
 
     /// Takes the set of voters that a starting node is forced to use. Returns `None` if there is no
     /// such set or it is already in effect.
     pub(crate) fn take_forced(&mut self, node: NodeId) -> Option<NodeSet> {
         let voters = std::mem::take(&mut self.next_forced[node]);
-        let is_in_force = self.forced_after.is_some() && self.configuration.voters == voters;
+        let is_in_force = self.forced_after.is_some() && self.configuration().voters == voters;
         (!voters.is_empty() && !is_in_force).then_some(voters)
     }
 
-    /// Forces `voters` to be the only members. `kept` is the index up to which all of them hold the
-    /// committed log.
-    pub(crate) fn force(&mut self, voters: NodeSet, kept: u64) {
-        self.unjoined = NodeSet::EMPTY;
-        self.may_be_back = NodeSet::EMPTY;
+    /// Forces `voters` to be the only members, in the event `seq`. `kept` is the index up to which all
+    /// of them hold the committed log.
+    pub(crate) fn force(&mut self, seq: u64, voters: NodeSet, kept: u64) {
         let forced = Configuration { index: Some(kept.max(1)), voters, ..Configuration::default() };
-        let index = self.configuration.index;
-        if index > Some(kept) || self.configuration != (Configuration { index, ..forced }) {
-            self.configuration = forced;
+        let current = *self.configuration();
+        self.requested.force(seq, forced);
+        self.list(NodeSet::first_n(NodeSet::MAX));
+
+        // The reports stay valid if the surviving log already ends with these members.
+        let index = current.index;
+        if index > Some(kept) || current != (Configuration { index, ..forced }) {
+            self.reported = None;
             self.forced_after = Some(kept);
-            self.is_reported = false;
-            self.uncertain = NodeSet::EMPTY;
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use squall_system::ConfTransition;
+    use squall_history::OpId;
+    use squall_system::{ConfChange, ConfTransition};
 
     use super::*;
 
@@ -244,11 +289,20 @@ mod tests {
         MembershipTracker::new(InitialMembers { voters: set(&[1, 2, 3]), learners: set(&[]) })
     }
 
+    fn observe(tracker: &mut MembershipTracker, kind: EventKind) {
+        tracker.observe(&Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind });
+    }
+
     fn request(tracker: &mut MembershipTracker, number: u64, change: ConfChange) -> OpId {
         let id = OpId { client: 0, number };
-        let transition = ConfTransition::Auto;
-        tracker.request(id, &AdminRequest::Reconfigure { changes: vec![change], transition });
+        let admin =
+            AdminRequest::Reconfigure { changes: vec![change], transition: ConfTransition::Auto };
+        observe(tracker, EventKind::AdminInvoke { id, admin: Box::new(admin) });
         id
+    }
+
+    fn confirm(tracker: &mut MembershipTracker, id: OpId) {
+        observe(tracker, EventKind::AdminDone { id });
     }
 
     fn report(tracker: &mut MembershipTracker, index: u64, voters: &[NodeId]) -> bool {
@@ -264,10 +318,10 @@ mod tests {
         let members = InitialMembers { voters: set(&[1, 2, 3]), learners: set(&[4]) };
         let mut tracker = MembershipTracker::new(members);
         report(&mut tracker, 1, &[1]);
-        assert_eq!(tracker.unjoined(), set(&[2, 3]));
+        assert_eq!(tracker.unlisted_voters(), set(&[2, 3]));
 
         report(&mut tracker, 2, &[1, 2, 3]);
-        assert_eq!(tracker.unjoined(), NodeSet::EMPTY);
+        assert_eq!(tracker.unlisted_voters(), NodeSet::EMPTY);
     }
 
     #[test]
@@ -275,12 +329,10 @@ mod tests {
         let is_quorum = |auto_join: bool, nodes: &[NodeId]| {
             let members = InitialMembers { voters: set(&[1, 2, 3, 4]), learners: set(&[]) };
             let mut tracker = MembershipTracker::new(members);
-            if auto_join {
-                tracker.allow_auto_join();
-            }
+            tracker.auto_join = auto_join;
 
             let removal = request(&mut tracker, 1, ConfChange::Remove(4));
-            tracker.confirm(removal);
+            confirm(&mut tracker, removal);
             tracker.membership().is_quorum(set(nodes))
         };
         assert!(is_quorum(false, &[1, 2]));
@@ -290,15 +342,38 @@ mod tests {
     }
 
     #[test]
+    fn reported_configurations_show_whether_a_removed_node_has_joined_again() {
+        let members = InitialMembers { voters: set(&[1, 2, 3, 4]), learners: set(&[]) };
+        let mut tracker = MembershipTracker::new(members);
+        tracker.auto_join = true;
+        tracker.is_black_box = true;
+        let removal = request(&mut tracker, 1, ConfChange::Remove(4));
+        confirm(&mut tracker, removal);
+        report(&mut tracker, 5, &[1, 2, 3]);
+        assert!(tracker.membership().is_quorum(set(&[1, 2])));
+
+        // A leader uses a configuration before it is committed.
+        let none = NodeSet::EMPTY;
+        let raft_event = RaftEvent::Conf {
+            index: Some(9),
+            voters: members.voters,
+            outgoing: none,
+            learners: none,
+        };
+        observe(&mut tracker, EventKind::Raft { node: 1, raft_event });
+        assert!(!tracker.membership().is_quorum(set(&[1, 2])));
+    }
+
+    #[test]
     fn unconfirmed_change_requires_a_quorum_of_both_outcomes() {
         let mut tracker = three();
         let removal = request(&mut tracker, 1, ConfChange::Remove(3));
         assert!(tracker.membership().is_quorum(set(&[1, 2])));
         assert!(!tracker.membership().is_quorum(set(&[1, 3])), "n3 may have been removed");
-        tracker.confirm(removal);
+        confirm(&mut tracker, removal);
         let addition = request(&mut tracker, 2, ConfChange::AddVoter(4));
         assert!(!tracker.membership().is_quorum(set(&[1, 4])), "n4 may not have been added");
-        tracker.confirm(addition);
+        confirm(&mut tracker, addition);
         assert!(tracker.membership().is_quorum(set(&[1, 4])));
         assert_eq!(tracker.membership().possible_voters(), set(&[1, 2, 4]));
     }
@@ -308,7 +383,7 @@ mod tests {
         let mut tracker = three();
         report(&mut tracker, 0, &[1, 2, 3]);
         let removal = request(&mut tracker, 1, ConfChange::Remove(3));
-        tracker.confirm(removal);
+        confirm(&mut tracker, removal);
         assert_eq!(tracker.membership().voters, set(&[1, 2, 3]));
     }
 
@@ -316,7 +391,7 @@ mod tests {
     fn forced_membership_lasts_until_the_log_matches_it() {
         let mut tracker = three();
         report(&mut tracker, 50, &[1, 2, 3, 4]);
-        tracker.force(set(&[1]), 20);
+        tracker.force(0, set(&[1]), 20);
         assert!(!report(&mut tracker, 5, &[1]), "this configuration is replayed from the old log");
         assert!(!report(&mut tracker, 22, &[1, 2]));
         assert_eq!(tracker.membership().voters, set(&[1]));

@@ -168,7 +168,7 @@ pub(crate) struct ReplicaResult {
     pub(crate) request: ReplicaOp,
     pub(crate) id: OpId,
     pub(crate) is_served: bool,
-    /// Whether the node refused the operation because it is not the leader.
+    /// Whether the node refused the operation as a healthy follower does.
     pub(crate) is_redirected: bool,
     /// Whether the node returned an outdated value, which the system allows for a while.
     pub(crate) is_stale: bool,
@@ -792,7 +792,7 @@ impl Client {
             world.outcomes.observe_required(&op, &outcome);
 
             match replica {
-                Some(node) => self.end_replica_op(id, ReplicaOp { node, op }, &outcome),
+                Some(node) => self.end_replica_op(world, id, ReplicaOp { node, op }, &outcome),
                 None if self.is_done(&outcome) => self.complete_required(world, &op),
                 None => {
                     let contradiction = describe_contradiction(world, &op, &outcome);
@@ -869,15 +869,26 @@ impl Client {
     }
 
     /// Records the result of an operation at one replica. A failure cancels that replica's others.
-    fn end_replica_op(&mut self, id: OpId, request: ReplicaOp, outcome: &Outcome) {
+    fn end_replica_op(
+        &mut self,
+        world: &World<'_>,
+        id: OpId,
+        request: ReplicaOp,
+        outcome: &Outcome,
+    ) {
         let is_served = self.is_done(outcome);
         self.replica_ops.pop_front();
         if !is_served {
             self.replica_ops.retain(|other| other.node != request.node);
         }
 
-        let redirect = Refusal::NotLeader { hint: 0 }.name();
-        let is_redirected = matches!(outcome, Outcome::Failed(reason) | Outcome::Unknown(reason) if *reason == redirect);
+        let redirects = [Some(Refusal::NotLeader { hint: 0 }), world.contract().follower_refusal];
+        let is_redirected = match outcome {
+            Outcome::Failed(reason) | Outcome::Unknown(reason) => {
+                redirects.into_iter().flatten().any(|refusal| *reason == refusal.name())
+            }
+            Outcome::Ok { .. } => false,
+        };
         let is_stale = matches!(outcome, Outcome::Ok { path: ReadPath::Stale, .. });
         self.replica_results.push(ReplicaResult {
             request,

@@ -128,6 +128,12 @@ impl Cluster {
         busiest
     }
 
+    /// Returns the nodes that can run, and have all their durable data as far as anyone knows.
+    pub(crate) fn intact(&self, world: &World<'_>) -> NodeSet {
+        let able = self.ids(|node| node.lifecycle != NodeLifecycle::Halted);
+        able.difference(world.checker().damaged_nodes())
+    }
+
     /// Returns the leader with the highest term among `nodes`.
     pub(crate) fn leader_of(&self, nodes: NodeSet) -> Option<NodeId> {
         let leaders = self.iter().filter(|node| node.is_leader() && nodes.contains(node.id));
@@ -161,7 +167,7 @@ impl Cluster {
         let cause = world.record(cause, EventKind::Start { node: id, incarnation, reports });
 
         self[id].storage.notice_errors(world.now());
-        self[id].storage.troubles.record_start(world.now());
+        self[id].storage.troubles = troubles::Troubles::default();
 
         // Let the system recover from its disk, as a new incarnation.
         world.begin_turn(id);

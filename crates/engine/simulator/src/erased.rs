@@ -115,6 +115,10 @@ impl<S: System + 'static> Operator<Message> for TypedOperator<S> {
         self.0.pending_command()
     }
 
+    fn changed_digests(&self) -> NodeSet {
+        self.0.changed_digests()
+    }
+
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle> {
         self.0.obstacle(members)
     }

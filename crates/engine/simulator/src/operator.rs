@@ -43,6 +43,9 @@ pub trait Operator<M> {
     /// or it is over.
     fn pending_command(&self) -> Option<(Moment, NodeId)>;
 
+    /// Returns the nodes whose digest has changed during the current [comparison](Job::Compare).
+    fn changed_digests(&self) -> NodeSet;
+
     /// Returns the reason why the operator has not finished with the `members`, if there is one.
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle>;
 
@@ -104,6 +107,8 @@ pub enum Job {
     /// Asks these nodes for a digest of their state, until those of each release agree. This
     /// replaces an unfinished comparison.
     Compare(NodeSet),
+    /// Asks this node for the members once, and reports [`EventKind::Members`] if it lists any.
+    ListMembers(NodeId),
     /// Runs the user's final check, on a copy of each node's disk.
     Check(Vec<(NodeId, FileTree)>),
 }
@@ -164,6 +169,13 @@ impl Reporter {
     /// Queues an event.
     pub fn report(&self, event: EventKind) {
         self.0.push(event);
+    }
+
+    /// Returns whether the node whose turn it is still counts as
+    /// [joining](squall_checker::NodeState::Joining).
+    #[must_use]
+    pub fn is_joining(&self) -> bool {
+        self.0.is_joining()
     }
 
     /// Reports that `node` has logged a line that fails the assertion `name`, unless the node has

@@ -28,9 +28,8 @@ use squall_system::{
 };
 use squall_trace::text::format_time;
 use squall_trace::{
-    AppliedExemption, Assessment, DropReason, Event, EventKind, Exemption, FaultDetail, FaultId,
-    FaultKind, Inconclusive, InconclusiveCause, MessageId, PanicInfo, ReplyKind, SystemContract,
-    Violation,
+    AppliedExemption, Assessment, DropReason, Event, EventKind, FaultDetail, FaultId, FaultKind,
+    Inconclusive, InconclusiveCause, MessageId, PanicInfo, ReplyKind, SystemContract, Violation,
 };
 
 use crate::erased::Message;
@@ -94,13 +93,6 @@ pub(crate) struct ActiveFault {
     pub(crate) awaited: NodeSet,
 }
 
-/// A client's write that a node has acknowledged.
-#[derive(Clone, Copy)]
-pub(crate) struct AcknowledgedWrite {
-    pub(crate) node: NodeId,
-    pub(crate) accepted_at: Nanos,
-}
-
 /// The shared environment of a simulation.
 pub(crate) struct World<'a> {
     /// The plan, without the faults and settings that the system doesn't support.
@@ -114,8 +106,6 @@ pub(crate) struct World<'a> {
     /// The nodes to which the clients send their operations.
     pub(crate) serving: NodeSet,
     pub(crate) deadline: Deadline,
-    /// The write that was acknowledged last. It is only up to date in a cluster of servers.
-    pub(crate) last_write: Option<AcknowledgedWrite>,
     pub(crate) outcomes: Outcomes<'a>,
     pub(crate) transport: Transport,
     /// The requests and replies that a clog is holding back, in order of arrival.
@@ -196,7 +186,6 @@ impl<'a> World<'a> {
             instrumentation: Arc::new(Instrumentation::new(rng.clone(), cluster.buggify)),
             steps: Steps::default(),
             conclusions: Conclusions::default(),
-            last_write: None,
             has_protocol_error: false,
             session,
             backtrace: None,
@@ -294,6 +283,14 @@ impl<'a> World<'a> {
         self.record(Event::NO_CAUSE, applied.into());
     }
 
+    /// Records the exemptions that the checker has applied since the last call.
+    #[inline]
+    pub(crate) fn record_exemptions(&mut self) {
+        while let Some(applied) = self.recorder.checker.take_exemption() {
+            self.exempt(applied);
+        }
+    }
+
     /// Returns the result of each health check, or nothing until they have all ended.
     pub(crate) fn recorded_health(&self) -> &[Assessment] {
         &self.recorder.health
@@ -307,7 +304,8 @@ impl<'a> World<'a> {
     /// Marks the start of a call into the code of `node`.
     #[inline]
     pub(crate) fn begin_turn(&self, node: NodeId) {
-        self.instrumentation.begin_turn(node, self.phases.is_fault_phase());
+        let is_joining = self.checker().joining_nodes().contains(node);
+        self.instrumentation.begin_turn(node, self.phases.is_fault_phase(), is_joining);
     }
 
     /// Marks the end of a call into a node's code, and records the results of the assertions,
@@ -322,13 +320,6 @@ impl<'a> World<'a> {
     #[cold]
     fn record_instrumentation(&mut self, cause: u64) {
         for event in self.instrumentation.take_events() {
-            if let EventKind::OwnId { node, id } = &event
-                && self.checker().may_start_over(*node)
-            {
-                let detail = format!("n{node} was not a member, and took the new ID {id}");
-                self.exempt(AppliedExemption::new(Exemption::NewId, [*node], detail));
-            }
-
             self.record(cause, event);
         }
     }

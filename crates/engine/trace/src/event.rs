@@ -237,6 +237,18 @@ events! {
             /// The node that is ready.
             node: NodeId = Node,
         },
+        /// The operator replaces a server that has lost its disk with a new one.
+        Replace "node.replace" {
+            /// The node that runs the new server.
+            node: NodeId = Node,
+        },
+        /// A server lists the members of its cluster, in response to the request `members`.
+        Members "server.members" {
+            /// The node that has responded.
+            node: NodeId = Node,
+            /// The nodes in the list.
+            members: NodeSet = NonEmptyNodes,
+        },
         /// A cluster of servers has formed: it is initialized, every initial member has been ready,
         /// and an operation has succeeded.
         Formed "cluster.formed" {},
@@ -450,6 +462,8 @@ events! {
             node: NodeId = Node,
             /// The path of the damaged file.
             path: FilePath = Text("file"),
+            /// Whether the server has mapped the bytes, so that it can read them again unnoticed.
+            mapped: bool = DeclaredFlag("mapped"),
         },
         /// A thread of a server stalls after a file operation or at the entry of a function. It
         /// continues when the fault ends.

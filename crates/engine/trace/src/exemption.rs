@@ -65,10 +65,12 @@ exemptions! {
     WriteAfterStaleRead = "write-after-stale-read",
     /// A server's leader continues in its term after a restart, as the server has declared.
     ResumedLeader = "resumed-leader",
-    /// A removed server comes back under a new ID, and need not remember its votes or its log.
+    /// A removed server starts afresh, and need not remember its votes or its log.
     NewId = "new-id",
     /// A server creates its Raft node again, although Squall has not restarted it.
     RaftRestart = "raft-restart",
+    /// A cluster changes its members without being asked.
+    SelfManagedMembers = "self-managed-members",
 }
 
 fields! {

@@ -169,6 +169,8 @@ pub fn describe_event(kind: &EventKind) -> String {
         }
         EventKind::OwnId { id, .. } => format!("has the ID {}", escape_controls(id)),
         EventKind::Ready { .. } => "is ready".into(),
+        EventKind::Replace { .. } => "is replaced by a new server".into(),
+        EventKind::Members { members, .. } => format!("lists the members {members}"),
         EventKind::Formed {} => "the cluster has formed".into(),
         EventKind::Log { program, text, .. } => {
             format!("{}logs: {}", subject_prefix(program), escape_controls(text))

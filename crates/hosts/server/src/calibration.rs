@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
 use squall_system::options::SECOND;
-use squall_system::{Key, Nanos, NodeSet, OpKind, OpKinds, Value};
+use squall_system::{Key, Nanos, NodeSet, OpKind, OpKinds, Refusal, Value};
 
 use crate::description::Description;
 use crate::inputs::{Inputs, has_contents, is_path};
@@ -53,6 +53,8 @@ pub(crate) struct Calibration {
     pub(crate) request_on_trial: Option<usize>,
     /// The names of the kinds of operation that every serving node performs, once that is known.
     pub(crate) common_operations: Option<BTreeSet<String>>,
+    /// The refusal with which every node that serves no reads answers them, if there is one.
+    pub(crate) follower_refusal: Option<Refusal>,
     /// The [`wording`] of each line that the server has logged, once that is known.
     pub(crate) usual_lines: Option<BTreeSet<u32>>,
     /// The programs and libraries that the nodes run on the current release.

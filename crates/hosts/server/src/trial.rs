@@ -486,6 +486,9 @@ impl Trial<'_> {
         self.calibration.common_operations =
             Some(common.map(|kind| kind.name().to_owned()).collect());
 
+        let followers = nodes.difference(run.serving_nodes(OpKind::Get));
+        self.calibration.follower_refusal = run.usual_refusal(followers);
+
         self.calibration.write_latency = run.write_latency();
         self.allow_for(self.calibration.write_latency);
         if let Some(restarted_at) = run.start_of(Phase::DurabilityCheck) {

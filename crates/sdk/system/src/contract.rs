@@ -18,7 +18,7 @@
 //! };
 //! ```
 
-use crate::{Nanos, NodeSet, OpKinds, RaftEventKinds, SettingsSupport};
+use crate::{Nanos, NodeSet, OpKinds, RaftEventKinds, Refusal, SettingsSupport};
 
 /// The faults that a system tolerates and the operations it supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,6 +108,9 @@ pub struct Contract {
     /// The kinds of operation that every serving node performs in a cluster without faults, or `None`
     /// if they are unknown.
     pub common_operations: Option<OpKinds>,
+    /// The refusal with which a healthy node answers a read that only the leader serves, or `None` if
+    /// that is unknown.
+    pub follower_refusal: Option<Refusal>,
     /// Reserves room for new fields. Unlike `#[non_exhaustive]`, it allows the `..base` syntax.
     #[doc(hidden)]
     pub _non_exhaustive: (),
@@ -324,6 +327,7 @@ impl Contract {
         serves_clients: None,
         time_to_form: 0,
         common_operations: None,
+        follower_refusal: None,
         _non_exhaustive: (),
     };
 }

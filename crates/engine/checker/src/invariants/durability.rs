@@ -6,11 +6,10 @@
 //! write's index. A disk holds that entry if its log has the same term and digest at the index, or
 //! if it has a snapshot with the expected digest that covers the index.
 //!
-//! A membership change can remove the voters that have an intact copy of an entry. A remaining voter
-//! that stored it may then refuse to start because a fault corrupted its disk. Once the membership
-//! has changed, such a voter counts as holding the entry, provided that some node still has a copy.
-//! This is safe because the corrupted node never votes again, so it cannot help to elect a leader
-//! that lacks the entry.
+//! A voter that has stored an entry may refuse to start, because a fault has corrupted its disk. It still
+//! counts as holding the entry, provided that some node has a copy. This is safe because the corrupted node
+//! never votes again, so it cannot help to elect a leader that lacks the entry. Once the membership has
+//! changed, any such voter counts, because the change may have removed the voters that have intact copies.
 //!
 //! The disks can't show whether a write that was acknowledged without a log index is durable. If
 //! there is such a write, clients also read every key after a power failure, so that
@@ -48,8 +47,8 @@ const MAX_LISTED_OPS: usize = 8;
 #[derive(Debug, Default)]
 pub(crate) struct Durability {
     disks: BTreeMap<NodeId, (u64, DiskContents)>,
-    /// The nodes whose durable data a fault may have destroyed.
-    damaged: NodeSet,
+    /// The nodes whose disk a fault has damaged, each with the last index that it had persisted.
+    damaged: BTreeMap<NodeId, u64>,
     /// The sequence number at which the cluster converged after the fault phase, before the final
     /// writes. A write that was acknowledged before this point can't be at an index that was first
     /// committed after it.
@@ -78,14 +77,17 @@ impl Durability {
         }
     }
 
-    /// Records the state recovered from a node's disk.
-    pub(crate) fn observe(&mut self, seq: u64, node: NodeId, found: &DiskContents) {
+    /// Records the state recovered from a node's disk. If a fault has damaged that disk, `damaged_log` is the
+    /// last index that the node had persisted.
+    pub(crate) fn observe(
+        &mut self,
+        seq: u64,
+        node: NodeId,
+        found: &DiskContents,
+        damaged_log: Option<u64>,
+    ) {
+        self.damaged.extend(damaged_log.map(|last_index| (node, last_index)));
         self.disks.insert(node, (seq, found.clone()));
-    }
-
-    /// Records that a fault may have destroyed durable data on the node's disk.
-    pub(crate) fn damaged(&mut self, node: NodeId) {
-        self.damaged.insert(node);
     }
 
     /// Records the sequence number of the event at which the cluster converged after the fault
@@ -183,11 +185,12 @@ impl Durability {
             return None;
         }
 
-        // The module documentation explains why a corrupted voter may count as a holder after a
-        // membership change.
+        // The module documentation explains why a corrupted voter may count as a holder.
         let refused: NodeSet = voters.iter().filter(|&node| self.failed_recovery(node)).collect();
-        let is_exempt = !configuration.is_initial()
-            && configuration.is_durable_on(holders.union(refused.intersection(self.damaged)))
+        let corrupted = refused.iter().filter(|node| {
+            self.damaged.get(node).is_some_and(|last| *last >= index || !configuration.is_initial())
+        });
+        let is_exempt = configuration.is_durable_on(holders.union(corrupted.collect()))
             && self.disks.keys().any(|&node| self.holds(node, entry, states));
         if is_exempt {
             return None;

@@ -4,10 +4,8 @@
 //! A node may also recover entries that it never reported as persisted. Those don't become durable
 //! by being recovered: they may come from the page cache, and the next power failure can still lose
 //! them.
-//!
-//! A node is exempt once a disk fault may have destroyed its durable data.
 
-use squall_system::{NodeId, NodeSet, RaftEvent, RaftTerm};
+use squall_system::{NodeId, RaftEvent, RaftTerm};
 
 use crate::per_node::PerNode;
 use crate::replica::Replica;
@@ -31,18 +29,12 @@ pub(crate) struct LogKept {
     /// The index of an installed snapshot that is not durable yet, or 0. After a crash, the old log
     /// may reappear with a different entry at that index.
     replaced_at: PerNode<u64>,
-    damaged: NodeSet,
 }
 
 impl LogKept {
-    /// Exempts `node` from the check, because a disk fault may have destroyed data that it had
-    /// persisted.
-    pub(crate) fn damaged(&mut self, node: NodeId) {
-        self.damaged.insert(node);
-    }
-
-    pub(crate) fn is_damaged(&self, node: NodeId) -> bool {
-        self.damaged.contains(node)
+    /// Forgets the entries that `node` has persisted, because its disk no longer has to hold them.
+    pub(crate) fn replace(&mut self, node: NodeId) {
+        self.durable[node] = (0, 0);
     }
 
     /// Returns the index of the last entry that the node has persisted and has not truncated or
@@ -61,7 +53,7 @@ impl LogKept {
     ) {
         let (kept, seq) = self.durable[event.node];
         let held = replica.log.last_index();
-        if held < kept && !self.damaged.contains(event.node) {
+        if held < kept {
             violations.report(
                 Kind::Forgotten,
                 &[seq, replica.log.seq_at(held), event.seq].map(|seq| (event.node, seq)),
@@ -85,7 +77,7 @@ impl LogKept {
     ) {
         let (kept, seq) = self.durable[event.node];
         let is_replaced = index == self.replaced_at[event.node];
-        if index > kept || is_replaced || self.damaged.contains(event.node) {
+        if index > kept || is_replaced {
             return;
         }
 

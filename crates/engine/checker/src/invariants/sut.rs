@@ -9,7 +9,8 @@ use squall_trace::{
 
 use crate::exit::{ExitContext, ExitFacts, Judgment, judge};
 use crate::liveness::Liveness;
-use crate::membership::Membership;
+use crate::membership::MembershipTracker;
+use crate::node_states::NodeState;
 use crate::violation_log::ViolationLog;
 
 invariant! {
@@ -90,8 +91,6 @@ pub(crate) struct HaltCheck {
     /// The nodes whose removal has been requested, or that a forced membership has left out.
     asked_to_leave: NodeSet,
     initial_members: NodeSet,
-    /// The nodes of tiers, which are never members and so can't be removed.
-    tier_nodes: NodeSet,
     /// The latest exit of each server since its node started.
     exits: BTreeMap<NodeId, Exit>,
 }
@@ -117,9 +116,6 @@ impl HaltCheck {
             EventKind::Exempt { applied } => self.on_exemption(applied),
             // A thread's exemption doesn't cover a later exit of its process.
             EventKind::ThreadPanic { node, .. } => self.exempt.remove(*node),
-            EventKind::Launch { node, tier, .. } if !tier.is_empty() => {
-                self.tier_nodes.insert(*node)
-            }
             EventKind::Start { node, .. } => {
                 self.exits.remove(node);
                 self.exempt.remove(*node);
@@ -175,15 +171,22 @@ impl HaltCheck {
         Violation::new(Liveness::NotReady, message).with_location(summary)
     }
 
-    /// Returns the requests that may justify an exit of `node`.
-    pub(crate) fn context(&self, node: NodeId, membership: Membership) -> ExitContext {
-        let is_tier = self.tier_nodes.contains(node);
+    /// Returns the facts that may justify an exit of `node`, which is in this `state`.
+    pub(crate) fn context(
+        &self,
+        node: NodeId,
+        tracker: &MembershipTracker,
+        state: NodeState,
+    ) -> ExitContext {
+        let membership = tracker.membership();
+        let is_tier = tracker.is_in_tier(node);
         let was_spare = !is_tier && !self.initial_members.contains(node);
         let is_member = membership.voters.union(membership.learners).contains(node);
         ExitContext {
             may_stop: self.asked_to_stop.contains(node),
             may_leave: !is_tier && self.asked_to_leave.contains(node) || was_spare && !is_member,
-            may_be_joining: was_spare,
+            may_be_joining: was_spare && state == NodeState::Joining,
+            is_exposed_to_damage: state == NodeState::Damaged,
             ..ExitContext::default()
         }
     }

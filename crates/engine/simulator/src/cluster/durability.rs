@@ -6,9 +6,7 @@ pub(crate) struct Durability {
     has_prior_state: bool,
     /// Whether the node has persisted or recovered a nonzero term on its current disk.
     has_durable_term: bool,
-    may_have_lost_data: bool,
-    /// Whether the faults have healed, so that they can do no further damage.
-    is_healed: bool,
+    allows_data_loss: bool,
     allows_silent_loss: bool,
 }
 
@@ -43,21 +41,16 @@ impl Durability {
         }
     }
 
-    /// Returns `true` if a fault may destroy durable data on this node or, once the faults have
-    /// healed, if the node `has_met_damage`.
-    pub(super) fn may_have_lost_data(&self, has_met_damage: bool) -> bool {
-        self.may_have_lost_data && (has_met_damage || !self.is_healed)
-    }
-
-    /// Records that the faults have healed.
-    pub(crate) fn record_healing(&mut self) {
-        self.is_healed = true;
+    /// Returns `true` if faults may destroy the node's durable data. This only limits the faults. The
+    /// node's [state](squall_checker::NodeState) says whether damage excuses it from anything.
+    pub(crate) fn allows_data_loss(&self) -> bool {
+        self.allows_data_loss
     }
 
     /// Lets faults destroy the node's durable data. The node counts toward `allow.data-loss` from
     /// now on.
     pub(crate) fn allow_data_loss(&mut self) {
-        self.may_have_lost_data = true;
+        self.allows_data_loss = true;
     }
 
     /// Returns `true` if the node may rejoin the cluster after silently losing durable data.

@@ -49,7 +49,6 @@ use crate::cluster::storage::Storage;
 use crate::cluster::submissions::Submissions;
 use crate::cluster::timers::{self, Timers};
 use crate::cluster::traffic::Traffic;
-use crate::cluster::troubles::Troubles;
 use crate::erased::{EffectQueue, Message, Program};
 use crate::operator::OPERATOR;
 use crate::plan;
@@ -344,8 +343,6 @@ impl SimNode {
         message: Message,
         cause: u64,
     ) {
-        self.storage.troubles.record_message(from);
-
         let input = move || Input::Message { from, message };
         if !self.is_idle() {
             return self.handle_input(world, input(), cause);
@@ -785,18 +782,12 @@ impl SimNode {
         self.durability.record_wipe(unnoticed);
     }
 
-    /// Turns a node whose disk has been wiped into a new one, for which no earlier damage is an
-    /// exempt.
-    pub(crate) fn renew(&mut self, how: Replacement) {
+    /// Turns a node whose disk has been wiped into a new one, which no earlier damage excuses.
+    pub(crate) fn renew(&mut self, world: &mut World<'_>, how: Replacement) {
         self.durability = Durability::default();
-        self.storage.troubles = Troubles::default();
         self.is_destroyed = false;
         self.replaced_by = Some(how);
-    }
-
-    /// Returns `true` if a fault may have destroyed durable data on this node.
-    pub(crate) fn may_have_lost_data(&self) -> bool {
-        self.durability.may_have_lost_data(self.storage.troubles.has_met_damage())
+        world.record(Event::NO_CAUSE, EventKind::Replace { node: self.id });
     }
 
     /// Returns `true` if a graceful stop is in progress.
@@ -807,17 +798,11 @@ impl SimNode {
     /// Returns `true` if the node is running on a healthy disk and is not paused, stopping or about
     /// to crash.
     pub(crate) fn is_available(&self, now: Nanos) -> bool {
-        let is_healthy = !self.may_have_lost_data()
+        let is_healthy = !self.durability.allows_data_loss()
             && !self.storage.is_stalled_after(now)
             && !self.disk().is_faulty();
         let is_held = self.is_paused() || self.thread_stall.is_some();
         self.is_up() && is_healthy && !is_held && self.crashes.is_empty()
-    }
-
-    /// Returns `true` if the node can run and has all its durable data. A node with a damaged disk
-    /// may refuse its next start.
-    pub(crate) fn is_intact(&self) -> bool {
-        self.lifecycle != NodeLifecycle::Halted && !self.may_have_lost_data()
     }
 
     /// Returns `true` if a fault has stopped the node's process, disk or timers, or a thread.

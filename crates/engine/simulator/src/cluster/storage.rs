@@ -137,14 +137,6 @@ impl Storage {
         };
         let seq = world.record(cause, event);
         self.record_write_back(world, seq);
-
-        // Only its syncs show that a black box is replicating writes again.
-        if let Some(write) = world.last_write
-            && world.contract().is_black_box
-            && effect.is_sync()
-        {
-            self.troubles.record_sync(write);
-        }
         result.map(|_| ())
     }
 
@@ -175,11 +167,6 @@ impl Storage {
     pub(super) fn record_faults(&mut self, world: &mut World<'_>, number: FaultId, cause: u64) {
         let injected = self.disk_mut().take_injected_faults();
         for InjectedDiskFault { kind: what, fault, path, bytes } in injected {
-            let is_tracked = what == DiskFault::BitRot && world.contract().has_page_cache;
-            if what.destroys_durable_data() && !is_tracked {
-                self.troubles.record_untracked_damage(world.now());
-            }
-
             let fault = fault.unwrap_or(number);
             world.record(cause, EventKind::DiskFault { node: self.node, fault, what, path, bytes });
         }
@@ -211,9 +198,8 @@ impl Storage {
             return;
         }
 
-        for (path, is_mapped) in reads {
-            self.troubles.record_damage_read(world.now(), is_mapped);
-            world.record(Event::NO_CAUSE, EventKind::DamageRead { node: self.node, path });
+        for (path, mapped) in reads {
+            world.record(Event::NO_CAUSE, EventKind::DamageRead { node: self.node, path, mapped });
             exposed().for_each(|damage| world.misses_mut().confirm(damage.fault));
         }
     }
@@ -223,7 +209,7 @@ impl Storage {
     pub(super) fn judge_forbidden_lines(&self, world: &mut World<'_>, cause: u64) {
         let node = self.node;
         for ForbiddenLine { name, text } in world.instrumentation.take_forbidden_lines(node) {
-            if self.troubles.has_met_damage() {
+            if world.checker().damaged_nodes().contains(node) {
                 let detail = format!("n{node} logged `{name}` after it had read damaged data");
                 world.exempt(AppliedExemption::new(Exemption::DamagedNode, [node], detail));
             } else {

@@ -17,7 +17,7 @@ use squall_system::{
 use squall_trace::{Event, EventKind, FaultDetail, FaultId, HealthCheck, HealthResult, Violation};
 
 use super::{Inject, Injection, Injector, StartResult, members};
-use crate::cluster::{NodeLifecycle, SimNode};
+use crate::cluster::NodeLifecycle;
 use crate::nemesis::members::ClusterMembers;
 use crate::plan;
 use crate::recorder::missed::MissReason;
@@ -118,7 +118,7 @@ impl Injector<'_, '_> {
         if let Origin::Replacement(node) = origin
             && joiners(&admin).contains(node)
         {
-            self.cluster[node].renew(Replacement::Rejoin);
+            self.cluster[node].renew(self.world, Replacement::Rejoin);
             self.cluster[node].lifecycle = NodeLifecycle::New;
         }
 
@@ -342,7 +342,7 @@ impl Injector<'_, '_> {
     /// while a node that is meant to be a member is lost.
     fn must_accept_changes(&self) -> bool {
         let membership = self.world.checker().membership();
-        let able = self.cluster.ids(SimNode::is_intact).intersection(self.world.phases.healed);
+        let able = self.cluster.intact(self.world).intersection(self.world.phases.healed);
 
         let mut staying = membership.voters.union(membership.learners);
         for change in self.unconfirmed_changes() {
@@ -477,7 +477,7 @@ impl Injector<'_, '_> {
 
     /// Returns `true` if the healed nodes are sufficient to complete the request.
     fn is_possible(&self, admin: &AdminRequest) -> bool {
-        let mut able = self.cluster.ids(SimNode::is_intact).intersection(self.world.phases.healed);
+        let mut able = self.cluster.intact(self.world).intersection(self.world.phases.healed);
         let current = self.members();
 
         // An unhealed leader that reaches a majority stays in office, and can't involve the others.

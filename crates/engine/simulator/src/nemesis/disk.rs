@@ -192,7 +192,7 @@ impl Injector<'_, '_> {
         if victims.is_empty() && !matches!(target, FaultTarget::Node(_)) {
             // The limit is reached, so redirect the fault to a node that has already been
             // charged.
-            let up = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data());
+            let up = self.cluster.ids(|node| node.is_up() && node.durability.allows_data_loss());
             victims = pick_one(up, stream).into_iter().collect();
         }
         victims
@@ -203,7 +203,7 @@ impl Injector<'_, '_> {
     fn may_lose_data(&mut self, id: NodeId) -> bool {
         // Nothing shows when a member that has restarted on an empty disk has its data back.
         let charged = self.cluster.ids(|node| {
-            node.may_have_lost_data() || node.replaced_by == Some(Replacement::Restart)
+            node.durability.allows_data_loss() || node.replaced_by == Some(Replacement::Restart)
         });
         let spent = charged.len() as u64;
         let scenario = &self.world.scenario();
@@ -216,12 +216,13 @@ impl Injector<'_, '_> {
         if spent < limit && is_tolerated {
             node.durability.allow_data_loss();
         }
-        node.may_have_lost_data()
+        node.durability.allows_data_loss()
     }
 
     /// Returns the nodes, other than `id`, whose durable data is known to be intact.
     pub(super) fn intact_nodes_except(&self, id: NodeId) -> NodeSet {
-        self.cluster.ids(|node| !node.may_have_lost_data() && !node.is_destroyed && node.id != id)
+        self.cluster
+            .ids(|node| !node.durability.allows_data_loss() && !node.is_destroyed && node.id != id)
     }
 
     /// Returns `true` if a majority of voters would still have intact data after node `id` lost its

@@ -10,7 +10,7 @@ use squall_trace::{AppliedExemption, Event, Exemption, NO_FAULT, Violation};
 use super::Injector;
 use super::admin::Origin;
 use super::members::one_at_a_time;
-use crate::cluster::SimNode;
+use crate::cluster::NodeLifecycle;
 use crate::world::phase::Phase;
 
 impl Injector<'_, '_> {
@@ -22,7 +22,7 @@ impl Injector<'_, '_> {
             Some(_) if !is_voter => self.keep_down(id, "it is not known to be a voter"),
             Some(_) if !self.is_dispensable(id) => self.keep_down(id, "no quorum is left"),
             Some(Replacement::Restart) => {
-                self.cluster[id].renew(Replacement::Restart);
+                self.cluster[id].renew(self.world, Replacement::Restart);
                 self.world.counters_mut().replacements += 1;
             }
             Some(Replacement::Rejoin) => {
@@ -63,7 +63,7 @@ impl Injector<'_, '_> {
 
     /// Returns the node that is about to restart with a forced membership.
     fn forced_node(&self) -> Option<NodeId> {
-        let mut nodes = self.cluster.iter().filter(|node| node.is_intact());
+        let mut nodes = self.cluster.iter().filter(|node| node.lifecycle != NodeLifecycle::Halted);
         nodes
             .find(|node| node.setup.get(ConfigOverrides::MEMBERS_KEY).is_some())
             .map(|node| node.id)
@@ -75,7 +75,8 @@ impl Injector<'_, '_> {
 
     /// Returns whether all voters that can run are ready, including the latest replacement.
     fn are_voters_ready(&self) -> bool {
-        let able = self.cluster.ids(|node| node.is_intact() && self.world.phases.includes(node.id));
+        let included = self.cluster.ids(|node| self.world.phases.includes(node.id));
+        let able = self.cluster.intact(self.world).intersection(included);
         let voters = self.world.checker().membership().voters;
         voters.intersection(able).iter().all(|node| self.is_ready(node))
     }
@@ -89,7 +90,7 @@ impl Injector<'_, '_> {
     pub(super) fn must_accept_replacement(&self, id: NodeId) -> bool {
         let membership = self.world.checker().membership();
         let healed = self.world.phases.healed;
-        let able = self.cluster.ids(SimNode::is_intact).intersection(healed);
+        let able = self.cluster.intact(self.world).intersection(healed);
 
         let members = membership.possible_voters().union(membership.learners);
         let doubtful = members.difference(able).union(membership.uncertain);

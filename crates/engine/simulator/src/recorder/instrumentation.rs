@@ -40,6 +40,8 @@ pub(crate) struct Instrumentation {
     /// Macro calls are ignored between turns. The only node code that runs then is a crashed node's
     /// destructors and the final durability check.
     node: AtomicU64,
+    /// Whether that node has yet to show that it has joined the cluster.
+    is_joining: AtomicBool,
     is_fault_phase: AtomicBool,
     has_events: AtomicBool,
     state: Mutex<State>,
@@ -73,6 +75,7 @@ impl Instrumentation {
             rng,
             enable_probability,
             node: AtomicU64::new(0),
+            is_joining: AtomicBool::new(false),
             is_fault_phase: AtomicBool::new(false),
             has_events: AtomicBool::new(false),
             state: Mutex::default(),
@@ -81,9 +84,15 @@ impl Instrumentation {
 
     /// Starts a turn of `node`, so that subsequent macro calls are attributed to that node.
     #[inline]
-    pub(crate) fn begin_turn(&self, node: NodeId, is_fault_phase: bool) {
+    pub(crate) fn begin_turn(&self, node: NodeId, is_fault_phase: bool, is_joining: bool) {
         self.node.store(node, Relaxed);
+        self.is_joining.store(is_joining, Relaxed);
         self.is_fault_phase.store(is_fault_phase, Relaxed);
+    }
+
+    /// Returns whether the node whose turn it is has yet to show that it has joined the cluster.
+    pub(crate) fn is_joining(&self) -> bool {
+        self.is_joining.load(Relaxed)
     }
 
     /// Ends the current node's turn. Returns `true` if its macro calls have produced events.

@@ -37,10 +37,12 @@ pub(super) fn unstable_leader(
 }
 
 /// Returns a violation unless a leader has committed its whole log, and the healed members have
-/// applied it. If there is a `target`, the entries after that index don't count.
+/// applied it. If there is a `target`, the entries after that index don't count. The
+/// `damaged` nodes are right to stay down.
 pub(super) fn missing_recovery(
     cluster: &Cluster,
     healed: NodeSet,
+    damaged: NodeSet,
     target: Option<u64>,
 ) -> Option<Violation> {
     let leader = cluster.leader_of(healed);
@@ -59,7 +61,9 @@ pub(super) fn missing_recovery(
     }
 
     // Every healed member must have caught up with it.
-    let members = status.voters.union(status.learners).intersection(healed);
+    let lost =
+        cluster.ids(|node| !node.is_up() && (node.is_destroyed || damaged.contains(node.id)));
+    let members = status.voters.union(status.learners).intersection(healed).difference(lost);
     members.iter().find_map(|id| {
         let message = describe_lag(cluster, id, leader, &status, target)?;
         Some(stall(Liveness::NotConverged, message, [id]))
@@ -68,7 +72,7 @@ pub(super) fn missing_recovery(
 
 /// Returns a violation unless a cluster that has started as one node has added all of its other `nodes`.
 pub(super) fn unjoined(checker: &Checker, nodes: NodeSet) -> Option<Violation> {
-    let id = checker.unjoined_members().intersection(nodes).iter().next()?;
+    let id = checker.unlisted_voters().intersection(nodes).iter().next()?;
     let message = format!("n{id} is one of the initial voters, but has never become a member");
     Some(stall(Liveness::NotConverged, message, [id]))
 }
@@ -107,7 +111,7 @@ pub(super) fn may_need_write(cluster: &Cluster, healed: NodeSet, checker: &Check
 }
 
 /// Describes how the member `id` lags behind `leader`, whose status is `status`. Returns `None`
-/// if the member has caught up with the leader or the index `target`, or is not required to.
+/// if the member has caught up with the leader or the index `target`.
 fn describe_lag(
     cluster: &Cluster,
     id: NodeId,
@@ -119,10 +123,6 @@ fn describe_lag(
     let member = cluster.status(id);
 
     if !node.is_up() {
-        // A node that lost durable data is right to stay down.
-        if node.may_have_lost_data() || node.is_destroyed {
-            return None;
-        }
         return Some(format!("n{id} is down"));
     }
 

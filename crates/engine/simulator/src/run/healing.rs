@@ -38,7 +38,7 @@ pub(super) struct Healing {
     /// The nodes that are cut off from all others.
     isolated: NodeSet,
     /// The former members that were isolated because they may disrupt elections.
-    evicted: NodeSet,
+    pub(super) evicted: NodeSet,
     /// The removed nodes that the scenario has switched off, and that the probe leaves down.
     pub(super) retired: NodeSet,
     /// The violation to report if the cluster recovers now that its cause has been isolated.
@@ -54,10 +54,7 @@ impl Simulator<'_> {
         self.world.network_mut().heal_all();
         self.injector().freeze_faults();
         let now = self.world.now();
-        for node in self.cluster.iter_mut() {
-            node.clear_faults(now);
-            node.durability.record_healing();
-        }
+        self.cluster.iter_mut().for_each(|node| node.clear_faults(now));
 
         let all = NodeSet::first_n(self.cluster.len());
         let healed = match self.world.scenario().limits.heal {
@@ -68,7 +65,6 @@ impl Simulator<'_> {
         self.healing.isolated = all.difference(healed);
         self.world.phases.healed = NodeSet::EMPTY;
         self.heal_nodes(healed);
-        self.exempt_damaged_nodes();
     }
 
     /// Ends the faults of `nodes`, restarts those that are down, and connects them to the nodes that
@@ -224,7 +220,7 @@ impl Simulator<'_> {
 
     /// Returns the nodes that count toward a quorum if they are running.
     fn eligible_nodes(&self) -> NodeSet {
-        self.cluster.ids(SimNode::is_intact).difference(self.unestablished_nodes())
+        self.intact_nodes().difference(self.unestablished_nodes())
     }
 
     pub(super) fn members(&self) -> NodeSet {
@@ -388,7 +384,7 @@ impl Simulator<'_> {
     /// system doesn't promise to tolerate their elections. Nodes that were evicted before are
     /// omitted.
     fn disruptive_former_members(&self) -> NodeSet {
-        let current = self.members().union(self.world.checker().unjoined_members());
+        let current = self.members().union(self.world.checker().unlisted_voters());
         let removed = self.world.phases.healed.difference(current.union(self.healing.evicted));
         let is_disruptive = |&id: &NodeId| {
             let status = self.cluster.status(id);

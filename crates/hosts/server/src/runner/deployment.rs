@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use squall_linux::{Exit, Meter, Program, Spin, StoppedProcess};
 use squall_posix::fs::FileSystem;
 use squall_simulator::operator::Reporter;
-use squall_system::{NodeId, NodeSet};
+use squall_system::{NodeId, NodeSet, RaftEvent};
 use squall_trace::{AppliedExemption, EventKind};
 
 use self::lifecycle::{Lifecycle, Release};
@@ -38,6 +38,8 @@ pub(crate) struct Deployment {
     nodes: RefCell<BTreeMap<NodeId, NodeRecord>>,
     membership: RefCell<Membership>,
     pub(super) own_ids: RefCell<OwnIds>,
+    /// The configuration at index 0 that a founder has reported.
+    pub(super) founding_conf: Cell<Option<RaftEvent>>,
     /// The assertions that have been reported, each with its result.
     pub(super) assertions: RefCell<BTreeSet<(String, bool)>>,
     /// The exemptions that [`exempt_once`](Self::exempt_once) has reported.
@@ -98,6 +100,7 @@ impl Deployment {
             meter,
             nodes: RefCell::default(),
             own_ids: RefCell::default(),
+            founding_conf: Cell::new(None),
             assertions: RefCell::default(),
             exemptions: RefCell::default(),
             logged_bytes: Cell::new(0),

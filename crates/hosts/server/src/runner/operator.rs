@@ -26,10 +26,10 @@ use super::output::log::Log;
 use super::programs::files;
 use super::programs::launch::Launch;
 use crate::config::Config;
-use crate::description::{Action, Subject};
+use crate::description::{Action, Interface, Subject};
 use crate::exec::{EXEC_PROGRAM, EXEC_RESPONSE_PAUSE, EXEC_RESPONSE_TIME};
 use crate::monitor::Awaited;
-use crate::operations::Meaning;
+use crate::operations::{Meaning, MemberList};
 use crate::template::{MissingFile, Placeholder};
 
 /// The number of times in one election timeout that the operator looks at the nodes.
@@ -67,6 +67,8 @@ enum Purpose {
     Ready(NodeId),
     Task(String, NodeId),
     Digest(NodeId),
+    /// A single request for the members. It is no duty, because nothing waits for its success.
+    Members(NodeId),
     Workload,
     Check,
 }
@@ -79,6 +81,7 @@ impl Purpose {
             Purpose::Ready(_) => "ready",
             Purpose::Task(name, _) => name,
             Purpose::Digest(_) => "digest",
+            Purpose::Members(_) => "members",
             Purpose::Workload => "workload",
             Purpose::Check => "check",
         }
@@ -89,7 +92,8 @@ impl Purpose {
             Purpose::OnStart(node)
             | Purpose::Ready(node)
             | Purpose::Task(_, node)
-            | Purpose::Digest(node) => Some(node),
+            | Purpose::Digest(node)
+            | Purpose::Members(node) => Some(node),
             Purpose::Init | Purpose::Workload | Purpose::Check => None,
         }
     }
@@ -102,6 +106,7 @@ impl Purpose {
             Purpose::Ready(_) => actions.ready.as_ref(),
             Purpose::Task(name, _) => actions.tasks.get(name),
             Purpose::Digest(_) => actions.digest.as_ref(),
+            Purpose::Members(_) => None,
             // The check may depend on the files that the workload writes.
             Purpose::Workload | Purpose::Check if config.skips_workload => None,
             Purpose::Workload => actions.workload.as_ref(),
@@ -131,6 +136,9 @@ struct Comparison {
     nodes: NodeSet,
     rounds: u32,
     results: BTreeMap<NodeId, Result<String, String>>,
+    /// Each node's first digest, and the nodes that have had another since.
+    first_digests: BTreeMap<NodeId, String>,
+    changed: NodeSet,
     /// The outcome of the latest complete round.
     obstacle: Obstacle,
 }
@@ -501,9 +509,42 @@ impl OperatorMachine {
         }
 
         for completion in self.http.receive(&mut self.net, monotonic(OPERATOR, self.now)) {
-            ended.extend(self.result_of(completion));
+            match (&completion.purpose, &completion.response) {
+                ((Purpose::Members(node), _), Ok(response)) => self.report_members(*node, response),
+                _ => ended.extend(self.result_of(completion)),
+            }
         }
         ended
+    }
+
+    /// Asks `node` for the members. Returns `false` if the description has no request for that.
+    fn ask_for_members(&mut self, node: NodeId) -> bool {
+        let deployment = Rc::clone(&self.deployment);
+        let Some(list) = member_list(&deployment.config) else { return false };
+        let request = deployment
+            .with_variables(|variables| list.endpoint.fill(variables, &|_| String::new()));
+        let Ok(request) = request else { return false };
+
+        let deadline = monotonic(OPERATOR, self.now) + REQUEST_TIMEOUTS * self.election_timeout();
+        self.http.send(
+            &mut self.net,
+            &deployment,
+            node,
+            &request,
+            (Purpose::Members(node), 0),
+            deadline,
+        );
+        true
+    }
+
+    /// Reports the members in a `response` of `node`. One that lists none is an error message.
+    fn report_members(&self, node: NodeId, response: &str) {
+        let config = &self.deployment.config;
+        let list = member_list(config).expect("the request has been sent");
+        let members = list.members(config.cluster.raft_nodes(), response);
+        if response.starts_with('2') && !members.is_empty() {
+            self.deployment.report(EventKind::Members { node, members });
+        }
     }
 
     /// Returns the result of a request, unless its duty has been cancelled.
@@ -552,7 +593,7 @@ impl OperatorMachine {
             (Purpose::OnStart(node), Ok(_)) => {
                 self.deployment.node(node).readiness.enter(ReadinessStage::Prepared);
             }
-            (_, Ok(_)) => {}
+            (_, Ok(_)) | (Purpose::Members(_), _) => {}
             (Purpose::Task(name, node), Err(_)) => self.exempt_task(&name, node, &detail),
             (Purpose::Workload | Purpose::Check, Err(_)) => {
                 let message = detail.into();
@@ -581,6 +622,11 @@ impl OperatorMachine {
         // A script that has failed to reach the server often prints nothing, and still succeeds.
         let is_empty = result.as_ref().is_ok_and(|digest| digest.trim().is_empty());
         let result = if is_empty { Err("it is empty".to_owned()) } else { result };
+        if let Ok(digest) = &result
+            && comparison.first_digests.entry(node).or_insert_with(|| digest.clone()) != digest
+        {
+            comparison.changed.insert(node);
+        }
         comparison.results.insert(node, result);
 
         if comparison.results.len() == comparison.nodes.len() {
@@ -709,6 +755,13 @@ impl OperatorMachine {
     }
 }
 
+fn member_list(config: &Config) -> Option<&MemberList> {
+    match &config.description.interface {
+        Interface::Http(operations) => operations.members.as_ref(),
+        Interface::None | Interface::Program(..) => None,
+    }
+}
+
 /// Calls `action` while `kernel` has the operator's network and files.
 fn on_machine<T>(
     kernel: &mut Kernel,
@@ -817,10 +870,17 @@ impl Operator<Packet> for OperatorMachine {
                 let Some(first) = nodes.iter().next() else { return false };
 
                 let obstacle = Obstacle::NoDigest(first, "a `digest` has not ended".to_owned());
-                self.comparison =
-                    Some(Comparison { nodes, rounds: 0, results: BTreeMap::new(), obstacle });
+                self.comparison = Some(Comparison {
+                    nodes,
+                    rounds: 0,
+                    results: BTreeMap::new(),
+                    first_digests: BTreeMap::new(),
+                    changed: NodeSet::EMPTY,
+                    obstacle,
+                });
                 nodes.iter().all(|node| self.add_duty(Purpose::Digest(node), 0))
             }
+            Job::ListMembers(node) => self.ask_for_members(node),
             Job::Check(disks) => {
                 let exists = self.add_duty(Purpose::Check, 0);
                 if exists {
@@ -888,6 +948,10 @@ impl Operator<Packet> for OperatorMachine {
         let exec = self.deployment.config.exec.as_ref()?;
         let is_over = self.command.as_ref().is_some_and(|command| command.is_over(self.now));
         (!is_over).then_some((exec.moment, exec.machine))
+    }
+
+    fn changed_digests(&self) -> NodeSet {
+        self.comparison.as_ref().map_or(NodeSet::EMPTY, |comparison| comparison.changed)
     }
 
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle> {

@@ -710,9 +710,12 @@ fn replicas_must_agree_on_ids_that_no_node_has_stated() {
         run(&server, 1, "", &[THREE_NODES, ("limits.recovery-deadline", "3s")])
     };
 
-    let reordered = with("10,20,30,40,50", "50,40,30,20,10");
+    let reordered = with("10,20,30", "30,20,10");
     assert_eq!(reordered.signature(), "Pass");
     assert!(reordered.report.tested.contains(&("member-agreement", true)));
+
+    // The replicas agree on the unknown IDs, but nobody has asked for those members.
+    with("10,20,30,40,50", "50,40,30,20,10").assert_fails("member-agreement/not-as-requested");
 
     with("10,20,30", "10,77,30").assert_fails("member-agreement/diverged");
     with("10,20,30,40", "10,20,30,50").assert_fails("member-agreement/diverged");

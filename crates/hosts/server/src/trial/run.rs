@@ -7,7 +7,7 @@ use squall_scenario::Plan;
 use squall_simulator::RunReport;
 use squall_simulator::operator::OPERATOR;
 use squall_system::diagnostics::format_truncated;
-use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op, OpKind};
+use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op, OpKind, Refusal};
 use squall_trace::{
     CheckId, Event, EventKind, FaultKind, InconclusiveCause, Phase, Verdict, Violation,
 };
@@ -229,6 +229,34 @@ impl TrialRun {
             event.at < limit && self.op(*id).is_some_and(|op| op.kind() == kind)
         });
         served.map(|(_, _, node)| node).collect()
+    }
+
+    /// Returns the refusal with which the `nodes` have answered the last of the final reads, if there is one.
+    pub(super) fn usual_refusal(&self, nodes: NodeSet) -> Option<Refusal> {
+        let period = self.start_of(Phase::FinalReads)?..self.start_of(Phase::FinalWrites)?;
+        let is_read = |id| self.op(id).is_some_and(Op::is_read);
+
+        // Find the reason of each node's latest reply, unless it has left a later read unanswered.
+        let mut reasons = BTreeMap::new();
+        for event in self.events.iter().filter(|event| period.contains(&event.at)) {
+            match &event.kind {
+                EventKind::Request { node, id } if is_read(*id) => _ = reasons.remove(node),
+                EventKind::Reply { node, request, error: Some(error), .. }
+                    if is_read(OpId::from_request_id(*request)) =>
+                {
+                    reasons.insert(*node, error);
+                }
+                _ => {}
+            }
+        }
+
+        // A server that doesn't listen gets a refusal too, but that is no answer.
+        let answers = [Refusal::NotLeader { hint: 0 }, Refusal::Dropped];
+        answers.into_iter().find(|refusal| {
+            let has_refused =
+                |node| reasons.get(&node).is_some_and(|reason| **reason == refusal.name());
+            !nodes.is_empty() && nodes.iter().all(has_refused)
+        })
     }
 
     pub(super) fn first_success_after(&self, time: Nanos) -> Option<Nanos> {

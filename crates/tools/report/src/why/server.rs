@@ -94,7 +94,7 @@ pub(super) fn log_lines(trace: Trace<'_>, node: NodeId, end: u64) -> impl Iterat
 /// Returns a fact if one of the `nodes` has read bytes that bit rot had changed.
 pub(super) fn damage(trace: Trace<'_>, nodes: NodeSet, end: u64) -> Option<Fact> {
     trace.between(0..end).iter().rev().find_map(|read| {
-        let EventKind::DamageRead { node: node @ 1..=NodeSet::MAX, path } = &read.kind else {
+        let EventKind::DamageRead { node: node @ 1..=NodeSet::MAX, path, .. } = &read.kind else {
             return None;
         };
         if !nodes.contains(*node) {

@@ -384,3 +384,19 @@ fn only_a_removed_server_may_come_back_empty_under_a_new_id() {
     assert!(returning(&[1, 2], None));
     assert!(returning(&[1, 2, 3], Some("new")));
 }
+
+#[test]
+fn corrupted_voter_only_counts_as_a_holder_of_the_entries_that_it_had_stored() {
+    let with_stored = |last_index: u64| {
+        let mut run = committed_run();
+        run.sync(2, last_index);
+        let what = DiskFault::Unreadable;
+        run.event(EventKind::DiskFault { node: 2, fault: 1, what, path: "wal".into(), bytes: 0 });
+        let found = DiskContents { refused: Some("damaged".into()), ..DiskContents::default() };
+        run.final_disk(1, &[(1, 101)]).final_disk(3, &[]);
+        run.event(EventKind::DiskContents { node: 2, found: Box::new(found) });
+        signature(run, 1)
+    };
+    assert_eq!(with_stored(1), None);
+    assert!(with_stored(0).is_some());
+}

@@ -11,6 +11,7 @@ mod event_order;
 mod evidence;
 mod halts;
 mod members;
+mod node_states;
 mod reads;
 mod refusals;
 mod retries;

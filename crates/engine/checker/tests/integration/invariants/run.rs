@@ -3,10 +3,13 @@
 use squall_checker::{Checker, InitialMembers, TestedChecks};
 use squall_history::OpId;
 use squall_system::{
-    Contract, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, PortableSettings, RaftEvent,
-    RaftEventKind, RaftEventKinds, ReadPath, RestartContract, Role,
+    AdminRequest, ConfChange, ConfTransition, Contract, EntryKind, MessageKind, MessageSummary,
+    NodeId, NodeSet, PortableSettings, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath,
+    RestartContract, Role,
 };
-use squall_trace::{CrashKind, DiskContents, Event, EventKind, MessageId};
+use squall_trace::{
+    CrashKind, DiskContents, Event, EventKind, Exemption, MessageId, ReplyKind, SystemContract,
+};
 
 fn set(ids: &[NodeId]) -> NodeSet {
     ids.iter().copied().collect()
@@ -48,16 +51,40 @@ impl Run {
     }
 
     pub(crate) fn with_storage(declared: RaftEventKinds, restart: RestartContract) -> Run {
-        let mut checker =
-            Checker::new(InitialMembers { voters: NodeSet::first_n(3), learners: NodeSet::EMPTY });
         // These scripts omit the messages that would justify their steps.
         let contract = Contract { restart, disabled_rules: &["spec/*"], ..Contract::MINIMAL };
-        let kind = EventKind::Contract {
-            contract: Box::new(squall_trace::SystemContract::new(
-                &contract,
-                &PortableSettings::default(),
-            )),
-        };
+        Run::with_contract(declared, SystemContract::new(&contract, &PortableSettings::default()))
+    }
+
+    /// Creates a run of servers that are ready, and report their log. `adjust` may change their contract.
+    pub(crate) fn of_servers(adjust: impl FnOnce(&mut SystemContract)) -> Run {
+        Run::of_ready_servers(DECLARED.union(RaftEventKinds::of(&[RaftEventKind::Append])), adjust)
+    }
+
+    fn of_ready_servers(declared: RaftEventKinds, adjust: impl FnOnce(&mut SystemContract)) -> Run {
+        let contract = Contract { disabled_rules: &["spec/*"], ..Contract::MINIMAL };
+        let mut contract = SystemContract::new(&contract, &PortableSettings::default());
+        contract.is_volatile = false;
+        contract.is_black_box = true;
+        contract.has_operator = true;
+        adjust(&mut contract);
+
+        let mut run = Run::with_contract(declared, contract);
+        for node in 1..=3 {
+            run.event(EventKind::Ready { node });
+        }
+        run
+    }
+
+    /// Creates a run of servers that are ready, and report no Raft events.
+    pub(crate) fn of_silent_servers() -> Run {
+        Run::of_ready_servers(RaftEventKinds::NONE, |_| {})
+    }
+
+    fn with_contract(declared: RaftEventKinds, contract: SystemContract) -> Run {
+        let mut checker =
+            Checker::new(InitialMembers { voters: NodeSet::first_n(3), learners: NodeSet::EMPTY });
+        let kind = EventKind::Contract { contract: Box::new(contract) };
         checker.observe(&Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind });
         let mut run = Run { checker, tested: TestedChecks::default(), declared, seq: 0 };
         for node in 1..=3 {
@@ -229,6 +256,33 @@ impl Run {
 
     pub(crate) fn apply(&mut self, node: NodeId, index: u64, term: u64, digest: u64) -> &mut Self {
         self.report(node, RaftEvent::Apply { index, term: Some(term), digest: Some(digest) })
+    }
+
+    /// Requests a membership change, with the ID `number`, and makes one attempt.
+    pub(crate) fn begin_change(&mut self, number: u64, change: ConfChange) -> &mut Self {
+        let id = OpId { client: 0, number };
+        let admin =
+            AdminRequest::Reconfigure { changes: vec![change], transition: ConfTransition::Auto };
+        self.event(EventKind::AdminInvoke { id, admin: Box::new(admin) });
+        self.event(EventKind::Attempt { id, to: 1, attempt: 1 })
+    }
+
+    /// Makes one attempt of the membership change `number` succeed.
+    pub(crate) fn confirm_change(&mut self, number: u64) -> &mut Self {
+        self.event(EventKind::Reply {
+            node: 1,
+            request: number << 12 | 1,
+            result: ReplyKind::Ok,
+            error: None,
+        });
+        self.event(EventKind::AdminDone { id: OpId { client: 0, number } })
+    }
+
+    /// Takes the exemptions that the checker has applied.
+    pub(crate) fn exemptions(&mut self) -> Vec<Exemption> {
+        std::iter::from_fn(|| self.checker.take_exemption())
+            .map(|applied| applied.exemption)
+            .collect()
     }
 
     pub(crate) fn final_disk(&mut self, node: NodeId, entries: &[(u64, u64)]) -> &mut Self {

@@ -8,7 +8,7 @@ use squall_system::{Input, NodeId, Refusal, Reply, Request, RequestId};
 use super::SimNode;
 use crate::erased::Message;
 use crate::operator::OPERATOR;
-use crate::world::{AcknowledgedWrite, ScheduledNodeEvent, World};
+use crate::world::{ScheduledNodeEvent, World};
 
 /// The delay before a sender learns that a message was not delivered.
 const LOSS_REPORT_DELAY: u64 = 200_000_000;
@@ -39,9 +39,7 @@ impl SimNode {
             && let Some(write) =
                 self.unanswered.iter().find(|open| open.id == request && open.is_write)
         {
-            let accepted_at = write.accepted_at;
-            self.storage.troubles.record_acknowledged_write(accepted_at);
-            world.last_write = Some(AcknowledgedWrite { node: self.id, accepted_at });
+            self.storage.troubles.record_acknowledged_write(write.accepted_at);
         }
 
         self.unanswered.retain(|open| open.id != request);

@@ -41,6 +41,16 @@ pub(super) fn begin(machine: &mut NodeMachine, needs_admission: bool) -> Result<
     Ok(())
 }
 
+/// Returns whether the node has shown that it is part of the cluster.
+///
+/// The simulator decides that. But it doesn't see the reads with which the node tests its own readiness, and
+/// only learns of an election at the end of the turn.
+pub(super) fn has_joined(machine: &NodeMachine) -> bool {
+    !machine.deployment.reporter.is_joining()
+        || machine.has(Milestone::Served)
+        || machine.log.borrow().has_led
+}
+
 /// Takes the next step, if the node is joining.
 pub(super) fn advance(machine: &mut NodeMachine, service: &mut Service) -> Result<(), Exit> {
     let Lifecycle::Joining(mut attempts) = machine.lifecycle() else { return Ok(()) };
@@ -50,9 +60,8 @@ pub(super) fn advance(machine: &mut NodeMachine, service: &mut Service) -> Resul
         && attempts.retry_at.is_none()
         && machine.kernel.is_disk_idle()
     {
-        // Let the node halt, unless the server has merely failed to join. Being a follower proves
-        // nothing, because hashicorp/raft, for example, logs that in every start.
-        let has_joined = machine.log.borrow().has_led || machine.has(Milestone::Served);
+        // Let the node halt, unless the server has merely failed to join.
+        let has_joined = has_joined(machine);
         if !has_joined && machine.phase == Phase::Stopping {
             // It halts as requested, and its exit is judged like that of a failed attempt.
             return Ok(());

@@ -100,7 +100,7 @@ pub(super) fn start(
     // Any other node starts as for the first time. If it has yet to join, it may need several tries.
     if entry == Entry::Founding {
         machine.start_command(&commands.first)
-    } else if has_joined(machine) {
+    } else if joining::has_joined(machine) || has_been_ready(machine) {
         machine.start_command(&commands.join)
     } else {
         let needs_admission =
@@ -109,13 +109,13 @@ pub(super) fn start(
     }
 }
 
-/// Returns whether the node has shown in an earlier boot that it is part of the cluster.
-fn has_joined(machine: &NodeMachine) -> bool {
+/// Returns whether the node has been ready in an earlier boot, and that shows that it had joined.
+fn has_been_ready(machine: &NodeMachine) -> bool {
     // A voter behind a tier never gets an operation to serve, so its readiness has to suffice.
     let config = &machine.deployment.config;
     let trusts_readiness =
         config.defines_readiness(machine.id) || !config.serves_clients(machine.id);
-    machine.has(Milestone::Served) || trusts_readiness && machine.has(Milestone::BeenReady)
+    trusts_readiness && machine.has(Milestone::BeenReady)
 }
 
 /// Starts the server once `recover-setup` has succeeded. A failure counts as the server's own.

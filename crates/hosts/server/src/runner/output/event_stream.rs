@@ -60,6 +60,8 @@ pub(crate) struct EventStream {
     has_own_id: bool,
     /// Whether a configuration has been passed on since the recovery.
     has_conf: bool,
+    /// The [hint](Self::is_hint) that the node has reported since the recovery.
+    hint: Option<RaftEvent>,
     /// The latest `conf` line, if some of its members have been unknown so far.
     partial_conf: Option<PartialConf>,
     /// The start of the line that each process is writing.
@@ -95,6 +97,7 @@ impl EventStream {
             has_recovered: false,
             has_own_id: false,
             has_conf: false,
+            hint: None,
             partial_conf: None,
             unfinished_lines: BTreeMap::new(),
             pending: Vec::new(),
@@ -218,6 +221,7 @@ impl EventStream {
         self.has_recovered = true;
 
         self.has_conf = false;
+        self.hint = None;
         self.partial_conf = None;
         self.has_own_id = fields.contains_key("id");
         let Some(id) = fields.remove("id") else { return Ok(()) };
@@ -344,8 +348,14 @@ impl EventStream {
         match event {
             RaftEvent::Recovered { .. } => self.recovery_start = Some(self.pending.len()),
             RaftEvent::Append { .. } | RaftEvent::TornTail { .. } => {}
-            RaftEvent::Conf { .. } if self.is_hint(&event) => return Ok(()),
-            RaftEvent::Conf { .. } => {
+            RaftEvent::Conf { .. } if self.is_hint(&event) => {
+                self.hint = Some(event);
+                return Ok(());
+            }
+            RaftEvent::Conf { index, .. } => {
+                if index == Some(0) {
+                    self.deployment.founding_conf.set(Some(event));
+                }
                 self.recovery_start = None;
                 self.has_conf = true;
             }
@@ -361,24 +371,34 @@ impl EventStream {
                         learners: NodeSet::EMPTY,
                     });
                 }
+
+                // A node that was started with the founders' configuration keeps it until the log has
+                // another, which may be never.
+                if !self.has_conf
+                    && self.hint.is_some()
+                    && self.hint == self.deployment.founding_conf.get()
+                {
+                    self.has_conf = true;
+                    self.pending.extend(self.hint);
+                }
             }
         }
         self.pending.push(event);
         Ok(())
     }
 
-    /// Returns whether `conf` is the list of peers with which a joining node was started. No log has
-    /// ever held that list.
+    /// Returns whether `conf` is the list of peers with which a joining node was started. It may not
+    /// be a configuration that the cluster has ever had.
     fn is_hint(&self, conf: &RaftEvent) -> bool {
-        matches!(conf, RaftEvent::Conf { index: Some(0), .. }) && self.has_joined()
+        matches!(conf, RaftEvent::Conf { index: Some(0), .. }) && !self.is_founder()
     }
 
-    /// Returns whether the node has entered a cluster that others had founded.
-    fn has_joined(&self) -> bool {
+    /// Returns whether the node has created the cluster, alone or with the other initial members.
+    fn is_founder(&self) -> bool {
         let config = &self.deployment.config;
-        !config.initial_members.contains(self.node)
-            || config.description.start.forms_by_joining && self.node > 1
-            || self.deployment.membership().is_replacement(self.node)
+        config.initial_members.contains(self.node)
+            && (self.node == 1 || !config.description.start.forms_by_joining)
+            && !self.deployment.membership().is_replacement(self.node)
     }
 
     /// Takes the events that are due at the end of a turn, in which the node may have `sent_data` to

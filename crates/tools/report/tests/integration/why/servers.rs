@@ -65,7 +65,11 @@ pub(crate) fn lost_write(mut trace: TraceBuilder, script: &str) -> Explanation {
             "sync-dir" => trace.disk(1, EffectKind::SyncDir, path),
             "commit" => trace.raft_event(1, RaftEvent::Commit { index: 4 }),
             "rot" => trace.disk_fault(1, DiskFault::BitRot),
-            "read-rot" => trace.add(EventKind::DamageRead { node: 1, path: "wal/1.wal".into() }),
+            "read-rot" => trace.add(EventKind::DamageRead {
+                node: 1,
+                path: "wal/1.wal".into(),
+                mapped: false,
+            }),
             "power" | "kill" => {
                 trace.crash(1, if verb == "kill" { CrashKind::Kill } else { CrashKind::Power });
                 trace.start(1, 1)

@@ -1,0 +1,347 @@
+//! The state of each node, which says what the node owes.
+//!
+//! ```text
+//! joining -> member <-> damaged
+//!    ^         |           |
+//!    |         v           |
+//!    +----- removed <------+
+//! ```
+//!
+//! A member owes everything: it must keep running, remember its term, vote and log, and catch up.
+//! Only the simulator's own requests and faults take a node out of that state, so a node can't earn an
+//! excuse by misbehaving. It becomes a member again as soon as there is evidence that it works.
+//!
+//! # Evidence
+//!
+//! A node evidently works if it has acknowledged a write by itself, or has replicated
+//! [several](REPLICATED_WRITES) in turn. For example, a server reads a flipped bit at its start,
+//! rebuilds that file, and follows its leader. A few writes later it is a member again, and an exit
+//! fails the run like any other. A joining node has less to prove, because only a member can serve a
+//! client or win an election.
+//!
+//! # Damage
+//!
+//! A flipped bit stays on the disk, so a node is damaged again whenever it reads that bit. The simulator
+//! only sees the reads of a server, and only for bit rot. It assumes that any other damage is read when
+//! it occurs, and at each later start.
+
+use squall_history::OpId;
+use squall_system::{AdminRequest, ConfChange, DiskFault, EffectKind, NodeId, NodeSet, RaftEvent};
+use squall_trace::{Event, EventKind, Exemption, ReplyKind};
+
+use crate::per_node::PerNode;
+use crate::requests::Requests;
+
+/// The number of writes that a follower must replicate, one after the other, to show that it works. The
+/// first few may only bring it the news that makes it use its damaged data.
+const REPLICATED_WRITES: u32 = 5;
+
+/// The standing of a node in its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeState {
+    /// The node has yet to show that it is part of the cluster. It may exit, and try again.
+    Joining,
+    /// The node has no excuse.
+    Member,
+    /// The node's removal has been requested, and may have happened. It may discard its data.
+    Removed,
+    /// The node may have lost durable data. It need not run, and is released from its promises.
+    Damaged,
+}
+
+/// The facts from other parts of the checker on which the states depend.
+pub(crate) struct Context<'a> {
+    pub(crate) requests: &'a Requests,
+    /// The nodes that have become ready since their latest start.
+    pub(crate) ready: NodeSet,
+    /// Whether the nodes report the entries that they apply. Otherwise, only their syncs show that
+    /// they replicate writes.
+    pub(crate) reports_apply: bool,
+}
+
+/// The evidence that a node has been replicating writes.
+#[derive(Clone, Copy, Debug, Default)]
+struct Replication {
+    /// The sequence number of the event since which evidence counts.
+    since: u64,
+    writes: u32,
+    /// The sequence number of the event at which the last of the writes was counted, or `since`.
+    counted_at: u64,
+    /// The highest index that any node had applied at that event.
+    counted_index: u64,
+    /// The peers that the node has heard from.
+    senders: NodeSet,
+}
+
+/// A write that a node has acknowledged.
+#[derive(Clone, Copy, Debug, Default)]
+struct Write {
+    node: NodeId,
+    /// The sequence number of the event in which the node received it.
+    received_at: u64,
+}
+
+/// Derives each node's [`NodeState`] from a run's events.
+#[derive(Debug, Default)]
+pub(crate) struct NodeStates {
+    joining: NodeSet,
+    damaged: NodeSet,
+    /// The nodes whose latest membership change is a removal.
+    leaving: NodeSet,
+    /// The nodes whose removal has been requested, and that have not joined again since.
+    former_members: NodeSet,
+    /// The nodes whose disk has damage that they may read unnoticed.
+    unseen_damage: NodeSet,
+    /// The nodes whose process has mapped damaged bytes, and can therefore read them at any time.
+    mapped_damage: NodeSet,
+    /// The nodes whose own configuration doesn't have them yet.
+    unlisted: NodeSet,
+    /// Whether an [`EventKind::DamageRead`] shows each read of a flipped bit.
+    sees_bit_rot: bool,
+    replication: PerNode<Replication>,
+    /// The node that has most recently become leader.
+    leader: Option<NodeId>,
+    highest_applied_index: u64,
+    /// Whether each client's latest operation is a write, by client ID.
+    is_writing: Vec<bool>,
+    last_write: Write,
+}
+
+impl NodeStates {
+    /// Creates the states of a library's nodes, of which the `members` belong to the cluster at once.
+    pub(crate) fn new(members: NodeSet) -> Self {
+        let joining = NodeSet::first_n(NodeSet::MAX).difference(members);
+        NodeStates { joining, ..NodeStates::default() }
+    }
+
+    /// Creates the states of servers, which must all find each other first.
+    pub(crate) fn of_servers() -> Self {
+        NodeStates { sees_bit_rot: true, ..NodeStates::new(NodeSet::EMPTY) }
+    }
+
+    /// Returns the state of `node`. `listed` has the nodes that are known to be in the configuration.
+    pub(crate) fn get(&self, node: NodeId, listed: NodeSet) -> NodeState {
+        if self.damaged.contains(node) {
+            NodeState::Damaged
+        } else if self.leaving.contains(node) && !listed.contains(node) {
+            NodeState::Removed
+        } else if self.joining.contains(node) {
+            NodeState::Joining
+        } else {
+            NodeState::Member
+        }
+    }
+
+    #[inline]
+    pub(crate) fn damaged(&self) -> NodeSet {
+        self.damaged
+    }
+
+    #[inline]
+    pub(crate) fn joining(&self) -> NodeSet {
+        self.joining
+    }
+
+    /// Returns the nodes whose disk has damage that they may read at any time, unnoticed.
+    pub(crate) fn with_unseen_damage(&self) -> NodeSet {
+        self.unseen_damage
+    }
+
+    /// Returns whether the removal of `node` has been requested, and it has not joined again since.
+    pub(crate) fn is_former_member(&self, node: NodeId) -> bool {
+        self.former_members.contains(node)
+    }
+
+    /// Updates the states with the next event. Returns the node that meets with damage in this event,
+    /// if there is one.
+    #[inline(always)]
+    pub(crate) fn observe(&mut self, event: &Event, context: Context<'_>) -> Option<NodeId> {
+        let seq = event.seq;
+        if let Some(leader) = event.kind.new_leader() {
+            self.leader = Some(leader);
+            self.join(leader);
+        }
+
+        match event.kind {
+            // Requests and faults take a node out of its state as a member.
+            EventKind::AdminInvoke { ref admin, .. } => self.observe_request(seq, admin),
+            EventKind::Replace { node } => self.replace(seq, node),
+            EventKind::DiskFault { node, what, .. } if self.is_unseen_damage(what) => {
+                self.unseen_damage.insert(node);
+                return self.damage(seq, node);
+            }
+            EventKind::DamageRead { node, mapped, .. } => {
+                if mapped {
+                    self.mapped_damage.insert(node);
+                }
+                return self.damage(seq, node);
+            }
+            EventKind::Exempt { ref applied } if applied.exemption == Exemption::DamagedExit => {
+                return self.damage(seq, applied.nodes.iter().next()?);
+            }
+
+            // A new process has to show for itself that it works.
+            EventKind::Start { node, .. } => {
+                self.mapped_damage.remove(node);
+                self.restart_evidence(seq, node);
+                if self.unseen_damage.union(self.damaged).contains(node) {
+                    return self.damage(seq, node);
+                }
+            }
+            EventKind::Launch { node, .. } => self.restart_evidence(seq, node),
+
+            // Evidence brings it back.
+            EventKind::Invoke { id, ref op } => self.observe_invocation(id, !op.is_read()),
+            EventKind::Reply { node, request, result: ReplyKind::Ok, .. } => {
+                self.observe_success(node, OpId::from_request_id(request), context.requests);
+            }
+            EventKind::Receive { message, .. } if self.is_unproven(message.to) => {
+                self.replication[message.to].senders.insert(message.from);
+            }
+            EventKind::Disk { node, act: EffectKind::Sync, error: None, .. }
+                if self.is_unproven(node) && !context.reports_apply =>
+            {
+                self.observe_sync(seq, node, context.ready);
+            }
+            EventKind::Raft { node, raft_event: RaftEvent::Apply { index, .. } } => {
+                self.highest_applied_index = self.highest_applied_index.max(index);
+                if self.is_unproven(node) && index > self.replication[node].counted_index {
+                    self.count_write(seq, node, context.ready);
+                }
+            }
+            EventKind::Raft {
+                node,
+                raft_event: RaftEvent::Conf { voters, outgoing, learners, .. },
+            } => {
+                if voters.union(outgoing).union(learners).contains(node) {
+                    self.unlisted.remove(node);
+                } else {
+                    self.unlisted.insert(node);
+                }
+            }
+            _ => {}
+        }
+        None
+    }
+
+    /// Records that an operator has forced a membership that leaves out the `others`.
+    pub(crate) fn remove(&mut self, others: NodeSet) {
+        self.leaving = self.leaving.union(others);
+        self.former_members = self.former_members.union(others);
+    }
+
+    fn observe_request(&mut self, seq: u64, request: &AdminRequest) {
+        let AdminRequest::Reconfigure { changes, .. } = request else { return };
+        for change in changes {
+            let node = change.node();
+            if matches!(change, ConfChange::Remove(_)) {
+                self.remove(NodeSet::from_iter([node]));
+            } else if self.leaving.contains(node) {
+                self.leaving.remove(node);
+                self.joining.insert(node);
+                self.restart_evidence(seq, node);
+            }
+        }
+    }
+
+    /// Turns `node` into a new one, which has none of the damage of its predecessor.
+    fn replace(&mut self, seq: u64, node: NodeId) {
+        self.damaged.remove(node);
+        self.unseen_damage.remove(node);
+        self.former_members.remove(node);
+        self.leaving.remove(node);
+        self.joining.insert(node);
+        self.restart_evidence(seq, node);
+    }
+
+    fn is_unseen_damage(&self, fault: DiskFault) -> bool {
+        fault.destroys_durable_data() && !(fault == DiskFault::BitRot && self.sees_bit_rot)
+    }
+
+    fn damage(&mut self, seq: u64, node: NodeId) -> Option<NodeId> {
+        self.damaged.insert(node);
+        self.restart_evidence(seq, node);
+        Some(node)
+    }
+
+    /// Returns whether evidence that `node` works would change its state.
+    #[inline]
+    fn is_unproven(&self, node: NodeId) -> bool {
+        self.joining.union(self.damaged).contains(node)
+    }
+
+    fn restart_evidence(&mut self, seq: u64, node: NodeId) {
+        self.replication[node] = Replication {
+            since: seq,
+            counted_at: seq,
+            counted_index: self.highest_applied_index,
+            ..Replication::default()
+        };
+    }
+
+    fn observe_invocation(&mut self, id: OpId, is_write: bool) {
+        let client = id.client as usize;
+        if self.is_writing.len() <= client {
+            self.is_writing.resize(client + 1, false);
+        }
+        self.is_writing[client] = is_write;
+    }
+
+    /// Handles a successful reply of `node` to the request `id`.
+    fn observe_success(&mut self, node: NodeId, id: OpId, requests: &Requests) {
+        // Client 0 requests membership changes, which a node may pass on before it has joined.
+        if id.client == 0 {
+            return;
+        }
+        self.join(node);
+
+        let is_write = self.is_writing.get(id.client as usize) == Some(&true);
+        let Some(request) = requests.find(node, id).filter(|_| is_write) else { return };
+        self.last_write = Write { node, received_at: request.seq };
+
+        // A follower may merely have forwarded the write, which needs none of its data.
+        let may_lead = self.leader.is_none_or(|leader| leader == node);
+        if may_lead && request.seq > self.replication[node].since {
+            self.recover(node);
+        }
+    }
+
+    /// Counts a sync as the replication of the latest write, if that is new, and `node` has heard from a
+    /// peer that has it.
+    fn observe_sync(&mut self, seq: u64, node: NodeId, ready: NodeSet) {
+        let Replication { counted_at, senders, .. } = self.replication[node];
+        let has_heard = senders.contains(self.last_write.node)
+            || self.leader.is_some_and(|leader| senders.contains(leader));
+        if self.last_write.received_at > counted_at && has_heard {
+            self.count_write(seq, node, ready);
+        }
+    }
+
+    /// Counts a write that `node` has replicated. The next one must be newer than this event, so that a
+    /// backlog only counts once.
+    fn count_write(&mut self, seq: u64, node: NodeId, ready: NodeSet) {
+        let replication = &mut self.replication[node];
+        replication.writes += 1;
+        replication.counted_at = seq;
+        replication.counted_index = self.highest_applied_index;
+
+        let is_part_of_cluster = ready.difference(self.unlisted).contains(node);
+        if replication.writes >= REPLICATED_WRITES && is_part_of_cluster {
+            self.join(node);
+            self.recover(node);
+        }
+    }
+
+    fn join(&mut self, node: NodeId) {
+        if self.joining.contains(node) && !self.leaving.contains(node) {
+            self.former_members.remove(node);
+        }
+        self.joining.remove(node);
+    }
+
+    fn recover(&mut self, node: NodeId) {
+        if !self.mapped_damage.contains(node) {
+            self.damaged.remove(node);
+        }
+    }
+}

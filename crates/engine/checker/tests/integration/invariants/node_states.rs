@@ -1,0 +1,190 @@
+//! Tests for the states of the nodes, and for the promises that each state releases a node from.
+
+use squall_checker::NodeState::{self, Damaged, Joining, Member, Removed};
+use squall_history::OpId;
+use squall_system::{ConfChange, DiskFault, EffectKind, MessageKind, NodeId, Op};
+use squall_trace::{EventKind, Exemption, MessageId, ReplyKind};
+
+use super::run::Run;
+
+impl Run {
+    fn state(&self, node: NodeId) -> NodeState {
+        self.checker.node_state(node)
+    }
+
+    fn damage(&mut self, node: NodeId, what: DiskFault) -> &mut Self {
+        self.event(EventKind::DiskFault { node, fault: 1, what, path: "wal".into(), bytes: 1 })
+    }
+
+    fn read_damage(&mut self, node: NodeId, mapped: bool) -> &mut Self {
+        self.event(EventKind::DamageRead { node, path: "wal".into(), mapped })
+    }
+
+    /// Makes n1 and then `node` apply each of the `indexes`.
+    fn replicate(&mut self, node: NodeId, indexes: impl Iterator<Item = u64>) -> &mut Self {
+        for index in indexes {
+            self.apply(1, index, 1, index).apply(node, index, 1, index);
+        }
+        self
+    }
+
+    /// Makes `node` acknowledge the write `number` of client 1.
+    fn acknowledge(&mut self, node: NodeId, number: u64) -> &mut Self {
+        let id = OpId { client: 1, number };
+        self.event(EventKind::Invoke { id, op: Box::new(Op::Delete { key: "k".into() }) });
+        self.event(EventKind::Request { node, id });
+        let request = 1 << 40 | number << 12 | 1;
+        self.event(EventKind::Reply { node, request, result: ReplyKind::Ok, error: None })
+    }
+
+    /// Restarts a server, which recovers this term and an empty log.
+    fn restart_in_term(&mut self, node: NodeId, term: u64) -> &mut Self {
+        self.crash(node).start(node).recover(node, term, 0).event(EventKind::Ready { node })
+    }
+}
+
+fn servers() -> Run {
+    Run::of_servers(|_| {})
+}
+
+#[test]
+fn server_has_joined_once_it_serves_leads_or_keeps_replicating() {
+    assert_eq!(servers().state(3), Joining);
+    assert_eq!(servers().acknowledge(3, 1).state(3), Member);
+    assert_eq!(servers().lead(3, 1).state(3), Member);
+
+    assert_eq!(servers().replicate(3, 1..5).state(3), Joining);
+    assert_eq!(servers().replicate(3, 1..6).state(3), Member);
+}
+
+#[test]
+fn backlog_only_counts_as_one_write() {
+    let mut run = servers();
+    for node in [1, 3] {
+        for index in 1..20 {
+            run.apply(node, index, 1, index);
+        }
+    }
+    assert_eq!(run.state(3), Joining);
+}
+
+#[test]
+fn node_has_not_joined_while_its_configuration_lacks_it() {
+    let mut run = servers();
+    assert_eq!(run.conf(3, 0, &[1, 2], &[]).replicate(3, 1..9).state(3), Joining);
+    assert_eq!(run.conf(3, 8, &[1, 2, 3], &[]).replicate(3, 9..10).state(3), Member);
+}
+
+#[test]
+fn syncs_show_that_a_server_without_events_replicates_writes() {
+    let state = |writes: u64, sender: NodeId| {
+        let mut run = Run::of_silent_servers();
+        run.read_damage(3, false);
+        for number in 1..=writes {
+            run.acknowledge(1, number);
+            for _ in 0..2 {
+                let message = MessageId { from: sender, to: 3, number };
+                run.event(EventKind::Receive { message, kind: MessageKind::Other, name: None });
+                run.event(EventKind::Disk {
+                    node: 3,
+                    act: EffectKind::Sync,
+                    path: "wal".into(),
+                    source: None,
+                    bytes: 0,
+                    values: Default::default(),
+                    error: None,
+                });
+            }
+        }
+        run.state(3)
+    };
+    assert_eq!(state(4, 1), Damaged);
+    assert_eq!(state(5, 1), Member);
+    assert_eq!(state(9, 2), Damaged, "it is cut off from the node that makes progress");
+}
+
+#[test]
+fn server_is_damaged_from_each_read_of_the_damage_until_it_works() {
+    let mut run = servers();
+    assert_eq!(run.lead(3, 1).damage(3, DiskFault::BitRot).state(3), Member);
+    assert_eq!(run.exemptions(), []);
+
+    for number in 1..=2 {
+        assert_eq!(run.read_damage(3, false).read_damage(3, false).state(3), Damaged);
+        assert_eq!(run.exemptions(), [Exemption::DamagedNode]);
+        assert_eq!(run.acknowledge(3, number).state(3), Member);
+    }
+}
+
+#[test]
+fn forwarded_write_does_not_show_that_a_damaged_follower_works() {
+    assert_eq!(servers().lead(1, 1).read_damage(3, false).acknowledge(3, 1).state(3), Damaged);
+}
+
+#[test]
+fn mapped_damage_lasts_as_long_as_the_process() {
+    let mut run = servers();
+    assert_eq!(run.read_damage(3, true).replicate(3, 1..9).state(3), Damaged);
+    assert_eq!(run.crash(3).start(3).acknowledge(3, 1).state(3), Member);
+}
+
+#[test]
+fn unseen_damage_counts_again_at_each_start() {
+    let mut run = Run::new();
+    assert_eq!(run.damage(3, DiskFault::BitRot).state(3), Damaged);
+    assert_eq!(run.replicate(3, 1..6).state(3), Member);
+    assert_eq!(run.crash(3).start(3).state(3), Damaged);
+}
+
+#[test]
+fn recovered_server_is_held_to_the_term_that_it_has_then() {
+    let recovered = || {
+        let mut run = servers();
+        run.persist(3, 9, 0).crash(3).start(3).read_damage(3, false).recover(3, 2, 0);
+        run.persist(3, 4, 0).acknowledge(3, 1);
+        run
+    };
+    recovered().restart_in_term(3, 4).assert_ok();
+    recovered().restart_in_term(3, 3).assert_violation("term-monotonic/decreased");
+}
+
+#[test]
+fn replaced_server_is_held_to_its_new_log() {
+    let mut run = servers();
+    run.append(3, 1, 1).sync(3, 1).crash(3).damage(3, DiskFault::Wipe);
+    run.event(EventKind::Replace { node: 3 }).start(3).recover(3, 0, 0).follow(3, 1).assert_ok();
+    assert_eq!(run.state(3), Joining);
+    assert_eq!(run.exemptions(), []);
+
+    run.append(3, 1, 1).sync(3, 1).restart_in_term(3, 1).follow(3, 1);
+    run.assert_violation("log-persistence/forgotten");
+}
+
+#[test]
+fn removed_node_may_start_afresh_but_not_forget_a_part() {
+    let removed = || {
+        let mut run = servers();
+        run.lead(3, 5).persist(3, 5, 0).begin_change(1, ConfChange::Remove(3)).confirm_change(1);
+        assert_eq!(run.state(3), Removed);
+        run
+    };
+
+    let mut afresh = removed();
+    afresh.restart_in_term(3, 0).assert_ok();
+    assert_eq!(afresh.exemptions(), [Exemption::NewId]);
+    removed().restart_in_term(3, 4).assert_violation("term-monotonic/decreased");
+
+    // The exemption ends once the node has joined again.
+    let mut back = removed();
+    back.begin_change(2, ConfChange::AddVoter(3)).confirm_change(2);
+    assert_eq!(back.state(3), Joining);
+    back.acknowledge(3, 1).restart_in_term(3, 0).assert_violation("term-monotonic/decreased");
+}
+
+#[test]
+fn node_is_not_removed_while_the_configuration_has_it() {
+    let mut run = servers();
+    run.conf(1, 0, &[1, 2, 3], &[]).lead(3, 5).persist(3, 5, 0);
+    assert_eq!(run.begin_change(1, ConfChange::Remove(3)).state(3), Member);
+    run.restart_in_term(3, 0).assert_violation("term-monotonic/decreased");
+}
