@@ -48,6 +48,9 @@ pub struct EndedChild {
     pub exit: Exit,
     /// The monotonic time at which it was created. Earlier output can't be its own.
     pub started_at: Nanos,
+    /// Its arguments, each followed by a zero byte, if it has executed a program of its own and exited
+    /// with another status than 0.
+    pub command_line: Option<Vec<u8>>,
     /// Whether it has crashed, or exited with another status than 0. Being killed is no failure.
     pub has_failed: bool,
     /// Whether it, or a process that ended before it, has had a fatal hardware fault.

@@ -31,6 +31,11 @@ mod linux {
     static ODD_RESPONSE: Mutex<String> = Mutex::new(String::new());
 
     pub(super) fn main() {
+        if std::env::var_os("REFUSE_TO_START").is_some() {
+            println!("fatal: the lock file exists");
+            process::exit(1);
+        }
+
         let args: Vec<String> = std::env::args().collect();
         let (mode, other) = (args[1].as_str(), args.get(2).map_or("", String::as_str));
         match mode {

@@ -60,6 +60,8 @@ pub(super) struct NodeRecord {
     pub(super) stall: StallControl,
     /// The ways in which child processes have crashed before the server first listened.
     pub(super) early_child_crashes: BTreeSet<Exit>,
+    /// The command lines with which the server has listened as the child of a script.
+    pub(super) server_command_lines: BTreeSet<Vec<u8>>,
     /// The user's command, if it starts at the node's next turn.
     pub(super) guest: Option<Program>,
     /// The server's current spins, apart from those that its trial has accepted.

@@ -190,6 +190,20 @@ fn restart_script_hides_no_exit_of_the_server() {
 }
 
 #[test]
+fn restart_script_hides_no_failure_of_a_recovery() {
+    // In each restart, the script first runs a command that fails: the server, or a helper.
+    let with = |failing: &str| {
+        let script = format!(
+            "if [ -e once ]; then REFUSE_TO_START=1 FIXTURE {failing}; fi; : > once; sync
+             FIXTURE rename; exit 9"
+        );
+        run(&scripted(&script, ""), 1, "", &[])
+    };
+    with("rename").assert_fails("sut/halt#the-lock-file-exists");
+    assert_eq!(with("print file").signature(), "Pass");
+}
+
+#[test]
 fn server_under_a_script_may_stop_on_request() {
     let script = "trap 'kill $!; wait; sleep 0.01; exit 0' TERM; FIXTURE rename & wait";
     let stop = "fault = [{ crash = { at = '100ms', for = '1ms', node = 'n1', how = 'stop' } }]";

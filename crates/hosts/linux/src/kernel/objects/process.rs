@@ -412,6 +412,20 @@ impl Kernel {
             .collect()
     }
 
+    /// Returns the raw command line of each process other than the main one that has listened on
+    /// `port`, or on any port if that is `None`.
+    pub fn command_lines_of_listening_children(&self, port: Option<u16>) -> Vec<Vec<u8>> {
+        let mut lines = Vec::new();
+        for (id, process) in &self.processes {
+            let has_listened =
+                process.ports.iter().any(|opened| port.is_none_or(|port| *opened == port));
+            if has_listened && *id != self.main {
+                lines.push(process.host.command_line());
+            }
+        }
+        lines
+    }
+
     /// Asks the main process to exit, as a service manager would.
     pub fn request_stop(&mut self) {
         self.is_stopping = true;
@@ -509,6 +523,14 @@ impl Kernel {
             self.crash_site = self.find_crash_site(id, &exit).or(self.crash_site.take());
         }
 
+        // A process that has asked to exit still exists on the host, whereas a killed one may be gone.
+        let command_line = match (&exit, self.processes.get(&id)) {
+            (Exit::Status(1..), Some(process)) if process.has_new_program => {
+                Some(process.host.command_line())
+            }
+            _ => None,
+        };
+
         // A core file needs the threads' registers, so take them before the threads are removed.
         let needs_core = self.failed_processes.is_some() && event.status != 0;
         let stopped = if needs_core { self.stopped_process(id) } else { None };
@@ -543,6 +565,7 @@ impl Kernel {
             self.ended_children.push(EndedChild {
                 exit,
                 started_at,
+                command_line,
                 has_failed,
                 follows_fault,
                 ports,

@@ -92,14 +92,17 @@ fn judge_child(machine: &mut NodeMachine, child: EndedChild) {
         return;
     }
 
-    let EndedChild { exit, started_at, follows_fault, ports, .. } = child;
+    let EndedChild { exit, started_at, follows_fault, ports, command_line, .. } = child;
     let fault = if follows_fault { machine.kernel.fatal_fault() } else { None };
 
     // The process that has opened the server's port is the server, whichever program has started it.
-    let is_server = match machine.deployment.config.port_of(machine.id) {
+    // After a restart, it may fail before it listens, and is then recognized by its command line.
+    let has_listened = match machine.deployment.config.port_of(machine.id) {
         Some(port) => ports.contains(&port),
         None => !ports.is_empty(),
     };
+    let is_server = has_listened
+        || command_line.is_some_and(|line| machine.record().server_command_lines.contains(&line));
 
     // A test of the environment has the same result in every start. Any other crash after a restart
     // may be a bug in the recovery.

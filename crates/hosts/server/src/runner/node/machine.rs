@@ -272,6 +272,10 @@ impl NodeMachine {
             && self.is_listening()
         {
             self.record().readiness.record(Milestone::Listened);
+
+            let port = self.deployment.config.port_of(self.id);
+            let lines = self.kernel.command_lines_of_listening_children(port);
+            self.record().server_command_lines.extend(lines);
         }
 
         // Record the processes of which a core file can be written until the next turn. After an exit,
