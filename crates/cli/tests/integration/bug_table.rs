@@ -30,6 +30,9 @@ use crate::sweep::run;
 use crate::test_dir::{CompletedProcess, TestDir, example};
 use table::{CORRECT, Column, Table};
 
+/// The environment variable with the names of the cells to run instead of all.
+const SELECTION: &str = "SQUALL_CELLS";
+
 /// The line that the fixture logs when its bug takes effect.
 const FIRED: &str = "the planted bug fires";
 
@@ -186,14 +189,22 @@ fn has_line(result: &CompletedProcess, text: &str) -> bool {
     result.stdout.split_whitespace().collect::<Vec<_>>().join(" ").contains(text)
 }
 
-/// Runs some bugs in each of some columns, on all processors.
+/// Runs some bugs in each of some columns, on all processors. Prints the output of each wrong cell, and
+/// of all others too if the user has selected them.
 fn run_cells(table: &Table, selection: &[(Column, Vec<&str>)]) -> Vec<Cell> {
+    let is_verbose = env::var_os(SELECTION).is_some();
     let next = AtomicUsize::new(0);
     let work = || {
         let mut cells = Vec::new();
         while let Some((column, bugs)) = selection.get(next.fetch_add(1, Ordering::Relaxed)) {
             let bench = Bench::new(table, column);
-            cells.extend(bugs.iter().map(|bug| bench.run_cell(bug)));
+            for bug in bugs {
+                let cell = bench.run_cell(bug);
+                if is_verbose || cell.mistake.is_some() {
+                    eprintln!("{cell}");
+                }
+                cells.push(cell);
+            }
         }
         cells
     };
@@ -207,12 +218,11 @@ fn run_cells(table: &Table, selection: &[(Column, Vec<&str>)]) -> Vec<Cell> {
     cells
 }
 
-/// Prints the output of each wrong cell, and fails with their names if there are any.
+/// Fails with the names of the wrong cells, if there are any.
 fn assert_right(cells: &[Cell]) {
     let mut wrong = Vec::new();
     for cell in cells {
         if let Some(mistake) = cell.mistake {
-            println!("{cell}");
             wrong.push(format!("{mistake:?} {}", cell.name));
         }
     }
@@ -223,10 +233,8 @@ fn assert_right(cells: &[Cell]) {
 #[ignore = "runs thousands of cells"]
 fn manual_every_cell_is_right() {
     let table = Table::load();
-    if let Ok(names) = env::var("SQUALL_CELLS") {
-        let cells = run_cells(&table, &table.select(&names));
-        cells.iter().filter(|cell| cell.mistake.is_none()).for_each(|cell| println!("{cell}"));
-        return assert_right(&cells);
+    if let Ok(names) = env::var(SELECTION) {
+        return assert_right(&run_cells(&table, &table.select(&names)));
     }
 
     let cells = run_cells(&table, &table.select_all());

@@ -41,6 +41,8 @@ pub(super) struct Context {
     pub(super) known: bool,
     victim: Option<u32>,
     onset: Option<u32>,
+    #[serde(rename = "writes-until")]
+    writes_until: Option<u32>,
     impossible: Vec<String>,
 }
 
@@ -49,7 +51,6 @@ impl Context {
     fn combine(&mut self, other: &Context) {
         for key in &other.without {
             self.description.remove(key);
-            self.scenario.remove(key);
         }
         merge(&mut self.description, &other.description);
         merge(&mut self.scenario, &other.scenario);
@@ -59,6 +60,7 @@ impl Context {
         self.known |= other.known;
         self.victim = other.victim.or(self.victim);
         self.onset = other.onset.max(self.onset);
+        self.writes_until = other.writes_until.or(self.writes_until);
         self.impossible.extend_from_slice(&other.impossible);
     }
 
@@ -68,6 +70,29 @@ impl Context {
 
     fn onset(&self) -> u32 {
         self.onset.unwrap_or(DEFAULT_ONSET_MILLISECONDS)
+    }
+
+    /// Returns the client's operations, which write and read one key in turn.
+    ///
+    /// From the onset on, they go to the victim first. A bug in its responses thus fires and shows,
+    /// whatever the seed. Each is optional, because the previous one may have got stuck.
+    fn operations(&self) -> Vec<String> {
+        let times = (700..self.onset() + 800).step_by(140);
+        let mut operations = Vec::new();
+        for (number, at) in times.enumerate() {
+            let mut fields = format!("at = '{at}ms', client = 1, optional = true");
+            if at > self.onset() {
+                fields += &format!(", to = 'n{}'", self.victim());
+            }
+
+            if number % 2 == 0 && self.writes_until.is_none_or(|end| at <= end) {
+                fields += &format!(", put = {{ key = 'x', value = '{number}' }}");
+            } else {
+                fields += ", get = { key = 'x' }";
+            }
+            operations.push(format!("{{ {fields} }}"));
+        }
+        operations
     }
 }
 
@@ -209,24 +234,20 @@ impl Table {
     /// Returns the scenario of a cell.
     pub(super) fn scenario(&self, column: &Column, bug: &str) -> String {
         let position = self.bug_setting().iter().position(|name| *name == bug).unwrap() + 1;
-        let victim = column.context.victim();
-        let onset = column.context.onset();
-        let end = onset + 1200;
+        let context = &column.context;
+        let end = context.onset() + 1200;
+        let operations = context.operations().join(",\n");
+        let mut cell =
+            format!("node.bug = {position}\nlimits.duration = '{end}ms'\nop = [{operations}]\n");
 
-        // For a second, the client asks the victim first, so that a bug in its responses can fire.
-        let mut faults = format!(
-            "{{ load = {{ at = '{onset}ms', for = '1s', to = 'n{victim}' }}, optional = true }},"
-        );
         if self.bugs[bug].restarts {
-            let at = onset + 100;
-            faults += &format!(
-                "{{ crash = {{ at = '{at}ms', for = '100ms', node = 'n{victim}', how = 'kill' }} }}"
-            );
+            let at = context.onset() + 100;
+            let victim = context.victim();
+            let crash = format!("at = '{at}ms', for = '100ms', node = 'n{victim}', how = 'kill'");
+            cell += &format!("fault = [{{ crash = {{ {crash} }} }}]");
         }
 
-        let cell =
-            format!("node.bug = {position}\nlimits.duration = '{end}ms'\nfault = [{faults}]");
-        let mut scenario = column.context.scenario.clone();
+        let mut scenario = context.scenario.clone();
         merge(&mut scenario, &cell.parse().unwrap());
         scenario.to_string()
     }

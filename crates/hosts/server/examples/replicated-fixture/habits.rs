@@ -33,8 +33,8 @@ const ANNOUNCES_ITSELF: Habit = Habit("ANNOUNCES_ITSELF");
 const GIVES_UP_JOINING: Habit = Habit("GIVES_UP_JOINING");
 /// A node keeps the file `cache`, which it rebuilds if it is damaged.
 const KEEPS_CACHE: Habit = Habit("KEEPS_CACHE");
-/// A node exits if it has had to rebuild the file `cache` because of damage.
-const EXITS_AFTER_REPAIR: Habit = Habit("EXITS_AFTER_REPAIR");
+/// A node exits instead if that file is damaged.
+const EXITS_IF_DAMAGED: Habit = Habit("EXITS_IF_DAMAGED");
 /// A node stays out of service after a disk error, instead of exiting.
 const HANGS_AFTER_DISK_ERROR: Habit = Habit("HANGS_AFTER_DISK_ERROR");
 /// A node creates its Raft node again after a panic, and logs nothing.
@@ -119,13 +119,12 @@ fn repair_cache() -> io::Result<()> {
     if found == CONTENTS {
         return Ok(());
     }
+    if EXITS_IF_DAMAGED.is_on() && found.len() == CONTENTS.len() {
+        fatal("the cache is corrupt");
+    }
 
     println!("INFO rebuilding the cache");
-    write_durably("cache", &CONTENTS)?;
-    if EXITS_AFTER_REPAIR.is_on() && found.len() == CONTENTS.len() {
-        fatal("the cache was corrupt");
-    }
-    Ok(())
+    write_durably("cache", &CONTENTS)
 }
 
 fn write_durably(path: &str, bytes: &[u8]) -> io::Result<()> {
