@@ -21,12 +21,16 @@
 //!
 //! # Damage
 //!
-//! A flipped bit stays on the disk, so a node is damaged again whenever it reads that bit. The simulator
-//! only sees the reads of a server, and only for bit rot. It assumes that any other damage is read when
+//! A flipped bit stays on the disk, so a node is damaged again whenever it reads that bit, and for as long
+//! as it has the file mapped. The simulator only sees the reads of a server, and only for bit rot. It assumes that any other damage is read when
 //! it occurs, and at each later start.
 
+use std::collections::BTreeSet;
+
 use squall_history::OpId;
-use squall_system::{AdminRequest, ConfChange, DiskFault, EffectKind, NodeId, NodeSet, RaftEvent};
+use squall_system::{
+    AdminRequest, ConfChange, DiskFault, EffectKind, FilePath, NodeId, NodeSet, RaftEvent,
+};
 use squall_trace::{Event, EventKind, Exemption, ReplyKind};
 
 use crate::per_node::PerNode;
@@ -92,8 +96,8 @@ pub(crate) struct NodeStates {
     former_members: NodeSet,
     /// The nodes whose disk has damage that they may read unnoticed.
     unseen_damage: NodeSet,
-    /// The nodes whose process has mapped damaged bytes, and can therefore read them at any time.
-    mapped_damage: NodeSet,
+    /// The damaged files that each node has mapped, and can therefore read at any time.
+    mapped_damage: PerNode<BTreeSet<FilePath>>,
     /// The nodes whose own configuration doesn't have them yet.
     unlisted: NodeSet,
     /// Whether an [`EventKind::DamageRead`] shows each read of a flipped bit.
@@ -170,11 +174,16 @@ impl NodeStates {
                 self.unseen_damage.insert(node);
                 return self.damage(seq, node);
             }
-            EventKind::DamageRead { node, mapped, .. } => {
+            EventKind::DamageRead { node, ref path, mapped } => {
                 if mapped {
-                    self.mapped_damage.insert(node);
+                    self.mapped_damage[node].insert(path.clone());
                 }
                 return self.damage(seq, node);
+            }
+            EventKind::Unmap { node, ref path } => {
+                if self.mapped_damage[node].remove(path) {
+                    self.restart_evidence(seq, node);
+                }
             }
             EventKind::Exempt { ref applied } if applied.exemption == Exemption::DamagedExit => {
                 return self.damage(seq, applied.nodes.iter().next()?);
@@ -182,7 +191,7 @@ impl NodeStates {
 
             // A new process has to show for itself that it works.
             EventKind::Start { node, .. } => {
-                self.mapped_damage.remove(node);
+                self.mapped_damage[node].clear();
                 self.restart_evidence(seq, node);
                 if self.unseen_damage.union(self.damaged).contains(node) {
                     return self.damage(seq, node);
@@ -340,7 +349,7 @@ impl NodeStates {
     }
 
     fn recover(&mut self, node: NodeId) {
-        if !self.mapped_damage.contains(node) {
+        if self.mapped_damage[node].is_empty() {
             self.damaged.remove(node);
         }
     }

@@ -178,6 +178,12 @@ impl Reporter {
         self.0.is_joining()
     }
 
+    /// Returns whether the node whose turn it is counts as [damaged](squall_checker::NodeState::Damaged).
+    #[must_use]
+    pub fn is_damaged(&self) -> bool {
+        self.0.is_damaged()
+    }
+
     /// Reports that `node` has logged a line that fails the assertion `name`, unless the node has
     /// read damaged data.
     pub fn report_forbidden_line(&self, node: NodeId, name: String, text: String) {

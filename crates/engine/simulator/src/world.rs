@@ -304,8 +304,7 @@ impl<'a> World<'a> {
     /// Marks the start of a call into the code of `node`.
     #[inline]
     pub(crate) fn begin_turn(&self, node: NodeId) {
-        let is_joining = self.checker().joining_nodes().contains(node);
-        self.instrumentation.begin_turn(node, self.phases.is_fault_phase(), is_joining);
+        self.instrumentation.begin_turn(node, self.phases.is_fault_phase(), self.checker());
     }
 
     /// Marks the end of a call into a node's code, and records the results of the assertions,

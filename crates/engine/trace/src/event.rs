@@ -465,6 +465,13 @@ events! {
             /// Whether the server has mapped the bytes, so that it can read them again unnoticed.
             mapped: bool = DeclaredFlag("mapped"),
         },
+        /// A damaged server no longer has a file mapped.
+        Unmap "disk.unmap" {
+            /// The node that owns the disk.
+            node: NodeId = Node,
+            /// The path that the file had when it was mapped.
+            path: FilePath = Text("file"),
+        },
         /// A thread of a server stalls after a file operation or at the entry of a function. It
         /// continues when the fault ends.
         ThreadStall "thread.stall" {

@@ -210,6 +210,7 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::DamageRead { path, .. } => {
             format!("reads the damaged part of {}", visible_path(path))
         }
+        EventKind::Unmap { path, .. } => format!("has unmapped {}", visible_path(path)),
         EventKind::AssertionFailed { name, message, .. } => {
             format!("fails the assertion {name}: {message}")
         }

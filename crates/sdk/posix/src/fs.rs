@@ -120,6 +120,8 @@ pub struct FileSystem {
     orphans: Vec<InodeId>,
     /// The durable files that a memory map can modify.
     watched: BTreeSet<InodeId>,
+    /// The files that have been mapped from the disk, each with its path at that time.
+    mapped: BTreeSet<(InodeId, FilePath)>,
     seed: u64,
 }
 
@@ -135,6 +137,7 @@ impl FileSystem {
             mounts: BTreeMap::new(),
             orphans: Vec::new(),
             watched: BTreeSet::new(),
+            mapped: BTreeSet::new(),
             seed,
         }
     }

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use squall_checker::Checker;
 use squall_checker::exit::ExitFacts;
 use squall_environment::{KeyedRng, RngStream, StreamKey};
 use squall_system::{Digest, NodeId};
@@ -42,6 +43,7 @@ pub(crate) struct Instrumentation {
     node: AtomicU64,
     /// Whether that node has yet to show that it has joined the cluster.
     is_joining: AtomicBool,
+    is_damaged: AtomicBool,
     is_fault_phase: AtomicBool,
     has_events: AtomicBool,
     state: Mutex<State>,
@@ -76,6 +78,7 @@ impl Instrumentation {
             enable_probability,
             node: AtomicU64::new(0),
             is_joining: AtomicBool::new(false),
+            is_damaged: AtomicBool::new(false),
             is_fault_phase: AtomicBool::new(false),
             has_events: AtomicBool::new(false),
             state: Mutex::default(),
@@ -84,15 +87,21 @@ impl Instrumentation {
 
     /// Starts a turn of `node`, so that subsequent macro calls are attributed to that node.
     #[inline]
-    pub(crate) fn begin_turn(&self, node: NodeId, is_fault_phase: bool, is_joining: bool) {
+    pub(crate) fn begin_turn(&self, node: NodeId, is_fault_phase: bool, checker: &Checker) {
         self.node.store(node, Relaxed);
-        self.is_joining.store(is_joining, Relaxed);
+        self.is_joining.store(checker.joining_nodes().contains(node), Relaxed);
+        self.is_damaged.store(checker.damaged_nodes().contains(node), Relaxed);
         self.is_fault_phase.store(is_fault_phase, Relaxed);
     }
 
     /// Returns whether the node whose turn it is has yet to show that it has joined the cluster.
     pub(crate) fn is_joining(&self) -> bool {
         self.is_joining.load(Relaxed)
+    }
+
+    /// Returns whether the node whose turn it is may have lost durable data.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Relaxed)
     }
 
     /// Ends the current node's turn. Returns `true` if its macro calls have produced events.

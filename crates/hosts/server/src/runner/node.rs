@@ -178,6 +178,7 @@ impl System for ServerNode {
         machine.outbox.release(&mut machine.kernel, effects);
         if let Some(submission) = machine.kernel.take_submission() {
             effects.submit(0, submission);
+            machine.report_unmapped_files();
         }
 
         // Halt if the server has exited for good, once its last writes have completed.

@@ -436,6 +436,8 @@ fn damage_exempts_an_exit_only_until_the_server_has_recovered() {
     assert_eq!(refused.report.health[0].result, HealthResult::NoQuorum);
     with("FIXTURE map data & FIXTURE rename & sleep 0.15; exit 1")
         .assert_exempt(Exemption::DamagedExit);
+    with("FIXTURE map data & sleep 0.02; kill $!; FIXTURE rename & sleep 0.15; exit 1")
+        .assert_fails("sut/halt#exit (damage)");
 
     let wrong = with("read x < data; echo k0=x > store; exec FIXTURE rename").signature();
     assert!(wrong.starts_with("linearizable/"), "{wrong}");

@@ -6,6 +6,7 @@
 //! as a message. Each modified page becomes an ordinary unsynced write, which survives a kill but
 //! not a power failure.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -13,7 +14,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 
 use rustix::fs::{FallocateFlags, MemfdFlags, SeekFrom};
 use squall_system::contents::PAGE_BYTES;
-use squall_system::{DiskHandle, Effect, FileContents, FileKind};
+use squall_system::{DiskHandle, Effect, FileContents, FileKind, FilePath};
 
 use super::{Change, FileSystem, InodeId, MAX_VOLUME_BYTES, Result, require};
 
@@ -35,8 +36,14 @@ impl FileSystem {
     pub fn memory(&mut self, id: InodeId) -> Result<&File> {
         require(*self.kind(id) == FileKind::Regular, libc::ENODEV)?;
 
+        self.check_readable(id, 0..u64::MAX, DiskHandle::check_map)?;
+        if self.inode(id).stored_len > 0
+            && let Some(path) = self.stored_path(id)?
+        {
+            self.mapped.insert((id, path));
+        }
+
         if self.inode(id).memory.is_none() {
-            self.check_readable(id, 0..u64::MAX, DiskHandle::check_map)?;
             let descriptor = rustix::fs::memfd_create("squall", MemfdFlags::CLOEXEC);
             let memory = File::from(descriptor.map_err(io::Error::from)?);
             copy_to(&self.inode(id).contents, &memory)?;
@@ -51,6 +58,20 @@ impl FileSystem {
         let is_match = |memory: &File| memory.metadata().is_ok_and(|real| real.ino() == number);
         let mut inodes = self.inodes.iter();
         inodes.find(|(_, inode)| inode.memory.as_ref().is_some_and(is_match)).map(|(id, _)| *id)
+    }
+
+    /// Returns whether a process may have mapped data that comes from the disk.
+    #[must_use]
+    pub fn has_mapped_files(&self) -> bool {
+        !self.mapped.is_empty()
+    }
+
+    /// Takes the paths under which files were mapped from the disk, except for the files that are `still_mapped`.
+    pub fn take_unmapped_files(&mut self, still_mapped: &BTreeSet<InodeId>) -> Vec<FilePath> {
+        let unmapped = self.mapped.iter().filter(|(id, _)| !still_mapped.contains(id));
+        let paths = unmapped.map(|(_, path)| path.clone()).collect();
+        self.mapped.retain(|(id, _)| still_mapped.contains(id));
+        paths
     }
 
     /// Returns the real memory that the files which have been mapped take, in bytes. It depends on

@@ -122,7 +122,13 @@ fn forwarded_write_does_not_show_that_a_damaged_follower_works() {
 }
 
 #[test]
-fn mapped_damage_lasts_as_long_as_the_process() {
+fn mapped_damage_lasts_as_long_as_the_mapping() {
+    for (path, expected) in [("wal", Member), ("other", Damaged)] {
+        let mut run = servers();
+        run.read_damage(3, true).event(EventKind::Unmap { node: 3, path: path.into() });
+        assert_eq!(run.replicate(3, 1..9).state(3), expected);
+    }
+
     let mut run = servers();
     assert_eq!(run.read_damage(3, true).replicate(3, 1..9).state(3), Damaged);
     assert_eq!(run.crash(3).start(3).acknowledge(3, 1).state(3), Member);

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use squall_posix::fs::{Change, Errno, InodeId};
+use squall_system::FilePath;
 
 use crate::kernel::Kernel;
 use crate::ptrace::memory::Region;
@@ -134,6 +135,21 @@ impl Kernel {
         let regions = mappers.iter().flat_map(|mapper| &mapper.regions);
         self.disk.stores.guard.arm(regions.map(|(_, region)| region.start..region.end).collect());
         self.disk.stores.mappers = mappers;
+    }
+
+    /// Takes the paths of the files that were mapped from the disk, and that no process maps any longer.
+    ///
+    /// The host runs `munmap` unseen, so this has to read the memory map of every process.
+    pub fn take_unmapped_files(&mut self) -> Vec<FilePath> {
+        if !self.fs.has_mapped_files() {
+            return Vec::new();
+        }
+
+        let regions = self.processes.values().flat_map(|process| process.host.memory().regions());
+        let files = regions.filter(|region| region.path.starts_with("/memfd:"));
+        let still_mapped =
+            files.filter_map(|region| self.fs.find_by_memory(region.inode)).collect();
+        self.fs.take_unmapped_files(&still_mapped)
     }
 
     /// Returns the node's file of which `region` is a shared mapping, if there is one.

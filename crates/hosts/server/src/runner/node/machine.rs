@@ -301,6 +301,15 @@ impl NodeMachine {
         }
     }
 
+    /// Reports the files that a damaged server has unmapped, because it can't read those unnoticed any more.
+    pub(super) fn report_unmapped_files(&mut self) {
+        if self.deployment.reporter.is_damaged() {
+            for path in self.kernel.take_unmapped_files() {
+                self.deployment.report(EventKind::Unmap { node: self.id, path });
+            }
+        }
+    }
+
     /// Saves the evidence that would be lost with the machine, and kills its processes.
     pub(super) fn shut_down(&mut self) {
         // Copy the data for `--keep-data`. The copy at the boot has shown that this is possible.
