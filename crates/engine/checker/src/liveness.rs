@@ -8,7 +8,8 @@
 //!
 //! A *recovery* is an interval without any response that needs a quorum. It counts if it follows
 //! the return of a quorum or includes an election, or if it lasts at least one election timeout.
-//! The last rule catches the failovers of a system that doesn't report its leaders.
+//! The last rule catches the failovers of a system that doesn't report its leaders. Time in which
+//! every client waits at a node that is paused or cut off is not part of a recovery.
 //!
 //! For example, take three nodes. If the leader crashes at 1.0 s and clients are served again at
 //! 1.3 s, that is an outage and a recovery of 0.3 s. If a second node is down from 1.1 s to 4.0 s
@@ -551,7 +552,7 @@ impl AvailabilityMeter {
         let elapsed = now - std::mem::replace(&mut self.now, now);
 
         if !self.outsiders.is_empty() {
-            for class in [READ, WRITE, ANY] {
+            for class in [READ, WRITE, ANY, RECOVERY] {
                 if self.waits[class].current.is_some() && self.is_stranded(class) {
                     self.waits[class].stranded += elapsed;
                 }
@@ -571,7 +572,8 @@ impl AvailabilityMeter {
     /// can't respond. The quorum is not to blame for the patience of these clients.
     fn is_stranded(&self, class: usize) -> bool {
         let clients = self.targets.iter().zip(&self.classes);
-        let in_class = clients.filter(|(_, client_class)| class == ANY || **client_class == class);
+        let has_all = class == ANY || class == RECOVERY;
+        let in_class = clients.filter(|(_, client_class)| has_all || **client_class == class);
         let mut targets = in_class.filter_map(|(target, _)| *target).peekable();
         targets.peek().is_some() && targets.all(|node| self.outsiders.contains(node))
     }
@@ -647,7 +649,10 @@ impl AvailabilityMeter {
         }
 
         match class {
-            RECOVERY => self.record_recovery(outage, is_served),
+            RECOVERY => {
+                let duration = outage.duration.saturating_sub(stranded);
+                self.record_recovery(Outage { duration, ..outage }, is_served);
+            }
             _ => self.longest[class] = Some(longer(outage, self.longest[class])),
         }
     }
@@ -867,6 +872,21 @@ mod tests {
             run.0.observe(&event(0, EventKind::Attempt { id, to, attempt: 1 }));
             run.complete(30_000, 2, OK);
             assert_eq!(run.0.finish(run.0.now).notes.len(), notes, "n{to}");
+        }
+    }
+
+    #[test]
+    fn waiting_at_a_suspended_node_is_not_part_of_a_recovery() {
+        // The client gives up on n3 after five seconds, and is then served by n1.
+        for (millis_at_n1, is_slow) in [(100, false), (2_000, true)] {
+            let mut run = Run::new();
+            run.0.set_peers(0, vec![NodeSet::first_n(2), NodeSet::first_n(2), NodeSet::EMPTY]);
+            run.invoke(0, 2);
+            let id = OpId { client: 2, number: 1 };
+            run.0.observe(&event(0, EventKind::Attempt { id, to: 3, attempt: 1 }));
+            run.0.observe(&event(5_000, EventKind::Attempt { id, to: 1, attempt: 2 }));
+            run.complete(5_000 + millis_at_n1, 2, OK);
+            assert_eq!(run.finish().2, is_slow, "{millis_at_n1} ms");
         }
     }
 
