@@ -23,6 +23,7 @@ use super::deployment::Deployment;
 use super::deployment::lifecycle::{Lifecycle, Release};
 use super::deployment::readiness::{Milestone, ReadinessStage};
 use super::output::log::Log;
+use super::output::log_lines::test_signature;
 use super::programs::files;
 use super::programs::launch::Launch;
 use crate::config::Config;
@@ -31,6 +32,9 @@ use crate::exec::{EXEC_PROGRAM, EXEC_RESPONSE_PAUSE, EXEC_RESPONSE_TIME};
 use crate::monitor::Awaited;
 use crate::operations::{Meaning, MemberList};
 use crate::template::{MissingFile, Placeholder};
+
+/// The start of the result of a request whose response is not a success.
+const UNMATCHED_RESPONSE: &str = "`ok` does not match the response";
 
 /// The number of times in one election timeout that the operator looks at the nodes.
 const POLLS_PER_TIMEOUT: u64 = 50;
@@ -568,7 +572,7 @@ impl OperatorMachine {
                     Ok(captures.all(Placeholder::Digest).collect::<Vec<_>>().join(" "))
                 }
                 Some((Meaning::Ok, _)) => Ok(response.trim_end().to_owned()),
-                _ => Err(format!("`ok` does not match the response `{}`", response.trim_end())),
+                _ => Err(format!("{UNMATCHED_RESPONSE} `{}`", response.trim_end())),
             }
         });
         Some((purpose, result))
@@ -596,11 +600,18 @@ impl OperatorMachine {
             (_, Ok(_)) | (Purpose::Members(_), _) => {}
             (Purpose::Task(name, node), Err(_)) => self.exempt_task(&name, node, &detail),
             (Purpose::Workload | Purpose::Check, Err(_)) => {
-                let message = detail.into();
+                // One program can find many bugs, so its message is part of the signature.
+                let reason = match &duty.state {
+                    State::Program(kernel, log) => log.borrow_mut().test_signature(kernel.now()),
+                    State::Request(_) | State::Due(_) => {
+                        test_signature(&[detail.trim_start_matches(UNMATCHED_RESPONSE)])
+                    }
+                };
+                let name = if reason.is_empty() { name } else { format!("{name}-{reason}") };
                 self.deployment.report(EventKind::AssertionFailed {
                     node: OPERATOR,
                     name: name.into(),
-                    message,
+                    message: detail.into(),
                 });
             }
             (purpose @ (Purpose::Init | Purpose::OnStart(_) | Purpose::Ready(_)), Err(_)) => {

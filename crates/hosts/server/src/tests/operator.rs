@@ -365,6 +365,24 @@ fn check_sees_the_files_of_the_workload_and_of_the_nodes() {
 }
 
 #[test]
+fn failures_of_one_program_are_told_apart_by_their_message() {
+    for (program, script, expected) in [
+        ("workload", "echo a watch went back to 64; false", "workload-watch-went-back-to"),
+        ("workload", "echo error: no reply; echo lock 7 was lost; false", "workload-lock-was-lost"),
+        ("workload", "echo lock 9 was lost; sleep 0.2; false", "workload-lock-was-lost"),
+        (
+            "check",
+            "echo panic: bad history; echo goroutine 1 [running]:; false",
+            "check-bad-history",
+        ),
+        ("check", "false", "check"),
+    ] {
+        let signature = run(&store(&shell(program, script)), 1, "", &[]).signature();
+        assert_eq!(signature, format!("sut/assertion#{expected}"));
+    }
+}
+
+#[test]
 fn antithesis_assertions_fail_the_run_or_count_as_coverage() {
     let assertion = |kind: &str, must_hit: bool, condition: bool| {
         let fields = serde_json::json!({

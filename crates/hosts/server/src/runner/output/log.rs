@@ -18,7 +18,8 @@ use super::event_stream::EventStream;
 use super::exit::{LastWords, is_abort};
 use super::log_lines::{
     CPP_BANNER, EXPLANATION_WINDOW, Level, MAX_EXPLANATION_BYTES, guess_fatal_line,
-    has_fatal_level, is_failure, is_panic, matches_any, may_be_reason, signature, top_frame,
+    has_fatal_level, is_failure, is_panic, matches_any, may_be_reason, signature, test_signature,
+    top_frame,
 };
 use super::repeats::{MAX_REPEATS, Repeats};
 use super::thread_panics::{EXCEPTION_BANNER, ThreadPanics};
@@ -416,6 +417,16 @@ impl Log {
 
         let lines: Vec<&str> = self.lines_from(0).collect();
         Some(signature(&lines, position)).filter(|words| !words.is_empty())
+    }
+
+    /// Returns the words that tell this failure of a test program from others. They are empty if it
+    /// has printed nothing.
+    pub(crate) fn test_signature(&mut self, now: Nanos) -> String {
+        self.end_line(now);
+        if self.lines_from(self.window_start(now)).any(is_panic) {
+            return self.signature(now).unwrap_or_default();
+        }
+        test_signature(&Vec::from_iter(self.lines_from(0)))
     }
 }
 

@@ -71,6 +71,17 @@ const FAREWELLS: [&str; 3] = ["exiting", "exit code", "shutting down"];
 /// The number of words of a fatal message that its summary keeps.
 const SUMMARY_WORDS: usize = 8;
 
+/// The number of words that the summary of a failed test keeps. Such a message often begins with the
+/// circumstances, and only ends with what was wrong.
+const TEST_SUMMARY_WORDS: usize = 16;
+
+/// The most informational lines that may follow the reason why a test program has failed.
+const CLEANUP_LINES: usize = 8;
+
+/// The names that structured loggers give to the fields for a message and for its error.
+const MESSAGE_FIELDS: [&str; 3] = ["msg", "message", "@message"];
+const ERROR_FIELDS: [&str; 2] = ["error", "err"];
+
 /// The number of words of a wrapped error's cause that its summary keeps.
 const CAUSE_WORDS: usize = 4;
 
@@ -329,6 +340,27 @@ pub(crate) fn signature(lines: &[&str], position: usize) -> String {
     summary
 }
 
+/// Summarizes the reason why a test program, such as a `workload`, has failed without a panic. `lines`
+/// are its output.
+///
+/// Unlike a server, such a program often logs the errors that it tolerates, so an earlier error says
+/// nothing. The reason is its last sentence, even if a verdict such as "FAIL" or a farewell follows.
+pub(crate) fn test_signature(lines: &[&str]) -> String {
+    let mut candidates = lines.iter().rev().filter(|line| !is_stack_frame(line));
+    let is_sentence = |line: &str| {
+        let is_status = line.trim_start().starts_with("exit status ");
+        constant_words(message_of(line)).len() > 1 && !is_status && !is_farewell(line)
+    };
+
+    // After reporting the failure, the program may log how it cleans up.
+    let sentences = Vec::from_iter(candidates.clone().filter(|line| is_sentence(line)));
+    let reason = sentences.iter().take(CLEANUP_LINES + 1).find(|line| may_be_reason(line));
+    let line = reason.or(sentences.first()).copied().or_else(|| candidates.next());
+
+    let line = format_truncated(line.copied().unwrap_or_default(), MAX_EXPLANATION_BYTES);
+    words_of(&summarize_with(&line, TEST_SUMMARY_WORDS))
+}
+
 /// Returns the name of the module at a `place` such as `src/store/mod.rs:70:6`.
 fn rust_module(place: &str) -> &str {
     let path = place.split(".rs").next().unwrap_or_default();
@@ -407,28 +439,60 @@ pub(crate) fn matches_any(patterns: &[Pattern], line: &str) -> bool {
 
 /// Returns the message field of a structured line, or else the whole line.
 fn message_of(line: &str) -> &str {
-    let keys = ["\"msg\":\"", "\"message\":\"", "\"@message\":\"", " msg=\""];
-    keys.into_iter().find_map(|key| line.split_once(key)?.1.split('"').next()).unwrap_or(line)
+    MESSAGE_FIELDS.iter().find_map(|name| field(line, name)).unwrap_or(line)
 }
 
-/// Reduces a fatal line to the first few constant words of its message.
+/// Returns the error field of a structured line that also has a message.
+fn error_of(line: &str) -> Option<&str> {
+    MESSAGE_FIELDS.iter().find_map(|name| field(line, name))?;
+    ERROR_FIELDS.iter().find_map(|name| field(line, name))
+}
+
+/// Returns the quoted value of a field in a line of JSON or logfmt, with its escapes. The line may
+/// have been cut off, so it can't be parsed as a whole.
+fn field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    let keys = [format!("\"{name}\":\""), format!("\"{name}\": \""), format!(" {name}=\"")];
+    let (_, rest) = keys.iter().find_map(|key| line.split_once(key))?;
+
+    let mut quotes = rest.match_indices('"').map(|(at, _)| at);
+    let end = quotes.find(|at| !rest[..*at].ends_with('\\'));
+    Some(&rest[..end.unwrap_or(rest.len())])
+}
+
+/// Reduces a fatal line to the first few constant words of its message, and of its error.
+///
+/// A structured logger keeps the error apart, and its message only says what was going on. For
+/// example, `{"msg":"node stopped","error":"bad checksum"}` becomes `node-stopped-bad-checksum`.
+fn summarize(line: &str) -> String {
+    summarize_with(line, SUMMARY_WORDS)
+}
+
+/// Returns the [summary](summarize) of `line`, with `count` words from the start of each part.
+fn summarize_with(line: &str, count: usize) -> String {
+    let mut summary = first_words(message_of(line), count);
+    if let Some(error) = error_of(line) {
+        summary.extend(first_words(&error.replace("\\\"", "\""), count));
+    }
+    summary.join("-").replace(['.', '_'], "-")
+}
+
+/// Returns the first `count` constant words of `message`.
 ///
 /// Unrelated bugs share those words if their errors were wrapped by the same callers, as in
-/// "cannot start: cannot open the store: cannot read the log: bad checksum". The summary
+/// "cannot start: cannot open the store: cannot read the log: bad checksum". The result
 /// therefore also has the first words of the [cause](cause_of).
-fn summarize(line: &str) -> String {
-    let message = message_of(line);
+fn first_words(message: &str, count: usize) -> Vec<String> {
     let words = constant_words(message);
     let cause_start = words.len().saturating_sub(constant_words(cause_of(message)).len());
 
-    let mut summary = Vec::new();
+    let mut first = Vec::new();
     for (position, word) in words.into_iter().enumerate() {
         let starts_cause = (cause_start..cause_start + CAUSE_WORDS).contains(&position);
-        if position < SUMMARY_WORDS || starts_cause {
-            summary.push(word);
+        if position < count || starts_cause {
+            first.push(word);
         }
     }
-    summary.join("-").replace(['.', '_'], "-")
+    first
 }
 
 /// Returns the end of `message`, from the last phrase that follows a colon. A single word is not a
@@ -605,11 +669,43 @@ mod tests {
             ("panic: invalid page type: 0: 4", "invalid-page-type"),
             (
                 r#"{"level":"fatal","ts":"2027","msg":"cannot open wal/7.wal","error":"EOF"}"#,
-                "cannot-open",
+                "cannot-open-eof",
             ),
             ("2027-01-01T00:00:01Z|00003|raft|EMER|bad term 12", "bad-term"),
         ] {
             assert_eq!(summarize(line), summary);
+        }
+    }
+
+    #[test]
+    fn structured_lines_are_told_apart_by_their_error() {
+        for (line, summary) in [
+            (r#"{"msg":"node stopped"}"#, "node-stopped"),
+            (r#"{"msg":"node stopped","error":"entry 7 is lost"}"#, "node-stopped-entry-is-lost"),
+            (r#"{"err": "bad term", "message": "node stopped"}"#, "node-stopped-bad-term"),
+            (r#"{"msg":"node stopped","error":"\"k\" is gone"}"#, "node-stopped-is-gone"),
+            (r#"{"msg":"node stopped","error":"the line is cu"#, "node-stopped-the-line-is-cu"),
+            (r#"level=fatal msg="node stopped" error="bad term""#, "node-stopped-bad-term"),
+        ] {
+            assert_eq!(summarize(line), summary);
+        }
+    }
+
+    #[test]
+    fn failed_test_is_named_after_its_last_sentence() {
+        for (output, expected) in [
+            ("error: connection refused\nthe lock 12 was lost", "the-lock-was-lost"),
+            ("ERROR cannot connect\nERROR lost a lock\nINFO closing the clients", "lost-lock"),
+            ("--- FAIL: TestWatch (0.1s)\nFAIL\nexit status 1", "fail-testwatch"),
+            ("INFO found two leaders", "found-two-leaders"),
+            ("mismatch", "mismatch"),
+            ("", ""),
+            (
+                "n1 says that lease 7 of 5 s is gone, 1.2 s after it was renewed",
+                "says-that-lease-of-is-gone-after-it-was-renewed",
+            ),
+        ] {
+            assert_eq!(test_signature(&Vec::from_iter(output.lines())), expected);
         }
     }
 
