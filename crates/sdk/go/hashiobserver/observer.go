@@ -481,6 +481,7 @@ func (m basicMethods) Restore(source io.ReadCloser) error {
 		return nil
 	}
 
+	o.noteKnownBugs(meta.Index)
 	digest := o.hashState(meta.Index)
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -491,6 +492,20 @@ func (m basicMethods) Restore(source io.ReadCloser) error {
 	o.replayEnd = 0
 	o.advance("snapshot_installed", entryID{meta.Index, meta.Term})
 	return nil
+}
+
+// noteKnownBugs logs the two situations in which the library mishandles the snapshot that it is installing.
+// The entries in known-failures.toml refer to these lines.
+func (o *observer) noteKnownBugs(snapshotIndex uint64) {
+	if last, err := o.logs.LastIndex(); err == nil && last >= snapshotIndex {
+		fmt.Fprintf(os.Stderr, "squall: the log overlaps the end of the installed snapshot, at %d\n", snapshotIndex)
+	}
+
+	latest.Lock()
+	defer latest.Unlock()
+	if latest.node != nil && latest.node.State() == raft.Candidate {
+		fmt.Fprintln(os.Stderr, "squall: a candidate has installed a snapshot")
+	}
 }
 
 // A snapshotStore finds out which snapshot the library restores, because Restore isn't told. It need not be

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -52,23 +53,41 @@ func TestObserverCompilesWithOldAndNewReleases(t *testing.T) {
 	}
 }
 
-// TestServiceInSquall runs correct and incorrect variations of the service in testdata/server.
-func TestServiceInSquall(t *testing.T) {
-	squall, err := exec.LookPath(cmp.Or(os.Getenv("SQUALL"), "squall"))
-	if err != nil {
-		t.Fatalf("cannot find Squall; put it on the PATH or set SQUALL to its path: %v", err)
-	}
-
+// newService builds the service in testdata/server, and returns its directory. The settings and other
+// keys are appended to its description.
+func newService(t *testing.T, keys string) string {
 	dir := newModule(t, "1.26", "github.com/hashicorp/raft v1.7.0", "github.com/hashicorp/raft-boltdb/v2 v2.3.0")
 	check(t, os.CopyFS(dir, os.DirFS("testdata/server")))
 	build(t, dir, ".")
 
-	// These select alternatives of the description's settings.
-	const (
-		frequentSnapshots = "--set=node.snapshot-entries=2"
-		noSnapshots       = "--set=node.snapshot-entries=4"
-		pauses            = "--set=node.pauses=2"
-	)
+	description, err := os.ReadFile("testdata/server/server.toml")
+	check(t, err)
+	check(t, os.WriteFile(filepath.Join(dir, "server.toml"), append(description, keys...), 0o600))
+	return dir
+}
+
+// squall runs a command of Squall on the service in dir, and returns its output.
+func squall(t *testing.T, dir string, arguments ...string) (string, error) {
+	program, err := exec.LookPath(cmp.Or(os.Getenv("SQUALL"), "squall"))
+	if err != nil {
+		t.Fatalf("cannot find Squall; put it on the PATH or set SQUALL to its path: %v", err)
+	}
+
+	command := exec.Command(program, append(arguments, "--sut=server:server.toml")...)
+	command.Dir = dir
+	output, err := command.CombinedOutput()
+	return string(output), err
+}
+
+// These select alternatives of the description's settings.
+const (
+	frequentSnapshots = "--set=node.snapshot-entries=2"
+	noSnapshots       = "--set=node.snapshot-entries=4"
+	pauses            = "--set=node.pauses=2"
+)
+
+// TestServiceInSquall runs correct and incorrect variations of the service in testdata/server.
+func TestServiceInSquall(t *testing.T) {
 	tests := []struct {
 		variations, scenario string
 		flags                []string
@@ -96,14 +115,11 @@ func TestServiceInSquall(t *testing.T) {
 	}
 
 	// The variations are a setting, so that all tests share one trial.
-	description, err := os.ReadFile("testdata/server/server.toml")
-	check(t, err)
 	var variations []string
 	for _, test := range tests {
 		variations = append(variations, strconv.Quote(test.variations))
 	}
-	description = fmt.Appendf(description, "settings.variations = [%s]\n", strings.Join(variations, ", "))
-	check(t, os.WriteFile(filepath.Join(dir, "server.toml"), description, 0o600))
+	dir := newService(t, fmt.Sprintf("settings.variations = [%s]\n", strings.Join(variations, ", ")))
 
 	for index, test := range tests {
 		t.Run(test.variations+"/"+test.scenario, func(t *testing.T) {
@@ -112,12 +128,65 @@ func TestServiceInSquall(t *testing.T) {
 			}
 
 			variation := fmt.Sprintf("--set=node.variations=%d", index+1)
-			arguments := []string{"run", test.scenario, "--seed=1", "--no-verify", "--sut=server:server.toml", variation}
-			run := exec.Command(squall, append(arguments, test.flags...)...)
-			run.Dir = dir
-			output, err := run.CombinedOutput()
-			if (err == nil) != (test.output == "PASS") || !strings.Contains(string(output), test.output) {
+			arguments := []string{"run", test.scenario, "--seed=1", "--no-verify", variation}
+			output, err := squall(t, dir, append(arguments, test.flags...)...)
+			if (err == nil) != (test.output == "PASS") || !strings.Contains(output, test.output) {
 				t.Errorf("want %q, got %v:\n%s", test.output, err, output)
+			}
+		})
+	}
+}
+
+// TestKnownFailures checks that the entries of known-failures.toml match the bugs of the libraries, and
+// not a service's own bugs with the same symptoms.
+func TestKnownFailures(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short")
+	}
+	list, err := filepath.Abs("known-failures.toml")
+	check(t, err)
+	dir := newService(t, `tasks.burst.request = "PUT /burst/{burst}"
+		settings.burst = [60, 20]
+		settings.variations = ["correct", "rejects-gaps", "cannot-vote-after-snapshot"]`)
+
+	sweep := func(t *testing.T, scenario string, seeds int, flags ...string) string {
+		arguments := []string{"sweep", scenario, "--seed=1", fmt.Sprint("--seeds=", seeds), "--verify=none"}
+		output, _ := squall(t, dir, slices.Concat(arguments, flags, []string{"--known-failures", list})...)
+		return output
+	}
+
+	for _, test := range []struct {
+		scenario string
+		seeds    int
+		flags    []string
+		entries  []string
+	}{
+		{"stale-tail.toml", 2, nil, []string{"hashicorp-raft-205"}},
+		{"stale-tail.toml", 2, []string{"--set=node.burst=2"}, []string{"hashicorp-raft-697"}},
+		{"candidate.toml", 3, []string{frequentSnapshots}, []string{"hashicorp-raft-candidate-refuses-votes"}},
+		{"torn.toml", 250, nil, []string{"torn-bbolt-file", "torn-bbolt-pages"}},
+		{"read-error.toml", 200, []string{frequentSnapshots}, []string{
+			"hashicorp-raft-hides-disk-error", "hashicorp-raft-skips-unreadable-snapshot", "bbolt-hides-read-error",
+		}},
+	} {
+		t.Run(test.entries[0], func(t *testing.T) {
+			output := sweep(t, test.scenario, test.seeds, test.flags...)
+			for _, entry := range test.entries {
+				if !strings.Contains(output, "known  "+entry+" (") {
+					t.Errorf("%s has not matched:\n%s", entry, output)
+				}
+			}
+		})
+	}
+
+	for _, test := range []struct{ scenario, variation, signature string }{
+		{"behind.toml", "--set=node.variations=2", "liveness/not-converged"},
+		{"lost-leader.toml", "--set=node.variations=3", "liveness/no-leader"},
+	} {
+		t.Run(test.scenario, func(t *testing.T) {
+			output := sweep(t, test.scenario, 1, test.variation, frequentSnapshots)
+			if !strings.Contains(output, test.signature+" in 1 run") || !strings.Contains(output, "1 failed") {
+				t.Errorf("want a new failure with %s:\n%s", test.signature, output)
 			}
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -68,7 +69,7 @@ func main() {
 		fsm = batchingStore{state}
 	}
 
-	node := must(squallobserver.NewRaft(config, fsm, logs, logs, snapshots, transport))
+	node := must(squallobserver.NewRaft(config, fsm, logStore{logs}, stableStore{logs, snapshots}, snapshots, transport))
 	if !has("join") {
 		node.BootstrapCluster(voters(strings.Split(os.Args[2], ",")...))
 	}
@@ -108,6 +109,13 @@ func handleRequests(node *raft.Raft, state *store) {
 			w.WriteHeader(http.StatusNotFound)
 		}
 		io.WriteString(w, value)
+	})
+
+	// This appends many entries at once, without waiting for them.
+	http.HandleFunc("PUT /burst/{count}", func(w http.ResponseWriter, r *http.Request) {
+		for range must(strconv.Atoi(r.PathValue("count"))) {
+			node.Apply([]byte("burst=1"), 0)
+		}
 	})
 
 	http.HandleFunc("PUT /members/{ip}", func(w http.ResponseWriter, r *http.Request) {
