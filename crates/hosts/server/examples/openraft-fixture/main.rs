@@ -6,6 +6,8 @@
 //!
 //! * `durable-state`: the state machine is saved after each batch, and the commit index is not.
 //! * `slow-install`: installing a leader's snapshot takes 400 ms.
+//! * `long-backoff`: an unreachable peer is only tried again after two seconds.
+//! * `passive-ADDRESS`: the node with this address never campaigns.
 //! * `no-snapshots`: the policy for snapshots is `Never`.
 //!
 //! These plant a mistake:
@@ -17,6 +19,8 @@
 //! * `forget-members`: the state machine's membership is not restored.
 //! * `keep-state`: a leader's snapshot doesn't replace the values.
 //! * `discard-installed`: a leader's snapshot doesn't become the current one.
+//! * `skip-entry`: a request loses the first of its entries, if there are others.
+//! * `no-votes-after-restart`: a node that has restarted ignores requests for its vote.
 //!
 //! With `reversed-ids`, the IDs have an order that the observer can't derive.
 //! With `join`, the node waits to be added. With `two-groups`, it also observes an idle group.
@@ -34,9 +38,10 @@ use std::fmt;
 use std::io::Cursor;
 use std::net::Ipv4Addr;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use openraft::error::{InstallSnapshotError, RPCError, RaftError, Unreachable};
-use openraft::network::RPCOption;
+use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     VoteRequest, VoteResponse,
@@ -112,9 +117,12 @@ impl RaftNetworkFactory<Types> for Network {
 impl RaftNetwork<Types> for Peer {
     async fn append_entries(
         &mut self,
-        request: AppendEntriesRequest<Types>,
+        mut request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> RpcResult<AppendEntriesResponse<Id>> {
+        if has_option("skip-entry") && request.entries.len() > 1 && request.prev_log_id.is_some() {
+            request.entries.remove(0);
+        }
         self.call(Request::Append(request)).await.map_err(|error| Unreachable::new(&error).into())
     }
 
@@ -133,10 +141,16 @@ impl RaftNetwork<Types> for Peer {
     ) -> RpcResult<InstallSnapshotResponse<Id>, RaftError<Id, InstallSnapshotError>> {
         self.call(Request::Snapshot(request)).await.map_err(|error| Unreachable::new(&error).into())
     }
+
+    fn backoff(&self) -> Backoff {
+        let millis = if has_option("long-backoff") { 2000 } else { 500 };
+        Backoff::new(std::iter::repeat(Duration::from_millis(millis)))
+    }
 }
 
-async fn answer_peer(raft: Raft, request: Request) -> Option<Vec<u8>> {
+async fn answer_peer(raft: Raft, request: Request, has_restarted: bool) -> Option<Vec<u8>> {
     Some(match request {
+        Request::Vote(_) if has_restarted && has_option("no-votes-after-restart") => return None,
         Request::Append(request) => encode(&raft.append_entries(request).await.ok()?),
         Request::Vote(request) => encode(&raft.vote(request).await.ok()?),
         Request::Snapshot(request) => encode(&raft.install_snapshot(request).await.ok()?),
@@ -195,7 +209,8 @@ async fn run(address: &str, founders: &str) -> Result {
         idle.group("idle").start().await?;
     }
 
-    let config = config();
+    let config = Config { enable_elect: !has_option(&format!("passive-{address}")), ..config() };
+    let has_restarted = std::fs::exists("log")?;
     let network = Network;
     let log = LogStore::open()?;
     let machine = StateMachine::open()?;
@@ -219,7 +234,8 @@ async fn run(address: &str, founders: &str) -> Result {
 
     let mut metrics = raft.metrics();
     let for_peers = raft.clone();
-    let peers = wire::serve_peers(move |request| answer_peer(for_peers.clone(), request));
+    let peers =
+        wire::serve_peers(move |request| answer_peer(for_peers.clone(), request, has_restarted));
     let clients =
         wire::serve_clients(move |request| answer_client(raft.clone(), reader.clone(), request));
     tokio::select! {

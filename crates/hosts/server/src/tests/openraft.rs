@@ -154,19 +154,113 @@ fn known_failures_cover_a_removal_that_blocks_elections() {
     // The leader is cut off just as it appends the configuration that it is no longer part of.
     let faults = format!(
         "fault = [
+            {{ load = {{ at = '0s', for = '2s', pace = 'none' }}, optional = true }},
             {{ reconfigure = {{ at = '300ms', for = '60m', remove = ['n1'] }} }},
             {{ partition = {{ when = 'k:raft.conf index:4', for = '1s', shape = 'isolate-n1' }} }},
         ]\n{KNOWN_FAILURES}"
     );
+
+    // Without a client, only the pending request reveals the stall.
+    for (clients, entry) in [
+        ("1", "openraft-uncommitted-removal-blocks-elections"),
+        ("0", "openraft-uncommitted-removal-stays-pending"),
+    ] {
+        let settings = [
+            ("cluster.nodes", "2"),
+            ("cluster.clients", clients),
+            ("limits.duration", "2s"),
+            ("limits.recovery-deadline", "3s"),
+        ];
+        let run = run(&server("plain", ""), 1, &faults, &settings);
+        let [violation] = run.report.verdict.violations() else { panic!("{:?}", labels(&run)) };
+        assert_eq!(violation.status.known_as(), Some(entry));
+    }
+}
+
+/// Returns the signature of each violation of a run, with the known failure that it counts as.
+fn judged(run: &Run) -> Vec<(String, Option<&str>)> {
+    let violations = run.report.verdict.violations().iter();
+    violations
+        .map(|violation| (violation.signature.to_string(), violation.status.known_as()))
+        .collect()
+}
+
+#[test]
+fn known_failures_cover_the_exit_after_an_early_purge() {
+    // The former leader has committed entries that its last snapshot lacks, and needs them to restart.
+    let faults = format!(
+        "fault = [
+            {{ partition = {{ at = '900ms', for = '1500ms', shape = 'isolate-leader' }} }},
+            {{ crash = {{ when = {{ event = 'k:log \"before a snapshot covers it\"', after = '100ms' }}, for = '100ms', target = 'subject' }} }},
+        ]\n{KNOWN_FAILURES}"
+    );
+
+    // In some seeds, the leader's last snapshot happens to have all of them.
+    assert!((1..=5).any(|seed| {
+        let run = run_cluster("slow-install", seed, &faults);
+        judged(&run).iter().any(|(_, known)| *known == Some("openraft-cannot-read-purged-entries"))
+    }));
+}
+
+#[test]
+fn known_failures_do_not_cover_a_stall_long_after_a_removal() {
+    // The leader is deposed during its removal, but the other two carry on. After a restart,
+    // they need another election.
+    let faults = format!(
+        "fault = [
+            {{ load = {{ at = '0s', for = '4s', pace = 'none' }} }},
+            {{ reconfigure = {{ at = '300ms', for = '60m', remove = ['n1'] }} }},
+            {{ partition = {{ when = 'k:raft.conf index:4', for = '1s', shape = 'isolate-n1' }} }},
+            {{ crash = {{ at = '2s', for = '50ms', target = 'all' }} }},
+            {{ partition = {{ at = '2100ms', for = '900ms', pairs = [['n2', 'n3']] }} }},
+        ]\n{KNOWN_FAILURES}"
+    );
+    let settings =
+        [("cluster.nodes", "3"), ("limits.duration", "4s"), ("limits.recovery-deadline", "16s")];
+    let run = run(&server("no-votes-after-restart", ""), 1, &faults, &settings);
+
+    run.assert_logged(
+        "squall observer: an election began before this node had applied its removal",
+    );
+    assert_eq!(judged(&run), [("liveness/no-leader".to_owned(), None)]);
+}
+
+#[test]
+fn known_failures_cover_a_deposed_leader_that_replicates() {
+    // Only n2 gets the leader's last entries. By the time that the leader tries n2 again, its
+    // successor has replaced them.
+    let faults = format!(
+        "fault = [
+            {{ partition = {{ at = '800ms', for = '1600ms', groups = [['leader', 'n2'], ['rest']] }} }},
+            {{ crash = {{ at = '1s', for = '1700ms', node = 'n2' }} }},
+        ]\n{KNOWN_FAILURES}"
+    );
     let settings = [
-        ("cluster.nodes", "2"),
-        ("cluster.clients", "0"),
-        ("limits.duration", "2s"),
+        ("cluster.nodes", "5"),
+        ("cluster.clients", "3"),
+        ("limits.duration", "3500ms"),
         ("limits.recovery-deadline", "3s"),
+        ("limits.final-power-failure", "false"),
+        ("workload.keys", "1"),
+        ("workload.mix", "{ put = 1 }"),
+        ("workload.pace.closed.think", "100ms"),
+        ("workload.attempt-timeout", "150ms"),
+        // The last alternative leaves snapshots to the application, which takes none.
+        ("node.snapshot-entries", "4"),
     ];
-    let run = run(&server("plain", ""), 1, &faults, &settings);
-    let [violation] = run.report.verdict.violations() else { panic!("{:?}", labels(&run)) };
-    assert_eq!(violation.status.known_as(), Some("openraft-uncommitted-removal-blocks-elections"));
+
+    // The leader has to have further entries for n2, which depends on where the clients are.
+    let server = server("long-backoff passive-127.0.0.12", "");
+    let known = ("log-matching/diverged".to_owned(), Some("openraft-deposed-leader-replicates"));
+    assert!((1..=5).any(|seed| judged(&run(&server, seed, &faults, &settings)).contains(&known)));
+}
+
+#[test]
+fn known_failures_do_not_cover_a_network_that_skips_an_entry() {
+    // Without snapshots, the follower catches up with a request that has several entries.
+    let fault = "fault = [{ crash = { at = '500ms', for = '300ms', target = 'follower' } }]";
+    let run = run_cluster("skip-entry no-snapshots", 1, &format!("{fault}\n{KNOWN_FAILURES}"));
+    assert!(judged(&run).contains(&("log-matching/gap".to_owned(), None)), "{:?}", judged(&run));
 }
 
 #[test]

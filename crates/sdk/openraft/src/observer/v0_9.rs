@@ -402,8 +402,8 @@ fn note_missing_entries<N>(recovered: &Recovered<N>) {
 }
 
 fn note_stale_append<N: NodeId>(tracker: &Tracker<N, EventFile>, entries: &[tracker::Entry<N>]) {
-    let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
-    if first.position.index > tracker.last_index() + 1 || last.position.term > tracker.ballot.term {
+    // A gap alone is no evidence, because a storage or a network that skips an entry causes one too.
+    if entries.last().is_some_and(|last| last.position.term > tracker.ballot.term) {
         eprintln!("squall observer: a former leader has sent entries of its successor's log");
     }
 }
@@ -414,6 +414,11 @@ fn note_uncommitted_removal<N: NodeId>(tracker: &Tracker<N, EventFile>) {
     };
     if has_vote(&tracker.machine.config) && !has_vote(&tracker.config) {
         eprintln!("squall observer: an election began before this node had applied its removal");
+    }
+
+    // The other voters lack the entry that ends the change, and repeat this for as long as they are stuck.
+    if !tracker.config.members.outgoing.is_empty() {
+        eprintln!("squall observer: an election began in a joint configuration");
     }
 }
 
