@@ -6,8 +6,7 @@
 use std::ops::Range;
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
-
-use crate::syntax::reader::{quoted, suggestion};
+use squall_trace::closest_match;
 
 /// Every error code with the explanation that `squall explain` prints. The first line of an
 /// explanation is its summary.
@@ -222,6 +221,19 @@ impl Diagnostic {
         let label = String::new();
         Diagnostic { code, message, source: 0, span: 0..0, label, related: None, help: None }
     }
+}
+
+/// Returns a help message that suggests the known name closest to `misspelled`, or `None` if no
+/// name is similar.
+pub(crate) fn suggestion(noun: &str, misspelled: &str, known: &[&str]) -> Option<String> {
+    let near = closest_match(misspelled, known)?;
+    let article = if noun.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
+    Some(format!("there is {article} {noun} named `{near}`"))
+}
+
+/// Formats names as a comma-separated list in backticks.
+pub(crate) fn quoted(names: &[&str]) -> String {
+    names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
 }
 
 /// A non-empty list of errors, with the source text needed to render them.

@@ -5,8 +5,9 @@ use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_trace::{CoveragePoint, Query};
 
+use crate::diagnostic::suggestion;
 use crate::syntax::quantity::format_duration;
-use crate::syntax::reader::{Reader, suggestion};
+use crate::syntax::reader::Reader;
 use crate::syntax::schema::{any_of, described, int, properties, reference, table, text};
 use crate::syntax::source::{Node, Value};
 

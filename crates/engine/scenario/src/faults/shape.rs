@@ -7,8 +7,9 @@ use serde_json::{Value as Json, json};
 use squall_environment::RngStream;
 use squall_system::{ClientId, NodeId, NodeSet};
 
+use crate::diagnostic::suggestion;
 use crate::faults::field::FaultField;
-use crate::syntax::reader::{Reader, Table, parse_node_name, suggestion};
+use crate::syntax::reader::{Reader, Table, parse_node_name};
 use crate::syntax::schema::{described, one_or_more, properties, reference};
 use crate::syntax::source::{Node, Span, Value};
 use crate::tier::TierName;

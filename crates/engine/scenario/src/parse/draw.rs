@@ -13,10 +13,11 @@ use squall_system::{NodeSet, SettingsSupport};
 
 use super::overrides;
 use super::sections::{TOP_KEYS, check_setups, entries, scenario};
+use crate::diagnostic::quoted;
 use crate::faults::FaultDistribution;
 use crate::scenario::{SampledOptions, Scenario, key_paths_overlap};
 use crate::syntax::codec::Section;
-use crate::syntax::reader::{Reader, Table, quoted};
+use crate::syntax::reader::{Reader, Table};
 use crate::syntax::settings::{read_option, write_option};
 use crate::syntax::source::{Field, Node, Span, Value};
 

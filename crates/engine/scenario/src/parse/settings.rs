@@ -9,12 +9,12 @@ use squall_system::options::OptionValue as Plain;
 use squall_system::{ConfigOverrides, Contract, OptionValues, PortableSettings, ReadMode, Support};
 
 use super::{decode_text, finish, overrides, parse_tree};
-use crate::diagnostic::Diagnostics;
+use crate::diagnostic::{Diagnostics, quoted, suggestion};
 use crate::faults::{TICK, Trigger};
 use crate::scenario::{DEFAULT_PROFILE, Scenario};
 use crate::syntax::codec::{Section as _, ValueCodec};
 use crate::syntax::quantity::format_duration;
-use crate::syntax::reader::{Reader, Table, quoted, suggestion};
+use crate::syntax::reader::{Reader, Table};
 use crate::syntax::settings::{cannot_change, open_table, read_option, write_option};
 use crate::syntax::source::{Field, Node, Span};
 

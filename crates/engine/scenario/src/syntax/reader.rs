@@ -8,9 +8,8 @@ use std::ops::RangeInclusive;
 
 use squall_system::options::{Delay, Ppm};
 use squall_system::{Nanos, NodeId, NodeSet};
-use squall_trace::closest_match;
 
-use crate::diagnostic::Diagnostic;
+use crate::diagnostic::{Diagnostic, quoted, suggestion};
 use crate::syntax::quantity::{PPM_ONE, format_duration, parse_duration, parse_ppm};
 use crate::syntax::source::{Field, Node, Span, Value};
 
@@ -493,19 +492,6 @@ impl Reader {
         }
         None
     }
-}
-
-/// Returns a help message that suggests the known name closest to `misspelled`, or `None` if no
-/// name is similar.
-pub(crate) fn suggestion(noun: &str, misspelled: &str, known: &[&str]) -> Option<String> {
-    let near = closest_match(misspelled, known)?;
-    let article = if noun.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
-    Some(format!("there is {article} {noun} named `{near}`"))
-}
-
-/// Formats names as a comma-separated list in backticks.
-pub(crate) fn quoted(names: &[&str]) -> String {
-    names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
 }
 
 /// Parses a node name such as `n2` into its ID, without checking that the node exists.

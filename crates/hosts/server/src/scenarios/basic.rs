@@ -163,9 +163,10 @@ impl Server {
         tests.into_iter().find(|(other, _)| other == name).map(|(_, text)| text)
     }
 
-    /// Returns the hints for a failure of a test.
-    pub(crate) fn hints_of(&self, kind: BasicTest) -> Vec<Hint> {
-        self.test(kind).map(|test| test.hints).unwrap_or_default()
+    /// Returns the hints for a failure of a scenario with this `theme`. Only a basic test has any.
+    pub(crate) fn hints_of(&self, theme: &str) -> Vec<Hint> {
+        let test = BasicTest::of_scenario(theme).and_then(|kind| self.test(kind));
+        test.map(|test| test.hints).unwrap_or_default()
     }
 
     /// Returns the name and the scenario of each basic test that applies.
