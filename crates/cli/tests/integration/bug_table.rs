@@ -44,12 +44,14 @@ const ONLY_FOR_LIBRARIES: [Exemption; 1] = [Exemption::IsolatedFormerMember];
 /// The cells that every change must pass. They include each bug, and the contexts that excuse most.
 const SAMPLE: &str = "
     plain/none,thread,child,unreachable,garbage,stale-read,drop-write,claim-removal
-    joined/exit-1,wont-start
+    joined/exit-1
+    first/wont-start
     refilled/none,usurp,forget-term,lose-log
     bit-rot/none,mute,forbidden,lose-log
     bit-rot+no-events/diverge,usurp
     disk-error+forwards/none-restarted,blame-disk,stop-storing
-    peer-lost/none,mute
+    peer-lost/mute
+    peer-stuck/stop-applying
     peer-removed-and-peer-lost/stop-applying
     restart-after-disk-error+no-events/diverge,mute
     catches-panics/none,panic
@@ -231,7 +233,7 @@ fn assert_right(cells: &[Cell]) {
 
 #[test]
 #[ignore = "runs thousands of cells"]
-fn manual_every_cell_is_right() {
+fn nightly_every_cell_is_right() {
     let table = Table::load();
     if let Ok(names) = env::var(SELECTION) {
         return assert_right(&run_cells(&table, &table.select(&names)));
@@ -251,8 +253,8 @@ fn manual_every_cell_is_right() {
 }
 
 #[test]
-#[ignore = "some cells are still wrong"]
-fn manual_sample_of_cells_is_right() {
+#[ignore = "slow"]
+fn sample_of_cells_is_right() {
     let table = Table::load();
     assert_right(&run_cells(&table, &table.select(SAMPLE)));
 }

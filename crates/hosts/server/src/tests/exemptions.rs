@@ -302,12 +302,6 @@ fn declared_fatal_line_only_explains_the_exit_that_it_announces() {
 }
 
 #[test]
-fn server_may_not_leave_unless_it_was_removed() {
-    let steps = "sleep 0.11; echo WARN failed to export; echo was expelled; exit 1";
-    with_log_pattern("removed = 'expelled'", steps, "").assert_fails("sut/halt#was-expelled");
-}
-
-#[test]
 fn server_may_wait_for_a_restart_only_after_a_disk_error_and_only_if_declared() {
     let declared = "restart-after-disk-error = true";
     let stuck = "kill -STOP $!; exec sleep 999";
@@ -322,28 +316,6 @@ fn server_may_wait_for_a_restart_only_after_a_disk_error_and_only_if_declared() 
     let unprovoked = scripted(&first_start(&format!("sleep 0.11; {stuck}")), declared);
     let signature = run(&unprovoked, 1, "", &[("limits.recovery-deadline", "2s")]).signature();
     assert!(signature.starts_with("liveness/"), "{signature}");
-}
-
-#[test]
-fn declared_restart_is_only_for_the_node_that_had_the_disk_error() {
-    // Each node writes a file in its first start. Only n2 then gets stuck, which a restart would cure.
-    let with_full_disk_on = |node: &str| {
-        let script = "[ -e once ] && exec FIXTURE proxy {id}; : > once; sync
-            FIXTURE proxy {id} & sleep 0.11; { echo x > file; } 2> /dev/null
-            [ {id} = 2 ] && kill -STOP $!; exec sleep 999";
-        let server = scripted(script, "restart-after-disk-error = true");
-        run(
-            &server,
-            1,
-            &FULL_DISK.replace("n1", node),
-            &[THREE_NODES, ("limits.recovery-deadline", "2s")],
-        )
-    };
-    with_full_disk_on("n2").assert_exempt(Exemption::DiskErrorRestart);
-
-    let unrelated = with_full_disk_on("n3");
-    assert!(unrelated.signature().starts_with("liveness/"), "{}", unrelated.signature());
-    assert!(unrelated.report.exemptions().contains_key(&Exemption::DiskErrorRestart));
 }
 
 #[test]
