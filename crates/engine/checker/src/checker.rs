@@ -25,11 +25,14 @@
 //!   process may also create its Raft node again.
 //! * It may be restarted on a wiped or damaged disk, where a library must refuse to start.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use squall_history::linearizability::{SearchLimits, explain_each_key};
-use squall_history::{History, OpId, Outcome};
+use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{
     AdminRequest, ConfChange, DiskFault, EntryFingerprint, MessageKind, MessageSummary, Nanos,
-    NodeId, NodeSet, RaftEvent, RaftEventKind, RaftEventKinds, RaftStatus, RaftVariation, Role,
+    NodeId, NodeSet, Op, Output, RaftEvent, RaftEventKind, RaftEventKinds, RaftStatus,
+    RaftVariation, Role,
 };
 use squall_trace::text::format_time;
 use squall_trace::{
@@ -295,9 +298,11 @@ impl Checker {
     /// Returns the requests and the damage that may justify an exit of `node`.
     #[must_use]
     pub fn exit_context(&self, node: NodeId) -> ExitContext {
+        let may_be_removed =
+            self.node_states.is_former_member(node) || self.membership.may_be_removed(node);
         ExitContext {
             has_untracked_damage: self.node_states.with_unseen_damage().contains(node),
-            ..self.sut.context(node, &self.membership, self.node_state(node))
+            ..self.sut.context(node, &self.membership, self.node_state(node), may_be_removed)
         }
     }
 
@@ -857,21 +862,51 @@ impl Checker {
     /// Returns a copy of `history` in which operations that a forced membership change may have
     /// invalidated have an unknown outcome. An affected write may or may not have survived, and an
     /// affected read may have observed a lost write.
+    ///
+    /// An operation with an unknown outcome may take effect at any later time, but these did so before the
+    /// change or never. A put that a later read has seen therefore keeps its outcome, so that it can't
+    /// account for a stale read.
     fn surviving_history(&self, history: &History) -> History {
-        let mut history = history.clone();
-        for operation in &mut history.operations {
-            let Outcome::Ok { index, .. } = operation.outcome else { continue };
-            let may_be_lost = |forced: &ForcedMembership| {
+        let may_be_lost = |operation: &Operation| {
+            let Outcome::Ok { index, .. } = operation.outcome else { return false };
+            self.forced.iter().any(|forced| {
                 operation.invoked_seq < forced.seq
                     && (index == 0 || index > forced.kept)
                     && operation.returned_at >= forced.kept_until
-            };
-            if self.forced.iter().any(may_be_lost) {
+            })
+        };
+
+        // Find the values that have survived, and that only one operation can have written.
+        let mut seen = BTreeSet::new();
+        let mut writers: BTreeMap<_, u32> = BTreeMap::new();
+        for operation in &history.operations {
+            match (&operation.op, &operation.outcome) {
+                (
+                    Op::Put { key, value } | Op::Cas { key, value, .. } | Op::Append { key, value },
+                    _,
+                ) => {
+                    *writers.entry((key, value)).or_default() += 1;
+                }
+                (Op::Get { key }, Outcome::Ok { output: Output::Value(Some(value)), .. })
+                    if !may_be_lost(operation) =>
+                {
+                    seen.insert((key, value));
+                }
+                _ => {}
+            }
+        }
+        seen.retain(|written| writers.get(written) == Some(&1));
+
+        let mut surviving = history.clone();
+        for operation in &mut surviving.operations {
+            let is_seen =
+                matches!(&operation.op, Op::Put { key, value } if seen.contains(&(key, value)));
+            if may_be_lost(operation) && !is_seen {
                 operation.outcome = Outcome::Unknown("forced membership".into());
                 operation.returned_seq = u64::MAX;
             }
         }
-        history
+        surviving
     }
 
     /// Resets the cluster-wide checks after a forced membership change, treating `voters` as a new
@@ -881,8 +916,7 @@ impl Checker {
         let started = replicas.filter(|replica| replica.since.durable.is_some());
         let kept = started.map(|replica| replica.commit.min(replica.durable)).min().unwrap_or(0);
         self.forced.push(ForcedMembership { seq, kept, kept_until: self.replicated.until(voters) });
-        let others = self.membership.configuration().members().difference(voters);
-        self.node_states.remove(others);
+        self.node_states.force(voters);
         self.membership.force(seq, voters, kept);
 
         // A server's recovery tool may rewrite the log and the term, and reports no events.

@@ -149,6 +149,12 @@ impl MembershipTracker {
         self.reported.as_ref().unwrap_or(&self.requested.configuration)
     }
 
+    /// Returns whether a request to remove `node` has taken effect, or still may.
+    pub(crate) fn may_be_removed(&self, node: NodeId) -> bool {
+        self.requested.removals.contains(node)
+            && self.requested.possible_parts(node).contains(&Part::Absent)
+    }
+
     /// Returns whether `node` is a learner, or may be a voter.
     pub(crate) fn may_be_member(&self, node: NodeId) -> bool {
         self.configuration().members().contains(node)

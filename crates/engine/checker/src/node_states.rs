@@ -92,7 +92,7 @@ pub(crate) struct NodeStates {
     damaged: NodeSet,
     /// The nodes whose latest membership change is a removal.
     leaving: NodeSet,
-    /// The nodes whose removal has been requested, and that have not joined again since.
+    /// The nodes whose removal has been requested, and that have not been added again and caught up.
     former_members: NodeSet,
     /// The nodes whose disk has damage that they may read unnoticed.
     unseen_damage: NodeSet,
@@ -151,7 +151,7 @@ impl NodeStates {
         self.unseen_damage
     }
 
-    /// Returns whether the removal of `node` has been requested, and it has not joined again since.
+    /// Returns whether the removal of `node` has been requested, and it has not been added again and caught up.
     pub(crate) fn is_former_member(&self, node: NodeId) -> bool {
         self.former_members.contains(node)
     }
@@ -163,7 +163,7 @@ impl NodeStates {
         let seq = event.seq;
         if let Some(leader) = event.kind.new_leader() {
             self.leader = Some(leader);
-            self.join(leader);
+            self.joining.remove(leader);
         }
 
         match event.kind {
@@ -233,10 +233,10 @@ impl NodeStates {
         None
     }
 
-    /// Records that an operator has forced a membership that leaves out the `others`.
-    pub(crate) fn remove(&mut self, others: NodeSet) {
-        self.leaving = self.leaving.union(others);
-        self.former_members = self.former_members.union(others);
+    /// Records that an operator has forced the `voters` to be the only members.
+    pub(crate) fn force(&mut self, voters: NodeSet) {
+        self.leaving = NodeSet::first_n(NodeSet::MAX).difference(voters);
+        self.former_members = self.leaving;
     }
 
     fn observe_request(&mut self, seq: u64, request: &AdminRequest) {
@@ -244,7 +244,8 @@ impl NodeStates {
         for change in changes {
             let node = change.node();
             if matches!(change, ConfChange::Remove(_)) {
-                self.remove(NodeSet::from_iter([node]));
+                self.leaving.insert(node);
+                self.former_members.insert(node);
             } else if self.leaving.contains(node) {
                 self.leaving.remove(node);
                 self.joining.insert(node);
@@ -257,7 +258,6 @@ impl NodeStates {
     fn replace(&mut self, seq: u64, node: NodeId) {
         self.damaged.remove(node);
         self.unseen_damage.remove(node);
-        self.former_members.remove(node);
         self.leaving.remove(node);
         self.joining.insert(node);
         self.restart_evidence(seq, node);
@@ -276,7 +276,8 @@ impl NodeStates {
     /// Returns whether evidence that `node` works would change its state.
     #[inline]
     fn is_unproven(&self, node: NodeId) -> bool {
-        self.joining.union(self.damaged).contains(node)
+        let returning = self.former_members.difference(self.leaving);
+        self.joining.union(self.damaged).union(returning).contains(node)
     }
 
     fn restart_evidence(&mut self, seq: u64, node: NodeId) {
@@ -302,7 +303,7 @@ impl NodeStates {
         if id.client == 0 {
             return;
         }
-        self.join(node);
+        self.joining.remove(node);
 
         let is_write = self.is_writing.get(id.client as usize) == Some(&true);
         let Some(request) = requests.find(node, id).filter(|_| is_write) else { return };
@@ -336,16 +337,14 @@ impl NodeStates {
 
         let is_part_of_cluster = ready.difference(self.unlisted).contains(node);
         if replication.writes >= REPLICATED_WRITES && is_part_of_cluster {
-            self.join(node);
+            self.joining.remove(node);
             self.recover(node);
-        }
-    }
 
-    fn join(&mut self, node: NodeId) {
-        if self.joining.contains(node) && !self.leaving.contains(node) {
-            self.former_members.remove(node);
+            // Only now is a node that was added again certain to be past the entry that removed it.
+            if !self.leaving.contains(node) {
+                self.former_members.remove(node);
+            }
         }
-        self.joining.remove(node);
     }
 
     fn recover(&mut self, node: NodeId) {

@@ -4,8 +4,6 @@
 //! of that name, so that programs can tell failures apart without depending on the crate that
 //! implements the check.
 
-use crate::HealthCheck;
-
 /// The kind of problem that a check finds. Categories are ordered from most to least serious.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CheckCategory {
@@ -44,6 +42,37 @@ impl CheckCategory {
             | CheckCategory::Liveness
             | CheckCategory::Harness => true,
             CheckCategory::Crash | CheckCategory::Assertion | CheckCategory::Efficiency => false,
+        }
+    }
+}
+
+squall_system::named! {
+    /// A property that a healed cluster must have before the final power failure.
+    #[non_exhaustive]
+    pub enum HealthCheck {
+        /// Every node serves the operations that it would serve without faults.
+        Service = "service",
+        /// Every membership change has been completed or undone.
+        Membership = "membership",
+        /// The replicas of each release have the same contents.
+        Contents = "contents",
+        /// The nodes also serve while they run different releases.
+        Upgrade = "upgrade",
+        /// A node that joins an idle cluster with a compacted log catches up.
+        Join = "join",
+    }
+}
+
+impl HealthCheck {
+    /// Returns what the check tests, in words that need no glossary.
+    #[must_use]
+    pub fn subject(self) -> &'static str {
+        match self {
+            HealthCheck::Service => "whether every node serves clients again",
+            HealthCheck::Membership => "whether membership changes finish",
+            HealthCheck::Contents => "whether the replicas agree",
+            HealthCheck::Upgrade => "whether mixed releases work together",
+            HealthCheck::Join => "whether a new member catches up",
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The five health checks, and their results.
+//! The results of the health checks.
 //!
 //! Once the faults have healed, the nodes must serve requests, membership changes must finish, and the
 //! replicas must agree. Every run records one [`EventKind::Health`](crate::EventKind::Health) event
@@ -8,24 +8,8 @@ use std::fmt;
 
 use squall_system::NodeSet;
 
+use crate::check_id::HealthCheck;
 use crate::codec::{Name, NonEmptyNodes, fields};
-
-squall_system::named! {
-    /// A property that a healed cluster must have before the final power failure.
-    #[non_exhaustive]
-    pub enum HealthCheck {
-        /// Every node serves the operations that it would serve without faults.
-        Service = "service",
-        /// Every membership change has been completed or undone.
-        Membership = "membership",
-        /// The replicas of each release have the same contents.
-        Contents = "contents",
-        /// The nodes also serve while they run different releases.
-        Upgrade = "upgrade",
-        /// A node that joins an idle cluster with a compacted log catches up.
-        Join = "join",
-    }
-}
 
 squall_system::named! {
     /// Whether a [`HealthCheck`] was met or violated, or else the reason why it was not tested.
@@ -53,7 +37,7 @@ squall_system::named! {
         Unconfirmed = "unconfirmed",
         /// The system doesn't reveal the state of a single replica, or its digest never changed.
         NoDigest = "no-digest",
-        /// No two intact replicas run the same release.
+        /// There are no two intact replicas.
         OneReplica = "one-replica",
         /// All members run the same release.
         OneRelease = "one-release",
@@ -63,20 +47,8 @@ squall_system::named! {
         NoSnapshot = "no-snapshot",
         /// The scenario asks for a join, but has no unused spare.
         NoSpare = "no-spare",
-    }
-}
-
-impl HealthCheck {
-    /// Returns what the check tests, in words that need no glossary.
-    #[must_use]
-    pub fn subject(self) -> &'static str {
-        match self {
-            HealthCheck::Service => "whether every node serves clients again",
-            HealthCheck::Membership => "whether membership changes finish",
-            HealthCheck::Contents => "whether the replicas agree",
-            HealthCheck::Upgrade => "whether mixed releases work together",
-            HealthCheck::Join => "whether a new member catches up",
-        }
+        /// The other replicas agree, but none runs the same release as this one.
+        OwnRelease = "own-release",
     }
 }
 
@@ -100,6 +72,7 @@ impl HealthResult {
             Self::ThreadDied => "a thread died",
             Self::NoSnapshot => "no compaction was seen",
             Self::NoSpare => "no spare node",
+            Self::OwnRelease => "no other replica runs its release",
         };
         Some(reason)
     }
@@ -110,7 +83,7 @@ impl HealthResult {
         use HealthResult::*;
         match self {
             NoQuorum | NoClients | NoWrites | LeaderOnly | LostMember | Unconfirmed | NoDigest
-            | NoSnapshot | NoSpare | ThreadDied => true,
+            | NoSnapshot | NoSpare | OwnRelease | ThreadDied => true,
             Met | Violated | EndedEarly | NoChange | OneReplica | OneRelease => false,
         }
     }

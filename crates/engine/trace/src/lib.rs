@@ -68,7 +68,7 @@ pub mod verdict;
 pub mod violation;
 pub mod write;
 
-pub use check_id::{CheckCategory, CheckId};
+pub use check_id::{CheckCategory, CheckId, HealthCheck};
 pub use checkpoint::{Checkpoint, TraceFooter, increment_event_count};
 pub use coverage::{CoveragePoint, Precondition};
 pub use event::{
@@ -79,7 +79,7 @@ pub use exemption::{AppliedExemption, Exemption};
 pub use fault::{FaultDetail, FaultKind, FaultParameter};
 pub use hash::{RunHash, format_hash};
 pub use header::{BuildInfo, ChangedInput, TRACE_VERSION, TraceHeader};
-pub use health::{Assessment, HealthCheck, HealthResult};
+pub use health::{Assessment, HealthResult};
 pub use histogram::Histogram;
 pub use json::{Word, present};
 pub use line::{LineError, parse_line, write_line};

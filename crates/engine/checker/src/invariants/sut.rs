@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use squall_system::{AdminRequest, ConfChange, HaltReason, NodeId, NodeSet};
+use squall_system::{HaltReason, NodeId, NodeSet};
 use squall_trace::{
     AppliedExemption, EventKind, Exemption, FaultDetail, FaultKind, PanicInfo, Violation,
 };
@@ -88,8 +88,6 @@ pub(crate) struct HaltCheck {
     rejoining: NodeSet,
     /// The nodes that a fault may have asked to stop.
     asked_to_stop: NodeSet,
-    /// The nodes whose removal has been requested, or that a forced membership has left out.
-    asked_to_leave: NodeSet,
     initial_members: NodeSet,
     /// The latest exit of each server since its node started.
     exits: BTreeMap<NodeId, Exit>,
@@ -112,7 +110,6 @@ impl HaltCheck {
     pub(crate) fn observe(&mut self, event: &EventKind) {
         match event {
             EventKind::FaultStart { kind, detail, .. } => self.on_fault_start(*kind, detail),
-            EventKind::AdminInvoke { admin, .. } => self.on_admin_request(admin),
             EventKind::Exempt { applied } => self.on_exemption(applied),
             // A thread's exemption doesn't cover a later exit of its process.
             EventKind::ThreadPanic { node, .. } => self.exempt.remove(*node),
@@ -146,20 +143,6 @@ impl HaltCheck {
         if kind == FaultKind::CrashLoop || kind != FaultKind::Task && detail.is_graceful_stop() {
             self.asked_to_stop = self.asked_to_stop.union(detail.nodes);
         }
-
-        if let Some(forced) = detail.forced_members() {
-            let others = NodeSet::first_n(NodeSet::MAX).difference(forced);
-            self.asked_to_leave = self.asked_to_leave.union(others);
-        }
-    }
-
-    fn on_admin_request(&mut self, request: &AdminRequest) {
-        let AdminRequest::Reconfigure { changes, .. } = request else { return };
-        for change in changes {
-            if let ConfChange::Remove(node) = change {
-                self.asked_to_leave.insert(*node);
-            }
-        }
     }
 
     /// Returns the violation for a server that never becomes ready.
@@ -171,12 +154,14 @@ impl HaltCheck {
         Violation::new(Liveness::NotReady, message).with_location(summary)
     }
 
-    /// Returns the facts that may justify an exit of `node`, which is in this `state`.
+    /// Returns the facts that may justify an exit of `node`, which is in this `state`, and which
+    /// `may_be_removed` by a request.
     pub(crate) fn context(
         &self,
         node: NodeId,
         tracker: &MembershipTracker,
         state: NodeState,
+        may_be_removed: bool,
     ) -> ExitContext {
         let membership = tracker.membership();
         let is_tier = tracker.is_in_tier(node);
@@ -184,7 +169,7 @@ impl HaltCheck {
         let is_member = membership.voters.union(membership.learners).contains(node);
         ExitContext {
             may_stop: self.asked_to_stop.contains(node),
-            may_leave: !is_tier && self.asked_to_leave.contains(node) || was_spare && !is_member,
+            may_leave: !is_tier && may_be_removed || was_spare && !is_member,
             may_be_joining: was_spare && state == NodeState::Joining,
             is_exposed_to_damage: state == NodeState::Damaged,
             ..ExitContext::default()

@@ -107,6 +107,8 @@ impl Simulator<'_> {
             }
         }
 
+        self.world.conclusions.tested_without_events.extend(step.check);
+
         // A list may be outdated, so keep asking while it is wrong.
         let mut asked_at = self.world.now();
         self.wait(step, |run| {

@@ -31,6 +31,8 @@ pub(crate) struct Conclusions {
     pub(super) cut_off: Option<Inconclusive>,
     /// The steps at the end of the run that were left out.
     pub(super) skipped_steps: Vec<SkippedStep>,
+    /// The checks that a step has tested without any Raft events.
+    pub(crate) tested_without_events: Vec<CheckId>,
     /// Whether the run has completed all the final checks that apply to it.
     pub(crate) has_reached_end: bool,
     /// The result so far of each health check.

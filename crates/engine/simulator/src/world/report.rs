@@ -166,9 +166,10 @@ impl World<'_> {
     ) -> Vec<(&'static str, bool)> {
         let mut checks = self.recorder.checker.test_status_by_check(seen);
         for (check, was_tested) in &mut checks {
-            if CheckId::named(check).is_some_and(|check| self.conclusions.has_skipped(check)) {
-                *was_tested = false;
-            }
+            let Some(check) = CheckId::named(check) else { continue };
+            let has_evidence =
+                *was_tested || self.conclusions.tested_without_events.contains(&check);
+            *was_tested = has_evidence && !self.conclusions.has_skipped(check);
         }
 
         checks.push((

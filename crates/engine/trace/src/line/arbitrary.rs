@@ -17,11 +17,12 @@ use squall_system::{
 };
 
 use crate::any_value::{AnyValue, Source, any_fields};
+use crate::check_id::HealthCheck;
 use crate::codec::DISK_KINDS;
 use crate::event::{CrashKind, DropReason, Event, EventKind, Phase, ReplyKind};
 use crate::exemption::Exemption;
 use crate::fault::{FaultKind, FaultParameter};
-use crate::health::{HealthCheck, HealthResult};
+use crate::health::HealthResult;
 use crate::signature::Circumstance;
 use crate::signature::Signature;
 use crate::subject::MessageId;

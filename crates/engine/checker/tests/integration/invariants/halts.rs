@@ -124,6 +124,6 @@ fn server_is_forced_again_in_every_start_until_it_has_been_ready() {
 
 #[test]
 fn forced_membership_only_removes_the_nodes_that_it_leaves_out() {
-    forced().halt(2, HaltReason::Removed).assert_ok();
-    forced().halt(1, HaltReason::Removed).assert_violation(REMOVED);
+    forced().start(1).halt(2, HaltReason::Removed).assert_ok();
+    forced().start(1).halt(1, HaltReason::Removed).assert_violation(REMOVED);
 }

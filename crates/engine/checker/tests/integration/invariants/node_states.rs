@@ -194,3 +194,17 @@ fn node_is_not_removed_while_the_configuration_has_it() {
     assert_eq!(run.begin_change(1, ConfChange::Remove(3)).state(3), Member);
     run.restart_in_term(3, 0).assert_violation("term-monotonic/decreased");
 }
+
+#[test]
+fn node_may_only_exit_as_removed_until_it_has_joined_again() {
+    let mut run = servers();
+    assert!(!run.checker.exit_context(3).may_leave);
+
+    run.begin_change(1, ConfChange::Remove(3)).confirm_change(1);
+    run.begin_change(2, ConfChange::AddVoter(3)).confirm_change(2);
+    assert!(
+        run.acknowledge(3, 1).checker.exit_context(3).may_leave,
+        "it may yet apply its removal"
+    );
+    assert!(!run.replicate(3, 1..6).checker.exit_context(3).may_leave);
+}
