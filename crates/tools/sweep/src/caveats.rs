@@ -1,10 +1,12 @@
 //! Caveats: facts that weaken a result without changing its verdict, such as a skipped fault.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_trace::Exemption;
 
 use crate::format::{COLUMNS, TEXT_COLUMN, format_count, format_thousands, wrap_text};
+use crate::notes::NoteTotals;
 use crate::run_record::RunId;
 use crate::summary::SweepSummary;
 use crate::tables;
@@ -269,7 +271,7 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     let label = "without `events`, these entries hide other bugs";
     caveats.extend(Caveat::list(label, broad.map(|entry| &entry.name)));
 
-    caveats.extend(crate::notes::describe(summary).into_iter().map(Caveat::sentence));
+    caveats.extend(describe_notes(summary).into_iter().map(Caveat::sentence));
 
     let rows = tables::coverage_rows(summary).into_iter().filter(|row| row.seeds == 0);
     let unreached = rows.filter_map(|row| Some(row.name.strip_prefix("app/")?.to_owned()));
@@ -318,6 +320,39 @@ fn usual_reason<'a>(summary: &'a SweepSummary, check: &str) -> &'a str {
     }
     let usual = runs.into_iter().max_by_key(|(_, count)| *count);
     usual.map_or("nothing to check", |(reason, _)| reason)
+}
+
+/// Returns a sentence for each topic of a sweep's notes, starting with the longest outage.
+pub(crate) fn describe_notes(summary: &SweepSummary) -> Vec<String> {
+    // Combine the scenarios, and remember the one that each example comes from.
+    let mut topics: BTreeMap<&str, (NoteTotals, &str)> = BTreeMap::new();
+    for scenario in &summary.scenarios {
+        for (topic, totals) in &scenario.notes {
+            let Some((sum, source)) = topics.get_mut(&**topic) else {
+                topics.insert(topic, (totals.clone(), &scenario.name));
+                continue;
+            };
+            if totals.rank() > sum.rank() {
+                *source = &scenario.name;
+            }
+            sum.add(totals);
+        }
+    }
+
+    let mut topics = Vec::from_iter(topics.into_values());
+    topics.retain(|(totals, _)| !totals.example.is_routine || 2 * totals.runs > summary.run);
+    topics.sort_by_key(|(totals, _)| Reverse(totals.example.duration));
+    topics.iter().map(|(totals, scenario)| format_note_totals(totals, scenario)).collect()
+}
+
+fn format_note_totals(NoteTotals { runs, example, seed }: &NoteTotals, scenario: &str) -> String {
+    let run = RunId { seed: *seed, scenario: scenario.to_owned() };
+    let others = match (runs, example.duration) {
+        (1, _) => String::new(),
+        (_, Some(_)) => format!(", the longest of {} such runs", format_thousands(*runs)),
+        (_, None) => format!(", one of {} such runs", format_thousands(*runs)),
+    };
+    format!("{} ({run}{others})", example.text)
 }
 
 #[cfg(test)]

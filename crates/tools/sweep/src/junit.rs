@@ -228,7 +228,7 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     for sentence in &summary.relaxed {
         suite.add_property(Property::new("relaxed", &**sentence));
     }
-    for note in crate::notes::describe(summary) {
+    for note in crate::caveats::describe_notes(summary) {
         suite.add_property(Property::new("note", note));
     }
     for note in &summary.trial_notes {

@@ -10,10 +10,6 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::format::format_thousands;
-use crate::run_record::RunId;
-use crate::summary::SweepSummary;
-
 /// An observation about one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Note {
@@ -60,40 +56,7 @@ impl NoteTotals {
     }
 
     /// Returns a key that is largest for the best example.
-    fn rank(&self) -> (Option<u64>, Reverse<u64>) {
+    pub(crate) fn rank(&self) -> (Option<u64>, Reverse<u64>) {
         (self.example.duration, Reverse(self.seed))
     }
-}
-
-/// Returns a sentence for each topic of a sweep's notes, starting with the longest outage.
-pub(crate) fn describe(summary: &SweepSummary) -> Vec<String> {
-    // Combine the scenarios, and remember the one that each example comes from.
-    let mut topics: BTreeMap<&str, (NoteTotals, &str)> = BTreeMap::new();
-    for scenario in &summary.scenarios {
-        for (topic, totals) in &scenario.notes {
-            let Some((sum, source)) = topics.get_mut(&**topic) else {
-                topics.insert(topic, (totals.clone(), &scenario.name));
-                continue;
-            };
-            if totals.rank() > sum.rank() {
-                *source = &scenario.name;
-            }
-            sum.add(totals);
-        }
-    }
-
-    let mut topics = Vec::from_iter(topics.into_values());
-    topics.retain(|(totals, _)| !totals.example.is_routine || 2 * totals.runs > summary.run);
-    topics.sort_by_key(|(totals, _)| Reverse(totals.example.duration));
-    topics.iter().map(|(totals, scenario)| format_totals(totals, scenario)).collect()
-}
-
-fn format_totals(NoteTotals { runs, example, seed }: &NoteTotals, scenario: &str) -> String {
-    let run = RunId { seed: *seed, scenario: scenario.to_owned() };
-    let others = match (runs, example.duration) {
-        (1, _) => String::new(),
-        (_, Some(_)) => format!(", the longest of {} such runs", format_thousands(*runs)),
-        (_, None) => format!(", one of {} such runs", format_thousands(*runs)),
-    };
-    format!("{} ({run}{others})", example.text)
 }
