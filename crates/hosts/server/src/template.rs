@@ -167,7 +167,7 @@ impl Variables<'_> {
 
 /// The name of a file that a template needs, and that the operator's directory doesn't have yet.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("no program of the operator has written the file `{0}`")]
+#[error("no program of the operator has written the file `{0}`, or it exceeds 64 KiB")]
 pub(crate) struct MissingFile(pub(crate) String);
 
 /// Text in which placeholders are replaced by values.

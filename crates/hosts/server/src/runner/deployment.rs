@@ -40,8 +40,10 @@ pub(crate) struct Deployment {
     pub(super) own_ids: RefCell<OwnIds>,
     /// The configuration at index 0 that a founder has reported.
     pub(super) founding_conf: Cell<Option<RaftEvent>>,
-    /// The assertions that have been reported, each with its result.
-    pub(super) assertions: RefCell<BTreeSet<(String, bool)>>,
+    /// The coverage points that have been reported, each with whether it was reached.
+    pub(super) coverage_points: RefCell<BTreeSet<(String, bool)>>,
+    /// The assertions whose failure has been reported.
+    pub(super) failed_assertions: RefCell<BTreeSet<String>>,
     /// The exemptions that [`exempt_once`](Self::exempt_once) has reported.
     exemptions: RefCell<Vec<AppliedExemption>>,
     /// The number of bytes of output that have been reported as events.
@@ -103,7 +105,8 @@ impl Deployment {
             nodes: RefCell::default(),
             own_ids: RefCell::default(),
             founding_conf: Cell::new(None),
-            assertions: RefCell::default(),
+            coverage_points: RefCell::default(),
+            failed_assertions: RefCell::default(),
             exemptions: RefCell::default(),
             logged_bytes: Cell::new(0),
             requests: Cell::new(0),
@@ -195,7 +198,11 @@ impl Deployment {
     pub(super) fn with_variables<T>(&self, fill: impl FnOnce(Variables<'_>) -> T) -> T {
         let read_file = |name: &str| {
             let bytes =
-                files::read_data_file(&self.operator_files.borrow(), name, MAX_VARIABLE_BYTES)?;
+                files::read_data_file(&self.operator_files.borrow(), name, MAX_VARIABLE_BYTES + 1)?;
+            if bytes.len() as u64 > MAX_VARIABLE_BYTES {
+                return None;
+            }
+
             let text = String::from_utf8_lossy(&bytes).trim().to_owned();
             (!text.is_empty()).then_some(text)
         };

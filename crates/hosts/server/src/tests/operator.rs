@@ -401,6 +401,11 @@ fn antithesis_assertions_fail_the_run_or_count_as_coverage() {
         let signature = run(&server, 1, "", &[]).signature();
         assert!(signature.contains(&format!("the-{kind}-thing")), "{signature}");
     }
+
+    // A coverage point with the same name doesn't hide a failure.
+    let script = assertion("reachability", true, true) + &assertion("reachability", false, false);
+    let signature = run(&scripted(&(script + "exec FIXTURE rename"), ""), 1, "", &[]).signature();
+    assert!(signature.contains("the-reachability-thing"), "{signature}");
 }
 
 #[test]

@@ -2,6 +2,9 @@
 //!
 //! See <https://antithesis.com/docs/using_antithesis/sdk/fallback/assert/>.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
 use serde::Deserialize;
 use squall_system::NodeId;
 use squall_system::diagnostics::format_truncated;
@@ -65,7 +68,7 @@ pub(crate) fn report(deployment: &Deployment, node: NodeId, line: &[u8], reports
         AssertionType::Reachability => (must_hit, hit),
     };
     if is_coverage {
-        if is_first(deployment, &name, is_notable) {
+        if is_first(&deployment.coverage_points, (name.clone(), is_notable)) {
             deployment.report(EventKind::Sometimes {
                 node,
                 name: name.into(),
@@ -81,16 +84,17 @@ pub(crate) fn report(deployment: &Deployment, node: NodeId, line: &[u8], reports
 /// Reports that the assertion `name` has failed on `node`, unless it has failed before.
 pub(crate) fn report_failure(deployment: &Deployment, node: NodeId, name: &str, text: &str) {
     let name = name_of(name);
-    if is_first(deployment, &name, true) {
+    if is_first(&deployment.failed_assertions, name.clone()) {
         let message = format_truncated(text, MAX_DETAILS_BYTES).into();
         deployment.report(EventKind::AssertionFailed { node, name: name.into(), message });
     }
 }
 
-/// Records a result of an assertion, and returns whether it is new.
-fn is_first(deployment: &Deployment, name: &str, is_notable: bool) -> bool {
-    let mut known = deployment.assertions.borrow_mut();
-    known.len() < MAX_RESULTS && known.insert((name.to_owned(), is_notable))
+/// Adds a result to the `known` ones of its kind, and returns whether it is new. Failures have a set of their
+/// own, so that no flood of coverage points can crowd them out.
+fn is_first<T: Ord>(known: &RefCell<BTreeSet<T>>, result: T) -> bool {
+    let mut known = known.borrow_mut();
+    known.len() < MAX_RESULTS && known.insert(result)
 }
 
 /// Converts a message to lowercase words with hyphens between them.
