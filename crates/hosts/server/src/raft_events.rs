@@ -135,12 +135,13 @@ impl DeclaredEvents {
     /// Returns the checks whose absence from a run is worth a note.
     ///
     /// The health checks say whether the replicas were compared, for which a server has other means
-    /// too. But only events show whether they agree on members that can change.
-    pub(crate) fn expected_checks(self) -> Vec<&'static str> {
+    /// too. But they don't say whether the members were, which matters if the run `has_changed` them, or
+    /// if events would show that they can change.
+    pub(crate) fn expected_checks(self, has_changed: bool) -> Vec<&'static str> {
         let mut expected = self.enabled_checks();
         expected.retain(|check| *check != CheckId::Convergence.name());
 
-        if !self.has_fixed_members && !self.listed.is_empty() {
+        if has_changed || !self.has_fixed_members && !self.listed.is_empty() {
             let checks = CheckId::ALL.into_iter();
             let on_members =
                 checks.filter(|check| check.awaited_by() == Some(HealthCheck::Membership));
