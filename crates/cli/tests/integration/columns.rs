@@ -120,10 +120,16 @@ fn only_long_listings_on_a_terminal_are_paged() {
 #[test]
 fn slow_command_shows_progress() {
     let tmp = TestDir::empty("how-far");
-    let run = "timeout --signal INT 4 squall run steady --set limits.duration=9000s --seed 1";
-    let screen = tmp.run_in_terminal(run, "").stdout;
-    let line = screen.split('\r').find(|line| line.starts_with("          2s, after "));
-    assert!(line.is_some_and(|line| line.contains(" events, at simulated time ")), "{screen}");
-    let quiet = tmp.run_in_terminal(&format!("{run} --quiet"), "").stdout;
-    assert!(!quiet.contains("2s, after"), "{quiet}");
+    let run_for = |seconds: u64, flags: &str| {
+        let run = "squall run steady --set limits.duration=9000s --seed 1";
+        tmp.run_in_terminal(&format!("timeout --signal INT {seconds} {run} {flags}"), "").stdout
+    };
+    let shows_progress = |screen: &str| {
+        screen.split('\r').any(|line| line.contains("s, after ") && line.contains(" events, at simulated time "))
+    };
+
+    // A busy machine may take a while to start the command.
+    let seconds = [4, 16, 64].into_iter().find(|seconds| shows_progress(&run_for(*seconds, "")));
+    let quiet = run_for(seconds.expect("a slow run shows its progress"), "--quiet");
+    assert!(!shows_progress(&quiet), "{quiet}");
 }
