@@ -57,6 +57,16 @@ fn truncated_run_does_not_test_liveness() {
 }
 
 #[test]
+fn truncated_run_gives_that_as_the_reason_for_its_untested_checks() {
+    let report = report("[limits]\nduration = \"1s\"\nevents-max = 500\nidle = true", None);
+    let untested: Vec<_> = report.untested_checks().collect();
+    for check in ["durability", "liveness", "resources", "member-agreement"] {
+        assert!(untested.contains(&(check, "the run ended early")), "{check}: {untested:?}");
+    }
+    assert!(untested.contains(&("lease", "nothing to check")), "{untested:?}");
+}
+
+#[test]
 fn node_without_raft_events_is_checked_by_history() {
     let mute = report("[limits]\nduration = \"2s\"", Some(NO_NOTES));
     let idle = idle(&mute);

@@ -125,7 +125,9 @@ fn slow_command_shows_progress() {
         tmp.run_in_terminal(&format!("timeout --signal INT {seconds} {run} {flags}"), "").stdout
     };
     let shows_progress = |screen: &str| {
-        screen.split('\r').any(|line| line.contains("s, after ") && line.contains(" events, at simulated time "))
+        screen
+            .split('\r')
+            .any(|line| line.contains("s, after ") && line.contains(" events, at simulated time "))
     };
 
     // A busy machine may take a while to start the command.

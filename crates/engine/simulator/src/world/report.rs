@@ -165,13 +165,6 @@ impl World<'_> {
         availability: &Availability,
     ) -> Vec<(&'static str, bool)> {
         let mut checks = self.recorder.checker.test_status_by_check(seen);
-        for (check, was_tested) in &mut checks {
-            let Some(check) = CheckId::named(check) else { continue };
-            let has_evidence =
-                *was_tested || self.conclusions.tested_without_events.contains(&check);
-            *was_tested = has_evidence && !self.conclusions.has_skipped(check);
-        }
-
         checks.push((
             CheckId::Liveness.name(),
             self.phases.has_recovered || self.conclusions.liveness.is_some(),
@@ -181,6 +174,13 @@ impl World<'_> {
         }
         if self.scenario().limits.idle {
             checks.push((CheckId::Resources.name(), self.phases.idle_until.is_some()));
+        }
+
+        for (check, was_tested) in &mut checks {
+            let Some(check) = CheckId::named(check) else { continue };
+            let has_evidence =
+                *was_tested || self.conclusions.tested_without_events.contains(&check);
+            *was_tested = has_evidence && !self.conclusions.has_skipped(check);
         }
         checks
     }

@@ -45,7 +45,8 @@ fn a_full_store_refuses_writes_until_something_is_deleted() {
 fn new_member_receives_chunked_snapshot_during_writes() {
     let options = ["--snapshot-chunk-bytes", "10000", "--snapshot-bytes", "500000"];
     // The leader must stay in office, even on a busy machine.
-    let options = [&options[..], &["--catch-up-bytes", "100000", "--election-millis", "3000"]].concat();
+    let options =
+        [&options[..], &["--catch-up-bytes", "100000", "--election-millis", "3000"]].concat();
     let cluster = Cluster::started(3, &options);
     let leader = cluster.node(cluster.node(1).wait_for_leader());
     let value = cluster.dir.file("value", vec![b'v'; 50_000]);

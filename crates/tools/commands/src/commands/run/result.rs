@@ -363,7 +363,9 @@ impl RunResult<'_> {
     /// left out.
     fn untested_checks(&self) -> Vec<Caveat> {
         let checks = self.report.untested_checks();
-        let checks = checks.filter(|(check, _)| self.is_verbose || self.is_due(check));
+        let checks = checks.filter(|(check, reason)| {
+            self.is_verbose || self.is_due(check) && !self.is_implied_by_health(check, reason)
+        });
 
         let steps = self.report.skipped_steps.iter();
         let steps = steps.filter(|step| self.is_verbose && step.check.is_none());
@@ -372,6 +374,13 @@ impl RunResult<'_> {
         let mut untested: Vec<(&str, &str)> = checks.collect();
         untested.extend(steps);
         Caveat::not_tested(untested)
+    }
+
+    /// Returns whether a note on the health checks already gives the `reason` for not testing `check`. Those
+    /// precede the durability check, so they say nothing about it.
+    fn is_implied_by_health(&self, check: &str, reason: &str) -> bool {
+        let mut gaps = self.report.health.iter().filter(|assessment| assessment.result.is_gap());
+        check != CheckId::Durability.name() && gaps.any(|gap| gap.result.reason() == Some(reason))
     }
 
     /// Returns whether this run should have tested `check`. A check of a feature that the
