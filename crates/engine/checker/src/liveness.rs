@@ -9,7 +9,8 @@
 //! A *recovery* is an interval without any response that needs a quorum. It counts if it follows
 //! the return of a quorum or includes an election, or if it lasts at least one election timeout.
 //! The last rule catches the failovers of a system that doesn't report its leaders. Time in which
-//! every client waits at a node that is paused or cut off is not part of a recovery.
+//! every client waits at a node that is paused or cut off is not part of a recovery, even if another
+//! node has forwarded the request there.
 //!
 //! For example, take three nodes. If the leader crashes at 1.0 s and clients are served again at
 //! 1.3 s, that is an outage and a recovery of 0.3 s. If a second node is down from 1.1 s to 4.0 s
@@ -23,12 +24,14 @@
 //! operation at all succeeds is therefore an outage of both classes.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fmt;
 
 use squall_history::{OpId, Outcome};
 use squall_system::options::SECOND;
 use squall_system::{
-    AdminRequest, ConfChange, DiskFault, Nanos, NodeId, NodeSet, RaftEvent, ReadPath, Refusal, Role,
+    AdminRequest, ConfChange, DiskFault, Nanos, NodeId, NodeSet, RaftEvent, ReadPath, Refusal,
+    RequestId, Role,
 };
 use squall_trace::text::format_time;
 use squall_trace::{Event, EventKind, Histogram, Phase, Violation, check};
@@ -255,6 +258,15 @@ struct Wait {
     stranded: Nanos,
 }
 
+/// The nodes that an attempt has reached.
+#[derive(Clone, Copy, Debug)]
+struct Target {
+    /// The node that the client has asked.
+    asked: NodeId,
+    /// The node that has to act, which is the leader if the request was forwarded.
+    awaited: NodeId,
+}
+
 /// The number of pauses between consecutive failures from which they count as an outage. Fewer
 /// failures may have separate causes.
 const MIN_PAUSES: u32 = 3;
@@ -316,8 +328,10 @@ pub struct AvailabilityMeter {
     longest: [Option<Outage>; 5],
     /// Whether each client's latest operation is a `READ` or a `WRITE`, indexed by client ID.
     classes: Vec<usize>,
-    /// The node to which each client has sent its operation in flight, indexed by client ID.
-    targets: Vec<Option<NodeId>>,
+    /// Where each client's operation in flight is, indexed by client ID.
+    targets: Vec<Option<Target>>,
+    /// The leader that each node has last reported, or 0.
+    leaders: BTreeMap<NodeId, NodeId>,
     /// The longest outage that is worth a note.
     long_outage: Option<Outage>,
     /// The unfinished membership changes and leadership transfers, oldest first.
@@ -364,9 +378,14 @@ impl AvailabilityMeter {
     #[inline(always)]
     pub fn observe(&mut self, event: &Event) {
         match &event.kind {
-            EventKind::Raft { raft_event: RaftEvent::Role { role: Role::Leader, .. }, .. } => {
-                self.is_recovering = true;
+            &EventKind::Raft { node, raft_event: RaftEvent::Role { role, leader, .. } } => {
+                self.is_recovering |= role == Role::Leader;
+                self.leaders.insert(node, leader);
             }
+            &EventKind::Raft {
+                node,
+                raft_event: RaftEvent::Proposed { request, forwarded: true },
+            } => self.forward(event.at, node, request),
             EventKind::Start { node, .. } => self.set_running(event, *node, true),
             EventKind::Crash { node, .. }
             | EventKind::Halt { node, .. }
@@ -392,7 +411,7 @@ impl AvailabilityMeter {
                     self.advance(event.at);
                 }
                 if let Some(target) = self.targets.get_mut(client as usize) {
-                    *target = Some(to);
+                    *target = Some(Target { asked: to, awaited: to });
                 }
             }
             EventKind::Phase { name } if self.is_probing != (*name == Phase::Probe) => {
@@ -412,6 +431,19 @@ impl AvailabilityMeter {
                 self.admin_requests.retain(|(other, _)| other != id);
             }
             _ => {}
+        }
+    }
+
+    /// Records that `node` has passed a request on to its leader.
+    fn forward(&mut self, now: Nanos, node: NodeId, request: RequestId) {
+        let Some(&leader @ 1..) = self.leaders.get(&node) else { return };
+        self.advance(now);
+
+        let client = OpId::from_request_id(request).client;
+        if let Some(Some(target)) = self.targets.get_mut(client as usize)
+            && target.asked == node
+        {
+            target.awaited = leader;
         }
     }
 
@@ -570,12 +602,16 @@ impl AvailabilityMeter {
 
     /// Returns `true` if operations of a class are in flight, and all of them wait at a node that
     /// can't respond. The quorum is not to blame for the patience of these clients.
+    ///
+    /// A node that has forwarded a request could still give up on it, so that time is part of an outage.
     fn is_stranded(&self, class: usize) -> bool {
         let clients = self.targets.iter().zip(&self.classes);
         let has_all = class == ANY || class == RECOVERY;
         let in_class = clients.filter(|(_, client_class)| has_all || **client_class == class);
+        let node = |target: Target| if class == RECOVERY { target.awaited } else { target.asked };
+
         let mut targets = in_class.filter_map(|(target, _)| *target).peekable();
-        targets.peek().is_some() && targets.all(|node| self.outsiders.contains(node))
+        targets.peek().is_some() && targets.all(|target| self.outsiders.contains(node(target)))
     }
 
     /// Starts an outage of one class if a response is awaited and no outage is in progress.
@@ -887,6 +923,25 @@ mod tests {
             run.0.observe(&event(5_000, EventKind::Attempt { id, to: 1, attempt: 2 }));
             run.complete(5_000 + millis_at_n1, 2, OK);
             assert_eq!(run.finish().2, is_slow, "{millis_at_n1} ms");
+        }
+    }
+
+    #[test]
+    fn request_that_was_forwarded_to_a_suspended_leader_is_not_part_of_a_recovery() {
+        for (leader, is_slow) in [(3, false), (2, true)] {
+            let mut run = Run::new();
+            run.0.set_peers(0, vec![NodeSet::first_n(2), NodeSet::first_n(2), NodeSet::EMPTY]);
+            run.invoke(0, 2);
+            let id = OpId { client: 2, number: 1 };
+            run.0.observe(&event(0, EventKind::Attempt { id, to: 1, attempt: 1 }));
+            for raft_event in [
+                RaftEvent::Role { role: Role::Follower, term: 1, leader },
+                RaftEvent::Proposed { request: id.request_id(1), forwarded: true },
+            ] {
+                run.0.observe(&event(1, EventKind::Raft { node: 1, raft_event }));
+            }
+            run.complete(5_000, 2, OK);
+            assert_eq!(run.finish(), (None, Some(5_000), is_slow), "n{leader}");
         }
     }
 

@@ -641,7 +641,10 @@ impl Client {
                     exempt_stale_reads(world);
                 }
                 let path = judge_path(world, self.instructions, operation, &output, path);
-                if path == ReadPath::Stale && operation.is_required {
+
+                // Ask another node next, unless a write comes first. If both moved on, the writes
+                // could skip the leader in every round.
+                if path == ReadPath::Stale && operation.is_required && self.last_writes.is_empty() {
                     self.choose_next_node(world, 0);
                 }
                 self.end_operation(world, from, Outcome::Ok { output, path, index }, cause);
