@@ -49,6 +49,7 @@ const SAMPLE: &str = "
     refilled/none,usurp,forget-term,lose-log
     bit-rot/none,mute,forbidden,lose-log
     bit-rot+no-events/diverge,usurp
+    late-bit-rot+no-events/diverge
     disk-error+forwards/none-restarted,blame-disk,stop-storing
     peer-lost/mute
     peer-stuck/stop-applying

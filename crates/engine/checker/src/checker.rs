@@ -106,6 +106,8 @@ pub struct Checker {
     /// Whether a run can pass even if no client operation succeeded.
     allows_no_success: bool,
     has_late_events: bool,
+    /// Whether healthy followers answer reads with an error, instead of a redirect or a value.
+    followers_reject: bool,
     /// Whether the nodes keep no state across restarts.
     is_volatile: bool,
     has_compared_replicas: bool,
@@ -198,6 +200,7 @@ impl Checker {
     fn adopt(&mut self, contract: &SystemContract) {
         self.has_late_events = contract.variations.contains(&RaftVariation::LateEvents);
         self.is_volatile = contract.is_volatile;
+        self.followers_reject = contract.followers_reject;
         self.spec = Specification::new(contract);
         self.is_black_box = contract.is_black_box;
         self.membership.adopt(contract);
@@ -501,6 +504,7 @@ impl Checker {
             requests: &self.requests,
             ready: self.formation.ready(),
             reports_apply: self.violation_log.reported.contains(RaftEventKind::Apply),
+            followers_reject: self.followers_reject,
         };
         let was_damaged = self.node_states.damaged();
         if let Some(node) = self.node_states.observe(event, context) {

@@ -82,6 +82,6 @@ pub use invariants::member_agreement::MemberComparison;
 pub use invariants::spec::{is_ignored_request, rules_turned_off_by};
 pub use invariants::sut::endless_spin;
 pub use membership::Membership;
-pub use node_states::NodeState;
+pub use node_states::{NodeState, REPLICATED_WRITES};
 pub use replica::{LastChanged, LogView, Replica};
 pub use tested::{TestedChecks, checks_by_raft_event, checks_enabled_by};

@@ -17,7 +17,11 @@
 //! [several](REPLICATED_WRITES) in turn. For example, a server reads a flipped bit at its start,
 //! rebuilds that file, and follows its leader. A few writes later it is a member again, and an exit
 //! fails the run like any other. A joining node has less to prove, because only a member can serve a
-//! client or win an election.
+//! client, win an election or receive new entries.
+//!
+//! Without `apply` events, replication only shows in a node's syncs. But a server that has found damage
+//! may fence itself off, and merely keep storing the log. That evidence is therefore withdrawn if the
+//! node rejects a final read, and has not answered any client properly since its damage.
 //!
 //! # Damage
 //!
@@ -29,16 +33,20 @@ use std::collections::BTreeSet;
 
 use squall_history::OpId;
 use squall_system::{
-    AdminRequest, ConfChange, DiskFault, EffectKind, FilePath, NodeId, NodeSet, RaftEvent,
+    AdminRequest, ConfChange, DiskFault, EffectKind, FilePath, NodeId, NodeSet, RaftEvent, Refusal,
 };
-use squall_trace::{Event, EventKind, Exemption, ReplyKind};
+use squall_trace::{Event, EventKind, Exemption, Phase, ReplyKind};
 
 use crate::per_node::PerNode;
 use crate::requests::Requests;
 
 /// The number of writes that a follower must replicate, one after the other, to show that it works. The
 /// first few may only bring it the news that makes it use its damaged data.
-const REPLICATED_WRITES: u32 = 5;
+pub const REPLICATED_WRITES: u32 = 5;
+
+/// The number of writes that a follower must replicate to show that it has joined. The first may be the
+/// entry that adds it.
+const JOINING_WRITES: u32 = 2;
 
 /// The standing of a node in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +69,8 @@ pub(crate) struct Context<'a> {
     /// Whether the nodes report the entries that they apply. Otherwise, only their syncs show that
     /// they replicate writes.
     pub(crate) reports_apply: bool,
+    /// Whether healthy followers answer reads with an error, so that an error shows nothing.
+    pub(crate) followers_reject: bool,
 }
 
 /// The evidence that a node has been replicating writes.
@@ -96,6 +106,11 @@ pub(crate) struct NodeStates {
     former_members: NodeSet,
     /// The nodes whose disk has damage that they may read unnoticed.
     unseen_damage: NodeSet,
+    /// The nodes that have neither served nor redirected a client since their latest damage.
+    unanswering: NodeSet,
+    /// The `unanswering` nodes that have rejected a final read.
+    fenced: NodeSet,
+    are_faults_over: bool,
     /// The damaged files that each node has mapped, and can therefore read at any time.
     mapped_damage: PerNode<BTreeSet<FilePath>>,
     /// The nodes whose own configuration doesn't have them yet.
@@ -202,8 +217,15 @@ impl NodeStates {
             // Evidence brings it back.
             EventKind::Invoke { id, ref op } => self.observe_invocation(id, !op.is_read()),
             EventKind::Reply { node, request, result: ReplyKind::Ok, .. } => {
+                self.observe_answer(node);
                 self.observe_success(node, OpId::from_request_id(request), context.requests);
             }
+            EventKind::Reply { node, error: Some(ref error), .. }
+                if self.unanswering.contains(node) && !context.reports_apply =>
+            {
+                return self.observe_refusal(seq, node, error, context.followers_reject);
+            }
+            EventKind::Phase { name } => self.are_faults_over |= name == Phase::FinalReads,
             EventKind::Receive { message, .. } if self.is_unproven(message.to) => {
                 self.replication[message.to].senders.insert(message.from);
             }
@@ -258,6 +280,7 @@ impl NodeStates {
     fn replace(&mut self, seq: u64, node: NodeId) {
         self.damaged.remove(node);
         self.unseen_damage.remove(node);
+        self.observe_answer(node);
         self.leaving.remove(node);
         self.joining.insert(node);
         self.restart_evidence(seq, node);
@@ -269,6 +292,7 @@ impl NodeStates {
 
     fn damage(&mut self, seq: u64, node: NodeId) -> Option<NodeId> {
         self.damaged.insert(node);
+        self.unanswering.insert(node);
         self.restart_evidence(seq, node);
         Some(node)
     }
@@ -295,6 +319,32 @@ impl NodeStates {
             self.is_writing.resize(client + 1, false);
         }
         self.is_writing[client] = is_write;
+    }
+
+    fn observe_answer(&mut self, node: NodeId) {
+        self.unanswering.remove(node);
+        self.fenced.remove(node);
+    }
+
+    /// Handles a refusal by an `unanswering` node. Returns the node if it turns out to be still damaged.
+    fn observe_refusal(
+        &mut self,
+        seq: u64,
+        node: NodeId,
+        error: &str,
+        followers_reject: bool,
+    ) -> Option<NodeId> {
+        if error == (Refusal::NotLeader { hint: 0 }).name() {
+            self.observe_answer(node);
+        } else if error == Refusal::Dropped.name()
+            && !followers_reject
+            && self.are_faults_over
+            && !self.damaged.contains(node)
+        {
+            self.fenced.insert(node);
+            return self.damage(seq, node);
+        }
+        None
     }
 
     /// Handles a successful reply of `node` to the request `id`.
@@ -335,9 +385,14 @@ impl NodeStates {
         replication.counted_at = seq;
         replication.counted_index = self.highest_applied_index;
 
-        let is_part_of_cluster = ready.difference(self.unlisted).contains(node);
-        if replication.writes >= REPLICATED_WRITES && is_part_of_cluster {
+        let writes = replication.writes;
+        if !ready.difference(self.unlisted).contains(node) {
+            return;
+        }
+        if writes >= JOINING_WRITES {
             self.joining.remove(node);
+        }
+        if writes >= REPLICATED_WRITES {
             self.recover(node);
 
             // Only now is a node that was added again certain to be past the entry that removed it.
@@ -348,7 +403,7 @@ impl NodeStates {
     }
 
     fn recover(&mut self, node: NodeId) {
-        if self.mapped_damage[node].is_empty() {
+        if self.mapped_damage[node].is_empty() && !self.fenced.contains(node) {
             self.damaged.remove(node);
         }
     }

@@ -770,6 +770,8 @@ fields! {
         has_operator: bool = DeclaredFlag("operator"),
         /// Whether the cluster adds the nodes that it discovers, so that it may undo a removal.
         auto_join: bool = DeclaredFlag,
+        /// Whether healthy followers answer reads with an error, instead of a redirect or a value.
+        followers_reject: bool = DeclaredFlag,
         /// Whether requests and runs take much real time.
         is_expensive: bool = DeclaredFlag("expensive"),
         /// Whether the nodes can only be observed from the outside. See [`Contract::is_black_box`].
@@ -797,6 +799,7 @@ impl SystemContract {
             is_expensive: contract.is_expensive,
             is_black_box: contract.is_black_box,
             auto_join: contract.auto_join,
+            followers_reject: contract.follower_refusal == Some(squall_system::Refusal::Dropped),
             ..SystemContract::default()
         }
     }

@@ -41,21 +41,22 @@ pub enum Exit {
     Unsupported(String),
 }
 
-/// A process other than the main one that has failed, or has ended after it listened on a port.
+/// A process other than the main one that has failed, has listened on a port or has run a program.
 #[derive(Clone, Debug)]
 pub struct EndedChild {
     /// The way in which it has ended.
     pub exit: Exit,
     /// The monotonic time at which it was created. Earlier output can't be its own.
     pub started_at: Nanos,
-    /// Its arguments, each followed by a zero byte, if it has executed a program of its own and exited
-    /// with another status than 0.
+    /// Its arguments, each followed by a zero byte, if it has executed a program of its own and exited.
+    /// They are left out if it has succeeded, and another process lives on with the same arguments.
     pub command_line: Option<Vec<u8>>,
     /// Whether it has crashed, or exited with another status than 0. Being killed is no failure.
     pub has_failed: bool,
     /// Whether it, or a process that ended before it, has had a fatal hardware fault.
     pub follows_fault: bool,
-    /// The TCP ports on which it has listened, without those of inherited sockets.
+    /// The TCP ports on which it has listened, with those of inherited sockets if it has outlived
+    /// their other holders.
     pub ports: BTreeSet<u16>,
     /// The TCP ports on which the machine's other processes were still listening.
     pub remaining_ports: BTreeSet<u16>,

@@ -31,9 +31,9 @@ mod linux {
     static ODD_RESPONSE: Mutex<String> = Mutex::new(String::new());
 
     pub(super) fn main() {
-        if std::env::var_os("REFUSE_TO_START").is_some() {
+        if let Ok(status) = std::env::var("REFUSE_TO_START") {
             println!("fatal: the lock file exists");
-            process::exit(1);
+            process::exit(status.parse().unwrap());
         }
 
         let args: Vec<String> = std::env::args().collect();
@@ -81,7 +81,7 @@ mod linux {
             "map" => return map(other),
             "rename" => *ODD_RESPONSE.lock().unwrap() = other.to_owned(),
             "direct" => transfer_directly(),
-            "hand-over" => hand_over(other == "child"),
+            "hand-over" => hand_over(other),
             "hoard" => hoard(),
             "fault" => fault_forever(),
             "compute" => return compute(),
@@ -111,16 +111,20 @@ mod linux {
         }
     }
 
-    /// Listens for a while, and exits. If it `has_successor`, a child inherits the port and returns.
-    fn hand_over(has_successor: bool) {
+    /// Listens for a while, and exits. Unless the `successor` is `none`, a child inherits the port. A
+    /// `quitter` soon exits too, and any other returns.
+    fn hand_over(successor: &str) {
         let _listener = TcpListener::bind("0.0.0.0:80").unwrap();
         thread::sleep(Duration::from_millis(50));
 
         // SAFETY: The process has only one thread.
-        if !has_successor || unsafe { libc::fork() } != 0 {
+        if successor == "none" || unsafe { libc::fork() } != 0 {
             process::exit(0);
         }
         thread::sleep(Duration::from_millis(5));
+        if successor == "quitter" {
+            process::exit(0);
+        }
     }
 
     /// Closes every connection, but first answers a TLS handshake with an alert if it `knows_tls`.

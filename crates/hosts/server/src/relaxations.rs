@@ -5,6 +5,7 @@
 //! keys that it rests on, whether or not they have made a difference in its runs.
 
 use squall_scenario::format_duration;
+use squall_system::RaftEventKind::{Append, Apply, Commit, Recovered, Role};
 
 use crate::Server;
 
@@ -64,11 +65,23 @@ impl Server {
         if !keys.is_empty() {
             clauses.push(format!("the test is relaxed by {}", keys.join(", ")));
         }
-        if self.description.raft_events.listed.is_empty() && !self.description.is_single_node {
-            clauses.push("without `raft-events`, Raft's invariants were not checked".to_owned());
+        if !self.description.is_single_node {
+            clauses.extend(self.describe_missing_events());
         }
 
         (!clauses.is_empty()).then(|| clauses.join("; "))
+    }
+
+    /// Returns a clause about the Raft events that the server lacks, and that most invariants need.
+    fn describe_missing_events(&self) -> Option<String> {
+        let listed = &self.description.raft_events.listed;
+        if listed.is_empty() {
+            return Some("without `raft-events`, Raft's invariants were not checked".to_owned());
+        }
+
+        let basic = [Recovered, Role, Append, Commit, Apply];
+        let is_partial = basic.into_iter().any(|kind| !listed.contains(kind));
+        is_partial.then(|| "`raft-events` only covers some of Raft's invariants".to_owned())
     }
 
     /// Formats `key` with its value, unless that is as demanding as the default.

@@ -41,6 +41,8 @@ pub enum MemberComparison {
     Impossible,
     /// All replicas that can be compared have the same members.
     Equal,
+    /// A confirmed change has been undone, but an earlier attempt that got no reply may have done that.
+    Undecided,
     /// The members only differ from the requests in a way that this exemption allows.
     Exempt(AppliedExemption),
     /// The members differ. This is the violation to report if they keep doing so.
@@ -136,10 +138,18 @@ pub(crate) fn compare_with_requests(
         exempt.insert(node);
     }
 
-    if exempt.is_empty() {
-        return MemberComparison::Equal;
-    }
     let members = statement.configuration.members();
+    if exempt.is_empty() {
+        let is_undone = |node| {
+            let matches = |part: Part| (part != Part::Absent) == members.contains(node);
+            membership.requested().confirmed_part(node).is_some_and(|part| !matches(part))
+                && membership.possible_parts(node).into_iter().any(matches)
+        };
+        return match NodeSet::first_n(NodeSet::MAX).iter().any(is_undone) {
+            true => MemberComparison::Undecided,
+            false => MemberComparison::Equal,
+        };
+    }
     let detail =
         format!("the cluster has changed {exempt} by itself, and has the members {members}");
     MemberComparison::Exempt(AppliedExemption::new(

@@ -205,6 +205,12 @@ impl RequestedMembers {
         parts
     }
 
+    /// Returns the part that the latest request for `node` has given it, if that has succeeded.
+    pub(crate) fn confirmed_part(&self, node: NodeId) -> Option<Part> {
+        let (request, part) = self.requests_for(node).last()?;
+        request.has_succeeded.then_some(part)
+    }
+
     /// Returns the latest step that has settled the part of `node`, and the sequence number of its event.
     pub(crate) fn explain(&self, node: NodeId) -> (String, Option<u64>) {
         let latest = self.requests_for(node).filter(|(request, _)| request.has_succeeded).last();

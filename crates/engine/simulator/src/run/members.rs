@@ -15,6 +15,8 @@ use super::{Simulator, Stop};
 use crate::operator::Job;
 use crate::world::NOTHING_TO_CHECK;
 
+const COMPARE_MEMBERS: &str = "compare the members";
+
 /// The number of times that each voter is asked for the members, if none of them answers.
 const QUESTIONS_PER_VOTER: usize = 2;
 
@@ -36,7 +38,7 @@ impl Simulator<'_> {
     /// an idle cluster may not apply its log again without a write. At the recovery deadline, the step
     /// therefore ends with a note instead of a violation.
     pub(super) fn compare_members(&mut self, agreement: &mut Agreement) -> Result<(), Stop> {
-        let step = Step::of(CheckId::MemberAgreement, "compare the members");
+        let step = Step::of(CheckId::MemberAgreement, COMPARE_MEMBERS);
         let Some(index) = agreement.index else {
             self.skip(step, NOTHING_TO_CHECK);
             return Ok(());
@@ -132,7 +134,7 @@ impl Simulator<'_> {
         }
     }
 
-    /// Returns the violation in a `comparison`, or else records its exemption if it has one.
+    /// Returns the violation in a `comparison`, or else records why it has none.
     fn accept(&mut self, comparison: MemberComparison) -> Option<Violation> {
         match comparison {
             MemberComparison::Different(violation) => return Some(*violation),
@@ -140,6 +142,14 @@ impl Simulator<'_> {
                 if !self.world.applied_exemptions().contains(&applied) =>
             {
                 self.world.exempt(applied);
+            }
+            MemberComparison::Undecided => {
+                let reason = "a late attempt may have undone a later change";
+                self.world.conclusions.skip(
+                    COMPARE_MEMBERS,
+                    Some(CheckId::MemberAgreement),
+                    reason,
+                );
             }
             MemberComparison::Exempt(_)
             | MemberComparison::Equal

@@ -192,15 +192,16 @@ fn restart_script_hides_no_exit_of_the_server() {
 #[test]
 fn restart_script_hides_no_failure_of_a_recovery() {
     // In each restart, the script first runs a command that fails: the server, or a helper.
-    let with = |failing: &str| {
+    let with = |failing: &str, status: u8| {
         let script = format!(
-            "if [ -e once ]; then REFUSE_TO_START=1 FIXTURE {failing}; fi; : > once; sync
+            "if [ -e once ]; then REFUSE_TO_START={status} FIXTURE {failing}; fi; : > once; sync
              FIXTURE rename; exit 9"
         );
         run(&scripted(&script, ""), 1, "", &[])
     };
-    with("rename").assert_fails("sut/halt#the-lock-file-exists");
-    assert_eq!(with("print file").signature(), "Pass");
+    with("rename", 1).assert_fails("sut/halt#the-lock-file-exists");
+    assert!(with("rename", 0).signature().starts_with("sut/halt"));
+    assert_eq!(with("print file", 1).signature(), "Pass");
 }
 
 #[test]
@@ -217,12 +218,13 @@ fn server_under_a_script_may_stop_on_request() {
 fn process_may_exit_once_it_has_passed_its_port_on() {
     let with = |successor: &str| {
         let script = format!(
-            "FIXTURE hand-over {successor}; sleep 0.01; [ {successor} = none ] && exec FIXTURE rename; sleep 999"
+            "FIXTURE hand-over {successor}; sleep 0.01; [ {successor} != child ] && exec FIXTURE rename; sleep 999"
         );
         run(&scripted(&script, ""), 1, "", &[]).signature()
     };
     assert_eq!(with("child"), "Pass");
     assert!(with("none").starts_with("sut/halt"));
+    assert!(with("quitter").starts_with("sut/halt"));
 }
 
 #[test]

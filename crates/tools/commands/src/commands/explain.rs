@@ -241,6 +241,9 @@ fn variations_line(signature: &Signature) -> String {
     let names: Vec<&str> = variations.map(RaftVariation::name).collect();
     match names.is_empty() {
         true => String::new(),
+        false if *signature == Signature::new("spec", "sync-skipped") => {
+            "  off    if a library declares `late-events`, or a server `skips-sync`\n".to_owned()
+        }
         false => format!("  off    if the system declares `{}`\n", names.join("` or `")),
     }
 }

@@ -144,7 +144,7 @@ fn unanswered_attempt_may_undo_a_later_change() {
         run.confirm_change(1).begin_change(2, AddVoter(3)).confirm_change(2);
         compare_with_requests(&mut run, &[1, 2], &[], 0)
     };
-    assert_eq!(without_n3(true), "Equal");
+    assert_eq!(without_n3(true), "Undecided");
     assert!(without_n3(false).starts_with("n3 is not a member"));
 
     // An attempt that is answered after the later change may also have followed it.
@@ -161,7 +161,7 @@ fn unanswered_attempt_may_undo_a_later_change() {
         result: ReplyKind::Ok,
         error: None,
     });
-    assert_eq!(compare_with_requests(&mut run, &[1, 2], &[], 0), "Equal");
+    assert_eq!(compare_with_requests(&mut run, &[1, 2], &[], 0), "Undecided");
 }
 
 #[test]

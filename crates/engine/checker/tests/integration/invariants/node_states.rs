@@ -3,7 +3,7 @@
 use squall_checker::NodeState::{self, Damaged, Joining, Member, Removed};
 use squall_history::OpId;
 use squall_system::{ConfChange, DiskFault, EffectKind, MessageKind, NodeId, Op};
-use squall_trace::{EventKind, Exemption, MessageId, ReplyKind};
+use squall_trace::{EventKind, Exemption, MessageId, Phase, ReplyKind};
 
 use super::run::Run;
 
@@ -37,6 +37,33 @@ impl Run {
         self.event(EventKind::Reply { node, request, result: ReplyKind::Ok, error: None })
     }
 
+    /// Makes n1 acknowledge the writes with these `numbers`. After each, n3 hears from `sender` and syncs.
+    fn store_at_n3(&mut self, sender: NodeId, numbers: impl Iterator<Item = u64>) -> &mut Self {
+        for number in numbers {
+            self.acknowledge(1, number);
+            for _ in 0..2 {
+                let message = MessageId { from: sender, to: 3, number };
+                self.event(EventKind::Receive { message, kind: MessageKind::Other, name: None });
+                self.event(EventKind::Disk {
+                    node: 3,
+                    act: EffectKind::Sync,
+                    path: "wal".into(),
+                    source: None,
+                    bytes: 0,
+                    values: Default::default(),
+                    error: None,
+                });
+            }
+        }
+        self
+    }
+
+    fn refuse(&mut self, node: NodeId, reason: &'static str) -> &mut Self {
+        let request = OpId { client: 1, number: 1 }.request_id(1);
+        let error = Some(reason.into());
+        self.event(EventKind::Reply { node, request, result: ReplyKind::Refused, error })
+    }
+
     /// Restarts a server, which recovers this term and an empty log.
     fn restart_in_term(&mut self, node: NodeId, term: u64) -> &mut Self {
         self.crash(node).start(node).recover(node, term, 0).event(EventKind::Ready { node })
@@ -53,8 +80,8 @@ fn server_has_joined_once_it_serves_leads_or_keeps_replicating() {
     assert_eq!(servers().acknowledge(3, 1).state(3), Member);
     assert_eq!(servers().lead(3, 1).state(3), Member);
 
-    assert_eq!(servers().replicate(3, 1..5).state(3), Joining);
-    assert_eq!(servers().replicate(3, 1..6).state(3), Member);
+    assert_eq!(servers().replicate(3, 1..2).state(3), Joining);
+    assert_eq!(servers().replicate(3, 1..3).state(3), Member);
 }
 
 #[test]
@@ -78,29 +105,23 @@ fn node_has_not_joined_while_its_configuration_lacks_it() {
 #[test]
 fn syncs_show_that_a_server_without_events_replicates_writes() {
     let state = |writes: u64, sender: NodeId| {
-        let mut run = Run::of_silent_servers();
-        run.read_damage(3, false);
-        for number in 1..=writes {
-            run.acknowledge(1, number);
-            for _ in 0..2 {
-                let message = MessageId { from: sender, to: 3, number };
-                run.event(EventKind::Receive { message, kind: MessageKind::Other, name: None });
-                run.event(EventKind::Disk {
-                    node: 3,
-                    act: EffectKind::Sync,
-                    path: "wal".into(),
-                    source: None,
-                    bytes: 0,
-                    values: Default::default(),
-                    error: None,
-                });
-            }
-        }
-        run.state(3)
+        Run::of_silent_servers().read_damage(3, false).store_at_n3(sender, 1..=writes).state(3)
     };
     assert_eq!(state(4, 1), Damaged);
     assert_eq!(state(5, 1), Member);
     assert_eq!(state(9, 2), Damaged, "it is cut off from the node that makes progress");
+}
+
+#[test]
+fn server_that_only_stores_the_log_after_its_damage_stays_damaged() {
+    let state = |earlier_refusal: &'static str| {
+        let mut run = Run::of_silent_servers();
+        run.read_damage(3, false).refuse(3, earlier_refusal).store_at_n3(1, 1..=5);
+        run.event(EventKind::Phase { name: Phase::FinalReads });
+        run.refuse(3, "dropped").store_at_n3(1, 6..=12).state(3)
+    };
+    assert_eq!(state("dropped"), Damaged);
+    assert_eq!(state("not-leader"), Member, "it has worked since the damage");
 }
 
 #[test]

@@ -426,6 +426,12 @@ impl Kernel {
         lines
     }
 
+    /// Returns whether a process other than `id` has this command line, as a daemon has its parent's.
+    fn has_twin(&self, id: ProcessId, command_line: &[u8]) -> bool {
+        let mut others = self.processes.iter().filter(|(other, _)| **other != id);
+        others.any(|(_, process)| process.host.command_line() == command_line)
+    }
+
     /// Asks the main process to exit, as a service manager would.
     pub fn request_stop(&mut self) {
         self.is_stopping = true;
@@ -525,8 +531,9 @@ impl Kernel {
 
         // A process that has asked to exit still exists on the host, whereas a killed one may be gone.
         let command_line = match (&exit, self.processes.get(&id)) {
-            (Exit::Status(1..), Some(process)) if process.has_new_program => {
-                Some(process.host.command_line())
+            (Exit::Status(status), Some(process)) if process.has_new_program => {
+                let line = process.host.command_line();
+                (*status != 0 || !self.has_twin(id, &line)).then_some(line)
             }
             _ => None,
         };
@@ -541,7 +548,8 @@ impl Kernel {
         let Some(process) = self.processes.remove(&id) else { return };
         let family = process.family;
         let started_at = process.started_at;
-        let ports = process.ports.clone();
+        let mut ports = process.ports.clone();
+        let earlier_ports = self.bindings.listening_ports();
         let cpu_time = process.cpu_time.saturating_add(process.children_cpu_time);
         let host = process.into_host();
         match (&mut self.failed_processes, stopped) {
@@ -559,9 +567,14 @@ impl Kernel {
             return self.end_main_process(exit);
         }
 
+        // An inherited socket belongs to its last holder, once the process that opened it has gone.
+        let remaining_ports = self.bindings.listening_ports();
+        let is_orphaned = |port: &&u16| self.processes.values().all(|p| !p.ports.contains(port));
+        ports.extend(earlier_ports.difference(&remaining_ports).filter(is_orphaned));
+
         let follows_fault = self.fatal_fault.is_some();
         let has_failed = follows_fault || matches!(exit, Exit::Status(1..) | Exit::Signal(SIGABRT));
-        if (has_failed || !ports.is_empty()) && !is_guest {
+        if (has_failed || !ports.is_empty() || command_line.is_some()) && !is_guest {
             self.ended_children.push(EndedChild {
                 exit,
                 started_at,
@@ -569,7 +582,7 @@ impl Kernel {
                 has_failed,
                 follows_fault,
                 ports,
-                remaining_ports: self.bindings.listening_ports(),
+                remaining_ports,
             });
         }
 

@@ -404,7 +404,9 @@ impl Step {
         match self {
             Step::Operation { op, .. } => unknown(op, reason),
             Step::VersionRead { .. } => Reply::Failed(Refusal::ReadTimeout),
-            Step::Lookup(_) | Step::Change(_) | Step::Admission => Reply::Unknown(reason),
+            // The change itself has not been sent.
+            Step::Lookup(_) => Reply::Failed(Refusal::Dropped),
+            Step::Change(_) | Step::Admission => Reply::Unknown(reason),
         }
     }
 }

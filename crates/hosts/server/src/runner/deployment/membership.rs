@@ -49,6 +49,10 @@ impl Membership {
             ConfChange::AddLearner(_) => ChangeKind::AddLearner,
         };
 
+        if kind != ChangeKind::Remove {
+            self.retired.remove(node);
+        }
+
         // Assume that the server makes the change.
         match kind {
             ChangeKind::Remove => self.members.remove(node),

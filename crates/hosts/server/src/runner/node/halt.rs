@@ -1,5 +1,7 @@
 //! The exits of a node's processes, and the evidence with which they go before the [`judge`].
 
+use std::collections::BTreeSet;
+
 use squall_linux::{EndedChild, Exit};
 use squall_simulator::exit::{ExitContext, ExitFacts, Judgment, ProcessFacts, Stage, judge};
 use squall_simulator::operator::ThreadPanic;
@@ -88,21 +90,29 @@ pub(super) fn stop_if_child_has_crashed(machine: &mut NodeMachine) {
 }
 
 fn judge_child(machine: &mut NodeMachine, child: EndedChild) {
-    if !child.has_failed && !has_left_machine_without_server(machine, &child) {
+    // The process that has opened the server's port is the server, whichever program has started it.
+    // After a restart, it may end before it listens, and is then recognized by its command line.
+    let EndedChild { exit, started_at, has_failed, follows_fault, command_line, .. } = child;
+    let has_server_port =
+        |ports: &BTreeSet<u16>| match machine.deployment.config.port_of(machine.id) {
+            Some(port) => ports.contains(&port),
+            None => !ports.is_empty(),
+        };
+    let has_listened = has_server_port(&child.ports);
+    let has_successor = has_server_port(&child.remaining_ports);
+    let has_server_line =
+        command_line.is_some_and(|line| machine.record().server_command_lines.contains(&line));
+    let is_server = has_listened || has_server_line;
+
+    // A process may pass its port on and exit, as a daemon's parent or a recycled worker does. But if nobody
+    // listens any more, the server has gone without being asked to, whatever its status.
+    let was_running = has_server_line || has_listened && machine.has(Milestone::Listened);
+    let has_left = was_running && !has_successor && machine.phase != Phase::Stopping;
+    if !has_failed && !has_left {
         return;
     }
 
-    let EndedChild { exit, started_at, follows_fault, ports, command_line, .. } = child;
     let fault = if follows_fault { machine.kernel.fatal_fault() } else { None };
-
-    // The process that has opened the server's port is the server, whichever program has started it.
-    // After a restart, it may fail before it listens, and is then recognized by its command line.
-    let has_listened = match machine.deployment.config.port_of(machine.id) {
-        Some(port) => ports.contains(&port),
-        None => !ports.is_empty(),
-    };
-    let is_server = has_listened
-        || command_line.is_some_and(|line| machine.record().server_command_lines.contains(&line));
 
     // A test of the environment has the same result in every start. Any other crash after a restart
     // may be a bug in the recovery.
@@ -137,18 +147,6 @@ fn judge_child(machine: &mut NodeMachine, child: EndedChild) {
     if fault == machine.kernel.fatal_fault() {
         machine.kernel.forget_fatal_fault();
     }
-}
-
-/// Returns whether a child that has not failed was the running server, and has left no successor.
-///
-/// A process may pass its port on and exit, as a daemon's parent or a recycled worker does. But if nobody
-/// listens any more, the server has gone without being asked to, whatever its status.
-fn has_left_machine_without_server(machine: &NodeMachine, child: &EndedChild) -> bool {
-    let was_last_listener = match machine.deployment.config.port_of(machine.id) {
-        Some(port) => child.ports.contains(&port) && !child.remaining_ports.contains(&port),
-        None => child.remaining_ports.is_empty(),
-    };
-    was_last_listener && machine.has(Milestone::Listened) && machine.phase != Phase::Stopping
 }
 
 /// Reports the panics that the server has survived, if they are due at the time `now`.

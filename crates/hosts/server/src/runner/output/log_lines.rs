@@ -471,7 +471,14 @@ fn summarize(line: &str) -> String {
 fn summarize_with(line: &str, count: usize) -> String {
     let mut summary = first_words(message_of(line), count);
     if let Some(error) = error_of(line) {
-        summary.extend(first_words(&error.replace("\\\"", "\""), count));
+        // Callers wrap an error at its front, with or without a colon, so its end is the most specific.
+        let error = error.replace("\\\"", "\"");
+        summary.extend(first_words(&error, count));
+        if cause_of(&error) == error {
+            let words = constant_words(&error);
+            let end = words.len().saturating_sub(CAUSE_WORDS).max(count);
+            summary.extend(words.into_iter().skip(end));
+        }
     }
     summary.join("-").replace(['.', '_'], "-")
 }
@@ -684,6 +691,10 @@ mod tests {
             (r#"{"msg":"node stopped","error":"entry 7 is lost"}"#, "node-stopped-entry-is-lost"),
             (r#"{"err": "bad term", "message": "node stopped"}"#, "node-stopped-bad-term"),
             (r#"{"msg":"node stopped","error":"\"k\" is gone"}"#, "node-stopped-is-gone"),
+            (
+                r#"{"msg":"fatal","error":"failed to apply the entry to the store as its lease is gone"}"#,
+                "fatal-failed-to-apply-the-entry-to-the-store-its-lease-is-gone",
+            ),
             (r#"{"msg":"node stopped","error":"the line is cu"#, "node-stopped-the-line-is-cu"),
             (r#"level=fatal msg="node stopped" error="bad term""#, "node-stopped-bad-term"),
         ] {
