@@ -269,6 +269,12 @@ impl Injector<'_, '_> {
         };
         let cause = self.world.record(cause, kind);
 
+        // A repair may take several changes in a row, and each of them may be slow.
+        if error.is_none() {
+            let now = self.world.now();
+            self.world.deadline.record_progress(now);
+        }
+
         self.world.counters_mut().promotions += u64::from(promotes && error.is_none());
 
         // A retry may be invalid because an earlier attempt has already made the change. A cluster

@@ -1,9 +1,9 @@
 //! The recovery deadline, which tells a slow cluster from a stuck one.
 //!
 //! A cluster may take any time to recover, as long as it keeps getting closer. The deadline is
-//! therefore measured from the latest *progress*: a required client operation that succeeded, or a
-//! node that caught up further. For example, a follower that needs five minutes to fetch a long log
-//! never misses a deadline of one minute, but a follower that stops halfway does.
+//! therefore measured from the latest *progress*: a required client operation or a membership change
+//! that succeeded, or a node that caught up further. For example, a follower that needs five minutes to
+//! fetch a long log never misses a deadline of one minute, but a follower that stops halfway does.
 
 use squall_system::{Nanos, NodeStatus};
 

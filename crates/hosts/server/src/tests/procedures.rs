@@ -194,6 +194,19 @@ fn survivor_may_lose_only_recent_writes_and_the_cluster_grows_again() {
 }
 
 #[test]
+fn each_change_of_a_repair_has_the_whole_deadline() {
+    let recovery = "fault = [{ restart = { at = '200ms', for = '1ms', node = 'n1', setup.members = ['n1'] } }]";
+    let joining_in = |seconds: u32| {
+        let script =
+            format!("[ x$1 = xjoin ] && [ ! -e joined ] && sleep {seconds}; : > joined; sync");
+        let server = cluster(&script, &[CHANGES, RECOVERY].concat());
+        run(&server, 1, recovery, &[THREE_NODES, ("limits.recovery-deadline", "10s")]).signature()
+    };
+    assert_eq!(joining_in(9), "Pass");
+    assert!(joining_in(20).starts_with("liveness/"));
+}
+
+#[test]
 fn recovery_tool_runs_on_the_data_before_the_server() {
     let force = "fault = [{ restart = { at = '200ms', for = '1ms', node = 'n1', \
                  setup = { members = ['n1'] } } }]";

@@ -693,7 +693,7 @@ mod tests {
             (r#"{"msg":"node stopped","error":"\"k\" is gone"}"#, "node-stopped-is-gone"),
             (
                 r#"{"msg":"fatal","error":"failed to apply the entry to the store as its lease is gone"}"#,
-                "fatal-failed-to-apply-the-entry-to-the-store-its-lease-is-gone",
+                "failed-to-apply-the-entry-to-the-store-its-lease-is-gone",
             ),
             (r#"{"msg":"node stopped","error":"the line is cu"#, "node-stopped-the-line-is-cu"),
             (r#"level=fatal msg="node stopped" error="bad term""#, "node-stopped-bad-term"),
