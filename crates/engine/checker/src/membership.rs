@@ -83,7 +83,7 @@ pub(crate) struct MembershipTracker {
     valid_from: u64,
     /// The initial voters that no committed configuration has had, and no request has named.
     unlisted_voters: NodeSet,
-    /// The initial learners of which the same is true.
+    /// The initial learners that no committed configuration has had.
     unlisted_learners: NodeSet,
     /// The nodes of a server's tiers. They never vote, but may follow the log.
     tier_nodes: NodeSet,
@@ -119,7 +119,7 @@ impl MembershipTracker {
         let mut parts = self.requested.possible_parts(node);
 
         // A cluster that starts as one node adds the other voters, but nobody asks it to add learners.
-        if self.unlisted_learners.contains(node) {
+        if self.unlisted_learners.contains(node) && self.requested.confirmed_part(node).is_none() {
             parts.push(Part::Absent);
         }
         if self.tier_nodes.contains(node) {
@@ -204,7 +204,7 @@ impl MembershipTracker {
         match &event.kind {
             EventKind::AdminInvoke { admin, .. } => {
                 if let AdminRequest::Reconfigure { changes, .. } = &**admin {
-                    self.list(changes.iter().map(|change| change.node()).collect());
+                    changes.iter().for_each(|change| self.unlisted_voters.remove(change.node()));
                 }
             }
             EventKind::Launch { node, tier, .. } if !tier.is_empty() => {

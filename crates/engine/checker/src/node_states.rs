@@ -196,7 +196,8 @@ impl NodeStates {
                 return self.damage(seq, node);
             }
             EventKind::Unmap { node, ref path } => {
-                if self.mapped_damage[node].remove(path) {
+                let was_damaged = self.mapped_damage[node].remove(path);
+                if was_damaged {
                     self.restart_evidence(seq, node);
                 }
             }

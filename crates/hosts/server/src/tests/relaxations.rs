@@ -56,5 +56,8 @@ fn missing_events_are_reported_unless_the_server_does_not_replicate() {
     };
     assert!(lacks_events(""));
     assert!(!lacks_events("single-node = true"));
-    assert_eq!(with_line("raft-events = ['commit']").describe_relaxations(), None);
+    assert!(lacks_events("raft-events = ['commit']"));
+
+    let basic = "raft-events = ['recovered', 'role', 'append', 'commit', 'apply']";
+    assert_eq!(with_line(basic).describe_relaxations(), None);
 }
