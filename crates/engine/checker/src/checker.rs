@@ -302,8 +302,9 @@ impl Checker {
     #[must_use]
     pub fn exit_context(&self, node: NodeId) -> ExitContext {
         let may_be_removed =
-            self.node_states.is_former_member(node) || self.membership.may_be_removed(node);
+            self.node_states.is_leaving(node) || self.membership.may_be_removed(node);
         ExitContext {
+            is_returning: self.node_states.returning().contains(node),
             has_untracked_damage: self.node_states.with_unseen_damage().contains(node),
             ..self.sut.context(node, &self.membership, self.node_state(node), may_be_removed)
         }

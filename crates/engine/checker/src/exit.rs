@@ -67,6 +67,8 @@ pub struct ExitContext {
     pub may_leave: bool,
     /// Whether the node began as a spare, and may be at a configuration from before its addition.
     pub may_be_joining: bool,
+    /// Whether the node has been added again, and may have yet to apply its earlier removal.
+    pub is_returning: bool,
     /// The flag of this name in the system's contract.
     pub stops_on_disk_error: bool,
     /// Whether the process has received a disk error.
@@ -131,7 +133,12 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         // Many servers give up if they can't reach their peers while they join.
         (Exited, Stage::Joining) if !claims_removal => Exempt(Exemption::JoinRetry),
         (Aborted, Stage::Joining) if is_declared => Exempt(Exemption::JoinRetry),
-        (HaltReason::Removed, _) if context.may_be_joining => Exempt(Exemption::JoinRetry),
+
+        // A node that catches up passes through old configurations, which may not contain it.
+        (HaltReason::Removed, _) if context.may_be_joining || context.is_returning => {
+            Exempt(Exemption::JoinRetry)
+        }
+        (Exited, _) if claims_removal && context.is_returning => Exempt(Exemption::JoinRetry),
 
         // A deliberate exit may name an error that the process has received, or be declared.
         (DiskFailed, _) if context.has_disk_error => Exempt(DiskErrorExit),
@@ -189,6 +196,10 @@ mod tests {
         (Removed, "may-leave", Judgment::Removed),
         (Removed, "may-be-joining", Exempt(JoinRetry)),
         (Exited, "process claims-removal may-be-joining", Failed),
+        (Removed, "returning", Exempt(JoinRetry)),
+        (Exited, "process claims-removal returning", Exempt(JoinRetry)),
+        (Exited, "process returning", Failed),
+        (Aborted, "process claims-removal returning", Failed),
         (Removed, "may-stop", Failed),
         (Exited, "process claims-removal may-leave", Judgment::Removed),
         (Exited, "process claims-removal may-leave joining", Judgment::Removed),
@@ -259,6 +270,7 @@ mod tests {
                 "may-stop" => context.may_stop = true,
                 "may-leave" => context.may_leave = true,
                 "may-be-joining" => context.may_be_joining = true,
+                "returning" => context.is_returning = true,
                 "stops" => context.stops_on_disk_error = true,
                 "recent-error" => context.disk_error_age = Some(MAX_SHUTDOWN_TIME),
                 "old-error" => context.disk_error_age = Some(MAX_SHUTDOWN_TIME + 1),

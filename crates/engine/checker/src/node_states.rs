@@ -171,6 +171,17 @@ impl NodeStates {
         self.former_members.contains(node)
     }
 
+    /// Returns whether the latest membership change of `node` is its removal.
+    pub(crate) fn is_leaving(&self, node: NodeId) -> bool {
+        self.leaving.contains(node)
+    }
+
+    /// Returns the former members that have been added again, and have yet to catch up.
+    #[inline]
+    pub(crate) fn returning(&self) -> NodeSet {
+        self.former_members.difference(self.leaving)
+    }
+
     /// Updates the states with the next event. Returns the node that meets with damage in this event,
     /// if there is one.
     #[inline(always)]
@@ -301,8 +312,7 @@ impl NodeStates {
     /// Returns whether evidence that `node` works would change its state.
     #[inline]
     fn is_unproven(&self, node: NodeId) -> bool {
-        let returning = self.former_members.difference(self.leaving);
-        self.joining.union(self.damaged).union(returning).contains(node)
+        self.joining.union(self.damaged).union(self.returning()).contains(node)
     }
 
     fn restart_evidence(&mut self, seq: u64, node: NodeId) {

@@ -222,10 +222,12 @@ fn node_may_only_exit_as_removed_until_it_has_joined_again() {
     assert!(!run.checker.exit_context(3).may_leave);
 
     run.begin_change(1, ConfChange::Remove(3)).confirm_change(1);
+    assert!(run.checker.exit_context(3).may_leave);
+
+    // Once it has been added again, only an exemption allows for its earlier removal.
     run.begin_change(2, ConfChange::AddVoter(3)).confirm_change(2);
-    assert!(
-        run.acknowledge(3, 1).checker.exit_context(3).may_leave,
-        "it may yet apply its removal"
-    );
-    assert!(!run.replicate(3, 1..6).checker.exit_context(3).may_leave);
+    let context = run.acknowledge(3, 1).checker.exit_context(3);
+    assert!(context.is_returning && !context.may_leave);
+
+    assert!(!run.replicate(3, 1..6).checker.exit_context(3).is_returning);
 }

@@ -263,8 +263,10 @@ impl SimNode {
 
         // Record the judgment.
         let stopping = self.crashes.stopping();
+        let claims_removal = facts.process.is_some_and(|process| process.claims_removal);
         let reason = match judgment {
             Judgment::Finished => HaltReason::Stopped,
+            Judgment::Exempt(Exemption::JoinRetry) if claims_removal => HaltReason::Removed,
             Judgment::Exempt(Exemption::DeclaredExit) if stopping.is_some() => HaltReason::Stopped,
             Judgment::Exempt(Exemption::JoinRetry)
                 if stopping.is_some() && halt.reason != HaltReason::Removed =>
