@@ -549,7 +549,7 @@ pub enum FaultTarget {
     /// A random running node of one of the cluster's [tiers](crate::ClusterOptions::tiers).
     Tier(TierName),
     /// The node at which the triggering event occurred. For a membership change or transfer
-    /// request, this is the node that the request names.
+    /// request and for its outcome, this is the node that the request names.
     Subject,
     /// The other node in the event that triggered the fault, such as the recipient of a message or
     /// the candidate of a vote. If the event has none, this is the leader, or a random follower if

@@ -100,6 +100,13 @@ pub(super) struct AdminRequests {
     pub(super) requested_voters: Vec<NodeSet>,
 }
 
+impl AdminRequests {
+    /// Returns the request that was issued with this `id`.
+    pub(super) fn request(&self, id: OpId) -> &AdminRequest {
+        &self.operations[id.number as usize - 1].admin
+    }
+}
+
 impl Injector<'_, '_> {
     /// Issues the first of `steps`. The others follow, one at a time, as each succeeds.
     pub(super) fn begin_step(

@@ -220,7 +220,11 @@ impl Injector<'_, '_> {
         let nodes = 1..=self.cluster.len();
 
         // If the event is not about a node, a random running one is the subject.
-        let subject = match event.and_then(|event| event.subject) {
+        let named = event.and_then(|event| match event.request {
+            Some(id) => self.nemesis.admin.request(id).nodes().iter().next(),
+            None => event.subject,
+        });
+        let subject = match named {
             Some(id) if nodes.contains(&id) => Some(id),
             _ => pick_one(up, stream),
         };

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use squall_checker::CoverageTracker;
+use squall_history::OpId;
 use squall_scenario::{Trigger, TriggerCondition};
 use squall_system::{Nanos, NodeId, RaftEvent};
 use squall_trace::query::{KindPrefilter, Query};
@@ -65,6 +66,8 @@ pub(crate) struct TriggeringEvent {
     pub(crate) peer: Option<NodeId>,
     /// The message, if the event is a send.
     pub(crate) sent: Option<MessageId>,
+    /// The administrative request, if the event is its outcome.
+    pub(crate) request: Option<OpId>,
 }
 
 impl TriggeringEvent {
@@ -87,7 +90,11 @@ impl TriggeringEvent {
         };
 
         let sent = about.message.filter(|_| matches!(event.kind, EventKind::Send { .. }));
-        TriggeringEvent { seq: event.seq, subject, peer, sent }
+        let request = match event.kind {
+            EventKind::AdminDone { id } | EventKind::AdminFailed { id, .. } => Some(id),
+            _ => None,
+        };
+        TriggeringEvent { seq: event.seq, subject, peer, sent, request }
     }
 }
 
