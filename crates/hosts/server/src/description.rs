@@ -282,6 +282,11 @@ impl Description {
         self.capabilities().membership && !self.is_single_node
     }
 
+    /// Returns whether gossip may add a removed node back, and no event would show that.
+    pub(crate) fn may_undo_removals_unseen(&self) -> bool {
+        self.auto_join && !self.raft_events.listed.contains(RaftEventKind::Conf)
+    }
+
     pub(crate) fn has_peers(&self) -> bool {
         !self.is_single_node || !self.tiers.is_empty()
     }

@@ -24,6 +24,8 @@ const MAX_RESPONSE_BYTES: usize = 120;
 pub(crate) enum Hint {
     /// The membership request from one of these tables, if it has never succeeded.
     Request(&'static str),
+    /// `recovery-deadline`, if a membership change has succeeded too late for the steps after it.
+    SlowChanges,
     /// The `keys` that start the `nodes`, if the first node that isn't ready is one of them.
     Start { nodes: NodeSet, keys: &'static str },
     /// `max-value-bytes`, if only large values go wrong.
@@ -46,6 +48,9 @@ pub(crate) struct Observations {
     pub(crate) is_formed: bool,
     /// The kinds of Raft event that have occurred.
     pub(crate) raft_events: RaftEventKinds,
+    are_faults_over: bool,
+    /// Whether a membership change has only succeeded after the faults.
+    has_late_change: bool,
     is_health_checked: bool,
     /// The nodes that have started after a fault or to join the cluster, and have not become ready since.
     unready: NodeSet,
@@ -58,6 +63,7 @@ impl Observations {
         match &event.kind {
             _ if self.is_health_checked => {}
             EventKind::Phase { name: Phase::DurabilityCheck } => self.is_health_checked = true,
+            EventKind::Phase { name: Phase::Recovery } => self.are_faults_over = true,
             EventKind::FaultStart { .. } => self.has_faults = true,
             EventKind::Formed {} => self.is_formed = true,
             EventKind::Raft { raft_event, .. } => self.raft_events.insert(raft_event.kind()),
@@ -66,7 +72,10 @@ impl Observations {
             }
             EventKind::Ready { node } => self.unready.remove(*node),
             EventKind::AdminInvoke { id, .. } => _ = self.responses.insert(id.number, Vec::new()),
-            EventKind::AdminDone { .. } => self.responses.clear(),
+            EventKind::AdminDone { .. } => {
+                self.responses.clear();
+                self.has_late_change |= self.are_faults_over;
+            }
             EventKind::WireResponse { id, text, .. } if id.client == 0 => {
                 if let Some(responses) = self.responses.get_mut(&id.number) {
                     responses.push(text.trim_end().to_owned());
@@ -93,6 +102,10 @@ impl Observations {
 
         let mut text = hints.iter().find_map(|hint| match *hint {
             Hint::Request(tables) => self.describe_change(tables),
+            Hint::SlowChanges if self.has_late_change && self.responses.is_empty() => {
+                let readings = bug_or_limit("recovery-deadline");
+                Some(format!("the membership changes took longer than the test, {readings}"))
+            }
             Hint::Start { nodes, keys } if !is_failed_start => self.describe_unready(nodes, keys),
             Hint::ValueSize => describe_large_values(description, report),
             Hint::ClusterSize if !has_worked => describe_size(description, scenario),

@@ -15,9 +15,12 @@ use crate::Server;
 use crate::description::USUAL_VALUE_BYTES;
 use crate::hints::Hint;
 
-/// The additional time for a membership change. Some servers refuse one until their members have
-/// been connected for five seconds. The health check completes a change that takes even longer.
+/// The time for a membership change. Some servers refuse one until their members have been connected
+/// for five seconds.
 const CHANGE_TIME: Nanos = 5 * SECOND;
+
+/// The time in which all members learn of a membership change, in multiples of the timescale.
+const TIME_AFTER_CHANGE: u64 = 2;
 
 /// The duration of a slow sync, unless the election timeout is too short for it.
 const SLOW_SYNC: Nanos = 40 * MILLISECOND;
@@ -86,13 +89,15 @@ impl BasicTest {
             Self::LostNode => "n1 is lost for good, and its peers restart without it.",
             Self::LargeValues => "A client writes values of up to 1 MB.",
             Self::OneVoter => {
-                "A cluster of one starts and restarts, and takes in a second voter if it can."
+                "A cluster of one restarts. If it can, it grows to three, and shrinks to two."
             }
             Self::FiveVoters => "A cluster of five loses two nodes for good.",
             Self::Settings => "Each setting has its Nth alternative, from 2 on.",
             Self::Tasks => "Each task runs on every node, and its effects must survive a restart.",
             Self::AddNode => "A fourth voter joins the idle cluster, and must catch up.",
-            Self::RemoveNode => "A follower is removed.",
+            Self::RemoveNode => {
+                "A follower is removed. If possible, a newcomer then stands in for a lost node."
+            }
             Self::PromoteLearner => "A learner joins the idle cluster, and becomes a voter.",
             Self::ReplaceNode => "n2 loses its disk, and is replaced.",
             Self::RecoverQuorum => "The cluster is rebuilt from n1 alone.",
@@ -130,7 +135,8 @@ impl Test {
 
     /// Returns a test in which a node joins the idle cluster in this `role`, with `count` requests.
     fn joining(role: &str, count: u64) -> Self {
-        Test::lasting(0, format!("limits.join = '{role}'\n{}", successful_changes(count)))
+        let keys = format!("cluster.spares = 1\nlimits.join = '{role}'\n");
+        Test::lasting(0, keys + &successful_changes(count))
     }
 
     fn with_hint(mut self, hint: Hint) -> Self {
@@ -238,6 +244,13 @@ impl Server {
         format!("[[fault]]\n{kind} = {{ when = {when}, {keys} }}\n")
     }
 
+    /// Returns a fault that starts this many `timeouts` after the `nth` membership change has succeeded.
+    fn fault_after_change(&self, nth: u64, timeouts: u64, kind: &str, keys: &str) -> String {
+        let after = format_duration(timeouts * self.calibration.timescale);
+        let when = format!("{{ event = 'k:admin.ok', nth = {nth}, after = '{after}' }}");
+        format!("[[fault]]\n{kind} = {{ when = {when}, {keys} }}\n")
+    }
+
     /// Returns a test, or `None` if it doesn't apply to this server.
     fn test(&self, kind: BasicTest) -> Option<Test> {
         let description = &self.description;
@@ -270,6 +283,9 @@ impl Server {
                 (restarts && description.tasks_change_observed_state()).then(|| self.task_test())
             }
             BasicTest::AddNode => changes_members.then(|| self.addition_test()),
+            BasicTest::RemoveNode if changes_members && !description.may_undo_removals_unseen() => {
+                Some(self.rotation_test())
+            }
             BasicTest::RemoveNode => changes_members.then(|| self.removal_test()),
             BasicTest::PromoteLearner => (changes_members && description.capabilities().learners)
                 .then(|| self.promotion_test()),
@@ -306,8 +322,9 @@ impl Server {
 
     fn one_voter_test(&self) -> Test {
         Test { nodes: Some(1), ..self.growth_test().unwrap_or_default() }
-            .with_hint(Hint::Request("[add], [add-learner] or [promote]"))
+            .with_hint(Hint::Request("[add], [add-learner], [promote] or [remove]"))
             .with_hint(Hint::ClusterSize)
+            .with_hint(Hint::SlowChanges)
     }
 
     fn five_voters_test(&self) -> Test {
@@ -330,26 +347,35 @@ impl Server {
         )
     }
 
-    /// Returns a test in which a sole voter restarts and then adds a second one, as installers do.
-    /// Returns `None` if no node can join the idle cluster.
+    /// Returns a test in which a sole voter restarts, grows to three as an installer would have it, and
+    /// removes the first newcomer. Returns `None` if the members can't change.
     fn growth_test(&self) -> Option<Test> {
         let description = &self.description;
-        if !description.can_change_members() || !description.has_clients() {
+        if !description.can_change_members() {
             return None;
         }
 
-        let joining = if description.capabilities().learners {
-            Test::joining("learner", 2)
-        } else {
-            Test::joining("voter", 1)
-        };
-        if description.is_volatile {
-            return Some(joining);
+        let mut additions = Vec::new();
+        for node in ["n2", "n3"] {
+            if description.capabilities().learners {
+                additions.push(format!("for = '60m', learner = ['{node}']"));
+            }
+            additions.push(format!("for = '60m', add = ['{node}']"));
+        }
+        let count = additions.len() as u64;
+        let mut keys = format!("cluster.spares = 2\n{}", successful_changes(count));
+
+        // The final power failure comes after the growth, so it doesn't test a sole voter.
+        if !description.is_volatile {
+            keys += &self.fault(1, "crash", "for = '1ms', node = 'n1', how = 'power'");
         }
 
-        // The final power failure comes after the join, so it doesn't test a sole voter.
-        let restart = self.fault(1, "crash", "for = '1ms', node = 'n1', how = 'power'");
-        Some(Test::lasting(self.calibration.timescale, joining.keys + &restart))
+        keys += &self.fault(2, "reconfigure", &additions[0]);
+        for (nth, addition) in (1..).zip(&additions[1..]) {
+            keys += &self.fault_after_change(nth, 1, "reconfigure", addition);
+        }
+        keys += &self.fault_after_change(count, 1, "reconfigure", "for = '60m', remove = ['n2']");
+        Some(Test::lasting(self.time_for_changes(count + 1), keys))
     }
 
     /// Returns the node that joins the usual cluster.
@@ -358,37 +384,45 @@ impl Server {
     }
 
     fn addition_test(&self) -> Test {
-        let spare = self.spare();
-
-        // A workload can't be paused, so only a cluster with our own clients is ever idle.
-        let test = if self.description.has_clients() {
-            Test::joining("voter", 1)
-        } else {
-            let addition = format!("for = '60m', add = ['n{spare}']");
-            self.change_test(&[self.fault(1, "reconfigure", &addition)])
-        };
-        test.with_hint(Hint::Request("[add]")).starting(spare, "`join`")
+        Test::joining("voter", 1).with_hint(Hint::Request("[add]")).starting(self.spare(), "`join`")
     }
 
+    /// Returns a test in which the cluster only has a quorum if both an addition and a removal have
+    /// had an effect.
+    ///
+    /// For example, n4 is added to three voters, and n3 is removed. Then n3 and the leader n1 are lost.
+    /// n2 and n4 are a majority of the new voters, but not of any other configuration in the run.
+    fn rotation_test(&self) -> Test {
+        let spare = self.spare();
+        let mut keys = format!("cluster.spares = 1\n{}", successful_changes(2));
+        keys += &self.fault(1, "reconfigure", &format!("for = '60m', add = ['n{spare}']"));
+
+        // A leader may not live to confirm its own removal, so remove a follower. Whatever the seed,
+        // this `draw` chooses the first one, and thus not the newcomer.
+        let removal = "for = '60m', kind = 'remove', draw = 1";
+        keys += &self.fault_after_change(1, 1, "membership", removal);
+        keys += &self.fault_after_change(2, TIME_AFTER_CHANGE, "destroy", "target = 'subject'");
+        keys += &self.fault_after_change(2, TIME_AFTER_CHANGE + 1, "destroy", "target = 'leader'");
+
+        let duration = self.time_for_changes(2) + TIME_AFTER_CHANGE * self.calibration.timescale;
+        Test::lasting(duration, keys)
+            .with_hint(Hint::Request("[add] or [remove]"))
+            .starting(spare, "`join`")
+            .with_hint(Hint::SlowChanges)
+    }
+
+    /// Returns a test in which a follower is removed. The change is optional as a fault, because it
+    /// may succeed as late as in the health check.
     fn removal_test(&self) -> Test {
         let removal = self.fault(1, "membership", "for = '60m', kind = 'remove', voters = [2, 3]");
-        self.change_test(&[removal]).with_hint(Hint::Request("[remove]"))
+        let keys = format!("{}{removal}optional = true\n", successful_changes(1));
+        Test::lasting(self.time_for_changes(1), keys).with_hint(Hint::Request("[remove]"))
     }
 
     fn promotion_test(&self) -> Test {
-        let spare = self.spare();
-
-        let test = if self.description.has_clients() {
-            Test::joining("learner", 2)
-        } else {
-            let learner = format!("for = '60m', learner = ['n{spare}']");
-            let promotion = format!("when = 'k:admin.ok', for = '60m', add = ['n{spare}']");
-            self.change_test(&[
-                self.fault(1, "reconfigure", &learner),
-                format!("[[fault]]\nreconfigure = {{ {promotion} }}\n"),
-            ])
-        };
-        test.with_hint(Hint::Request("[add-learner] or [promote]")).starting(spare, "`join`")
+        Test::joining("learner", 2)
+            .with_hint(Hint::Request("[add-learner] or [promote]"))
+            .starting(self.spare(), "`join`")
     }
 
     fn replacement_test(&self) -> Test {
@@ -437,15 +471,11 @@ impl Server {
         Test::lasting((turn + TIME_AFTER_TASKS) * self.calibration.timescale, keys)
     }
 
-    /// Returns a test in which each of these membership `changes` must succeed. They are optional as
-    /// faults, because they may do so as late as in the health check.
-    fn change_test(&self, changes: &[String]) -> Test {
-        let count = changes.len() as u64;
-        let mut keys = successful_changes(count);
-        for change in changes {
-            keys += &format!("{change}optional = true\n");
-        }
-        Test::lasting(count * CHANGE_TIME.max(4 * self.calibration.timescale), keys)
+    /// Returns the time for `count` membership changes in a row. A server that needs longer can declare
+    /// a `recovery-deadline`.
+    fn time_for_changes(&self, count: u64) -> Nanos {
+        let usual = count * CHANGE_TIME.max(4 * self.calibration.timescale);
+        usual.max(self.description.recovery_deadline.unwrap_or(0))
     }
 
     /// Returns the name and the keys of a scenario for the second alternatives of the settings, one for
@@ -468,10 +498,7 @@ impl Server {
     }
 }
 
-/// Returns the keys of a test that has a spare, and in which `count` membership changes must succeed.
+/// Returns the assertion that `count` membership changes succeed.
 fn successful_changes(count: u64) -> String {
-    format!(
-        "cluster.spares = 1
-         assert = [{{ name = 'change-succeeds', count = 'k:admin.ok', at-least = {count} }}]\n"
-    )
+    format!("assert = [{{ name = 'change-succeeds', count = 'k:admin.ok', at-least = {count} }}]\n")
 }

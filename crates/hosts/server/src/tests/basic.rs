@@ -1,5 +1,8 @@
 //! Tests of the basic tests, and of the hints for their failures.
 
+use squall_simulator::describe_admin_request;
+use squall_trace::{CheckId, FaultKind};
+
 use super::defects::single_node_with;
 use super::operator::scripted;
 use super::procedures::{CHANGES, LEARNERS, RECOVERY};
@@ -110,15 +113,69 @@ fn cluster_of_five_must_survive_the_loss_of_two_nodes() {
     assert_basic_fails(&server, "five-voters", "max-nodes = 3");
 }
 
+/// Runs a basic test that must pass, and returns its membership changes and the nodes that it destroys.
+fn steps_of(server: &Server, name: &str) -> Vec<String> {
+    let scenario =
+        squall_scenario::parse_scenario("basic.toml", &server.basic_test(name).unwrap(), &[]);
+    let mut steps = Vec::new();
+    let report =
+        server.run(&build_plan(&scenario.unwrap(), 1), None, &mut |event| match &event.kind {
+            EventKind::AdminInvoke { admin, .. } => steps.push(describe_admin_request(admin)),
+            EventKind::FaultStart { kind: FaultKind::Destroy, detail, .. } => {
+                steps.extend(detail.nodes.iter().map(|node| format!("destroy n{node}")));
+            }
+            _ => {}
+        });
+    assert_eq!(report.verdict, Verdict::Pass);
+    steps
+}
+
 #[test]
-fn sole_voter_must_restart_and_take_in_a_second_one() {
+fn sole_voter_must_restart_grow_to_three_and_shrink() {
     // The fixture with this defect can't change its members after a restart.
     let stuck = load(&defects::description("change-never-completes")).unwrap();
     assert_basic_fails(&stuck, "one-voter", "add voter n2");
 
     let with_learners = cluster("", &[CHANGES, LEARNERS].concat());
-    assert!(with_learners.basic_test("one-voter").unwrap().contains("limits.join = 'learner'"));
+    let expected =
+        ["add learner n2", "add voter n2", "add learner n3", "add voter n3", "remove n2"];
+    assert_eq!(steps_of(&with_learners, "one-voter"), expected);
     assert_eq!(run_basic(&cluster("", ""), "one-voter").verdict, Verdict::Pass);
+}
+
+#[test]
+fn removal_must_have_an_effect_even_if_nothing_reports_the_members() {
+    let correct = defects::description("");
+    let steps = steps_of(&load(&correct).unwrap(), "remove-node");
+    let [addition, removal, first_loss, second_loss] = &steps[..] else { panic!("{steps:?}") };
+    assert_eq!(addition, "add voter n4");
+    assert_eq!(removal.replace("remove", "destroy"), *first_loss);
+    assert!(!first_loss.contains("n4") && !second_loss.contains("n4"), "{steps:?}");
+
+    let ignoring = load(&correct.replace("POST /remove", "POST /digest")).unwrap();
+    let verdict = run_basic(&ignoring, "remove-node").verdict;
+    assert!(verdict.violations()[0].is_from(CheckId::Liveness), "{verdict:?}");
+}
+
+#[test]
+fn no_node_is_lost_after_a_removal_that_gossip_may_undo() {
+    let keys = "auto-join = true
+        members = { request = 'GET /members', entry = '{member} at {ip};' }
+        remove = { request = 'GET /remove-{member}', ok = '404' }";
+    let test = cluster("", keys).basic_test("remove-node").unwrap();
+    assert!(test.contains("kind = 'remove'") && !test.contains("destroy"), "{test}");
+}
+
+#[test]
+fn slow_membership_changes_must_be_declared() {
+    // The first addition can't commit before n2 runs, which is only after the time for all changes.
+    let script = r#"[ {id} = 2 ] && [ -z "$(ls)" ] && sleep 15; exec "$@""#;
+    let slow = defects::description("")
+        .replace("\ncommand = [", &format!("\ncommand = ['sh', '-c', '{script}', 'sh', "));
+    assert_basic_fails(&load(&slow).unwrap(), "one-voter", "a limit (`recovery-deadline`)");
+
+    let declared = load(&format!("recovery-deadline = '20s'\n{slow}")).unwrap();
+    assert_eq!(run_basic(&declared, "one-voter").verdict, Verdict::Pass);
 }
 
 #[test]
