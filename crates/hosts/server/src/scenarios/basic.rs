@@ -244,13 +244,6 @@ impl Server {
         format!("[[fault]]\n{kind} = {{ when = {when}, {keys} }}\n")
     }
 
-    /// Returns a fault that starts this many `timeouts` after the `nth` membership change has succeeded.
-    fn fault_after_change(&self, nth: u64, timeouts: u64, kind: &str, keys: &str) -> String {
-        let after = format_duration(timeouts * self.calibration.timescale);
-        let when = format!("{{ event = 'k:admin.ok', nth = {nth}, after = '{after}' }}");
-        format!("[[fault]]\n{kind} = {{ when = {when}, {keys} }}\n")
-    }
-
     /// Returns a test, or `None` if it doesn't apply to this server.
     fn test(&self, kind: BasicTest) -> Option<Test> {
         let description = &self.description;
@@ -355,27 +348,38 @@ impl Server {
             return None;
         }
 
-        let mut additions = Vec::new();
+        // After the first request for a node, the next one waits for that node to start.
+        let start_time = self.calibration.time_to_form();
+        let mut changes = Vec::new();
         for node in ["n2", "n3"] {
             if description.capabilities().learners {
-                additions.push(format!("for = '60m', learner = ['{node}']"));
+                changes.push((format!("learner = ['{node}']"), start_time));
+                changes.push((format!("add = ['{node}']"), self.calibration.timescale));
+            } else {
+                changes.push((format!("add = ['{node}']"), start_time));
             }
-            additions.push(format!("for = '60m', add = ['{node}']"));
         }
-        let count = additions.len() as u64;
-        let mut keys = format!("cluster.spares = 2\n{}", successful_changes(count));
+        changes.push(("remove = ['n2']".to_owned(), 0));
+
+        // n2 may be the leader, which may not live to confirm its own removal.
+        let count = changes.len() as u64;
+        let mut keys = format!("cluster.spares = 2\n{}", successful_changes(count - 1));
 
         // The final power failure comes after the growth, so it doesn't test a sole voter.
         if !description.is_volatile {
             keys += &self.fault(1, "crash", "for = '1ms', node = 'n1', how = 'power'");
         }
 
-        keys += &self.fault(2, "reconfigure", &additions[0]);
-        for (nth, addition) in (1..).zip(&additions[1..]) {
-            keys += &self.fault_after_change(nth, 1, "reconfigure", addition);
+        let mut previous_delay = None;
+        for (done, (change, delay)) in (0..).zip(changes) {
+            let change = format!("for = '60m', {change}");
+            keys += &match previous_delay {
+                None => self.fault(2, "reconfigure", &change),
+                Some(delay) => fault_after_change(done, delay, "reconfigure", &change),
+            };
+            previous_delay = Some(delay);
         }
-        keys += &self.fault_after_change(count, 1, "reconfigure", "for = '60m', remove = ['n2']");
-        Some(Test::lasting(self.time_for_changes(count + 1), keys))
+        Some(Test::lasting(self.time_for_changes(count) + 2 * start_time, keys))
     }
 
     /// Returns the node that joins the usual cluster.
@@ -400,12 +404,15 @@ impl Server {
         // A leader may not live to confirm its own removal, so remove a follower. Whatever the seed,
         // this `draw` chooses the first one, and thus not the newcomer.
         let removal = "for = '60m', kind = 'remove', draw = 1";
-        keys += &self.fault_after_change(1, 1, "membership", removal);
-        keys += &self.fault_after_change(2, TIME_AFTER_CHANGE, "destroy", "target = 'subject'");
-        keys += &self.fault_after_change(2, TIME_AFTER_CHANGE + 1, "destroy", "target = 'leader'");
+        let start_time = self.calibration.time_to_form();
+        keys += &fault_after_change(1, start_time, "membership", removal);
 
-        let duration = self.time_for_changes(2) + TIME_AFTER_CHANGE * self.calibration.timescale;
-        Test::lasting(duration, keys)
+        let timescale = self.calibration.timescale;
+        let delay = TIME_AFTER_CHANGE * timescale;
+        keys += &fault_after_change(2, delay, "destroy", "target = 'subject'");
+        keys += &fault_after_change(2, delay + timescale, "destroy", "target = 'leader'");
+
+        Test::lasting(self.time_for_changes(2) + start_time + delay, keys)
             .with_hint(Hint::Request("[add] or [remove]"))
             .starting(spare, "`join`")
             .with_hint(Hint::SlowChanges)
@@ -501,4 +508,11 @@ impl Server {
 /// Returns the assertion that `count` membership changes succeed.
 fn successful_changes(count: u64) -> String {
     format!("assert = [{{ name = 'change-succeeds', count = 'k:admin.ok', at-least = {count} }}]\n")
+}
+
+/// Returns a fault that starts at this `delay` after the `nth` membership change has succeeded.
+fn fault_after_change(nth: u64, delay: Nanos, kind: &str, keys: &str) -> String {
+    let after = format_duration(delay);
+    let when = format!("{{ event = 'k:admin.ok', nth = {nth}, after = '{after}' }}");
+    format!("[[fault]]\n{kind} = {{ when = {when}, {keys} }}\n")
 }
