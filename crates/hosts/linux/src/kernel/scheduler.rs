@@ -651,8 +651,8 @@ impl Kernel {
 
         // Real CPU time depends on the host, so it only shows that the run is too slow.
         Err(Exit::Unsupported(format!(
-            "{problem}. A busy loop is too slow to simulate. It may be a bug, such as a retry \
-             without a delay. If it is by design, configure the server to block while it waits"
+            "{problem}. That takes too much CPU time to simulate. It may be a busy loop, such as a \
+             retry without a delay, or real work, such as a digest of a large state after each entry"
         )))
     }
 
