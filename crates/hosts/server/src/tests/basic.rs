@@ -168,13 +168,20 @@ fn no_node_is_lost_after_a_removal_that_gossip_may_undo() {
 
 #[test]
 fn slow_membership_changes_must_be_declared() {
-    // The first addition can't commit before n2 runs, which is only after the time for all changes.
-    let script = r#"[ {id} = 2 ] && [ -z "$(ls)" ] && sleep 15; exec "$@""#;
-    let slow = defects::description("")
-        .replace("\ncommand = [", &format!("\ncommand = ['sh', '-c', '{script}', 'sh', "));
-    assert_basic_fails(&load(&slow).unwrap(), "one-voter", "a limit (`recovery-deadline`)");
+    // The first addition can't commit before n2 runs.
+    let slow = |seconds: u32| {
+        let script = format!(r#"[ {{id}} = 2 ] && [ -z "$(ls)" ] && sleep {seconds}; exec "$@""#);
+        let command = format!("\ncommand = ['sh', '-c', '{script}', 'sh', ");
+        defects::description("").replace("\ncommand = [", &command)
+    };
 
-    let declared = load(&format!("recovery-deadline = '20s'\n{slow}")).unwrap();
+    // Either the removal has no time left, or neither has the second addition.
+    for seconds in [15, 18] {
+        let verdict = run_basic(&load(&slow(seconds)).unwrap(), "one-voter").verdict;
+        assert!(format!("{verdict:?}").contains("a limit (`recovery-deadline`)"), "{verdict:?}");
+    }
+
+    let declared = load(&format!("recovery-deadline = '25s'\n{}", slow(18))).unwrap();
     assert_eq!(run_basic(&declared, "one-voter").verdict, Verdict::Pass);
 }
 
