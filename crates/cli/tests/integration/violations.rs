@@ -52,6 +52,13 @@ fn three_defects() -> TestDir {
 }
 
 #[test]
+fn run_with_several_signatures_is_only_shrunk_once() {
+    let result = run(&three_defects(), &format!("{SWEEP} --shrink --out out"));
+    assert_eq!(result.stderr.matches("    case  ").count(), 1, "{result:?}");
+    assert_eq!(result.stderr.matches("whose run is already shrunk").count(), 2, "{result:?}");
+}
+
+#[test]
 fn each_of_three_defects_is_reported_and_tolerated_by_itself() {
     let tmp = three_defects();
     let read = |name: &str| fs::read_to_string(tmp.path(name)).unwrap();

@@ -1,5 +1,6 @@
 //! Prints the result of a sweep and determines its exit code.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -192,7 +193,8 @@ pub(super) fn report_without_manifest(args: &SweepArgs, stop: &Stop, color: Colo
 }
 
 /// Saves a minimized case next to the trace of each new signature, and adds it to the reports. The
-/// signatures share the time that is left.
+/// signatures share the time that is left. A run that has several is only shrunk for the first, which
+/// has usually caused the others.
 fn shrink_failures(
     args: &SweepArgs,
     context: &Context,
@@ -201,10 +203,15 @@ fn shrink_failures(
     stop: &Stop,
 ) {
     let failures = summary.failures().count();
+    let mut shrunk_traces = BTreeSet::new();
     for index in 0..failures {
         let group = &mut summary.signatures[index];
         debug_assert_eq!(group.status, Status::New, "the new groups come first");
         let Some(trace) = group.trace.as_ref().map(Path::new) else { continue };
+        if !shrunk_traces.insert(trace.to_owned()) {
+            output::eprint_line(&format!(" skipped  {}, whose run is already shrunk", group.sig));
+            continue;
+        }
         if stop.is_requested() {
             return output::eprint_line(&format!(" stopped  before shrinking {}", group.sig));
         }
