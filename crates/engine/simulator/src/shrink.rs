@@ -25,9 +25,17 @@
 //! may exist. Finally, the shrinker measures how far the start and duration of each fault can vary,
 //! which tells the reader which details matter.
 //!
-//! A run of a server is too expensive for thousands of attempts, so its search begins by removing whole
-//! groups of faults. If the violation cites operations, it then makes a few educated guesses, called
-//! slices. If one of them fails for many seeds, it is the result.
+//! # Servers
+//!
+//! A run of a server is too expensive for thousands of attempts, so its search relies on educated
+//! guesses, and always prefers fewer faults to fewer events:
+//!
+//! 1. It aims the last few faults that struck the violation's node at the start of a short run.
+//! 2. If that fails and the violation cites operations, it tries to rebuild the failure from those, as a *slice*.
+//! 3. It removes whole groups of faults, and then single ones.
+//!
+//! The search ends once no fault can be removed. Only with an event limit above [`DEFAULT_MAX_EVENTS`] is
+//! it *thorough*, and goes on as for a library.
 //!
 //! # Other failures
 //!
@@ -37,6 +45,7 @@
 //! The shrinker is deterministic and reads no clock. Its event limit only determines where it stops, so
 //! a higher limit continues the same search.
 
+mod aim;
 mod certain;
 mod cluster;
 mod constraints;
@@ -62,6 +71,7 @@ use squall_system::{Digest, Nanos};
 use squall_trace::{CheckId, Circumstance, Event, EventKind, Signature, SystemContract};
 
 use crate::RunReport;
+use aim::Strike;
 use constraints::{ShrinkConstraints, could_stall_correct_system, is_stall};
 pub use deadlines::reset_short_deadline;
 use random::RandomSearch;
@@ -126,6 +136,9 @@ pub struct ShrinkResult {
     /// Whether shrinking ran to completion. If `false`, the event limit was reached or the progress callback
     /// stopped it, so the run may be reducible further.
     pub is_minimal: bool,
+    /// Whether the search has used all of its methods. For an expensive system, that takes an event
+    /// limit above [`DEFAULT_MAX_EVENTS`]. Otherwise, `is_minimal` only means that no fault can be removed.
+    pub is_thorough: bool,
 }
 
 /// The error for a plan that doesn't fail in the way that [`shrink`] was told to preserve. It is
@@ -145,7 +158,8 @@ pub enum NotReproduced {
 ///
 /// The search stops early once it has simulated `max_events` events (see [`DEFAULT_MAX_EVENTS`]). The
 /// progress callback is called after each candidate, and can stop it too by returning `false`. The
-/// result is then the smallest run found so far.
+/// result is then the smallest run found so far. For an expensive system, a limit above the default
+/// also asks for a [thorough](ShrinkResult::is_thorough) search.
 ///
 /// # Errors
 ///
@@ -163,37 +177,30 @@ pub fn shrink(
     let before = search.best.size;
 
     let restriction = search.constraints.restriction_message();
-    if restriction.is_none() {
-        certain::remove_late_steps(&mut search);
-    }
 
-    // Prepare a server's run: wait less for replicas that have diverged, and name the functions at
-    // which threads are stalled.
+    // Wait less for a server's replicas that have diverged.
     let original = deadlines::begin_short_wait(&mut search);
-    if restriction.is_none() {
-        functions::name(&mut search);
-    }
 
     // Reduce the run. If the result only fails because of the short wait, start over without it.
-    let failed_run = search.failed_run.take().filter(|_| restriction.is_none());
-    let mut is_sliced = reduce(&mut search, failed_run.as_ref());
+    let mut is_sliced = reduce(&mut search);
     if let Some(original) = original
         && !deadlines::confirm_with_full_wait(&mut search, original)
     {
-        is_sliced = reduce(&mut search, failed_run.as_ref());
+        is_sliced = reduce(&mut search);
     }
 
     // The sensitivity analysis only tests one seed, which says little about a slice. It may exhaust
     // the event limit, as may naming the triggers, but neither makes the run smaller.
     let is_minimal = !search.is_stopped;
+    let is_thorough = search.is_thorough();
     let mut timing_notes = Vec::new();
-    if restriction.is_none() && !is_sliced {
+    if is_thorough && restriction.is_none() && !is_sliced {
         triggers::name_events(&mut search);
         timing_notes = sensitivity::ranges(&mut search);
     }
 
     // The search may pass through runs that are larger than its input, but must not end on one.
-    if !search.is_within_input() {
+    if !search.is_within_input(search.best.size) {
         search.best = search.last_within_input.clone();
         timing_notes.clear();
     }
@@ -215,33 +222,55 @@ pub fn shrink(
         runs: search.runs,
         events: search.events,
         is_minimal,
+        is_thorough,
     })
 }
 
-/// Makes the best run as small as possible. Returns whether the result is a slice of `failed_run`.
-fn reduce(search: &mut Search<'_>, failed_run: Option<&FailedRun>) -> bool {
+/// Makes the best run as small as possible. Returns whether the result is a slice.
+fn reduce(search: &mut Search<'_>) -> bool {
     if search.constraints.restriction_message().is_some() {
         tidy(search);
         return false;
     }
 
-    if search.contract.is_expensive {
+    if !search.contract.is_expensive {
+        certain::remove_late_steps(search);
+    } else if remove_faults_of_server(search) {
+        return true;
+    }
+
+    if search.is_thorough() {
+        explore(search);
+        tidy(search);
+    }
+    false
+}
+
+/// Removes as many faults as a few dozen runs allow. Returns whether the result is a slice.
+fn remove_faults_of_server(search: &mut Search<'_>) -> bool {
+    // If the first guesses miss, fall back on the passes that keep more of the run.
+    let strikes = std::mem::take(&mut search.strikes);
+    let is_aimed = aim::aim(search, &strikes);
+    if !is_aimed {
+        certain::remove_late_steps(search);
+        functions::name(search);
+
         // A slice drops the early faults too, and knows better which ones matter.
-        if failed_run.is_none() {
+        if search.failed_run.is_none() {
             groups::remove_early(search);
         }
         groups::remove_kinds(search);
-        if failed_run.is_some_and(|failed| slice::shrink(search, failed)) {
-            return true;
-        }
-
-        groups::remove_background(search);
-        ddmin::faults(search);
-        groups::remove_background(search);
     }
 
-    explore(search);
-    tidy(search);
+    // After a hit, a slice would only have fewer operations, which isn't worth the runs by default.
+    let failed_run = search.failed_run.take().filter(|_| !is_aimed || search.is_thorough());
+    if failed_run.is_some_and(|failed| slice::shrink(search, &failed)) {
+        return true;
+    }
+
+    groups::remove_background(search);
+    ddmin::faults(search);
+    groups::remove_background(search);
     false
 }
 
@@ -308,9 +337,12 @@ fn explore(search: &mut Search<'_>) {
 
 /// Repeats the systematic passes until the best run stops getting smaller.
 fn tidy(search: &mut Search<'_>) {
-    // Remove the needless faults, and make the random targets and operations explicit.
+    // Remove the needless faults, and make the random targets and operations explicit. A server's
+    // faults keep their triggers, because a fixed time only suits one schedule of its threads.
     ddmin::faults(search);
-    pin::pin(search);
+    if !search.contract.is_expensive {
+        pin::pin(search);
+    }
     operations::script_workload(search);
 
     // One simplification can enable another, so repeat them all.
@@ -511,6 +543,7 @@ struct InitialRuns {
     runs: u64,
     events: u64,
     contract: SystemContract,
+    strikes: Vec<Strike>,
     failed_run: Option<FailedRun>,
 }
 
@@ -522,7 +555,7 @@ impl InitialRuns {
         signature: &Signature,
         run: &mut RunFn<'_>,
     ) -> Result<Reproduction, NotReproduced> {
-        // Run the candidate. Only an expensive system's events are kept, to derive slices from.
+        // Run the candidate. Only an expensive system's events are kept, to base guesses on.
         let plan = crate::build_plan(&candidate.scenario, candidate.seed);
         let mut trace = Vec::new();
         let mut timing = Timing::default();
@@ -547,6 +580,7 @@ impl InitialRuns {
             return Err(NotReproduced::OtherFailure(found));
         }
 
+        self.strikes = aim::strikes(&plan.faults, &trace, violation);
         self.failed_run =
             FailedRun::new(&candidate.scenario, &trace, violation, report.election_timeout);
         Ok(Reproduction::new(candidate, found, &plan, &report, timing))
@@ -560,6 +594,8 @@ struct Search<'a> {
     constraints: ShrinkConstraints,
     original: Scenario,
     contract: SystemContract,
+    /// The faults that have struck in a server's original run, until they have been aimed.
+    strikes: Vec<Strike>,
     /// The facts about a server's original run, until its slices have been tried.
     failed_run: Option<FailedRun>,
     best: Reproduction,
@@ -611,7 +647,7 @@ impl<'a> Search<'a> {
             Ok(best) => best,
             Err(_) => initial.reproduce(whole, signature, run)?,
         };
-        let InitialRuns { runs, events, contract, failed_run } = initial;
+        let InitialRuns { runs, events, contract, strikes, failed_run } = initial;
 
         Ok(Search {
             run,
@@ -619,6 +655,7 @@ impl<'a> Search<'a> {
             constraints,
             original: best.candidate.scenario.clone(),
             contract,
+            strikes,
             failed_run,
             reliability: None,
             short_wait: None,
@@ -635,6 +672,11 @@ impl<'a> Search<'a> {
             tried: BTreeSet::new(),
             is_stopped: events >= max_events,
         })
+    }
+
+    /// Returns whether the search goes on once no fault can be removed.
+    fn is_thorough(&self) -> bool {
+        !self.contract.is_expensive || self.max_events > DEFAULT_MAX_EVENTS
     }
 
     /// Returns the number of events without progress after which the search gives up. A larger run
@@ -656,11 +698,10 @@ impl<'a> Search<'a> {
     /// Makes a simplified candidate the best run if it reproduces the failure. It may be slightly
     /// larger, because a simpler scenario is worth a few events.
     fn attempt(&mut self, candidate: ShrinkCandidate) -> bool {
-        // A server does more work with fewer faults. Later passes remove those events again.
+        // A server does more work with fewer faults, but the faults are what a reader has to understand.
         let has_fewer_faults = (candidate.scenario.faults.len() as u64) < self.best.size.faults;
         if self.contract.is_expensive && has_fewer_faults {
-            let weight = self.best.size.weight().min(self.input_size.weight());
-            return self.attempt_within(candidate, weight + weight / 2);
+            return self.attempt_within(candidate, 2 * self.best.size.weight());
         }
 
         let weight = self.progress_weight.min(self.best.size.weight());
@@ -688,13 +729,16 @@ impl<'a> Search<'a> {
         self.conclude(failure)
     }
 
-    /// Returns whether the best run is no larger than the input. A library's run may have more faults,
-    /// because pinning splits one that hit several nodes.
-    fn is_within_input(&self) -> bool {
-        let size = self.best.size;
-        size.weight() <= self.input_size.weight()
-            && size.events <= self.input_size.events
-            && (size.faults <= self.input_size.faults || !self.contract.is_expensive)
+    /// Returns whether a run of this `size` is no worse than the input.
+    ///
+    /// A server's run is better if it has fewer faults, whatever its events. A library's run may have
+    /// more faults, because pinning splits one that hit several nodes.
+    fn is_within_input(&self, size: RunSize) -> bool {
+        let input = self.input_size;
+        if self.contract.is_expensive && size.faults != input.faults {
+            return size.faults < input.faults;
+        }
+        size.weight() <= input.weight() && size.events <= input.events
     }
 
     /// Removes the keys that have no effect on a server, and the faults that now come too late. This
@@ -707,7 +751,7 @@ impl<'a> Search<'a> {
 
         if candidate != self.best.candidate
             && let Some(run) = self.rerun(candidate)
-            && run.size.events <= self.input_size.events
+            && self.is_within_input(run.size)
         {
             self.best = run;
         }
@@ -737,7 +781,7 @@ impl<'a> Search<'a> {
         let is_new_best = new_best.is_some();
         if let Some(best) = new_best {
             self.best = best;
-            if self.is_within_input() && self.short_wait.is_none() {
+            if self.is_within_input(self.best.size) && self.short_wait.is_none() {
                 self.last_within_input = self.best.clone();
             }
         }
@@ -811,13 +855,17 @@ impl<'a> Search<'a> {
         if !self.constraints.allow(&candidate) || is_unfair {
             return None;
         }
+        if self.contract.is_expensive
+            && candidate.scenario.faults.len() as u64 > self.best.size.faults
+        {
+            return None;
+        }
 
         // Limit the run's length. Most passing candidates would run far longer than the failure takes.
         let mut plan = crate::build_plan(&candidate.scenario, candidate.seed);
         let limits = &mut plan.scenario.limits;
         let events = self.best.size.events;
-        let headroom_max =
-            if self.contract.is_expensive { events / 2 } else { MAX_HEADROOM_EVENTS };
+        let headroom_max = if self.contract.is_expensive { events } else { MAX_HEADROOM_EVENTS };
         let headroom = weight_max.saturating_sub(self.best.size.weight()).min(headroom_max);
         limits.events_max = limits.events_max.min(events + headroom.max(events / 8) + EXTRA_EVENTS);
         let whole_run_max = limits.events_max;

@@ -14,7 +14,7 @@ use super::certain::without_late_steps;
 use super::{Reproduction, Search, ShrinkCandidate};
 
 /// The time between the formation of the cluster and the first remaining fault, in election timeouts.
-const WARM_UP_TIMEOUTS: u64 = 3;
+pub(super) const WARM_UP_TIMEOUTS: u64 = 3;
 
 /// The number of faults below which a kind is left to delta debugging.
 const MIN_GROUP: usize = 2;

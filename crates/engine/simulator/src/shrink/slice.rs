@@ -23,6 +23,9 @@ use recipe::Recipe;
 /// The most guesses before the first one fails.
 const MAX_GUESSES: usize = 40;
 
+/// The same limit for a search that isn't thorough, which also takes the first slice that fails.
+const MAX_QUICK_GUESSES: usize = 8;
+
 /// The most further guesses that look for a more reliable slice than the first.
 const MAX_IMPROVEMENTS: usize = 16;
 
@@ -140,6 +143,10 @@ pub(super) fn shrink(search: &mut Search<'_>, failed: &FailedRun) -> bool {
 
     search.reliability = Some(ReliabilityTest { max_passes: hit.others.passes.max(1), rng });
     ddmin::faults(search);
+    if !search.is_thorough() {
+        return true;
+    }
+
     ddmin::operations(search);
     triggers::name_events(search);
     cluster::fewer_clients(search);
@@ -152,7 +159,7 @@ pub(super) fn shrink(search: &mut Search<'_>, failed: &FailedRun) -> bool {
 /// Tries recipes until one gives a reliable slice, and returns the best hit.
 fn guess(search: &mut Search<'_>, failed: &FailedRun, rng: &mut RngStream) -> Option<Hit> {
     let mut best: Option<Hit> = None;
-    let mut limit = MAX_GUESSES;
+    let mut limit = if search.is_thorough() { MAX_GUESSES } else { MAX_QUICK_GUESSES };
     let mut number = 0;
     while number < limit && !search.is_stopped {
         let recipe = match &best {
@@ -168,7 +175,7 @@ fn guess(search: &mut Search<'_>, failed: &FailedRun, rng: &mut RngStream) -> Op
 
         // The search may reach its limit during the sample.
         if best.is_none() {
-            limit = number + MAX_IMPROVEMENTS;
+            limit = if search.is_thorough() { number + MAX_IMPROVEMENTS } else { number };
             search.conclude(Some(failure.clone()));
         }
 

@@ -177,18 +177,28 @@ fn events_until_strike(search: &mut Search<'_>, fault: &ScriptedFault) -> Vec<Ev
     events
 }
 
-/// Returns a filter term for the file of a disk operation. The term ends before the first number in
-/// the file's name, which is often an index or random, unless too little would be left.
+/// Returns a filter term for the file of a disk operation.
 fn file_term(event: &Event) -> Option<String> {
-    const MIN_PREFIX: usize = 3;
-
     let (EventKind::Disk { path, .. } | EventKind::SyncStart { path, .. }) = &event.kind else {
         return None;
     };
+    (!path.is_empty()).then(|| format!("\"{}\"", file_prefix(path)))
+}
+
+/// Returns the part of a path that also selects its file in another run. It ends before the first
+/// number in the file's name, which is often an index or random, unless too little would be left.
+pub(super) fn file_prefix(path: &str) -> &str {
+    const MIN_PREFIX: usize = 3;
+
     let name = path.rfind('/').map_or(0, |slash| slash + 1);
     let number = path[name..].find(|c: char| c.is_ascii_digit()).map(|offset| name + offset);
-    let end = number.filter(|end| *end >= MIN_PREFIX).unwrap_or(path.len());
-    (end > 0).then(|| format!("\"{}\"", &path[..end]))
+    &path[..number.filter(|end| *end >= MIN_PREFIX).unwrap_or(path.len())]
+}
+
+/// Returns `true` if a trigger waits only for events whose kinds start with one of the `prefixes`.
+pub(super) fn is_about(when: &TriggerCondition, prefixes: &[&str]) -> bool {
+    let Trigger::Event(query) = &when.trigger else { return false };
+    query.allowed_kinds().all(|kind| prefixes.iter().any(|prefix| kind.starts_with(prefix)))
 }
 
 /// Returns `fault` with a trigger that first fires at the last of the `events`, which must match

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use squall_scenario::{Fault, FaultTarget, Plan, ScriptedFault};
 use squall_simulator::build_plan;
-use squall_simulator::shrink::shrink;
+use squall_simulator::shrink::{DEFAULT_MAX_EVENTS, ShrinkResult, shrink};
 use squall_system::options::SECOND;
-use squall_trace::Verdict;
+use squall_trace::{Event, Verdict};
 
 use super::operator::{scripted, shell, store};
-use super::{Run, run};
+use super::{Run, defects, load, run};
 
 impl Run {
     fn phases(&self) -> Vec<&str> {
@@ -143,4 +144,48 @@ fn divergence_is_shrunk_with_a_short_wait_and_confirmed_with_the_full_one() {
         assert_eq!(result.best.scenario.limits.recovery_deadline, 5 * SECOND);
         assert_eq!(result.size[0] == result.size[1], is_only_slow);
     }
+}
+
+/// Shrinks the first failure of a scenario with the default limit, on a fixture that aborts after a disk error.
+fn shrink_abort(faults: &str) -> ShrinkResult {
+    let server = load(&defects::description("aborts-after-disk-error")).unwrap();
+    let text = format!(
+        "about = 'A test.'
+         cluster = {{ nodes = 3, clients = 1 }}
+         workload = {{ keys = 1, mix = {{ put = 1 }}, pace.closed.think = '100ms' }}
+         limits = {{ duration = '8s', probe = 0 }}
+         {faults}"
+    );
+    let plan = build_plan(&squall_scenario::parse_scenario("test.toml", &text, &[]).unwrap(), 1);
+    let signature = "sut/halt#assertion-failed-the-queue-is-empty".parse().unwrap();
+    let mut run = |plan: &Plan, observer: &mut dyn FnMut(&Event)| server.run(plan, None, observer);
+    shrink(&plan, &signature, DEFAULT_MAX_EVENTS, &mut run, &mut |_| true).unwrap()
+}
+
+#[test]
+fn last_fault_that_struck_is_made_certain_and_moved_to_the_start() {
+    let result = shrink_abort(
+        "swarm = [{ pause = { every = '200ms', for = '20ms', target = 'any' } }]
+         fault = [{ disk = { at = '5s', for = '3s', what = 'io-error', chance = '20%', target = 'follower' } }]",
+    );
+    let ShrinkResult { size: [before, _], runs, is_minimal, is_thorough, .. } = result;
+    assert!(before.faults > 20 && runs <= 10, "{runs} runs from {before:?}");
+    assert!(is_minimal && !is_thorough && result.timing_notes.is_empty());
+
+    let [ScriptedFault { at, fault: Fault::Disk(disk), .. }] = &result.best.scenario.faults[..]
+    else {
+        panic!("{:?}", result.best.scenario.faults)
+    };
+    assert!(*at < 3 * SECOND && matches!(disk.target, FaultTarget::Node(_)), "{at}: {disk:?}");
+    assert!(disk.fault.chance == 1_000_000 && disk.fault.files.is_some(), "{disk:?}");
+}
+
+#[test]
+fn minimal_case_keeps_its_trigger_and_its_target() {
+    let result = shrink_abort(
+        "fault = [{ disk = { when = 'k:op.reply ok', for = '1s', what = 'io-error', target = 'subject' } }]",
+    );
+    let [fault] = &result.best.scenario.faults[..] else { panic!("{:?}", result.best) };
+    assert!(fault.when.is_some() && fault.fault.needs_trigger(), "{fault:?}");
+    assert!(result.is_minimal && result.runs <= 10, "{} runs", result.runs);
 }

@@ -4,7 +4,9 @@ use std::process::Command;
 
 use squall_scenario::{Fault, Scenario, parse_scenario};
 use squall_simulator::build_plan;
-use squall_simulator::shrink::{ShrinkProgress, ShrinkResult, TRIGGER_PASS, shrink};
+use squall_simulator::shrink::{
+    DEFAULT_MAX_EVENTS, ShrinkProgress, ShrinkResult, TRIGGER_PASS, shrink,
+};
 use squall_trace::{EventKind, InconclusiveCause};
 
 use super::operator::scripted;
@@ -70,9 +72,9 @@ fn crash_loses_its_needless_faults_in_a_few_runs() {
     let result = shrink(
         &build_plan(&scenario(&text), 1),
         &"sut/halt#lost-update".parse().unwrap(),
-        u64::MAX,
+        DEFAULT_MAX_EVENTS,
         &mut |plan, observer| server.run(plan, None, observer),
-        &mut |progress| progress.pass != "kinds of fault",
+        &mut |_| true,
     );
 
     let ShrinkResult { size: [before, after], runs, .. } = result.unwrap();
@@ -83,12 +85,12 @@ fn crash_loses_its_needless_faults_in_a_few_runs() {
 #[test]
 fn shrinking_can_be_stopped_while_it_chooses_triggers() {
     let mut started_at = None;
-    let jumps = "[[fault]]\njump = { at = '30ms', by = '1us', node = 'n1' }\n".repeat(3);
-    let result = shrink_race(&jumps, &mut |progress| {
+    let pauses = "[[fault]]\npause = { at = '30ms', for = '1us', node = 'n1' }\n".repeat(3);
+    let result = shrink_race(&pauses, &mut |progress| {
         progress.pass == TRIGGER_PASS && *started_at.get_or_insert(progress.runs) == progress.runs
     });
-    assert!(result.size[1].faults > 2);
-    assert!(result.runs <= started_at.unwrap() + 2, "{} runs", result.runs);
+    assert!(result.size[1].faults > 1);
+    assert!(result.runs <= started_at.unwrap() + 1, "{} runs", result.runs);
 }
 
 #[test]

@@ -30,7 +30,8 @@ pub(crate) struct ShrinkArgs {
     #[arg(long, value_name = "N", value_parser = shrinking::parse_event_count)]
     pub(crate) max_events: Option<u64>,
     /// Stop after this much wall-clock time, such as 30s, which makes the result depend on the
-    /// machine. [default: 5m, unless --max-events is given]
+    /// machine. For a server, more than 5m continues once no fault can be removed. [default: 5m,
+    /// except for a server or with --max-events]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) budget: Option<Duration>,
     #[command(flatten)]

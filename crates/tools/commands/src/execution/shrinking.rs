@@ -4,6 +4,7 @@
 //! interrupted search loses little. The final case is verified in a fresh process, and then run
 //! with other seeds to measure its failure rate.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -45,12 +46,15 @@ const MAX_LISTED: usize = 8;
 pub(crate) struct ShrinkLimits {
     events: u64,
     wall: Duration,
+    /// The time that the budget of a sweep leaves for this search.
+    time_left: Duration,
 }
 
 impl Default for ShrinkLimits {
     /// The time limit only matters for slow systems, such as those that run as subprocesses.
     fn default() -> Self {
-        ShrinkLimits { events: DEFAULT_MAX_EVENTS, wall: Duration::from_secs(300) }
+        let wall = Duration::from_secs(300);
+        ShrinkLimits { events: DEFAULT_MAX_EVENTS, wall, time_left: Duration::MAX }
     }
 }
 
@@ -61,7 +65,29 @@ impl ShrinkLimits {
         if events.is_none() && wall.is_none() {
             return ShrinkLimits::default();
         }
-        ShrinkLimits { events: events.unwrap_or(u64::MAX), wall: wall.unwrap_or(Duration::MAX) }
+        ShrinkLimits {
+            events: events.unwrap_or(u64::MAX),
+            wall: wall.unwrap_or(Duration::MAX),
+            ..ShrinkLimits::default()
+        }
+    }
+
+    /// Returns the limits that apply to a system, within the time that is left.
+    ///
+    /// The search of an expensive system ends by itself after a few dozen runs, so it has no time limit
+    /// by default. Only a limit above its default asks for a longer search.
+    fn for_system(mut self, is_expensive: bool) -> Self {
+        let default = ShrinkLimits::default();
+        let allows_more_events = self.events != u64::MAX && self.events > default.events;
+        let allows_more_time = self.wall != Duration::MAX && self.wall > default.wall;
+
+        if is_expensive && (self.events, self.wall) == (default.events, default.wall) {
+            self.wall = Duration::MAX;
+        } else if is_expensive && !allows_more_events && !allows_more_time {
+            self.events = self.events.min(default.events);
+        }
+
+        ShrinkLimits { events: self.events, wall: self.wall.min(self.time_left), ..default }
     }
 
     /// Returns the flags that allow a search twice as long.
@@ -109,6 +135,12 @@ const TRIGGERS_END_PERCENT: u32 = 80;
 /// The percentage of the time budget after which measuring the failure rate ends. The rest is for
 /// the HTML report.
 const MEASUREMENT_END_PERCENT: u32 = 95;
+
+/// The flag that a result suggests for a longer search of an expensive system.
+const LONGER_SEARCH: &str = "--budget 30m";
+
+/// The number of other seeds with which the failure rate of a quickly shrunk case is measured.
+const QUICK_SEEDS: u64 = 10;
 
 /// Minimum time between saves of the best case so far.
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
@@ -198,8 +230,8 @@ pub(crate) fn shrink_saved_trace(
     quiet: bool,
     context: &Context,
 ) -> Result<ShrinkOutput, CommandError> {
-    let mut limits = ShrinkLimits::default();
-    limits.wall = limits.wall.min(time_limit.unwrap_or(Duration::MAX));
+    let time_left = time_limit.unwrap_or(Duration::MAX);
+    let limits = ShrinkLimits { time_left, ..ShrinkLimits::default() };
 
     // The search has a progress line of its own.
     status::set_scope(status::Scope::Trials);
@@ -223,6 +255,9 @@ pub(crate) fn shrink_and_save(
         failure.select(target, &traces::read_events(source, context)?)?;
     }
 
+    let is_expensive = failure.sut.contract(&failure.plan.scenario).is_expensive;
+    let search_limits = limits.for_system(is_expensive);
+
     // Only a file can be replaced by a better case later.
     let is_file = destination::is_replaceable(&path);
     let started = Instant::now();
@@ -234,7 +269,7 @@ pub(crate) fn shrink_and_save(
         output::eprint_line(&format!("{label}  {}", format::header(&about, &failure.sut)));
     }
 
-    let mut shrunk = search(&failure, is_file.then_some(&path), limits, signals, quiet)?;
+    let mut shrunk = search(&failure, is_file.then_some(&path), search_limits, signals, quiet)?;
     let is_subprocess =
         failure.plan.scenario.sut.as_ref().is_some_and(|name| name.starts_with(EXEC_PREFIX));
     if is_subprocess && signals.received() {
@@ -246,10 +281,17 @@ pub(crate) fn shrink_and_save(
     let (mut case, run, record) = verified_case(&failure, &shrunk, context)?;
 
     // The search may have used up its events, so the measurement gets at least a quarter more.
-    let deadline = limits.wall / 100 * MEASUREMENT_END_PERCENT;
+    let deadline = search_limits.wall / 100 * MEASUREMENT_END_PERCENT;
     let spare_events = limits.events.saturating_sub(shrunk.events).max(limits.events / 4);
-    let keep_going =
-        |events| events <= spare_events && !signals.received() && started.elapsed() < deadline;
+    let max_seeds = if shrunk.is_thorough { u64::MAX } else { QUICK_SEEDS };
+    let seeds = Cell::new(0);
+    let keep_going = |events| {
+        seeds.set(seeds.get() + 1);
+        seeds.get() <= max_seeds
+            && events <= spare_events
+            && !signals.received()
+            && started.elapsed() < deadline
+    };
     case.failure_rate = verification::measure(&case, &run, &keep_going);
 
     let text = write(&path, &case, &shrunk.timing_notes)?;
@@ -298,6 +340,7 @@ fn search(
             let left = ShrinkLimits {
                 events: limits.events.saturating_sub(progress.events),
                 wall: time_limit.saturating_sub(started.elapsed()),
+                ..limits
             };
             show_progress(progress_line(progress.size, progress.runs, left, limits), &mut shown);
         }
@@ -621,9 +664,14 @@ pub(crate) fn render_text(result: &ShrinkOutput, color: bool) -> String {
 /// Formats the size of the run after and before shrinking, and the effort of the search.
 fn format_summary(result: &ShrinkOutput, color: bool) -> String {
     let [before, after] = &result.shrunk.size;
-    let (word, style, end) = match result.shrunk.is_minimal {
-        true => ("done", Style::Success, "a longer search won't help"),
-        false => ("stopped", Style::Plain, "a longer search may remove more"),
+    let (word, style, end) = match (result.shrunk.is_minimal, result.shrunk.is_thorough) {
+        (true, true) => ("done", Style::Success, "a longer search won't help".to_owned()),
+        (true, false) => {
+            let end =
+                format!("no fault can be removed, but `{LONGER_SEARCH}` would simplify the rest");
+            ("done", Style::Success, end)
+        }
+        (false, _) => ("stopped", Style::Plain, "a longer search may remove more".to_owned()),
     };
     let runs = format::format_count(result.shrunk.runs, "run", "runs");
     let effort = format!("{runs} in {}; {end}", format::format_wall_time(result.wall));
@@ -714,6 +762,26 @@ mod tests {
     }
 
     #[test]
+    fn only_a_limit_above_the_default_asks_for_a_longer_search_of_a_server() {
+        let limits = |events, minutes: Option<u64>| {
+            let wall = minutes.map(|minutes| Duration::from_secs(60 * minutes));
+            ShrinkLimits::new(events, wall).for_system(true)
+        };
+
+        assert_eq!(limits(None, None).wall, Duration::MAX);
+        let in_sweep =
+            ShrinkLimits { time_left: Duration::from_secs(900), ..ShrinkLimits::default() };
+        assert_eq!(in_sweep.for_system(true).wall, in_sweep.time_left);
+        assert_eq!(in_sweep.for_system(false), ShrinkLimits::default());
+        for quick in [limits(None, None), limits(Some(60_000), None), limits(None, Some(2))] {
+            assert!(quick.events <= DEFAULT_MAX_EVENTS, "{quick:?}");
+        }
+        for long in [limits(Some(50_000_000), None), limits(None, Some(30))] {
+            assert!(long.events > DEFAULT_MAX_EVENTS, "{long:?}");
+        }
+    }
+
+    #[test]
     fn search_leaves_time_for_slow_closing_runs() {
         let limits = ShrinkLimits::new(None, Some(Duration::from_secs(100)));
         let ends = [1, 10, 20].map(|run| limits.time_limit(70, Duration::from_secs(run)).as_secs());
@@ -723,12 +791,12 @@ mod tests {
     #[test]
     fn progress_fits_the_status_line_and_shows_the_closer_limit() {
         let size = RunSize { faults: 1_000, operations: 100_000, nodes: 5, events: 9_000_000 };
-        let total = ShrinkLimits { events: 1_000, wall: Duration::from_secs(300) };
+        let total = ShrinkLimits { events: 1_000, ..ShrinkLimits::default() };
         let line = |events, seconds| {
             progress_line(
                 size,
                 100_000,
-                ShrinkLimits { events, wall: Duration::from_secs(seconds) },
+                ShrinkLimits { events, wall: Duration::from_secs(seconds), ..total },
                 total,
             )
         };

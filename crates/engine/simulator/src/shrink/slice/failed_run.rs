@@ -4,11 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use squall_history::OpId;
-use squall_scenario::{Crash, CrashPoint, Fault, FaultKind, Scenario, ScriptedFault};
+use squall_scenario::{Crash, CrashPoint, Fault, Scenario, ScriptedFault};
 use squall_system::options::MILLISECOND;
 use squall_system::{Nanos, NodeId, NodeSet, Op};
 use squall_trace::{CheckId, Circumstance, Event, EventKind, FaultId, Phase, Violation};
 
+use crate::shrink::aim::is_mild;
 use crate::shrink::pin::{self, ObservedFault};
 
 /// The time after the end of an operation in which a fault can still undo it, because a sync or a
@@ -156,10 +157,7 @@ impl FailedRun {
         };
         let hits_involved_node = !observed.nodes.intersection(involved).is_empty();
 
-        // Lossy links and wrong clocks are often active, but are rarely enough by themselves.
-        let kind = suspect.planned.fault.kind();
-        let is_mild = kind == FaultKind::Links || FaultKind::CLOCK.contains(&kind);
-
+        let is_mild = is_mild(&suspect.planned.fault);
         2 * timing + u64::from(hits_involved_node) + 3 * u64::from(!is_mild)
     }
 }

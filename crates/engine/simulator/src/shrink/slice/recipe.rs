@@ -14,6 +14,7 @@ use squall_trace::Query;
 
 use super::failed_run::{FailedRun, Operation, Suspect};
 use crate::shrink::constraints::is_stall;
+use crate::shrink::triggers::is_about;
 use crate::shrink::{operations, settings};
 
 /// The number of faults and of further writes in successive guesses. Most are small, and the large
@@ -418,12 +419,6 @@ impl<'a> Slice<'a> {
             *point = CrashPoint::Now;
         }
     }
-}
-
-/// Returns `true` if a trigger waits only for events whose kinds start with one of the `prefixes`.
-fn is_about(when: &TriggerCondition, prefixes: &[&str]) -> bool {
-    let Trigger::Event(query) = &when.trigger else { return false };
-    query.allowed_kinds().all(|kind| prefixes.iter().any(|prefix| kind.starts_with(prefix)))
 }
 
 /// Returns the cited operations and the others that `recipe` asks for, in order.
