@@ -88,7 +88,7 @@ pub(crate) enum Break {
     /// refuse a call first, and the loader searches other directories on another processor. With
     /// the error 0, the call succeeds.
     Free(i32),
-    /// The host runs the call unchanged.
+    /// The host runs the call unchanged. Like a free call, it leaves no mark on the schedule.
     Native,
     /// The thread waits, at most until the given monotonic time.
     Wait(Wait, Option<Nanos>),

@@ -41,6 +41,7 @@ mod linux {
         match mode {
             "observe" => observe(),
             "search" => search(other),
+            "allocate" => allocate(other.parse().unwrap()),
             "address" => {
                 thread::sleep(Duration::from_nanos(args.as_ptr() as u64 % 9_999_991 + 1_000_000))
             }
@@ -109,6 +110,15 @@ mod linux {
                 libc::syscall(libc::SYS_unshare, 0);
             }
         }
+    }
+
+    /// Grows the heap of another thread by this many pages, and lets it shrink again.
+    fn allocate(pages: usize) {
+        let thread = thread::spawn(move || {
+            let blocks: Vec<_> = (0..pages).map(|_| vec![1_u8; 4096]).collect();
+            drop(std::hint::black_box(blocks));
+        });
+        thread.join().unwrap();
     }
 
     /// Listens for a while, and exits. Unless the `successor` is `none`, a child inherits the port. A

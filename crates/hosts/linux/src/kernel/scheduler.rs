@@ -443,17 +443,26 @@ impl Kernel {
 
         // Run the call's handler, and see whether the thread is getting anywhere.
         self.scheduler.has_worked = false;
+        let had_new_io = self.scheduler.has_new_io;
+        let uses_setting = self.uses_overcommit_setting(call);
         let result = self.handle(call);
         let has_failed = matches!(result, Err(Break::Errno(_) | Break::Free(1..)));
         self.meter.count_stop(metered_name(call.number), has_failed);
+
+        // An allocator reads this setting at a moment that depends on the processor, so the calls
+        // for that are free too, and they wake no thread.
+        if uses_setting || self.has_opened_overcommit_setting(call, &result) {
+            self.scheduler.has_new_io = had_new_io;
+            self.conclude(call, result);
+            return Ok(Preemption::Forbidden);
+        }
         self.update_streak(call, &result)?;
 
         match result {
             // The host runs the call when the thread resumes, and no other thread may come between.
-            Err(Break::Native) => {
-                self.charge_stop(id);
-                Ok(Preemption::Forbidden)
-            }
+            // It is free, like the untraced calls. For example, glibc grows a thread's heap with
+            // `mprotect`, and a runtime allocates more on a processor with more features.
+            Err(Break::Native) => Ok(Preemption::Forbidden),
             // The number of free calls depends on the host, so they must not affect the schedule.
             Err(Break::Free(_)) => {
                 self.conclude(call, result);

@@ -10,6 +10,14 @@ fn calls_that_depend_on_the_host_do_not_change_a_run() {
     }
 }
 
+#[test]
+fn size_of_a_threads_heap_does_not_change_a_run() {
+    let hash = |seed, pages| run(&fixture(&["allocate", pages]), seed, "", &[]).report.hash;
+    for seed in 1..=2 {
+        assert_eq!(hash(seed, "001"), hash(seed, "500"));
+    }
+}
+
 /// Returns the log of n1, which runs a shell script. `keys` are added to the description.
 fn run_script(keys: &str, script: &str) -> Run {
     let script = format!("{script}; exec {} rename", fixture_path());

@@ -6,6 +6,7 @@ use libc::*;
 
 use crate::abi::{Address, Fd};
 use crate::kernel::objects::descriptor::Object;
+use crate::kernel::objects::pseudo_files::OVERCOMMIT_SETTING;
 use crate::kernel::{Break, Call, CallResult, Kernel, errno, host_result};
 use crate::ptrace::memory::MAX_COPY_BYTES;
 use crate::ptrace::patch::patch_library;
@@ -86,6 +87,24 @@ impl Kernel {
             self.process_mut(call).host.code.is_current = false;
         }
         Ok(address)
+    }
+
+    /// Returns whether `call` is about to read or close the [`OVERCOMMIT_SETTING`].
+    pub(crate) fn uses_overcommit_setting(&self, call: Call) -> bool {
+        [SYS_read, SYS_close].contains(&call.number)
+            && self.is_overcommit_setting(call, call.args[0] as Fd)
+    }
+
+    /// Returns whether `call`, which has this `result`, has opened the [`OVERCOMMIT_SETTING`].
+    pub(crate) fn has_opened_overcommit_setting(&self, call: Call, result: &CallResult) -> bool {
+        [SYS_open, SYS_openat].contains(&call.number)
+            && matches!(result, Ok(fd) if self.is_overcommit_setting(call, *fd as Fd))
+    }
+
+    fn is_overcommit_setting(&self, call: Call, fd: Fd) -> bool {
+        let Ok(description) = self.description(call, fd) else { return false };
+        let description = description.borrow();
+        matches!(&description.object, Object::ReadOnly(file) if file.path == OVERCOMMIT_SETTING)
     }
 
     /// Reports every page as resident, because the truth depends on the host's page cache.

@@ -21,6 +21,9 @@ use crate::ptrace::startup::is_vdso_padding;
 use crate::random::random_bytes;
 use crate::volumes::{MOUNT_POINT, PRIVATE_DIRECTORIES};
 
+/// The file that glibc reads when it first shrinks a thread's heap.
+pub(crate) const OVERCOMMIT_SETTING: &str = "/proc/sys/vm/overcommit_memory";
+
 /// The simulated directories, and the files that would make names or the time zone depend on the
 /// host. Those that are not among the [`MACHINE_FILES`] don't exist.
 const ROOTS: [&str; 12] = [
@@ -185,7 +188,7 @@ const MACHINE_FILES: &[(&str, Fixed)] = &[
     ("/proc/sys/net/core/wmem_max", Fixed::Text("4194304\n")),
     ("/proc/sys/net/ipv4/ip_local_port_range", Fixed::Text("49152\t65535\n")),
     ("/proc/sys/vm/max_map_count", Fixed::Text("1048576\n")),
-    ("/proc/sys/vm/overcommit_memory", Fixed::Text("0\n")),
+    (OVERCOMMIT_SETTING, Fixed::Text("0\n")),
     ("/proc/sys/vm/swappiness", Fixed::Text("0\n")),
     ("/proc/uptime", Fixed::Uptime),
     ("/proc/version", Fixed::Text("Linux version 6.1.0 (squall@localhost) (gcc) #1\n")),
