@@ -7,6 +7,8 @@
 //! A connection opens with the three-way handshake (RFC 9293 §3.5), so a server never accepts one
 //! from a client that cannot hear it.
 //!
+//! A connection gives up on a silent peer as on Linux, and its [`Timeouts`] say when.
+//!
 //! Every packet names the sender's incarnation. A node that hears from a newer incarnation of a
 //! peer resets its connections to the older one, and a node that restarts announces itself for that
 //! purpose.
@@ -16,7 +18,7 @@ use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
-use squall_system::options::MILLISECOND;
+use squall_system::options::{MILLISECOND, SECOND};
 use squall_system::{Digest, MessageKind, MessageSummary, Nanos, NodeId};
 
 const MAX_SEGMENT_BYTES: usize = 32 << 10;
@@ -38,7 +40,9 @@ const ACK_DELAY: Nanos = 40 * MILLISECOND;
 const MIN_RETRANSMIT: Nanos = 200 * MILLISECOND;
 const MAX_RETRANSMIT: Nanos = 800 * MILLISECOND;
 /// How long a server waits for the end of a handshake, as with Linux's `tcp_synack_retries`.
-const HANDSHAKE_TIMEOUT: Nanos = 63_000 * MILLISECOND;
+const HANDSHAKE_TIMEOUT: Nanos = 63 * SECOND;
+/// How long data is retransmitted to a silent peer by default, as with Linux's `tcp_retries2`.
+const DATA_TIMEOUT: Nanos = 924_600 * MILLISECOND;
 
 const FIRST_EPHEMERAL_PORT: u16 = 49152;
 
@@ -65,6 +69,9 @@ pub enum Error {
     /// The peer has aborted the connection, or has restarted.
     #[error("connection reset by peer")]
     Reset,
+    /// The peer has not responded within one of the connection's [`Timeouts`].
+    #[error("connection timed out")]
+    TimedOut,
     /// The outgoing stream has ended.
     #[error("broken pipe")]
     BrokenPipe,
@@ -79,10 +86,43 @@ impl Error {
         match self {
             Error::Refused => 111,
             Error::Reset => 104,
+            Error::TimedOut => 110,
             Error::BrokenPipe => 32,
             Error::WouldBlock => 11,
         }
     }
+}
+
+/// The times after which one end of a connection gives up on its peer. The default is Linux's.
+#[derive(Clone, Copy)]
+pub struct Timeouts {
+    /// How long a client tries to connect (`TCP_SYNCNT`).
+    pub connect: Nanos,
+    /// The probing of an idle connection, if it is enabled (`SO_KEEPALIVE`).
+    pub keepalive: Option<Keepalive>,
+    /// How long anything may stay unacknowledged, if the application has set a limit
+    /// (`TCP_USER_TIMEOUT`, RFC 5482). It replaces the limit on the number of keepalive probes.
+    pub user: Option<Nanos>,
+    /// How long a closed end waits for the peer's end of stream (`TCP_LINGER2`).
+    pub closed: Nanos,
+}
+
+impl Default for Timeouts {
+    fn default() -> Self {
+        Timeouts { connect: 127 * SECOND, keepalive: None, user: None, closed: 60 * SECOND }
+    }
+}
+
+/// The schedule of the probes that test whether the peer of an idle connection still has it
+/// (RFC 9293 §3.8.4). The peer's stack answers them, so its application never notices.
+#[derive(Clone, Copy)]
+pub struct Keepalive {
+    /// The silence before the first probe (`TCP_KEEPIDLE`).
+    pub idle: Nanos,
+    /// How long each probe waits for an answer (`TCP_KEEPINTVL`).
+    pub interval: Nanos,
+    /// The number of unanswered probes after which the connection fails (`TCP_KEEPCNT`).
+    pub probes: u64,
 }
 
 /// A packet between two nodes.
@@ -124,6 +164,8 @@ enum Segment {
     },
     /// Acknowledges the `SynAck` and this many bytes.
     Ack(u64),
+    /// A keepalive probe, which asks for an `Ack`. On a real network, it is itself an acknowledgment.
+    Probe,
     /// The receiver, which has been discarding data, has room again.
     WindowUpdate,
     Reset,
@@ -140,7 +182,7 @@ impl Packet {
                 Segment::SynAck => ("TcpSynAck", 0),
                 Segment::Data { bytes, .. } if bytes.is_empty() => ("TcpFin", 0),
                 Segment::Data { bytes, .. } => ("TcpData", bytes.len()),
-                Segment::Ack(_) => ("TcpAck", 0),
+                Segment::Ack(_) | Segment::Probe => ("TcpAck", 0),
                 Segment::WindowUpdate => ("TcpWindow", 0),
                 Segment::Reset => ("TcpReset", 0),
             },
@@ -171,6 +213,7 @@ impl fmt::Display for Packet {
                         write!(f, ", offset {offset}: \"{}\"", bytes.escape_ascii())
                     }
                     Segment::Ack(count) => write!(f, ", {count} bytes received"),
+                    Segment::Probe => f.write_str(", keepalive probe"),
                     Segment::SynAck | Segment::WindowUpdate | Segment::Reset => Ok(()),
                 }
             }
@@ -237,10 +280,19 @@ pub struct Connection {
     /// The peer's incarnation, or `None` until the connection is established.
     peer_incarnation: Option<u64>,
     /// Whether this is a server's end that waits for the last segment of the handshake.
-    is_half_open: bool,
-    /// Whether the application has closed this end. It lingers until its data is acknowledged.
-    is_closed: bool,
+    awaits_handshake: bool,
+    /// The time at which the application has closed this end. It lingers until its data is
+    /// acknowledged.
+    closed_at: Option<Nanos>,
     edges: u64,
+
+    timeouts: Timeouts,
+    /// The time of the peer's latest segment, apart from its keepalive probes.
+    heard_at: Nanos,
+    /// The number of keepalive probes since then.
+    unanswered_probes: u64,
+    /// The time from which the wait for the next keepalive probe counts.
+    keepalive_since: Nanos,
 
     acknowledged: u64,
     unacknowledged: VecDeque<u8>,
@@ -270,9 +322,13 @@ impl Connection {
             remote,
             error: None,
             peer_incarnation,
-            is_half_open: false,
-            is_closed: false,
+            awaits_handshake: false,
+            closed_at: None,
             edges: 0,
+            timeouts: Timeouts::default(),
+            heard_at: 0,
+            unanswered_probes: 0,
+            keepalive_since: 0,
             acknowledged: 0,
             unacknowledged: VecDeque::new(),
             sent_end: None,
@@ -320,10 +376,51 @@ impl Connection {
     }
 
     /// Returns whether neither the application nor the peer has any further use for this end.
-    fn is_obsolete(&self) -> bool {
-        // A closed end waits for the peer's end of stream, so that the peer sees no reset.
-        let is_finished = self.is_at_end && !self.has_unacknowledged();
-        (self.is_closed || self.is_half_open) && (self.error.is_some() || is_finished)
+    fn is_obsolete(&self, now: Nanos) -> bool {
+        let Some(closed_at) = self.closed_at else {
+            return self.awaits_handshake && self.error.is_some();
+        };
+
+        // A closed end waits a while for the peer's end of stream, so that the peer sees no reset.
+        let has_waited =
+            self.is_at_end || now >= closed_at.max(self.heard_at) + self.timeouts.closed;
+        self.error.is_some() || has_waited && !self.has_unacknowledged()
+    }
+
+    /// Returns the time at which a keepalive probe is due, or the last one has gone unanswered.
+    fn keepalive_at(&self) -> Option<Nanos> {
+        let keepalive = self.timeouts.keepalive?;
+
+        // While anything is unacknowledged, the retransmissions test the peer instead.
+        let has_ended = self.is_at_end && self.sent_end.is_some();
+        let is_open = self.is_established() && self.error.is_none() && self.closed_at.is_none();
+        if !is_open || has_ended || self.has_unacknowledged() {
+            return None;
+        }
+
+        let wait = if self.unanswered_probes == 0 { keepalive.idle } else { keepalive.interval };
+        Some(self.keepalive_since + wait)
+    }
+
+    /// Returns how long this end waits for an acknowledgment before it times out.
+    fn retransmit_limit(&self, now: Nanos) -> Nanos {
+        let Timeouts { connect, user, .. } = self.timeouts;
+        if !self.is_established() {
+            return user.unwrap_or(connect).min(connect);
+        }
+
+        match user {
+            // Linux counts from the first retransmission.
+            Some(user) => MIN_RETRANSMIT + user,
+            // A peer that responds, but has no room for the data, may take as long as it likes.
+            None if now < self.heard_at + DATA_TIMEOUT => Nanos::MAX,
+            None => DATA_TIMEOUT,
+        }
+    }
+
+    /// Returns the time at which the first of this end's timers is due.
+    fn deadline(&self) -> Option<Nanos> {
+        [self.retransmit_at, self.ack_at, self.keepalive_at()].into_iter().flatten().min()
     }
 
     fn has_unacknowledged(&self) -> bool {
@@ -638,6 +735,16 @@ impl Network {
         Some(end)
     }
 
+    /// Replaces the timeouts of an end, which must not have been closed.
+    pub fn set_timeouts(&mut self, end: End, timeouts: Timeouts) {
+        let now = self.now;
+        let connection = self.connection_mut(end);
+        if connection.timeouts.keepalive.is_none() {
+            connection.keepalive_since = now;
+        }
+        connection.timeouts = timeouts;
+    }
+
     /// Sends all of `bytes`.
     ///
     /// # Errors
@@ -680,8 +787,9 @@ impl Network {
 
     /// Closes one end of a connection. As on Linux, the connection is reset if it has unread data.
     pub fn close(&mut self, end: End) {
+        let now = self.now;
         let connection = self.connection_mut(end);
-        connection.is_closed = true;
+        connection.closed_at = Some(now);
         if connection.is_established() && connection.readable.is_empty() {
             self.shut_down(end);
         } else {
@@ -691,7 +799,7 @@ impl Network {
 
     /// Closes one end of a connection and resets it, even if it has unsent data.
     pub fn reset(&mut self, end: End) {
-        self.connection_mut(end).is_closed = true;
+        self.connection_mut(end).closed_at = Some(self.now);
         self.abort(end);
     }
 
@@ -702,6 +810,16 @@ impl Network {
         if must_notify {
             self.send(end, Segment::Reset);
         }
+    }
+
+    /// Fails a connection whose peer has not responded in time.
+    fn time_out(&mut self, end: End) {
+        let connection = self.connection_mut(end);
+        connection.error = Some(Error::TimedOut);
+        connection.fail();
+
+        // The failure makes the socket ready, just as a reset from the peer would.
+        self.packets_received += 1;
     }
 
     /// Resets the connections to a peer that is down.
@@ -794,7 +912,7 @@ impl Network {
                     self.on_syn(end, Connection::new(to, from, Some(incarnation)));
                 } else if recipient.is_none_or(|recipient| recipient == self.incarnation) {
                     self.on_segment(end, incarnation, segment);
-                } else if let Segment::Data { .. } = segment {
+                } else if let Segment::Data { .. } | Segment::Probe = segment {
                     self.send(end, Segment::Reset);
                 }
             }
@@ -813,7 +931,7 @@ impl Network {
             let retransmit_at = Some(self.now + MIN_RETRANSMIT);
             self.accepted.insert(end);
             self.connections
-                .insert(end, Connection { is_half_open: true, retransmit_at, ..connection });
+                .insert(end, Connection { awaits_handshake: true, retransmit_at, ..connection });
         }
 
         let is_open =
@@ -827,7 +945,10 @@ impl Network {
         let connection =
             self.connections.get_mut(&end).filter(|connection| connection.error.is_none());
         let Some(connection) = connection else {
-            if matches!(segment, Segment::SynAck | Segment::Data { .. } | Segment::Ack(0)) {
+            if matches!(
+                segment,
+                Segment::SynAck | Segment::Data { .. } | Segment::Ack(0) | Segment::Probe
+            ) {
                 self.send(end, Segment::Reset);
             }
             return;
@@ -840,21 +961,29 @@ impl Network {
             return connection.fail();
         }
 
-        // Any other segment completes the handshake, first at the client's end and then at the
+        // The peer is still there. Its own probe doesn't count, because it may not be hearing us.
+        if !matches!(segment, Segment::Probe) {
+            connection.heard_at = now;
+            connection.unanswered_probes = 0;
+            connection.keepalive_since = now;
+        }
+
+        // Any segment but a reset completes the handshake, first at the client's end and then at the
         // server's.
         if !connection.is_established() {
             connection.peer_incarnation = Some(incarnation);
             connection.retransmit_at = None;
             connection.backoff = MIN_RETRANSMIT;
+            connection.waited = 0;
             connection.edges += 1;
-        } else if connection.is_half_open {
+        } else if connection.awaits_handshake {
             let Some(listener) = self.listeners.route(connection.local) else {
                 return self.abort(end);
             };
             listener.items.push_back(end);
             listener.edges += 1;
 
-            connection.is_half_open = false;
+            connection.awaits_handshake = false;
             connection.retransmit_at = None;
             connection.backoff = MIN_RETRANSMIT;
             connection.waited = 0;
@@ -862,7 +991,7 @@ impl Network {
 
         match segment {
             Segment::Syn { .. } | Segment::Reset => {}
-            Segment::SynAck => self.acknowledge(end),
+            Segment::SynAck | Segment::Probe => self.acknowledge(end),
             Segment::Ack(count) => connection.on_ack(count, now),
             Segment::WindowUpdate => self.transmit(end, 0),
             Segment::Data { offset, bytes, is_last, ack } => {
@@ -871,7 +1000,7 @@ impl Network {
                 connection.on_ack(ack, now);
                 connection.on_data(offset, bytes, is_last);
 
-                if connection.is_closed && !connection.readable.is_empty() {
+                if connection.closed_at.is_some() && !connection.readable.is_empty() {
                     self.abort(end);
                 } else if is_ordinary && !is_local {
                     connection.ack_at.get_or_insert(now + ACK_DELAY);
@@ -885,11 +1014,10 @@ impl Network {
     /// Sets the monotonic time, fires the timers that are due, and discards finished connections.
     pub fn advance(&mut self, now: Nanos) {
         self.now = now;
-        self.connections.retain(|_, connection| !connection.is_obsolete());
+        self.connections.retain(|_, connection| !connection.is_obsolete(now));
 
         let is_due = |at: Option<Nanos>| at.is_some_and(|at| at <= now);
-        let due =
-            self.connections.iter().filter(|(_, c)| is_due(c.retransmit_at) || is_due(c.ack_at));
+        let due = self.connections.iter().filter(|(_, connection)| is_due(connection.deadline()));
         for end in due.map(|(end, _)| *end).collect::<Vec<_>>() {
             // Check again, because a segment for the other end of a local connection arrives at
             // once.
@@ -898,30 +1026,58 @@ impl Network {
                 self.on_retransmit_timeout(end);
             } else if is_due(connection.ack_at) {
                 self.acknowledge(end);
+            } else if is_due(connection.keepalive_at()) {
+                self.on_keepalive_timeout(end);
             }
         }
     }
 
-    /// Repeats whatever the peer has not acknowledged, or aborts the connection if it has waited
+    /// Probes the peer of an idle connection, or gives up if the earlier probes have had no answer.
+    fn on_keepalive_timeout(&mut self, end: End) {
+        let now = self.now;
+        let connection = self.connection_mut(end);
+        let keepalive = connection.timeouts.keepalive.expect("its timer is due");
+
+        let has_expired = match connection.timeouts.user {
+            Some(user) => connection.unanswered_probes > 0 && now >= connection.heard_at + user,
+            None => connection.unanswered_probes >= keepalive.probes,
+        };
+        if has_expired {
+            self.time_out(end);
+            return self.send(end, Segment::Reset);
+        }
+
+        connection.unanswered_probes += 1;
+        connection.keepalive_since = now;
+        self.send(end, Segment::Probe);
+    }
+
+    /// Repeats whatever the peer has not acknowledged, or ends the connection if it has waited
     /// for too long.
     fn on_retransmit_timeout(&mut self, end: End) {
         let now = self.now;
         let reset_after = self.reset_after;
         let connection = self.connection_mut(end);
 
-        if connection.is_established() {
-            connection.waited += connection.backoff;
-        }
-        let limit = if connection.is_half_open { HANDSHAKE_TIMEOUT } else { reset_after };
-        if limit > 0 && connection.waited >= limit {
+        connection.waited += connection.backoff;
+
+        // Abandon a handshake that doesn't end, or let a firewall reset the connection.
+        let abort_after = if connection.awaits_handshake { HANDSHAKE_TIMEOUT } else { reset_after };
+        if connection.is_established() && abort_after > 0 && connection.waited >= abort_after {
             // The failure makes the socket ready, just as a reset from the peer would.
             self.packets_received += 1;
             return self.abort(end);
         }
 
-        connection.backoff = (2 * connection.backoff).min(MAX_RETRANSMIT);
+        // As on Linux, the peer is not told of this timeout.
+        let remaining = connection.retransmit_limit(now).saturating_sub(connection.waited);
+        if remaining == 0 {
+            return self.time_out(end);
+        }
+
+        connection.backoff = (2 * connection.backoff).min(MAX_RETRANSMIT).min(remaining);
         connection.retransmit_at = Some(now + connection.backoff);
-        if connection.is_half_open {
+        if connection.awaits_handshake {
             self.send(end, Segment::SynAck);
         } else if connection.is_established() {
             self.transmit(end, 0);
@@ -943,13 +1099,16 @@ impl Network {
 
     /// Returns the time at which [`advance`](Self::advance) must next be called.
     pub fn deadline(&self) -> Option<Nanos> {
-        self.connections.values().flat_map(|end| [end.retransmit_at, end.ack_at]).flatten().min()
+        self.connections.values().filter_map(Connection::deadline).min()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const KEEPALIVE: Option<Keepalive> =
+        Some(Keepalive { idle: 10 * SECOND, interval: 2 * SECOND, probes: 3 });
 
     /// Two nodes with a connection from the first to the second.
     struct Pair {
@@ -979,6 +1138,50 @@ mod tests {
                 deliver(&mut self.client, &mut self.server);
                 deliver(&mut self.server, &mut self.client);
             }
+        }
+
+        /// Lets time pass on a working network.
+        fn run_until(&mut self, end: Nanos) {
+            loop {
+                self.settle();
+                let deadlines = [self.client.deadline(), self.server.deadline()];
+                let now = deadlines.into_iter().flatten().fold(end, Nanos::min);
+                self.client.advance(now);
+                self.server.advance(now);
+                if now == end {
+                    return self.settle();
+                }
+            }
+        }
+
+        /// Lets time pass without any delivery until the client has no timer left. Returns that
+        /// time in milliseconds, and the error of the client's end.
+        fn cut_off_client(&mut self) -> (u64, Option<Error>) {
+            while let Some(deadline) = self.client.deadline() {
+                self.client.outgoing.clear();
+                self.client.advance(deadline);
+            }
+            (self.client.now / MILLISECOND, self.client_error())
+        }
+
+        fn client_error(&self) -> Option<Error> {
+            self.client.connection(self.sending).error
+        }
+
+        fn set_client_timeouts(&mut self, keepalive: Option<Keepalive>, user: Option<Nanos>) {
+            self.client
+                .set_timeouts(self.sending, Timeouts { keepalive, user, ..Timeouts::default() });
+        }
+
+        /// Writes until the server's buffer and the client's are full. Returns the number of bytes.
+        fn fill_buffers(&mut self) -> usize {
+            let mut sent = 0;
+            while let Ok(room) = self.client.connection(self.sending).send_room() {
+                self.client.write(self.sending, &vec![7; room]).unwrap();
+                self.settle();
+                sent += room;
+            }
+            sent
         }
     }
 
@@ -1035,17 +1238,89 @@ mod tests {
     #[test]
     fn sender_waits_for_a_slow_reader_and_resumes_without_a_timeout() {
         let mut pair = Pair::new();
-        let mut sent = 0;
-        while let Ok(room) = pair.client.connection(pair.sending).send_room() {
-            pair.client.write(pair.sending, &vec![7; room]).unwrap();
-            pair.settle();
-            sent += room;
-        }
+        let sent = pair.fill_buffers();
         assert_eq!(sent, RECEIVE_BUFFER_BYTES + SEND_BUFFER_BYTES);
         assert_eq!(pair.server.read(pair.receiving, sent).len(), RECEIVE_BUFFER_BYTES);
         pair.settle();
         assert_eq!(pair.server.read(pair.receiving, sent).len(), SEND_BUFFER_BYTES);
         assert_eq!(pair.client.connection(pair.sending).send_room(), Ok(SEND_BUFFER_BYTES));
+    }
+
+    #[test]
+    fn idle_connection_to_a_silent_peer_only_fails_with_keepalive() {
+        for (keepalive, user, expected) in [
+            (None, None, (0, None)),
+            (None, Some(SECOND), (0, None)),
+            (KEEPALIVE, None, (16_000, Some(Error::TimedOut))),
+            // The user timeout replaces the number of probes, but there is always one.
+            (KEEPALIVE, Some(SECOND), (12_000, Some(Error::TimedOut))),
+            (KEEPALIVE, Some(29 * SECOND), (30_000, Some(Error::TimedOut))),
+        ] {
+            let mut pair = Pair::new();
+            pair.set_client_timeouts(keepalive, user);
+            assert_eq!(pair.cut_off_client(), expected);
+
+            pair.settle();
+            let is_reset = pair.server.connection(pair.receiving).error == Some(Error::Reset);
+            assert_eq!(is_reset, keepalive.is_some());
+        }
+    }
+
+    #[test]
+    fn unacknowledged_data_times_out_without_keepalive_probes_or_a_reset() {
+        for (user, expected) in [(Some(SECOND + MILLISECOND), 1201), (None, 924_600)] {
+            let mut pair = Pair::new();
+            pair.set_client_timeouts(KEEPALIVE, user);
+            pair.client.write(pair.sending, b"lost").unwrap();
+            assert_eq!(pair.cut_off_client(), (expected, Some(Error::TimedOut)));
+            assert!(pair.client.outgoing.is_empty());
+        }
+    }
+
+    #[test]
+    fn attempt_to_connect_times_out() {
+        for (user, expected) in [(Some(SECOND), 1000), (None, 127_000)] {
+            let mut pair = Pair::new();
+            pair.sending = pair.client.connect(SocketAddrV4::new(address_of(2), 80)).unwrap();
+            pair.set_client_timeouts(KEEPALIVE, user);
+            assert_eq!(pair.cut_off_client(), (expected, Some(Error::TimedOut)));
+        }
+    }
+
+    #[test]
+    fn answered_probes_keep_a_connection_open_and_data_postpones_them() {
+        let mut pair = Pair::new();
+        pair.set_client_timeouts(KEEPALIVE, None);
+        pair.run_until(95 * SECOND);
+        assert_eq!((pair.client_error(), pair.client.deadline()), (None, Some(100 * SECOND)));
+
+        pair.server.write(pair.receiving, b"a").unwrap();
+        pair.run_until(96 * SECOND);
+        assert_eq!(pair.client.deadline(), Some(105 * SECOND));
+    }
+
+    #[test]
+    fn probe_finds_that_the_peer_has_lost_the_connection() {
+        let mut pair = Pair::new();
+        pair.set_client_timeouts(KEEPALIVE, None);
+        pair.server.reset(pair.receiving);
+        pair.server.outgoing.clear();
+
+        pair.run_until(9 * SECOND);
+        assert_eq!(pair.client_error(), None);
+        pair.run_until(10 * SECOND);
+        assert_eq!(pair.client_error(), Some(Error::Reset));
+    }
+
+    #[test]
+    fn only_a_user_timeout_gives_up_on_a_slow_reader() {
+        for (user, expected) in [(Some(SECOND), Some(Error::TimedOut)), (None, None)] {
+            let mut pair = Pair::new();
+            pair.set_client_timeouts(None, user);
+            pair.fill_buffers();
+            pair.run_until(DATA_TIMEOUT + SECOND);
+            assert_eq!(pair.client_error(), expected);
+        }
     }
 
     #[test]

@@ -311,6 +311,7 @@ impl Kernel {
         let mut busy_time: Nanos = 0;
         loop {
             // Give the program a turn, and see whether it has exited.
+            self.net.advance(self.now());
             self.run();
             match self.exit.clone() {
                 Some(Exit::Status(0)) => {
@@ -336,7 +337,6 @@ impl Kernel {
 
             // Skip ahead to that deadline.
             self.clock.synchronize(now);
-            self.net.advance(self.now());
         }
     }
 

@@ -76,6 +76,14 @@ unsafe fn option(fd: i32, level: i32, name: i32) -> i32 {
     value
 }
 
+/// Makes a socket send a keepalive probe after each idle second, and give up if one has no answer.
+unsafe fn keep_alive(fd: i32) {
+    set(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
+    for name in [TCP_KEEPIDLE, TCP_KEEPINTVL, TCP_KEEPCNT] {
+        set(fd, IPPROTO_TCP, name, 1);
+    }
+}
+
 unsafe fn receive(fd: i32, len: usize, flags: i32) -> isize {
     recv(fd, vec![0_u8; len].as_mut_ptr().cast(), len, flags)
 }
@@ -223,6 +231,57 @@ cases! {
         show!([TCP_NODELAY, TCP_KEEPIDLE].map(|name| option(accepted, IPPROTO_TCP, name)));
         let names = [SO_SNDBUF, SO_TYPE, SO_DOMAIN, SO_PROTOCOL, SO_ACCEPTCONN, SO_ERROR];
         show!(names.map(|name| option(listener, SOL_SOCKET, name)));
+    }
+
+    fn timeout_options_have_defaults_and_ranges() {
+        let fd = tcp();
+        show!([option(fd, SOL_SOCKET, SO_KEEPALIVE), option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT)]);
+        for name in [TCP_KEEPIDLE, TCP_KEEPINTVL, TCP_KEEPCNT, TCP_SYNCNT, TCP_USER_TIMEOUT] {
+            for value in [-1, 0, 1, 127, 128, 32767, 32768] {
+                show!(set(fd, IPPROTO_TCP, name, value));
+            }
+            show!(option(fd, IPPROTO_TCP, name));
+        }
+    }
+
+    fn keepalive_finds_a_peer_that_has_vanished() {
+        let (idle, _peer) = connection();
+        keep_alive(idle);
+
+        // One socket has no keepalive, one inherits it from its listener, and one enables it itself.
+        let (unprobed, first_peer) = connection();
+        let (listener, port) = listening();
+        keep_alive(listener);
+        let second_peer = tcp();
+        connect_to(second_peer, port);
+        let accepted = accept(listener, null_mut(), null_mut());
+        let (connected, third_peer) = connection();
+        keep_alive(connected);
+
+        // On loopback, an end only vanishes without a packet once it has been closed for a while.
+        for peer in [first_peer, second_peer, third_peer] {
+            set(peer, IPPROTO_TCP, TCP_LINGER2, 1);
+            close(peer);
+        }
+        for fd in [accepted, connected] {
+            wait_for(fd, 0);
+            show!(events(fd));
+        }
+        show!(events(unprobed));
+        show!(events(idle));
+    }
+
+    fn user_timeout_gives_up_on_a_peer_that_does_not_read() {
+        signal(SIGPIPE, SIG_IGN);
+        let (client, server) = connection();
+        set(client, IPPROTO_TCP, TCP_USER_TIMEOUT, 100);
+        let data = vec![0; 1 << 20];
+        while put(client, &data) > 0 {}
+        show!(io::Error::last_os_error().kind());
+        show!(events(client));
+        show!(put(client, "x"));
+        show!(get(client, 1));
+        show!(events(server));
     }
 
     fn connect_is_refused_without_a_listener() {

@@ -198,7 +198,11 @@ impl Kernel {
         let to = read_address(call, address, len)?;
 
         let result = open.with_socket(|socket| match (&mut socket.family, to) {
-            (Family::Inet(inet), SocketAddress::Inet(to)) => inet.connect(self, to),
+            (Family::Inet(inet), SocketAddress::Inet(to)) => {
+                let result = inet.connect(self, to);
+                socket.apply_options(&mut self.net);
+                result
+            }
             (Family::Inet(inet), SocketAddress::Unspecified) => {
                 inet.disconnect(true);
                 Ok(())
@@ -252,6 +256,7 @@ impl Kernel {
             Err(Break::Errno(EAGAIN)) => return self.block(call, &open, timeout),
             result => result?,
         };
+        accepted.apply_options(&mut self.net);
 
         // A connection may be waiting for room in the backlog.
         self.scheduler.notify();
@@ -384,7 +389,9 @@ impl Kernel {
         self.open_descriptor(call, fd)?.with_socket(|socket| {
             check_level(socket, level)?;
             let value = call.memory.read_bytes(value, MAX_OPTION_BYTES.min(len.into()))?;
-            socket.options.set(level, name, value).and(Ok(0))
+            socket.options.set(level, name, value)?;
+            socket.apply_options(&mut self.net);
+            Ok(0)
         })
     }
 }

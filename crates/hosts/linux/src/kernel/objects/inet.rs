@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::rc::{Rc, Weak};
 
 use libc::*;
-use squall_posix::net::{self, End, Network, Readiness};
+use squall_posix::net::{self, End, Network, Readiness, Timeouts};
 
 use super::socket::{Message, Options, SocketAddress};
 use crate::kernel::{Break, Call, CallResult, Kernel, errno};
@@ -171,6 +171,13 @@ impl InetSocket {
 
     pub(crate) fn is_listening(&self) -> bool {
         matches!(self.state, State::Listening(_))
+    }
+
+    /// Sets the timeouts of the socket's connection, if it has one.
+    pub(crate) fn set_timeouts(&self, net: &mut Network, timeouts: Timeouts) {
+        if let Some(end) = self.end() {
+            net.set_timeouts(end, timeouts);
+        }
     }
 
     pub(crate) fn bind(
@@ -395,7 +402,7 @@ impl InetSocket {
         if std::mem::replace(&mut self.has_reported_error, true) {
             return None;
         }
-        Some(if connection.is_at_end { EPIPE } else { error.errno() })
+        Some(if connection.is_at_end && error == net::Error::Reset { EPIPE } else { error.errno() })
     }
 
     pub(crate) fn readiness(&self, net: &Network) -> Readiness {

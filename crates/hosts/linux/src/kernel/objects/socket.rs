@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use libc::*;
-use squall_posix::net::{Network, Readiness};
+use squall_posix::net::{Keepalive, Network, Readiness, Timeouts};
 use squall_system::Nanos;
+use squall_system::options::{MILLISECOND, SECOND};
 
 use super::inet::InetSocket;
 use super::interfaces::RouteSocket;
@@ -23,11 +24,20 @@ const BUFFER_BYTES: i32 = 256 << 10;
 /// The smallest size that can be set for a socket's buffers.
 const MIN_BUFFER_BYTES: i32 = 4608;
 
+/// The largest values of `TCP_KEEPIDLE` and `TCP_KEEPINTVL`, of `TCP_KEEPCNT` and `TCP_SYNCNT`, and
+/// of `TCP_LINGER2`.
+const MAX_KEEPALIVE_SECONDS: i32 = 32767;
+const MAX_RETRIES: i32 = 127;
+const MAX_CLOSED_SECONDS: i32 = 120;
+
+/// The longest wait between two of Linux's attempts to connect.
+const MAX_CONNECT_BACKOFF: Nanos = 120 * SECOND;
+
 /// The options that can be set, by level and name, with their default values.
 ///
-/// The timeouts, the two for reusing addresses, the two that ask for control messages and
-/// `SO_LINGER` have their effect. The others only tune the performance of a real network, so it
-/// suffices to remember them.
+/// The options for timeouts and keepalive, the two for reusing addresses, the two that ask for
+/// control messages and `SO_LINGER` with a time of 0 have their effect. The others are only
+/// remembered. The book's page on a server's limits names those that a program could notice.
 const OPTIONS: &[(i32, i32, i32)] = &[
     (SOL_SOCKET, SO_BROADCAST, 0),
     (SOL_SOCKET, SO_BUSY_POLL, 0),
@@ -203,6 +213,17 @@ impl Options {
             }
             (SOL_SOCKET, SO_BROADCAST | SO_KEEPALIVE | SO_REUSEADDR | SO_REUSEPORT)
             | (IPPROTO_TCP, TCP_CORK | TCP_NODELAY) => i32::from(number != 0).encode(),
+            (IPPROTO_TCP, TCP_KEEPIDLE | TCP_KEEPINTVL)
+                if !(1..=MAX_KEEPALIVE_SECONDS).contains(&number) =>
+            {
+                return errno(EINVAL);
+            }
+            (IPPROTO_TCP, TCP_KEEPCNT | TCP_SYNCNT) if !(1..=MAX_RETRIES).contains(&number) => {
+                return errno(EINVAL);
+            }
+            (IPPROTO_TCP, TCP_USER_TIMEOUT) if number < 0 => return errno(EINVAL),
+            (IPPROTO_TCP, TCP_LINGER2) if number == 0 => Self::default_value(level, name)?,
+            (IPPROTO_TCP, TCP_LINGER2) => number.clamp(-1, MAX_CLOSED_SECONDS).encode(),
             _ => value,
         };
 
@@ -221,6 +242,37 @@ impl Options {
     /// Returns the value of `SO_RCVTIMEO` or `SO_SNDTIMEO`.
     pub(crate) fn timeout(&self, name: i32) -> Option<Nanos> {
         self.value::<Timeval>(name)?.to_nanos().filter(|timeout| *timeout > 0)
+    }
+
+    /// Returns the value of a TCP option, or 0 if it is negative.
+    fn tcp_number(&self, name: i32) -> u64 {
+        let value = self.get(IPPROTO_TCP, name).ok().and_then(|value| i32::decode(&value));
+        u64::try_from(value.expect("the option is an integer")).unwrap_or(0)
+    }
+
+    /// Returns the times after which a TCP connection with these options gives up on its peer.
+    fn tcp_timeouts(&self) -> Timeouts {
+        let keepalive = Keepalive {
+            idle: self.tcp_number(TCP_KEEPIDLE) * SECOND,
+            interval: self.tcp_number(TCP_KEEPINTVL) * SECOND,
+            probes: self.tcp_number(TCP_KEEPCNT),
+        };
+        let user = self.tcp_number(TCP_USER_TIMEOUT) * MILLISECOND;
+
+        // Linux waits a second for its first attempt to connect, and twice as long for each retry.
+        let mut connect = 0;
+        let mut backoff = SECOND;
+        for _ in 0..=self.tcp_number(TCP_SYNCNT) {
+            connect += backoff;
+            backoff = (2 * backoff).min(MAX_CONNECT_BACKOFF);
+        }
+
+        Timeouts {
+            connect,
+            keepalive: self.is_enabled(SOL_SOCKET, SO_KEEPALIVE).then_some(keepalive),
+            user: (user > 0).then_some(user),
+            closed: self.tcp_number(TCP_LINGER2) * SECOND,
+        }
     }
 
     /// Returns whether closing the socket resets its connection.
@@ -246,6 +298,13 @@ pub(crate) enum Family {
 impl Socket {
     pub(crate) fn new(kind: i32, family: Family) -> Self {
         Socket { kind, family, options: Options::default() }
+    }
+
+    /// Passes the socket's options on to its TCP connection. This must follow any change of either.
+    pub(crate) fn apply_options(&self, net: &mut Network) {
+        if let Family::Inet(socket) = &self.family {
+            socket.set_timeouts(net, self.options.tcp_timeouts());
+        }
     }
 
     pub(crate) fn readiness(&self, net: &Network) -> Readiness {
