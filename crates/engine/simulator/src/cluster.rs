@@ -457,7 +457,10 @@ impl Cluster {
         // Drop the message if the receiver is down, detects corruption or, on a lossy link, is full.
         if !self[to].is_up() {
             self.drop_message(world, &arrival, DropReason::Down, 0);
-            return self[from].notify_link_state(world, to, false, arrival.cause);
+            if !self[to].is_silent(world) {
+                self[from].notify_link_state(world, to, false, arrival.cause);
+            }
+            return;
         }
         if let Some(random) = arrival.corruption {
             match self[to].corrupt_message(world, &arrival.body, random) {

@@ -184,6 +184,13 @@ impl Reporter {
         self.0.is_damaged()
     }
 
+    /// Returns the first incarnation of `node` after its latest power failure, or 0 if it has had
+    /// none. That incarnation may have yet to start.
+    #[must_use]
+    pub fn powered_since(&self, node: NodeId) -> u64 {
+        self.0.powered_since(node).unwrap_or(0)
+    }
+
     /// Reports that `node` has logged a line that fails the assertion `name`, unless the node has
     /// read damaged data.
     pub fn report_forbidden_line(&self, node: NodeId, name: String, text: String) {

@@ -51,7 +51,9 @@ mod linux {
             "pieces" => drop(thread::spawn(exchange_pieces)),
             "network" => exchange(other.to_owned()),
             "proxy" if args.get(3).is_some_and(|nodes| nodes == "1") => process::exit(1),
-            "proxy" if other != "1" => return forward_to_first_node(),
+            "proxy" if other != "1" => return forward_to_first_node(|| true),
+            "subscribe" if other == "1" => drop(thread::spawn(publish_heartbeats)),
+            "subscribe" => return subscribe(args[3] == "keepalive"),
             "request" => return request(other, &args[3]),
             "print" => println!("{:?}", fs::read_to_string(other)),
             "client" => {
@@ -464,8 +466,50 @@ mod linux {
         Ok(())
     }
 
+    /// Sends heartbeats to each node that connects, until its connection fails.
+    fn publish_heartbeats() {
+        for mut stream in TcpListener::bind("0.0.0.0:81").unwrap().incoming().flatten() {
+            thread::spawn(move || {
+                while stream.write_all(b".").is_ok() {
+                    thread::sleep(Duration::from_millis(50));
+                }
+            });
+        }
+    }
+
+    /// Forwards requests to n1 while its heartbeats arrive. The node never writes to their
+    /// connection, so without keepalive, it can't notice that the other end has vanished.
+    fn subscribe(has_keepalive: bool) {
+        static HEARD_AT: Mutex<Option<Instant>> = Mutex::new(None);
+
+        thread::spawn(move || {
+            loop {
+                if let Ok(mut stream) = TcpStream::connect("127.0.0.11:81") {
+                    set_option(&stream, libc::SOL_SOCKET, libc::SO_KEEPALIVE, has_keepalive.into());
+                    set_option(&stream, libc::IPPROTO_TCP, libc::TCP_KEEPIDLE, 1);
+                    set_option(&stream, libc::IPPROTO_TCP, libc::TCP_KEEPINTVL, 1);
+                    while let Ok(1..) = stream.read(&mut [0; 64]) {
+                        *HEARD_AT.lock().unwrap() = Some(Instant::now());
+                    }
+                }
+                thread::sleep(Duration::from_millis(10));
+            }
+        });
+
+        forward_to_first_node(|| {
+            let heard_at = *HEARD_AT.lock().unwrap();
+            heard_at.is_some_and(|heard_at| heard_at.elapsed() < Duration::from_millis(200))
+        });
+    }
+
+    fn set_option(stream: &TcpStream, level: i32, name: i32, value: i32) {
+        // SAFETY: The pointer and the length describe `value`.
+        unsafe { libc::setsockopt(stream.as_raw_fd(), level, name, (&raw const value).cast(), 4) };
+    }
+
     /// Passes every connection on to n1, so that the nodes act as one cluster without replicating.
-    fn forward_to_first_node() {
+    /// A connection only carries data while the node `is_working`.
+    fn forward_to_first_node(is_working: fn() -> bool) {
         for stream in TcpListener::bind("0.0.0.0:80").unwrap().incoming() {
             let stream = stream.unwrap();
             let Ok(first) = TcpStream::connect("127.0.0.11:80") else { continue };
@@ -474,7 +518,9 @@ mod linux {
                 let mut to = to.try_clone().unwrap();
                 thread::spawn(move || {
                     let mut buffer = [0; 4096];
-                    while let Ok(len @ 1..) = from.read(&mut buffer) {
+                    while let Ok(len @ 1..) = from.read(&mut buffer)
+                        && is_working()
+                    {
                         let _ = to.write_all(&buffer[..len]);
                     }
                     to.shutdown(Shutdown::Both)

@@ -1,6 +1,7 @@
 //! Runs the `server-fixture` example in the simulator.
 
 mod basic;
+mod connections;
 mod cost;
 mod defects;
 mod exemptions;

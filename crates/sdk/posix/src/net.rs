@@ -9,9 +9,13 @@
 //!
 //! A connection gives up on a silent peer as on Linux, and its [`Timeouts`] say when.
 //!
-//! Every packet names the sender's incarnation. A node that hears from a newer incarnation of a
-//! peer resets its connections to the older one, and a node that restarts announces itself for that
-//! purpose.
+//! When a process dies, Linux closes its connections. A node that is down can't send anything, so
+//! that happens at its restart instead. Every packet names the sender's incarnation, and a node that
+//! hears from a newer incarnation of a peer resets its connections to the older one.
+//!
+//! A machine that loses power closes nothing, and forgets its connections. They stay *half-open* at
+//! its peers, until a segment of theirs reaches the restarted machine, which answers with a reset
+//! (RFC 9293 §3.5.1).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -129,6 +133,8 @@ pub struct Keepalive {
 #[derive(Clone)]
 pub struct Packet {
     incarnation: u64,
+    /// The sender's first incarnation since it last lost power.
+    powered_since: u64,
     body: Body,
 }
 
@@ -228,6 +234,13 @@ pub struct End {
     /// The connection's ID, which the client chooses and never reuses.
     id: u64,
     is_client: bool,
+}
+
+impl End {
+    /// Returns the node that has the other end.
+    pub fn peer(self) -> NodeId {
+        self.peer
+    }
 }
 
 /// The `poll` events that are true of a descriptor.
@@ -564,6 +577,8 @@ pub struct Network {
     pub reset_after: Nanos,
     has_operator: bool,
     incarnation: u64,
+    /// The node's first incarnation since it last lost power.
+    powered_since: u64,
     now: Nanos,
     connections: BTreeMap<End, Connection>,
     /// Every connection that has been accepted, so that a duplicate `Syn` cannot reopen it.
@@ -585,12 +600,13 @@ pub struct Network {
 impl Network {
     /// Creates the stack of a node that has just started. `incarnation` counts its earlier starts.
     pub fn new(node: NodeId, nodes: NodeId, incarnation: u64) -> Self {
-        let mut network = Network {
+        Network {
             node,
             nodes,
             reset_after: 0,
             has_operator: false,
             incarnation,
+            powered_since: 0,
             now: 0,
             connections: BTreeMap::new(),
             accepted: BTreeSet::new(),
@@ -601,9 +617,7 @@ impl Network {
             ports_assigned: 0,
             packets_received: 0,
             outgoing: Vec::new(),
-        };
-        network.announce_restart();
-        network
+        }
     }
 
     /// Makes the address of node 0, the operator's machine, reachable.
@@ -619,14 +633,22 @@ impl Network {
         self.accepted.clear();
         self.packets_received += 1;
         self.incarnation = incarnation;
-        self.announce_restart();
+        self.outgoing.clear();
     }
 
-    fn announce_restart(&mut self) {
-        let incarnation = self.incarnation;
-        let peers = (1..=self.nodes).filter(|peer| *peer != self.node && incarnation > 0);
-        let packets = peers.map(|peer| (peer, Packet { incarnation, body: Body::Restarted }));
-        self.outgoing = packets.collect();
+    /// Makes the peers reset their connections to the node's earlier incarnations, from
+    /// `powered_since` on. The ones before that were lost in a power failure, and stay half-open.
+    pub fn announce_restart(&mut self, powered_since: u64) {
+        self.powered_since = powered_since;
+        if powered_since == self.incarnation {
+            return;
+        }
+
+        for peer in 1..=self.nodes {
+            if peer != self.node {
+                self.emit(peer, Body::Restarted);
+            }
+        }
     }
 
     /// Lets `seed` choose whether, and where, reads and writes are [cut short](Self::shorten).
@@ -803,7 +825,8 @@ impl Network {
         self.abort(end);
     }
 
-    fn abort(&mut self, end: End) {
+    /// Resets a connection. The application keeps its end, and finds the error there.
+    pub fn abort(&mut self, end: End) {
         let connection = self.connection_mut(end);
         let must_notify = connection.is_established() && connection.error.is_none();
         connection.fail();
@@ -880,17 +903,21 @@ impl Network {
     }
 
     fn emit(&mut self, to: NodeId, body: Body) {
-        let packet = Packet { incarnation: self.incarnation, body };
+        let packet =
+            Packet { incarnation: self.incarnation, powered_since: self.powered_since, body };
         if to == self.node { self.receive(to, packet) } else { self.outgoing.push((to, packet)) }
     }
 
     /// Handles a packet from `peer`.
-    pub fn receive(&mut self, peer: NodeId, Packet { incarnation, body }: Packet) {
+    pub fn receive(&mut self, peer: NodeId, packet: Packet) {
+        let Packet { incarnation, powered_since, body } = packet;
         self.packets_received += 1;
 
+        // Reset the connections that the peer's machine has closed for its dead processes.
+        let closed = powered_since..incarnation;
         for (_, connection) in self.connections.iter_mut().filter(|(end, _)| end.peer == peer) {
             if connection.error.is_none()
-                && connection.peer_incarnation.is_some_and(|old| old < incarnation)
+                && connection.peer_incarnation.is_some_and(|old| closed.contains(&old))
             {
                 connection.fail();
             }
@@ -908,14 +935,30 @@ impl Network {
             }
             Body::Segment { id, is_from_client, recipient, segment } => {
                 let end = End { peer, id, is_client: !is_from_client };
+                let recipient = recipient.unwrap_or(self.incarnation);
                 if let Segment::Syn { from, to } = segment {
                     self.on_syn(end, Connection::new(to, from, Some(incarnation)));
-                } else if recipient.is_none_or(|recipient| recipient == self.incarnation) {
+                } else if recipient == self.incarnation {
                     self.on_segment(end, incarnation, segment);
-                } else if let Segment::Data { .. } | Segment::Probe = segment {
-                    self.send(end, Segment::Reset);
+                } else {
+                    self.on_outdated_segment(end, recipient, &segment);
                 }
             }
+        }
+    }
+
+    /// Handles a segment that was meant for `recipient`, an earlier incarnation of this node.
+    fn on_outdated_segment(&mut self, end: End, recipient: u64, segment: &Segment) {
+        let needs_reset = match segment {
+            Segment::Reset => false,
+            Segment::Syn { .. } | Segment::Data { .. } | Segment::Probe => true,
+            // The sender expects no answer, but after a power failure, nothing else would tell it.
+            Segment::SynAck | Segment::Ack(_) | Segment::WindowUpdate => {
+                recipient < self.powered_since
+            }
+        };
+        if needs_reset {
+            self.send(end, Segment::Reset);
         }
     }
 
@@ -954,11 +997,13 @@ impl Network {
             return;
         };
 
-        if connection.peer_incarnation.is_some_and(|current| current != incarnation) {
-            return;
-        }
-        if let Segment::Reset = segment {
+        // Another incarnation of the peer has no part in the connection, but a later one may reset it.
+        let expected = connection.peer_incarnation.unwrap_or(incarnation);
+        if matches!(segment, Segment::Reset) && incarnation >= expected {
             return connection.fail();
+        }
+        if incarnation != expected {
+            return;
         }
 
         // The peer is still there. Its own probe doesn't count, because it may not be hearing us.
@@ -1164,6 +1209,11 @@ mod tests {
             (self.client.now / MILLISECOND, self.client_error())
         }
 
+        fn restart_server(&mut self, incarnation: u64, powered_since: u64) {
+            self.server = Network::new(2, 2, incarnation);
+            self.server.announce_restart(powered_since);
+        }
+
         fn client_error(&self) -> Option<Error> {
             self.client.connection(self.sending).error
         }
@@ -1310,6 +1360,33 @@ mod tests {
         assert_eq!(pair.client_error(), None);
         pair.run_until(10 * SECOND);
         assert_eq!(pair.client_error(), Some(Error::Reset));
+    }
+
+    #[test]
+    fn restart_without_a_power_failure_resets_idle_connections() {
+        let mut pair = Pair::new();
+        pair.restart_server(1, 0);
+        pair.settle();
+        assert_eq!(pair.client_error(), Some(Error::Reset));
+    }
+
+    #[test]
+    fn connection_is_half_open_after_a_power_failure_until_it_sends_any_segment() {
+        for segment in [Segment::Probe, Segment::Ack(1), Segment::WindowUpdate] {
+            let mut pair = Pair::new();
+            pair.restart_server(1, 1);
+            assert!(pair.server.outgoing.is_empty());
+
+            // Neither a later restart nor another connection reveals anything about the old one.
+            pair.restart_server(2, 1);
+            pair.client.connect(SocketAddrV4::new(address_of(2), 80)).unwrap();
+            pair.settle();
+            assert_eq!(pair.client_error(), None);
+
+            pair.client.send(pair.sending, segment);
+            pair.settle();
+            assert_eq!(pair.client_error(), Some(Error::Reset));
+        }
     }
 
     #[test]

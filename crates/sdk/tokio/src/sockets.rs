@@ -44,10 +44,9 @@ pub(crate) struct Waiters(BTreeMap<Interest, Vec<Waker>>);
 
 impl Sockets {
     pub(crate) fn new(node: NodeId, incarnation: u64) -> Self {
-        let mut network = Network::new(node, NodeSet::MAX, incarnation);
         // A node doesn't know which peers exist, so it can't tell them that it has restarted. They
         // find out from its first packet.
-        network.outgoing.clear();
+        let network = Network::new(node, NodeSet::MAX, incarnation);
         Sockets { network, waiters: Waiters::default(), checked: 0 }
     }
 

@@ -58,6 +58,8 @@ struct State {
     forbidden_lines: BTreeMap<NodeId, Vec<ForbiddenLine>>,
     /// The panics of threads that have yet to be judged.
     thread_panics: BTreeMap<NodeId, Vec<ThreadPanic>>,
+    /// The first incarnation after the latest power failure of each node that has had one.
+    powered_since: BTreeMap<NodeId, u64>,
     /// The coverage points that have been recorded at least once.
     evaluated: BTreeSet<&'static str>,
     /// The random stream of each fault point on each node, or `None` if the point is disabled.
@@ -156,6 +158,14 @@ impl Instrumentation {
 
     pub(crate) fn take_thread_panics(&self, node: NodeId) -> Vec<ThreadPanic> {
         self.state().thread_panics.remove(&node).unwrap_or_default()
+    }
+
+    pub(crate) fn record_power_failure(&self, node: NodeId, next_incarnation: u64) {
+        self.state().powered_since.insert(node, next_incarnation);
+    }
+
+    pub(crate) fn powered_since(&self, node: NodeId) -> Option<u64> {
+        self.state().powered_since.get(&node).copied()
     }
 
     pub(crate) fn push(&self, event: EventKind) {

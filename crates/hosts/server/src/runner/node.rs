@@ -232,6 +232,7 @@ impl ServerNode {
         // Set up the network. A client program from an earlier boot brings its own, with its sockets.
         machine.kernel.net = Network::new(machine.id, config.nodes, incarnation).with_operator();
         self.service.connect(machine, incarnation);
+        machine.kernel.net.announce_restart(deployment.reporter.powered_since(machine.id));
         if config.survey.is_none() {
             machine.kernel.net.choose_short_transfers(machine.random.next_u64());
         }

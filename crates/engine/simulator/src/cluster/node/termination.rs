@@ -163,6 +163,9 @@ impl SimNode {
         // A server's host holds a thread's panic back for a moment, and the crash must not hide it.
         self.judge_thread_panics(world);
 
+        if how == CrashMode::Power {
+            world.instrumentation.record_power_failure(self.id, self.incarnation);
+        }
         let (kind, loss) = match how {
             CrashMode::Power => (CrashKind::Power, self.storage.lose_power(world)),
             // A stop that interrupts an effect cannot be graceful, so it counts as a kill.

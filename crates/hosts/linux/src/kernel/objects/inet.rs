@@ -7,8 +7,10 @@ use std::rc::{Rc, Weak};
 
 use libc::*;
 use squall_posix::net::{self, End, Network, Readiness, Timeouts};
+use squall_system::NodeId;
 
-use super::socket::{Message, Options, SocketAddress};
+use super::descriptor::Object;
+use super::socket::{Family, Message, Options, Socket, SocketAddress};
 use crate::kernel::{Break, Call, CallResult, Kernel, errno};
 
 pub(crate) const MAX_DATAGRAM_BYTES: u64 = 65507;
@@ -100,6 +102,21 @@ impl Bindings {
 }
 
 impl Kernel {
+    /// Returns the TCP connections to `peer` for which a process has a descriptor.
+    pub fn connections_to(&self, peer: NodeId) -> BTreeSet<End> {
+        let mut ends = BTreeSet::new();
+        for (_, descriptor) in
+            self.processes.values().flat_map(|process| process.descriptors.iter())
+        {
+            if let Object::Socket(Socket { family: Family::Inet(socket), .. }) =
+                &descriptor.description.borrow().object
+            {
+                ends.extend(socket.end().filter(|end| end.peer() == peer));
+            }
+        }
+        ends
+    }
+
     /// Closes the connections and queues of the sockets that have been dropped.
     pub(crate) fn close_dropped_sockets(&mut self) {
         for dropped in self.bindings.dropped.take() {

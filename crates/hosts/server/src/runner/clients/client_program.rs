@@ -13,7 +13,7 @@ use squall_posix::net::{Network, address_of};
 use squall_simulator::operator::OPERATOR;
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
-use squall_system::{Nanos, Op, Output, Refusal, Reply, RequestId};
+use squall_system::{Nanos, NodeId, Op, Output, Refusal, Reply, RequestId};
 use squall_trace::present;
 
 use super::requests::{Answer, Wire};
@@ -81,6 +81,8 @@ pub(crate) struct ClientProgram {
     quick_sends: u32,
     /// The monotonic time of the latest send, or of the end of the pause after it.
     sent_at: Nanos,
+    /// Each node's first incarnation since its latest power failure, as of the program's last turn.
+    powered_since: BTreeMap<NodeId, u64>,
 }
 
 impl ClientProgram {
@@ -116,6 +118,7 @@ impl ClientProgram {
             pending: BTreeMap::new(),
             quick_sends: 0,
             sent_at: 0,
+            powered_since: BTreeMap::new(),
         })
     }
 
@@ -169,6 +172,7 @@ impl ClientProgram {
 
     /// Runs the program on the node's network.
     pub(crate) fn run(&mut self, net: &mut Network) {
+        self.reset_half_open_connections(net);
         let sent = net.outgoing.len();
         let delivered = net.packets_received;
 
@@ -201,6 +205,23 @@ impl ClientProgram {
 
         if net.outgoing.len() > sent || net.packets_received > delivered {
             self.slow_down_retries();
+        }
+    }
+
+    /// Resets the program's connections to the nodes that have lost power since its last turn. A
+    /// program without timeouts would wait on those forever, and the server would get the blame.
+    fn reset_half_open_connections(&mut self, net: &mut Network) {
+        let deployment = &self.wire.deployment;
+        for node in 1..=deployment.config.nodes {
+            let powered_since = deployment.reporter.powered_since(node);
+            if self.powered_since.insert(node, powered_since) == Some(powered_since) {
+                continue;
+            }
+
+            for end in self.kernel.connections_to(node) {
+                net.abort(end);
+            }
+            self.kernel.notify();
         }
     }
 
