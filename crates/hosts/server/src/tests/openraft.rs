@@ -228,11 +228,11 @@ fn known_failures_do_not_cover_a_stall_long_after_a_removal() {
 #[test]
 fn known_failures_cover_a_deposed_leader_that_replicates() {
     // Only n2 gets the leader's last entries. By the time that the leader tries n2 again, its
-    // successor has replaced them.
+    // successor has replaced them. The leader only backs off if its connection is reset.
     let faults = format!(
         "fault = [
             {{ partition = {{ at = '800ms', for = '1600ms', groups = [['leader', 'n2'], ['rest']] }} }},
-            {{ crash = {{ at = '1s', for = '1700ms', node = 'n2' }} }},
+            {{ crash = {{ at = '1s', for = '1700ms', node = 'n2', how = 'kill' }} }},
         ]\n{KNOWN_FAILURES}"
     );
     let settings = [
