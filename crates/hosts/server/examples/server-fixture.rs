@@ -121,6 +121,9 @@ mod linux {
             drop(std::hint::black_box(blocks));
         });
         thread.join().unwrap();
+
+        // Any time that this has taken only shows in the trace once a timer depends on it.
+        thread::sleep(Duration::from_millis(1));
     }
 
     /// Listens for a while, and exits. Unless the `successor` is `none`, a child inherits the port. A

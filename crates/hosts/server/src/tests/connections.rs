@@ -43,14 +43,20 @@ fn killed_server_leaves_no_connection_half_open() {
 
 #[test]
 fn client_program_does_not_wait_for_a_node_that_has_lost_power() {
-    // Each client program sends one request at a time to n1, and has no timeout.
+    // Each client program sends one request at a time to n1, and has no timeout. The power fails
+    // after n1 has acknowledged the segments of a request, while it syncs the write.
     let path = fixture_path();
     let server = load(&format!(
         "command = ['{path}', 'proxy', '{{id}}']\nelection-timeout = '100ms'\n\
          client.command = ['{path}', 'client', '127.0.0.11']"
     ));
-    let steps = "op = [{ client = 1, at = '100ms', to = 'n2', put = { key = 'k', value = 'v' } }]
-                 fault = [{ crash = { at = '130ms', for = '10ms', node = 'n1' } }]";
-    let settings = [THREE_NODES, ("disk.sync", "40ms"), ("limits.recovery-deadline", "3s")];
+    let steps = "op = [{ client = 1, at = '500ms', to = 'n2', put = { key = 'k', value = 'v' } }]
+                 fault = [{ crash = { at = '600ms', for = '10ms', node = 'n1' } }]";
+    let settings = [
+        THREE_NODES,
+        ("limits.duration", "700ms"),
+        ("disk.sync", "50ms"),
+        ("limits.recovery-deadline", "3s"),
+    ];
     assert_eq!(run(&server.unwrap(), 1, steps, &settings).signature(), "Pass");
 }
