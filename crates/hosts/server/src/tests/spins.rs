@@ -59,6 +59,29 @@ fn loop_in_generated_code_that_outlasts_its_naps_is_inconclusive() {
 }
 
 #[test]
+#[ignore = "needs a JDK"]
+fn nightly_spin_on_the_jvm_ends_with_the_settings_in_the_book() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../book/src/guide/slow-servers.md");
+    let guide = std::fs::read_to_string(path).unwrap();
+    let mut blocks = guide.split("```").filter_map(|block| block.strip_prefix("toml,ignore\n"));
+    let settings = blocks.find(|block| block.contains("\"java\"")).unwrap();
+
+    let directory = Directory::new();
+    directory.write("Server.java", include_str!("Server.java"));
+    std::fs::create_dir(directory.path().join("lib")).unwrap();
+    let build = "javac Server.java && jar cf lib/server.jar Server.class";
+    let status = Command::new("sh").args(["-c", build]).current_dir(directory.path()).status();
+    assert!(status.unwrap().success());
+
+    let text =
+        format!("{settings}election-timeout = '300ms'\nvolatile = true\nlog.ready = 'ready'");
+    let server = crate::Server::load(&directory.write("server.toml", &text)).unwrap();
+    let run = run(&server, 1, "", &[("cluster.clients", "0")]);
+    assert_eq!(run.signature(), "Pass");
+    run.assert_logged("ready");
+}
+
+#[test]
 fn spin_that_outlasts_the_final_checks_fails_unless_it_is_usual() {
     let mut server = fixture(&["livelock"]);
     for (usual, expected) in
