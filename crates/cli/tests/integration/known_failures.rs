@@ -160,7 +160,10 @@ fn summary_counts_known_failures_and_lists_those_that_never_matched() {
 
     let result = run(&tmp, "sweep merge results");
     assert_eq!(result.code, 0, "{result:?}");
-    assert!(result.stdout.contains(&format!("known  early-reply ({runs} runs)")), "{result:?}");
+    assert!(
+        result.stdout.contains(&format!("known  early-reply ({runs} runs with ")),
+        "{result:?}"
+    );
     assert!(result.stdout.contains("never matched: unused\n"), "{result:?}");
     assert!(result.stdout.contains(&format!("{runs} with known failures")), "{result:?}");
 

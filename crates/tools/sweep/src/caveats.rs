@@ -147,9 +147,15 @@ pub(crate) fn exemptions_of_sweep(summary: &SweepSummary) -> Vec<String> {
 pub(crate) fn known_failures_of_sweep(summary: &SweepSummary) -> Vec<(String, Option<String>)> {
     let mut found = Vec::new();
     for entry in summary.known_failures.iter().filter(|entry| entry.runs > 0) {
-        let mut saved = summary.signatures.iter().filter(|group| group.trace.is_some());
-        let example = saved.find(|group| group.status.known_as() == Some(&entry.name));
-        let label = format!("{} ({})", entry.name, format_count(entry.runs, "run", "runs"));
+        let mut groups = Vec::from_iter(&summary.signatures);
+        groups.retain(|group| group.status.known_as() == Some(&entry.name));
+        let example = groups.iter().find(|group| group.trace.is_some());
+
+        let mut extent = format_count(entry.runs, "run", "runs");
+        if entry.runs > 1 {
+            extent += &format!(" with {}", crate::messages::count_messages(&groups));
+        }
+        let label = format!("{} ({extent})", entry.name);
         found.push((label, example.map(|group| group.commands(&summary.program).remove(0))));
     }
     found

@@ -9,9 +9,10 @@ use squall_trace::{Status, TestVerdict};
 
 use crate::caveats;
 use crate::format::{format_count, format_thousands};
+use crate::messages::{count_messages, count_runs, similar_messages};
 use crate::problems::problems;
 use crate::record::CounterDistribution;
-use crate::summary::{FailureGroup, SweepSummary};
+use crate::summary::{FailureGroup, MessageGroup, SweepSummary};
 use crate::tables::{self, CoverageRow, format_percent, ratio_as_ppm};
 use crate::text::{ENTRY_HINT, SYMPTOM_HINT};
 
@@ -147,7 +148,7 @@ fn failures(summary: &SweepSummary, heading: &str, is_listed: fn(&Status) -> boo
             "<details class=\"failure {class}\"{open}><summary><code>{}</code><span class=\"where\">{}\
              </span><span>{} ({})</span></summary>\n<div class=\"card\"><p class=\"message\">{}\
              </p>{explanation}<p class=\"note\">This example is seed {} of {}.{link}</p>\
-             {}{}</div></details>\n",
+             {}{}{}</div></details>\n",
             escape(&group.label()),
             escape(group.status.known_as().unwrap_or(&scenarios.join(", "))),
             format_count(group.seeds, "run", "runs"),
@@ -156,10 +157,46 @@ fn failures(summary: &SweepSummary, heading: &str, is_listed: fn(&Status) -> boo
             group.earliest.seed,
             escape(&group.earliest.scenario),
             commands.collect::<String>(),
+            all_runs(group),
             triage(summary, group),
         )
     });
     section(heading, "", &cards.collect::<String>())
+}
+
+/// Renders every run of a group under its message, so that the reader can tell whether they have one
+/// cause. Messages that differ only in their numbers are folded under the first of them.
+fn all_runs(group: &FailureGroup) -> String {
+    if group.seeds == 1 {
+        return String::new();
+    }
+
+    let runs = format_count(group.seeds, "run", "runs");
+    let mut html = format!("<p class=\"note\">The {runs} have {}:</p>\n", count_messages(&[group]));
+    for similar in similar_messages(&group.messages) {
+        html += &format!(
+            "<details class=\"runs\"><summary><b>{}</b> {}</summary><dl>{}</dl></details>\n",
+            format_count(count_runs(&similar), "run", "runs"),
+            escape(&similar[0].message),
+            similar.iter().copied().map(seeds_with_message).collect::<String>(),
+        );
+    }
+    html
+}
+
+/// Renders the seeds of each scenario that have a message, followed by that message.
+fn seeds_with_message(group: &MessageGroup) -> String {
+    let mut seeds: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for run in &group.runs {
+        seeds.entry(&run.scenario).or_default().push(run.seed.to_string());
+    }
+
+    let mut scenarios = Vec::new();
+    for (scenario, seeds) in seeds {
+        let noun = if seeds.len() == 1 { "seed" } else { "seeds" };
+        scenarios.push(format!("{scenario} {noun} {}", seeds.join(", ")));
+    }
+    format!("<dt>{}<dd>{}\n", escape(&scenarios.join("; ")), escape(&group.message))
 }
 
 /// Renders the signature that a failure has always followed, if any, and then the reason why it

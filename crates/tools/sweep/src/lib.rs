@@ -40,6 +40,7 @@ pub mod junit;
 pub mod manifest;
 pub mod markdown;
 pub mod merge;
+mod messages;
 mod notes;
 mod problems;
 pub mod record;

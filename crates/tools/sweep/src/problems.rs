@@ -4,6 +4,7 @@ use squall_trace::TestVerdict;
 use squall_trace::text::{format_time, shell_quote};
 
 use crate::format::format_count;
+use crate::messages::count_messages;
 use crate::run_record::RunId;
 use crate::summary::{
     FailureGroup, MAX_EXAMPLE_RUNS, NondeterministicRun, SetupErrorGroup, SweepSummary,
@@ -20,6 +21,8 @@ pub(crate) struct Problem {
     /// The scenario that the problem belongs to, if any.
     pub(crate) scenario: String,
     pub(crate) message: String,
+    /// For a signature that several runs have, the number of their different messages.
+    pub(crate) message_count: Option<String>,
     /// Lines that must not be wrapped: evidence, followed by the command to run next.
     pub(crate) lines: Vec<String>,
     /// Whether the problem is a new signature.
@@ -131,6 +134,7 @@ fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
         entry: group.entry(summary),
         scenario: group.earliest.scenario.clone(),
         message: crate::format::truncate(&group.message, MAX_MESSAGE_CHARS),
+        message_count: (group.seeds > 1).then(|| count_messages(&[group])),
         lines,
         is_failure: true,
         is_nested: group.after.is_some(),

@@ -196,6 +196,9 @@ pub struct FailureGroup {
     pub after: Option<String>,
     /// Up to four of the runs, with the lowest seeds.
     pub examples: Vec<RunId>,
+    /// Every run, under the message of its first such violation. The most frequent message is first.
+    #[serde(default)]
+    pub messages: Vec<MessageGroup>,
     /// The run that is likely the easiest to debug, because the fewest other violations and the least
     /// simulated time precede this one. The remaining fields describe that run.
     pub earliest: RunId,
@@ -226,6 +229,15 @@ pub struct FailureGroup {
     /// The case to which `--shrink` has minimized the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub case: Option<String>,
+}
+
+/// The runs of a [`FailureGroup`] whose violations have the same message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MessageGroup {
+    /// The message.
+    pub message: String,
+    /// All of the runs, starting with the lowest seed.
+    pub runs: Vec<RunId>,
 }
 
 /// A group of runs that were inconclusive for the same reason.

@@ -103,7 +103,7 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
         text += &format!(" stopped  {}\n", wrap_text(&reason, TEXT_COLUMN, TEXT_COLUMN));
     }
     for (label, command) in caveats::known_failures_of_sweep(summary) {
-        text += &format!("   known  {label}\n");
+        text += &format!("   known  {}\n", wrap_text(&label, TEXT_COLUMN, TEXT_COLUMN));
         text.extend(command.map(|command| format!("          {command}\n")));
     }
     text += &render_exemptions(&caveats::exemptions_of_sweep(summary));
@@ -162,6 +162,9 @@ fn format_problems(summary: &SweepSummary, is_verbose: bool) -> String {
         let column = margin.len() + 2;
         text += &format!("\n{margin}{}\n", wrap_text(&problem.title, margin.len(), margin.len()));
         text += &format!("{margin}  {}\n", wrap_text(&problem.message, column, column));
+        if let Some(count) = &problem.message_count {
+            text += &format!("{margin}  (these runs have {count})\n");
+        }
         text.extend(problem.lines.iter().map(|line| format!("{margin}  {line}\n")));
     }
 

@@ -17,7 +17,7 @@ use squall_trace::{CheckCategory, Circumstance, Signature, Status};
 
 use crate::manifest::SweepManifest;
 use crate::run_record::{RunId, RunRecord, ViolationRecord};
-use crate::summary::{FailureGroup, MAX_EXAMPLE_RUNS, SweepSummary, groups_to_trace};
+use crate::summary::{FailureGroup, MAX_EXAMPLE_RUNS, MessageGroup, SweepSummary, groups_to_trace};
 use crate::text::{advise_longer_deadline, format_explain_command, format_reproduce_command};
 
 /// The most characters in the suggested name of an entry.
@@ -156,6 +156,7 @@ fn group(
         scenarios,
         after: None,
         examples: runs.into_iter().take(MAX_EXAMPLE_RUNS).collect(),
+        messages: group_messages(occurrences),
         hash: run.hash.clone(),
         position: *position,
         selector,
@@ -170,6 +171,22 @@ fn group(
         report: None,
         case: None,
     }
+}
+
+/// Groups the runs of the `occurrences` by their messages, starting with the most frequent one.
+fn group_messages(occurrences: &[Occurrence<'_>]) -> Vec<MessageGroup> {
+    let mut by_message: BTreeMap<String, BTreeSet<RunId>> = BTreeMap::new();
+    for Occurrence { run, violation, .. } in occurrences {
+        let message = violation.message.replace(char::is_control, " ");
+        by_message.entry(message).or_default().insert(run.run_id());
+    }
+
+    let mut groups = Vec::new();
+    for (message, runs) in by_message {
+        groups.push(MessageGroup { message, runs: Vec::from_iter(runs) });
+    }
+    groups.sort_by_key(|group| (Reverse(group.runs.len()), group.runs[0].clone()));
+    groups
 }
 
 fn is_wrong_data(signature: &Signature) -> bool {

@@ -6,12 +6,15 @@ use proptest::prelude::*;
 use squall_scenario::{Expectation, Judge, KnownFailure, Scenario};
 use squall_sweep::record::{RunTotals, SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER};
 use squall_sweep::record_set::RecordError;
+use squall_sweep::summary::KnownFailureCount;
 use squall_sweep::text::render_summary;
 use squall_sweep::{
     BinaryInfo, ChunkRecord, ChunkSpec, EarlyEnd, ManifestScenario, MergeScope, RecordSet, RunId,
     RunRecord, Seeds, Shard, SweepManifest, SweepSummary, VerifyPolicy,
 };
-use squall_trace::{BuildInfo, Histogram, InconclusiveCause, TestVerdict, Verdict, Violation};
+use squall_trace::{
+    BuildInfo, Histogram, InconclusiveCause, Status, TestVerdict, Verdict, Violation,
+};
 
 fn planned(name: &str, expect: Expectation) -> ManifestScenario {
     let name = name.to_owned();
@@ -294,6 +297,41 @@ fn failures_are_grouped_by_signature() {
     assert_eq!((seen.seeds, seen.first), (37, 0));
     let text = render_summary(&summary, "", false);
     assert!(text.contains("\n    squall run b --seed 7\n"), "{text}");
+}
+
+#[test]
+fn every_run_of_a_group_is_listed_under_its_message() {
+    let messages = ["n1 lost entry 7", "the <disk> is full", "n1 lost entry 7", "n2 lost entry 9"];
+    for status in [Status::New, Status::Known("old".to_owned())] {
+        let manifest = manifest(&["a"], Seeds::Range { first: 0, end: 4 }, 4);
+        let mut chunk = ChunkRecord::new(&manifest.id, 0, "a", 0);
+        for (seed, message) in (0..).zip(messages) {
+            let mut record = failure(&[("sut/halt", 1)]);
+            record.violations[0].message = message.to_owned();
+            record.violations[0].status = status.clone();
+            chunk.push_run(RunTotals { seed, record: Some(record), ..RunTotals::default() });
+        }
+
+        let mut summary = summarize(&manifest, &[chunk.to_json_lines()]);
+        summary.known_failures.extend(status.known_as().map(|name| KnownFailureCount {
+            name: name.to_owned(),
+            reason: "A test.".to_owned(),
+            runs: 4,
+            hides_other_bugs: false,
+        }));
+        let text = render_summary(&summary, "", false);
+        assert!(text.contains("3 different messages, or 2 apart from numbers"), "{text}");
+
+        let page = squall_sweep::render_html(&summary);
+        for row in [
+            "<b>3 runs</b> n1 lost entry 7",
+            "<dt>a seeds 0, 2<dd>n1 lost entry 7",
+            "<dt>a seed 3<dd>n2 lost entry 9",
+            "<dt>a seed 1<dd>the &lt;disk&gt; is full",
+        ] {
+            assert!(page.contains(row), "{row}: {page}");
+        }
+    }
 }
 
 /// Summarizes a sweep of one scenario that expects the signature `expected`.

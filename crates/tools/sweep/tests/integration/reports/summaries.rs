@@ -62,6 +62,7 @@ fn signature(sig: &str, seeds: u64, message: &str) -> serde_json::Value {
         "position": 0, "selector": sig, "trace": "traces/lease-read-2417739004.jsonl.zst",
         "earliest": { "seed": 2_417_739_004_u64, "scenario": "lease-read" },
         "examples": [place], "message": message,
+        "messages": [{ "message": message, "runs": [place] }],
         "explanation": ["c3.1  put x 7   invoked 0.900s  ok 0.905s", "c2.1  get x     -> 3"],
         "reproduce": "squall run lease-read --seed 2417739004",
     })
