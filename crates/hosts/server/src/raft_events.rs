@@ -9,7 +9,9 @@ use squall_system::RaftEventKind::{
     Append, Apply, Commit, Compact, Conf, LeaseRefused, Persisted, Proposed, Read, Recovered, Role,
     SnapshotInstalled, SnapshotTaken, Truncate, Vote,
 };
-use squall_system::{Halt, HaltReason, NodeSet, Output, RaftEvent, RaftEventKinds as Kinds};
+use squall_system::{
+    Halt, HaltReason, NodeId, NodeSet, Output, RaftEvent, RaftEventKinds as Kinds,
+};
 use squall_trace::{CheckId, Event, EventKind, HealthCheck};
 
 /// The kinds that a server can report. The remaining kinds refer to a request by an ID that it never sees.
@@ -238,10 +240,10 @@ impl DeclaredEvents {
         }
 
         let missing = self.listed.intersection(due).difference(reported);
-        if missing.is_empty() {
-            return Ok(());
+        if !missing.is_empty() {
+            return Err(describe_unreported(missing));
         }
-        Err(describe_unreported(missing))
+        if self.listed.contains(Recovered) { check_recoveries(events) } else { Ok(()) }
     }
 
     /// Checks that a cluster which has formed has `reported` anything, if its start must cause an event.
@@ -255,6 +257,67 @@ impl DeclaredEvents {
             return Ok(());
         }
         Err(describe_unreported(due))
+    }
+}
+
+/// Checks that each Raft node has reported `recovered` in every start in which it became ready.
+///
+/// A server often has separate code for a first start, a join and a restart. If one of them reports no
+/// events, the checks would miss that node's votes and entries, and accuse a correct leader.
+fn check_recoveries(events: &[Event]) -> Result<(), String> {
+    let mut starts: Vec<NodeStart> = Vec::new();
+    for event in events {
+        if let EventKind::Start { node, incarnation, .. } = event.kind {
+            starts.push(NodeStart { node, is_restart: incarnation > 0, ..NodeStart::default() });
+        }
+        let node = event.kind.subject().node;
+        if let Some(start) = starts.iter_mut().rfind(|start| Some(start.node) == node) {
+            start.observe(&event.kind);
+        }
+    }
+
+    let Some(silent) = starts.iter().find(|start| start.is_silent()) else { return Ok(()) };
+    let mut alike = starts.iter().filter(|start| start.is_restart == silent.is_restart);
+    let subject = if alike.any(|start| start.has_recovered) {
+        format!("n{} did not report", silent.node)
+    } else {
+        "no node reported".to_owned()
+    };
+    let start = if silent.is_restart { "restart" } else { "first start" };
+    Err(format!(
+        "{subject} `recovered` after its {start}. Check that this start also \
+         has the observer, or the code that reports the events"
+    ))
+}
+
+/// The progress of a node from one of its starts.
+#[derive(Default)]
+struct NodeStart {
+    node: NodeId,
+    is_restart: bool,
+    is_in_tier: bool,
+    is_ready: bool,
+    has_recovered: bool,
+    has_exited: bool,
+}
+
+impl NodeStart {
+    fn observe(&mut self, event: &EventKind) {
+        match event {
+            EventKind::Launch { tier, .. } => self.is_in_tier = !tier.is_empty(),
+            EventKind::Ready { .. } => self.is_ready = true,
+            EventKind::Halt { .. } => self.has_exited = true,
+            EventKind::Raft { raft_event: RaftEvent::Recovered { .. }, .. } => {
+                self.has_recovered = true;
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether `recovered` is missing. A tier has no Raft node, and a server that has exited
+    /// may have failed in its recovery, which is no mistake in its reporting.
+    fn is_silent(&self) -> bool {
+        self.is_ready && !self.has_recovered && !self.is_in_tier && !self.has_exited
     }
 }
 

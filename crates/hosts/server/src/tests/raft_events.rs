@@ -517,6 +517,20 @@ fn trial_names_the_listed_kinds_that_are_never_reported() {
 }
 
 #[test]
+fn trial_requires_recovered_in_each_start() {
+    let error = |script: &str| {
+        let server = reporting(script, "raft-events = ['recovered']");
+        server.try_out(None).unwrap_err().to_string()
+    };
+
+    let restart = error("first_start && recovered 0 0");
+    assert!(restart.contains("no node reported `recovered` after its restart"), "{restart}");
+
+    let join = error("first_start && [ {id} = 2 ] || recovered 0 0");
+    assert!(join.contains("n2 did not report `recovered` after its first start"), "{join}");
+}
+
+#[test]
 fn advice_names_the_enabled_checks() {
     let fields = ReportedFields::default();
     let advice = |keys: &str| reporting("", keys).description.raft_events.advice(&fields);
