@@ -43,7 +43,7 @@ fn passing_trace_replays_with_or_without_compression() {
 
 /// Copies a trace to `forged.jsonl` with one replacement in its header, and updates the input hash to
 /// match.
-fn forge(tmp: &TestDir, trace: &str, from: &str, to: &str) {
+pub(crate) fn forge(tmp: &TestDir, trace: &str, from: &str, to: &str) {
     let text = fs::read_to_string(tmp.path(trace)).expect("cannot read the trace");
     assert!(text.contains(from), "{from}");
     let text = text.replacen(from, to, 1);
@@ -61,14 +61,14 @@ fn changed_run_that_repeats_is_not_nondeterministic() {
     forge(&tmp, "t.jsonl", "\"seed\":4,", "\"seed\":5,");
     let result = tmp.run(&["replay", "forged.jsonl"]);
     assert_eq!(result.code, 7, "{result:?}");
-    assert!(result.stdout.contains("the system has changed"), "{result:?}");
+    assert!(result.stdout.contains("the events differ"), "{result:?}");
 
     // A failure that is confirmed with other events is still a failure.
     let (seed, _) = failing(&tmp);
     tmp.run(&["run", "raftexample", "--seed", &seed.to_string(), "--trace", "t.jsonl"]);
     forge(&tmp, "t.jsonl", "\"value-bytes\":16", "\"value-bytes\":17");
     let result = tmp.run(&["replay", "forged.jsonl"]);
-    assert!(result.code == 100 && result.stdout.contains("has changed"), "{result:?}");
+    assert!(result.code == 100 && result.stdout.contains("events differ"), "{result:?}");
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn failure_that_has_left_a_trace_is_sought_with_other_seeds() {
         forge(&tmp, "t.jsonl", &first, &seed);
         let result = tmp.run(&["replay", "forged.jsonl", "--known-failures", "known.toml"]);
         assert_eq!(result.code, 100, "{result:?}");
-        assert!(result.stdout.contains("#first  the system has changed"), "{result:?}");
+        assert!(result.stdout.contains("#first  the events differ"), "{result:?}");
 
         let moved = tmp.run(&["replay", ".squall/diverged.jsonl.zst"]);
         assert!(moved.stdout.contains("#first  same signature"), "{moved:?}");

@@ -1,6 +1,7 @@
 //! Tests of `--sut server:FILE`, mostly on the small replicated fixture, which is cheap to run.
 
 use crate::init::{run_step, step_script};
+use crate::replay::forge;
 use crate::sweep_resume::run_out_of_budget;
 use crate::test_dir::{TestDir, example, scenarios, wait_until};
 
@@ -397,6 +398,24 @@ fn moved_trace_replays_without_a_trial_or_names_the_changed_file() {
         assert!(!tmp.path(".squall/cores").exists() && !result.stdout.contains("answer"));
     }
     assert!(tmp.run(&["inspect", ".squall/diverged.jsonl.zst"]).stdout.contains("again"));
+}
+
+#[test]
+fn replay_that_diverges_with_the_same_files_says_what_was_compared() {
+    let tmp = with_recorded_script("server-same-files");
+    forge(&tmp, "t.jsonl", "\"seed\":1,", "\"seed\":2,");
+    let result = tmp.run(&["replay", "forged.jsonl", "--trust=server:sh.toml"]);
+    assert_eq!(result.code, 7, "{result:?}");
+
+    let words = result.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+    for part in ["the processor", "No program or file differs", "nondeterministic"] {
+        assert!(words.contains(part), "{part}: {result:?}");
+    }
+    assert!(!words.contains("container") && !words.contains("has changed"), "{result:?}");
+
+    // Every x86-64 processor has this feature.
+    let trace = std::fs::read_to_string(tmp.path("t.jsonl")).expect("the trace exists");
+    assert!(trace.contains(" sse2 "));
 }
 
 #[test]

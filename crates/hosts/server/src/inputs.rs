@@ -48,13 +48,37 @@ pub(crate) fn compare(layout: &Layout, recorded: &Inputs, now: &Inputs) -> Vec<C
             || old[0] == facts[0] && fact.starts_with(MODIFIED)
             || [old_fact, fact].iter().any(|fact| *fact == "directory");
         let rank = (is_minor, fact.starts_with(MODIFIED), !fact.starts_with(CHECKSUM));
+        let (recorded, now) = if name == PROCESSOR {
+            (describe_processor(old, facts), describe_processor(facts, old))
+        } else {
+            (old.join(", "), facts.join(", "))
+        };
         let name = layout.host_path(name).map_or(name.clone(), |path| path.display().to_string());
-        changes.push((
-            rank,
-            ChangedInput { name, recorded: old.join(", "), now: facts.join(", "), is_minor },
-        ));
+        changes.push((rank, ChangedInput { name, recorded, now, is_minor }));
     }
 
     changes.sort_by_key(|(rank, _)| *rank);
     changes.into_iter().map(|(_, change)| change).collect()
+}
+
+/// Describes a processor by its name, and by the features that the `other` one lacks. The whole list
+/// would be too long to read.
+fn describe_processor(facts: &[String], other: &[String]) -> String {
+    let ([name, features], [_, others]) = (facts, other) else { return facts[0].clone() };
+    let mut extra = Vec::from_iter(features.split(' '));
+    extra.retain(|feature| others.split(' ').all(|other| other != *feature));
+    if extra.is_empty() { name.clone() } else { format!("{name} with {}", extra.join(" ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn processors_are_described_by_the_features_that_differ() {
+        let old = ["AMD EPYC", "aes avx"].map(String::from);
+        let new = ["AMD EPYC", "aes avx avx2 sha_ni"].map(String::from);
+        assert_eq!(describe_processor(&new, &old), "AMD EPYC with avx2 sha_ni");
+        assert_eq!(describe_processor(&old, &new), "AMD EPYC");
+    }
 }

@@ -280,7 +280,7 @@ fn verify_failure(
 fn describe_verification(was: &str, result: &CaseResult) -> String {
     let now = case::verdict_label(result.decisive_report());
     let text = match result.verdict() {
-        TestVerdict::Pass => format!("{now}  the system has changed, and still fails"),
+        TestVerdict::Pass => format!("{now}  the events differ, and the bug still occurs"),
         TestVerdict::Fail => case::describe_failure(result),
         _ => format!("does not reproduce: expected {was}, but the verdict is now {now}"),
     };
@@ -311,7 +311,7 @@ impl ReplayResult<'_> {
             inputs += &detail("differs", &change);
         }
         if verdict != TestVerdict::Nondeterministic {
-            inputs += &recorded.advise_on_divergence();
+            inputs += &recorded.advise_on_divergence(report);
         }
 
         if verdict == TestVerdict::Fail && recorded.has_panic_moved(report) {
@@ -337,9 +337,9 @@ impl ReplayResult<'_> {
         }
 
         let head = if tally.not_reproduced == 0 {
-            format!("{now}  the system has changed, and the run still fails")
+            format!("{now}  the events differ, and the run still fails")
         } else if was == now {
-            format!("the system has changed, and the verdict is still {now}")
+            format!("the events differ, and the verdict is still {now}")
         } else {
             format!("does not reproduce: expected {was}, but the verdict is now {now}")
         };

@@ -21,8 +21,8 @@ use crate::printing::format;
 use crate::printing::output::{self, CommandError};
 
 use squall::Sut;
-use squall::internal::logging;
 use squall::internal::planned_run::PlannedRun;
+use squall::internal::{logging, recording};
 use squall_server::Server;
 use squall_system::diagnostics::{DiagnosticsContext, LogFilter, LogRecord};
 use squall_trace::{Event, Query};
@@ -101,17 +101,41 @@ impl RecordedRun {
         text
     }
 
-    /// Returns the remedy for a server's replay that has diverged, or an empty string for any other
-    /// system.
-    pub(crate) fn advise_on_divergence(&self) -> String {
+    /// Returns the lines that follow the differences if a server's replay, with this `report`, has
+    /// diverged. Returns an empty string for any other system.
+    pub(crate) fn advise_on_divergence(&self, report: &RunReport) -> String {
         if self.server.is_none() {
             return String::new();
         }
 
-        let remedy = "a server's run only repeats with the same programs and libraries. To get the \
-                      recorded run, replay the trace in the container image or on the system that \
-                      recorded it; see \"Run in CI\" in the book (guide/ci.md)";
-        output::detail("hint", &format::wrap_detail(remedy))
+        let changes = self.changed_inputs(report);
+        let is_file = |name: &str| name.starts_with('/');
+        let detail = |label, text: &str| output::detail(label, &format::wrap_detail(text));
+        if changes.iter().any(|change| is_file(&change.name) && !change.is_minor) {
+            let remedy = "a server's run only repeats with the same programs and libraries. To get \
+                          the recorded run, replay the trace in the container image or on the system \
+                          that recorded it; see \"Run in CI\" in the book (guide/ci.md)";
+            return detail("hint", remedy);
+        }
+
+        // A container would not help, so say how far the comparison goes.
+        let shared = self.footer.host.keys().filter(|name| report.host.contains_key(*name));
+        let (files, others): (Vec<&str>, Vec<&str>) =
+            shared.map(String::as_str).partition(|name| is_file(name));
+        let files = format::format_count(files.len() as u64, "path", "paths");
+        let mut compared = format!("{files} that both runs used, {}", others.join(", "));
+        if !changes.iter().any(|change| is_file(&change.name)) {
+            compared += ". No program or file differs";
+        }
+
+        let mut text = detail("compared", &compared);
+        let is_same_build = self.header.build == recording::build_info(&self.run.sut);
+        if is_same_build && changes.iter().all(|change| change.is_minor) {
+            let causes = "the run may depend on the processor, or the server may be \
+                          nondeterministic; see reference/servers/limits.md in the book";
+            text += &detail("hint", causes);
+        }
+        text
     }
 
     pub(crate) fn has_panic_moved(&self, report: &RunReport) -> bool {
@@ -238,7 +262,7 @@ pub(crate) fn judge<'a>(
     if let Err(error) = squall::internal::check_setup(&report) {
         let mut message = format!("{error}\n{}", recorded.describe_changed_inputs(&report));
         if difference.is_some() {
-            message += &recorded.advise_on_divergence();
+            message += &recorded.advise_on_divergence(&report);
         }
         return Err(CommandError::bad_input(message.trim_end()));
     }

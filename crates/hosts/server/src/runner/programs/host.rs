@@ -62,18 +62,27 @@ pub(crate) fn describe_inputs(description: &Description, paths: &BTreeMap<String
         inputs.insert(path.clone(), facts);
     }
 
-    let processors = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let model = processors.lines().find_map(|line| line.strip_prefix("model name\t:"));
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     for (name, fact) in [
         ("address randomization", if can_fix_addresses() { "off" } else { "on" }),
         ("the description", &format!("checksum {:08x}", description.checksum())),
         (KERNEL, &kernel),
-        (PROCESSOR, model.unwrap_or_default()),
     ] {
         inputs.insert(name.to_owned(), vec![fact.trim().to_owned()]);
     }
+    inputs.insert(PROCESSOR.to_owned(), identify_processor());
     inputs
+}
+
+/// Returns the name and the features of the processor. The name alone isn't enough, because a cloud
+/// gives the same one to several generations.
+fn identify_processor() -> Vec<String> {
+    let processors = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    let fields = ["model name\t:", "flags\t\t:"].map(|label| {
+        let value = processors.lines().find_map(|line| line.strip_prefix(label));
+        value.unwrap_or_default().trim().to_owned()
+    });
+    Vec::from(fields)
 }
 
 fn describe_file(path: &str, was_read: bool) -> io::Result<Vec<String>> {
