@@ -53,9 +53,24 @@ fn report_suggests_replay_if_the_scenario_name_gives_a_different_run() {
     tmp.write("steady.toml", "about = 'short'\n[limits]\nduration = '200ms'\n");
     assert_eq!(tmp.run(&["run", "steady.toml", "--seed", "1", "--trace", "t.jsonl"]).code, 0);
     assert_eq!(tmp.run(&["report", "t.jsonl"]).code, 0);
-    // The report's data is compressed with gzip and encoded as base64.
-    let decode = "grep -oE 'H4sI[A-Za-z0-9+/=]+' report.html | base64 -d | gzip -dc";
+    assert!(data_of(&tmp, "report.html").contains(" replay t.jsonl"));
+}
+
+#[test]
+fn reports_of_a_sweep_name_the_program_that_was_started() {
+    let tmp = TestDir::with_scenarios("page-sweep");
+    let sweep = ["sweep", "partitions", "--inject-bug=read-local", "--seeds=0..1", "-j1", "-oout"];
+    assert_eq!(tmp.run(&sweep).code, 100);
+
+    let data = data_of(&tmp, "out/traces/*.html");
+    assert!(data.contains("run: squall inspect ") && !data.contains("\"exe "));
+}
+
+/// Returns the data of the reports that match `pattern`, which is compressed with gzip and encoded as
+/// base64.
+fn data_of(tmp: &TestDir, pattern: &str) -> String {
+    let decode = format!("grep -ohE 'H4sI[A-Za-z0-9+/=]+' {pattern} | base64 -d | gzip -dc");
     let mut shell = std::process::Command::new("sh");
-    let data = shell.args(["-c", decode]).current_dir(tmp.path(".")).output().expect("sh runs");
-    assert!(String::from_utf8_lossy(&data.stdout).contains(" replay t.jsonl"), "{data:?}");
+    let data = shell.args(["-c", &decode]).current_dir(tmp.path(".")).output().expect("sh runs");
+    String::from_utf8_lossy(&data.stdout).into_owned()
 }

@@ -11,7 +11,7 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::fd::RawFd;
-use std::os::unix::process::parent_id;
+use std::os::unix::process::{CommandExt, parent_id};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::OnceLock;
@@ -51,6 +51,8 @@ pub(crate) fn executable_path() -> io::Result<PathBuf> {
 /// Returns a command that starts another instance of this executable.
 pub(crate) fn new_process() -> io::Result<Command> {
     let mut command = Command::new(executable_path()?);
+    // The commands that the instance suggests start with its name, which would otherwise be `exe`.
+    command.arg0(std::env::args_os().next().unwrap_or_default());
     trust::share_with(&mut command);
     Ok(command)
 }
