@@ -351,7 +351,7 @@ fn single_replica_that_lags_until_a_write_fails() {
 fn value_is_lost_if_the_leader_alone_lacks_it() {
     let lags_at_n3 =
         |call: &Call<'_>| if call.node == 3 && call.op.is_read() { Lag } else { Serve };
-    for (leader, expected) in [(1, "liveness"), (3, "linearizable")] {
+    for (leader, expected) in [(1, "liveness"), (3, "durability")] {
         let config = Config { leader: Some(leader), ..Config::new(lags_at_n3) };
         let verdict = run_configured(1, "", &config).verdict;
         let found = &verdict.violations()[0];

@@ -30,7 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use squall_history::linearizability::{SearchLimits, explain_each_key};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{
-    AdminRequest, ConfChange, DiskFault, EntryFingerprint, MessageKind, MessageSummary, Nanos,
+    AdminRequest, ConfChange, DiskFault, EntryFingerprint, Key, MessageKind, MessageSummary, Nanos,
     NodeId, NodeSet, Op, Output, RaftEvent, RaftEventKind, RaftEventKinds, RaftStatus,
     RaftVariation, Role,
 };
@@ -100,6 +100,8 @@ pub struct Checker {
     is_black_box: bool,
     /// Each time that an operator forced a new set of voters.
     forced: Vec<ForcedMembership>,
+    /// The sequence number from which the clients' reads are final, because the faults are over.
+    final_reads: Option<u64>,
     /// The sequence number of the power failure at the end of the run, after which clients read
     /// every key again. `None` if there was no such power failure.
     final_power_failure: Option<u64>,
@@ -477,10 +479,14 @@ impl Checker {
                 sut::report_assertion(seq, *node, name, message, &mut self.violation_log);
             }
             EventKind::Phase { name: Phase::FinalReads } => {
+                self.final_reads = Some(seq);
                 self.durability.cluster_recovered(seq);
                 let members = self.membership.configuration().members();
                 self.has_compared_replicas =
                     convergence::compare(seq, members, &self.replicas, &mut self.violation_log);
+            }
+            EventKind::Phase { name: Phase::DurabilityCheck } => {
+                self.final_reads.get_or_insert(seq);
             }
             EventKind::Phase { name: Phase::Finished } => self.stopped = true,
             EventKind::OwnId { node, id } => self.observe_own_id(event.at, *node, id),
@@ -844,6 +850,15 @@ impl Checker {
         (found, None)
     }
 
+    /// Returns the keys whose latest final read in `history` has missed an acknowledged write. Unless
+    /// a later read returns it, that write is reported as lost.
+    #[must_use]
+    pub fn keys_with_missing_writes(&self, history: &History) -> Vec<Key> {
+        let Some(start) = self.final_reads else { return Vec::new() };
+        let surviving = self.has_forced_membership().then(|| self.surviving_history(history));
+        lost_writes::missing_keys(surviving.as_ref().unwrap_or(history), &(start..u64::MAX))
+    }
+
     /// Checks that no acknowledged write was lost, and that no write took effect twice.
     fn check_writes(&mut self, history: &History) {
         let violations = &mut self.violation_log;
@@ -856,10 +871,12 @@ impl Checker {
         );
 
         // Prefer the final reads as evidence to the reads after the power failure.
-        if let Some(power_failure) = self.final_power_failure {
-            lost_writes::find(history, power_failure, violations);
+        if let Some(start) = self.final_reads {
+            if let Some(power_failure) = self.final_power_failure {
+                lost_writes::find(history, &(start..power_failure), violations);
+            }
+            lost_writes::find(history, &(start..u64::MAX), violations);
         }
-        lost_writes::find(history, u64::MAX, violations);
 
         exactly_once::find(history, violations);
     }

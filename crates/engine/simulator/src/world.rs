@@ -23,8 +23,8 @@ use squall_scenario::{DiskOptions, Judge, Plan, Scenario, TriggerCondition};
 use squall_system::diagnostics::{DiagnosticsContext, Turn, format_truncated};
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
-    ClientId, Contract, Effect, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, Output,
-    RaftEvent, RaftEventKind, Reply, Request, RequestId,
+    ClientId, Contract, Effect, Input, Key, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
+    Output, RaftEvent, RaftEventKind, Reply, Request, RequestId,
 };
 use squall_trace::text::format_time;
 use squall_trace::{
@@ -245,6 +245,11 @@ impl<'a> World<'a> {
             check_max: self.scenario().limits.check_max,
         };
         read.is_linearizable(output) && !(may_lag && read.may_be_overwritten(output))
+    }
+
+    /// Returns the keys whose latest final read has missed an acknowledged write.
+    pub(crate) fn keys_with_missing_writes(&self) -> Vec<Key> {
+        self.checker().keys_with_missing_writes(&self.recorder.history.clone().finish())
     }
 
     /// Removes the next scheduled event from the queue and advances the clock to its time.

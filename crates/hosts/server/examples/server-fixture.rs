@@ -26,6 +26,9 @@ mod linux {
 
     static IS_TERMINATED: AtomicBool = AtomicBool::new(false);
 
+    /// Whether reads find no value, as at a leader that has yet to apply its log.
+    static IS_BEHIND: AtomicBool = AtomicBool::new(false);
+
     /// The body with which a read of the key `odd` is answered. Unless it is empty, every other value
     /// is followed by `! no error`.
     static ODD_RESPONSE: Mutex<String> = Mutex::new(String::new());
@@ -47,6 +50,13 @@ mod linux {
             }
             "hang-up" => return hang_up(other == "tls"),
             "refuse" => return refuse(),
+            "no-barrier" => {
+                IS_BEHIND.store(true, SeqCst);
+                thread::spawn(|| {
+                    thread::sleep(Duration::from_millis(150));
+                    IS_BEHIND.store(false, SeqCst);
+                });
+            }
             "clocks" => drop(thread::spawn(watch_clocks)),
             "pieces" => drop(thread::spawn(exchange_pieces)),
             "network" => exchange(other.to_owned()),
@@ -442,6 +452,7 @@ mod linux {
             let changed = |()| (204, String::new());
             let response = match line.split([' ', '/']).collect::<Vec<_>>()[..] {
                 _ if line.len() > 64 << 10 => Ok((414, String::new())),
+                ["GET", ..] if IS_BEHIND.load(SeqCst) => found(None),
                 ["GET", _, "odd", ..] => found(Some(odd_response)),
                 ["GET", _, key, ..] => {
                     found(store.get(key).map(|value| format!("{value}{suffix}")))

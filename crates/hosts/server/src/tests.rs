@@ -230,6 +230,16 @@ fn only_unsynced_writes_are_lost_and_only_in_a_power_failure() {
 }
 
 #[test]
+fn write_that_is_only_missing_right_after_a_restart_is_not_lost() {
+    let run = run(&fixture(&["no-barrier"]), 1, "", &[]);
+    let violations = run.report.verdict.violations();
+
+    // This key is only read after the final power failure.
+    assert!(violations.iter().any(|found| found.message.contains("end1")), "{violations:?}");
+    assert!(violations.iter().all(|found| found.label().starts_with("linearizable/")));
+}
+
+#[test]
 fn strict_names_need_a_sync_of_their_directory() {
     let signature = |mode, is_strict: &str| {
         let settings = [("disk.survive", "0"), ("node.strict-names", is_strict)];

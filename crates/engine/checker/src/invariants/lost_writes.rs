@@ -8,8 +8,12 @@
 //! A write is reported as lost only if that is certain. The last read must have started after the
 //! write completed. It must also have returned either a value whose only possible writer completed
 //! before the lost write began, or no value although no delete could explain that.
+//!
+//! One such read may merely be stale, for example if a new leader has yet to apply its log. So only
+//! the reads at the end of the run count, and the simulator repeats them for the [`missing_keys`].
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use squall_history::display::display_bytes;
 use squall_history::{History, Operation, Outcome};
@@ -23,23 +27,35 @@ type KeyOperations<'a> = Vec<&'a Operation>;
 
 /// Reports a violation for each key whose final value doesn't reflect its last acknowledged write.
 ///
-/// The write and the read must have been invoked before sequence number `end`.
-pub(crate) fn find(history: &History, end: u64, violations: &mut ViolationLog) {
+/// The last read that was invoked in the range of sequence numbers `reads` is the final one.
+pub(crate) fn find(history: &History, reads: &Range<u64>, violations: &mut ViolationLog) {
+    let keys = operations_by_key(history);
+    for violation in keys.values().filter_map(|operations| find_lost_write(operations, reads)) {
+        violations.add(violation);
+    }
+}
+
+/// Returns the keys that [`find`] would report if the run ended now.
+pub(crate) fn missing_keys(history: &History, reads: &Range<u64>) -> Vec<Key> {
+    let mut keys = operations_by_key(history);
+    keys.retain(|_, operations| find_lost_write(operations, reads).is_some());
+    keys.into_keys().cloned().collect()
+}
+
+/// Returns the operations that may have taken effect.
+fn operations_by_key(history: &History) -> BTreeMap<&Key, KeyOperations<'_>> {
     let mut keys: BTreeMap<&Key, KeyOperations<'_>> = BTreeMap::new();
     for operation in &history.operations {
         if !matches!(operation.outcome, Outcome::Failed(_)) {
             keys.entry(operation.op.key()).or_default().push(operation);
         }
     }
-
-    for violation in keys.values().filter_map(|operations| find_lost_write(operations, end)) {
-        violations.add(violation);
-    }
+    keys
 }
 
-fn find_lost_write(operations: &KeyOperations<'_>, end: u64) -> Option<Violation> {
+fn find_lost_write(operations: &KeyOperations<'_>, reads: &Range<u64>) -> Option<Violation> {
     let (operations, later): (KeyOperations<'_>, KeyOperations<'_>) =
-        operations.iter().partition(|operation| operation.invoked_seq < end);
+        operations.iter().partition(|operation| operation.invoked_seq < reads.end);
 
     let write =
         operations.iter().filter(|o| is_acknowledged_overwrite(o)).max_by_key(|o| o.invoked_seq)?;
@@ -47,7 +63,7 @@ fn find_lost_write(operations: &KeyOperations<'_>, end: u64) -> Option<Violation
         .iter()
         .filter_map(|o| Some((o, read_value(o)?)))
         .max_by_key(|(read, _)| read.invoked_seq)?;
-    if read.invoked_seq < write.returned_seq {
+    if read.invoked_seq < write.returned_seq || !reads.contains(&read.invoked_seq) {
         return None;
     }
 
@@ -75,6 +91,12 @@ fn find_lost_write(operations: &KeyOperations<'_>, end: u64) -> Option<Violation
             (format!("the older value \"{}\"", display_bytes(value)), Some(*writer))
         }
     };
+
+    // The last read has confirmed the loss, but the first one with that result has revealed it.
+    let read = operations.iter().find(|earlier| {
+        earlier.invoked_seq >= reads.start.max(write.returned_seq)
+            && read_value(earlier) == Some(value)
+    })?;
 
     let message = format!(
         "the {} to key {key} (op {id}) was acknowledged, but the final read of {key} \
@@ -158,7 +180,7 @@ mod tests {
 
     fn check(operations: Vec<Operation>) -> Vec<Violation> {
         let mut violations = ViolationLog::default();
-        find(&History { initial: None, operations }, u64::MAX, &mut violations);
+        find(&History { initial: None, operations }, &(0..u64::MAX), &mut violations);
         violations.into_sorted()
     }
 
@@ -178,12 +200,26 @@ mod tests {
             let operations =
                 vec![put(1, "a", (0, 1)), read(2, None, (2, 3)), read(3, last_value, (5, 6))];
             let mut violations = ViolationLog::default();
-            find(&History { initial: None, operations }, 4, &mut violations);
+            find(&History { initial: None, operations }, &(0..4), &mut violations);
             !violations.into_sorted().is_empty()
         };
 
         assert!(is_reported(None));
         assert!(!is_reported(Some("a")));
+    }
+
+    #[test]
+    fn loss_dates_from_the_first_read_that_has_missed_the_write() {
+        let found = check(vec![put(1, "a", (0, 1)), read(2, None, (2, 3)), read(3, None, (8, 9))]);
+        assert_eq!(found[0].at, 3);
+    }
+
+    #[test]
+    fn read_before_the_end_of_the_run_does_not_show_a_loss() {
+        let operations = vec![put(1, "a", (0, 1)), read(2, None, (4, 5))];
+        let history = History { initial: None, operations };
+        assert_eq!(missing_keys(&history, &(3..u64::MAX)), ["x"]);
+        assert!(missing_keys(&history, &(6..u64::MAX)).is_empty());
     }
 
     #[test]
