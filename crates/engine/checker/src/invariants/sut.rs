@@ -14,7 +14,7 @@ use crate::node_states::NodeState;
 use crate::violation_log::ViolationLog;
 
 invariant! {
-    /// no node panics, fails an assertion, halts unexpectedly or refuses to start
+    /// no node panics, fails an assertion, hangs, has invalid output, halts unexpectedly or refuses to start
     Sut needs Start {
         /// a node or a server's thread panicked; the signature ends in `#` and the source location, or a server's message
         Panic = "panic" from [],

@@ -342,7 +342,7 @@ impl Explanation {
                 clip(&described, MAX_WIRE_CHARS)
             }
             EventKind::Log { ref text, ref program, .. } if program.is_empty() => {
-                describe_log_line(without_timestamp(text))
+                describe_log_line(text)
             }
             _ => abbreviate(&described.replacen(&id, "", 1)),
         };
@@ -394,8 +394,13 @@ fn wrap(text: &str, first: &str, rest: &str, columns: usize) -> String {
 
 /// Returns the text of the row for a log line.
 fn describe_log_line(line: &str) -> String {
-    let line = flatten_json_line(line).unwrap_or_else(|| line.to_owned());
-    format!("logs: {}", clip(&line, MAX_LOG_CHARS))
+    format!("logs: {}", clip(&shorten_log_line(line), MAX_LOG_CHARS))
+}
+
+/// Returns a log line without the time and the other parts that would push its message out of view.
+pub(crate) fn shorten_log_line(line: &str) -> String {
+    let line = without_timestamp(line);
+    flatten_json_line(line).unwrap_or_else(|| line.to_owned())
 }
 
 /// Rewrites a structured log line as `LEVEL MESSAGE KEY=VALUE ...`, or returns `None` for any other.

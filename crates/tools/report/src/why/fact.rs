@@ -41,11 +41,10 @@ impl Fact {
                 | Claim::AppliedOtherEntry { .. }
                 | Claim::SentBeforeStoring { .. }
                 | Claim::SentBeforeVoting { .. }
-                | Claim::InterruptedRepeatedly { .. }
+                | Claim::RestartFailed { .. }
                 | Claim::TimedOut { .. }
                 | Claim::Silent { .. }
                 | Claim::ReadDamage { .. }
-                | Claim::StoredBySome { .. }
                 | Claim::StoredInTime { .. }
         )
     }
@@ -162,9 +161,6 @@ claims! {
          since its previous report.",
     StateOfOtherIndex { index: u64, other: u64 }
         "reported a state for index {index} that equals the state reported for index {other}.",
-    StoredBySome { op: OpId, holders: NodeSet, others: NodeSet, path: String }
-        "The value of op {op} was written to `{path}` on {holders}, whereas {others} skipped it and \
-         went on to later values.",
 
     // Log entries.
     AcknowledgedUnstored { to: NodeId, index: u64, term: RaftTerm }
@@ -187,9 +183,6 @@ claims! {
     ReusedAfterFailedSync { path: String }
         "restarted and kept using `{path}` after a sync of it had failed. That sync left its data \
          only in the page cache, where it was readable until the power failed.",
-    AppendedAfterError { path: String, at: DisplayTime }
-        "failed to append to `{path}` at {at}, and later went on appending to it. Its next recovery \
-         failed.",
     RenamedBeforeSync { path: String }
         "renamed a file to `{path}` before syncing its contents, and stopped without syncing them.",
     RecoveredWithoutSync { path: String }
@@ -200,28 +193,12 @@ claims! {
     UnsyncedName { path: String }
         "created or replaced `{path}` and continued without syncing its directory. The directory \
          was still not synced when the power failed.",
-    OnlyDamagedFile { path: String }
-        "lost data in that power failure, and only `{path}` had unsynced writes.",
-    FileNeverSynced { path: String, at: DisplayTime }
-        "had never synced `{path}` when the power failed at {at}, and names that file as it fails \
-         to start.",
-    FileUnfinished { path: String, at: DisplayTime }
-        "had created or truncated `{path}`, and had not written it since, when it went down at {at}. \
-         It names that path as it fails to start.",
-    FileTorn { path: String, at: DisplayTime }
-        "had unsynced writes to `{path}` that the power failure at {at} lost or tore, and names \
-         that file as it fails to start.",
-
     DiskDamaged { fault: &'static str } "had suffered a disk fault ({fault}) before it recovered.",
     ReadDamage { path: String, at: DisplayTime }
         "read a part of `{path}` that bit rot had changed at {at}.",
-    FirstStartInterrupted { at: DisplayTime }
-        "went down at {at}, during its first start, and never became ready after its restart.",
-    InterruptedRepeatedly { count: usize, at: DisplayTime }
-        "went down {count} times without becoming ready in between, last at {at}, and is still not \
-         ready.",
-    NeverRecovered { at: DisplayTime }
-        "went down at {at}, and never became ready after its restart.",
+    RestartFailed { at: DisplayTime }
+        "has not been ready since its stop at {at}. The timeline has that stop and the later ones, \
+         each with its last changes to files.",
 
     // Storage calls.
     SucceededAfterError { methods: Methods, operation: &'static str, path: String }
@@ -243,13 +220,9 @@ claims! {
     AnsweredWithoutSync { op: OpId, writer: NodeId, path: String }
         "acknowledged op {op} before n{writer} had started to sync its write to `{path}`. That \
          write was still not synced when the power failed.",
-    AnsweredBeforeWriting { op: OpId }
-        "acknowledged op {op} before any node had written it to disk.",
     AnsweredAfterReplacing { op: OpId, index: u64, term: RaftTerm }
         "acknowledged op {op} at index {index}, after it had replaced that entry with one of term \
          {term}.",
-    AnsweredBeforeReplicating { op: OpId, writer: NodeId }
-        "acknowledged op {op} when only n{writer} had written its value to disk.",
     ValueOfOtherKey { op: OpId, write: OpId }
         "answered op {op} with the value that op {write} had sent for another key.",
     AlteredValue { op: OpId, write: OpId, kept: usize, sent: usize }

@@ -19,7 +19,6 @@
 //! kind of event. The analysis always terminates, even if the trace is corrupt.
 
 mod calls;
-mod copies;
 mod divergence;
 mod explanation;
 mod fact;
@@ -45,6 +44,7 @@ use squall_trace::{
     CheckCategory, CheckId, Event, EventKind, FaultKind, Phase, ReplyKind, Violation, text,
 };
 
+pub(crate) use explanation::shorten_log_line;
 pub use explanation::{Explanation, ExplanationSection};
 pub use fact::{Claim, DisplayTime, Fact, Methods};
 use history::Subject;
@@ -52,6 +52,7 @@ use index::{Trace, actor_of, all_nodes, is_process_event, node_of, node_set, raf
 use stall::Stall;
 pub use target::{ExplainTarget, ParseTargetError};
 use timeline::Timeline;
+pub(crate) use timeline::is_stack_frame;
 
 /// The maximum number of events in a section of an explanation. The same limit applies to the
 /// number of operations examined.
@@ -84,6 +85,10 @@ const CONTEXT_CHANGES: usize = 3;
 
 /// The maximum number of clues in an explanation, excluding clues about storage calls.
 const MAX_CLUES: usize = 2;
+
+/// The property that is violated if a program on the operator's machine fails, and not a node.
+const PROGRAMS_SUCCEED: &str =
+    "the user's programs, such as the workload and the final check, succeed";
 
 /// The error returned if the item to explain doesn't occur in the trace.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -194,10 +199,14 @@ impl<'a> Builder<'a> {
         self.explanation.about = text::describe_event(&event.kind);
         self.explanation.needs_cause =
             !matches!(violation.check_id(), Some(CheckId::Spec | CheckId::Resources));
-        self.explanation.property = check.map(|check| check.about);
 
         let cited: Vec<&Event> =
             violation.core.iter().filter_map(|seq| trace.event(*seq)).collect();
+        self.explanation.property = match cited.last().map(|last| &last.kind) {
+            Some(EventKind::AssertionFailed { node: 0, .. }) => Some(PROGRAMS_SUCCEED),
+            _ => check.map(|check| check.about),
+        };
+
         let ops = &violation.ops[violation.ops.len().saturating_sub(MAX_EVENTS)..];
         let clues = Vec::from_iter(earlier_violation(trace, violation, &cited));
 
@@ -230,6 +239,15 @@ impl<'a> Builder<'a> {
         last: &'a Event,
     ) {
         let trace = self.trace;
+        let exited = node_of(last).filter(|_| trace.has_servers() && last.kind.terminates_node());
+        let restart = exited.and_then(|node| server::failed_restart(trace, node, last.seq));
+        let (restart, stops) = restart.unzip();
+        clues.splice(0..0, restart);
+        if let Some(node) = exited {
+            let lines = server::log_lines(trace, node, last.seq).take(MAX_EVENTS);
+            self.list("Last lines of the log", sorted(lines));
+        }
+
         if self.explanation.needs_cause {
             // A comparison of replicas cites no node. Even the majority may be wrong, because a
             // snapshot passes a wrong state on.
@@ -242,6 +260,7 @@ impl<'a> Builder<'a> {
         }
 
         let marked = deviation(trace, &clues).or(self_evident(trace, violation, cited, last));
+        let marked = marked.filter(|_| stops.is_none());
         let sender = clues.iter().find(|fact| fact.is_about_sender()).and_then(|fact| fact.node);
         let suspect = marked.and_then(actor_of).or(sender).or(actor_of(last));
 
@@ -258,9 +277,12 @@ impl<'a> Builder<'a> {
             history = data_history(trace, &clues, violation, ops, suspect, last);
         }
 
-        // The message already describes the operations that a client's violation cites.
         let mut timeline = Timeline::default();
+        timeline.add(stops.into_iter().flatten());
+        timeline.add(operations::state_at_reply(trace, ops).filter(|_| marked.is_none()));
         timeline.show(marked.into_iter().chain(evidence(trace, &clues)));
+
+        // The message already describes the operations that a client's violation cites.
         let latest_cited = cited.iter().rev().take(MAX_EVENTS).copied();
         if ops.is_empty() || history.is_empty() {
             let proof = latest_cited.clone().filter(|event| event.seq <= last.seq);
@@ -271,7 +293,6 @@ impl<'a> Builder<'a> {
             timeline.show(latest_cited);
         } else {
             timeline.show(history.iter().copied().take(TIMELINE_ROWS));
-            timeline.add(operations::state_at_reply(trace, ops).filter(|_| marked.is_none()));
             timeline.show(latest_cited.take(LEADING_HISTORY_ROWS));
         }
 
@@ -326,10 +347,6 @@ impl<'a> Builder<'a> {
             clues.push(ignored);
         }
         clues.extend(diverged);
-        if violation.is_from(CheckId::Convergence) && trace.has_servers() {
-            let differing = node_set(violation.nodes.iter().copied());
-            clues.extend(copies::first_partial_write(trace, differing, last.seq));
-        }
 
         // The cited operations may reveal a wrong response or a lost write.
         clues.extend(operations::altered_value(trace, ops));
@@ -341,43 +358,10 @@ impl<'a> Builder<'a> {
             clues.extend(lost_write::explain(trace, &write, &read));
         }
         clues.extend(self.explain_recovery(cited, violation));
-        clues.extend(self.explain_exit(last));
         if ops.is_empty() {
             clues.extend(server::damage(trace, node_set(node_of(last)), last.seq));
         }
         clues
-    }
-
-    /// If `last` is the exit of a server, adds a section with the end of its log. Returns facts if
-    /// the server was still recovering from a crash.
-    fn explain_exit(&mut self, last: &'a Event) -> Vec<Fact> {
-        let trace = self.trace;
-        let Some(node) = node_of(last) else { return Vec::new() };
-        if !trace.has_servers() || !last.kind.terminates_node() {
-            return Vec::new();
-        }
-
-        let lines = server::log_lines(trace, node, last.seq).take(MAX_EVENTS);
-        self.list("Last lines of the log", sorted(lines));
-
-        // A server that fails as it shuts down, or after an I/O error, might otherwise have recovered.
-        if server::was_asked_to_stop(trace, node, last.seq)
-            || server::latest_io_error(trace, node, last.seq).is_some()
-        {
-            return Vec::new();
-        }
-
-        let Some(restart) = server::failed_restart(trace, node, last.seq) else {
-            return Vec::new();
-        };
-        let Some(crash) = trace.event(restart.step) else { return vec![restart] };
-        let gap = storage::appended_after_error(trace, crash);
-        if let Some(file) = storage::unreadable_file(trace, crash, last.seq) {
-            return gap.into_iter().chain([file, restart]).collect();
-        }
-
-        let damage = storage::only_damaged_file(trace, crash, last);
-        gap.into_iter().chain([restart]).chain(damage).collect()
     }
 
     /// Explains an item other than a violation. Returns `None` if it doesn't occur in the trace.
@@ -559,21 +543,29 @@ impl<'a> Builder<'a> {
 
         let mut clues = Vec::from_iter(calls::ignored_error(trace, nodes, end.seq));
         let mut attempt = None;
-        if violation.is(Liveness::NotReady) {
-            clues.extend(failed_start(trace, nodes, violation, end.seq));
-            let unready = violation.nodes.first();
-            attempt = unready.and_then(|node| server::failed_attempt(trace, *node, end.seq));
+        let mut stops = None;
+
+        // The message is about the first node. The others may only be waiting for it.
+        if violation.is(Liveness::NotReady)
+            && let Some(&node) = violation.nodes.first()
+        {
+            let (restart, rows) = server::failed_restart(trace, node, end.seq).unzip();
+            clues.extend(restart.into_iter().chain(server::damage(trace, nodes, end.seq)));
+            attempt = server::failed_attempt(trace, node, end.seq);
+            stops = rows;
         }
         clues.extend(stall.clues());
         clues.extend(earlier);
         clues.truncate(MAX_CLUES);
 
-        let marked = deviation(trace, &clues);
+        let marked = deviation(trace, &clues).filter(|_| stops.is_none());
         let mut timeline = Timeline::default();
         let mut suspects = clues.clone();
         suspects
             .retain(|fact| fact.node.is_some() && !matches!(fact.claim, Claim::TimedOut { .. }));
-        timeline.show(marked.into_iter().chain(attempt).chain(evidence(trace, &suspects)));
+        timeline.show(marked.into_iter().chain(attempt));
+        timeline.add(stops.into_iter().flatten());
+        timeline.show(evidence(trace, &suspects));
         stall.fill(&mut timeline, states(self.trace, end));
         timeline.show(evidence(trace, &clues));
 
@@ -723,9 +715,9 @@ fn data_history<'a>(
     }
     for fact in clues.iter().rev() {
         match fact.claim {
-            Claim::StoredBySome { op, .. }
-            | Claim::ValueOfOtherKey { write: op, .. }
-            | Claim::AlteredValue { write: op, .. } => writes = vec![op],
+            Claim::ValueOfOtherKey { write: op, .. } | Claim::AlteredValue { write: op, .. } => {
+                writes = vec![op]
+            }
             Claim::StateDiverged { index: at, .. }
             | Claim::StatesTied { index: at, .. }
             | Claim::AppliedOtherEntry { index: at, .. }
@@ -758,12 +750,12 @@ fn data_history<'a>(
         histories.push(Vec::from_iter(stored));
     }
 
-    // A node that was paused or cut off since a value was written may not have received it.
+    // A node that was paused, cut off or crashed since a value was written may lack it.
     let written = writes.first().and_then(|op| trace.of_operation(*op).first().copied());
     if written.is_some() || violation.is_from(CheckId::Convergence) {
         let since = written.map_or(0, |invoked| invoked.seq);
         let faults = trace.between(0..last.seq).iter().rev().filter(|event| {
-            (written.is_none() || is_separation(event))
+            (written.is_none() || is_separation(event) || event.kind.terminates_node())
                 && timeline::is_fault_of(event, suspects)
                 && (event.seq > since || is_active(trace, event, since))
         });
@@ -796,17 +788,6 @@ fn is_active(trace: Trace<'_>, start: &Event, seq: u64) -> bool {
         .between(seq..u64::MAX)
         .iter()
         .any(|event| event.kind == EventKind::FaultEnd { fault, kind })
-}
-
-/// Returns facts about a server that never became ready: the restart that failed, and the file or the
-/// damage that it could not get past. `nodes` are the nodes that `violation` names.
-fn failed_start(trace: Trace<'_>, nodes: NodeSet, violation: &Violation, end: u64) -> Vec<Fact> {
-    // The message is about the first node. The others may only be waiting for it.
-    let restart =
-        violation.nodes.first().and_then(|node| server::failed_restart(trace, *node, end));
-    let crash = restart.as_ref().and_then(|restart| trace.event(restart.step));
-    let file = crash.and_then(|crash| storage::unreadable_file(trace, crash, end));
-    server::damage(trace, nodes, end).into_iter().chain(file).chain(restart).collect()
 }
 
 /// Returns the event in which the node of `last` has most recently recovered its state.

@@ -3,22 +3,19 @@
 use std::collections::BTreeMap;
 
 use squall_history::OpId;
-use squall_system::{DiskFault, HaltReason, Nanos, NodeId, NodeSet};
+use squall_system::{DiskFault, EffectKind, HaltReason, Nanos, NodeId, NodeSet};
 use squall_trace::text::constant_words;
 use squall_trace::{Event, EventKind};
 
 use super::fact::{Claim, DisplayTime, Fact};
 use super::index::{Trace, node_of};
-use super::storage::{disk_operation, lost_writes};
+use super::timeline::first_of;
 
 /// The number of operations whose requests and responses are shown.
 const MAX_EXCHANGES: usize = 3;
 
-/// The number of disk operations that are shown before a stop.
-const MAX_FILES: usize = 3;
-
-/// The number of stops that are shown for a server that has stopped repeatedly.
-const MAX_STOPS: usize = 8;
+/// The number of changes to files that are shown before a stop.
+const CHANGES_PER_STOP: usize = 2;
 
 /// The words that mark a log line as a problem. `e` and `w` are the levels of several logging libraries.
 const PROBLEM_WORDS: &str = "error err e fatal panic exception severe crit critical emer ftl \
@@ -71,21 +68,6 @@ pub(super) fn is_problem(line: &str) -> bool {
     constant_words(line).iter().any(|word| PROBLEM_WORDS.split(' ').any(|mark| mark == word))
 }
 
-/// Returns whether `event` is a log line with the level of a warning.
-pub(super) fn is_warning(event: &Event) -> bool {
-    let EventKind::Log { text, .. } = &event.kind else { return false };
-    constant_words(text).iter().any(|word| ["warn", "warning", "wrn", "w"].contains(&word.as_str()))
-}
-
-/// Returns the text of `event` if it is a server's exit, or a log line about a problem.
-pub(super) fn complaint(event: &Event) -> Option<&str> {
-    match &event.kind {
-        EventKind::Halt { detail, .. } | EventKind::ProgramExit { detail, .. } => Some(detail),
-        EventKind::Log { text, .. } if is_problem(text) => Some(text),
-        _ => None,
-    }
-}
-
 /// Returns the log lines of a server before the event `end`, latest first.
 pub(super) fn log_lines(trace: Trace<'_>, node: NodeId, end: u64) -> impl Iterator<Item = &Event> {
     trace.at(node, 0..end).rev().filter(|event| matches!(event.kind, EventKind::Log { .. }))
@@ -113,46 +95,49 @@ pub(super) fn damage(trace: Trace<'_>, nodes: NodeSet, end: u64) -> Option<Fact>
     })
 }
 
-/// Returns a fact if a server has been restarted, and has not become ready before the event `end`.
+/// Lists the stops of a server since it was last ready, if it has been restarted but is still not
+/// ready at the event `end`. Returns a fact that introduces the list, and its rows.
 ///
-/// If the server fails as it starts, the fact is about the last stop before the first such start,
-/// because the starts before that stop were still possible. The fact cites the writes that the stop
-/// may have lost, or else the last disk operations, and a thread that was stalled at the time. If the
-/// server is merely stuck after several stops, the fact only lists them.
-pub(super) fn failed_restart(trace: Trace<'_>, node: NodeId, end: u64) -> Option<Fact> {
-    let node_events = trace.at(node, 0..end.saturating_add(1));
-    let ready = node_events.clone().rfind(|event| matches!(event.kind, EventKind::Ready { .. }));
-    let later = node_events.filter(|event| ready.is_none_or(|ready| event.seq > ready.seq));
+/// Any of the stops may have left the files from which the server can't start, even an early one, and
+/// the trace doesn't show which. Each therefore comes with its last changes to files, and none is blamed.
+pub(super) fn failed_restart(
+    trace: Trace<'_>,
+    node: NodeId,
+    end: u64,
+) -> Option<(Fact, Vec<Fact>)> {
+    let events = trace.at(node, 0..end.saturating_add(1));
+    let ready = events.clone().rfind(|event| matches!(event.kind, EventKind::Ready { .. }));
+    let later = events.filter(|event| ready.is_none_or(|ready| event.seq > ready.seq));
+    let stops = Vec::from_iter(later.filter(|event| event.kind.terminates_node()));
 
-    // Find the first restart that failed, or else the last one.
-    let first_stop = later.clone().find(|event| event.kind.terminates_node())?;
-    let is_start = |event: &&Event| matches!(event.kind, EventKind::Start { .. });
-    let first_start = later.clone().filter(is_start).find(|start| start.seq > first_stop.seq)?;
-    let failure = later.clone().filter(|event| event.seq > first_start.seq).find(is_failure);
-    let limit = failure.map_or(end, |failure| failure.seq);
-    let start = later.clone().filter(is_start).rfind(|start| start.seq < limit)?;
+    let first = *stops.first()?;
+    let restart = trace.last_start(node, end).filter(|start| start.seq > first.seq)?;
+    let fact = Fact::new(first, Claim::RestartFailed { at: DisplayTime(first.at) });
 
-    let stops = later.filter(|event| event.kind.terminates_node() && event.seq < start.seq);
-    let stops: Vec<&Event> = stops.collect();
-    let stop = *stops.last()?;
-    let at = DisplayTime(stop.at);
-    if failure.is_none() && stops.len() > 1 {
-        let fact = Fact::new(stop, Claim::InterruptedRepeatedly { count: stops.len(), at });
-        return Some(fact.citing(stops.into_iter().rev().take(MAX_STOPS)).citing([start]));
-    }
+    // A server that keeps exiting is restarted until the deadline, so such a series gets one row.
+    let series = Vec::from_iter(stops.chunk_by(|one, next| is_own_exit(one) && is_own_exit(next)));
+    let mut rows = Vec::from_iter(series.iter().filter_map(|stops| first_of(stops)));
+    rows.extend(
+        series.iter().flat_map(|stops| steps_before(trace, node, stops[0])).map(Fact::event),
+    );
+    rows.push(Fact::event(restart));
+    Some((fact, rows))
+}
 
-    let claim = match ready {
-        Some(_) => Claim::NeverRecovered { at },
-        None => Claim::FirstStartInterrupted { at },
-    };
-    let mut files = lost_writes(trace, stop);
-    if files.is_empty() {
-        let earlier = trace.at(node, 0..stop.seq).rev();
-        files = earlier.filter(|event| disk_operation(event).is_some()).take(MAX_FILES).collect();
-    }
+/// Returns whether a server has exited in `stop` without having been asked to.
+fn is_own_exit(stop: &Event) -> bool {
+    matches!(stop.kind, EventKind::Halt { reason, .. } if reason != HaltReason::Stopped)
+}
 
-    let fact = Fact::new(stop, claim).citing(files.into_iter().take(MAX_FILES));
-    Some(fact.citing(ongoing_stall(trace, node, stop.seq)).citing([start]))
+/// Returns the last changes to files of the process that ended in `stop`, and the stall of a thread
+/// that had not resumed by then.
+fn steps_before<'a>(trace: Trace<'a>, node: NodeId, stop: &Event) -> Vec<&'a Event> {
+    let started = trace.last_start(node, stop.seq).map_or(0, |start| start.seq);
+    let changes = trace.at(node, started..stop.seq).rev().filter(|event| match event.kind {
+        EventKind::Disk { act, .. } => !matches!(act, EffectKind::Sync | EffectKind::SyncDir),
+        _ => false,
+    });
+    changes.take(CHANGES_PER_STOP).chain(ongoing_stall(trace, node, stop.seq)).collect()
 }
 
 /// Returns the result of the operator's last program or request for the process that `node` is running at
@@ -172,15 +157,6 @@ pub(super) fn failed_attempt(trace: Trace<'_>, node: NodeId, end: u64) -> Option
 
     let result = trace.between(started..end).iter().rev().find_map(result_of)?;
     matches!(result.kind, EventKind::ProgramExit { succeeded: false, .. }).then_some(result)
-}
-
-/// Returns whether the process that `node` is running at the event `end` has been asked to stop.
-pub(super) fn was_asked_to_stop(trace: Trace<'_>, node: NodeId, end: u64) -> bool {
-    let started = trace.last_start(node, end).map_or(0, |start| start.seq);
-    trace.between(started..end).iter().any(|event| {
-        matches!(&event.kind, EventKind::FaultStart { detail, .. }
-            if detail.is_graceful_stop() && detail.nodes.contains(node))
-    })
 }
 
 /// Returns the latest I/O error of the process that `node` is running at the event `end`.
@@ -203,19 +179,4 @@ fn ongoing_stall(trace: Trace<'_>, node: NodeId, end: u64) -> Option<&Event> {
             && event.kind.subject().fault == stall.kind.subject().fault
     });
     (!has_resumed).then_some(stall)
-}
-
-/// Returns whether a server has exited by itself, and not because of a disk error.
-fn is_failure(event: &&Event) -> bool {
-    match &event.kind {
-        EventKind::Halt { reason, .. } => !matches!(
-            reason,
-            HaltReason::Stopped
-                | HaltReason::Removed
-                | HaltReason::DiskFailed
-                | HaltReason::Declared
-        ),
-        EventKind::ProgramExit { program, succeeded, .. } => program.is_empty() && !succeeded,
-        _ => false,
-    }
 }

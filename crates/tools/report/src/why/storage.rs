@@ -12,7 +12,7 @@ use squall_system::files::parent_dir;
 use squall_system::{DiskFault, EffectKind, NodeId, RaftEvent, RaftEventKind};
 use squall_trace::{CrashKind, Event, EventKind, PanicInfo};
 
-use super::fact::{Claim, DisplayTime, Fact};
+use super::fact::{Claim, Fact};
 use super::index::{Trace, is_process_event, node_of, raft};
 
 /// The number of appends and syncs that a list of storage events shows.
@@ -20,7 +20,7 @@ const MAX_ROUTINE_EVENTS: usize = 2;
 
 /// Returns the kind and event of the last disk fault before `before` that may have destroyed data
 /// that the node had synced.
-pub(super) fn last_data_loss_fault<'a>(
+fn last_data_loss_fault<'a>(
     trace: Trace<'a>,
     node: NodeId,
     before: u64,
@@ -168,110 +168,17 @@ pub(super) fn unsynced_name(
     Some(Fact::new(reply, Claim::UnsyncedName { path: path.to_owned() }).citing([change, crash]))
 }
 
-/// Returns the oldest unsynced write to each file, if `crash` is a power failure that destroyed data.
-pub(super) fn lost_writes<'a>(trace: Trace<'a>, crash: &Event) -> Vec<&'a Event> {
-    let EventKind::Crash { node, how: CrashKind::Power, lost_bytes: 1.., .. } = crash.kind else {
-        return Vec::new();
-    };
-    let unsynced = UnsyncedChanges::before(trace, node, crash.seq);
-    unsynced.writes.into_values().map(|(write, _)| write).collect()
-}
-
-/// Returns a fact if `crash` destroyed data, and only one file had unsynced writes. Returns `None` if
-/// the server names another file in its `exit`.
-pub(super) fn only_damaged_file(trace: Trace<'_>, crash: &Event, exit: &Event) -> Option<Fact> {
-    let node = node_of(crash).filter(|_| has_lost_data(crash))?;
-
-    let mut unsynced = UnsyncedChanges::before(trace, node, crash.seq);
-    let (path, (write, _)) = unsynced.writes.pop_first()?;
-    let mut files = trace.at(node, 0..crash.seq).filter_map(disk_operation);
-    let error = super::server::complaint(exit).unwrap_or_default();
-    let blames_another = files.any(|(_, file)| file != path && may_name_file(error, file));
-    if !unsynced.writes.is_empty() || blames_another {
-        return None;
-    }
-    Some(Fact::new(crash, Claim::OnlyDamagedFile { path: path.to_owned() }).citing([write]))
-}
-
-/// Returns a fact if `crash` could have damaged a file that its server then complains about, in its
-/// exit or in a log line up to the event `end`.
-pub(super) fn unreadable_file(trace: Trace<'_>, crash: &Event, end: u64) -> Option<Fact> {
-    let node = node_of(crash)?;
-    let at = DisplayTime(crash.at);
-
-    // Even a kill leaves a file incomplete if it comes between a truncation and the next write.
-    let mut last_changes: BTreeMap<&str, (EffectKind, &Event)> = BTreeMap::new();
-    let started = trace.last_start(node, crash.seq).map_or(0, |start| start.seq);
-    for event in trace.at(node, started..crash.seq) {
-        last_changes.extend(disk_operation(event).map(|(act, path)| (path, (act, event))));
-    }
-
-    // A directory is created in the same way, and is never written.
-    let directories: Vec<&str> =
-        last_changes.keys().filter_map(|path| Some(path.rsplit_once('/')?.0)).collect();
-    last_changes.retain(|path, _| !directories.contains(path));
-
-    let emptied = last_changes.into_iter().filter_map(|(path, (act, event))| {
-        [EffectKind::Create, EffectKind::Truncate].contains(&act).then_some((path, event))
-    });
-
-    let mut suspects: BTreeMap<&str, &Event> = emptied.collect();
-    if has_lost_data(crash) {
-        let writes = UnsyncedChanges::before(trace, node, crash.seq).writes;
-        suspects.extend(writes.into_iter().map(|(path, (write, _))| (path, write)));
-    }
-
-    // A server goes on after a warning, such as one about the lock file that the crash has left.
-    let later = trace.at(node, crash.seq..end.saturating_add(1)).rev();
-    let mut later = later.filter(|event| !super::server::is_warning(event));
-    let (path, change, complaint) = later.find_map(|event| {
-        let (path, change) = suspects.iter().find(|(path, _)| complains_about(event, path))?;
-        Some((*path, *change, event))
-    })?;
-
-    // A file may have been synced under an earlier name.
-    let mut earlier = trace.at(node, 0..crash.seq).filter_map(disk_operation);
-    let was_synced = earlier
-        .any(|(act, file)| file == path && [EffectKind::Sync, EffectKind::Rename].contains(&act));
-
-    let path = path.to_owned();
-    let claim = match disk_operation(change)?.0 {
-        EffectKind::Create | EffectKind::Truncate => Claim::FileUnfinished { path, at },
-        _ if was_synced => Claim::FileTorn { path, at },
-        _ => Claim::FileNeverSynced { path, at },
-    };
-    Some(Fact::new(crash, claim).citing([change, complaint]))
-}
-
 /// Returns `true` if `crash` is a power failure that has lost or torn a write.
 fn has_lost_data(crash: &Event) -> bool {
     matches!(crash.kind, EventKind::Crash { how: CrashKind::Power, lost_bytes, torn_writes, .. }
         if lost_bytes > 0 || torn_writes > 0)
 }
 
-/// Returns `true` if `event` is a server's exit or a log line about a problem, and names `path`.
-fn complains_about(event: &Event, path: &str) -> bool {
-    super::server::complaint(event).is_some_and(|text| names_file(text, path))
-}
-
-/// Returns `true` if `text` clearly names `path`. A name such as `db` or `log` is also an ordinary
-/// word, so it only counts with its directory.
-fn names_file(text: &str, path: &str) -> bool {
-    let is_distinctive = file_name(path).contains(['.', '-', '_']);
-    mentions(text, path).any(|word| is_distinctive || word.contains('/'))
-}
-
 /// Returns `true` if `text` has the name of `path`, even as an ordinary word.
 pub(super) fn may_name_file(text: &str, path: &str) -> bool {
-    mentions(text, path).next().is_some()
-}
-
-/// Returns the words of `text` that end with the same file name as `path`.
-fn mentions<'a>(text: &'a str, path: &'a str) -> impl Iterator<Item = &'a str> {
     let name = file_name(path);
-    let words = text.split(|c: char| !c.is_alphanumeric() && !"._-/".contains(c));
-    let words = words.map(|word| word.trim_end_matches('.'));
-    words.filter(move |word| !name.is_empty() && file_name(word) == name)
+    let mut words = text.split(|c: char| !c.is_alphanumeric() && !"._-/".contains(c));
+    !name.is_empty() && words.any(|word| file_name(word.trim_end_matches('.')) == name)
 }
 
 fn file_name(path: &str) -> &str {
@@ -314,9 +221,10 @@ fn first_dependent_step<'a>(
 /// Returns facts that explain why data may be missing from a node's disk at the event `recovery`.
 ///
 /// If an injected disk fault accounts for the loss, it is the only fact. Otherwise, the facts
-/// describe ignored I/O errors, unsynced writes and unsynced directory changes.
+/// describe ignored I/O errors, unsynced writes and unsynced directory changes. There are none for a
+/// server, which has many files that need not be durable.
 pub(super) fn explain_data_loss(trace: Trace<'_>, node: NodeId, recovery: &Event) -> Vec<Fact> {
-    if repeats_earlier_panic(trace, recovery) {
+    if trace.has_servers() || repeats_earlier_panic(trace, recovery) {
         return Vec::new();
     }
     let Some(loss) = DataLoss::new(trace, node, recovery) else { return Vec::new() };
@@ -333,13 +241,6 @@ pub(super) fn explain_data_loss(trace: Trace<'_>, node: NodeId, recovery: &Event
     // Without reports of what is durable, only an error message shows that a file had to be.
     if !trace.reports_persistence() && loss.named_files.is_empty() {
         facts.retain(|fact| matches!(fact.claim, Claim::RenamedBeforeSync { .. }));
-    }
-
-    // Several files may be unsafe. The one that was changed just before the last step that relied on
-    // the disk is the likeliest to hold the missing data.
-    if trace.has_servers() {
-        let change = |fact: &Fact| fact.evidence.iter().copied().rfind(|seq| *seq < fact.step);
-        facts.sort_by_key(|fact| std::cmp::Reverse(change(fact)));
     }
 
     // A step can be a client's event, which belongs to no node.
@@ -457,12 +358,6 @@ impl<'a> DataLoss<'a> {
             }
             last => last,
         };
-
-        // The trace of a server shows whether it has read the damage. A wiped server is replaced,
-        // and must get everything back from its peers.
-        if matches!(fault, DiskFault::BitRot | DiskFault::Wipe) && trace.has_servers() {
-            return None;
-        }
 
         let EventKind::DiskFault { path, .. } = &event.kind else { return None };
         let started = trace.last_start(node, stop.seq).map_or(0, |start| start.seq);
@@ -590,34 +485,6 @@ pub(super) fn persisted_after_error(trace: Trace<'_>, failed: &Event, stop: u64)
 
     let claim = Claim::PersistedAfterError { operation: noun(act), path: path.to_owned() };
     Some(Fact::new(persisted, claim).citing([failed]).citing(restart))
-}
-
-/// Returns a fact if the process that ended in `stop` failed to append to a file, and then appended
-/// to it without a truncation in between, which can leave a gap or half a record in a log.
-pub(super) fn appended_after_error(trace: Trace<'_>, stop: &Event) -> Option<Fact> {
-    let node = node_of(stop)?;
-    let started = trace.last_start(node, stop.seq).map_or(0, |start| start.seq);
-
-    let mut failures = BTreeMap::new();
-    trace.at(node, started..stop.seq).find_map(|event| {
-        let EventKind::Disk { act, path, error, .. } = &event.kind else { return None };
-        match (act, error) {
-            (EffectKind::Append, Some(_)) => {
-                failures.entry(path).or_insert(event);
-            }
-            (EffectKind::Append, None) => {
-                let failed = *failures.get(path)?;
-                let at = DisplayTime(failed.at);
-                let claim = Claim::AppendedAfterError { path: path.to_string(), at };
-                return Some(Fact::new(event, claim).citing([failed]));
-            }
-            (EffectKind::Sync, _) | (_, Some(_)) => {}
-            (_, None) => {
-                failures.remove(path);
-            }
-        }
-        None
-    })
 }
 
 /// Returns the events before `end` that changed a node's storage or stopped the node, oldest first.

@@ -97,10 +97,12 @@ pub(super) fn own_words(trace: Trace<'_>, node: NodeId, step: &Event, since: u64
 }
 
 /// Returns `true` if a log line is part of a stack trace, and so is of little use by itself.
-fn is_stack_frame(line: &str) -> bool {
+pub(crate) fn is_stack_frame(line: &str) -> bool {
     let first_word = line.split(' ').next().unwrap_or(line);
     line.starts_with(['\t', ' ']) && !is_problem(line)
         || first_word.contains('(') && line.ends_with(')')
+        || line.starts_with("goroutine ") && line.ends_with("]:")
+        || line.starts_with("created by ")
 }
 
 /// Groups events that have the same kind, node, peer and outcome, in order of first occurrence.

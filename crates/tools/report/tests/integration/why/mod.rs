@@ -1,7 +1,7 @@
 //! Tests of explanations on short handwritten traces.
 
-mod builder;
+pub(crate) mod builder;
 mod corrupt;
 mod rules;
-mod servers;
+pub(crate) mod servers;
 mod views;

@@ -264,7 +264,7 @@ fn lost_write_is_traced_past_a_harmless_restart() {
     let mut trace = TraceBuilder::default();
     trace.start(1, 0);
     trace.invoke(write, Op::Put { key: "x".into(), value: "1".into() }, 1);
-    trace.disk(1, EffectKind::Append, "wal");
+    trace.write_value(1, "wal", write);
     let written = trace.respond(write, 1, ReadPath::Log, 0);
     let harmful = trace.crash(1, CrashKind::Power);
     trace.start(1, 1);

@@ -4,11 +4,11 @@ use squall_history::{OpId, Outcome};
 use squall_report::why::Explanation;
 use squall_system::{DiskFault, EffectKind, HaltReason, Op, Output, RaftEvent, ReadPath, Role};
 use squall_trace::{
-    CrashKind, EventKind, FaultDetail, FaultKind, Phase, ReplyKind, Signature, SystemContract,
-    Violation,
+    CrashKind, EventKind, FaultKind, ReplyKind, Signature, SystemContract, Violation,
 };
 
 use crate::why::builder::TraceBuilder;
+use crate::why::views::stuck;
 
 const WRITE: OpId = OpId { client: 1, number: 1 };
 const READ: OpId = OpId { client: 1, number: 2 };
@@ -90,15 +90,15 @@ pub(crate) fn lost_write(mut trace: TraceBuilder, script: &str) -> Explanation {
 #[test]
 fn missing_sync_is_distinguished_from_a_reply_that_overtook_it() {
     for (script, claim) in [
-        ("put write:wal ok power", "AnsweredWithoutSync"),
-        ("put write:wal ok begin-sync:wal power", "AnsweredWithoutSync"),
+        ("put store:wal ok power", "AnsweredWithoutSync"),
         ("put write:wal begin-sync:wal ok power", "AnsweredDuringSync"),
-        ("put write:wal begin-sync:wal ok kill power power", "AnsweredDuringSync"),
-        ("put write:wal begin-sync:wal fail-sync:wal ok power", "AnsweredAfterFailedSync"),
-        ("put write:wal begin-sync:wal ok fail-sync:wal power", "AnsweredDuringSync"),
-        ("put write:wal/1.wal drop sync:wal/1.wal ok power", "AnsweredAfterFailedSync"),
-        ("put ok kill", "AnsweredBeforeWriting"),
-        ("create:d/wal put write:d/wal sync:d/wal ok power", "UnsyncedName"),
+        ("put store:wal ok begin-sync:wal power", "AnsweredWithoutSync"),
+        ("put store:wal begin-sync:wal ok power", "AnsweredDuringSync"),
+        ("put store:wal begin-sync:wal ok kill power power", "AnsweredDuringSync"),
+        ("put store:wal begin-sync:wal fail-sync:wal ok power", "AnsweredAfterFailedSync"),
+        ("put store:wal begin-sync:wal ok fail-sync:wal power", "AnsweredDuringSync"),
+        ("put store:wal/1.wal drop sync:wal/1.wal ok power", "AnsweredAfterFailedSync"),
+        ("create:d/wal put store:d/wal sync:d/wal ok power", "UnsyncedName"),
     ] {
         assert_eq!(claims(&lost_write(servers(1), script)), [claim], "{script}");
     }
@@ -107,8 +107,8 @@ fn missing_sync_is_distinguished_from_a_reply_that_overtook_it() {
 #[test]
 fn changes_that_the_write_did_not_depend_on_are_not_blamed() {
     for script in [
-        "put write:wal ok kill",
-        "put write:wal ok sync:wal power",
+        "put store:wal ok kill",
+        "put store:wal ok sync:wal power",
         "put write:wal fail-sync:wal sync:wal ok power",
         "write:index put write:wal sync:wal ok power",
         "put write:index write:wal sync:wal ok power",
@@ -131,11 +131,7 @@ fn writes_that_lack_the_lost_value_are_ignored() {
             "store-other:wal sync:wal store:wal begin-sync:wal ok power",
             &["AnsweredDuringSync"][..],
         ),
-        (1, "store-other:wal sync:wal ok kill", &["AnsweredBeforeWriting"]),
         (1, "store:wal sync:wal store-other:wal ok power", &["StoredInTime"]),
-        (3, "replicate-other:wal store:wal sync:wal ok kill", &["AnsweredBeforeReplicating"]),
-        // The other nodes may not be members yet.
-        (3, "store:wal sync:wal ok kill", &[]),
         // The log may hold the value in another encoding.
         (1, "write:wal sync:wal store:db ok power", &[]),
     ] {
@@ -145,8 +141,26 @@ fn writes_that_lack_the_lost_value_are_ignored() {
 }
 
 #[test]
+fn value_that_is_not_recognized_in_a_write_supports_no_claim() {
+    for (nodes, script) in [
+        (1, "ok kill"),
+        (1, "store-other:wal write:wal sync:wal ok kill"),
+        (1, "write:wal sync:wal write:db ok power"),
+        (1, "create:d/pid write:d/pid sync:d/pid ok power"),
+        (1, "write:wal sync:wal write:pid.tmp rename:pid.tmp>pid ok power"),
+        (3, "replicate-other:wal store:wal sync:wal ok kill"),
+    ] {
+        let script = format!("create:wal sync-dir: put-other put {script}");
+        let explanation = lost_write(servers(nodes), &script);
+        assert_eq!(claims(&explanation), [""; 0], "{script}");
+        assert!(explanation.summary(80, 7).contains("n1  crashes"), "{script}");
+    }
+}
+
+#[test]
 fn unexplained_read_is_shown_with_the_progress_of_its_node() {
-    let summary = lost_write(servers(1), "put write:wal ok commit").summary(80, 40);
+    // A short summary needs that row more than the proof that the disk has the value.
+    let summary = lost_write(servers(1), "put store:wal sync:wal ok commit").summary(80, 6);
     assert!(summary.contains("n1  running, commit 4"), "{summary}");
 }
 
@@ -214,27 +228,86 @@ fn stale_read_from_a_node_that_has_applied_nothing_is_explained() {
     assert_eq!(claims(&trace.explain(&[WRITE, READ])), ["ReadBeforeApplying"]);
 }
 
+fn exit(trace: &mut TraceBuilder, reason: HaltReason) -> u64 {
+    trace.add(EventKind::Halt { node: 1, reason, detail: "state is empty".into() })
+}
+
+/// Returns the events of the timeline.
+fn timeline(explanation: &Explanation) -> Vec<u64> {
+    explanation.sections[0].facts.iter().map(|row| row.step).collect()
+}
+
 #[test]
-fn exit_during_recovery_is_traced_to_the_crash_but_not_to_unsynced_files() {
-    for (was_ready, is_ready_again, expected) in [
-        (false, false, &["FirstStartInterrupted"][..]),
-        (true, false, &["NeverRecovered"]),
-        (true, true, &[]),
-    ] {
+fn failed_restart_lists_every_stop_with_its_last_changes_and_marks_none() {
+    for exits in [true, false] {
+        // This stop is followed by a start that succeeds.
         let mut trace = servers(1);
-        if was_ready {
-            trace.add(EventKind::Ready { node: 1 });
-        }
-        trace.disk(1, EffectKind::Write, "db");
-        trace.disk(1, EffectKind::Write, "wal");
-        trace.crash(1, CrashKind::Power);
+        let survived = trace.crash(1, CrashKind::Kill);
         trace.start(1, 1);
-        if is_ready_again {
-            trace.add(EventKind::Ready { node: 1 });
+        trace.add(EventKind::Ready { node: 1 });
+
+        // Twelve more stops follow, and the last of them has touched no file.
+        let routine = trace.disk(1, EffectKind::Write, "wal");
+        let mut expected = Vec::new();
+        for incarnation in 2..13 {
+            expected.push(trace.disk(1, EffectKind::Write, "db.tmp"));
+            expected.push(trace.disk(1, EffectKind::Rename, "db.tmp>db"));
+            trace.disk(1, EffectKind::SyncDir, "");
+            expected.push(trace.crash(1, CrashKind::Power));
+            trace.start(1, incarnation);
         }
-        let detail = "index out of range".into();
-        trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
-        assert_eq!(claims(&trace.explain(&[])), expected);
+        expected.push(exit(&mut trace, HaltReason::Stopped));
+        trace.start(1, 13);
+
+        let explanation = if exits {
+            expected.push(exit(&mut trace, HaltReason::Inconsistent));
+            trace.explain(&[])
+        } else {
+            stuck(trace, "not-ready", 1, &[])
+        };
+        let shown = timeline(&explanation);
+        assert_eq!(claims(&explanation), ["RestartFailed"]);
+        assert!(expected.iter().all(|seq| shown.contains(seq)), "{expected:?} {shown:?}");
+        assert!(!shown.contains(&routine) && explanation.clues[0].step > survived, "{shown:?}");
+        assert!(explanation.to_json()["marked"].is_null());
+    }
+}
+
+#[test]
+fn exit_of_a_server_that_has_been_ready_again_is_no_failed_restart() {
+    let mut trace = servers(1);
+    trace.crash(1, CrashKind::Power);
+    trace.start(1, 1);
+    trace.add(EventKind::Ready { node: 1 });
+    let exit = exit(&mut trace, HaltReason::Inconsistent);
+
+    let explanation = trace.explain(&[]);
+    assert_eq!(claims(&explanation), [""; 0]);
+    assert_eq!(explanation.to_json()["marked"], exit);
+}
+
+#[test]
+fn series_of_exits_gets_one_row() {
+    let mut trace = servers(1);
+    trace.crash(1, CrashKind::Kill);
+    for incarnation in 1..=50 {
+        trace.start(1, incarnation);
+        exit(&mut trace, HaltReason::Declared);
+    }
+
+    let text = stuck(trace, "not-ready", 1, &[]).render(None);
+    assert!(text.contains("(first of 50)") && text.lines().count() < 30, "{text}");
+}
+
+#[test]
+fn failure_of_the_workload_violates_a_property_of_the_users_programs() {
+    for (node, property) in [(0, "the user's programs"), (1, "no node panics")] {
+        let mut trace = servers(1);
+        let message = "a watch went back".into();
+        let failed =
+            trace.add(EventKind::AssertionFailed { node, name: "workload".into(), message });
+        trace.violation("sut", "assertion", &[failed], &[]);
+        assert!(trace.verified().property.is_some_and(|text| text.starts_with(property)));
     }
 }
 
@@ -270,7 +343,7 @@ fn exit_during_recovery_shows_a_thread_that_was_stalled_at_the_crash() {
     for has_resumed in [false, true] {
         let mut trace = servers(1);
         trace.add(EventKind::Ready { node: 1 });
-        let stall = trace.add(EventKind::ThreadStall {
+        trace.add(EventKind::ThreadStall {
             node: 1,
             fault: 1,
             thread: 7,
@@ -286,156 +359,18 @@ fn exit_during_recovery_shows_a_thread_that_was_stalled_at_the_crash() {
         let detail = "the epoch is empty".into();
         trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
 
-        assert_eq!(trace.explain(&[]).clues[0].evidence.contains(&stall), !has_resumed);
+        assert_eq!(trace.explain(&[]).summary(80, 9).contains("epoch.tmp"), !has_resumed);
     }
 }
 
 #[test]
-fn exit_during_recovery_names_the_only_file_that_the_crash_can_have_damaged() {
-    let mut trace = servers(1);
-    trace.disk(1, EffectKind::Write, "db");
-    trace.disk(1, EffectKind::Write, "wal");
-    trace.disk(1, EffectKind::Sync, "wal");
-    trace.crash(1, CrashKind::Power);
-    trace.start(1, 1);
-    let detail = "invalid page".into();
-    trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
-    let explanation = trace.explain(&[]);
-    assert_eq!(claims(&explanation), ["FirstStartInterrupted", "OnlyDamagedFile"]);
-    assert!(explanation.summary(200, 40).contains("only `db` had"));
-}
-
-#[test]
-fn exit_during_recovery_is_traced_to_an_append_that_follows_a_failed_one() {
-    for (is_repaired, expected) in
-        [(false, &["AppendedAfterError", "NeverRecovered"][..]), (true, &["NeverRecovered"])]
-    {
-        let mut trace = servers(1);
-        trace.add(EventKind::Ready { node: 1 });
-        trace.failed(1, EffectKind::Append, "wal");
-        if is_repaired {
-            trace.disk(1, EffectKind::Truncate, "wal");
-        }
-        trace.disk(1, EffectKind::Append, "wal");
-        trace.crash(1, CrashKind::Kill);
-        trace.start(1, 1);
-        let detail = "unexpected index".into();
-        trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
-        assert_eq!(claims(&trace.explain(&[])), expected);
-    }
-}
-
-#[test]
-fn exit_during_recovery_is_traced_to_the_last_crash_before_the_start_that_fails() {
+fn start_that_fails_after_an_io_error_is_shown_with_that_error() {
     let mut trace = servers(1);
     trace.crash(1, CrashKind::Kill);
     trace.start(1, 1);
-    let fatal = trace.crash(1, CrashKind::Power);
-    trace.start(1, 2);
-    let detail = "not a member".into();
-    trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
-    let explanation = trace.explain(&[]);
-    assert_eq!(claims(&explanation), ["FirstStartInterrupted"]);
-    assert_eq!(explanation.clues[0].step, fatal);
-}
-
-#[test]
-fn failed_start_is_traced_to_the_unsynced_file_that_the_log_complains_about() {
-    for (line, expected) in [
-        ("ERROR cannot parse /data/state/node-id: EOF", Some("FileNeverSynced")),
-        ("ERROR bad checksum in state/wal", Some("FileTorn")),
-        ("INFO opening state/wal", None),
-        ("WARN repairing state/wal", None),
-        ("ERROR the wal is broken", None),
-        ("ERROR cannot parse state/meta.json", None),
-    ] {
-        let mut trace = servers(1);
-        for path in ["state/wal", "state/meta.json"] {
-            trace.disk(1, EffectKind::Write, path);
-            trace.disk(1, EffectKind::Sync, path);
-        }
-        trace.disk(1, EffectKind::Write, "state/wal");
-        trace.disk(1, EffectKind::Write, "state/node-id");
-        trace.crash(1, CrashKind::Power);
-        trace.start(1, 1);
-        trace.add(EventKind::Log {
-            node: 1,
-            program: "".into(),
-            text: line.into(),
-            unusual: false,
-        });
-        let detail = "exit status 1".into();
-        trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
-
-        let expected: Vec<&str> = expected.into_iter().chain(["FirstStartInterrupted"]).collect();
-        assert_eq!(claims(&trace.explain(&[])), expected, "{line}");
-    }
-}
-
-#[test]
-fn failed_start_is_not_blamed_on_another_file_than_the_one_that_its_exit_names() {
-    for (last, name, expected) in [
-        (EffectKind::Create, "meta.db", &["FileUnfinished", "FirstStartInterrupted"][..]),
-        (EffectKind::Sync, "meta.db", &["FirstStartInterrupted"]),
-        // This may be an empty directory, and the message may only use the same word.
-        (EffectKind::Create, "snapshot", &["FirstStartInterrupted"]),
-    ] {
-        let mut trace = servers(1);
-        trace.disk(1, EffectKind::Write, "wal");
-        trace.disk(1, last, name);
-        trace.crash(1, CrashKind::Power);
-        trace.start(1, 1);
-        let detail = format!("{name} is corrupt").into();
-        trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
-        assert_eq!(claims(&trace.explain(&[])), expected);
-    }
-}
-
-#[test]
-fn start_that_fails_after_an_io_error_is_not_blamed_on_an_earlier_crash() {
-    for has_error in [true, false] {
-        let mut trace = servers(1);
-        trace.crash(1, CrashKind::Kill);
-        trace.start(1, 1);
-        if has_error {
-            trace.disk_fault(1, DiskFault::IoError);
-        }
-
-        let detail = "invalid page".into();
-        trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
-        let explanation = trace.explain(&[]);
-        assert_eq!(claims(&explanation).is_empty(), has_error);
-        assert_eq!(explanation.render(None).contains("io-error"), has_error);
-    }
-}
-
-#[test]
-fn failed_start_is_not_blamed_on_a_directory() {
-    let mut trace = servers(1);
-    trace.disk(1, EffectKind::Create, "meta.d");
-    trace.disk(1, EffectKind::Sync, "meta.d/id");
-    trace.crash(1, CrashKind::Kill);
-    trace.start(1, 1);
-
-    let detail = "meta.d is corrupt".into();
-    trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
-    assert_eq!(claims(&trace.explain(&[])), ["FirstStartInterrupted"]);
-}
-
-#[test]
-fn failed_shutdown_is_not_blamed_on_an_earlier_crash() {
-    for (stopped, expected) in [(1, &[][..]), (2, &["FirstStartInterrupted"])] {
-        let mut trace = servers(2);
-        trace.crash(1, CrashKind::Kill);
-        trace.start(1, 1);
-
-        let nodes = [stopped].into_iter().collect();
-        let detail = Box::new(FaultDetail::for_nodes(FaultDetail::GRACEFUL_STOP, nodes));
-        trace.add(EventKind::FaultStart { fault: 1, kind: FaultKind::Crash, detail });
-        let detail = "the join was canceled".into();
-        trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
-        assert_eq!(claims(&trace.explain(&[])), expected);
-    }
+    let error = trace.disk_fault(1, DiskFault::IoError);
+    exit(&mut trace, HaltReason::Inconsistent);
+    assert!(timeline(&trace.explain(&[])).contains(&error));
 }
 
 #[test]
@@ -451,40 +386,6 @@ fn tiers_are_named() {
     });
     let explanation = format!("{:?}", lost_write(trace, "put ok"));
     assert!(explanation.contains("Tiers: proxy {n2}."), "{explanation}");
-}
-
-#[test]
-fn divergence_is_traced_to_the_write_that_a_replica_skipped() {
-    for has_caught_up in [false, true] {
-        let mut trace = servers(3);
-
-        // An earlier entry only reaches the log of n3, which is normal.
-        let uncommitted = OpId { client: 3, number: 1 };
-        trace.invoke(uncommitted, Op::Put { key: "z".into(), value: "v".into() }, 3);
-        trace.write_value(3, "wal", uncommitted);
-
-        for (op, key, holders) in [(WRITE, "x", 1..=2), (OTHER, "y", 1..=3)] {
-            trace.invoke(op, Op::Put { key: key.into(), value: "v".into() }, 1);
-            (1..=3).for_each(|node| _ = trace.write_value(node, "wal", op));
-            holders.for_each(|node| _ = trace.write_value(node, &format!("{node}.db"), op));
-        }
-        if has_caught_up {
-            trace.write_value(3, "snapshot", WRITE);
-        }
-
-        let compared = trace.add(EventKind::Phase { name: Phase::FinalReads });
-        let found = Violation::new(Signature::new("convergence", "diverged"), "n3 differs");
-        let found =
-            Violation { at: compared * 1_000_000, core: vec![compared], nodes: vec![3], ..found };
-        trace.add(EventKind::Violation { found: Box::new(found) });
-
-        let clues = trace.verified().clues;
-        assert_eq!(clues.is_empty(), has_caught_up);
-        for fact in clues {
-            let expected = "op c1.1 was written to `1.db` on {n1 n2}, whereas {n3} skipped it";
-            assert!(fact.to_string().contains(expected), "{fact}");
-        }
-    }
 }
 
 /// Returns the claims about a read of `2.1_` from `x`, after a put of `value` to `key`.

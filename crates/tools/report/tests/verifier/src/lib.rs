@@ -83,10 +83,7 @@ pub fn fact_holds(events: &[Event], end: u64, fact: &Fact) -> bool {
     // These claims are not about the node at which their step occurred.
     let is_about_others = matches!(
         fact.claim,
-        Claim::State { .. }
-            | Claim::StoredBySome { .. }
-            | Claim::StoredInTime { .. }
-            | Claim::EarlierViolation { .. }
+        Claim::State { .. } | Claim::StoredInTime { .. } | Claim::EarlierViolation { .. }
     );
     let check = Check { events, end, step, node: fact.node.unwrap_or(0), fact };
     let families = [
@@ -99,7 +96,6 @@ pub fn fact_holds(events: &[Event], end: u64, fact: &Fact) -> bool {
         Check::acknowledgment,
         Check::server,
         Check::data_flow,
-        Check::unreadable_file,
         Check::entry,
         Check::stalled_exchange,
         Check::stalled_node,
@@ -326,13 +322,6 @@ impl<'a> Check<'a> {
 
     fn data_flow(&self) -> Option<bool> {
         Some(match &self.fact.claim {
-            Claim::StoredBySome { op, holders, others, .. } => {
-                let later = self.before(self.end).skip(self.step.seq as usize);
-                let copies = later.filter(|event| has_value(event, *op));
-                let writers: NodeSet =
-                    copies.filter_map(|event| event.kind.subject().node).collect();
-                holders.difference(writers).is_empty() && others.intersection(writers).is_empty()
-            }
             Claim::AlteredValue { kept, sent, .. } => {
                 let EventKind::Invoke { op, .. } = &self.evidence().next()?.kind else {
                     return None;
@@ -563,11 +552,6 @@ impl<'a> Check<'a> {
                     && *what == change
                     && write.is_none_or(|at| !acts[at..].contains(&EffectKind::Sync))
             }
-            Claim::AppendedAfterError { path, at } => {
-                disk(first)? == (EffectKind::Append, path, false)
-                    && disk(self.step)? == (EffectKind::Append, path, true)
-                    && first.at == at.0
-            }
             Claim::DiskDamaged { fault } => {
                 matches!(first.kind, EventKind::DiskFault { node: at, what, .. } if (at, what.name()) == (node, *fault))
                     && first.seq < seq
@@ -658,13 +642,6 @@ impl<'a> Check<'a> {
                 since_first(self.step.seq).any(|event| is_on_file("disk.sync-start", event))
             })
         };
-        let may_store = |event: &Event, op: OpId| {
-            let EventKind::Disk { path, error: None, .. } = &event.kind else { return false };
-            let is_plain = self.events.iter().any(|other| {
-                matches!(&other.kind, EventKind::Disk { path: file, values, .. } if file == path && !values.is_empty())
-            });
-            is_write(event) && (has_value(event, op) || !is_plain)
-        };
         Some(match &self.fact.claim {
             Claim::AnsweredDuringSync { op, writer, path } => {
                 *op == acknowledged
@@ -679,17 +656,6 @@ impl<'a> Check<'a> {
             Claim::AnsweredWithoutSync { op, writer, path } => {
                 *op == acknowledged && !is_sync_started(*writer, path)?
             }
-            Claim::AnsweredBeforeWriting { op } => {
-                *op == acknowledged
-                    && matches!(first.kind, EventKind::Invoke { id, .. } if id == *op)
-                    && !since_first(self.step.seq).any(|event| may_store(event, *op))
-            }
-            &Claim::AnsweredBeforeReplicating { op, writer } => {
-                let mut writes = self.before(self.step.seq).filter(|event| has_value(event, op));
-                op == acknowledged
-                    && has_value(first, op)
-                    && writes.all(|event| event.kind.subject().node == Some(writer))
-            }
             &Claim::ReadBeforeApplying { op, applied, write, written } => {
                 op == acknowledged
                     && self.model(self.node, self.step.seq).applied.unwrap_or(0) == applied
@@ -697,37 +663,6 @@ impl<'a> Check<'a> {
                     && applied < written
             }
             _ => false,
-        })
-    }
-
-    fn failed_restart(&self) -> Option<bool> {
-        let is_ready = |event: &Event| event.kind == EventKind::Ready { node: self.node };
-        let has_failed_restart = |DisplayTime(at)| {
-            let mut later = self.before(self.end).skip(self.step.seq as usize);
-            self.step.kind.terminates_node()
-                && self.step.at == at
-                && matches!(
-                    self.evidence().last().map(|last| &last.kind),
-                    Some(EventKind::Start { .. })
-                )
-                && !later.any(is_ready)
-        };
-        Some(match &self.fact.claim {
-            Claim::InterruptedRepeatedly { count, at } => {
-                let node_events = self
-                    .before(self.step.seq + 1)
-                    .filter(|event| event.kind.subject().node == Some(self.node));
-                let count_stops = |stops, event: &Event| match is_ready(event) {
-                    true => 0,
-                    false => stops + usize::from(event.kind.terminates_node()),
-                };
-                has_failed_restart(*at) && node_events.fold(0, count_stops) == *count
-            }
-            Claim::NeverRecovered { at } => has_failed_restart(*at),
-            Claim::FirstStartInterrupted { at } => {
-                has_failed_restart(*at) && !self.before(self.step.seq).any(is_ready)
-            }
-            _ => return None,
         })
     }
 
@@ -753,21 +688,11 @@ impl<'a> Check<'a> {
                     && has_value(first, *op)
                     && nodes.iter().all(has_synced)
             }
-            Claim::OnlyDamagedFile { path } => {
-                let on_file = |event: &Event| match &event.kind {
-                    EventKind::Disk { node, act, path: file, error: None, .. } => {
-                        (*node == self.node && **file == **path).then_some(*act)
-                    }
-                    _ => None,
-                };
-                let mut later = self.before(self.step.seq).skip(first.seq as usize);
-                matches!(self.step.kind, EventKind::Crash { how: CrashKind::Power, .. })
-                    && ["disk.append", "disk.write"].contains(&first.kind.name())
-                    && !later.any(|event| on_file(event) == Some(EffectKind::Sync))
+            Claim::RestartFailed { at } => {
+                let mut later = self.before(self.end).skip(self.step.seq as usize);
+                (self.step.kind.terminates_node() && self.step.at == at.0)
+                    && !later.any(|event| event.kind == EventKind::Ready { node: self.node })
             }
-            Claim::InterruptedRepeatedly { .. }
-            | Claim::NeverRecovered { .. }
-            | Claim::FirstStartInterrupted { .. } => self.failed_restart()?,
             &Claim::ServedAsOldLeader { op, leader, at } => {
                 let model = self.model(self.node, self.step.seq);
                 let theirs = self.model(leader, first.seq + 1);
@@ -821,43 +746,6 @@ impl<'a> Check<'a> {
                     && appends(index).last()?.0 == term
             }
             _ => return None,
-        })
-    }
-
-    /// Checks the claims about unreadable files.
-    fn unreadable_file(&self) -> Option<bool> {
-        let [first, _, third] = self.evidence().collect::<Vec<_>>()[..] else { return None };
-        let is_on_file = |event: &Event, name: &str, path: &str| {
-            matches!(&event.kind, EventKind::Disk { node, path: file, error: None, .. }
-                if (event.kind.name(), *node, &**file) == (name, self.node, path))
-        };
-        let has_lost_named_file = |path: &str, at: &DisplayTime| {
-            let mut unsynced = self.before(self.step.seq).skip(first.seq as usize);
-            let name = path.rsplit('/').next().unwrap_or(path);
-            matches!(self.step.kind, EventKind::Crash { how: CrashKind::Power, .. })
-                && self.step.at == at.0
-                && ["disk.append", "disk.write"].contains(&first.kind.name())
-                && !unsynced.any(|event| is_on_file(event, "disk.sync", path))
-                && third.to_json().contains(name)
-        };
-
-        Some(match &self.fact.claim {
-            Claim::FileUnfinished { path, at } => {
-                let mut later = self.before(self.step.seq).skip(first.seq as usize);
-                let is_write = |event| {
-                    ["disk.append", "disk.write"].iter().any(|name| is_on_file(event, name, path))
-                };
-                ["disk.create", "disk.truncate"].iter().any(|name| is_on_file(first, name, path))
-                    && (self.step.kind.terminates_node() && self.step.at == at.0)
-                    && !later.any(is_write)
-                    && third.to_json().contains(path.rsplit('/').next().unwrap_or(path))
-            }
-            Claim::FileTorn { path, at } => has_lost_named_file(path, at),
-            Claim::FileNeverSynced { path, at } => {
-                has_lost_named_file(path, at)
-                    && !self.before(self.step.seq).any(|event| is_on_file(event, "disk.sync", path))
-            }
-            _ => false,
         })
     }
 
