@@ -40,7 +40,8 @@ function drawLane(pen, id, y) {
 
 function drawRole(pen, state, from, to, y) {
   const { c } = pen;
-  const half = halfHeight(state);
+  // A server may not reveal its role, and must not look like a follower then.
+  const half = state.role ? halfHeight(state) : 1;
   const width = Math.max(1, to - from);
   c.fillStyle = termColor(state.term);
   if (state.role === 'learner') {

@@ -68,6 +68,7 @@ async function main() {
   bindOverview(page);
   readHash(page);
   page.draw();
+  page.revealInvolvedNodes();
   page.table.reveal(page.cursor);
   exposeApi(page);
   new ResizeObserver(() => page.redraw()).observe(find('#stage'));

@@ -49,9 +49,10 @@ function drawOverviewFrame(pen, run) {
   drawPauses(pen, 2, bottom, bottom + 10);
 }
 
-/** Returns the first and last position of each fault. A crash lasts until its node is up again. */
+/** Returns the first and last position of each fault. A crash or a graceful stop lasts until its node is up again. */
 function faultPeriods(run) {
-  const crashes = positionsWhere(run.events, ({ k }) => k === 'node.crash').map((begin) =>
+  const isStop = ({ k, reason }) => k === 'node.crash' || (k === 'node.halt' && reason === 'stopped');
+  const crashes = positionsWhere(run.events, isStop).map((begin) =>
     [begin, run.nodes.get(run.events[begin].node)?.find(({ pos, up }) => up && pos > begin)?.pos ?? run.count - 1]);
   return [...run.faults.filter(({ isUnused }) => !isUnused).map(({ begin, last }) => [begin, last]), ...crashes];
 }

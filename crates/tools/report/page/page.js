@@ -1,20 +1,22 @@
 // The view state of the report, and the actions that change it. Everything is drawn from this
 // state.
 
+/** The room below the middle of a lane that its labels need, in pixels. */
+const LANE_MARGIN = 28;
+
 class Page {
   constructor(run) {
     this.run = run;
     [this.canvas, this.stage] = [find('#lanes'), find('#stage')];
     this.axis = new Axis(run, run.about.history ? Infinity : IDLE_THRESHOLD);
     this.ink = readColors();
-    [this.view, this.query] = [run.steps.length && !run.about.history ? 'story' : 'all', ''];
+    [this.view, this.query] = [run.hasServers || (run.steps.length && !run.about.history) ? 'story' : 'all', ''];
     // The position of the violation, or of the last event if there is none.
     this.moment = run.about.violation ? momentOfViolation(run) : run.count - 1;
     // If a partition separates the nodes involved in the violation, group the lanes by side.
     const sides = sidesAt(run, this.moment);
     const involved = run.about.nodes.filter((id) => this.isInvolved(id)).map((id) => sides.get(id));
     [this.hidesHeartbeats, this.grouped, this.showsPoints] = [true, new Set(involved).size > 1, Boolean(run.about.history)];
-    this.hits = Uint32Array.from({ length: run.count }, (_, pos) => pos);
     [this.selected, this.cursor] = [-1, run.count - 1];
     this.shown = new Map();
     this.key = keyOfViolation(run);
@@ -23,7 +25,7 @@ class Page {
     this.relatedFaults = faultsOf(run, reasons);
     if (!this.relatedFaults.size) this.relatedFaults = activeFaults(run);
     this.table = new Table(this);
-    this.table.setRows(this.hits, run.about.logs ?? []);
+    this.filter('');
     assignTermColors(run);
     this.fit();
     this.moveTo(this.moment);
@@ -127,6 +129,13 @@ class Page {
     this.moveTo(this.moment);
   }
 
+  /** Scrolls the lanes, if they don't all fit, until those of the violation's nodes are in view. */
+  revealInvolvedNodes() {
+    const lanes = [...this.drawn.pen.nodes].filter(([id]) => this.isInvolved(id));
+    const lowest = Math.max(0, ...lanes.map(([, { y }]) => y));
+    this.stage.scrollTop = lowest + LANE_MARGIN - this.stage.clientHeight;
+  }
+
   zoom(factor, at = (this.from + this.to) / 2) {
     this.show(at - (at - this.from) * factor, at + (this.to - at) * factor);
   }
@@ -142,6 +151,7 @@ class Page {
     this.followsViolation = this.cursor <= this.moment;
     renderState(this);
     renderSelected(this);
+    this.table.reveal(this.cursor);
     this.redraw();
   }
 
@@ -152,7 +162,6 @@ class Page {
     const at = this.axis.at[pos];
     if (at < this.from || at > this.to) this.show(at - (this.to - this.from) / 2, at + (this.to - this.from) / 2);
     this.moveTo(pos);
-    this.table.reveal(pos);
     find('#live').textContent = `${actor(this.run, pos)} ${describe(this.run, pos)}, ${shortTime(this.run.time[pos])}`;
     writeHash(this);
   }
@@ -168,10 +177,15 @@ class Page {
     this.select(pos);
   }
 
-  /** Applies a search and returns the number of matching events. */
+  /**
+   * Applies a search and returns the number of matching events. Without a search, a server's table has
+   * only its log and its faults, except in the full view, because its packets would bury them.
+   */
   filter(text) {
-    const test = parseQuery(this.run, text);
+    const showsLog = this.run.hasServers && this.view !== 'all' && !text.trim();
+    const test = showsLog ? (pos) => isLogOrFault(this.run, pos) : parseQuery(this.run, text);
     this.query = text.trim();
+    find('#contents').textContent = showsLog ? 'logs and faults (choose All for every event)' : 'event';
     const positions = [];
     for (let pos = 0; pos < this.run.count; pos++) if (test(pos)) positions.push(pos);
     this.hits = Uint32Array.from(positions);
@@ -202,7 +216,7 @@ class Page {
 
   setView(view) {
     this.view = view;
-    this.redraw();
+    this.filter(this.query);
   }
 
   toggleOrder() {

@@ -5,6 +5,7 @@ function renderHeader({ run }) {
   const { about } = run;
   const labels = { fail: '✗ FAIL', pass: '✓ PASS', inconclusive: '? INCONCLUSIVE' };
   document.documentElement.classList.add(about.verdict);
+  document.documentElement.classList.toggle('servers', run.hasServers);
   find('#word').textContent = labels[about.verdict] ?? about.verdict;
   const more = about.others.length ? ` (+${about.others.length} more)` : '';
   find('#signature').textContent = about.signature + more;
@@ -155,9 +156,11 @@ function renderClients({ run }) {
 
 /** Hides the entries of the legend that can't occur in this report. */
 function renderLegend({ run }) {
+  const states = [...run.nodes.values()].flat();
   const has = { nodes: run.about.nodes.length, messages: run.messages.from.length, operations: run.operations.size,
     files: run.diskOperations.length, faults: run.faults.length, disk: run.diskFaults.length, violation: run.about.violation,
-    terms: [...run.nodes.values()].some((states) => states.some(({ term }) => term)) };
+    terms: states.some(({ term }) => term), roles: states.some(({ role }) => role), unknownRoles: states.some(({ up, role }) => up && !role),
+    durability: states.some((state) => unsynced(state) !== undefined) };
   for (const item of document.querySelectorAll('[data-needs]')) item.hidden = !has[item.dataset.needs];
 }
 
@@ -167,7 +170,8 @@ function operationSummary(run, operation) {
   const [before, after] = [begin, end].map(pos => node && stateAfter(run, node, pos));
   // If the node's role changed during the operation, it could have served it in either one.
   const isSteady = after?.role && before?.role === after.role && before.term === after.term;
-  const by = after ? `, served by ${node}${isSteady ? ` (${after.role}${after.term ? ` in term ${termText(after.term)}` : ''})` : ''}` : '';
+  // The node may only have passed on the answer of another one.
+  const by = after ? `, ${status === 'ok' ? 'answered by' : 'at'} ${node}${isSteady ? ` (${after.role}${after.term ? ` in term ${termText(after.term)}` : ''})` : ''}` : '';
   const times = end < 0 ? `${shortTime(run.time[begin])}, never returned`
     : `${shortTime(run.time[begin])} to ${shortTime(run.time[end])}, ${outcome}${by}`;
   return [element('strong', `${id} ${formatCall(operation)}${formatResult(operation)}`), element('br'), element('time', times)];
@@ -184,15 +188,20 @@ function unsyncedFields({ events, about }, pos) {
   if (!isPowerFailure(events[pos]) || pos >= about.complete) return [];
   const files = new Map();
   for (const event of events.slice(0, pos).filter(({ node, err }) => node === events[pos].node && !err)) {
-    const { k, file, len, t } = event;
+    const { k, file, source, len, t } = event;
     const writes = files.get(file) ?? [];
     if (isPowerFailure(event)) files.clear();
     if (k === 'disk.append' || k === 'disk.write') {
       writes.push(`${len} bytes at ${shortTime(t)}`);
       files.set(file, writes);
     }
-    // A rename's event has only the destination, so the source's writes stay under the old name.
     if (['disk.sync', 'disk.write-back', 'disk.remove', 'disk.rename'].includes(k)) files.delete(file);
+    // The writes move with their file, so that a sync under its new name covers them.
+    const moved = k === 'disk.rename' ? [...files].filter(([path]) => `${path}/`.startsWith(`${source}/`)) : [];
+    for (const [path, pending] of moved) {
+      files.delete(path);
+      files.set(file + path.slice(source.length), pending);
+    }
   }
   const list = (writes) => (writes.length > 4 ? [`${writes.length - 4} earlier writes`, ...writes.slice(-4)] : writes).join(', ');
   return [...files].filter(([, writes]) => writes.length).map(([file, writes]) => ['unsynced', `${file}: ${list(writes)}`]);

@@ -32,6 +32,7 @@ function readRun({ about, events, texts, states }) {
   run.faults = readFaults(events);
   run.programs = readPrograms(events);
   run.tiers = readTiers(events);
+  run.hasServers = events.some(({ k }) => k === 'server.launch');
   const { violation } = about;
   // If the violation lists no nodes, use the ones that its message mentions.
   if (violation && !violation.nodes.length) violation.nodes = violation.msg.match(/\bn\d+\b/g) ?? [];
@@ -189,8 +190,10 @@ function readFaults(events) {
   const all = [...faults.values()];
   const crashes = new Set(events.filter(({ k }) => k === 'node.crash').map(({ fault }) => fault));
   for (const fault of all) {
-    // A crash can wait for a disk operation or a message that never comes.
-    fault.isUnused = fault.kind === 'crash' && !crashes.has(fault.id);
+    // A crash can wait for a disk operation or a message that never comes. Any other one, such as a
+    // graceful stop, takes effect at once.
+    const isArmed = fault.kind === 'crash' && Boolean(events[fault.begin].settings?.some(([name]) => name === 'crash'));
+    fault.isUnused = isArmed && !crashes.has(fault.id);
     fault.last = fault.end >= 0 ? fault.end : events.length - 1;
     fault.lasts = fault.end < 0 || events[fault.end].t > events[fault.begin].t;
   }

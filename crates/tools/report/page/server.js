@@ -1,8 +1,14 @@
-// The parts of a report that only a server has: its command lines, configuration and logs, and the
-// lane of the operator's machine.
+// The parts of a report that only a server has: its command lines and configuration, the rows on
+// which the event table opens, and the lane of the operator's machine.
 
-/** The number of lines before the violation that the side panel shows of each node's log. */
-const LOG_LINES_MAX = 200;
+/** The kinds of event that the table shows beside a server's log: faults, starts, exits and roles. */
+const NOTABLE_KINDS = /^(fault\.|node\.|disk\.(fault|damage-read)$|thread\.|admin\.|app\.assertion-failed$|raft\.role$)/;
+
+/** Returns true if the event at `pos` is a server's log line, a fault or evidence of the violation. */
+function isLogOrFault(run, pos) {
+  const { k, seq, err } = run.events[pos];
+  return seq in run.about.server_log || NOTABLE_KINDS.test(k) || (k.startsWith('disk.') && Boolean(err)) || run.core.has(pos);
+}
 
 /** Creates a collapsed section that holds preformatted text. */
 function textSection(title, text) {
@@ -22,15 +28,13 @@ function renderRecipe({ run }) {
   });
 }
 
-/** Renders the server's version, and each node's command lines, configuration files and log. */
+/** Renders the server's version, and each node's command lines and configuration files. */
 function renderServer({ run }) {
   const { about, events } = run;
   const launches = events.filter(({ k }) => k === 'server.launch');
   find('#server').hidden = !launches.length;
-  const lines = events.filter(({ k }) => k === 'log.line');
-  if (about.version) find('#server').append(paragraph(`The server logs its version as: \`${about.version}\``));
-  const until = about.violation?.at ?? Infinity;
-  for (const id of [...about.nodes, undefined]) {
+  if (about.version) find('#server').append(paragraph(`First log line with a version: \`${about.version}\``));
+  for (const id of about.nodes) {
     const own = ({ node }) => node === id;
     const releases = launches.filter((launch) => own(launch) && launch.release);
     const changes = releases.filter(({ release }, i) => release !== releases[i - 1]?.release);
@@ -40,10 +44,6 @@ function renderServer({ run }) {
     const files = events.filter((event) => event.k === 'server.config' && own(event)).map(({ file, text }) => `# ${file}\n${text}`);
     const setup = [...new Set(commands), ...files].join('\n\n');
     if (setup) find('#server').append(textSection(`Command line and configuration of ${nodeWithTier(run, id)}`, setup));
-    const log = lines.filter((line) => own(line) && line.t <= until);
-    const shown = log.slice(-LOG_LINES_MAX).map(({ t, program, text }) => `${shortTime(t)} ${program ? `${program}: ` : ''}${text}`);
-    if (log.length > shown.length) shown.unshift(`(search for k:log to see the ${log.length - shown.length} earlier lines)`);
-    if (log.length) find('#server').append(textSection(`Log of ${nodeWithTier(run, id) ?? 'the operator'}`, shown.join('\n')));
   }
 }
 

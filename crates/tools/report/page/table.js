@@ -56,7 +56,9 @@ class Table {
       'aria-selected': pos === selected, title: description });
     if (run.core.has(pos)) row.className = 'core';
     const mark = run.core.has(pos) ? '✗ ' : '';
-    for (const text of [mark + run.events[pos].seq, preciseTime(run.time[pos]), actor(run, pos), leadWithFatalMessage(description)]) {
+    const { seq } = run.events[pos];
+    const brief = run.about.server_log[seq] ?? leadWithFatalMessage(description);
+    for (const text of [mark + seq, preciseTime(run.time[pos]), actor(run, pos), brief]) {
       row.append(element('td', text));
     }
     return row;
@@ -76,7 +78,8 @@ class Table {
     const top = Math.max(0, lastIndexWhere(this.rows.length, isBefore)) * ROW_HEIGHT;
     const { scrollTop, clientHeight } = this.scroll;
     if (top < scrollTop + ROW_HEIGHT || top > scrollTop + clientHeight - 3 * ROW_HEIGHT) {
-      this.scroll.scrollTop = top - clientHeight / 2;
+      // The causes of an event precede it, so they get most of the room.
+      this.scroll.scrollTop = top + 3 * ROW_HEIGHT - clientHeight;
     }
     this.draw();
   }

@@ -20,7 +20,7 @@ use crate::elide::{MAX_REPORT_EVENTS, elide_events};
 use crate::input::ReportInput;
 use crate::state::{NodeState, StateTable};
 use crate::steps::{describe_steps, logged_version};
-use crate::why::explain_failure;
+use crate::why::{explain_failure, is_stack_frame, shorten_log_line};
 
 /// The work limit for the linearizability search that finds a counterexample to draw. The verdict
 /// is already known, so if the search reaches this limit, the report only loses the drawing.
@@ -64,6 +64,7 @@ pub(crate) fn build_document(input: &ReportInput) -> String {
     let until_failure = input.events.get(..=last).unwrap_or_default();
     about["steps"] = failed.map(|found| describe_steps(until_failure, found)).into();
     about["logs"] = log_records(input, &elided.keep);
+    about["server_log"] = server_log(&input.events, &elided.keep);
     about["complete"] = elided.keep.iter().take_while(|keep| **keep).count().into();
     about["elided"] = elided.banner.into();
 
@@ -98,6 +99,23 @@ fn log_records(input: &ReportInput, keep: &[bool]) -> Value {
         }),
     });
     records.collect()
+}
+
+/// Returns the message of each line that a server has logged, by its sequence number. The frames of
+/// stack traces are left out, because they would push the lines before a panic out of view.
+fn server_log(events: &[Event], keep: &[bool]) -> Value {
+    let mut messages = Map::new();
+    for (event, _) in events.iter().zip(keep).filter(|(_, keep)| **keep) {
+        let EventKind::Log { program, text, .. } = &event.kind else { continue };
+        if text.trim().is_empty() || is_stack_frame(text) {
+            continue;
+        }
+
+        let prefix = if program.is_empty() { String::new() } else { format!("{program}: ") };
+        let message = prefix + &text::escape_controls(&shorten_log_line(text));
+        messages.insert(event.seq.to_string(), message.into());
+    }
+    Value::Object(messages)
 }
 
 /// Returns the text form of an event without its timestamp.

@@ -53,8 +53,8 @@ pub(crate) fn elide_events(events: &[Event], focus: usize, limit: usize, inspect
         _ => "are not shown".to_owned(),
     };
     let banner = format!(
-        "This report has {shown} of the run's {} events: messages, disk writes and \
-         log entries {kept}. To see all events, run: {inspect}",
+        "This report has {shown} of the run's {} events: messages, disk writes, log entries \
+         and log lines {kept}. To see all events, run: {inspect}",
         events.len()
     );
     Elided { keep, banner }

@@ -100,6 +100,6 @@ mod tests {
     fn report_assets_are_small() {
         let bytes =
             TEMPLATE.len() + STYLE.len() + SCRIPT.iter().map(|file| file.len()).sum::<usize>();
-        assert!(bytes < 150_000, "the template, style sheet and script total {bytes} bytes");
+        assert!(bytes < 155_000, "the template, style sheet and script total {bytes} bytes");
     }
 }

@@ -157,7 +157,7 @@ impl StateTable {
         let up = replica.live;
         let last = (log.last_index(), log.term_at(log.last_index()).unwrap_or(0));
 
-        let role = if self.reported.contains(RaftEventKind::Role) {
+        let role = if is_known(RaftEventKind::Role) {
             Some(replica.role)
         } else {
             status.map(|(role, _)| role)

@@ -35,7 +35,7 @@ pub(crate) fn describe_steps(events: &[Event], violation: &Violation) -> String 
 
     let mut text = String::new();
     if let Some(version) = logged_version(events) {
-        let _ = writeln!(text, "Version, from the log: {version}\n");
+        let _ = writeln!(text, "First log line with a version: {version}\n");
     }
     for (number, step) in (1..).zip(&steps[skipped..]) {
         let _ = writeln!(text, "{number}. {}", step.replace('\n', "\n   "));
@@ -81,6 +81,12 @@ fn describe_step(event: &Event, shown: &BTreeSet<OpId>, has_wire: bool) -> Optio
             let release =
                 if release.is_empty() { String::new() } else { format!(" ({release} release)") };
             format!("Run on n{node}{tier}{release}: {}", command.join(" "))
+        }
+        // A graceful stop shows only as an exit, which would look like the server's own decision.
+        EventKind::FaultStart { kind: FaultKind::Crash, detail, .. }
+            if detail.is_graceful_stop() =>
+        {
+            format!("Ask {} to stop", detail.nodes)
         }
         // The crash itself says more than the fault that causes it.
         EventKind::FaultStart { kind: FaultKind::Crash, .. }
@@ -177,7 +183,7 @@ mod tests {
     #[test]
     fn steps_have_the_version_the_requests_and_the_configuration() {
         let expected = "\
-Version, from the log: kv Version: 'v1.7.3'
+First log line with a version: kv Version: 'v1.7.3'
 
 1. [0.000s] Run on n1: kv --fast
 2. [0.000s] Send n1: DELETE /1

@@ -7,6 +7,7 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod driver;
+mod servers;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -347,7 +348,7 @@ fn logs_are_centered_on_the_failing_index() {
 #[ignore = "needs Chromium"]
 fn role_is_omitted_if_it_changed_during_an_operation() {
     let script =
-        "document.querySelector('#steps').textContent.match(/served by n\\d \\(/g)?.length ?? 0";
+        "document.querySelector('#steps').textContent.match(/answered by n\\d \\(/g)?.length ?? 0";
     let mut input = failing();
     let with_role = evaluate("role", &input, script).as_u64().expect("the result is a count");
     // Replace the event before the response to the stale read with a change of role.
@@ -508,46 +509,4 @@ fn report_opens_on_the_span_from_cause_to_symptom() {
         "[{cause}, {symptom}].map((seq) => squall.xOf(seq)).every((x) => x > 0 && x < innerWidth)"
     );
     assert_eq!(evaluate("span", &input, &script), true);
-}
-
-#[test]
-#[ignore = "needs Chromium"]
-fn report_of_a_server_has_its_setup_and_logs_but_no_unknown_columns() {
-    let reports = squall_system::RaftEventKinds::NONE;
-    let log = |node, text: &str| EventKind::Log {
-        node,
-        program: "".into(),
-        text: text.into(),
-        unusual: false,
-    };
-    let kinds = [
-        EventKind::Start { node: 1, incarnation: 0, reports },
-        EventKind::ConfigFile { node: 1, path: "kv.ini".into(), text: "sync=never".into() },
-        EventKind::Launch {
-            node: 1,
-            tier: "".into(),
-            release: "previous".into(),
-            command: vec!["kv".into()],
-            environment: vec!["A=1".into()],
-            dumps_stacks: false,
-        },
-        log(1, "kv version 2.7"),
-        EventKind::ProgramStart { program: "init".into(), about: 0 },
-        log(0, "initializing"),
-    ];
-    let event = |(seq, kind)| Event { seq, at: seq * 1_000_000, cause: Event::NO_CAUSE, kind };
-    let events = (0..).zip(kinds).map(event).collect();
-    let input = ReportInput { events, violations: Vec::new(), ..failing() };
-    let mut browser = Browser::start("server");
-    browser.open(&write(&input, "server"), "");
-    let panel = browser.evaluate("document.querySelector('#server').textContent").to_string();
-    for expected in
-        ["version as: kv version 2.7", "A=1 kv", "n1: previous", "sync=never", "initializing"]
-    {
-        assert!(panel.contains(expected), "{expected} is not in {panel}");
-    }
-    assert_eq!(browser.evaluate("squall.draw().programs"), 1);
-    let cells = "document.querySelectorAll('#state tbody td:not([hidden])').length";
-    assert_eq!(browser.evaluate(cells), 1);
-    assert_eq!(browser.errors, [""; 0]);
 }
