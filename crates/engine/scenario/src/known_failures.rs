@@ -187,14 +187,16 @@ impl KnownFailure {
     /// would also hide other bugs.
     ///
     /// A stall, for example, is often caused by an `earlier` event on another node. But wrong data
-    /// needs `events`, because only those are tied to the operations that have seen it.
+    /// needs `events`, because only those are tied to the operations that have seen it. An entry for
+    /// one table is tied to that table instead.
     #[must_use]
     pub fn is_broad(&self) -> bool {
         if !self.events.is_empty() {
             return false;
         }
 
-        let mut checks = self.signatures.iter().flat_map(SignaturePattern::checks);
+        let others = self.signatures.iter().filter(|pattern| !pattern.names_table());
+        let mut checks = others.flat_map(SignaturePattern::checks);
         let has_wrong_data = checks.any(|check| check.category().is_wrong_data());
         let has_symptom = self.signatures.iter().any(SignaturePattern::has_symptom);
         has_wrong_data || has_symptom && self.earlier.is_empty()

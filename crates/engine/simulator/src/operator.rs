@@ -107,6 +107,8 @@ pub enum Job {
     /// Asks these nodes for a digest of their state, until those of each release agree. This
     /// replaces an unfinished comparison.
     Compare(NodeSet),
+    /// Leaves this table out of all later comparisons, because its divergence has been reported.
+    IgnoreTable(String),
     /// Asks this node for the members once, and reports [`EventKind::Members`] if it lists any.
     ListMembers(NodeId),
     /// Runs the user's final check, on a copy of each node's disk.
@@ -147,10 +149,22 @@ pub enum Obstacle {
     Startup(String),
     /// A node has not responded with a digest.
     NoDigest(NodeId, String),
-    /// The digests differ. There are at least two sets, and the nodes of each share one digest.
-    Diverged(Vec<NodeSet>, String),
+    /// The digests differ. There is one item for each table that differs, or a single one if the
+    /// digests have no tables.
+    Diverged(Vec<Difference>),
     /// A thread of this node is spinning in this function.
     Spin(NodeId, String),
+}
+
+/// A difference between the digests of the replicas.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Difference {
+    /// The name of the table that differs, if the digests have a checksum for each table.
+    pub table: Option<String>,
+    /// At least two sets of nodes. The nodes of each set agree with each other.
+    pub groups: Vec<NodeSet>,
+    /// The description of the difference, for the user.
+    pub problem: String,
 }
 
 /// The means with which one simulation's operator and nodes are created.

@@ -191,12 +191,19 @@ impl SignaturePattern {
 
     /// Returns `true` if the pattern matches a signature that says nothing about its cause, such as
     /// `liveness/no-leader`. One that quotes a program's message, as `liveness/not-ready#bad-page`
-    /// does, is more than a symptom.
+    /// does, is more than a symptom. The table in `convergence/diverged#users` is no such message.
     #[must_use]
     pub fn has_symptom(&self) -> bool {
         let location = self.0.split_once('#').map_or("", |(_, location)| location);
         let has_message = location.contains(|c| c != '*');
-        !has_message && self.checks().any(|check| check.category().is_symptom())
+        let mut categories = self.checks().map(CheckId::category);
+        categories.any(|category| category.is_wrong_data() || category.is_symptom() && !has_message)
+    }
+
+    /// Returns `true` if the pattern only matches the divergence of one table.
+    #[must_use]
+    pub fn names_table(&self) -> bool {
+        self.0.strip_prefix("convergence/diverged#").is_some_and(|table| !table.contains('*'))
     }
 
     fn check_names(&self) -> impl Iterator<Item = &str> {
@@ -318,6 +325,13 @@ fn matches_wildcards(pattern: &str, text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn divergence_of_a_named_table_is_still_a_symptom() {
+        let is_symptom = |text: &str| text.parse::<Signature>().unwrap().is_symptom();
+        assert!(is_symptom("convergence/diverged#users"));
+        assert!(!is_symptom("liveness/not-ready#bad-page"));
+    }
 
     #[test]
     fn only_anomalies_of_data_count_as_the_same_failure() {

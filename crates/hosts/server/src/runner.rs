@@ -3,6 +3,7 @@
 //!
 //! * [`node`] is a node's life, from its boot to its halt.
 //! * [`operator`] runs the description's actions, such as `init`, the tasks and the final check.
+//! * [`digests`] compares the replicas' digests for the operator.
 //! * [`deployment`] holds the records that the nodes and the operator share.
 //! * [`programs`] prepares the commands that either of them starts, and [`output`] reads what those
 //!   write.
@@ -11,6 +12,7 @@
 
 mod clients;
 mod deployment;
+mod digests;
 mod node;
 mod operator;
 mod output;

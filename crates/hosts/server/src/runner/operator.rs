@@ -4,7 +4,7 @@
 //! runs. The operator watches the nodes by polling their [records](super::deployment::NodeRecord).
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use squall_linux::{Exit, Kernel, Machine, Meter, monotonic};
@@ -22,6 +22,7 @@ use super::clients::http::{Completion, HttpClient};
 use super::deployment::Deployment;
 use super::deployment::lifecycle::{Lifecycle, Release};
 use super::deployment::readiness::{Milestone, ReadinessStage};
+use super::digests::Comparer;
 use super::output::log::Log;
 use super::output::log_lines::test_signature;
 use super::programs::files;
@@ -55,7 +56,6 @@ const MAX_DOUBLINGS: u32 = 5;
 const RESULT_LINES: usize = 3;
 
 const MAX_RESULT_BYTES: usize = 1000;
-const MAX_DIGEST_BYTES: usize = 100;
 
 /// The exit statuses with which a shell reports that it could not start a program.
 const SHELL_FAILURES: [i32; 2] = [126, 127];
@@ -143,6 +143,7 @@ struct Comparison {
     /// Each node's first digest, and the nodes that have had another since.
     first_digests: BTreeMap<NodeId, String>,
     changed: NodeSet,
+    comparer: Comparer,
     /// The outcome of the latest complete round.
     obstacle: Obstacle,
 }
@@ -190,6 +191,8 @@ pub(super) struct OperatorMachine {
     has_begun_init: bool,
     awaits_workload: bool,
     comparison: Option<Comparison>,
+    /// The tables whose divergence has been reported.
+    ignored_tables: BTreeSet<String>,
     setup_error: Option<String>,
     /// The kernel of the user's command, if that runs on this machine.
     guest: Option<Box<Kernel>>,
@@ -222,6 +225,7 @@ impl OperatorMachine {
             has_begun_init: false,
             awaits_workload: false,
             comparison: None,
+            ignored_tables: BTreeSet::new(),
             setup_error: None,
             guest: None,
             command: None,
@@ -643,7 +647,7 @@ impl OperatorMachine {
         if comparison.results.len() == comparison.nodes.len() {
             let results = std::mem::take(&mut comparison.results);
             let previous = self.deployment.nodes_on(Release::Previous);
-            let Some(obstacle) = disagreement_of_releases(results, previous) else { return };
+            let Some(obstacle) = comparison.comparer.compare(results, previous) else { return };
 
             comparison.obstacle = obstacle;
             comparison.rounds += 1;
@@ -754,9 +758,12 @@ impl OperatorMachine {
             });
         }
 
-        if let Some(Comparison { obstacle, .. }) = &self.comparison
-            && let Obstacle::NoDigest(_, problem) | Obstacle::Diverged(_, problem) = obstacle
-        {
+        let problem = match self.comparison.as_ref().map(|comparison| &comparison.obstacle) {
+            Some(Obstacle::NoDigest(_, problem)) => Some(problem),
+            Some(Obstacle::Diverged(differences)) => Some(&differences[0].problem),
+            _ => None,
+        };
+        if let Some(problem) = problem {
             awaited.push(Awaited {
                 machine: OPERATOR,
                 text: format!("the replicas to agree: {problem}"),
@@ -789,56 +796,6 @@ fn on_machine<T>(
     std::mem::swap(net, &mut kernel.net);
     std::mem::swap(&mut *files, &mut kernel.fs);
     result
-}
-
-/// Like [`disagreement`], for a cluster in which the nodes in `previous` have not been upgraded.
-///
-/// Two releases may format the same state differently, so only a difference within one release
-/// proves that replicas have diverged.
-fn disagreement_of_releases(
-    results: BTreeMap<NodeId, Result<String, String>>,
-    previous: NodeSet,
-) -> Option<Obstacle> {
-    let (old, new) = results.into_iter().partition(|(node, _)| previous.contains(*node));
-    disagreement(&old).or_else(|| disagreement(&new))
-}
-
-/// Returns the obstacle in a complete round of digests, or `None` if they agree.
-fn disagreement(results: &BTreeMap<NodeId, Result<String, String>>) -> Option<Obstacle> {
-    let mut holders: BTreeMap<&str, NodeSet> = BTreeMap::new();
-    for (node, result) in results {
-        match result {
-            Ok(digest) => holders.entry(digest).or_default().insert(*node),
-            Err(failure) => {
-                return Some(Obstacle::NoDigest(
-                    *node,
-                    format!("n{node} has no digest: {failure}"),
-                ));
-            }
-        }
-    }
-    if holders.len() <= 1 {
-        return None;
-    }
-
-    // Show a long digest from shortly before its first difference from the most similar one.
-    let mut digests = Vec::new();
-    for (digest, nodes) in &holders {
-        let mut common = 0;
-        for other in holders.keys().filter(|other| *other != digest) {
-            let pairs = digest.chars().zip(other.chars());
-            common = common.max(pairs.take_while(|(a, b)| a == b).count());
-        }
-
-        let skipped = common.saturating_sub(MAX_DIGEST_BYTES / 2);
-        let rest: String = digest.chars().skip(skipped).collect();
-        let ellipsis = if skipped > 0 { "..." } else { "" };
-        digests
-            .push(format!("`{ellipsis}{}` at {nodes}", format_truncated(rest, MAX_DIGEST_BYTES)));
-    }
-
-    let message = format!("the digests of the replicas differ: {}", digests.join(", "));
-    Some(Obstacle::Diverged(holders.into_values().collect(), message))
 }
 
 impl Operator<Packet> for OperatorMachine {
@@ -887,10 +844,12 @@ impl Operator<Packet> for OperatorMachine {
                     results: BTreeMap::new(),
                     first_digests: BTreeMap::new(),
                     changed: NodeSet::EMPTY,
+                    comparer: Comparer::ignoring(self.ignored_tables.clone()),
                     obstacle,
                 });
                 nodes.iter().all(|node| self.add_duty(Purpose::Digest(node), 0))
             }
+            Job::IgnoreTable(table) => self.ignored_tables.insert(table),
             Job::ListMembers(node) => self.ask_for_members(node),
             Job::Check(disks) => {
                 let exists = self.add_duty(Purpose::Check, 0);
@@ -1005,37 +964,5 @@ impl Drop for OperatorMachine {
             });
             activity.clues.processes.insert(OPERATOR, lines.collect());
         });
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn three_long_digests_each_show_a_difference() {
-        let middle = "-".repeat(2 * MAX_DIGEST_BYTES);
-        let digests = [format!("1{middle}a"), format!("2{middle}b"), format!("2{middle}c")];
-        let Some(Obstacle::Diverged(_, text)) = disagreement(&(1..).zip(digests.map(Ok)).collect())
-        else {
-            panic!("the digests differ");
-        };
-        assert!(
-            ["`1-", "-b` at {n2}", "-c` at {n3}"].iter().all(|part| text.contains(part)),
-            "{text}"
-        );
-    }
-
-    #[test]
-    fn digests_only_prove_a_divergence_within_one_release() {
-        let compare = |digests: [&str; 3], previous| {
-            let results = (1..).zip(digests.map(|digest| Ok(digest.to_owned()))).collect();
-            disagreement_of_releases(results, NodeSet::first_n(previous))
-        };
-
-        assert_eq!(compare(["a", "a", "a"], 1), None);
-        assert_eq!(compare(["a", "b", "b"], 1), None);
-        assert!(matches!(compare(["a", "b", "b"], 0), Some(Obstacle::Diverged(..))));
-        assert!(matches!(compare(["a", "b", "b"], 2), Some(Obstacle::Diverged(..))));
     }
 }

@@ -277,6 +277,54 @@ fn known_failure_on_one_replica_does_not_explain_three_digests() {
     }
 }
 
+const KNOWN_TABLE: &str =
+    "[[failure]]\nname = 'a'\nreason = 'A test.'\nsignatures = ['convergence/diverged#a']";
+
+/// Runs three nodes with a `digest` script, and a known failure for the table `a`. Returns the signature
+/// of each violation and whether it is new, and whether the run has finished its final checks.
+fn run_with_known_table(digest: &str) -> (Vec<(String, bool)>, bool) {
+    let server = store(&(shell("digest", digest) + &shell("on-start", "echo >> starts-{id}")));
+    let settings = [THREE_NODES, ("limits.recovery-deadline", "1s")];
+    let report = run(&server, 1, KNOWN_TABLE, &settings).report;
+
+    let violations = report.verdict.violations().iter();
+    let judged = violations.map(|found| (found.label(), found.status.known_as().is_none()));
+    (judged.collect(), report.has_reached_end)
+}
+
+#[test]
+fn known_failure_for_one_table_does_not_excuse_another() {
+    let known = ("convergence/diverged#a".to_owned(), false);
+    let new = ("convergence/diverged#b".to_owned(), true);
+
+    let alone = run_with_known_table("echo a=$(({id} / 3)) b=0");
+    assert_eq!(alone, (vec![known.clone()], true));
+
+    let together = run_with_known_table("echo a=$(({id} / 3)) b=$(({id} / 3))");
+    assert_eq!(together, (vec![new.clone(), known.clone()], false));
+
+    // Here, `b` only differs once n3 has restarted, after the final power failure.
+    let digest = "echo a=$(({id} / 3)) b=$(({id} / 3 * ($(wc -l < starts-3) - 1)))";
+    assert_eq!(run_with_known_table(digest), (vec![new, known], false));
+}
+
+#[test]
+fn only_a_known_table_is_given_up_before_the_deadline() {
+    let waits_for_deadline = |digest| {
+        let settings = [THREE_NODES, ("limits.recovery-deadline", "5s")];
+        let run = run(&store(&shell("digest", digest)), 1, KNOWN_TABLE, &settings);
+        run.message().contains("after 5.000s (`recovery-deadline`)")
+    };
+    assert!(!waits_for_deadline("echo a=$(({id} / 3)) b=0"));
+    assert!(waits_for_deadline("echo a=$(({id} / 3)) b=$(({id} / 3))"));
+}
+
+#[test]
+fn known_failure_for_one_table_does_not_excuse_a_digest_without_tables() {
+    let (violations, _) = run_with_known_table("echo a $(({id} / 3))");
+    assert_eq!(violations, [("convergence/diverged".to_owned(), true)]);
+}
+
 #[test]
 fn stale_reads_are_allowed_only_if_declared_and_writes_must_still_survive() {
     // This client answers its first reads with the initial state.
