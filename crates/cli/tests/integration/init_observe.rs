@@ -50,6 +50,7 @@ fn each_library_gets_its_observer_a_valid_description_and_a_workflow() {
         // A setting is only enabled if the observer reads it.
         let description = read(&tmp, "server.toml");
         assert_eq!(description.contains("\nsettings.snapshot-entries"), samples_snapshots);
+        assert!(description.contains("\ndelete = ") && description.contains("\nappend = "));
 
         // The description is also valid with all of its optional lines.
         if cfg!(all(target_os = "linux", target_arch = "x86_64")) {

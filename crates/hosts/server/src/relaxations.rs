@@ -65,11 +65,30 @@ impl Server {
         if !keys.is_empty() {
             clauses.push(format!("the test is relaxed by {}", keys.join(", ")));
         }
+        clauses.extend(self.describe_missing_writes());
         if !self.description.is_single_node {
             clauses.extend(self.describe_missing_events());
         }
 
         (!clauses.is_empty()).then(|| clauses.join("; "))
+    }
+
+    /// Returns a clause about the kinds of write that the clients lack, and that some bugs need.
+    fn describe_missing_writes(&self) -> Option<String> {
+        if !self.description.has_clients() {
+            return None;
+        }
+
+        let capabilities = self.description.capabilities();
+        let (keys, bugs) = match (capabilities.delete, capabilities.append) {
+            (true, true) => return None,
+            (false, true) => ("`delete`", "a restore that keeps old keys"),
+            (true, false) => ("`append`", "a repeated write"),
+            (false, false) => {
+                ("`delete` and `append`", "a restore that keeps old keys or a repeated write")
+            }
+        };
+        Some(format!("without {keys}, {bugs} may pass"))
     }
 
     /// Returns a clause about the Raft events that the server lacks, and that most invariants need.

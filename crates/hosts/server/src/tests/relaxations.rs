@@ -3,6 +3,9 @@
 use super::{description, load};
 use crate::RelaxingKey;
 
+const DELETE: &str = "delete = { request = 'DELETE /{key}', ok = '204' }\n";
+const APPEND: &str = "append = { request = 'POST /{key}/{value}', ok = '204' }\n";
+
 /// Returns a line that sets `key` so that it relaxes the test, and one that doesn't.
 fn examples(key: RelaxingKey) -> (&'static str, &'static str) {
     match key {
@@ -59,5 +62,17 @@ fn missing_events_are_reported_unless_the_server_does_not_replicate() {
     assert!(lacks_events("raft-events = ['commit']"));
 
     let basic = "raft-events = ['recovered', 'role', 'append', 'commit', 'apply']";
-    assert_eq!(with_line(basic).describe_relaxations(), None);
+    assert_eq!(with_line(&[DELETE, APPEND, basic].concat()).describe_relaxations(), None);
+}
+
+#[test]
+fn missing_delete_and_append_are_reported() {
+    for (lines, expected) in [
+        ("", "without `delete` and `append`,"),
+        (APPEND, "without `delete`,"),
+        (DELETE, "without `append`,"),
+    ] {
+        let sentence = with_line(lines).describe_relaxations().unwrap();
+        assert!(sentence.contains(expected), "{sentence}");
+    }
 }
