@@ -216,11 +216,14 @@ impl Description {
         reader::read(path, directory.components().collect(), text)
     }
 
-    /// Returns whether there are tasks, and events that would show their effects on the replicated state.
+    /// Returns whether there are tasks, and a digest or events that would show their effects on the
+    /// replicated state.
     ///
     /// Such tasks may be the only writers of a table, which is not tested unless they succeed.
     pub(crate) fn tasks_change_observed_state(&self) -> bool {
-        !self.actions.tasks.is_empty() && self.raft_events.listed.contains(RaftEventKind::Apply)
+        let is_observed =
+            self.actions.digest.is_some() || self.raft_events.listed.contains(RaftEventKind::Apply);
+        is_observed && !self.actions.tasks.is_empty()
     }
 
     /// Returns a checksum of the description's values, which ignores its comments and its layout.

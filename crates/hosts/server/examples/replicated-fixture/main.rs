@@ -617,6 +617,8 @@ struct Node {
     inputs: Sender<Input>,
     commit: usize,
     applied: usize,
+    /// The last index of the log when this process started.
+    recovered: usize,
     data: BTreeMap<String, String>,
     /// The clients that wait for each index.
     waiting: BTreeMap<usize, Sender<Response>>,
@@ -632,6 +634,7 @@ impl Node {
         let mut node = Node {
             id,
             events: Reporter::start(&storage),
+            recovered: storage.last_index(),
             storage,
             role: Role::Follower,
             leader: None,
@@ -736,6 +739,11 @@ impl Node {
                 Err(response) => response,
             },
             "digest" => Response::new(OK, digest_of(&self.data)),
+            "tables" => {
+                let (users, keys): (Vec<_>, Vec<_>) =
+                    self.data.iter().partition(|(key, _)| key.starts_with("user"));
+                Response::new(OK, format!("keys={} users={}", digest_of(&keys), digest_of(&users)))
+            }
             "members" => self.list_members(),
             "compact" if !has("broken-task") => {
                 self.flush()?;
@@ -1056,6 +1064,9 @@ impl Node {
         while self.applied < self.commit && !strikes("stop-applying") {
             self.applied += 1;
             let response = execute(&mut self.data, &self.storage.log[self.applied].command);
+            if has("restart-loses-users") && self.applied <= self.recovered {
+                self.data.retain(|key, _| !key.starts_with("user"));
+            }
             if strikes_once("diverge") {
                 self.data.insert("stray".to_owned(), String::new());
             }

@@ -6,6 +6,7 @@
 //! [hint](crate::hints) can point to them if it fails.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 
 use squall_scenario::format_duration;
 use squall_system::options::{MILLISECOND, SECOND};
@@ -93,7 +94,7 @@ impl BasicTest {
             }
             Self::FiveVoters => "A cluster of five loses two nodes for good.",
             Self::Settings => "Each setting has its Nth alternative, from 2 on.",
-            Self::Tasks => "Each task runs on every node, and its effects must survive a restart.",
+            Self::Tasks => "Each task runs on every node, and a follower restarts from a snapshot.",
             Self::AddNode => "A fourth voter joins the idle cluster, and must catch up.",
             Self::RemoveNode => {
                 "A follower is removed. If possible, a newcomer then stands in for a lost node."
@@ -465,8 +466,16 @@ impl Server {
     }
 
     /// Returns a test in which the tasks take turns. Each runs on every node, because only one may accept it.
+    ///
+    /// One follower then restarts from its snapshot, and is compared with the others. If all nodes
+    /// restarted, all would lose a table that the snapshot omits, and would still agree.
     fn task_test(&self) -> Test {
         let mut keys = String::new();
+        for setting in &self.description.settings {
+            let position = position_for_frequent_snapshots(&setting.alternatives);
+            keys += &format!("node.{} = {position}\n", setting.name);
+        }
+
         let mut turn = 0;
         for name in self.description.actions.tasks.keys() {
             for node in 1..=self.description.usual_nodes() {
@@ -475,7 +484,12 @@ impl Server {
                 keys += "optional = true\n";
             }
         }
-        Test::lasting((turn + TIME_AFTER_TASKS) * self.calibration.timescale, keys)
+
+        turn += TIME_AFTER_TASKS;
+        if !self.description.is_single_node {
+            keys += &self.fault(turn, "crash", "for = '1ms', target = 'follower', how = 'kill'");
+        }
+        Test::lasting(turn * self.calibration.timescale, keys)
     }
 
     /// Returns the time for `count` membership changes in a row. A server that needs longer can declare
@@ -503,6 +517,17 @@ impl Server {
             .map(|(position, keys)| (format!("settings-{position}"), keys))
             .collect()
     }
+}
+
+/// Returns the 1-based position of the alternative that is the likeliest to make snapshots frequent.
+///
+/// A setting doesn't say what it is for. But a threshold is a number, for which 0 often means never. Any
+/// other setting usually lists the server's default first.
+fn position_for_frequent_snapshots(alternatives: &[String]) -> usize {
+    let numbers = (1..).zip(alternatives).filter_map(|(position, alternative)| {
+        Some((alternative.parse::<NonZeroU64>().ok()?, position))
+    });
+    numbers.min().map_or(alternatives.len().min(2), |(_, position)| position)
 }
 
 /// Returns the assertion that `count` membership changes succeed.

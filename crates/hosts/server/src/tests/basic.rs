@@ -33,7 +33,7 @@ fn cluster(script: &str, keys: &str) -> Server {
 fn correct_server_passes_every_test_that_applies() {
     let server = load(&defects::description("")).unwrap().try_out(None).unwrap();
     let expected = "leader-crash partition graceful-stop power-failure lost-node large-values \
-                    one-voter five-voters add-node remove-node upgrade";
+                    one-voter five-voters tasks add-node remove-node upgrade";
     assert_eq!(server.basic_tests().join(" "), expected);
     for name in server.basic_tests() {
         assert_eq!(run_basic(&server, &name).verdict, Verdict::Pass, "{name}");
@@ -52,6 +52,18 @@ fn new_member_must_catch_up_in_an_idle_cluster_if_anything_shows_that() {
     let correct = defects::description("");
     assert_eq!(outcome(&correct), "join not tested (no-snapshot)");
     assert_eq!(outcome(&correct.replace("digest = ", "# ")), "join not tested (no-digest)");
+}
+
+#[test]
+fn table_that_a_restart_loses_fails_the_test_of_the_tasks() {
+    // Only the setting's second alternative has the defect, as if the first took no snapshots.
+    let text = defects::description("{defect}").replace("POST /digest", "POST /tables")
+        + "settings.defect = ['', 'restart-loses-users']";
+    let verdict = run_basic(&load(&text).unwrap(), "tasks").verdict;
+
+    let [violation] = verdict.violations() else { panic!("{verdict:?}") };
+    assert_eq!(violation.signature, "convergence/diverged#users");
+    assert_eq!(violation.nodes.len(), 1);
 }
 
 #[test]

@@ -50,13 +50,30 @@ fn tasks_run_in_every_seed_and_in_a_basic_test_if_the_state_is_observed() {
     let always_has_task =
         |server| swarm_plans(server, &[], 17).iter().all(|plan| has(plan, "\"compact\""));
 
-    let observed = cluster("raft-events = ['apply']");
-    assert!(always_has_task(&observed));
-    let test = parse_scenario("tasks.toml", &observed.basic_test("tasks").unwrap(), &[]).unwrap();
-    assert!(test.faults.len() == 3 && test.limits.final_power_failure);
+    let observed = ["raft-events = ['apply']", "digest.command = ['true']"].map(cluster);
+    for server in &observed {
+        assert!(always_has_task(server));
+        let test = parse_scenario("tasks.toml", &server.basic_test("tasks").unwrap(), &[]).unwrap();
+        assert!(test.faults.len() == 3 + 1 && test.limits.final_power_failure);
+    }
 
     let unobserved = cluster("");
     assert!(!always_has_task(&unobserved) && unobserved.basic_test("tasks").is_none());
+}
+
+#[test]
+fn test_of_the_tasks_chooses_the_settings_that_make_snapshots_frequent() {
+    for (alternatives, expected) in [
+        ("[8192, 8]", "8"),
+        ("[5, 20, '']", "5"),
+        ("[0, 100, 10]", "10"),
+        ("['', '--often', '--sometimes']", "--often"),
+    ] {
+        let keys = "digest.command = ['true']\nenv.SNAPSHOTS = '{snapshots}'";
+        let server = cluster(&format!("{keys}\nsettings.snapshots = {alternatives}"));
+        let test = parse_scenario("tasks.toml", &server.basic_test("tasks").unwrap(), &[]).unwrap();
+        assert_eq!(server.setting_values(&test)["snapshots"], expected);
+    }
 }
 
 #[test]
