@@ -19,7 +19,7 @@ pub(crate) const SWEEPS: &[Sweep] = &[
     ("consul", "steady", "1..3", &[]),
     ("nats", "swarm --set=theme=mixed", "1..3", &[]),
     ("vault", "swarm --set=theme=pauses", "15..19", &["deposed-node-stays-active"]),
-    ("nomad", "swarm --set=theme=long-outages", "0..4", &["empty-node-id"]),
+    ("nomad", "tasks", "1..2", &["snapshot-omits-autopilot"]),
     ("ovsdb", "swarm --set=theme=first-start", "0..24", &["stopped-while-joining"]),
     ("dqlite", "swarm", "0..8", &["half-written-identity"]),
     ("zookeeper", "swarm --set=node.sync-first-snapshot=1", "0..6", &["first-snapshot-not-synced"]),
