@@ -298,7 +298,10 @@ fn relaxed(plan: &Plan, signature: &Signature) -> Plan {
                 fault.fault,
                 Fault::Reconfigure(_) | Fault::Membership(_) | Fault::Transfer(_)
             );
-            fault.optional |= !(is_request && check == Some(CheckId::Liveness));
+            let is_probed = is_request && check == Some(CheckId::Liveness);
+
+            // Only a required fault prolongs the fault phase while it waits for a request.
+            fault.optional |= !is_probed && !fault.follows_request();
         }
         plan.scenario.links.iter_mut().for_each(|link| link.optional = true);
         plan.scenario.workload.script.iter_mut().for_each(|op| op.optional = true);

@@ -12,7 +12,7 @@ use squall_scenario::Scenario;
 use squall_simulator::{Liveness, RunReport};
 use squall_system::diagnostics::format_truncated;
 use squall_system::{NodeSet, Output, RaftEventKinds, Value};
-use squall_trace::{CheckId, Event, EventKind, InconclusiveCause, Phase, Verdict};
+use squall_trace::{CheckId, Event, EventKind, Phase, Verdict};
 
 use crate::description::{Description, USUAL_VALUE_BYTES};
 
@@ -99,15 +99,12 @@ impl Observations {
         });
         let has_worked = self.is_formed && (has_written || !description.has_clients());
         let is_failed_start = !has_worked && !self.has_faults;
-        let has_missed_step =
-            report.verdict.inconclusive_cause() == Some(InconclusiveCause::MissedStep);
-        let is_out_of_time = self.has_late_change || has_worked && has_missed_step;
 
         let mut text = hints.iter().find_map(|hint| match *hint {
             Hint::Request(tables) => self.describe_change(tables),
-            Hint::SlowChanges if is_out_of_time && self.responses.is_empty() => {
+            Hint::SlowChanges if self.has_late_change && self.responses.is_empty() => {
                 let readings = bug_or_limit("recovery-deadline");
-                Some(format!("the membership changes took longer than the test, {readings}"))
+                Some(format!("a membership change has missed its deadline, {readings}"))
             }
             Hint::Start { nodes, keys } if !is_failed_start => self.describe_unready(nodes, keys),
             Hint::ValueSize => describe_large_values(description, report),

@@ -85,6 +85,16 @@ impl ScriptedFault {
         matches!(self.when, Some(TriggerCondition { trigger: Trigger::Call(_), .. }))
     }
 
+    /// Returns `true` if this fault is required, and waits for a membership change or a leadership
+    /// transfer to succeed. The fault phase then doesn't end while such a request is in progress.
+    #[must_use]
+    pub fn follows_request(&self) -> bool {
+        let Some(TriggerCondition { trigger: Trigger::Event(query), .. }) = &self.when else {
+            return false;
+        };
+        !self.optional && query.allowed_kinds().eq(["admin.ok"])
+    }
+
     /// Returns the number that selects this fault's random number stream. Unless the fault has a
     /// `stream`, this is 7 for an ID of the form `f7`, and otherwise its `position` in the plan.
     ///

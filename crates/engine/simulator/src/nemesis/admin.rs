@@ -20,6 +20,7 @@ use super::{Inject, Injection, Injector, StartResult, members};
 use crate::cluster::NodeLifecycle;
 use crate::nemesis::members::ClusterMembers;
 use crate::plan;
+use crate::recorder::conditions::Action;
 use crate::recorder::missed::MissReason;
 use crate::world::phase::Phase;
 use crate::world::{ScheduledEvent, request_id};
@@ -430,6 +431,22 @@ impl Injector<'_, '_> {
                 self.end_admin(index, Some(CANCELLED), Event::NO_CAUSE);
             }
         }
+    }
+
+    /// Returns whether a script is still under way whose faults [follow](squall_scenario::ScriptedFault::follows_request)
+    /// its requests. Each request may take as long as `patience`.
+    pub(crate) fn is_following_requests(&self, patience: Nanos) -> bool {
+        let now = self.world.now();
+        let has_pending_request = self.nemesis.admin.operations.iter().any(|op| {
+            !op.done && matches!(op.origin, Origin::Fault(_)) && now - op.started_at < patience
+        });
+
+        let planned = (1..).zip(&self.world.plan.faults);
+        planned.filter(|(_, fault)| fault.follows_request()).any(|(number, fault)| {
+            let delay = fault.when.as_ref().map_or(0, |when| when.after);
+            let trigger = self.world.triggering_event(Action::StartFault(number));
+            has_pending_request || trigger.is_some_and(|event| now <= event.at + delay)
+        })
     }
 
     /// Returns `true`, once for each request, if a required request will time out by the time `at`.

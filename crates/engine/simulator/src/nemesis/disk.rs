@@ -127,8 +127,9 @@ impl Injector<'_, '_> {
             DiskFaultKind::Misdirect => rates.misdirect = chance,
             DiskFaultKind::Full | DiskFaultKind::Slow => {}
             DiskFaultKind::Stall => {
-                let until =
-                    (self.world.now() + duration).min(self.world.scenario().limits.duration);
+                let until = (self.world.now() + duration)
+                    .min(self.world.scenario().limits.duration)
+                    .max(self.world.now());
                 self.cluster[id].storage.stall(number, until);
                 return;
             }

@@ -60,6 +60,7 @@ pub(crate) struct Triggered {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TriggeringEvent {
     pub(crate) seq: u64,
+    pub(crate) at: Nanos,
     /// The node at which the event occurred.
     pub(crate) subject: Option<NodeId>,
     /// The other node that the event names.
@@ -94,7 +95,7 @@ impl TriggeringEvent {
             EventKind::AdminDone { id } | EventKind::AdminFailed { id, .. } => Some(id),
             _ => None,
         };
-        TriggeringEvent { seq: event.seq, subject, peer, sent, request }
+        TriggeringEvent { seq: event.seq, at: event.at, subject, peer, sent, request }
     }
 }
 

@@ -16,8 +16,8 @@ use crate::Server;
 use crate::description::USUAL_VALUE_BYTES;
 use crate::hints::Hint;
 
-/// The time for a membership change. Some servers refuse one until their members have been connected
-/// for five seconds.
+/// The additional time for a membership change. Some servers refuse one until their members have
+/// been connected for five seconds. The health check completes a change that takes even longer.
 const CHANGE_TIME: Nanos = 5 * SECOND;
 
 /// The time in which all members learn of a membership change, in multiples of the timescale.
@@ -380,7 +380,7 @@ impl Server {
             };
             previous_delay = Some(delay);
         }
-        Some(Test::lasting(self.time_for_changes(count) + 2 * start_time, keys))
+        Some(Test::lasting(2 * self.calibration.timescale, keys))
     }
 
     /// Returns the node that joins the usual cluster.
@@ -413,7 +413,7 @@ impl Server {
         keys += &fault_after_change(2, delay, "destroy", "target = 'subject'");
         keys += &fault_after_change(2, delay + timescale, "destroy", "target = 'leader'");
 
-        Test::lasting(self.time_for_changes(2) + start_time + delay, keys)
+        Test::lasting(timescale, keys)
             .with_hint(Hint::Request("[add] or [remove]"))
             .starting(spare, "`join`")
             .with_hint(Hint::SlowChanges)
@@ -424,7 +424,8 @@ impl Server {
     fn removal_test(&self) -> Test {
         let removal = self.fault(1, "membership", "for = '60m', kind = 'remove', voters = [2, 3]");
         let keys = format!("{}{removal}optional = true\n", successful_changes(1));
-        Test::lasting(self.time_for_changes(1), keys).with_hint(Hint::Request("[remove]"))
+        let duration = CHANGE_TIME.max(4 * self.calibration.timescale);
+        Test::lasting(duration, keys).with_hint(Hint::Request("[remove]"))
     }
 
     fn promotion_test(&self) -> Test {
@@ -492,13 +493,6 @@ impl Server {
         Test::lasting(turn * self.calibration.timescale, keys)
     }
 
-    /// Returns the time for `count` membership changes in a row. A server that needs longer can declare
-    /// a `recovery-deadline`.
-    fn time_for_changes(&self, count: u64) -> Nanos {
-        let usual = count * CHANGE_TIME.max(4 * self.calibration.timescale);
-        usual.max(self.description.recovery_deadline.unwrap_or(0))
-    }
-
     /// Returns the name and the keys of a scenario for the second alternatives of the settings, one for
     /// the third, and so on. A description may repeat an alternative to make it likelier, which needs
     /// no further scenario.
@@ -535,7 +529,8 @@ fn successful_changes(count: u64) -> String {
     format!("assert = [{{ name = 'change-succeeds', count = 'k:admin.ok', at-least = {count} }}]\n")
 }
 
-/// Returns a fault that starts at this `delay` after the `nth` membership change has succeeded.
+/// Returns a fault that starts at this `delay` after the `nth` membership change has succeeded. The fault
+/// phase lasts until then, unless a change misses the recovery deadline.
 fn fault_after_change(nth: u64, delay: Nanos, kind: &str, keys: &str) -> String {
     let after = format_duration(delay);
     let when = format!("{{ event = 'k:admin.ok', nth = {nth}, after = '{after}' }}");

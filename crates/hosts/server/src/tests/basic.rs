@@ -179,7 +179,7 @@ fn no_node_is_lost_after_a_removal_that_gossip_may_undo() {
 }
 
 #[test]
-fn slow_membership_changes_must_be_declared() {
+fn each_membership_change_has_until_the_recovery_deadline() {
     // The first addition can't commit before n2 runs.
     let slow = |seconds: u32| {
         let script = format!(r#"[ {{id}} = 2 ] && [ -z "$(ls)" ] && sleep {seconds}; exec "$@""#);
@@ -187,14 +187,9 @@ fn slow_membership_changes_must_be_declared() {
         defects::description("").replace("\ncommand = [", &command)
     };
 
-    // Either the removal has no time left, or neither has the second addition.
-    for seconds in [15, 18] {
-        let verdict = run_basic(&load(&slow(seconds)).unwrap(), "one-voter").verdict;
-        assert!(format!("{verdict:?}").contains("a limit (`recovery-deadline`)"), "{verdict:?}");
-    }
-
-    let declared = load(&format!("recovery-deadline = '25s'\n{}", slow(18))).unwrap();
-    assert_eq!(run_basic(&declared, "one-voter").verdict, Verdict::Pass);
+    // The deadline of these runs is twelve election timeouts, or 3.6 s.
+    assert_eq!(run_basic(&load(&slow(3)).unwrap(), "one-voter").verdict, Verdict::Pass);
+    assert_basic_fails(&load(&slow(5)).unwrap(), "one-voter", "a limit (`recovery-deadline`)");
 }
 
 #[test]
