@@ -199,7 +199,7 @@ fn join(snapshot_every: u64, keys: &str) -> (HealthResult, usize) {
 fn writes_before_a_join_end_with_a_compaction_or_at_their_bound() {
     assert_eq!(join(10, ""), (HealthResult::Met, 10));
     assert_eq!(join(0, ""), (HealthResult::NoSnapshot, 200));
-    assert_eq!(join(0, "workload.value-bytes = 1_000_000"), (HealthResult::NoSnapshot, 20));
+    assert_eq!(join(0, "workload.value-bytes = 500_000"), (HealthResult::NoSnapshot, 40));
 }
 
 #[test]

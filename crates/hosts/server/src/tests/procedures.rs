@@ -190,7 +190,7 @@ fn survivor_may_lose_only_recent_writes_and_the_cluster_grows_again() {
     assert_eq!(run.starts_of("n1"), ["", "recover", ""]);
     assert_eq!(run.starts_of("n3"), ["", "join", "join"]);
 
-    losing("old").assert_fails("linearizable/lost-update");
+    losing("old").assert_fails("durability/acked-write-lost");
 }
 
 #[test]
