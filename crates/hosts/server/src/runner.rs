@@ -36,6 +36,7 @@ use crate::config::Config;
 use crate::core_file::{CoreError, CoreFile, CoreRequest};
 use crate::cost::Cost;
 use deployment::Deployment;
+pub(crate) use digests::unchanged_tables;
 use node::{NodeConfig, ServerNode};
 use operator::OperatorMachine;
 pub(crate) use programs::binaries::Binaries;

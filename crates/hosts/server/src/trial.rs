@@ -32,6 +32,7 @@ use crate::description::{Description, Interface};
 use crate::monitor::Monitor;
 use crate::operations::escape;
 use crate::raft_events::ReportedFields;
+use crate::runner::unchanged_tables;
 use crate::runner::{Binaries, can_fix_addresses};
 use crate::{Error, Server};
 use cache::{Cache, Lookup};
@@ -609,11 +610,15 @@ impl Trial<'_> {
 
     /// Checks the digest, the read at an isolated node and the tasks, in a cluster that stayed healthy.
     fn check_script_effects(
-        &self,
+        &mut self,
         script: &Script<'_>,
         run: TrialRun,
     ) -> Result<TrialRun, Problem> {
+        /// The length up to which an event certainly has the whole digest.
+        const MAX_DIGEST_BYTES: usize = 200;
+
         if let Some(digest) = run.last_digest()
+            && digest.len() <= MAX_DIGEST_BYTES
             && self.description.has_clients()
             && self.first_digest.as_ref() == Some(&digest)
         {
@@ -622,6 +627,16 @@ impl Trial<'_> {
                  the keys and values"
             );
             return Err(Problem::new(text, run));
+        }
+
+        // The replicas always agree on a table that stays empty, or on the error for a wrong request.
+        if let (Some(before), Some(after)) = (&self.first_digest, run.last_digest()) {
+            let tables = unchanged_tables(before, &after).join(", ");
+            if !tables.is_empty() {
+                self.note(format!(
+                    "no request or task changed these checksums, so they may test nothing: {tables}"
+                ));
+            }
         }
 
         if script.reads_locally(&run) {

@@ -87,28 +87,37 @@ struct Table<'a> {
     checksums: BTreeMap<NodeId, &'a str>,
 }
 
-/// Returns the tables, or `None` unless all `digests` list the same ones.
+/// Returns the tables, or `None` unless all `digests` have that form. A node that doesn't list a table
+/// has lost it, which is a difference like any other.
 fn checksums_by_table<'a>(digests: &BTreeMap<NodeId, &'a str>) -> Option<Vec<Table<'a>>> {
-    let first = split_tables(digests.values().next()?)?;
-    let empty = first.iter().map(|(name, _)| Table { name, checksums: BTreeMap::new() });
-    let mut tables = Vec::from_iter(empty);
-
+    let mut tables: Vec<Table<'a>> = Vec::new();
     for (&node, digest) in digests {
-        let parts = split_tables(digest)?;
-        if !parts.iter().map(|(name, _)| name).eq(first.iter().map(|(name, _)| name)) {
-            return None;
-        }
-        for (table, (_, checksum)) in tables.iter_mut().zip(parts) {
-            table.checksums.insert(node, checksum);
+        for (name, checksum) in split_tables(digest)? {
+            if tables.iter().all(|table| table.name != name) {
+                let checksums = digests.keys().map(|node| (*node, "no such table")).collect();
+                tables.push(Table { name, checksums });
+            }
+            for table in tables.iter_mut().filter(|table| table.name == name) {
+                table.checksums.insert(node, checksum);
+            }
         }
     }
     Some(tables)
+}
+
+/// Returns the names of the tables that have the same checksum in two digests.
+pub(crate) fn unchanged_tables<'a>(before: &str, after: &'a str) -> Vec<&'a str> {
+    let before = split_tables(before).unwrap_or_default();
+    let mut after = split_tables(after).unwrap_or_default();
+    after.retain(|table| before.contains(table));
+    after.into_iter().map(|(name, _)| name).collect()
 }
 
 /// Splits a digest into the name and the checksum of each table. Returns `None` if it has another form.
 ///
 /// A checksum lasts until the next word of the form `NAME=`, because `cksum` prints two words.
 fn split_tables(digest: &str) -> Option<Vec<(&str, &str)>> {
+    let digest = digest.trim();
     if !digest.chars().all(|c| c.is_ascii_alphanumeric() || " =-_./".contains(c)) {
         return None;
     }
@@ -208,13 +217,15 @@ mod tests {
     }
 
     #[test]
-    fn difference_is_only_attributed_to_tables_that_every_digest_lists() {
-        let rows: [([&str; 2], &[&str]); 9] = [
+    fn difference_is_only_attributed_to_tables_if_every_digest_has_that_form() {
+        let rows: [([&str; 2], &[&str]); 11] = [
             (["a=1 b=2", "a=1 b=2"], &[]),
             (["a=1 b=2", "a=1 b=3"], &["b"]),
             (["a=1 b=2", "a=4 b=3"], &["a", "b"]),
             (["a/x=1 7 b=2 7 ", "a/x=1 8 b=2 7 "], &["a/x"]),
-            (["a=1 b=2", "a=1"], &["*"]),
+            (["a=1 b=2\n", "a=1 b=3\n"], &["b"]),
+            (["a=1 b=2", "a=1"], &["b"]),
+            (["b=2", "a=1 b=2"], &["a"]),
             (["a=1 a=2", "a=1 a=3"], &["*"]),
             (["n1 a=1", "n2 a=1"], &["*"]),
             (["YQ==", "YQ==1"], &["*"]),

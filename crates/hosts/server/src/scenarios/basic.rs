@@ -405,8 +405,12 @@ impl Server {
         // A leader may not live to confirm its own removal, so remove a follower. Whatever the seed,
         // this `draw` chooses the first one, and thus not the newcomer.
         let removal = "for = '60m', kind = 'remove', draw = 1";
-        let start_time = self.calibration.time_to_form();
-        keys += &fault_after_change(1, start_time, "membership", removal);
+
+        // The newcomer must have caught up by the time that its vote is needed, and nothing may show
+        // that. A server for which that takes long can declare a `recovery-deadline`.
+        let declared = self.description.recovery_deadline.unwrap_or(0);
+        let catch_up_time = self.calibration.time_to_form().max(CHANGE_TIME).max(declared / 2);
+        keys += &fault_after_change(1, catch_up_time, "membership", removal);
 
         let timescale = self.calibration.timescale;
         let delay = TIME_AFTER_CHANGE * timescale;

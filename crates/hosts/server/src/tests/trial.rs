@@ -305,6 +305,19 @@ fn digest_must_depend_on_the_data() {
 }
 
 #[test]
+fn table_that_never_changes_is_noted() {
+    let constant_tables = |description: &str| {
+        let server = tried(description);
+        let note = server.notes().find(|note| note.contains("changed these checksums"));
+        note.map(|note| note.rsplit(": ").next().unwrap().to_owned())
+    };
+
+    let with_task = super::defects::single_node_with("").replace("POST /digest", "POST /tables");
+    assert_eq!(constant_tables(&with_task), None);
+    assert_eq!(constant_tables(&with_task.replace("tasks.add-user", "# ")).unwrap(), "users");
+}
+
+#[test]
 fn missing_calls_are_noted() {
     let server = tried(&single_node("FIXTURE watch; exec FIXTURE rename"));
     let notes: Vec<&str> = server.notes().collect();

@@ -201,16 +201,14 @@ impl TrialRun {
         Some(format!("a node did not recover from {faults}"))
     }
 
-    /// Returns the last digest of the run, unless it is so long that its event may omit a part.
+    /// Returns the last digest of the run. Its event may omit the end of a long one.
     pub(super) fn last_digest(&self) -> Option<String> {
-        const MAX_BYTES: usize = 200;
-        let digest = self.events.iter().rev().find_map(|event| match &event.kind {
+        self.events.iter().rev().find_map(|event| match &event.kind {
             EventKind::ProgramExit { node: OPERATOR, program, succeeded: true, detail, .. } => {
                 (&**program == "digest").then(|| detail.to_string())
             }
             _ => None,
-        });
-        digest.filter(|digest| digest.len() <= MAX_BYTES)
+        })
     }
 
     fn successes(&self) -> impl Iterator<Item = (&Event, OpId, NodeId)> {
