@@ -478,17 +478,7 @@ impl Checker {
             EventKind::AssertionFailed { node, name, message } => {
                 sut::report_assertion(seq, *node, name, message, &mut self.violation_log);
             }
-            EventKind::Phase { name: Phase::FinalReads } => {
-                self.final_reads = Some(seq);
-                self.durability.cluster_recovered(seq);
-                let members = self.membership.configuration().members();
-                self.has_compared_replicas =
-                    convergence::compare(seq, members, &self.replicas, &mut self.violation_log);
-            }
-            EventKind::Phase { name: Phase::DurabilityCheck } => {
-                self.final_reads.get_or_insert(seq);
-            }
-            EventKind::Phase { name: Phase::Finished } => self.stopped = true,
+            EventKind::Phase { name } => self.observe_phase(seq, *name),
             EventKind::OwnId { node, id } => self.observe_own_id(event.at, *node, id),
             EventKind::Contract { contract } => self.adopt(contract),
             EventKind::DiskContents { node, found } => {
@@ -502,6 +492,21 @@ impl Checker {
         self.membership.observe(event);
         self.resources.observe(event, &mut self.violation_log);
         self.violation_log.annotate(event);
+    }
+
+    fn observe_phase(&mut self, seq: u64, phase: Phase) {
+        match phase {
+            Phase::FinalReads => {
+                self.final_reads = Some(seq);
+                self.durability.cluster_recovered(seq);
+                let members = self.membership.configuration().members();
+                self.has_compared_replicas =
+                    convergence::compare(seq, members, &self.replicas, &mut self.violation_log);
+            }
+            Phase::DurabilityCheck => _ = self.final_reads.get_or_insert(seq),
+            Phase::Finished => self.stopped = true,
+            _ => {}
+        }
     }
 
     /// Updates the nodes' states, and releases a node whose state no longer binds it to its promises.
