@@ -84,6 +84,11 @@ fn with_last_faults(run: &Reproduction, count: usize) -> ShrinkCandidate {
         return candidate;
     }
 
+    // A fault that waits for a membership change may have begun after `limits.duration`.
+    if idle >= scenario.limits.duration {
+        return candidate;
+    }
+
     let shift = idle - idle % MILLISECOND;
     scenario.limits.duration -= shift;
     for fault in &mut scenario.faults {

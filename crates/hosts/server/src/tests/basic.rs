@@ -1,6 +1,7 @@
 //! Tests of the basic tests, and of the hints for their failures.
 
 use squall_simulator::describe_admin_request;
+use squall_simulator::shrink::{DEFAULT_MAX_EVENTS, shrink};
 use squall_trace::{CheckId, FaultKind};
 
 use super::defects::single_node_with;
@@ -167,6 +168,25 @@ fn removal_must_have_an_effect_even_if_nothing_reports_the_members() {
     let ignoring = load(&correct.replace("POST /remove", "POST /digest")).unwrap();
     let verdict = run_basic(&ignoring, "remove-node").verdict;
     assert!(verdict.violations()[0].is_from(CheckId::Liveness), "{verdict:?}");
+}
+
+#[test]
+fn failure_in_a_prolonged_fault_phase_can_be_shrunk() {
+    let server = load(&defects::description("").replace("POST /remove", "POST /digest")).unwrap();
+    let text = server.basic_test("remove-node").unwrap();
+    let deadline = [("limits.recovery-deadline".to_owned(), "2s".to_owned())];
+    let scenario = squall_scenario::parse_scenario("basic.toml", &text, &deadline).unwrap();
+    let plan = build_plan(&scenario, 1);
+    let signature = server.run(&plan, None, &mut |_| {}).verdict.signature().unwrap();
+
+    let result = shrink(
+        &plan,
+        &signature,
+        DEFAULT_MAX_EVENTS,
+        &mut |plan, observer| server.run(plan, None, observer),
+        &mut |_| true,
+    );
+    assert!(result.unwrap().is_minimal);
 }
 
 #[test]
