@@ -13,7 +13,7 @@ use crate::{fixture, repo};
 pub(crate) const REFERENCE: &str = "reference";
 
 /// Sweeps the passing scenarios on each system. The built-in node must pass. A third-party library
-/// may fail with the signatures that its page in the book mentions, if their explanations are true.
+/// may fail with the signatures that its page mentions, if their explanations are true.
 pub(crate) fn soak(sh: &Shell, systems: &[String], seeds: Option<u64>) -> Result<()> {
     let scenarios = &repo::passing_scenarios(sh)?;
     let mut new = Vec::new();
@@ -37,7 +37,7 @@ pub(crate) fn soak(sh: &Shell, systems: &[String], seeds: Option<u64>) -> Result
         println!("{sut}: {} runs, failures: {failures:?}", seeds * scenarios.len() as u64);
         results.push(out);
 
-        let page = sh.read_file(format!("crates/book/src/libraries/{}.md", library(sut)))?;
+        let page = sh.read_file(library_page(sut))?;
         let unknown = failures.keys().filter(|sig| !page.contains(&format!("`{sig}`")));
         new.extend(unknown.map(|signature| format!("{sut}: {signature}")));
     }
@@ -173,6 +173,11 @@ fn hashes(sh: &Shell, squall: &[PathBuf], scenario: &str, start: u64, end: u64) 
     Ok(cmd!(sh, "{program} {args...} __hash {scenario} --seeds {seeds}").read()?)
 }
 
+/// Returns the path of the page that describes how a third-party library was tested.
+fn library_page(sut: &str) -> String {
+    format!("traces/known-bugs/adapters/{}.md", library(sut))
+}
+
 /// Strips the version from a system's name.
 fn library(sut: &str) -> &str {
     match sut.split_once(|c: char| c.is_ascii_digit()) {
@@ -214,10 +219,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_nightly_library_has_a_page_in_the_book() {
+    fn every_nightly_library_has_a_page() {
         let libraries = crate::NIGHTLY.iter().find_map(|task| task.strip_prefix("soak "));
         for sut in libraries.expect("the nightly suite tests the libraries").split(' ') {
-            let page = format!("crates/book/src/libraries/{}.md", library(sut));
+            let page = library_page(sut);
             assert!(repo::root().join(&page).is_file(), "{page} is missing");
         }
     }

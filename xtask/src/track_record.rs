@@ -1,7 +1,7 @@
 //! The track record: the bugs that Squall has found in third-party libraries and servers.
 //!
-//! `traces/known-bugs/track-record.toml` is the only list of them. A test generates the book's
-//! tables from it, and the nightly suite reruns its commands.
+//! `traces/known-bugs/track-record.toml` is the only list of them. A test generates the tables
+//! of the book and of that directory's README from it, and the nightly suite reruns its commands.
 
 use std::collections::BTreeMap;
 
@@ -223,7 +223,8 @@ pub(crate) fn rerun(sh: &Shell, filter: &str) -> Result<()> {
 mod tests {
     use super::*;
 
-    const PAGE: &str = "crates/book/src/track-record.md";
+    const CHAPTER: &str = "crates/book/src/track-record.md";
+    const INDEX: &str = "traces/known-bugs/README.md";
     const BEGIN: &str =
         "<!-- Generated from track-record.toml by `SQUALL_RECORD=1 cargo test -p xtask`. -->\n";
     const END: &str = "<!-- End of the generated part. -->\n";
@@ -260,8 +261,8 @@ mod tests {
                 Method::Model => "Comparison with a model",
                 Method::Log => "Noticed in a run's log; no check reported it",
             };
-            let port = self.same_as.as_ref().map(|other| format!("; the same defect as `{other}`"));
-            let bug = format!("{title} (`{report}`{})", port.unwrap_or_default());
+            let port = self.same_as.as_ref().map(|other| format!(" ([inherited]({other}))"));
+            let bug = format!("[{title}]({report}){}", port.unwrap_or_default());
             let proof = if self.by_hand { " (by hand)" } else { "" };
             format!(
                 "| {bug} | {severity}{proof}{kind} | {affects}{latest} | {upstream} | {method} |\n"
@@ -297,10 +298,9 @@ mod tests {
     }
 
     fn library_row(library: &Library) -> String {
-        let Library { name, page, tested, latest, .. } = library;
+        let Library { name, tested, latest, .. } = library;
         let mark = if library.widely_used { "**" } else { "" };
-        let link = format!("{mark}[{name}](libraries/{page}.md){mark}");
-        count_row(&link, tested, latest, counts([library]))
+        count_row(&format!("{mark}{name}{mark}"), tested, latest, counts([library]))
     }
 
     fn ranking(record: &Record) -> String {
@@ -319,21 +319,25 @@ mod tests {
         text
     }
 
-    fn tables(record: &Record) -> String {
+    fn summary(record: &Record) -> String {
         let mut text = ranking(record);
-        text += "\n## Bugs found\n\n| Library or server | Tested | Latest release | Bugs | Code \
-            defects in the latest release |\n|---|---|---|---|---|\n";
+        text += "\n## Bugs by project\n\n| Library or server | Tested | Latest release | Bugs | \
+            Code defects in the latest release |\n|---|---|---|---|---|\n";
         text.extend(libraries(record).map(library_row));
         text += &count_row("**Widely used libraries**", "", "", counts(widely_used(record)));
         text += &count_row("All libraries", "", "", counts(libraries(record)));
         text.extend(servers(record).map(library_row));
         text += &count_row("All servers", "", "", counts(servers(record)));
-        for library in &record.libraries {
-            text += &format!("\n### {}\n\n", library.name);
-            text.extend(library.note.iter().map(|note| format!("{note}\n\n")));
-            text += "| Bug (report) | Severity | Affects | Upstream | Found by |\n\
-                |---|---|---|---|---|\n";
-            text.extend(library.bugs.iter().map(Bug::row));
+        text + "\n"
+    }
+
+    fn all_bugs(record: &Record) -> String {
+        let mut text = String::new();
+        for Library { name, page, note, bugs, .. } in &record.libraries {
+            let note = note.as_ref().map(|note| format!("{note} ")).unwrap_or_default();
+            text += &format!("\n### {name}\n\n{note}See [how it was tested]({page}).\n\n");
+            text += "| Bug | Severity | Affects | Upstream | Found by |\n|---|---|---|---|---|\n";
+            text.extend(bugs.iter().map(Bug::row));
         }
         text + "\n"
     }
@@ -346,16 +350,18 @@ mod tests {
     }
 
     #[test]
-    fn book_has_the_current_tables() {
+    fn pages_have_the_current_tables() {
         let (sh, record) = open();
-        let page = sh.read_file(PAGE).unwrap();
-        let (before, rest) = page.split_once(BEGIN).expect(BEGIN);
-        let (_, after) = rest.split_once(END).expect(END);
-        let expected = [before, BEGIN, &tables(&record), END, after].concat();
-        if sh.var_os("SQUALL_RECORD").is_some() {
-            sh.write_file(PAGE, expected).unwrap();
-        } else {
-            assert!(page == expected, "{PAGE} is out of date; rerun with SQUALL_RECORD=1");
+        for (path, tables) in [(CHAPTER, summary(&record)), (INDEX, all_bugs(&record))] {
+            let page = sh.read_file(path).unwrap();
+            let (before, rest) = page.split_once(BEGIN).expect(BEGIN);
+            let (_, after) = rest.split_once(END).expect(END);
+            let expected = [before, BEGIN, &tables, END, after].concat();
+            if sh.var_os("SQUALL_RECORD").is_some() {
+                sh.write_file(path, expected).unwrap();
+            } else {
+                assert!(page == expected, "{path} is out of date; rerun with SQUALL_RECORD=1");
+            }
         }
     }
 
@@ -401,6 +407,7 @@ mod tests {
                 }
             }
         }
+        reports.retain(|file| record.libraries.iter().all(|library| library.page != *file));
         assert_eq!(listed, reports);
     }
 }

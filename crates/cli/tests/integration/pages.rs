@@ -1,4 +1,4 @@
-//! Checks the examples and links in the README and the book.
+//! Checks the examples in the README and the book, and the links in every Markdown file.
 //!
 //! The language of a code block determines how it is checked:
 //!
@@ -34,6 +34,9 @@ const QUOTING_PAGES: [&str; 5] = [
     "crates/book/src/guide/raft-rs.md",
     "crates/book/src/guide/several-groups.md",
 ];
+
+/// The names of directories that tools fill, and that contain no documentation of ours.
+const GENERATED_DIRECTORIES: [&str; 4] = [".git", ".squall", "node_modules", "target"];
 
 /// Exit codes that indicate a broken example: an environment error, invalid input, a panic, or a
 /// missing program.
@@ -107,20 +110,29 @@ fn root() -> PathBuf {
 
 /// Returns the README and every chapter of the book.
 fn pages() -> Vec<Page> {
-    let mut paths = vec![PathBuf::from("README.md")];
-    let mut directories = vec![PathBuf::from("crates/book/src")];
+    let mut paths = markdown_files();
+    paths.retain(|path| path == Path::new("README.md") || path.starts_with("crates/book/src"));
+    paths.iter().map(|path| Page::read(path)).collect()
+}
+
+/// Returns the sorted paths of the repository's Markdown files, without following symbolic links.
+fn markdown_files() -> Vec<PathBuf> {
+    let mut paths = Vec::new();
+    let mut directories = vec![PathBuf::new()];
     while let Some(directory) = directories.pop() {
-        for entry in fs::read_dir(root().join(&directory)).expect("cannot list the book") {
-            let path = directory.join(entry.expect("cannot list the book").file_name());
-            if root().join(&path).is_dir() {
+        for entry in fs::read_dir(root().join(&directory)).expect("cannot list a directory") {
+            let entry = entry.expect("cannot list a directory");
+            let kind = entry.file_type().expect("cannot read a file's type");
+            let path = directory.join(entry.file_name());
+            if kind.is_dir() && !GENERATED_DIRECTORIES.iter().any(|name| path.ends_with(name)) {
                 directories.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "md") {
+            } else if kind.is_file() && path.extension().is_some_and(|end| end == "md") {
                 paths.push(path);
             }
         }
     }
     paths.sort();
-    paths.iter().map(|path| Page::read(path)).collect()
+    paths
 }
 
 /// Splits a line into words, and masks the ones that depend on the build or the machine.
@@ -368,7 +380,7 @@ fn documented_scenarios_are_valid() {
 fn relative_links_resolve() {
     let book = root().join("crates/book/src").canonicalize().expect("the book exists");
     let mut failures = Vec::new();
-    for page in pages() {
+    for page in markdown_files().iter().map(|path| Page::read(path)) {
         let source = root().join(&page.path).canonicalize().expect("the page exists");
         for link in page.links.iter().filter(|link| !link.contains("://")) {
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
