@@ -113,7 +113,7 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
     match (exit.reason, process.stage) {
         (HaltReason::Unsupported, _) => Unsupported,
 
-        // Until a server first listens, its children may be probes that are expected to crash.
+        // Until a server first listens, its children may test the host, and be expected to crash.
         (Exited, Stage::EarlyChild) => Finished,
         (Aborted | Crashed, Stage::EarlyChild) => Exempt(Exemption::EarlyChildCrash),
 

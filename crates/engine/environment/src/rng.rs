@@ -89,7 +89,7 @@ pub enum StreamKey {
     /// The choice of whether the linearizability checker may try the Raft log order as a candidate
     /// linearization before it starts a full search.
     LogOrder,
-    /// The choice of whether the fault phase ends with a liveness probe.
+    /// The choice of whether the fault phase ends with a probe.
     Probe,
     /// The decisions of one `buggify!` fault point in application code.
     FaultPoint {

@@ -248,18 +248,19 @@ section! {
         pub recovery_deadline: Nanos = 0, OptionKind::Duration(0);
         /// Which nodes are healed when the fault phase ends: all of them, or only a quorum.
         pub heal: HealScope = HealScope::All, Choice::new("heal");
-        /// The length of an outage at which Squall tests whether the cluster is stuck. The
-        /// effective limit is at least twelve election timeouts. 0 disables all such tests before
-        /// healing.
+        /// The length of an outage at which a probe tests whether the cluster is stuck. The
+        /// effective limit is at least twelve election timeouts. 0 disables all probes except that
+        /// of `probe-at`.
         pub available_within: Nanos = 3 * SECOND, OptionKind::Duration(0);
-        /// The probability that the fault phase ends with a liveness test, in which a quorum must
-        /// serve a client before the other nodes are healed.
+        /// The probability that the fault phase ends with a probe, in which a quorum must serve a
+        /// client before the other nodes are healed. The probe is left out if no member would stay
+        /// faulty.
         pub probe: Ppm = 900_000, OptionKind::Probability;
-        /// The time at which a liveness test ends the fault phase early, or 0 for none. Squall sets
-        /// it in the run with which it tests a long outage. The test starts at the next multiple of
+        /// The time at which a probe ends the fault phase early, or 0 for none. Squall sets it in
+        /// the run with which it tests a long outage. The probe starts at the next multiple of
         /// 50 ms, or at `duration` if that is sooner.
         pub probe_at: Nanos = 0, OptionKind::Duration(0), if changed;
-        /// Whether the test at `probe-at` keeps the workload running. It then only takes place if
+        /// Whether the probe at `probe-at` keeps the workload running. It then only takes place if
         /// the workload is stalled although no fault is in place.
         pub probe_under_load: bool = false, OptionKind::Flag, if changed;
         /// Whether one client keeps writing once the faults have healed, until every voter has applied

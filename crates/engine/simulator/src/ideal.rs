@@ -1,4 +1,4 @@
-//! The ideal conditions of a liveness probe.
+//! The ideal conditions of a probe.
 //!
 //! Raft is safe under any timing, but it makes progress only if a round trip to a quorum takes much
 //! less than the election timeout (Raft §5.6). A probe therefore removes loss, reordering and

@@ -589,8 +589,8 @@ events! {
             /// The phase that begins.
             name: Phase = Name,
         },
-        /// A liveness test starts: the workload stops, and a quorum is freed from its faults. The
-        /// event is repeated if the test needs more nodes, or isolates some.
+        /// A quorum gets ideal conditions, for a probe or because the healed cluster has stalled.
+        /// The event is repeated if Squall heals more nodes, or isolates some.
         Probe "probe.start" {
             /// The nodes that are free of faults and connected to each other.
             healthy: NodeSet = NonEmptyNodes,

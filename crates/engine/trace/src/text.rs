@@ -273,7 +273,7 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::AdminDone { id } => format!("admin op {id} succeeds"),
         EventKind::AdminFailed { id, error } => format!("admin op {id} fails: {error}"),
         EventKind::Phase { name: Phase::Probe } => {
-            "liveness test begins: a healthy quorum must make progress".into()
+            "probe begins: a healthy quorum must make progress".into()
         }
         EventKind::Phase { name } => format!("phase {} begins", name.name()),
         EventKind::Probe { healthy, patience } => {

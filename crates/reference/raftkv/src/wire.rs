@@ -64,7 +64,7 @@ pub(crate) enum PeerFrame {
     Admin { id: u64, admin: AdminRequest },
     /// The reply to a forwarded request.
     AdminReply { id: u64, outcome: AdminOutcome },
-    /// A liveness probe.
+    /// A check that the peer is still there.
     Ping,
     /// The response to [`PeerFrame::Ping`], sent back on the same connection.
     Pong,

@@ -259,11 +259,11 @@ pub struct Capabilities {
     pub always_replies: bool,
     /// Whether a fully connected quorum makes progress even when partially connected nodes try to
     /// disrupt it. This requires pre-vote and check-quorum (*thesis §9.6, §6.2*). If false, or if
-    /// a scenario turns either off, a liveness probe isolates such nodes.
+    /// a scenario turns either off, a probe isolates such nodes.
     pub tolerates_partial_partitions: bool,
     /// Whether a healthy quorum makes progress even when another node, which may be the leader,
     /// keeps running with a hung or failing disk, a faulty clock or slow links. If false, a
-    /// liveness probe isolates such nodes.
+    /// probe isolates such nodes.
     pub tolerates_degraded_nodes: bool,
     /// Whether an idle cluster does little more than exchange heartbeats, and nodes delete obsolete log
     /// segments. If false, the `resources` check is skipped.

@@ -82,7 +82,7 @@ pub struct StateTable {
     nodes: BTreeMap<NodeId, Node>,
     faults: BTreeMap<FaultId, (FaultKind, FaultDetail)>,
     reported: RaftEventKinds,
-    /// The nodes that a liveness probe has given ideal conditions.
+    /// The nodes that a probe has given ideal conditions.
     probed: Option<NodeSet>,
 }
 
@@ -262,7 +262,7 @@ impl StateTable {
             && !self.faults.is_empty()
         {
             out += &format!(
-                "liveness test: {nodes} are free of faults, and the other nodes keep their faults\n"
+                "probe: {nodes} are free of faults, and the other nodes keep their faults\n"
             );
         }
         out
@@ -386,11 +386,9 @@ fault f1 (partition): {n1 n2}|{n3}
             EventKind::FaultStart { fault: 1, kind: FaultKind::Links, detail: Box::default() },
             EventKind::Probe { healthy: NodeSet::first_n(2), patience: 1 },
         ];
-        assert!(
-            table(events.clone()).render(0).contains("liveness test: {n1 n2} are free of faults")
-        );
+        assert!(table(events.clone()).render(0).contains("probe: {n1 n2} are free of faults"));
         events.push(EventKind::FaultEnd { fault: 1, kind: FaultKind::Links });
-        assert!(!table(events).render(0).contains("liveness test"));
+        assert!(!table(events).render(0).contains("probe"));
     }
 
     #[test]

@@ -136,7 +136,7 @@ pub(crate) fn statistics(summary: &SweepSummary) -> Vec<(&'static str, String)> 
 }
 
 /// Returns report lines for a sweep's longest read and write outages, and for the results of its
-/// liveness probes.
+/// probes.
 fn availability(summary: &SweepSummary) -> Vec<String> {
     let longest = |name: &str, outage: fn(&AvailabilityStats) -> Option<SlowestRun>| {
         // `max_by_key` returns the last of equal items, and a tie should go to the first scenario.

@@ -1,7 +1,7 @@
 //! An estimate of how busy a node is, which reveals the leader of nodes that don't report their role.
 //!
 //! A leader exchanges messages with every follower, and a follower mostly with the leader. So the
-//! leader talks to the most peers or, if the followers also probe each other, sends the most packets.
+//! leader talks to the most peers or, if the followers also ping each other, sends the most packets.
 
 use std::collections::BTreeMap;
 
