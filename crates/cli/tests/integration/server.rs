@@ -699,7 +699,7 @@ fn abandoned_seed_of_a_correct_system_has_no_violation() {
 #[test]
 #[ignore = "needs Python and socat"]
 fn wrapper_in_the_guide_relays_a_socket_and_fetches_a_token() {
-    let guide = include_str!("../../../book/src/guide/observe.md");
+    let guide = include_str!("../../../book/src/reference/servers/starting.md");
     let mut blocks = guide.split("```").filter_map(|block| block.strip_prefix("toml,ignore\n"));
     let recipe = blocks.find(|block| block.contains("wrapper = ")).expect("the guide has a recipe");
 

@@ -47,7 +47,8 @@ const MAX_TIER_NODES: u64 = 9;
 const NO_PROGRAM: &str = "cannot find the program";
 
 const NO_FILES_ON_NODES: &str = "a node can't see the operator's files; let a `wrapper` fetch the \
-    value over the network, as in \"Local sockets and join tokens\" in the book (guide/observe.md)";
+    value over the network, as in \"Local sockets and join tokens\" in the book \
+    (reference/servers/starting.md)";
 
 /// The location of an error that concerns the whole file.
 const WHOLE_FILE: Range<usize> = 0..0;

@@ -547,7 +547,8 @@ impl Problem {
             self.notes.push(format!(
                 "{program} has not connected to any node. It runs on another machine, and can't see \
                  a node's files or Unix sockets. To reach those, start a relay from a TCP port in \
-                 `wrapper`, as in \"Local sockets and join tokens\" in the book (guide/observe.md)"
+                 `wrapper`, as in \"Local sockets and join tokens\" in the book \
+                 (reference/servers/starting.md)"
             ));
         }
 

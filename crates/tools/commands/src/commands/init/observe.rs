@@ -328,10 +328,11 @@ fn next_steps(library: Library, first_step: &str, root: &Path, description: &str
     let path = shown_path(root, description);
     let here = change_to(root);
     format!(
-        "    next  1. {first_step}\n             \
-         (see {page} in the book)\n          \
-         2. describe your server's command and requests in {path}\n          \
-         3. add a digest, and make sure that snapshots happen (guide/observe.md)\n          \
+        "    next  1. describe your server's command and requests in {path}\n             \
+         (see guide/servers.md in the book)\n          \
+         2. {first_step}\n             \
+         (see {page})\n          \
+         3. add a digest, and make sure that snapshots happen\n          \
          4. {here}squall sweep --sut server:{description} --known-failures {KNOWN_FAILURES} --seeds 17\n"
     )
 }
