@@ -292,6 +292,12 @@ section! {
 }
 
 impl Limits {
+    /// Returns the time at which a probe ends the fault phase early, if `probe-at` sets one.
+    #[must_use]
+    pub fn early_probe(&self) -> Option<Nanos> {
+        (self.probe_at > 0).then_some(self.probe_at)
+    }
+
     /// Returns the default event limit for a fault phase of the given length. For comparison, a
     /// busy cluster of seven nodes records about 20,000 events per second.
     #[must_use]

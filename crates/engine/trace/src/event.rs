@@ -680,10 +680,6 @@ squall_system::named! {
         Faults = "faults",
         /// A quorum must serve a client while the faults of the other nodes stay in place.
         Probe = "probe",
-        /// All remaining faults are healed.
-        Heal = "heal",
-        /// All processes are restarted because the cluster did not recover by itself.
-        RestartAll = "restart-all",
         /// The cluster must elect a leader, commit an entry and converge.
         Recovery = "recovery",
         /// Clients read every key.

@@ -256,7 +256,7 @@ fn limits(reader: &mut Reader, top: Table<'_>) -> Limits {
 
     if let Some(flag) = table.get("probe-under-load")
         && limits.probe_under_load
-        && limits.probe_at == 0
+        && limits.early_probe().is_none()
     {
         let message = "`probe-under-load` has no effect without `probe-at`".to_owned();
         reader.error("S033", message, flag.span, "expected a time in `limits.probe-at` too");

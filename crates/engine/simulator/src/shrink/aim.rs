@@ -171,7 +171,7 @@ fn with_only(run: &Reproduction, chosen: &[Strike]) -> ShrinkCandidate {
 
     // End the fault phase soon after the last fault. A probe that was to end it sooner moves along.
     let limits = &mut scenario.limits;
-    let old_end = if limits.probe_at > 0 { limits.probe_at } else { limits.duration };
+    let old_end = limits.early_probe().unwrap_or(limits.duration);
     let end = (end + SLACK_TIMEOUTS * timeout).min(old_end);
     limits.duration = end.saturating_sub(shift).max(1).next_multiple_of(MILLISECOND);
     limits.probe_at = limits.probe_at.min(limits.duration);

@@ -20,8 +20,8 @@ pub(super) fn remove_late_steps(search: &mut Search<'_>) {
     // every pass that shortens the fault phase therefore moves the probe along.
     search.attempt_change(|scenario| {
         let limits = &mut scenario.limits;
-        if limits.probe_at > 0 {
-            limits.duration = limits.duration.min(limits.probe_at);
+        if let Some(at) = limits.early_probe() {
+            limits.duration = limits.duration.min(at);
         }
     });
 
