@@ -308,6 +308,13 @@ impl Reader {
 /// Follows the worked example of a page, up to its first step that goes wrong.
 fn follow_example(page: &Page) -> Result<(), String> {
     let mut reader = Reader { directory: TestDir::empty("worked-example"), setup: String::new() };
+
+    // A reader works in a checkout, from which `--seed git` takes its seed.
+    reader.run(
+        "git init -q && git -c user.name=reader -c user.email=reader@example.org \
+         commit -q --allow-empty -m start",
+    )?;
+
     for (language, range) in &page.blocks {
         let block = &page.text[range.clone()];
         let result = match language.split_once(",file=") {
@@ -324,11 +331,29 @@ fn follow_example(page: &Page) -> Result<(), String> {
 #[ignore = "takes minutes, and needs Go and Python"]
 fn manual_worked_examples_print_what_the_guides_quote() {
     let mut guides = pages();
+    guides.retain(|page| page.path != Path::new("README.md"));
     guides.retain(|page| page.blocks("console,slow").next().is_some());
     assert!(!guides.is_empty(), "found no worked example");
 
     let failures = Vec::from_iter(guides.iter().filter_map(|page| follow_example(page).err()));
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+#[ignore = "needs Debian 12's etcd, so `.ci/run` selects it"]
+fn manual_readme_finds_its_bug_in_etcd() {
+    follow_example(&Page::read(Path::new("README.md"))).unwrap_or_else(|error| panic!("{error}"));
+}
+
+#[test]
+fn readme_skips_no_command_but_that_of_the_tests() {
+    let page = Page::read(Path::new("README.md"));
+    for (language, range) in &page.blocks {
+        let is_checked = ["console", "console,slow"].contains(&&**language);
+        let is_saved = language.contains(",file=");
+        let runs_the_tests = &page.text[range.clone()] == "$ cargo test\n";
+        assert!(is_checked || is_saved || runs_the_tests, "{}", page.location(range.start));
+    }
 }
 
 #[test]
