@@ -8,8 +8,8 @@ use crate::test_dir::{CompletedProcess, TestDir};
 
 const WRITTEN: [&str; 2] = ["scenarios/basic.toml", "scenarios/scenario.schema.json"];
 
-const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
-const WORKFLOW: &str = ".github/workflows/squall.yml";
+pub(crate) const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+pub(crate) const WORKFLOW: &str = ".github/workflows/squall.yml";
 
 #[test]
 fn generated_scenario_passes() {
@@ -325,7 +325,7 @@ fn every_project_has_a_workflow_and_no_local_path() {
         assert_eq!(String::from_utf8_lossy(&search.stdout), "");
     }
     let sdk = fs::read_to_string(tmp.path("project-1/third_party/squall/go.mod"));
-    assert_eq!(sdk.unwrap(), "module squall\n");
+    assert!(sdk.unwrap().ends_with("\n\nmodule squall\n"));
 }
 
 #[test]

@@ -2,16 +2,14 @@
 
 use std::fs;
 
-use crate::init::repository;
+use crate::init::{WORKFLOW, repository};
 use crate::test_dir::TestDir;
-
-const WORKFLOW: &str = ".github/workflows/squall.yml";
 
 const OPENRAFT_0_9: &str = include_str!("../../../sdk/openraft/src/observer/v0_9.rs");
 const OPENRAFT_0_10: &str = include_str!("../../../sdk/openraft/src/observer/v0_10.rs");
 
 /// Returns a directory with these files.
-fn project(files: &[(&str, &str)]) -> TestDir {
+pub(crate) fn project(files: &[(&str, &str)]) -> TestDir {
     let tmp = TestDir::empty("init-observe");
     for (name, text) in files {
         fs::create_dir_all(tmp.path(name).parent().unwrap()).unwrap();
@@ -20,7 +18,7 @@ fn project(files: &[(&str, &str)]) -> TestDir {
     tmp
 }
 
-fn package(name: &str, dependencies: &str) -> String {
+pub(crate) fn package(name: &str, dependencies: &str) -> String {
     format!("[package]\nname = '{name}'\n[dependencies]\n{dependencies}\n")
 }
 
@@ -28,7 +26,7 @@ fn locked(name: &str, version: &str) -> String {
     format!("[[package]]\nname = '{name}'\nversion = '{version}'\n")
 }
 
-fn read(tmp: &TestDir, name: &str) -> String {
+pub(crate) fn read(tmp: &TestDir, name: &str) -> String {
     fs::read_to_string(tmp.path(name)).expect(name)
 }
 
@@ -83,7 +81,6 @@ fn existing_files_are_kept_and_the_others_are_written() {
     let files = [
         ("go.mod", "module store\n"),
         ("server.toml", "command = ['mine']\nelection-timeout = '1s'\n"),
-        ("known-failures.toml", "# Mine.\n"),
         ("squallobserver/observer.go", "// Edited.\n"),
     ];
     let tmp = project(&files);
@@ -129,7 +126,9 @@ fn observer_goes_into_the_member_and_the_description_to_the_workspace() {
         ]);
         let mut init = tmp.squall(&["init", "--observe", "openraft"]);
         assert!(init.current_dir(tmp.path(directory)).output().unwrap().status.success());
-        assert_eq!(read(&tmp, "crates/store/src/squall_observer/mod.rs"), OPENRAFT_0_9);
+        let source = read(&tmp, "crates/store/src/squall_observer/mod.rs");
+        assert!(source.ends_with(OPENRAFT_0_9));
+        assert!(source.contains("`squall init --observe openraft crates/store`"), "{source}");
         assert!(tmp.path("server.toml").is_file() && !tmp.path("src").exists(), "{directory}");
     }
 }
@@ -154,7 +153,8 @@ fn user_chooses_among_several_members_and_gets_the_version_of_that_one() {
     assert_eq!((result.code, tmp.entries()), (2, before));
 
     assert_eq!(tmp.run(&["init", "--observe", "openraft", "new"]).code, 0);
-    assert_eq!(read(&tmp, "new/src/squall_observer/mod.rs"), OPENRAFT_0_10);
+    let renamed = OPENRAFT_0_10.replace("use ::openraft as", "use ::raft as");
+    assert!(read(&tmp, "new/src/squall_observer/mod.rs").ends_with(&renamed));
 }
 
 #[test]
@@ -192,7 +192,10 @@ fn version_of_openraft_selects_the_wrappers_or_is_an_error() {
         let result = tmp.run(&["init", "--observe", "openraft"]);
         match expected {
             Ok(source) => {
-                assert!(read(&tmp, "src/squall_observer/mod.rs") == source, "{requirement}");
+                assert!(
+                    read(&tmp, "src/squall_observer/mod.rs").ends_with(source),
+                    "{requirement}"
+                );
                 let has_known_failures =
                     read(&tmp, "known-failures.toml").contains("\n[[failure]]");
                 assert_eq!(has_known_failures, source == OPENRAFT_0_9);

@@ -18,6 +18,7 @@ mod help;
 mod html_report;
 mod init;
 mod init_observe;
+mod init_upgrade;
 mod interrupt;
 #[cfg(unix)]
 mod known_failures;

@@ -7,7 +7,7 @@
 #![allow(dead_code, reason = "an application needs only some of the hooks")]
 #![allow(clippy::disallowed_types, reason = "the observer runs inside a real server")]
 
-// If your raft-rs has another name, change this line.
+// If your fork of raft-rs has another name, add `extern crate NAME as raft;` to your crate's root.
 use ::raft as raft_rs;
 
 use std::collections::VecDeque;

@@ -9,10 +9,10 @@
 
 mod tracker;
 
-// If your openraft has another name, change this line.
+// If your fork of openraft has another name, add `extern crate NAME as openraft;` to your crate's root.
 use ::openraft as library;
 
-// If your state machine imports this trait from another crate, change this line.
+// `squall init` imports this trait from one of your dependencies, if any has it.
 use futures::Stream;
 
 use std::any::Any;

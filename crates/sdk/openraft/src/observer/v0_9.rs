@@ -10,7 +10,7 @@
 
 mod tracker;
 
-// If your openraft has another name, change this line.
+// If your fork of openraft has another name, add `extern crate NAME as openraft;` to your crate's root.
 use ::openraft as library;
 
 use std::any::Any;

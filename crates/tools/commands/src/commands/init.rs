@@ -7,15 +7,20 @@
 //! with its observer. Given a git URL of Squall, every project also gets a GitHub workflow. On a
 //! terminal, the command asks interactively if none of these flags is given.
 //!
-//! Existing files are never overwritten. If any of them differs from its template, nothing is
-//! written, except that `--observe` keeps that file and writes the others.
+//! The user's files are never overwritten. In a new project, nothing is written if any of them is in the
+//! way, except that `--observe` keeps that file and writes the others. Running the same command again
+//! upgrades the generated files, as [`project`] describes.
 
 mod cargo;
+mod header;
+mod known_failures;
 mod observe;
+mod project;
 mod workflow;
 
 use std::io::{BufRead, IsTerminal, Write};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::{fs, io};
 
 use clap::{ArgGroup, Args, ValueEnum};
@@ -23,10 +28,11 @@ use squall_system::OptionSpec;
 
 use crate::context::Context;
 use crate::exit;
-use crate::printing::output::{self, Color, CommandError, Style};
+use crate::printing::output::{self, CommandError};
 use crate::printing::{format, invocation};
-use crate::storage::saved_runs;
+use header::Syntax;
 use observe::Library;
+use project::{Files, Part, Project};
 use workflow::Revision;
 
 /// The opening question of interactive `squall init`, which offers six numbered choices.
@@ -90,6 +96,21 @@ enum Template<'a> {
     Server,
 }
 
+impl Template<'_> {
+    /// Returns the flag that selects this template, with a leading space.
+    fn flag(self) -> String {
+        match self {
+            Template::Reference => String::new(),
+            Template::Adapter(name) => format!(" --system {}", format::shell_quote(name)),
+            Template::Openraft => " --in-process openraft".to_owned(),
+            Template::RaftRs => " --in-process raft-rs".to_owned(),
+            Template::Hashicorp => " --in-process hashicorp-raft".to_owned(),
+            Template::Python => " --python".to_owned(),
+            Template::Server => " --server".to_owned(),
+        }
+    }
+}
+
 impl InitArgs {
     fn template(&self) -> Template<'_> {
         if let Some(name) = &self.system {
@@ -115,6 +136,8 @@ const DESCRIPTION: &str = "server.toml";
 
 const KNOWN_FAILURES: &str = "known-failures.toml";
 
+const KNOWN_FAILURES_TEMPLATE: &str = include_str!("init/known-failures.toml");
+
 const WORKFLOW_HINT: &str = "      CI  add `--squall GIT_URL` to get a GitHub workflow\n";
 
 /// The `.gitignore` entry for saved runs and sweeps.
@@ -125,13 +148,6 @@ const NAME: &str = "my-raft";
 
 /// The directory of a Go module that has its copy of the SDK.
 const GO_SDK: &str = "third_party/squall";
-
-/// The path and contents of each file.
-type Files = Vec<(String, String)>;
-
-fn file(path: &str, contents: impl Into<String>) -> (String, String) {
-    (path.to_owned(), contents.into())
-}
 
 /// The template for an example application: its package name, its manifest, and the path and contents of each other
 /// file.
@@ -197,15 +213,47 @@ pub(crate) fn init(args: InitArgs, context: &Context) -> Result<u8, CommandError
         return Ok(exit::PASS);
     }
 
-    let files = template_files(template, directory, squall, context.systems.declared_options())?;
-    let files = missing_files(files, directory)?;
-    let mut text = write_all(directory, &files, context.color)?;
-    text += &ignore_output(directory, &files, context.color)?;
+    let mut parts =
+        template_files(template, directory, squall, context.systems.declared_options())?;
+    let mut project = Project::new(directory, upgrade_command(template), context.color);
+    let is_set_up = project.is_set_up(&parts);
+    if is_set_up {
+        // By now, the user may have edited or deleted any of the example's files. Only add what a
+        // workflow needs, because a user who wants one later passes `--squall`.
+        parts.retain(|part| match part {
+            Part::Starter { path, .. } => {
+                let is_for_ci = [WORKFLOW, KNOWN_FAILURES].contains(&&**path);
+                squall.is_some() && is_for_ci && !project.has(path)
+            }
+            Part::Generated { .. } | Part::KnownFailures { .. } => true,
+        });
+    } else {
+        check_conflicts(&project, &parts)?;
+    }
 
-    text.push_str(&next_steps(template, directory, squall));
-    text.extend(ci_hint(template, squall));
+    for part in &parts {
+        project.install(part)?;
+    }
+    format_rust(directory, &parts);
+    project.ignore(&ignored_paths(template))?;
+
+    let mut text = project.into_report();
+    if !is_set_up {
+        text.push_str(&next_steps(template, directory, squall));
+        text.extend(ci_hint(template, squall));
+    }
     output::print_result(&text)?;
     Ok(exit::PASS)
+}
+
+/// Returns the command that upgrades a project, if it is run in the project's directory.
+fn upgrade_command(template: Template<'_>) -> String {
+    let rest = match template {
+        Template::Adapter(_) => " .",
+        Template::Hashicorp => " --squall SOURCE",
+        _ => "",
+    };
+    format!("squall init{}{rest}", template.flag())
 }
 
 fn template_files(
@@ -213,14 +261,14 @@ fn template_files(
     directory: &Path,
     squall: Option<&str>,
     options: &[OptionSpec],
-) -> Result<Files, CommandError> {
+) -> Result<Vec<Part>, CommandError> {
     match template {
         Template::Adapter(name) => system_files(name, squall, options),
         Template::Openraft => application_files(OPENRAFT, directory, squall, options),
         Template::RaftRs => application_files(RAFT_RS, directory, squall, options),
         Template::Hashicorp => go_files(directory, squall, options),
         Template::Python => python_files(squall, options),
-        Template::Server => server_files(squall),
+        Template::Server => server_files(directory, squall),
         Template::Reference => {
             let revision = squall.map(Revision::head_of).transpose()?;
             Ok(repository_files(
@@ -232,35 +280,34 @@ fn template_files(
     }
 }
 
-/// Returns the `files` that `directory` doesn't have yet. Fails if it has one with other contents.
-fn missing_files(files: Files, directory: &Path) -> Result<Files, CommandError> {
-    let (files, conflicts) = separate_conflicts(files, directory);
-    if !conflicts.is_empty() {
-        let is = if conflicts.len() == 1 { "is" } else { "are" };
-        let names = conflicts.join(", ");
-        return Err(CommandError::bad_input(format!(
-            "{names} {is} already present with different contents; nothing was written"
-        )));
+/// Fails if the user has a file that is in the way of any of the `parts`.
+fn check_conflicts(project: &Project<'_>, parts: &[Part]) -> Result<(), CommandError> {
+    let conflicts = parts.iter().filter(|part| project.conflicts_with(part));
+    let conflicts = Vec::from_iter(conflicts.map(Part::path));
+    if conflicts.is_empty() {
+        return Ok(());
     }
 
-    Ok(files)
+    let is = if conflicts.len() == 1 { "is" } else { "are" };
+    let names = conflicts.join(", ");
+    Err(CommandError::bad_input(format!(
+        "{names} {is} already present with different contents; nothing was written"
+    )))
 }
 
-/// Returns the `files` that `directory` doesn't have yet, and the names of those that it has with other
-/// contents.
-fn separate_conflicts(files: Files, directory: &Path) -> (Files, Vec<String>) {
-    let mut missing = Vec::new();
-    let mut conflicts = Vec::new();
-    for (name, text) in files {
-        // A link is the user's file too, even if its target is missing.
-        let path = directory.join(&name);
-        if path.symlink_metadata().is_err() {
-            missing.push((name, text));
-        } else if !fs::read(&path).is_ok_and(|present| present == text.as_bytes()) {
-            conflicts.push(name);
-        }
+/// Formats the Rust files of a new crate, as `cargo new` does. Their layout depends on the crate's name,
+/// and on any `rustfmt.toml` above it.
+fn format_rust(directory: &Path, parts: &[Part]) {
+    let paths = parts.iter().map(Part::path);
+    let sources = Vec::from_iter(paths.filter(|path| Syntax::of(path) == Some(Syntax::Rust)));
+    if !sources.is_empty() {
+        // The crate also works if rustfmt isn't installed.
+        let _ = Command::new("rustfmt")
+            .arg("--edition=2024")
+            .args(sources)
+            .current_dir(directory)
+            .output();
     }
-    (missing, conflicts)
 }
 
 /// Returns the start of a command line that must run in `directory`.
@@ -315,51 +362,17 @@ fn ci_hint(template: Template<'_>, squall: Option<&str>) -> Option<&'static str>
     }
 }
 
-/// Writes the files. Returns the text to print, with one line per file.
-fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, CommandError> {
-    let mut text = String::new();
-    for (name, content) in files {
-        let path = directory.join(name);
-        saved_runs::write_atomically(&path, |out| out.write_all(content.as_bytes()))?;
-
-        // The files of the Go SDK share one line.
-        let name = if name.starts_with(GO_SDK) { GO_SDK } else { name };
-        let line = wrote_line(directory, name, color);
-        if !text.ends_with(&line) {
-            text.push_str(&line);
-        }
+/// Returns the entries of `.gitignore` for the output of builds and runs.
+fn ignored_paths(template: Template<'_>) -> Vec<&'static str> {
+    match template {
+        Template::Adapter(_) | Template::Openraft | Template::RaftRs => vec!["/target", IGNORED],
+        Template::Hashicorp => vec!["/node", IGNORED],
+        Template::Python => vec!["__pycache__", IGNORED],
+        Template::Reference | Template::Server => vec![IGNORED],
     }
-
-    Ok(text)
 }
 
-/// Adds the output of builds and runs to `.gitignore`. Returns the line to print, if that has changed it.
-fn ignore_output(directory: &Path, files: &Files, color: Color) -> Result<String, CommandError> {
-    let build_output = files.iter().find_map(|(name, _)| match &**name {
-        "Cargo.toml" => Some("/target"),
-        "go.mod" => Some("/node"),
-        "raft.py" => Some("__pycache__"),
-        _ => None,
-    });
-    let mut is_changed = false;
-    for entry in build_output.into_iter().chain([IGNORED]) {
-        is_changed |= add_to_gitignore(&directory.join(".gitignore"), entry)?;
-    }
-    Ok(if is_changed { wrote_line(directory, ".gitignore", color) } else { String::new() })
-}
-
-fn wrote_line(directory: &Path, name: &str, color: Color) -> String {
-    let label = output::label("wrote", Style::Success, color.on_stdout());
-    format!("{label}  {}\n", shown_path(directory, name))
-}
-
-/// Formats the path of a project's file, without a `./` for the current directory.
-fn shown_path(directory: &Path, name: &str) -> String {
-    let directory = if directory == Path::new(".") { Path::new("") } else { directory };
-    directory.join(name).display().to_string()
-}
-
-fn repository_files(workflow: Option<String>, usage: Usage, options: &[OptionSpec]) -> Files {
+fn repository_files(workflow: Option<String>, usage: Usage, options: &[OptionSpec]) -> Vec<Part> {
     let schema = serde_json::to_string_pretty(&squall_scenario::scenario_schema(options))
         .expect("a JSON value is serializable");
     let scenario = include_str!("init/scenario.toml")
@@ -368,48 +381,51 @@ fn repository_files(workflow: Option<String>, usage: Usage, options: &[OptionSpe
         .replace("COMMAND", usage.command)
         .replace("FLAGS", usage.flags);
 
-    let mut files =
-        vec![file(SCENARIO, scenario), file("scenarios/scenario.schema.json", schema + "\n")];
+    let mut files = vec![
+        Part::starter(SCENARIO, scenario),
+        Part::generated("scenarios/scenario.schema.json", schema + "\n"),
+    ];
     if let Some(text) = workflow {
-        files.extend([file(WORKFLOW, text), known_failures_file()]);
+        files.extend([Part::starter(WORKFLOW, text), known_failures_file()]);
     }
     files
 }
 
-fn known_failures_file() -> (String, String) {
-    file(KNOWN_FAILURES, include_str!("init/known-failures.toml"))
+fn known_failures_file() -> Part {
+    Part::starter(KNOWN_FAILURES, KNOWN_FAILURES_TEMPLATE)
 }
 
 /// Returns the files for `--python`: the default ones, plus the example.
-fn python_files(squall: Option<&str>, options: &[OptionSpec]) -> Result<Files, CommandError> {
+fn python_files(squall: Option<&str>, options: &[OptionSpec]) -> Result<Vec<Part>, CommandError> {
     let revision = squall.map(Revision::head_of).transpose()?;
     let mut files = repository_files(revision.as_ref().map(workflow::for_python), PYTHON, options);
     files.extend([
-        file("raft.py", include_str!("init/python/raft.py")),
-        file("wal.py", include_str!("init/python/wal.py")),
-        file("adapter.py", include_str!("init/python/adapter.py")),
-        file("server.py", include_str!("init/python/server.py")),
-        file("server.toml", include_str!("init/python/server.toml")),
+        Part::starter("raft.py", include_str!("init/python/raft.py")),
+        Part::starter("wal.py", include_str!("init/python/wal.py")),
+        Part::starter("adapter.py", include_str!("init/python/adapter.py")),
+        Part::starter("server.py", include_str!("init/python/server.py")),
+        Part::starter("server.toml", include_str!("init/python/server.toml")),
     ]);
     Ok(files)
 }
 
 /// Returns the files for `--server`.
-fn server_files(squall: Option<&str>) -> Result<Files, CommandError> {
+fn server_files(directory: &Path, squall: Option<&str>) -> Result<Vec<Part>, CommandError> {
     let mut files = vec![
-        file(DESCRIPTION, squall_server::EXAMPLE),
+        Part::starter(DESCRIPTION, squall_server::EXAMPLE),
         description_schema_file(),
         known_failures_file(),
     ];
     if let Some(url) = squall {
         let install = include_str!("init/workflow/install-etcd.yml");
-        files.extend(workflow::for_server(&Revision::head_of(url)?, DESCRIPTION, install));
+        files.push(workflow::for_server(&Revision::head_of(url)?, DESCRIPTION, install));
     }
+    files.extend(workflow::container_files(directory, squall.is_some()));
     Ok(files)
 }
 
-fn description_schema_file() -> (String, String) {
-    file("server.schema.json", format!("{:#}\n", squall_server::description_schema()))
+fn description_schema_file() -> Part {
+    Part::generated("server.schema.json", format!("{:#}\n", squall_server::description_schema()))
 }
 
 /// Returns the files for `--system`: the default ones, plus a crate named `name`.
@@ -417,20 +433,22 @@ fn system_files(
     name: &str,
     squall: Option<&str>,
     options: &[OptionSpec],
-) -> Result<Files, CommandError> {
+) -> Result<Vec<Part>, CommandError> {
     let named = |text: &str| rename_crate(text, NAME, name);
     let manifest = with_sources(&named(include_str!("init/system/manifest.toml")), squall)?;
 
     let mut files = repository_files(Some(workflow::for_adapter_crate()), ADAPTER, options);
     let one = "# Change this to 3 once your library can elect a leader.\nnodes = 1\n";
     let swarm = "swarm --set cluster.nodes=1 --budget";
-    files[0].1 = files[0].1.replace("nodes = 3\n", one).replace("swarm --budget", swarm);
+    if let Part::Starter { text: scenario, .. } = &mut files[0] {
+        *scenario = scenario.replace("nodes = 3\n", one).replace("swarm --budget", swarm);
+    }
 
     files.extend([
-        file("Cargo.toml", manifest),
-        file("src/lib.rs", named(include_str!("init/system/lib.rs"))),
-        file("src/main.rs", named(include_str!("init/system/main.rs"))),
-        file("tests/simulation.rs", named(include_str!("init/system/test.rs"))),
+        Part::starter("Cargo.toml", manifest),
+        Part::starter("src/lib.rs", named(include_str!("init/system/lib.rs"))),
+        Part::starter("src/main.rs", named(include_str!("init/system/main.rs"))),
+        Part::starter("tests/simulation.rs", named(include_str!("init/system/test.rs"))),
     ]);
     Ok(files)
 }
@@ -441,15 +459,20 @@ fn application_files(
     directory: &Path,
     squall: Option<&str>,
     options: &[OptionSpec],
-) -> Result<Files, CommandError> {
+) -> Result<Vec<Part>, CommandError> {
     let mut files = repository_files(Some(workflow::for_application_crate()), APPLICATION, options);
-    files.push(file("Cargo.toml", with_sources(manifest, squall)?));
-    files.extend(sources.iter().map(|(path, text)| file(path, *text)));
+    files.push(Part::starter("Cargo.toml", with_sources(manifest, squall)?));
+    files.extend(sources.iter().map(|(path, text)| Part::starter(path, *text)));
 
     // Like `cargo init`, name the package after its directory, unless a dependency has that name.
     let is_free = |name: &String| !manifest.contains(&format!("\n{name} = "));
     let name = package_name(directory).filter(is_free).unwrap_or_else(|| example.to_owned());
-    Ok(files.into_iter().map(|(path, text)| (path, rename_crate(&text, example, &name))).collect())
+    for part in &mut files {
+        if let Part::Starter { text, .. } = part {
+            *text = rename_crate(text, example, &name);
+        }
+    }
+    Ok(files)
 }
 
 /// Returns the files for `--in-process hashicorp-raft`: the default ones, plus a Go module.
@@ -457,7 +480,7 @@ fn go_files(
     directory: &Path,
     squall: Option<&str>,
     options: &[OptionSpec],
-) -> Result<Files, CommandError> {
+) -> Result<Vec<Part>, CommandError> {
     let source = squall.or(own_checkout());
     let revision =
         source.filter(|text| workflow::is_url(text)).map(Revision::head_of).transpose()?;
@@ -489,8 +512,8 @@ fn go_files(
 
     let mut files =
         repository_files(revision.as_ref().map(workflow::for_go_module), GO_MODULE, options);
-    files.extend(sources.map(|(path, text)| file(path, adapt(text))));
-    files.extend(sdk);
+    files.extend(sources.map(|(path, text)| Part::starter(path, adapt(text))));
+    files.push(Part::Generated { path: GO_SDK.to_owned(), files: sdk });
     Ok(files)
 }
 
@@ -506,15 +529,15 @@ fn fetch_go_sdk(revision: &Revision) -> Result<Files, CommandError> {
 }
 
 /// Reads the Go SDK without its tests and examples. A module gets a copy, because the SDK has no
-/// module path that Go could download it from.
+/// module path that Go could download it from. Go only reads the `go.sum` of the main module.
 fn read_go_sdk(root: &Path) -> Result<Files, CommandError> {
     fn collect(directory: &Path, target: &str, files: &mut Files) -> io::Result<()> {
         for entry in fs::read_dir(directory)? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             let is_hidden = name.starts_with('.');
-            if is_hidden || name.ends_with("_test.go") || ["examples", "testdata"].contains(&&*name)
-            {
+            let is_unused = ["examples", "testdata", "go.sum"].contains(&&*name);
+            if is_hidden || is_unused || name.ends_with("_test.go") {
                 continue;
             }
 
@@ -633,30 +656,6 @@ fn parse_crate_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Adds `entry` to the `.gitignore` file at `path`. Returns `false` if it was
-/// already listed.
-fn add_to_gitignore(path: &Path, entry: &str) -> Result<bool, CommandError> {
-    let old = match fs::read_to_string(path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
-        Err(error) => {
-            return Err(CommandError::environment(format!(
-                "cannot read {}: {error}",
-                path.display()
-            )));
-        }
-    };
-
-    if old.lines().any(|line| line.trim_matches('/') == entry.trim_matches('/')) {
-        return Ok(false);
-    }
-
-    let gap = if old.is_empty() || old.ends_with('\n') { "" } else { "\n" };
-    let new = format!("{old}{gap}{entry}\n");
-    saved_runs::write_atomically(path, |out| out.write_all(new.as_bytes()))?;
-    Ok(true)
-}
-
 /// Prompts for the arguments if none were given and the terminal is interactive. Otherwise, returns
 /// `args` unchanged.
 fn prompt_if_interactive(args: InitArgs) -> Result<InitArgs, CommandError> {
@@ -764,15 +763,7 @@ fn is_library<L: ValueEnum>(text: &str) -> Result<(), String> {
 
 /// Returns the command-line flags that are equivalent to `args`.
 fn flags(args: &InitArgs) -> String {
-    let mut flags = match args.template() {
-        Template::Reference => String::new(),
-        Template::Adapter(name) => format!(" --system {}", format::shell_quote(name)),
-        Template::Openraft => " --in-process openraft".to_owned(),
-        Template::RaftRs => " --in-process raft-rs".to_owned(),
-        Template::Hashicorp => " --in-process hashicorp-raft".to_owned(),
-        Template::Python => " --python".to_owned(),
-        Template::Server => " --server".to_owned(),
-    };
+    let mut flags = args.template().flag();
 
     if let Some(library) = &args.observe {
         flags += &format!(" --observe {}", library_name(library));

@@ -83,6 +83,11 @@ impl Manifest {
         self.dependency(library).is_some()
     }
 
+    /// Returns the name by which the package's code refers to `library`.
+    pub(super) fn crate_name(&self, library: &str) -> String {
+        self.dependency(library).map_or(library, |(key, _)| key).replace('-', "_")
+    }
+
     /// Returns the key and the value of the dependency on `library`. It may have been renamed, or be a
     /// fork that has been given the library's name.
     fn dependency(&self, library: &str) -> Option<(&String, &Value)> {

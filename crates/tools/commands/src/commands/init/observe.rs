@@ -2,7 +2,8 @@
 //!
 //! The observer goes next to the code that uses the library. The description, the known failures and
 //! the workflow go to the root of the Cargo workspace or Go module, because they concern the whole
-//! binary. Any of these files may exist already, so the command keeps those and writes the rest.
+//! binary. Any of these files may exist already, so the command keeps the user's, upgrades the
+//! generated ones, and writes the rest.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,14 +11,14 @@ use std::path::{Path, PathBuf};
 use clap::ValueEnum;
 
 use super::cargo::{Manifest, Version};
+use super::project::{Part, Project, shown_path};
 use super::workflow::{self, Revision};
 use super::{
-    DESCRIPTION, Files, KNOWN_FAILURES, WORKFLOW, WORKFLOW_HINT, change_to,
-    description_schema_file, file, ignore_output, known_failures_file, library_name,
-    separate_conflicts, shown_path, write_all,
+    DESCRIPTION, IGNORED, KNOWN_FAILURES, WORKFLOW, WORKFLOW_HINT, change_to,
+    description_schema_file, library_name,
 };
 use crate::printing::format;
-use crate::printing::output::{self, Color, CommandError, Style};
+use crate::printing::output::{Color, CommandError};
 
 /// The name of the description if the service has a `server.toml` for another purpose.
 const OTHER_DESCRIPTION: &str = "squall-server.toml";
@@ -41,12 +42,14 @@ enum OpenraftSeries {
 struct Observer {
     /// The canonical path of the Cargo workspace or Go module.
     root: PathBuf,
-    /// The observer's source code, relative to `root`.
-    sources: Files,
+    /// The directory of the package that gets the observer, relative to `root`.
+    member: PathBuf,
+    /// The observer's source code, unless it is only added when the service is built.
+    source: Option<Part>,
     /// The lines that a description needs for this library.
     keys: &'static str,
-    /// The list of the library's own bugs, if every service can meet them.
-    known_failures: Option<&'static str>,
+    /// The entries for the library's own bugs that every service can meet. There may be none.
+    known_failures: &'static str,
     /// The workflow's steps that build the service.
     build: String,
     /// The instruction that gets the observer into the binary.
@@ -76,23 +79,36 @@ pub(super) fn set_up(
     let description = description_name(root);
 
     // Prepare all files first, so that an error leaves the project as it was.
-    let mut files = observer.sources;
     let text = include_str!("observe/server.toml")
         .replace("DESCRIPTION", description)
         .replace("# KEYS\n", observer.keys);
-    let known_failures = match observer.known_failures {
-        Some(entries) => file(KNOWN_FAILURES, entries),
-        None => known_failures_file(),
-    };
-    files.extend([file(description, text), description_schema_file(), known_failures]);
+    let mut parts = Vec::from_iter(observer.source);
+    parts.extend([
+        Part::starter(description, text),
+        description_schema_file(),
+        Part::KnownFailures { entries: observer.known_failures },
+    ]);
     if let Some(url) = squall {
-        files.extend(workflow::for_server(&Revision::head_of(url)?, description, &observer.build));
+        parts.push(workflow::for_server(&Revision::head_of(url)?, description, &observer.build));
     }
+    parts.extend(workflow::container_files(root, squall.is_some()));
 
-    let (files, kept) = separate_conflicts(files, root);
-    let mut text = write_all(root, &files, color)?;
-    text += &ignore_output(root, &files, color)?;
-    text += &describe_kept(root, &kept, color);
+    let mut project = Project::new(root, upgrade_command(library, &observer.member), color);
+    let is_set_up = project.is_set_up(&parts);
+    let is_kept =
+        |part: &Part| matches!(part, Part::Starter { .. }) && project.conflicts_with(part);
+    let keeps_starter = parts.iter().any(is_kept);
+
+    for part in &parts {
+        project.install(part)?;
+    }
+    project.ignore(&[IGNORED])?;
+    if keeps_starter {
+        project.report_text(
+            "note",
+            "to get the template of a kept file, rename yours and run this again",
+        );
+    }
 
     let is_below_repository = observer.root.ancestors().skip(1).any(is_repository);
     if squall.is_some() && is_below_repository && !is_repository(&observer.root) {
@@ -100,26 +116,41 @@ pub(super) fn set_up(
             "GitHub only runs {WORKFLOW} at the root of the repository, so move it there and set \
              its `working-directory`"
         );
-        text += &format!("    note  {}\n", format::wrap_after_label(&note));
+        project.report_text("note", &note);
     }
 
-    text += &next_steps(library, observer.first_step, root, description);
-    if squall.is_none() {
-        text += WORKFLOW_HINT;
+    let mut text = project.into_report();
+    if !is_set_up {
+        text += &next_steps(library, observer.first_step, root, description);
+        if squall.is_none() {
+            text += WORKFLOW_HINT;
+        }
     }
     Ok(text)
+}
+
+/// Returns the command that upgrades the observer in `member`, if it is run in the project's root.
+fn upgrade_command(library: Library, member: &Path) -> String {
+    let command = format!("squall init --observe {}", library_name(&library));
+    match member.as_os_str().is_empty() {
+        true => command,
+        false => format!("{command} {}", format::quote_path(member)),
+    }
 }
 
 fn for_raft_rs(directory: &Path) -> Result<Observer, CommandError> {
     let package = find_package(directory, Library::RaftRs, "raft")?;
     let root = package.workspace_root()?;
 
-    let path = source_path(&package, &root, "squall_observer.rs");
+    let member = member_path(&package, &root);
+    let path = member.join("src/squall_observer.rs");
+    let source = with_library_of(&package, "raft", include_str!("observe/raft-rs.rs"));
     Ok(Observer {
         root: root.directory,
-        sources: vec![(path, include_str!("observe/raft-rs.rs").to_owned())],
+        member,
+        source: Some(Part::generated(&path.to_string_lossy(), source)),
         keys: include_str!("observe/raft-rs.toml"),
-        known_failures: None,
+        known_failures: "",
         build: include_str!("workflow/build-rust-server.yml").to_owned(),
         first_step: "add `mod squall_observer;`, and call its four hooks",
     })
@@ -132,21 +163,23 @@ fn for_openraft(directory: &Path) -> Result<Observer, CommandError> {
     {
         OpenraftSeries::V0_9 => (
             include_str!("observe/openraft/v0_9.rs").to_owned(),
-            Some(include_str!("observe/openraft/known-failures-0.9.toml")),
+            include_str!("observe/openraft/known-failures-0.9.toml"),
         ),
         OpenraftSeries::V0_10 => {
-            (with_stream_of(&package, include_str!("observe/openraft/v0_10.rs")), None)
+            (with_stream_of(&package, include_str!("observe/openraft/v0_10.rs")), "")
         }
     };
 
-    let source = |name: &str, text: &str| file(&source_path(&package, &root, name), text);
-    let sources = vec![
-        source("squall_observer/mod.rs", &wrappers),
-        source("squall_observer/tracker.rs", include_str!("observe/openraft/tracker.rs")),
+    let member = member_path(&package, &root);
+    let path = member.join("src/squall_observer").to_string_lossy().into_owned();
+    let files = vec![
+        (format!("{path}/mod.rs"), with_library_of(&package, "openraft", &wrappers)),
+        (format!("{path}/tracker.rs"), include_str!("observe/openraft/tracker.rs").to_owned()),
     ];
     Ok(Observer {
         root: root.directory,
-        sources,
+        member,
+        source: Some(Part::Generated { path, files }),
         keys: include_str!("observe/openraft.toml"),
         known_failures,
         build: include_str!("workflow/build-rust-server.yml").to_owned(),
@@ -158,20 +191,23 @@ fn for_etcd_raft(directory: &Path) -> Result<Observer, CommandError> {
     let install = include_str!("workflow/install-squall-go.yml");
     Ok(Observer {
         root: find_module(directory)?,
-        sources: Vec::new(),
+        member: PathBuf::new(),
+        source: None,
         keys: include_str!("observe/etcd-raft.toml"),
-        known_failures: None,
+        known_failures: "",
         build: go_steps(install, "squall-go observe"),
         first_step: "install `squall-go`, and build with `squall-go observe`",
     })
 }
 
 fn for_hashicorp_raft(directory: &Path) -> Result<Observer, CommandError> {
+    let source = include_str!("observe/hashicorp.go.txt");
     Ok(Observer {
         root: find_module(directory)?,
-        sources: vec![file("squallobserver/observer.go", include_str!("observe/hashicorp.go.txt"))],
+        member: PathBuf::new(),
+        source: Some(Part::generated("squallobserver/observer.go", source)),
         keys: include_str!("observe/hashicorp-raft.toml"),
-        known_failures: Some(include_str!("observe/hashicorp-known-failures.toml")),
+        known_failures: include_str!("observe/hashicorp-known-failures.toml"),
         build: go_steps("", "go build"),
         first_step: "replace `raft.NewRaft` with `squallobserver.NewRaft`",
     })
@@ -231,11 +267,10 @@ fn find_package(
     )))
 }
 
-/// Returns the path of a source file of `package`, relative to the `root` of its workspace.
-fn source_path(package: &Manifest, root: &Manifest, name: &str) -> String {
+/// Returns the directory of `package`, relative to the `root` of its workspace.
+fn member_path(package: &Manifest, root: &Manifest) -> PathBuf {
     let member = package.directory.strip_prefix(&root.directory);
-    let member = member.expect("a workspace contains its packages");
-    member.join("src").join(name).to_string_lossy().into_owned()
+    member.expect("a workspace contains its packages").to_owned()
 }
 
 /// Returns the series of a `version` of openraft. Fails if the observer doesn't support it.
@@ -275,6 +310,12 @@ fn openraft_series(version: Option<Version>) -> Result<OpenraftSeries, CommandEr
     }
 }
 
+/// Makes the observer's `source` import `library` by the name that it has in `package`.
+fn with_library_of(package: &Manifest, library: &str, source: &str) -> String {
+    let import = |name: &str| format!("use ::{name} as ");
+    source.replace(&import(library), &import(&package.crate_name(library)))
+}
+
 /// Makes the `wrappers` import `Stream` from a crate that `package` has. openraft 0.10 uses that trait,
 /// but doesn't export it.
 fn with_stream_of(package: &Manifest, wrappers: &str) -> String {
@@ -307,20 +348,6 @@ fn from_current_directory(path: &Path) -> PathBuf {
     } else {
         path.to_owned()
     }
-}
-
-/// Lists the files that differ from their templates, and says how to get those.
-fn describe_kept(root: &Path, kept: &[String], color: Color) -> String {
-    let label = output::label("kept", Style::Warning, color.on_stdout());
-    let mut text = String::new();
-    for name in kept {
-        text += &format!("{label}  {}\n", shown_path(root, name));
-    }
-
-    if !kept.is_empty() {
-        text += "          to get the template of a kept file, rename yours and run this again\n";
-    }
-    text
 }
 
 fn next_steps(library: Library, first_step: &str, root: &Path, description: &str) -> String {

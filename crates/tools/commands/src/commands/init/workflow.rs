@@ -10,7 +10,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::{Files, WORKFLOW, file};
+use super::WORKFLOW;
+use super::project::Part;
 use crate::printing::output::CommandError;
 
 const INSTALL_SQUALL: &str = include_str!("workflow/install-squall.yml");
@@ -18,6 +19,8 @@ const TEST_CRATE: &str = include_str!("workflow/test-crate.yml");
 
 /// The script that runs a command in a server's image.
 const DOCKER_RUN: &str = ".github/squall/docker-run.sh";
+
+const SECCOMP_PROFILE: &str = ".github/squall/seccomp.json";
 
 /// The runner that builds a server. It must have the same release of Ubuntu as [`IMAGE_VARIABLE`].
 const SERVER_RUNNER: &str = "ubuntu-24.04";
@@ -209,9 +212,9 @@ pub(super) fn for_python(squall: &Revision) -> String {
     sweep.render()
 }
 
-/// Returns the files of the workflow for the server in `description`, which the steps in `build` put
+/// Returns the workflow for the server in `description`, which the steps in `build` put
 /// into `.squall/bin`.
-pub(super) fn for_server(squall: &Revision, description: &str, build: &str) -> Files {
+pub(super) fn for_server(squall: &Revision, description: &str, build: &str) -> Part {
     let header = format!(
         "# This workflow tests the server that {description} describes. A run's hash depends on the \
          server's binary\n# and libraries, so only the verdicts of the saved cases are verified.\n"
@@ -236,9 +239,18 @@ pub(super) fn for_server(squall: &Revision, description: &str, build: &str) -> F
                  replay them:",
         ..Sweep::DEFAULT
     };
+    Part::starter(WORKFLOW, sweep.render())
+}
+
+/// Returns the files with which a server's workflow starts its container. The project in `root` needs
+/// them if it gets a workflow now, or has got one earlier.
+pub(super) fn container_files(root: &Path, gets_workflow: bool) -> Vec<Part> {
+    if !gets_workflow && !root.join(DOCKER_RUN).exists() && !root.join(SECCOMP_PROFILE).exists() {
+        return Vec::new();
+    }
+
     vec![
-        file(WORKFLOW, sweep.render()),
-        file(DOCKER_RUN, include_str!("workflow/docker-run.sh")),
-        file(".github/squall/seccomp.json", include_str!("workflow/seccomp.json")),
+        Part::generated(DOCKER_RUN, include_str!("workflow/docker-run.sh")),
+        Part::generated(SECCOMP_PROFILE, include_str!("workflow/seccomp.json")),
     ]
 }
