@@ -66,7 +66,7 @@ fn workflow_pins_an_existing_revision() {
             assert_eq!(pin.len(), 40, "{action}");
         }
         let command = step["run"].as_str().unwrap_or_default();
-        if command.starts_with("cargo install") {
+        if command.starts_with("cargo +stable install") {
             assert_eq!(command.rsplit(' ').next(), Some(env!("CARGO_PKG_NAME")), "{command}");
         }
         let sweep = command.split(" |").next().unwrap_or_default();
@@ -326,6 +326,52 @@ fn every_project_has_a_workflow_and_no_local_path() {
     }
     let sdk = fs::read_to_string(tmp.path("project-1/third_party/squall/go.mod"));
     assert!(sdk.unwrap().ends_with("\n\nmodule squall\n"));
+}
+
+/// A job fails for as long as its sweeps find a bug, so it must not wait for its end to save a cache.
+#[test]
+fn workflows_install_squall_with_stable_rust_and_save_each_cache_before_any_test() {
+    for (flag, caches) in [
+        ("--python", 1),
+        ("--server", 1),
+        ("--system=oar", 1),
+        ("--in-process=raft-rs", 1),
+        ("--in-process=hashicorp-raft", 2),
+        ("--observe=raft-rs", 1),
+        ("--observe=etcd-raft", 2),
+    ] {
+        let tmp = TestDir::empty("init-caches");
+        if flag.starts_with("--observe") {
+            tmp.write("go.mod", "module store\n");
+            tmp.write("Cargo.toml", "package.name = 'store'");
+        }
+        let workflow = generate_workflow(&tmp, &[flag, "."]);
+
+        let mut restored = None;
+        let mut saved = 0;
+        for step in workflow["jobs"]["sweep"]["steps"].as_vec().unwrap() {
+            let script = step["run"].as_str().unwrap_or_default();
+            assert!(!script.contains("cargo install"), "{flag}: {script}");
+            let is_test = script.contains(" test ") && !script.contains("--no-run");
+            assert!(saved == caches || !(is_test || script.contains("--known-failures")), "{flag}");
+
+            match step["uses"].as_str().unwrap_or_default().split('@').next().unwrap() {
+                "actions/cache" => panic!("{flag}: this action only saves after a success"),
+                "actions/setup-go" => assert_eq!(step["with"]["cache"].as_bool(), Some(false)),
+                "actions/cache/restore" => assert!(restored.replace(step).is_none(), "{flag}"),
+                "actions/cache/save" => {
+                    let restore = restored.take().expect("the cache has been restored");
+                    let id = restore["id"].as_str().unwrap();
+                    let key = format!("${{{{ steps.{id}.outputs.cache-primary-key }}}}");
+                    assert_eq!(step["with"]["key"].as_str(), Some(&*key));
+                    assert_eq!(step["with"]["path"], restore["with"]["path"]);
+                    saved += 1;
+                }
+                _ => {}
+            }
+        }
+        assert_eq!(saved, caches, "{flag}");
+    }
 }
 
 #[test]

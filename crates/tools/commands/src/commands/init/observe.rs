@@ -216,7 +216,7 @@ fn for_hashicorp_raft(directory: &Path) -> Result<Observer, CommandError> {
 /// Returns the workflow's steps that `install` any tools, and build a Go module with `command`.
 fn go_steps(install: &str, command: &str) -> String {
     let steps = include_str!("workflow/build-go-server.yml");
-    steps.replace("      # INSTALL\n", install).replace("BUILD", command)
+    workflow::with_go(&steps.replace("      # INSTALL\n", install).replace("BUILD", command))
 }
 
 /// Returns the root of the Go module that contains `directory`.

@@ -4,6 +4,9 @@
 //! few minutes on a pull request, and sweeps for longer every night. They differ in the steps that
 //! prepare the system under test, and in the arguments that select it.
 //!
+//! Each cache is saved as soon as it is filled. `actions/cache` and `actions/setup-go` would only save it
+//! after a job has passed, and a job fails for as long as the sweep finds a bug.
+//!
 //! A server's trace depends on its shared libraries, and GitHub's runners change every week. Its job
 //! therefore builds on the runner, but runs Squall in a container image, which a developer can get too.
 
@@ -191,11 +194,17 @@ pub(super) fn for_application_crate() -> String {
     sweep.render()
 }
 
+/// Returns the steps that install Go and then `build` something, with a cache.
+pub(super) fn with_go(build: &str) -> String {
+    include_str!("workflow/with-go.yml").replace("      # STEPS\n", build)
+}
+
 pub(super) fn for_go_module(squall: &Revision) -> String {
+    let build = with_go(include_str!("workflow/build-go-module.yml"));
     let sweep = Sweep {
         header: "# This workflow tests the system that this module passes to `squall.Main`.\n",
         squall: Some(squall),
-        setup: include_str!("workflow/test-go-module.yml"),
+        setup: &format!("{build}      - run: go test ./...\n"),
         subject: "swarm scenarios/*.toml --sut exec:./node",
         ..Sweep::DEFAULT
     };

@@ -1,4 +1,5 @@
-      # Add the packages that your build needs, such as protobuf-compiler, and its features.
+      # Add the packages that your build needs, such as protobuf-compiler, and its features. If the
+      # observer is behind a feature, enable that with `--features`.
       - name: Build the server
         run: |
           cargo build --release --workspace --bins
