@@ -195,6 +195,7 @@ fn only_the_command_that_set_up_a_project_accepts_its_edited_files() {
 }
 
 #[test]
+#[ignore = "needs rustfmt"]
 fn rustfmt_has_nothing_to_change_whatever_its_options() {
     let unusual = "max_width = 70\nhard_tabs = true\nmatch_block_trailing_comma = true\n";
     for options in ["", unusual] {

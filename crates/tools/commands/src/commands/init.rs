@@ -339,7 +339,8 @@ fn next_steps(template: Template<'_>, directory: &Path, squall: Option<&str>) ->
             PYTHON.flags
         ),
         Template::Server => format!(
-            "    next  replace etcd with your server in server.toml, then run\n          \
+            "    next  replace etcd with your server in server.toml (see\n          \
+             guide/servers.md in the book), then run\n          \
              {here}squall sweep --sut server:server.toml --seeds 20\n"
         ),
         Template::Reference if squall.is_some() => format!(
