@@ -701,14 +701,17 @@ impl<'a> Search<'a> {
     /// Makes a simplified candidate the best run if it reproduces the failure. It may be slightly
     /// larger, because a simpler scenario is worth a few events.
     fn attempt(&mut self, candidate: ShrinkCandidate) -> bool {
-        // A server does more work with fewer faults, but the faults are what a reader has to understand.
-        let has_fewer_faults = (candidate.scenario.faults.len() as u64) < self.best.size.faults;
-        if self.contract.is_expensive && has_fewer_faults {
-            return self.attempt_within(candidate, 2 * self.best.size.weight());
-        }
-
         let weight = self.progress_weight.min(self.best.size.weight());
         self.attempt_within(candidate, with_tolerance(weight).max(self.best.size.weight()))
+    }
+
+    /// Returns whether a server's candidate has fewer faults than the best run.
+    ///
+    /// A server does more work with fewer faults, and may then only fail at the end of the run. But the
+    /// faults are what a reader has to understand, so the candidate is better however long it runs.
+    fn may_have_any_size(&self, candidate: &ShrinkCandidate) -> bool {
+        let faults = candidate.scenario.faults.len() as u64;
+        self.contract.is_expensive && faults < self.best.size.faults
     }
 
     /// Makes a candidate the best run, and returns `true`, if it reproduces the failure with at
@@ -833,7 +836,7 @@ impl<'a> Search<'a> {
     }
 
     /// Runs a candidate. Returns `None` unless it reproduces the failure with at most the given
-    /// weight.
+    /// weight, or [may have any](Search::may_have_any_size).
     fn evaluate(&mut self, candidate: ShrinkCandidate, weight_max: u64) -> Option<Reproduction> {
         self.evaluate_within(candidate, weight_max, u64::MAX)
     }
@@ -868,12 +871,17 @@ impl<'a> Search<'a> {
         let mut plan = crate::build_plan(&candidate.scenario, candidate.seed);
         let limits = &mut plan.scenario.limits;
         let events = self.best.size.events;
-        let headroom_max = if self.contract.is_expensive { events } else { MAX_HEADROOM_EVENTS };
-        let headroom = weight_max.saturating_sub(self.best.size.weight()).min(headroom_max);
-        limits.events_max = limits.events_max.min(events + headroom.max(events / 8) + EXTRA_EVENTS);
+        let is_limited = !self.may_have_any_size(&candidate);
+        if is_limited {
+            let headroom_max =
+                if self.contract.is_expensive { events } else { MAX_HEADROOM_EVENTS };
+            let headroom = weight_max.saturating_sub(self.best.size.weight()).min(headroom_max);
+            limits.events_max =
+                limits.events_max.min(events + headroom.max(events / 8) + EXTRA_EVENTS);
+            limits.steps_max = limits.steps_max.min(2 * self.best.steps + EXTRA_STEPS);
+        }
         let whole_run_max = limits.events_max;
         limits.events_max = whole_run_max.min(events_max);
-        limits.steps_max = limits.steps_max.min(2 * self.best.steps + EXTRA_STEPS);
 
         // In a long run of a library, the linearizability search can take longer than the simulation.
         let skips_search = events > LONG_RUN_EVENTS
@@ -925,7 +933,7 @@ impl<'a> Search<'a> {
 
         // The failure is the same, but the run must also be small enough.
         let mut failure = Reproduction::new(candidate, found, &plan, &report, timing);
-        if failure.size.weight() > weight_max {
+        if is_limited && failure.size.weight() > weight_max {
             return None;
         }
 

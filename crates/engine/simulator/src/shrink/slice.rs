@@ -123,7 +123,8 @@ impl ReliabilityTest {
         let unscripted = |run: &Reproduction| {
             run.size.operations.saturating_sub(run.candidate.scenario.workload.script.len() as u64)
         };
-        let limit = unscripted(&search.best);
+        let limit =
+            if search.may_have_any_size(&candidate) { u64::MAX } else { unscripted(&search.best) };
         let failures = sample.failures.into_iter().filter(|run| unscripted(run) <= limit);
         failures.min_by_key(|run| run.size.weight())
     }

@@ -146,19 +146,24 @@ fn divergence_is_shrunk_with_a_short_wait_and_confirmed_with_the_full_one() {
     }
 }
 
-/// Shrinks the first failure of a scenario with the default limit, on a fixture that aborts after a disk error.
+/// Shrinks a failure with the default limit, on a fixture that aborts after a disk error.
 fn shrink_abort(faults: &str) -> ShrinkResult {
-    let server = load(&defects::description("aborts-after-disk-error")).unwrap();
+    shrink_defect("aborts-after-disk-error", "put = 1", faults)
+}
+
+/// Shrinks the first failure that the `faults` cause in the fixture with this defect and `mix` of operations.
+fn shrink_defect(defect: &str, mix: &str, faults: &str) -> ShrinkResult {
+    let server = load(&defects::description(defect)).unwrap();
     let text = format!(
         "about = 'A test.'
          cluster = {{ nodes = 3, clients = 1 }}
-         workload = {{ keys = 1, mix = {{ put = 1 }}, pace.closed.think = '100ms' }}
+         workload = {{ keys = 1, mix = {{ {mix} }}, pace.closed.think = '100ms' }}
          limits = {{ duration = '8s', probe = 0 }}
          {faults}"
     );
     let plan = build_plan(&squall_scenario::parse_scenario("test.toml", &text, &[]).unwrap(), 1);
-    let signature = "sut/halt#assertion-failed-the-queue-is-empty".parse().unwrap();
     let mut run = |plan: &Plan, observer: &mut dyn FnMut(&Event)| server.run(plan, None, observer);
+    let signature = run(&plan, &mut |_| {}).verdict.violations()[0].signature.clone();
     shrink(&plan, &signature, DEFAULT_MAX_EVENTS, &mut run, &mut |_| true).unwrap()
 }
 
@@ -188,4 +193,19 @@ fn minimal_case_keeps_its_trigger_and_its_target() {
     let [fault] = &result.best.scenario.faults[..] else { panic!("{:?}", result.best) };
     assert!(fault.when.is_some() && fault.fault.needs_trigger(), "{fault:?}");
     assert!(result.is_minimal && result.runs <= 10, "{} runs", result.runs);
+}
+
+#[test]
+fn fault_is_removed_although_the_failure_then_comes_much_later() {
+    // Without the fault, only the final power failure loses the writes.
+    let result = shrink_defect(
+        "no-sync",
+        "put = 1, get = 3",
+        "disk = { survive = 0, tear = 0 }
+         [[fault]]
+         crash = { at = '2s', for = '10ms', target = 'all', how = 'power' }",
+    );
+    let [before, after] = result.size;
+    assert!(before.faults == 1 && after.faults == 0, "{before:?} to {after:?}");
+    assert!(after.events > before.events, "{before:?} to {after:?}");
 }
