@@ -197,8 +197,8 @@ claims! {
     ReadDamage { path: String, at: DisplayTime }
         "read a part of `{path}` that bit rot had changed at {at}.",
     RestartFailed { at: DisplayTime }
-        "has not been ready since its stop at {at}. The full timeline has that stop and the later \
-         ones, each with its last changes to files.",
+        "has not stayed ready for a second since its stop at {at}. The full timeline has that stop \
+         and the later ones, each with its last changes to files.",
 
     // Storage calls.
     SucceededAfterError { methods: Methods, operation: &'static str, path: String }

@@ -566,6 +566,10 @@ impl<'a> Builder<'a> {
         timeline.show(marked.into_iter().chain(attempt));
         timeline.add(stops.into_iter().flatten());
         timeline.show(evidence(trace, &suspects));
+        if trace.has_servers() {
+            let errors = nodes.iter().map(|node| server::latest_io_error(trace, node, end.seq));
+            timeline.show(errors.flatten());
+        }
         stall.fill(&mut timeline, states(self.trace, end));
         timeline.show(evidence(trace, &clues));
 

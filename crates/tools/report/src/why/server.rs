@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use squall_history::OpId;
+use squall_system::options::SECOND;
 use squall_system::{DiskFault, EffectKind, HaltReason, Nanos, NodeId, NodeSet};
 use squall_trace::text::constant_words;
 use squall_trace::{Event, EventKind};
@@ -16,6 +17,10 @@ const MAX_EXCHANGES: usize = 3;
 
 /// The number of changes to files that are shown before a stop.
 const CHANGES_PER_STOP: usize = 2;
+
+/// The time for which a server must stay ready to have survived its earlier stops. Some servers are ready
+/// as soon as they listen, and only read their files after that.
+const MIN_UPTIME: Nanos = SECOND;
 
 /// The words that mark a log line as a problem. `e` and `w` are the levels of several logging libraries.
 const PROBLEM_WORDS: &str = "error err e fatal panic exception severe crit critical emer ftl \
@@ -95,8 +100,8 @@ pub(super) fn damage(trace: Trace<'_>, nodes: NodeSet, end: u64) -> Option<Fact>
     })
 }
 
-/// Lists the stops of a server since it was last ready, if it has been restarted but is still not
-/// ready at the event `end`. Returns a fact that introduces the list, and its rows.
+/// Lists the stops of a server since it last stayed ready, if it has been restarted but has not done so
+/// again by the event `end`. Returns a fact that introduces the list, and its rows.
 ///
 /// Any of the stops may have left the files from which the server can't start, even an early one, and
 /// the trace doesn't show which. Each therefore comes with its last changes to files, and none is blamed.
@@ -106,7 +111,7 @@ pub(super) fn failed_restart(
     end: u64,
 ) -> Option<(Fact, Vec<Fact>)> {
     let events = trace.at(node, 0..end.saturating_add(1));
-    let ready = events.clone().rfind(|event| matches!(event.kind, EventKind::Ready { .. }));
+    let ready = events.clone().rfind(|event| has_stayed_ready(trace, node, event, end));
     let later = events.filter(|event| ready.is_none_or(|ready| event.seq > ready.seq));
     let stops = Vec::from_iter(later.filter(|event| event.kind.terminates_node()));
 
@@ -122,6 +127,16 @@ pub(super) fn failed_restart(
     );
     rows.push(Fact::event(restart));
     Some((fact, rows))
+}
+
+/// Returns whether `node` has become ready in `event`, and has then kept running for a while.
+fn has_stayed_ready(trace: Trace<'_>, node: NodeId, event: &Event, end: u64) -> bool {
+    if !matches!(event.kind, EventKind::Ready { .. }) {
+        return false;
+    }
+    let mut later = trace.at(node, event.seq..end.saturating_add(1));
+    let stop = later.find(|later| later.kind.terminates_node());
+    stop.is_none_or(|stop| stop.at - event.at >= MIN_UPTIME)
 }
 
 /// Returns whether a server has exited in `stop` without having been asked to.
@@ -159,12 +174,14 @@ pub(super) fn failed_attempt(trace: Trace<'_>, node: NodeId, end: u64) -> Option
     matches!(result.kind, EventKind::ProgramExit { succeeded: false, .. }).then_some(result)
 }
 
-/// Returns the latest I/O error of the process that `node` is running at the event `end`.
+/// Returns the latest disk error of the process that `node` is running at the event `end`.
 pub(super) fn latest_io_error(trace: Trace<'_>, node: NodeId, end: u64) -> Option<&Event> {
+    use DiskFault::{IoError, SyncDrops, SyncKeeps};
+
     let started = trace.last_start(node, end).map_or(0, |start| start.seq);
-    trace
-        .at(node, started..end)
-        .rfind(|event| matches!(event.kind, EventKind::DiskFault { what: DiskFault::IoError, .. }))
+    trace.at(node, started..end).rfind(|event| {
+        matches!(event.kind, EventKind::DiskFault { what: IoError | SyncDrops | SyncKeeps, .. })
+    })
 }
 
 /// Returns the stall of a thread of `node` that has not resumed before the event `end`.

@@ -232,6 +232,12 @@ fn exit(trace: &mut TraceBuilder, reason: HaltReason) -> u64 {
     trace.add(EventKind::Halt { node: 1, reason, detail: "state is empty".into() })
 }
 
+fn wait_a_second(trace: &mut TraceBuilder) {
+    for _ in 0..1000 {
+        trace.add(EventKind::Timer { node: 1, timer: "wake".into() });
+    }
+}
+
 /// Returns the events of the timeline.
 fn timeline(explanation: &Explanation) -> Vec<u64> {
     explanation.sections[0].facts.iter().map(|row| row.step).collect()
@@ -245,6 +251,7 @@ fn failed_restart_lists_every_stop_with_its_last_changes_and_marks_none() {
         let survived = trace.crash(1, CrashKind::Kill);
         trace.start(1, 1);
         trace.add(EventKind::Ready { node: 1 });
+        wait_a_second(&mut trace);
 
         // Twelve more stops follow, and the last of them has touched no file.
         let routine = trace.disk(1, EffectKind::Write, "wal");
@@ -255,6 +262,9 @@ fn failed_restart_lists_every_stop_with_its_last_changes_and_marks_none() {
             trace.disk(1, EffectKind::SyncDir, "");
             expected.push(trace.crash(1, CrashKind::Power));
             trace.start(1, incarnation);
+
+            // The server listens before it reads its files.
+            trace.add(EventKind::Ready { node: 1 });
         }
         expected.push(exit(&mut trace, HaltReason::Stopped));
         trace.start(1, 13);
@@ -279,11 +289,21 @@ fn exit_of_a_server_that_has_been_ready_again_is_no_failed_restart() {
     trace.crash(1, CrashKind::Power);
     trace.start(1, 1);
     trace.add(EventKind::Ready { node: 1 });
+    wait_a_second(&mut trace);
     let exit = exit(&mut trace, HaltReason::Inconsistent);
 
     let explanation = trace.explain(&[]);
     assert_eq!(claims(&explanation), [""; 0]);
     assert_eq!(explanation.to_json()["marked"], exit);
+}
+
+#[test]
+fn stall_shows_the_disk_error_that_its_node_has_had() {
+    let mut trace = servers(1);
+    let error = trace.disk_fault(1, DiskFault::IoError);
+    wait_a_second(&mut trace);
+
+    assert!(timeline(&stuck(trace, "no-progress", 1, &[])).contains(&error));
 }
 
 #[test]

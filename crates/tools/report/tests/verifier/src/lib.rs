@@ -689,9 +689,21 @@ impl<'a> Check<'a> {
                     && nodes.iter().all(has_synced)
             }
             Claim::RestartFailed { at } => {
-                let mut later = self.before(self.end).skip(self.step.seq as usize);
+                // Every later readiness must be followed by a stop within a second.
+                let mut ready_at = None;
+                let mut longest = 0;
+                for event in self.before(self.end + 1).skip(self.step.seq as usize) {
+                    if event.kind == (EventKind::Ready { node: self.node }) {
+                        ready_at.get_or_insert(event.at);
+                    } else if event.kind.terminates_node()
+                        && event.kind.subject().node == Some(self.node)
+                        && let Some(since) = ready_at.take()
+                    {
+                        longest = longest.max(event.at - since);
+                    }
+                }
                 (self.step.kind.terminates_node() && self.step.at == at.0)
-                    && !later.any(|event| event.kind == EventKind::Ready { node: self.node })
+                    && (ready_at.is_none() && longest < 1_000_000_000)
             }
             &Claim::ServedAsOldLeader { op, leader, at } => {
                 let model = self.model(self.node, self.step.seq);
