@@ -28,7 +28,7 @@ use crate::state_digests::StateDigests;
 use crate::violation_log::ViolationLog;
 
 invariant! {
-    /// acknowledged writes survive a power failure at the end of the run
+    /// acknowledged writes last until the end of the run, even through a power failure
     Durability needs Write, ReadBack {
         /// an acknowledged write is missing at the end of the run
         AckedWriteLost = "acked-write-lost" from [LOG, COMMIT, CONF_INDEX, SNAPSHOT_TAKEN],
