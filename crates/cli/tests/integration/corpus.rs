@@ -425,6 +425,14 @@ fn case_answers_for_its_own_bug_before_it_names_another() {
         }
     }
 
+    // A run that stops at the other failure may have been about to crash.
+    for saved in ["seed = 4", "seed = 0"] {
+        let stopping = format!("{fixed}limits.stop-on-violation = true\n");
+        tmp.write("a.case.toml", stopping.replace("seed = 0", saved));
+        let output = words(&tmp, 100, "replay a.case.toml");
+        assert!(output.starts_with("FAIL this bug did not occur, but a different"), "{output}");
+    }
+
     // A run with both failures is no evidence of a fix.
     let both = "assert = [{ never = 'k:node.start' }]";
     tmp.write("a.case.toml", format!("{UNRELIABLE}{both}").replace("seed = 0", "seed = 4"));
@@ -442,6 +450,11 @@ fn failure_rate_determines_the_number_of_seeds() {
     assert!(output.contains("this bug no longer occurs in 11 seeds"), "{output}");
     assert!(output.contains("cannot find its origin `new`"), "{output}");
     assert!(output.contains("squall sweep swarm --sut squall-demo"), "{output}");
+
+    // The sweep must tolerate the same bugs as the replay.
+    tmp.write("known.toml", "[[failure]]\nname = 'a'\nreason = 'b'\nsignatures = ['sut/halt#c']");
+    let output = words(&tmp, 7, &format!("replay {path} --known-failures known.toml"));
+    assert!(output.contains("--sut squall-demo --known-failures known.toml"), "{output}");
 
     // The regression test keeps the rate from before the fix.
     let added = add(&tmp, &format!("{path} --expect pass"));

@@ -246,7 +246,9 @@ fn print_replay(
         let program = invocation::command_name();
         let reproduce = format!("{program} replay {}", format::quote_path(replayed));
         match verified.as_ref().and_then(|others| others.sweep_command(&program)) {
-            Some(sweep) if failed.is_none() => text += &detail("sweep", &sweep),
+            Some(sweep) if failed.is_none() => {
+                text += &detail("sweep", &(sweep + &args.known_failures.to_flag()));
+            }
             _ => text += &detail("reproduce", &reproduce),
         }
         json.reproduce = Some(reproduce);
@@ -438,6 +440,7 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
     if let Some(advice) = case::advise_on_other_failure(&result, &record, None) {
         text.extend(advice.iter().map(|line| format!("  {line}\n")));
     } else if let Some(command) = case::next_command(&result, path) {
+        let command = command + &args.known_failures.to_flag();
         text += &detail(if result.failed.is_some() { "reproduce" } else { "sweep" }, &command);
     }
 

@@ -8,6 +8,7 @@ use squall_scenario::{Case, KnownFailure, Scenario};
 
 use crate::context::Context;
 use crate::input::{find, signatures};
+use crate::printing::format;
 use crate::printing::output::CommandError;
 
 /// The flag that names a list of known failures.
@@ -21,6 +22,12 @@ pub(crate) struct KnownFailureArgs {
 impl KnownFailureArgs {
     pub(crate) fn path(&self) -> Option<&str> {
         self.known_failures.as_deref()
+    }
+
+    /// Returns the flag with a leading space, for a suggested command, or an empty string without one.
+    pub(crate) fn to_flag(&self) -> String {
+        let flag = |path| format!(" --known-failures {}", format::shell_quote(path));
+        self.path().map_or(String::new(), flag)
     }
 
     /// Reads and validates the list, which is empty without the flag.

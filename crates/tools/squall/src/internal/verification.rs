@@ -148,10 +148,17 @@ impl CaseResult {
         let passed = u64::from(deviation.is_none()) + others.passed;
         if has_saved_failed || others.different.is_some() {
             self.failed = others.different.filter(|_| !has_saved_failed);
-            let answer = match others.passed {
-                0 => "this bug did not occur, but no other seed has passed, so it may be hidden"
-                    .to_owned(),
-                _ => format!("this bug no longer occurs in {}", count_seeds(passed)),
+
+            // The seeds that end early may be exactly those with the bug, as when it follows from the
+            // other failure. The remaining seeds then pass whether it is fixed or not.
+            let has_saved_ended_early = has_saved_failed && !self.report.has_reached_end;
+            let answer = if has_saved_ended_early || others.has_one_ended_early {
+                "this bug did not occur, but a different failure may hide it".to_owned()
+            } else if others.passed == 0 {
+                "this bug did not occur, but no other seed has passed, so it may be hidden"
+                    .to_owned()
+            } else {
+                format!("this bug no longer occurs in {}", count_seeds(passed))
             };
             return self.fail_differently(saved, answer);
         }
@@ -336,7 +343,16 @@ impl CaseResult {
     /// Returns the command that sweeps the case's origin, if no seed of the case has failed.
     pub fn sweep_command(&self, program: &str) -> Option<String> {
         let CaseOrigin { scenario, overrides } = self.origin.as_ref()?;
-        Some(format!("{program} sweep {}{}", shell_quote(scenario), format_overrides(overrides)))
+        let is_server =
+            overrides.iter().any(|(key, sut)| key == "sut" && sut.starts_with("server:"));
+
+        // The default number of seeds would take a server hours.
+        let seeds = if is_server { " --seeds 100" } else { "" };
+        Some(format!(
+            "{program} sweep {}{}{seeds}",
+            shell_quote(scenario),
+            format_overrides(overrides)
+        ))
     }
 }
 
@@ -349,6 +365,8 @@ struct OtherSeeds {
     with_bug: Option<FailedSeed>,
     /// The first seed that has only a different failure.
     different: Option<FailedSeed>,
+    /// Whether a different failure has ended a seed before its last check.
+    has_one_ended_early: bool,
 }
 
 impl OtherSeeds {
@@ -364,6 +382,7 @@ impl OtherSeeds {
             } else if has_bug {
                 others.with_bug.get_or_insert(FailedSeed { run, report });
             } else if is_new {
+                others.has_one_ended_early |= !report.has_reached_end;
                 others.different.get_or_insert(FailedSeed { run, report });
             } else if deviation(case, &report).is_none() {
                 others.passed += 1;
