@@ -296,14 +296,17 @@ impl Description {
 
     /// Returns whether a built-in scenario may start this number of voters instead of the usual one.
     pub(crate) fn can_start_with(&self, nodes: u64) -> bool {
-        // Nodes that aren't told their peers assume the usual cluster, which has no room for more.
-        let lists_voters =
-            ["{cluster}", "{peers}", "{voters"].iter().any(|name| self.text.contains(name));
-        let can_grow = (lists_voters || self.start.forms_by_joining) && !self.is_single_node;
-
         (self.min_nodes..=self.max_nodes).contains(&nodes)
-            && (nodes <= self.usual_nodes() || can_grow)
+            && (nodes <= self.usual_nodes() || self.adapts_to_cluster_size())
             && !self.needs_workload()
+    }
+
+    /// Returns whether the nodes or the operator learn how many voters there are. Otherwise, they assume
+    /// the usual cluster, which has no room for more.
+    pub(crate) fn adapts_to_cluster_size(&self) -> bool {
+        let placeholders = ["{cluster}", "{peers}", "{voters", "{nodes}"];
+        let is_told = placeholders.iter().any(|name| self.text.contains(name));
+        (is_told || self.start.forms_by_joining) && !self.is_single_node
     }
 
     pub(crate) fn has_clients(&self) -> bool {

@@ -67,10 +67,18 @@ impl Server {
         }
         clauses.extend(self.describe_missing_writes());
         if !self.description.is_single_node {
+            clauses.extend(self.describe_fixed_size());
             clauses.extend(self.describe_missing_events());
         }
 
         (!clauses.is_empty()).then(|| clauses.join("; "))
+    }
+
+    /// Returns a clause if the cluster could have five voters, but the description can't start them.
+    fn describe_fixed_size(&self) -> Option<String> {
+        let description = &self.description;
+        let is_fixed = description.max_nodes == u64::MAX && !description.adapts_to_cluster_size();
+        is_fixed.then(|| "without `{cluster}` or `{nodes}`, no run has five voters".to_owned())
     }
 
     /// Returns a clause about the kinds of write that the clients lack, and that some bugs need.
