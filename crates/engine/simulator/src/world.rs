@@ -862,9 +862,11 @@ impl<'a> World<'a> {
         } else {
             return true;
         };
+
+        // A sweep groups its runs by this text, so it leaves out the time.
         let reason = format!(
-            "the run exceeded its limit of {max} {what} at {}; increase `limits.{what}-max`",
-            format_time(self.now())
+            "the run exceeded its limit of {max} {what}; look for a storm of messages in its trace \
+             (`run --trace FILE`), or increase `limits.{what}-max`"
         );
         self.cut_off(Some(Inconclusive::new(InconclusiveCause::RunLimit, reason)))
     }

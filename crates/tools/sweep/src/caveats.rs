@@ -92,10 +92,10 @@ pub fn render_caveats(caveats: &[Caveat], is_verbose: bool) -> String {
     let render = |caveat: &Caveat| line(&if is_verbose { caveat.full() } else { caveat.brief() });
     let with = |shown: usize| {
         let text: String = caveats[..shown].iter().map(render).collect();
-        match caveats.len() - shown {
-            0 => text,
-            more => text + &line(&format!("-v shows {more} more")),
+        if shown == caveats.len() {
+            return text;
         }
+        text + &line(&format!("-v shows all {} notes", caveats.len()))
     };
 
     let mut candidates = (0..=caveats.len()).rev().map(with);
@@ -372,7 +372,10 @@ mod tests {
         let line =
             "    note  not tested: check-0, check-1, check-2, check-3, check-4 and 25 more\n";
         assert_eq!(render_caveats(&caveats[..4], false), line.repeat(4));
-        assert_eq!(render_caveats(&caveats, false), line.repeat(3) + "    note  -v shows 3 more\n");
+        assert_eq!(
+            render_caveats(&caveats, false),
+            line.repeat(3) + "    note  -v shows all 6 notes\n"
+        );
         assert_eq!(render_caveats(&caveats, true).matches("check-29").count(), 6);
     }
 }

@@ -251,7 +251,8 @@ pub(crate) fn recording(sut: &Sut, hash: u64, events: u64) -> CaseRecording {
 
 /// Shortens a violation message to a one-line case title.
 pub(crate) fn title(message: &str) -> String {
-    const MAX_CHARS: usize = 160;
+    // A server's message often ends with its cause, after a long log line.
+    const MAX_CHARS: usize = 320;
     format::truncate(&format::one_line(message), MAX_CHARS)
 }
 

@@ -131,9 +131,10 @@ impl RecordedRun {
         let mut text = detail("compared", &compared);
         let is_same_build = self.header.build == recording::build_info(&self.run.sut);
         if is_same_build && changes.iter().all(|change| change.is_minor) {
+            let doubt = if changes.is_empty() { "" } else { "unless a difference above matters, " };
             let causes = "the run may depend on the processor, or the server may be \
                           nondeterministic; see reference/servers/limits.md in the book";
-            text += &detail("hint", causes);
+            text += &detail("hint", &format!("{doubt}{causes}"));
         }
         text
     }

@@ -360,6 +360,6 @@ fn next_steps(library: Library, first_step: &str, root: &Path, description: &str
          2. {first_step}\n             \
          (see {page})\n          \
          3. add a digest, and make sure that snapshots happen\n          \
-         4. {here}squall sweep --sut server:{description} --known-failures {KNOWN_FAILURES} --seeds 17\n"
+         4. {here}squall sweep --sut server:{description} --known-failures {KNOWN_FAILURES} --seeds 0\n"
     )
 }
