@@ -32,24 +32,23 @@ impl System for Node {
     type Message = ();
 
     /// 3. Declare the faults that your library tolerates. This contract allows lost, duplicated and
-    ///    reordered messages, and restarts that preserve all synced data.
+    ///    reordered messages, and restarts that preserve all synced data. If the library's election
+    ///    timeout isn't 150 ms, declare it in `settings`.
     fn contract(_: &()) -> Contract {
         Contract {
             link: LinkContract::DATAGRAMS,
             restart: RestartContract::Durable,
-            capabilities: Replica::CAPABILITIES,
-            raft_events: Replica::RAFT_EVENTS,
             // Every rule of Raft applies. If your library deviates from one on purpose, `squall explain`
             // names the variation to add for that rule.
             variations: &[],
-            ..Contract::MINIMAL
+            ..Replica::CONTRACT
         }
     }
 
     fn boot(_: &(), mut boot: BootContext, effects: &Effects<()>) -> Result<Self, Halt> {
-        // 4. Start your library with the term, vote and log in `recovered`, or with the voters in
-        //    `boot.start` on the first boot. Take random numbers from `boot.random`, and schedule
-        //    ticks with `effects.set_timer`.
+        // 4. Start your library with the voters in `replica.membership()`, and after a restart also
+        //    with the term, vote and log in `recovered`. Take random numbers from `boot.random`,
+        //    and schedule ticks with `effects.set_timer`.
         let (replica, recovered) = Replica::open(&mut boot, effects)?;
         let term = recovered.map_or(0, |state| state.term) + 1;
         let mut node = Node { replica, id: boot.id, term };
@@ -103,9 +102,11 @@ impl Node {
     }
 
     /// Handles the library's output in a safe order: persist, send, then apply. The new log
-    /// consists of the first `prefix_len` entries of the old log, followed by `entries`.
+    /// consists of the first `prefix_len` entries of the old log, followed by `entries`. An entry
+    /// that the library writes again without a change belongs to the prefix.
     fn process_output(&mut self, prefix_len: u64, entries: Vec<WalEntry>, effects: &Effects<()>) {
-        // 9. Read the role, term, vote and leader from your library.
+        // 9. Read the role, term, vote and leader from your library. A follower's leader is the node
+        //    that has sent it an append in the current term.
         let Node { id, term, .. } = *self;
         let raft_state = RaftState { role: Role::Leader, term, vote: id, leader: id };
         self.replica.persist_state(raft_state, prefix_len, entries, effects);

@@ -54,7 +54,8 @@ pub struct RaftState {
     pub term: u64,
     /// The vote in the current term, or 0 for none.
     pub vote: NodeId,
-    /// The known leader, or 0 for none.
+    /// The leader of `term`, or 0 until the node has heard from it. A follower must report the sender
+    /// of that term's appends, and not a hint for clients that may date from an earlier term.
     pub leader: NodeId,
 }
 
@@ -265,8 +266,9 @@ impl Replica {
     /// and log. Call this after every call into the library.
     ///
     /// `now` is the library's current state. The new log consists of the existing entries up to and
-    /// including index `kept`, followed by `entries`. If the node is no longer the leader, its
-    /// pending requests are abandoned.
+    /// including index `kept`, followed by `entries`. Every existing entry after `kept` counts as
+    /// truncated, so `kept` must include those that the library writes again without a change. If the
+    /// node is no longer the leader, its pending requests are abandoned.
     pub fn persist_state<M>(
         &mut self,
         now: RaftState,
