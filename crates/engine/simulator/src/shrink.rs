@@ -66,7 +66,7 @@ mod triggers;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario, ScriptedFault};
+use squall_scenario::{Fault, Limits, Plan, RecoveryBounds, Scenario, ScriptedFault};
 use squall_system::{Digest, Nanos};
 use squall_trace::{CheckId, Circumstance, Event, EventKind, Signature, SystemContract};
 
@@ -841,6 +841,16 @@ impl<'a> Search<'a> {
         self.evaluate_within(candidate, weight_max, u64::MAX)
     }
 
+    /// Lowers a candidate's `limits`, so that its run is cut off soon after it exceeds `weight_max`.
+    fn limit_length(&self, limits: &mut Limits, weight_max: u64) {
+        let events = self.best.size.events;
+        let headroom_max = if self.contract.is_expensive { events } else { MAX_HEADROOM_EVENTS };
+        let headroom = weight_max.saturating_sub(self.best.size.weight()).min(headroom_max);
+
+        limits.events_max = limits.events_max.min(events + headroom.max(events / 8) + EXTRA_EVENTS);
+        limits.steps_max = limits.steps_max.min(2 * self.best.steps + EXTRA_STEPS);
+    }
+
     /// Like [`Search::evaluate`], but also cuts the run off after `events_max` events. A search for
     /// a stall only limits the fault phase in this way, because the run then has to wait for a
     /// deadline.
@@ -873,12 +883,7 @@ impl<'a> Search<'a> {
         let events = self.best.size.events;
         let is_limited = !self.may_have_any_size(&candidate);
         if is_limited {
-            let headroom_max =
-                if self.contract.is_expensive { events } else { MAX_HEADROOM_EVENTS };
-            let headroom = weight_max.saturating_sub(self.best.size.weight()).min(headroom_max);
-            limits.events_max =
-                limits.events_max.min(events + headroom.max(events / 8) + EXTRA_EVENTS);
-            limits.steps_max = limits.steps_max.min(2 * self.best.steps + EXTRA_STEPS);
+            self.limit_length(limits, weight_max);
         }
         let whole_run_max = limits.events_max;
         limits.events_max = whole_run_max.min(events_max);
