@@ -5,7 +5,6 @@ use crate::RelaxingKey;
 
 const DELETE: &str = "delete = { request = 'DELETE /{key}', ok = '204' }\n";
 const APPEND: &str = "append = { request = 'POST /{key}/{value}', ok = '204' }\n";
-const SIZE: &str = "env.NODES = '{nodes}'\n";
 
 /// Returns a line that sets `key` so that it relaxes the test, and one that doesn't.
 fn examples(key: RelaxingKey) -> (&'static str, &'static str) {
@@ -63,13 +62,13 @@ fn missing_events_are_reported_unless_the_server_does_not_replicate() {
     assert!(lacks_events("raft-events = ['commit']"));
 
     let basic = "raft-events = ['recovered', 'role', 'append', 'commit', 'apply']";
-    assert_eq!(with_line(&[DELETE, APPEND, SIZE, basic].concat()).describe_relaxations(), None);
+    assert_eq!(with_line(&[DELETE, APPEND, basic].concat()).describe_relaxations(), None);
 }
 
 #[test]
 fn cluster_has_five_voters_if_it_learns_its_size_and_is_reported_otherwise() {
-    for (line, is_fixed) in [("", true), (SIZE, false)] {
-        let server = with_line(line);
+    for (size, is_fixed) in [("3", true), ("{nodes}", false)] {
+        let server = load(&description(&[]).replace("{cluster}", size)).unwrap();
         let sentence = server.describe_relaxations().unwrap();
         assert_eq!(sentence.contains("no run has five voters"), is_fixed, "{sentence}");
         assert_eq!(server.description.can_start_with(5), !is_fixed);
