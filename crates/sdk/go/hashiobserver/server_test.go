@@ -161,8 +161,8 @@ func TestKnownFailures(t *testing.T) {
 		flags    []string
 		entries  []string
 	}{
-		{"stale-tail.toml", 2, nil, []string{"hashicorp-raft-205"}},
-		{"stale-tail.toml", 2, []string{"--set=node.burst=2"}, []string{"hashicorp-raft-697"}},
+		{"stale-tail.toml", 8, nil, []string{"hashicorp-raft-205"}},
+		{"stale-tail.toml", 20, []string{"--set=node.burst=2"}, []string{"hashicorp-raft-697"}},
 		{"candidate.toml", 3, []string{frequentSnapshots}, []string{"hashicorp-raft-candidate-refuses-votes"}},
 		{"torn.toml", 250, nil, []string{"torn-bbolt-file", "torn-bbolt-pages"}},
 		{"read-error.toml", 200, []string{frequentSnapshots}, []string{
@@ -184,8 +184,9 @@ func TestKnownFailures(t *testing.T) {
 		{"lost-leader.toml", "--set=node.variations=3", "liveness/no-leader"},
 	} {
 		t.Run(test.scenario, func(t *testing.T) {
-			output := sweep(t, test.scenario, 1, test.variation, frequentSnapshots)
-			if !strings.Contains(output, test.signature+" in 1 run") || !strings.Contains(output, "1 failed") {
+			// A snapshot of the last entry can rescue the node, so only some seeds fail.
+			output := sweep(t, test.scenario, 12, test.variation, frequentSnapshots)
+			if !strings.Contains(output, test.signature+" in ") || strings.Contains(output, "known  ") {
 				t.Errorf("want a new failure with %s:\n%s", test.signature, output)
 			}
 		})
