@@ -133,7 +133,7 @@ pub struct ShrinkResult {
     pub runs: u64,
     /// The number of simulated events that counted against the event limit.
     pub events: u64,
-    /// Whether shrinking ran to completion. If `false`, the event limit was reached or the progress callback
+    /// Whether shrinking ran to completion. If `false`, the event limit or the progress callback has
     /// stopped it, so the run may be reducible further.
     pub is_minimal: bool,
     /// Whether the search has used all of its methods. For an expensive system, that takes an event
@@ -622,7 +622,7 @@ struct Search<'a> {
     other_failures: BTreeMap<Signature, ShrinkCandidate>,
     /// The fingerprints of the candidates that the systematic passes have tried.
     tried: BTreeSet<u64>,
-    /// Whether the event limit is reached or the progress callback has cancelled the search.
+    /// Whether the event limit has refused a run, or the progress callback has cancelled the search.
     is_stopped: bool,
 }
 
@@ -673,7 +673,7 @@ impl<'a> Search<'a> {
             best,
             other_failures: BTreeMap::new(),
             tried: BTreeSet::new(),
-            is_stopped: events >= max_events,
+            is_stopped: false,
         })
     }
 
@@ -799,7 +799,7 @@ impl<'a> Search<'a> {
             self.progress_weight = weight;
         }
 
-        // Report the progress, and stop if the caller cancels or the limit is reached.
+        // Report the progress, and stop if the caller cancels.
         let progress = ShrinkProgress {
             pass: self.pass,
             runs: self.runs,
@@ -809,13 +809,21 @@ impl<'a> Search<'a> {
             signature: &self.best.signature,
             is_new_best,
         };
-        self.is_stopped =
-            self.is_stopped || !(self.on_progress)(&progress) || self.events >= self.max_events;
+        self.is_stopped = self.is_stopped || !(self.on_progress)(&progress);
         is_new_best
+    }
+
+    /// Stops the search if it has used up its events.
+    ///
+    /// Call this before a run, and not after one. If the search's last run reaches the limit, nothing
+    /// is left to try, so the search is complete.
+    fn enforce_event_limit(&mut self) {
+        self.is_stopped |= self.events >= self.max_events;
     }
 
     /// Reruns the best candidate and passes its events to `observer`.
     fn observe(&mut self, observer: &mut dyn FnMut(&Event)) {
+        self.enforce_event_limit();
         if !self.is_stopped {
             let ShrinkCandidate { scenario, seed } = &self.best.candidate;
             self.simulate(&crate::build_plan(scenario, *seed), observer);
@@ -860,6 +868,7 @@ impl<'a> Search<'a> {
         weight_max: u64,
         events_max: u64,
     ) -> Option<Reproduction> {
+        self.enforce_event_limit();
         if self.is_stopped {
             return None;
         }

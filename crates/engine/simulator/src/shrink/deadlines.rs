@@ -41,7 +41,11 @@ fn shortest(search: &Search<'_>) -> Nanos {
 /// is the failure. Returns the best run with its full wait in that case.
 pub(super) fn begin_short_wait(search: &mut Search<'_>) -> Option<Reproduction> {
     let is_divergence = search.best.signature.check().and_then(CheckId::awaited_by).is_some();
-    if !is_divergence || !search.contract.is_expensive || search.is_stopped {
+    if !is_divergence || !search.contract.is_expensive {
+        return None;
+    }
+    search.enforce_event_limit();
+    if search.is_stopped {
         return None;
     }
 

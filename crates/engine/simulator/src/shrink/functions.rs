@@ -141,6 +141,7 @@ fn aim(scenario: &mut Scenario, index: usize, function: &str) {
 
 /// Returns the events and the violation of the best run, unless the search has stopped.
 fn rerun(search: &mut Search<'_>) -> Option<(Vec<Event>, Violation)> {
+    search.enforce_event_limit();
     if search.is_stopped {
         return None;
     }

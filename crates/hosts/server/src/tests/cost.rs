@@ -146,13 +146,13 @@ fn divergence_is_shrunk_with_a_short_wait_and_confirmed_with_the_full_one() {
     }
 }
 
-/// Shrinks a failure with the default limit, on a fixture that aborts after a disk error.
-fn shrink_abort(faults: &str) -> ShrinkResult {
-    shrink_defect("aborts-after-disk-error", "put = 1", faults)
+/// Shrinks a failure on a fixture that aborts after a disk error.
+fn shrink_abort(faults: &str, max_events: u64) -> ShrinkResult {
+    shrink_defect("aborts-after-disk-error", "put = 1", faults, max_events)
 }
 
 /// Shrinks the first failure that the `faults` cause in the fixture with this defect and `mix` of operations.
-fn shrink_defect(defect: &str, mix: &str, faults: &str) -> ShrinkResult {
+fn shrink_defect(defect: &str, mix: &str, faults: &str, max_events: u64) -> ShrinkResult {
     let server = load(&defects::description(defect)).unwrap();
     let text = format!(
         "about = 'A test.'
@@ -164,7 +164,7 @@ fn shrink_defect(defect: &str, mix: &str, faults: &str) -> ShrinkResult {
     let plan = build_plan(&squall_scenario::parse_scenario("test.toml", &text, &[]).unwrap(), 1);
     let mut run = |plan: &Plan, observer: &mut dyn FnMut(&Event)| server.run(plan, None, observer);
     let signature = run(&plan, &mut |_| {}).verdict.violations()[0].signature.clone();
-    shrink(&plan, &signature, DEFAULT_MAX_EVENTS, &mut run, &mut |_| true).unwrap()
+    shrink(&plan, &signature, max_events, &mut run, &mut |_| true).unwrap()
 }
 
 #[test]
@@ -172,6 +172,7 @@ fn last_fault_that_struck_is_made_certain_and_moved_to_the_start() {
     let result = shrink_abort(
         "swarm = [{ pause = { every = '200ms', for = '20ms', target = 'any' } }]
          fault = [{ disk = { at = '5s', for = '3s', what = 'io-error', chance = '20%', target = 'follower' } }]",
+        DEFAULT_MAX_EVENTS,
     );
     let ShrinkResult { size: [before, _], runs, is_minimal, is_thorough, .. } = result;
     assert!(before.faults > 20 && runs <= 10, "{runs} runs from {before:?}");
@@ -185,14 +186,27 @@ fn last_fault_that_struck_is_made_certain_and_moved_to_the_start() {
     assert!(disk.fault.chance == 1_000_000 && disk.fault.files.is_some(), "{disk:?}");
 }
 
+const TRIGGERED_DISK_ERROR: &str = "fault = [{ disk = { when = 'k:op.reply ok', for = '1s', what = 'io-error', target = 'subject' } }]";
+
 #[test]
 fn minimal_case_keeps_its_trigger_and_its_target() {
-    let result = shrink_abort(
-        "fault = [{ disk = { when = 'k:op.reply ok', for = '1s', what = 'io-error', target = 'subject' } }]",
-    );
+    let result = shrink_abort(TRIGGERED_DISK_ERROR, DEFAULT_MAX_EVENTS);
     let [fault] = &result.best.scenario.faults[..] else { panic!("{:?}", result.best) };
     assert!(fault.when.is_some() && fault.fault.needs_trigger(), "{fault:?}");
     assert!(result.is_minimal && result.runs <= 10, "{} runs", result.runs);
+}
+
+#[test]
+fn search_only_counts_as_stopped_if_the_limit_has_refused_a_run() {
+    let whole = shrink_abort(TRIGGERED_DISK_ERROR, DEFAULT_MAX_EVENTS);
+
+    // The last attempt removes the only fault. It passes, and so takes most of the events.
+    let reached = shrink_abort(TRIGGERED_DISK_ERROR, whole.events * 3 / 4);
+    assert!(reached.is_minimal);
+    assert_eq!((reached.runs, reached.events), (whole.runs, whole.events));
+
+    let refused = shrink_abort(TRIGGERED_DISK_ERROR, 1);
+    assert!(!refused.is_minimal && refused.runs < whole.runs, "{} runs", refused.runs);
 }
 
 #[test]
@@ -204,6 +218,7 @@ fn fault_is_removed_although_the_failure_then_comes_much_later() {
         "disk = { survive = 0, tear = 0 }
          [[fault]]
          crash = { at = '2s', for = '10ms', target = 'all', how = 'power' }",
+        DEFAULT_MAX_EVENTS,
     );
     let [before, after] = result.size;
     assert!(before.faults == 1 && after.faults == 0, "{before:?} to {after:?}");
