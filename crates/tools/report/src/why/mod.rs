@@ -280,7 +280,11 @@ impl<'a> Builder<'a> {
         let mut timeline = Timeline::default();
         timeline.add(stops.into_iter().flatten());
         timeline.add(operations::state_at_reply(trace, ops).filter(|_| marked.is_none()));
-        timeline.show(marked.into_iter().chain(evidence(trace, &clues)));
+
+        // If the disk has stored a write correctly, the rows that prove it would only distract.
+        let mut suspicious = clues.clone();
+        suspicious.retain(|fact| !matches!(fact.claim, Claim::StoredInTime { .. }));
+        timeline.show(marked.into_iter().chain(evidence(trace, &suspicious)));
 
         // The message already describes the operations that a client's violation cites.
         let latest_cited = cited.iter().rev().take(MAX_EVENTS).copied();

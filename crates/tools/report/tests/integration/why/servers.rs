@@ -165,6 +165,17 @@ fn unexplained_read_is_shown_with_the_progress_of_its_node() {
 }
 
 #[test]
+fn short_timeline_does_not_prove_that_the_disk_is_innocent() {
+    let script = "create:wal sync-dir: put store:wal sync:wal ok commit power";
+    let explanation = lost_write(servers(1), script);
+    assert_eq!(claims(&explanation), ["StoredInTime"]);
+
+    let summary = explanation.summary(80, 8);
+    assert!(summary.contains("n1  crashes") && !summary.contains("disk sync"), "{summary}");
+    assert!(explanation.render(None).contains("disk sync"));
+}
+
+#[test]
 fn summary_quotes_the_ends_of_the_decisive_exchange() {
     let explanation = lost_write(servers(1), "put write:wal ok power");
     let summary = explanation.summary(78, 40);
