@@ -10,7 +10,7 @@ use squall_simulator::{LivenessNote, RunReport};
 use squall_system::{
     Input, MessageKind, NodeSet, Op, ReadPath, Refusal, Reply, Request, Response, System,
 };
-use squall_trace::{Event, EventKind, FaultKind, InconclusiveCause, Phase, Verdict};
+use squall_trace::{Event, EventKind, Exemption, FaultKind, InconclusiveCause, Phase, Verdict};
 
 /// Drops outgoing messages of the given type.
 fn drop_messages(effects: &mut Vec<NodeEffect>, kind: MessageKind) {
@@ -82,6 +82,11 @@ const STARVED_N3: Option<InjectionPoint> = Some(InjectionPoint::Effects(|_, effe
         }
         message.to != 3 || RaftNode::summary(message).kind != MessageKind::Snapshot
     });
+}));
+
+/// Keeps a node from exiting at the end of its graceful stop.
+const NO_EXIT: Option<InjectionPoint> = Some(InjectionPoint::Effects(|_, effects| {
+    effects.retain(|effect| !matches!(effect, NodeEffect::Halt(_)));
 }));
 
 /// Leaves the node unmodified.
@@ -648,6 +653,39 @@ fn detects_unanswered_request() {
     let (signature, message) = found(verdict(NO_HINTS, &silent, 1));
     assert_eq!(signature, "liveness/no-answer");
     assert!(message.contains("is still running, but has not responded"), "{message}");
+}
+
+/// Returns a scenario that asks n2 to stop after one second.
+fn stop_of_n2(limits: &str, other_faults: &str) -> Scenario {
+    scenario(&format!(
+        "cluster.nodes = 3\nlimits = {{ probe = 0, {limits} }}\n{other_faults}\n\
+         [[fault]]\ncrash = {{ at = '1s', for = '100ms', node = 'n2', how = 'stop' }}"
+    ))
+}
+
+#[test]
+fn detects_stop_that_hangs_in_a_healed_cluster() {
+    for limits in ["duration = '2s'", "duration = '2s', recover-under-load = true"] {
+        let scenario = stop_of_n2(limits, "");
+        assert_eq!(verdict(NOTHING, &scenario, 1), Verdict::Pass);
+
+        let (signature, message) = found(verdict(NO_EXIT, &scenario, 1));
+        assert_eq!(signature, "liveness/no-exit", "{limits}");
+        assert!(message.starts_with("n2 was asked to stop at 1"), "{message}");
+    }
+}
+
+#[test]
+fn slow_stop_is_exempt_while_a_fault_may_hold_it_up() {
+    let during_faults = stop_of_n2("duration = '7s'", "");
+    let after_loss =
+        stop_of_n2("duration = '2s'", "[[fault]]\ndestroy = { at = '500ms', target = 'n3' }");
+
+    for scenario in [during_faults, after_loss] {
+        let report = examine(NO_EXIT, &scenario, 1).1;
+        assert_eq!(report.verdict, Verdict::Pass);
+        assert!(report.exemptions().contains_key(&Exemption::SlowStop));
+    }
 }
 
 #[test]

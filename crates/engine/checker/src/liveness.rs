@@ -61,6 +61,8 @@ check! {
         NotReady = "not-ready",
         /// a node accepted a request and never responded
         NoAnswer = "no-answer",
+        /// a node never finished a graceful stop
+        NoExit = "no-exit",
         /// the cluster was stuck until a partially connected node was isolated
         PartialPartition = "partial-partition",
         /// the cluster was stuck until a node with a faulty disk, clock or link was isolated

@@ -301,10 +301,9 @@ impl Node {
     /// Waits until the simulator asks the node to shut down gracefully, the equivalent of
     /// `SIGTERM`.
     ///
-    /// The application then has five seconds to return from
-    /// [`Application::run`](crate::Application::run) before it is killed. If a node has never
-    /// awaited this method, it exits immediately on such a request, like a process without a signal
-    /// handler.
+    /// The application must then return from [`Application::run`](crate::Application::run). During
+    /// the faults, it is killed if that takes more than five seconds. If a node has never awaited
+    /// this method, it exits immediately on such a request, like a process without a signal handler.
     pub async fn stopped(&self) {
         self.state().handles_stop = true;
         // The node owns the sender, so the channel cannot close.

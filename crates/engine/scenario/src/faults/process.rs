@@ -29,7 +29,7 @@ squall_system::named! {
         /// The process is killed, as by SIGKILL. Written data survives in the page cache.
         Kill = "kill",
         /// A graceful shutdown, as by SIGTERM. The node receives [`squall_system::Input::Stop`] and
-        /// can still send and write. It is killed if it doesn't exit in time.
+        /// can still send and write. During the faults, it is killed if it doesn't exit in time.
         Stop = "stop",
     }
 }

@@ -47,6 +47,10 @@ pub(crate) struct Stopping {
     pub(crate) fault: u32,
     /// The time between the exit and the restart.
     pub(crate) downtime: Nanos,
+    /// The time at which the node was asked to stop.
+    pub(crate) requested_at: Nanos,
+    /// The event with which the fault began, unless it had already ended at that time.
+    pub(crate) fault_start: Option<u64>,
 }
 
 /// The ways in which one node is about to go down.

@@ -323,7 +323,7 @@ impl SimNode {
                     self.crash(world, armed.how, Some(armed.fault), armed.downtime);
                 }
             }
-            ScheduledNodeEvent::StopOverdue => self.stop_overdue(world),
+            ScheduledNodeEvent::StopOverdue => self.stop_timed_out(world),
         }
     }
 

@@ -514,6 +514,20 @@ fn server_that_ignores_a_stop_is_killed_but_must_recover() {
 }
 
 #[test]
+fn server_must_finish_its_stop_once_the_faults_are_over() {
+    let with = |on_stop: &str| {
+        let script = first_start(&format!("trap '{on_stop}' TERM; wait; wait"));
+        run(&scripted(&script, ""), 1, STOP, &[("limits.recovery-deadline", "10s")])
+    };
+
+    let slow = with("sleep 7; kill $!; exit 0");
+    assert_eq!(slow.signature(), "Pass", "{:#?}", slow.log);
+    assert!(slow.report.exemptions().is_empty(), "{:?}", slow.report.applied_exemptions);
+
+    with("").assert_fails("liveness/no-exit");
+}
+
+#[test]
 fn joining_server_is_started_again_unless_it_has_panicked_or_crashed() {
     let with = |failure: &str| {
         let script = format!(

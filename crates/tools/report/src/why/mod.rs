@@ -218,6 +218,12 @@ impl<'a> Builder<'a> {
             // The trace doesn't record a node's internal queues and tables, so no event can explain
             // why one of them exceeded its limit.
             self.conclude(clues, Timeline::default(), None, event);
+        } else if violation.is(Liveness::NoExit) {
+            // A node that is stopping is right to fall behind, so only its own log says anything.
+            let mut timeline = Timeline::default();
+            timeline.show(cited.iter().copied());
+            let focus = violation.nodes.first().copied().zip(cited.first().copied());
+            self.conclude(clues, timeline, focus, event);
         } else if is_overdue || is_stall(violation) {
             let reached = trace.between(0..event.seq).iter().find(|later| later.at > violation.at);
             self.explain_stall(clues, violation, reached.unwrap_or(event));

@@ -2,8 +2,8 @@
 //!
 //! * A **crash** destroys the process immediately, or at an effect that was armed in advance. A
 //!   power failure also loses unsynced data.
-//! * A **graceful stop** is an ordinary input, like a signal handled by the event loop. A node that
-//!   hasn't exited within [`STOP_TIMEOUT`] is killed.
+//! * A **graceful stop** is an ordinary input, like a signal handled by the event loop. If a fault may
+//!   be holding the node up, it is killed after [`STOP_TIMEOUT`]. Otherwise, it must exit by itself.
 //! * A node can also **halt** by itself, **panic**, or be halted for a **protocol error**.
 
 use squall_checker::exit::{ExitContext, ExitFacts, Judgment, judge};
@@ -19,6 +19,7 @@ use crate::cluster::crashes::{ArmedCrash, Stopping};
 use crate::erased::Message;
 use crate::operator::ThreadPanic;
 use crate::protocol::{self, ProtocolError};
+use crate::world::phase::Phase;
 use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
 
 /// How often to check whether a node that was removed from the cluster needs to be restarted.
@@ -27,7 +28,7 @@ const RECALL_INTERVAL: Nanos = 500_000_000;
 /// The delay before a supervisor restarts a node that has exited on purpose.
 const SUPERVISOR_DELAY: u64 = 500_000_000;
 
-/// The timeout for a graceful stop, after which the node is killed.
+/// The time after which a graceful stop is overdue.
 const STOP_TIMEOUT: Nanos = 5_000_000_000;
 
 /// The maximum length of a node's halt message, in bytes. Longer messages are truncated.
@@ -46,7 +47,14 @@ impl SimNode {
         match how {
             CrashMode::Power | CrashMode::Kill => self.crash(world, how, Some(number), downtime),
             CrashMode::Stop => {
-                self.request_stop(world, Stopping { fault: number, downtime }, cause)
+                let active = world.active_faults.iter().find(|active| active.id == number);
+                let stopping = Stopping {
+                    fault: number,
+                    downtime,
+                    requested_at: world.now(),
+                    fault_start: active.map(|active| active.start),
+                };
+                self.request_stop(world, stopping, cause);
             }
         }
     }
@@ -238,9 +246,22 @@ impl SimNode {
         }
     }
 
-    /// Kills the node if its graceful stop is still in progress.
-    pub(super) fn stop_overdue(&mut self, world: &mut World<'_>) {
-        if let Some(Stopping { fault, downtime }) = self.crashes.stopping() {
+    /// Returns the graceful stop in progress, if it has lasted for [`STOP_TIMEOUT`] at the time `now`.
+    pub(crate) fn overdue_stop(&self, now: Nanos) -> Option<Stopping> {
+        self.crashes.stopping().filter(|stopping| now - stopping.requested_at >= STOP_TIMEOUT)
+    }
+
+    /// Handles the timeout of a graceful stop. Once the faults are healed, the recovery decides whether
+    /// the node still has a reason to be slow.
+    pub(super) fn stop_timed_out(&mut self, world: &mut World<'_>) {
+        if world.phases.phase() < Phase::Recovery {
+            self.kill_if_stopping(world);
+        }
+    }
+
+    /// Kills the node if its graceful stop is still in progress, and records the exemption.
+    pub(crate) fn kill_if_stopping(&mut self, world: &mut World<'_>) {
+        if let Some(Stopping { fault, downtime, .. }) = self.crashes.stopping() {
             let detail = format!("n{} did not exit when it was asked to stop", self.id);
             world.exempt(AppliedExemption::new(Exemption::SlowStop, [self.id], detail));
             self.crash(world, CrashMode::Kill, Some(fault), downtime);

@@ -51,7 +51,7 @@ fn everything() -> Vec<Event> {
     trace.events
 }
 
-const CHECKS: [&str; 23] = [
+const CHECKS: [&str; 24] = [
     "vote-persistence/forgotten",
     "log-persistence/forgotten",
     "commit-quorum/not-durable",
@@ -72,6 +72,7 @@ const CHECKS: [&str; 23] = [
     "liveness/no-leader",
     "liveness/no-commit",
     "liveness/no-answer",
+    "liveness/no-exit",
     "liveness/backlog",
     "liveness/not-converged",
     "apply-order/gap",
